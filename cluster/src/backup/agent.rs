@@ -24,17 +24,19 @@ use crate::{
     recording_log::RecordingLog,
 };
 
-/// Between two looks at what a start waits for.
+/// The polling interval while the agent starts or closes.
 const SOON_NS: i64 = 1_000_000;
 
-/// Copies snapshots and log of a running cluster, and follows it.
+/// An agent that copies the snapshots and the log of a running cluster, and keeps the copy up to
+/// date.
 ///
-/// It is made over an Aeron client whose conductor has turns elsewhere, as a [`ConsensusModule`](crate::module::ConsensusModule) is, whose place it takes in a process
-/// with a driver and an archive: [`Parts::add_backup`](crate::node::Parts::add_backup) does all of that.
+/// Like a [`ConsensusModule`](crate::module::ConsensusModule), it uses an Aeron client whose
+/// conductor runs elsewhere, and it takes that module's place in a process with a driver and an
+/// archive. [`NodeBuilder::add_backup`](crate::node::NodeBuilder::add_backup) sets all of this up.
 pub struct ClusterBackup {
     name: String,
     stage: Stage,
-    /// What tools see of it.
+    /// The mark file, in which tools read the node's heartbeat and errors.
     mark: Option<ClusterMark>,
     said: LogLimiter,
 }
@@ -46,10 +48,13 @@ enum Stage {
 }
 
 impl ClusterBackup {
-    /// A backup, not started, of the cluster that `module` has the streams of, in the recording log of its directory. Its archive is reached by IPC.
+    /// Creates a backup agent that has not started yet.
+    ///
+    /// `module` supplies the cluster's id, streams and directory, and `log` is the recording log in
+    /// that directory. The local archive is reached over IPC.
     ///
     /// # Errors
-    /// [`BackupError::NotSet`] if it has nobody to ask.
+    /// Returns [`BackupError::NotSet`] if no consensus endpoint is configured.
     pub fn new(
         aeron: Aeron,
         (backup, module, archive): (BackupContext, ModuleContext, ArchiveContext),
@@ -76,7 +81,8 @@ impl ClusterBackup {
         })
     }
 
-    /// What members are shown, and how their challenges are answered, if not the credentials of its context.
+    /// Sets the credentials with which this node authenticates to members and answers their
+    /// challenges. They take precedence over the `credentials` setting.
     #[must_use]
     pub fn with_credentials(mut self, credentials: Option<Credentials>) -> Self {
         if let Stage::Starting(starting) = &mut self.stage {
@@ -85,7 +91,7 @@ impl ClusterBackup {
         self
     }
 
-    /// The same for its archive and the members'.
+    /// Sets the credentials for the local archive and the members' archives.
     #[must_use]
     pub fn with_archive_credentials(mut self, credentials: Option<Credentials>) -> Self {
         if let Stage::Starting(starting) = &mut self.stage {

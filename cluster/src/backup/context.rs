@@ -9,60 +9,65 @@ use taranis_transport::security::Secret;
 use crate::members::is_endpoint;
 
 settings! {
-    /// Settings of a backup node; names and defaults are Aeron's, where Aeron has them. Its directory, cluster id and streams are those of `[cluster]`.
+    /// The settings of a backup node. Names and defaults match Aeron's where Aeron has the setting.
+    /// The directory, cluster id and streams come from `[cluster]`.
     pub struct BackupContext {
-        /// Consensus endpoints of the members that may be asked; empty: those of cluster.members.
+        /// Consensus endpoints of the members to query. If empty, they are taken from
+        /// cluster.members.
         pub consensus_endpoints: String = "", env "AERON_CLUSTER_CONSENSUS_ENDPOINTS",
             allowed "endpoints host:port, joined by commas"
             if |list: &String| list.is_empty() || list.split(',').all(|one| is_endpoint(one.trim()));
-        /// Where members answer this node, on an address that they reach; port 0 takes any.
+        /// Endpoint on which this node receives the members' responses. Members must be able to
+        /// reach it. Port 0 picks a free port.
         pub endpoint: String = "localhost:0", env "TARANIS_CLUSTER_BACKUP_ENDPOINT",
             allowed "host:port" if |endpoint: &String| is_endpoint(endpoint);
-        /// Where they send their log; empty: any port of the same host.
+        /// Endpoint on which this node receives the log. If empty, a free port on the host of
+        /// `endpoint` is used.
         pub catchup_endpoint: String = "", env "AERON_CLUSTER_BACKUP_CATCHUP_ENDPOINT",
             allowed "host:port, or nothing" if |endpoint: &String| endpoint.is_empty() || is_endpoint(endpoint);
-        /// Channel on which they send their log and their snapshots; the endpoint is added.
+        /// Channel on which members send their log and snapshots. The endpoint is added to it.
         pub catchup_channel: String = "aeron:udp?alias=backup", env "AERON_CLUSTER_BACKUP_CATCHUP_CHANNEL",
             allowed "a UDP channel";
-        /// Between two questions for newer snapshots.
+        /// Interval between queries for newer snapshots.
         pub interval: Nanos = "3600s", env "AERON_CLUSTER_BACKUP_INTERVAL",
             allowed "a duration from 1ms" if |v: &Nanos| v.0 >= 1_000_000;
-        /// How long a member may take to answer before the next one is asked.
+        /// Time to wait for a member's response before querying the next member.
         pub response_timeout: Nanos = "5s", env "AERON_CLUSTER_BACKUP_RESPONSE_TIMEOUT",
             allowed "a duration from 1ms" if |v: &Nanos| v.0 >= 1_000_000;
-        /// For how long nothing may come of what is copied before it is begun anew.
+        /// Time that a copy may make no progress before it is restarted.
         pub progress_timeout: Nanos = "10s", env "AERON_CLUSTER_BACKUP_PROGRESS_TIMEOUT",
             allowed "a duration from 1ms" if |v: &Nanos| v.0 >= 1_000_000;
-        /// The longest pause after failures that follow one another; the first is a thirtieth of it.
+        /// Maximum backoff after consecutive failures. The first backoff is a thirtieth of this.
         pub cool_down_interval: Nanos = "30s", env "AERON_CLUSTER_BACKUP_COOL_DOWN_INTERVAL",
             allowed "a duration from 1ms" if |v: &Nanos| v.0 >= 1_000_000;
-        /// Whom to copy from.
+        /// Which members to copy from.
         pub source_type: SourceType = "ANY", env "AERON_CLUSTER_BACKUP_SOURCE_TYPE", allowed "ANY, LEADER or FOLLOWER";
-        /// Where a new copy of the log begins.
+        /// Where a new copy of the log starts.
         pub initial_replay_start: ReplayStart = "BEGINNING", env "TARANIS_CLUSTER_BACKUP_INITIAL_REPLAY_START",
             allowed "BEGINNING or LATEST_SNAPSHOT";
-        /// Snapshots that are kept, and the log from the oldest of them on; 0: all, and the whole log.
+        /// Number of snapshots to keep, with the log from the oldest of them onwards. 0 keeps all
+        /// snapshots and the whole log.
         pub snapshots_kept: usize = "0", env "TARANIS_CLUSTER_BACKUP_SNAPSHOTS_KEPT",
             allowed "0, or a number from 2" if |v: &usize| *v != 1;
-        /// Whom this node shows itself as to members that have cluster.users.
+        /// Credentials with which this node authenticates to members that set cluster.users.
         pub credentials: Secret = "", env "TARANIS_CLUSTER_BACKUP_CREDENTIALS", allowed "NAME:PASSWORD, or empty";
     }
 }
 
-/// Which members a backup is taken from.
+/// The members that a backup node may copy from.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum SourceType {
-    /// Whoever answers.
+    /// Any member that responds.
     #[default]
     Any,
-    /// The leader alone.
+    /// Only the leader.
     Leader,
-    /// Anybody but the leader.
+    /// Any member except the leader.
     Follower,
 }
 
 impl SourceType {
-    /// Whether a member is one to copy from, as far as it knows who leads.
+    /// Returns whether a member is an acceptable source, given the leader that it reports.
     pub(super) fn accepts(self, member_id: i32, leader_member_id: i32) -> bool {
         match self {
             Self::Any => true,
@@ -89,13 +94,13 @@ impl Setting for SourceType {
     }
 }
 
-/// Where a new copy of the log begins.
+/// The position at which a new copy of the log starts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ReplayStart {
-    /// Where the member's begins.
+    /// The start of the source member's log.
     #[default]
     Beginning,
-    /// At its newest snapshot.
+    /// The position of the source member's latest snapshot.
     LatestSnapshot,
 }
 
@@ -116,13 +121,13 @@ impl Setting for ReplayStart {
 }
 
 impl BackupContext {
-    /// The host that members reach this node by, with any port.
+    /// Returns the host of the `endpoint` setting with port 0.
     pub(crate) fn any_port(&self) -> String {
         let host = self.endpoint.rsplit_once(':').map(|(host, _)| host);
         format!("{}:0", host.unwrap_or("localhost"))
     }
 
-    /// The members that may be asked.
+    /// Returns the consensus endpoints of the members to query.
     pub(super) fn endpoints(&self) -> Vec<String> {
         let list = self.consensus_endpoints.split(',').map(str::trim);
         list.filter(|one| !one.is_empty())

@@ -7,7 +7,7 @@ use taranis_transport::{
 
 use crate::adding::Adding;
 
-/// Codes of counter 208.
+/// The values of the backup state counter (type id 208).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum BackupState {
     Query = 0,
@@ -21,7 +21,7 @@ pub(crate) enum BackupState {
 }
 
 impl BackupState {
-    /// All, by code.
+    /// Aeron's names of the states, indexed by counter value.
     pub(crate) const NAMES: [&str; 8] = [
         "BACKUP_QUERY",
         "SNAPSHOT_RETRIEVE",
@@ -43,7 +43,7 @@ enum Which {
     Snapshots,
 }
 
-/// Type, label and first value, in the order of [`Which`].
+/// The type id, label and initial value of each counter, in the order of [`Which`].
 const LABELS: [(i32, &str, i64); 5] = [
     (type_id::BACKUP_STATE, "ClusterBackup State", 0),
     (
@@ -64,7 +64,7 @@ const LABELS: [(i32, &str, i64); 5] = [
     ),
 ];
 
-/// The counters while they are being added, and then.
+/// The backup's counters while the driver is adding them.
 #[derive(Debug)]
 pub(super) struct Connecting(Vec<Adding<Counter>>);
 
@@ -110,17 +110,17 @@ impl Counters {
         self.set(Which::State, state as i64);
     }
 
-    /// How far the log is here.
+    /// Publishes the position up to which the log has been copied.
     pub(super) fn set_position(&self, log_position: i64) {
         self.set(Which::Position, log_position);
     }
 
-    /// When members are asked again, in milliseconds of the system's clock.
+    /// Publishes the time of the next backup query, in epoch milliseconds.
     pub(super) fn set_deadline(&self, epoch_ms: i64) {
         self.set(Which::Deadline, epoch_ms);
     }
 
-    /// The same, which an operator may have changed.
+    /// Returns the time of the next backup query. An operator may have changed the counter.
     pub(super) fn deadline(&self) -> i64 {
         let counter = self.0.get(Which::Deadline as usize);
         counter.map_or(i64::MAX, Counter::get)

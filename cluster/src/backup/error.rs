@@ -11,27 +11,27 @@ use crate::{file_writer::WriteFailed, module::ModuleError};
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum BackupError {
-    /// A setting that is needed.
+    /// A required setting is missing.
     #[error("{key} is not set; expected {allowed}")]
     NotSet {
-        /// Which.
+        /// The name of the setting.
         key: &'static str,
-        /// What it may be.
+        /// A description of the allowed values.
         allowed: &'static str,
     },
-    /// The Aeron client under it.
+    /// The Aeron client failed.
     #[error(transparent)]
     Client(#[from] ClientError),
-    /// A channel that can't be used.
+    /// A channel URI is invalid.
     #[error(transparent)]
     Channel(#[from] UriError),
-    /// One of the archives.
+    /// The local archive or a member's archive failed.
     #[error(transparent)]
     Archive(#[from] ArchiveError),
-    /// What backup nodes have in common with members.
+    /// Code that backup nodes share with the consensus module failed.
     #[error(transparent)]
     Module(#[from] ModuleError),
-    /// Its recording log.
+    /// A write to the recording log or an identity file failed.
     #[error(transparent)]
     Write(#[from] WriteFailed),
     /// The recording log names a recording that the archive does not have.
@@ -40,57 +40,59 @@ pub enum BackupError {
         recording_log.display()
     )]
     LogLost {
-        /// The recording log.
+        /// The path of the recording log.
         recording_log: PathBuf,
-        /// Which recording.
+        /// The id of the missing recording.
         recording_id: i64,
     },
-    /// A member tells nothing.
+    /// A member rejected the backup query.
     #[error("the member at {endpoint} refuses: {why}")]
     Refused {
-        /// Its consensus endpoint.
+        /// The member's consensus endpoint.
         endpoint: String,
-        /// Its words.
+        /// The reason for the rejection.
         why: String,
     },
-    /// A member's answer can't be used.
+    /// A member's backup response is unusable.
     #[error("the answer of the member at {endpoint} can't be used: {why}")]
     Answer {
-        /// Its consensus endpoint.
+        /// The member's consensus endpoint.
         endpoint: String,
-        /// What is wrong with it.
+        /// What is wrong with the response.
         why: String,
     },
-    /// A member's log begins behind what it can be started from.
+    /// A member has purged the start of its log, and no snapshot that covers the gap has been
+    /// copied.
     #[error(
         "the log of member {member_id} begins at position {log_start}, and no snapshot from there on was copied yet"
     )]
     Purged {
-        /// Whose.
+        /// The id of the member.
         member_id: i32,
-        /// Its first position.
+        /// The start position of the member's log.
         log_start: i64,
     },
-    /// A member tells of less than there is here.
+    /// A member reports an earlier leadership term than this node has already copied.
     #[error(
         "member {member_id} is in leadershipTermId={term}, and this node has copied {copied}: the member is behind. If its cluster was started from something older, empty this node's two directories"
     )]
     Behind {
-        /// Which.
+        /// The id of the member.
         member_id: i32,
-        /// Its last term.
+        /// The member's latest leadership term id.
         term: i64,
-        /// The last one here.
+        /// The latest leadership term id in the backup.
         copied: i64,
     },
-    /// A cluster that was started from something older has gone another way since.
+    /// The cluster's log has diverged from the copy, because the cluster was restarted from older
+    /// data.
     #[error(
         "the log of member {member_id} does not go on from what was copied up to position {log_position}: the backup begins anew with the cluster's newest snapshot"
     )]
     OtherLog {
-        /// Whose.
+        /// The id of the source member.
         member_id: i32,
-        /// The end of the copy.
+        /// The end position of the copy.
         log_position: i64,
     },
     /// A member belongs to another cluster than the one that was copied.
@@ -103,39 +105,40 @@ pub enum BackupError {
     OtherCluster {
         /// The member's consensus endpoint.
         endpoint: String,
-        /// The identity of its cluster.
+        /// The identity of the member's cluster.
         theirs: u64,
         /// The identity of the cluster that was copied.
         ours: u64,
     },
-    /// A member's archive does not answer any more.
+    /// The connection to a member's archive was lost.
     #[error("the archive of member {member_id} is gone")]
     SourceGone {
-        /// Whose.
+        /// The id of the member.
         member_id: i32,
     },
-    /// The log does not come any more.
+    /// The replay of a member's log has ended.
     #[error("the log of member {member_id} has ended at position {log_position}")]
     LogEnded {
-        /// Whose.
+        /// The id of the member.
         member_id: i32,
-        /// Up to where it is here.
+        /// The position up to which the log has been copied.
         log_position: i64,
     },
-    /// Nothing comes of a step.
+    /// Copying the log made no progress within `progress_timeout`.
     #[error("the log of member {member_id} does not come: {what} for {waited_ms} ms")]
     NoProgress {
-        /// Whose.
+        /// The id of the source member.
         member_id: i32,
-        /// What is waited for.
+        /// A description of the step that stalled.
         what: &'static str,
-        /// For how long.
+        /// How long the step has stalled, in milliseconds.
         waited_ms: i64,
     },
 }
 
 impl BackupError {
-    /// Whether it would fail so again and again, or could not say the truth any more.
+    /// Returns whether the node must stop, because retrying cannot help or its files can no longer
+    /// be kept accurate.
     pub(super) const fn ends_node(&self) -> bool {
         matches!(
             self,

@@ -13,7 +13,7 @@ use crate::{
 #[derive(Debug, Default)]
 pub(super) struct BackupIdentity {
     identity: Option<Identity>,
-    /// A backup that a program has assembled by itself has none.
+    /// The identity files. `None` if the application built the agent without `NodeBuilder`.
     files: Option<IdentityFiles>,
 }
 
@@ -26,7 +26,8 @@ impl BackupIdentity {
         }
     }
 
-    /// Refuses the answer of another cluster's member. An answer without an identity is accepted.
+    /// Rejects a response from a member of another cluster. A response without an identity is
+    /// accepted.
     pub(super) fn check(
         &mut self,
         told: Option<Identity>,

@@ -28,35 +28,35 @@ use crate::{
     term_history::TermEvent,
 };
 
-/// Fragments read in one turn: as many as a recorder takes.
+/// The maximum number of fragments read per duty cycle, chosen to keep pace with the recorder.
 const FRAGMENT_LIMIT: usize = 1_000;
 
-/// A log that is being followed, or about to be.
+/// The live copy of a member's log, including the steps that set it up.
 pub(super) struct Live {
     pub(super) source: Source,
     wanted: Wanted,
     step: Step,
-    /// When the present step began.
+    /// When the current step began.
     since_ns: i64,
 }
 
-/// What there is here.
+/// The local state from which a live copy starts.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Wanted {
-    /// The log's recording, which is to go on.
+    /// The id of the local log recording to extend, if there is one.
     pub(super) recording_id: Option<i64>,
-    /// The last term that is named, with its first byte.
+    /// The id and base position of the last term in the local recording log.
     pub(super) last_term: Option<(i64, i64)>,
-    /// Where the snapshot is that was copied last, and not named yet.
+    /// The log position of a copied snapshot that is not in the recording log yet.
     pub(super) snapshot: Option<i64>,
-    /// Session of the new stream.
+    /// The session id of the new replay stream.
     pub(super) session_id: i32,
 }
 
-/// Who does the work beside this node's agent.
+/// The clients, settings and current time that a live copy needs in each step.
 pub(super) struct Hands<'a> {
     pub(super) aeron: &'a Aeron,
-    /// The own one.
+    /// The local archive.
     pub(super) archive: &'a mut ArchiveLink,
     pub(super) contexts: &'a Contexts,
     pub(super) now: Now,
@@ -64,9 +64,9 @@ pub(super) struct Hands<'a> {
 
 enum Step {
     Connect(Box<Connect>),
-    /// Where their log begins.
+    /// Looking up the start position of the member's log.
     LookThere(Box<ArchiveLink>, Request),
-    /// Where the own one ends, once nothing is added to it.
+    /// Stopping the local recording, so that its end position can be looked up.
     Stop(Box<ArchiveLink>, i64, Request),
     LookHere(
         Box<ArchiveLink>,
@@ -77,21 +77,21 @@ enum Step {
     Subscribe(Box<ArchiveLink>, Begin, Pending<Subscription>),
     Record(Box<ArchiveLink>, Box<Stream>),
     Follow(Box<ArchiveLink>, Box<Stream>),
-    /// Only while a step is being taken.
+    /// A placeholder while the step is moved out to be advanced.
     Taken,
 }
 
-/// How the recording begins.
+/// The parameters with which the local recording starts.
 #[derive(Clone, Copy, Debug)]
 struct Begin {
-    /// The one that goes on.
+    /// The recording to extend, or `None` to start a new one.
     recording_id: Option<i64>,
     from: i64,
-    /// Tag of the channel, by which the archive shares its socket.
+    /// The channel tag through which the archive shares this node's socket.
     tag: i64,
 }
 
-/// The stream from there to here.
+/// The replay from the member's archive, and its local recording.
 struct Stream {
     begin: Begin,
     subscription: Subscription,
@@ -129,12 +129,12 @@ impl Live {
         })
     }
 
-    /// Whether the log comes in.
+    /// Returns whether setup is complete and the log is being recorded.
     pub(super) const fn follows(&self) -> bool {
         matches!(self.step, Step::Follow(..))
     }
 
-    /// The counter's code for it, until it follows.
+    /// Returns the backup state to publish during setup.
     pub(super) const fn state(&self) -> BackupState {
         match self.step {
             Step::Record(..) | Step::Follow(..) => BackupState::LiveLogReplay,
@@ -142,13 +142,13 @@ impl Live {
         }
     }
 
-    /// The own recording, once there is one.
+    /// Returns the id of the local recording, once it is known.
     pub(super) fn recording_id(&self) -> Option<i64> {
         let stream = self.stream()?;
         stream.recording.id().or(stream.begin.recording_id)
     }
 
-    /// Up to where it is recorded, once it is being so.
+    /// Returns the recorded position, or `None` until recording has started.
     pub(super) fn recorded(&mut self) -> Option<i64> {
         match &mut self.step {
             Step::Follow(_, stream) => Some(stream.recording.recorded().position()),
@@ -156,13 +156,14 @@ impl Live {
         }
     }
 
-    /// Whether all of a log is there, and not only what is behind some snapshot.
+    /// Returns whether the copy extends an existing recording or starts at position 0, and so needs
+    /// no new snapshot to be usable.
     pub(super) fn has_beginning(&self) -> bool {
         let begin = self.stream().map(|stream| stream.begin);
         begin.is_some_and(|begin| begin.recording_id.is_some() || begin.from == 0)
     }
 
-    /// The first event of a term that is recorded, and was not taken yet.
+    /// Removes and returns the next term whose first event has been recorded.
     pub(super) fn next_term(&mut self) -> Option<TermEvent> {
         let recorded = self.recorded()?;
         let Step::Follow(_, stream) = &mut self.step else {
@@ -181,7 +182,7 @@ impl Live {
         }
     }
 
-    /// One turn. Returns the fragments read.
+    /// Runs one duty cycle and returns the number of fragments read.
     pub(super) fn poll(&mut self, hands: &mut Hands<'_>) -> Result<usize, BackupError> {
         let before = mem::discriminant(&self.step);
         let step = mem::replace(&mut self.step, Step::Taken);
@@ -233,7 +234,7 @@ impl Live {
                     None => Step::LookThere(theirs, request),
                 }
             }
-            // What was given up may still be being written.
+            // An abandoned request may still be writing to the recording.
             step @ Step::Stop(..) if hands.archive.may_write() => step,
             Step::Stop(theirs, start, mut request) => {
                 let id = self.wanted.recording_id.unwrap_or(-1);
@@ -242,7 +243,7 @@ impl Live {
                 });
                 match asked {
                     Ok(None) => Step::Stop(theirs, start, request),
-                    // It is looked for next.
+                    // The next step detects a missing recording.
                     Ok(Some(_)) | Err(_) => {
                         Step::LookHere(theirs, start, Request::default(), END_BACKOFF)
                     }
@@ -264,7 +265,7 @@ impl Live {
                             recording_id,
                         });
                     }
-                    // Its end is on its way.
+                    // The recording has not stopped yet.
                     Some(Some(log)) if log.stop_position < 0 => {
                         backoff.failed(hands.now.mono_ns);
                         Step::LookHere(theirs, start, Request::default(), backoff)
@@ -324,7 +325,7 @@ impl Live {
         }
     }
 
-    /// From where on the log is wanted, and the way on which it is to come.
+    /// Chooses the start position of the copy and subscribes to the replay channel.
     fn subscribe(
         &self,
         theirs: Box<ArchiveLink>,
@@ -351,7 +352,10 @@ impl Live {
         Ok(Step::Subscribe(theirs, begin, pending))
     }
 
-    /// The own recording goes on, where theirs has what follows it. A new one needs a snapshot to start from, unless it has the log's beginning.
+    /// Returns the recording to extend, if any, and the position to copy from.
+    ///
+    /// The local recording is extended if the member's log continues it. A new recording needs a
+    /// snapshot to start from, unless it starts at position 0.
     fn begin_at(
         &self,
         log_start: i64,
@@ -381,8 +385,11 @@ impl Live {
         }
     }
 
-    /// Whether their log has all that was copied up to there: by its last term, which began behind that unless it is named here. A process that died before it could
-    /// name a term can't tell, and copies again.
+    /// Returns whether the member's log contains everything copied up to `log_position`.
+    ///
+    /// It does if the member's last term matches the last local term, or begins at or after that
+    /// position. A node that crashed before entering a term in its recording log cannot tell, and
+    /// copies the log again.
     fn goes_on_from(&self, log_position: i64) -> bool {
         let (term, base) = self.source.last_term;
         match self.wanted.last_term {
@@ -391,7 +398,8 @@ impl Live {
         }
     }
 
-    /// Has the own archive record, and then theirs replay; whether bytes come in.
+    /// Starts the local recording and then the member's replay. Returns whether the stream is being
+    /// recorded.
     fn start(
         &self,
         theirs: &mut ArchiveLink,
@@ -432,7 +440,7 @@ impl Live {
 }
 
 impl Step {
-    /// What is waited for.
+    /// Describes what this step is waiting for, for use in a timeout error.
     const fn text(&self) -> &'static str {
         match self {
             Self::Connect(_) | Self::LookThere(..) => "its archive has not answered",

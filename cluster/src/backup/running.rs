@@ -29,16 +29,17 @@ use crate::{
     term_history::Change,
 };
 
-/// Between two looks at what is awaited, and at a log that is followed.
+/// The polling intervals while an operation is pending, and while only following the log or backing
+/// off.
 const SOON_NS: i64 = 1_000_000;
 const SLOW_TICK_NS: i64 = 10_000_000;
-/// The first pause after a failure is that part of the longest.
+/// The ratio of the maximum backoff to the first.
 const FIRST_PAUSE: i64 = 30;
 const NS_PER_MS: i64 = 1_000_000;
-/// Nobody waits for a word of this writer's.
+/// The ticket for recording log writes whose completion nothing waits for.
 const NOBODYS: Ticket = Ticket(0);
 
-/// A backup whose streams are there.
+/// A backup node that has finished starting.
 pub(super) struct Backup {
     aeron: Aeron,
     contexts: Contexts,
@@ -50,11 +51,13 @@ pub(super) struct Backup {
     identity: BackupIdentity,
     step: Step,
     live: Option<Live>,
-    /// A snapshot that is whole here, and that the log has not come to yet.
+    /// A fully copied snapshot that is not in the recording log yet. It is entered when the copy of
+    /// the log reaches its position.
     copied: Option<Offer>,
-    /// The cluster has gone another way than what was copied: its snapshot is wanted, wherever that is.
+    /// Whether the cluster's log has diverged from the copy. If so, the cluster's snapshot is
+    /// copied whatever its position.
     is_other_log: bool,
-    /// Recordings that nothing names any more, once the recording log is written.
+    /// Recordings to delete once the recording log on disk no longer refers to them.
     garbage: Garbage,
     retention: Retention,
     backoff: RetryBackoff,
@@ -62,7 +65,7 @@ pub(super) struct Backup {
     faults: Vec<BackupError>,
 }
 
-/// What it starts with.
+/// The resources that startup hands to a running backup.
 pub(super) struct Parts {
     pub(super) aeron: Aeron,
     pub(super) contexts: Contexts,
@@ -74,22 +77,23 @@ pub(super) struct Parts {
     pub(super) garbage: Garbage,
 }
 
-/// What is being done beside following the log.
+/// The activity of the backup, apart from following the log.
 enum Step {
-    /// Members are asked what there is.
+    /// Querying members for their snapshot and log.
     Query,
-    /// A snapshot is copied.
+    /// Copying a snapshot.
     Retrieve(Box<Retrieval>),
-    /// The log is begun.
+    /// Setting up the live copy of the log.
     Begin,
-    /// What has come is named, once the log has come to it: how far it was on its way there, and since when.
+    /// Waiting until the log copy reaches the copied snapshot and both are in the recording log.
+    /// Holds the position reached so far, and when it last advanced.
     Name(i64, i64),
     Rest,
-    /// Something has failed, and is begun anew after a pause.
+    /// Backing off before the next query.
     Pause,
 }
 
-/// A snapshot on its way here, part by part.
+/// A snapshot that is being copied, one recording at a time.
 struct Retrieval {
     source: Source,
     offer: Offer,
@@ -123,10 +127,10 @@ impl Backup {
         }
     }
 
-    /// One turn. Returns the work done.
+    /// Runs one duty cycle and returns the work count.
     ///
     /// # Errors
-    /// The node must stop.
+    /// Any error means that the node must stop.
     pub(super) fn work(&mut self, cycle: &mut Cycle<'_>) -> Result<usize, BackupError> {
         self.now = cycle.now;
         if self.aeron.is_closed() {
@@ -155,14 +159,14 @@ impl Backup {
         Ok(work)
     }
 
-    /// What went wrong and is tried again.
+    /// Removes, counts and returns a recoverable error.
     pub(super) fn next_fault(&mut self) -> Option<BackupError> {
         let fault = self.faults.pop()?;
         self.counters.on_error();
         Some(fault)
     }
 
-    /// The last turns: whether all is written.
+    /// Runs one duty cycle of the shutdown. Returns whether all file writes have completed.
     pub(super) fn close(&mut self, cycle: &mut Cycle<'_>) -> Result<bool, BackupError> {
         self.live = None;
         self.archive.close();
@@ -186,7 +190,7 @@ impl Backup {
         Ok(())
     }
 
-    /// The counter's code.
+    /// Returns the value for the state counter.
     fn state(&self) -> BackupState {
         match &self.step {
             Step::Query => BackupState::Query,
@@ -207,7 +211,8 @@ impl Backup {
         cycle.wake.at(self.now.mono_ns.saturating_add(pause_ns));
     }
 
-    /// Something goes wrong: it is told, and begun anew after a pause, with another member. What was whole stays.
+    /// Queues a recoverable error for reporting, and retries with the next member after a backoff.
+    /// Completed copies are kept. A fatal error is returned.
     fn fail(&mut self, error: BackupError) -> Result<(), BackupError> {
         if error.ends_node() {
             return Err(error);
@@ -273,7 +278,8 @@ impl Backup {
         })
     }
 
-    /// The log has to come nearer to the snapshot that was copied, and there that has to be named: else the log is begun anew.
+    /// Waits for the log copy to reach the copied snapshot, and for that snapshot to enter the
+    /// recording log. Abandons the log copy if it stalls for `progress_timeout`.
     fn await_snapshot(&mut self, before: i64, since_ns: i64) -> Result<Step, BackupError> {
         let now_ns = self.now.mono_ns;
         let Some(live) = &mut self.live else {
@@ -300,7 +306,7 @@ impl Backup {
         })
     }
 
-    /// What to do with what a member has.
+    /// Chooses the next step from a member's backup response.
     fn choose(
         &mut self,
         (source, offer): (Source, Option<Offer>),
@@ -310,7 +316,7 @@ impl Backup {
         let leader = source.leader_member_id;
         if !wanted.accepts(source.member.id, leader) {
             self.sources.pass_over();
-            // Who is asked next may answer the same.
+            // Back off, because the next member may be unacceptable too.
             self.backoff.failed(self.now.mono_ns);
             return Ok(Step::Pause);
         }
@@ -361,7 +367,7 @@ impl Backup {
         ))
     }
 
-    /// Whether all parts are here.
+    /// Advances the snapshot copy, and returns whether all of its recordings have been copied.
     fn retrieve(&mut self, retrieval: &mut Retrieval) -> Result<bool, BackupError> {
         let archive = (&mut *self.archive, &mut self.signals);
         let counters = self.aeron.counters();
@@ -394,7 +400,7 @@ impl Backup {
         Ok(true)
     }
 
-    /// Follows the log of a member, unless it follows one already.
+    /// Starts the live copy of a member's log, unless one is already running.
     fn begin_log(&mut self, source: Source, cycle: &mut Cycle<'_>) -> Result<Step, BackupError> {
         if self.live.is_some() {
             return Ok(Step::Name(-1, self.now.mono_ns));
@@ -415,7 +421,7 @@ impl Backup {
         Ok(Step::Begin)
     }
 
-    /// One turn of the log that grows; then names what has come.
+    /// Polls the live copy of the log, and updates the recording log with what has arrived.
     fn follow(&mut self) -> Result<usize, BackupError> {
         let Some(live) = &mut self.live else {
             return Ok(0);
@@ -436,18 +442,21 @@ impl Backup {
         Ok(read)
     }
 
-    /// The time in the cluster's unit.
+    /// Returns the current time in the cluster's time unit.
     const fn timestamp(&self) -> i64 {
         self.contexts.module.time_unit.of_nanos(self.now.epoch_ns)
     }
 
-    /// Whether the recording log is that of the log that comes in.
+    /// Returns whether the recording log refers to the live copy's recording.
     fn names_log(&self) -> bool {
         let id = self.live.as_ref().and_then(Live::recording_id);
         id.is_some() && id == self.log.recording_id()
     }
 
-    /// Writes down what is whole up to here. A log that lacks its beginning is nothing without a snapshot: both take the place of what was before at one stroke.
+    /// Enters the terms and the snapshot that are complete up to `recorded` in the recording log.
+    ///
+    /// A log without its beginning is useless without a snapshot, so the two replace the earlier
+    /// backup atomically.
     fn name(&mut self, recording_id: i64, recorded: i64) {
         let stamp = Stamp {
             recording_id,
@@ -506,7 +515,7 @@ impl Backup {
         }
     }
 
-    /// The log that comes in is given up. Unless it is named, nobody would ever use it.
+    /// Abandons the live copy, and discards its recording unless the recording log refers to it.
     fn leave_log(&mut self) {
         let is_named = self.names_log();
         if let Some(live) = self.live.take()
@@ -516,14 +525,14 @@ impl Backup {
         }
     }
 
-    /// It does not become whole.
+    /// Discards the recordings of a snapshot copy that will not be completed.
     fn forget_parts(&mut self, retrieval: &Retrieval) {
         let parts = retrieval.parts.iter().map(|part| part.recording_id);
         self.garbage
             .discard(parts.chain(retrieval.copy.recording_id()));
     }
 
-    /// A newer one takes its place.
+    /// Discards the pending copied snapshot, which a newer one replaces.
     fn forget_copied(&mut self) {
         if let Some(copied) = self.copied.take() {
             let parts = copied.parts.iter().map(|part| part.recording_id);
@@ -531,7 +540,7 @@ impl Backup {
         }
     }
 
-    /// Deletes what nothing names any more, and what is older than wanted.
+    /// Deletes unreferenced recordings, and purges data beyond the retention limit.
     fn tidy(&mut self) {
         let now_ns = self.now.mono_ns;
         let polled = self

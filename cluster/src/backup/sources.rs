@@ -20,34 +20,37 @@ use crate::{
     module::Told,
 };
 
-/// Fragments taken in one poll.
+/// The client protocol version, 0.3.0, which backup nodes also send.
+const PROTOCOL_VERSION: i32 = 3 << 8;
+/// The maximum number of fragments read per poll.
 const FRAGMENT_LIMIT: usize = 10;
 
-/// A member's answer, and the identity of its cluster if it has told one.
+/// A member's response, and the cluster identity if the response carries one.
 type Answer = (Told, Option<Identity>);
 
-/// Who is asked, and the stream on which they answer.
+/// The members to query, and the subscription for their responses.
 #[derive(Debug)]
 pub(super) struct Sources {
     answers: Subscription,
-    /// That stream's, as members reach it.
+    /// The resolved channel of that subscription, to which members send responses.
     response_channel: String,
     endpoints: Vec<String>,
-    /// Which is next.
+    /// The index of the endpoint that is being queried, or is queried next.
     at: usize,
     question: Option<Question>,
-    /// The oldest snapshot is asked for, not the newest: a log that was begun anew from one is nothing without it (09 §19.4 S 5).
+    /// Whether to request the oldest snapshot instead of the latest. A log that was seeded from a
+    /// snapshot is useless without that snapshot (09 §19.4 S 5).
     pub(super) seeks_seed: bool,
 }
 
-/// A question to one of them.
+/// A backup query to one member that is awaiting its response.
 #[derive(Debug)]
 struct Question {
     since_ns: i64,
     link: Link,
-    /// Of the query, or of the answer to the last challenge.
+    /// The correlation id of the query, or of the latest challenge response.
     correlation_id: i64,
-    /// That message, until it is sent.
+    /// The encoded query or challenge response, until it has been sent.
     unsent: Option<Vec<u8>>,
     supplier: Option<Box<dyn CredentialsSupplier>>,
 }
@@ -59,7 +62,7 @@ enum Link {
 }
 
 impl Sources {
-    /// In an order of its own, so that not all backups copy from the same member.
+    /// Shuffles the endpoints, so that backup nodes do not all copy from the same member.
     pub(super) fn new(
         answers: Subscription,
         response_channel: String,
@@ -77,18 +80,18 @@ impl Sources {
         }
     }
 
-    /// Who is asked at present, or will be.
+    /// Returns the endpoint that is being queried, or is queried next.
     pub(super) fn endpoint(&self) -> String {
         self.endpoints.get(self.at).cloned().unwrap_or_default()
     }
 
-    /// The next one is to be asked.
+    /// Abandons the current query and moves on to the next member.
     pub(super) fn pass_over(&mut self) {
         self.question = None;
         self.at = (self.at + 1) % self.endpoints.len().max(1);
     }
 
-    /// One step further with the question; the answer, once it is there.
+    /// Advances the query, and returns the response once it has arrived.
     pub(super) fn ask(
         &mut self,
         aeron: &Aeron,
@@ -151,7 +154,7 @@ impl Sources {
 }
 
 impl Question {
-    /// The answer, if it has come; or why none will.
+    /// Polls for the response. Returns the reason as an error if the query was rejected.
     fn hear(
         &mut self,
         answers: &mut Subscription,
@@ -175,7 +178,7 @@ impl Question {
                 Ok(EgressMessage::Challenge(challenge)) if challenge.correlation_id == asked => {
                     refusal = self.meet(&challenge, aeron).err();
                 }
-                // Of questions that were given up, and for others.
+                // Ignore responses to abandoned queries and messages for other nodes.
                 Ok(_) | Err(_) => {}
             }
         });

@@ -29,13 +29,13 @@ use crate::{
     recording_log::RecordingLog,
 };
 
-/// Settings: its own, those of a cluster's nodes, and where its archive is.
+/// The backup node's settings, the cluster's settings and the archive login.
 #[derive(Clone, Debug)]
 pub(super) struct Contexts {
     pub(super) backup: BackupContext,
     pub(super) module: ModuleContext,
     pub(super) archive: ArchiveLogin,
-    /// For members, in the place of those in the settings.
+    /// Credentials for members, which override those in the settings.
     pub(super) credentials: Option<Credentials>,
 }
 
@@ -44,7 +44,7 @@ impl Contexts {
         format!("cluster-backup clusterId={}", self.module.cluster_id)
     }
 
-    /// Where others answer this node, on any port.
+    /// Returns a UDP channel for responses, on this node's host with an ephemeral port.
     pub(super) fn any_port(&self) -> String {
         format!("aeron:udp?endpoint={}", self.backup.any_port())
     }
@@ -62,7 +62,7 @@ impl Contexts {
         self.backup.initial_replay_start == ReplayStart::LatestSnapshot
     }
 
-    /// The archive of a member, for one attempt.
+    /// Returns the channels and login for one attempt to reach a member's archive.
     pub(super) fn origin(&self, member: &Member, ways: &mut Ways) -> Result<Origin, UriError> {
         let mut channel = ChannelUri::parse(&self.backup.catchup_channel)?;
         channel.put(keys::ENDPOINT, &self.backup.any_port())?;
@@ -83,22 +83,22 @@ pub(super) struct Starting {
     log: Option<Box<RecordingLog>>,
     pub(super) identity: BackupIdentity,
     pub(super) garbage: Garbage,
-    /// From the first turn on.
+    /// `None` until the first duty cycle.
     connecting: Option<Box<Connecting>>,
 }
 
-/// What was asked for, and what of it is there.
+/// The resources requested at startup. Each pair holds the request and, once ready, its result.
 struct Connecting {
     counters: (counters::Connecting, Option<Counters>),
     answers: (Pending<Subscription>, Option<Subscription>),
     archive: (Connect, Option<Box<ArchiveLink>>),
 }
 
-/// All of it, and where members answer.
+/// The counters, response subscription, archive session and resolved response channel.
 type Connected = (Counters, Subscription, Box<ArchiveLink>, String);
 
 impl Connecting {
-    /// One step further; all, once it is there.
+    /// Polls the requests, and returns the resources once all are ready.
     fn poll(&mut self, aeron: &Aeron, now: Now) -> Result<Option<Connected>, BackupError> {
         if self.counters.1.is_none() {
             self.counters.1 = self.counters.0.poll()?;
@@ -141,7 +141,7 @@ impl Starting {
         }
     }
 
-    /// One step further; the backup, once it can ask.
+    /// Advances the startup, and returns the running backup once it can query members.
     pub(super) fn work(
         &mut self,
         cycle: &mut Cycle<'_>,

@@ -14,13 +14,13 @@ pub(super) struct Source {
     pub(super) member: Member,
     pub(super) leader_member_id: i32,
     pub(super) log_recording_id: i64,
-    /// Its last one, with its first byte.
+    /// The id and base position of the member's last leadership term.
     pub(super) last_term: (i64, i64),
-    /// How far its log is committed: a counter of its driver's.
+    /// The id of the commit position counter in the member's driver.
     pub(super) commit_position_counter_id: i32,
 }
 
-/// What can be made of an answer: whom to copy from, and its newest snapshot, if it has one.
+/// Validates a backup response. Returns the source member and its snapshot, if it has one.
 pub(super) fn read(told: Told) -> Result<(Source, Option<Offer>), String> {
     let member_id = told
         .member_id

@@ -29,7 +29,8 @@
 
 use super::{Claim, Identity};
 
-/// What the other members have told, and what follows from it. It does no I/O and reads no clock.
+/// The identity claims received from other members, and the rules that act on them. It does no I/O
+/// and reads no clock.
 #[derive(Clone, Debug)]
 pub(crate) struct Agreement {
     own_id: i32,
@@ -41,7 +42,7 @@ pub(crate) struct Agreement {
 #[derive(Clone, Copy, Debug)]
 struct Other {
     id: i32,
-    /// Its latest claim, and when that was heard.
+    /// The member's latest claim, and when it was received.
     told: Option<(Claim, i64)>,
 }
 
@@ -55,19 +56,20 @@ impl Agreement {
         }
     }
 
-    /// The id of the member that draws the proposal.
+    /// Returns the id of the member that generates the proposal.
     pub(crate) fn founder(&self) -> i32 {
         let ids = self.others.iter().map(|other| other.id);
         ids.fold(self.own_id, i32::min)
     }
 
-    /// Notes what a member has on disk. Returns `false` if the id is not that of another member.
+    /// Records a member's on-disk claim. Returns `false` if the id is not that of another member.
     pub(crate) fn hear(&mut self, member_id: i32, claim: Claim, now_ns: i64) -> bool {
         let other = self.others.iter_mut().find(|other| other.id == member_id);
         other.map(|it| it.told = Some((claim, now_ns))).is_some()
     }
 
-    /// Returns the identity that keeps a message with `theirs` out, if there is one (rules 5, 6).
+    /// Returns the identity, if any, because of which a message carrying `theirs` must be ignored
+    /// (rules 5, 6).
     pub(crate) fn conflict(&self, own: Claim, theirs: Identity) -> Option<Identity> {
         match own {
             Claim::Confirmed(ours) => (ours != theirs).then_some(ours),
@@ -75,8 +77,8 @@ impl Agreement {
         }
     }
 
-    /// Returns what the member is to store in the place of `own`, if anything. The member must
-    /// neither tell a claim nor call this again until that write is on disk.
+    /// Returns the claim that the member must store in place of `own`, if any. The member must
+    /// neither send a claim nor call this again until that write is on disk.
     pub(crate) fn next(
         &mut self,
         own: Claim,
@@ -85,8 +87,8 @@ impl Agreement {
         random: impl FnOnce() -> u64,
     ) -> Option<Claim> {
         for other in &mut self.others {
-            // A founder that lost its disk must not act on what it heard before it recovered: its
-            // earlier proposal may still have been on its way to that member.
+            // A founder that lost its disk must not act on claims received before it recovered: its
+            // earlier proposal may still have been in flight to that member.
             other.told.take_if(|(claim, heard_ns)| {
                 let is_early = *claim == Claim::None && !is_settled;
                 is_early || now_ns.saturating_sub(*heard_ns) > self.timeout_ns
@@ -127,7 +129,7 @@ impl Agreement {
         self.claims().filter(|told| *told == claim).count() == self.others.len()
     }
 
-    /// The identity that a majority of the members, or every other member, has confirmed.
+    /// Returns the identity that a majority of the members, or every other member, has confirmed.
     fn of_majority(&self) -> Option<Identity> {
         let members = self.others.len() + 1;
         let needed = (members / 2 + 1).min(self.others.len());
@@ -146,7 +148,8 @@ mod tests {
         Identity::drawn(value)
     }
 
-    /// Returns the agreement of member 0, which has heard these claims of members 1, 2 and so on.
+    /// Returns the agreement state of member 0 after it has received these claims from members 1, 2
+    /// and so on.
     fn having_heard(claims: &[Option<Claim>]) -> Agreement {
         let members: Vec<i32> = (0..).take(claims.len() + 1).collect();
         let mut agreement = Agreement::new(0, &members, TIMEOUT_NS);

@@ -22,7 +22,7 @@ use crate::{
 const FILE_NAME: &str = "cluster-identity.txt";
 /// The owner id of a backup node.
 pub(crate) const BACKUP: i32 = -1;
-/// Indices of the two copies.
+/// The indices of the cluster directory's and the archive directory's file in `copies`.
 const CLUSTER: usize = 0;
 const ARCHIVE: usize = 1;
 
@@ -33,7 +33,7 @@ struct Content {
     owner: Option<i32>,
 }
 
-/// The file in one directory.
+/// The identity file in one directory.
 #[derive(Debug)]
 struct Stored {
     content: Content,
@@ -52,7 +52,7 @@ pub(crate) struct IdentityFiles {
 }
 
 impl IdentityFiles {
-    /// Reads the files, and refuses two directories that do not belong together.
+    /// Reads the files. Fails if the two directories belong to different clusters or owners.
     pub(crate) fn open(
         disk: &dyn Disk,
         directory: &Path,
@@ -80,12 +80,13 @@ impl IdentityFiles {
         })
     }
 
-    /// The claim that is on disk.
+    /// Returns the claim that is on disk.
     pub(crate) const fn claim(&self) -> Claim {
         self.claim
     }
 
-    /// Brings both files to this claim and owner. No earlier write may be pending.
+    /// Queues the writes that store this claim and owner in both files. No earlier write may be
+    /// pending.
     pub(crate) fn store(&mut self, claim: Claim, owner: i32) {
         let content = Content {
             claim,
@@ -104,12 +105,12 @@ impl IdentityFiles {
         self.queue.extend(stale.map(|(at, _)| (at, content)));
     }
 
-    /// Whether nothing is left to be written.
+    /// Returns whether all writes have completed.
     pub(crate) fn is_idle(&self) -> bool {
         self.queue.is_empty() && self.copies.iter().all(|copy| copy.writer.is_idle())
     }
 
-    /// Advances the writes. Call it once per turn, after the completions.
+    /// Advances the writes. Call it once per duty cycle, after handling completions.
     pub(crate) fn work(
         &mut self,
         files: &mut FileOps,
@@ -182,7 +183,7 @@ impl Stored {
 }
 
 impl Content {
-    /// Describes whom each of two files belongs to, if that is not the same.
+    /// Describes the cluster or owner of each of two files, if they differ.
     fn mismatch(self, other: Self) -> Option<(String, String)> {
         let identities = self.claim.confirmed().zip(other.claim.confirmed());
         if let Some((ours, theirs)) = identities.filter(|(ours, theirs)| ours != theirs) {

@@ -35,7 +35,7 @@ impl Identity {
         self.0.get()
     }
 
-    /// The name by which archives know this cluster as their owner.
+    /// Returns the owner name under which archives know this cluster.
     pub(crate) fn as_archive_owner(self) -> String {
         format!("cluster-{self}")
     }
@@ -47,15 +47,15 @@ impl fmt::Display for Identity {
     }
 }
 
-/// What a member has on disk about the identity of its cluster.
+/// A member's on-disk state in the agreement on the cluster identity.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Claim {
-    /// It knows none.
+    /// The member knows no identity.
     #[default]
     None,
-    /// It has accepted this proposal, which excludes nobody yet.
+    /// The member has accepted this proposal, which does not exclude any member yet.
     Proposed(Identity),
-    /// This is the identity of its cluster for good.
+    /// This is permanently the identity of the member's cluster.
     Confirmed(Identity),
 }
 

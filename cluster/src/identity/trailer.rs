@@ -15,11 +15,11 @@ use super::Identity;
 const LENGTH: usize = 40;
 const MEMBER_ID_AT: usize = 28;
 const MAGIC_AT: usize = 36;
-/// No message of a member ends like this by itself. The bytes are not UTF-8, and as a number, or
-/// as the high half of one, they are far below -1.
+/// Marks the end of a trailer. No consensus message otherwise ends in these bytes: they are not
+/// UTF-8, and as an integer, or the high half of one, they are far below -1.
 const MAGIC: [u8; 4] = [0x54, 0x52, 0xc0, 0xf5];
 
-/// Who has sent a message.
+/// The trailer of a consensus message, which identifies the sender and its cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Trailer {
     /// The sender's confirmed identity.
@@ -36,7 +36,7 @@ impl Trailer {
         bytes
     }
 
-    /// Puts a message and this trailer into `buffer`, and returns them.
+    /// Writes `message` followed by this trailer into `buffer`, and returns the bytes.
     pub(crate) fn behind<'a>(self, message: &[u8], buffer: &'a mut Vec<u8>) -> &'a [u8] {
         buffer.clear();
         buffer.extend_from_slice(message);

@@ -2,15 +2,15 @@
 
 use std::collections::VecDeque;
 
-/// What Aeron's ring buffer adds to a message: a record's header, and that of the message.
+/// The bytes that Aeron's ring buffer adds to a message: the record header and the session header.
 const OVERHEAD: usize = 8 + 32;
 const ALIGNMENT: usize = 8;
 
-/// Messages one behind the other, in one allocation that grows.
+/// A queue of messages whose payloads are stored contiguously in one growable allocation.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Buffer {
     bytes: Vec<u8>,
-    /// Offset of `bytes` in all that there ever was.
+    /// The offset of `bytes[0]` among all bytes ever pushed.
     base: usize,
     messages: VecDeque<Message>,
     used: usize,
@@ -18,31 +18,31 @@ pub(super) struct Buffer {
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Message {
-    /// As the service knew it.
+    /// The leadership term id that the service sent with the message.
     pub(super) leadership_term_id: i64,
-    /// Behind it in the log, once this member has appended it.
+    /// The log position after the message, once this member has appended it.
     pub(super) position: Option<i64>,
     offset: usize,
     length: usize,
 }
 
-/// What a message counts for in Aeron's buffer, and here.
+/// Returns the size that a message counts for against the limit, as in Aeron's buffer.
 const fn size_of(length: usize) -> usize {
     length.saturating_add(OVERHEAD).next_multiple_of(ALIGNMENT)
 }
 
 impl Buffer {
-    /// Messages in it.
+    /// Returns the number of messages.
     pub(super) fn len(&self) -> usize {
         self.messages.len()
     }
 
-    /// Their bytes, as Aeron's ring buffer counts them.
+    /// Returns the size of the messages in bytes, as Aeron's ring buffer counts it.
     pub(super) const fn used(&self) -> usize {
         self.used
     }
 
-    /// Takes a message, unless there would be more bytes than `max`.
+    /// Appends a message. Returns `false` if the buffer would exceed `max` bytes.
     pub(super) fn push(&mut self, leadership_term_id: i64, payload: &[u8], max: usize) -> bool {
         let size = size_of(payload.len());
         if size > max.saturating_sub(self.used) {
@@ -60,7 +60,8 @@ impl Buffer {
         true
     }
 
-    /// Moves what is there to the front where it is at most half: so each byte is moved once at most for each that has left.
+    /// Compacts a full buffer if at most half of its bytes are live, so that at most one byte is
+    /// moved for each byte removed.
     fn make_room(&mut self, length: usize) {
         let is_full = self.bytes.capacity().saturating_sub(self.bytes.len()) < length;
         let left = match self.messages.front() {
@@ -73,7 +74,7 @@ impl Buffer {
         }
     }
 
-    /// Lets the first one go; whether there was one.
+    /// Removes the oldest message, and returns whether there was one.
     pub(super) fn pop(&mut self) -> bool {
         let Some(message) = self.messages.pop_front() else {
             return false;

@@ -14,39 +14,40 @@ use crate::codecs::{SessionMessage, SessionMessageHeader, snapshot::PendingMessa
 
 use buffer::Buffer;
 
-/// Bytes that messages of a service may take while they wait for the log, as in Aeron.
+/// The maximum size in bytes of one service's uncommitted messages, as in Aeron.
 pub const PENDING_MAX: usize = 1 << 30;
-/// A message that this member has not appended has this instead of a position.
+/// The placeholder that Aeron stores instead of a position for a message not yet appended.
 const NOT_APPENDED: i64 = i64::MAX;
-/// Bits of an id below those of the service.
+/// The number of low bits of a message id that hold the sequence number.
 const COUNT_BITS: u32 = 56;
 
-/// The messages of one service that are not committed yet, and how far the log has them.
+/// The uncommitted messages of one service, and how many of them are in the log.
 ///
-/// Ids are negative: the service in bits 56 to 62, and a count.
+/// Message ids are negative. Bits 56 to 62 hold the service id, and the lower bits a sequence
+/// number.
 #[derive(Clone, Debug)]
 pub struct ServiceMessages {
     service_id: i32,
-    /// Of the next message of this member's service.
+    /// The id of the next message from the local service.
     next_id: i64,
-    /// Of the last one that is committed in the log. Those behind it are what the buffer has.
+    /// The id of the last committed message. The buffer holds the messages that follow it.
     log_id: i64,
-    /// Behind that one in the log.
+    /// The log position after the last committed message.
     log_position: i64,
     buffer: Buffer,
-    /// So many of the buffer's are in this leader's log already.
+    /// The number of buffered messages that this leader has already appended.
     appended: usize,
     max: usize,
 }
 
-/// Which service a message of the log is of; none if it is a client's.
+/// Returns the service id encoded in a log message's session id, or `None` for a client session.
 pub(super) fn service_of(session_id: i64) -> Option<usize> {
     let service = session_id >> COUNT_BITS & 0x7F;
     (session_id < 0).then_some(usize::try_from(service).unwrap_or(usize::MAX))
 }
 
 impl ServiceMessages {
-    /// Of a service that has sent nothing; `max` is how many bytes may wait.
+    /// Creates the state for a service that has sent nothing. At most `max` bytes may be pending.
     pub fn new(service_id: i32, max: usize) -> Self {
         let log_id = i64::from(service_id) << COUNT_BITS | i64::MIN;
         Self {
@@ -60,25 +61,27 @@ impl ServiceMessages {
         }
     }
 
-    /// Its service.
+    /// Returns the id of the service.
     pub const fn service_id(&self) -> i32 {
         self.service_id
     }
 
-    /// Messages that wait.
+    /// Returns the number of uncommitted messages.
     pub fn len(&self) -> usize {
         self.buffer.len()
     }
 
-    /// Whether none waits.
+    /// Returns whether there are no uncommitted messages.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Takes a message of this member's service. One that the log has already is done with: another member's service was faster.
+    /// Queues a message from the local service. The message is dropped if it is already in the log
+    /// because another member's service was faster.
     ///
     /// # Errors
-    /// [`ModuleError::PendingMessagesFull`]: without this message the member would not have what the others have, and must stop.
+    /// Returns [`ModuleError::PendingMessagesFull`] if the buffer is full. The member must then
+    /// stop, because its state would differ from that of the other members.
     pub fn on_message(
         &mut self,
         leadership_term_id: i64,
@@ -96,13 +99,13 @@ impl ServiceMessages {
         })
     }
 
-    /// Id and payload of the first message that this leader has not appended.
+    /// Returns the id and payload of the first message that this leader has not appended.
     pub fn next_to_append(&self) -> Option<(i64, &[u8])> {
         let (_, payload) = self.buffer.get(self.appended)?;
         Some((self.id_of(self.appended), payload))
     }
 
-    /// The leader has appended [`Self::next_to_append`], up to that position.
+    /// Records that the leader has appended [`Self::next_to_append`], ending at `position`.
     pub fn on_appended(&mut self, position: i64) {
         if let Some(message) = self.buffer.get_mut(self.appended) {
             message.position = Some(position);
@@ -110,7 +113,7 @@ impl ServiceMessages {
         }
     }
 
-    /// What this leader has appended up to there can't be lost any more.
+    /// Drops the messages that this leader has appended up to the commit position `committed`.
     pub fn sweep(&mut self, committed: i64) {
         while let Some((first, _)) = self.buffer.get(0)
             && let Some(position) = first.position
@@ -122,7 +125,8 @@ impl ServiceMessages {
         }
     }
 
-    /// The log has a message of this service, which this member has read; `position` is behind it.
+    /// Handles a message of this service that was read from the log and ends at `position`. Drops
+    /// the buffered messages up to `id`.
     pub fn on_log_message(&mut self, id: i64, position: i64) {
         let committed = id.wrapping_sub(self.log_id);
         if committed <= 0 {
@@ -136,7 +140,8 @@ impl ServiceMessages {
         (self.log_id, self.log_position) = (id, position);
     }
 
-    /// An election begins, from a position of the log: what is above it may never have been, and is appended again by whoever leads.
+    /// Rolls back to `log_position` when an election begins. Messages appended beyond it may be
+    /// lost, so they stay pending for the next leader to append.
     pub fn take_back(&mut self, log_position: i64) {
         self.sweep(log_position);
         for index in 0..self.appended {
@@ -147,16 +152,20 @@ impl ServiceMessages {
         self.appended = 0;
     }
 
-    /// Whether the log has messages that this member's service has not sent yet.
+    /// Returns whether the log has messages that the local service has not sent yet.
     pub const fn lacks_some(&self) -> bool {
         self.next_id <= self.log_id
     }
 
-    /// All that this member's service has sent up to a position of the log has come here. Messages of the log that are not among it are only another member's,
-    /// and what the service sends next would be taken for them: they are left out.
+    /// Checks for messages in the log that the local service never sent. Call it once everything
+    /// that the service sent up to log position `read` has been received.
+    ///
+    /// The ids of such messages are skipped, or the service's next messages would be mistaken for
+    /// them and dropped.
     ///
     /// # Errors
-    /// [`ModuleError::MissedMessages`]: the service is not the same on all members.
+    /// Returns [`ModuleError::MissedMessages`] if there are any: the service does not behave the
+    /// same on all members.
     pub fn check_missed(&mut self, read: i64) -> Result<(), ModuleError> {
         if !self.lacks_some() || self.log_position > read {
             return Ok(());
@@ -169,7 +178,8 @@ impl ServiceMessages {
         })
     }
 
-    /// What a snapshot says of them, before [`Self::messages`]. It is taken when the service has acked the snapshot's position, after [`Self::check_missed`].
+    /// Returns the snapshot record that precedes [`Self::messages`]. Call it after the service has
+    /// acknowledged the snapshot position, and after [`Self::check_missed`].
     pub fn tracker(&self) -> PendingMessageTracker {
         let next_id = if self.buffer.len() == 0 {
             self.log_id.wrapping_add(1)
@@ -184,7 +194,7 @@ impl ServiceMessages {
         }
     }
 
-    /// The messages that wait, as a snapshot holds them.
+    /// Returns the uncommitted messages as snapshot records.
     pub fn messages(&self) -> impl Iterator<Item = SessionMessage<'_>> {
         let numbered = self.buffer.iter().enumerate();
         numbered.map(|(index, (message, payload))| SessionMessage {
@@ -197,7 +207,8 @@ impl ServiceMessages {
         })
     }
 
-    /// A snapshot's [`Self::tracker`]; its messages follow, and then [`Self::check_loaded`].
+    /// Loads a snapshot's [`Self::tracker`] record. Load its messages next, and then call
+    /// [`Self::check_loaded`].
     pub fn load(&mut self, tracker: &PendingMessageTracker) {
         *self = Self {
             next_id: tracker.next_service_session_id,
@@ -206,10 +217,11 @@ impl ServiceMessages {
         };
     }
 
-    /// A message of a snapshot.
+    /// Loads a pending message from a snapshot.
     ///
     /// # Errors
-    /// [`ModuleError::PendingMessages`] for one whose id does not follow the one before, [`ModuleError::PendingMessagesFull`].
+    /// Returns [`ModuleError::PendingMessages`] if the id does not follow the previous one, and
+    /// [`ModuleError::PendingMessagesFull`] if the buffer is full.
     pub fn load_message(&mut self, message: &SessionMessage<'_>) -> Result<(), ModuleError> {
         let SessionMessageHeader {
             leadership_term_id,
@@ -233,10 +245,11 @@ impl ServiceMessages {
         })
     }
 
-    /// All messages of a snapshot are there.
+    /// Checks that all pending messages of a snapshot have been loaded.
     ///
     /// # Errors
-    /// [`ModuleError::PendingMessages`]: there are more of them, or fewer, than the tracker says (09 §9.4).
+    /// Returns [`ModuleError::PendingMessages`] if their number does not match the tracker record
+    /// (09 §9.4).
     pub fn check_loaded(&self) -> Result<(), ModuleError> {
         let expected = self.id_of(self.buffer.len());
         if self.next_id == expected {
@@ -254,13 +267,13 @@ impl ServiceMessages {
         }
     }
 
-    /// Of a message of the buffer.
+    /// Returns the id of the buffered message at `index`.
     fn id_of(&self, index: usize) -> i64 {
         let count = i64::try_from(index).unwrap_or(i64::MAX);
         self.log_id.wrapping_add(1).wrapping_add(count)
     }
 
-    /// Lets the first one go; whether there was one.
+    /// Removes the oldest message, and returns whether there was one.
     fn pop(&mut self) -> bool {
         self.appended = self.appended.saturating_sub(1);
         self.buffer.pop()

@@ -11,7 +11,7 @@ fn with(messages: &[&str]) -> ServiceMessages {
     tracker
 }
 
-/// Appends all that wait, as a leader does: 64 bytes each.
+/// Appends all pending messages as a leader would, at 64 bytes each.
 fn append(tracker: &mut ServiceMessages, mut position: i64) -> Vec<(i64, String)> {
     let mut appended = Vec::new();
     while let Some((id, payload)) = tracker.next_to_append() {
@@ -62,7 +62,7 @@ fn what_an_election_takes_back_is_appended_again_09_12_2() {
     append(&mut tracker, 0);
     tracker.take_back(64);
     assert!(is(&append(&mut tracker, 64), &[(1, "b"), (2, "c")]));
-    // The next leader had the second already.
+    // The next leader's log already contains the second message.
     tracker.take_back(64);
     tracker.on_log_message(FIRST + 1, 128);
     assert!(is(&append(&mut tracker, 128), &[(2, "c")]));
@@ -99,7 +99,7 @@ fn no_more_wait_than_there_is_room_for() {
     ));
 }
 
-/// A service that sends its message only on the leader.
+/// Covers a service that sends a message only on the leader.
 #[test]
 fn what_only_another_members_service_has_sent_is_said_once_and_takes_no_later_message() {
     let mut tracker = with(&["a"]);
@@ -115,7 +115,7 @@ fn what_only_another_members_service_has_sent_is_said_once_and_takes_no_later_me
     assert!(is(&append(&mut tracker, 192), &[(3, "d")]));
 }
 
-/// The buffer moves its bytes, and wraps nothing.
+/// Exercises compaction of the buffer, which moves payloads instead of wrapping around.
 #[test]
 fn messages_of_all_lengths_come_out_as_they_went_in() {
     let mut tracker = ServiceMessages::new(0, 1 << 16);
@@ -153,7 +153,7 @@ fn a_snapshot_brings_back_what_waits_09_9_4() {
     let mut tracker = with(&["a", "b", "c"]);
     append(&mut tracker, 0);
     tracker.sweep(64);
-    // Record header, message header, and alignment: two of 48 bytes.
+    // Two messages of 48 bytes each, including record header, session header and alignment.
     assert_eq!(tracker.tracker().pending_message_capacity, 96);
     let mut loaded = load(&tracker).unwrap();
     assert!(is(&append(&mut loaded, 64), &[(1, "b"), (2, "c")]));

@@ -8,7 +8,7 @@ use crate::codecs::{
     AdminRequestType, AdminResponseCode, CLUSTER, egress::AdminResponse, ingress::AdminRequest,
 };
 
-/// A snapshot that a client may have, which the module is to take.
+/// An authorised client request for a snapshot, which the consensus module has yet to handle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SnapshotRequest {
     cluster_session_id: i64,
@@ -50,12 +50,12 @@ impl Sessions {
         self.answer_admin(asked, request.request_type, (code, &message));
     }
 
-    /// Snapshots that clients want.
+    /// Removes and returns the pending snapshot requests.
     pub(crate) fn take_snapshot_requests(&mut self) -> Vec<SnapshotRequest> {
         std::mem::take(&mut self.snapshot_requests)
     }
 
-    /// Says whether one will be taken.
+    /// Responds to a snapshot request. `is_taken` is whether the snapshot will be taken.
     pub(crate) fn answer_snapshot_request(&self, asked: SnapshotRequest, is_taken: bool) {
         let answer = if is_taken {
             (AdminResponseCode::Ok, "")
@@ -68,7 +68,7 @@ impl Sessions {
         self.answer_admin(asked, Some(AdminRequestType::Snapshot), answer);
     }
 
-    /// Not repeated when it does not go, like all such answers (09 §5.5).
+    /// Sends an admin response. A failed send is not retried (09 §5.5).
     fn answer_admin(
         &self,
         asked: SnapshotRequest,

@@ -10,21 +10,21 @@ use super::{
 };
 use crate::codecs::{EventCode, egress::Challenge, ingress::ChallengeResponse};
 
-/// How far the authenticator is with a client.
+/// The authentication state of a connecting client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Standing {
-    /// It has its credentials.
+    /// The authenticator has received the client's credentials.
     Asked,
-    /// This is to be sent.
+    /// This challenge has yet to be sent to the client.
     ToChallenge(Vec<u8>),
     Challenged,
-    /// The session is this principal's.
+    /// The client is authenticated as this encoded principal.
     Authenticated(Box<[u8]>),
     Rejected,
 }
 
 impl Standing {
-    /// The principal, where there is one.
+    /// Returns the encoded principal, which is empty unless the client is authenticated.
     pub(super) fn principal(&self) -> &[u8] {
         match self {
             Self::Authenticated(principal) => principal,
@@ -34,12 +34,13 @@ impl Standing {
 }
 
 impl Sessions {
-    /// Guards the sessions from now on.
+    /// Sets the authenticator and the authorisation service for all later requests.
     pub fn guard(&mut self, guards: AccessControl) {
         self.guards = guards;
     }
 
-    /// Shows a client's credentials; where it stands by that.
+    /// Passes a client's credentials to the authenticator, and returns the initial authentication
+    /// state.
     pub(super) fn introduce(
         &mut self,
         id: i64,
@@ -59,7 +60,7 @@ impl Sessions {
         }
     }
 
-    /// A backup or standby node answers its challenge, on the consensus stream.
+    /// Handles a challenge response from a backup or standby node on the consensus stream.
     pub(in crate::module) fn on_challenge_response(
         &mut self,
         response: &ChallengeResponse<'_>,
@@ -68,8 +69,9 @@ impl Sessions {
         self.on_response_from(None, response, time);
     }
 
-    /// Takes the response to a challenge if it comes the way that the request came: through that
-    /// ingress image, or through none. The request continues under the response's correlation id.
+    /// Accepts a challenge response only if it arrives through the same ingress image as the
+    /// request (`None` for the consensus stream). The request continues under the response's
+    /// correlation id.
     pub(super) fn on_response_from(
         &mut self,
         ingress_image: Option<i64>,
@@ -96,7 +98,7 @@ impl Sessions {
         }
     }
 
-    /// One step towards the verdict on a client that listens.
+    /// Advances the authentication of a client whose response publication is connected.
     pub(super) fn judge(&mut self, request: &mut Connecting, time: Time) {
         let Some(authenticator) = &mut self.guards.authenticator else {
             return;
@@ -133,7 +135,7 @@ impl Sessions {
         }
     }
 
-    /// Tells a client that it gets no session, now or when there is room for it.
+    /// Sends an authentication rejection. If the send fails, queues it if there is room.
     pub(super) fn reject(&mut self, request: &mut Connecting) {
         let (code, detail) = (
             EventCode::AuthenticationRejected,
@@ -158,7 +160,7 @@ impl Sessions {
         }
     }
 
-    /// A request came to its end, whichever.
+    /// Notifies the authenticator that a request has ended, whatever the outcome.
     pub(super) fn settle(&mut self, id: i64) {
         if let Some(authenticator) = &mut self.guards.authenticator {
             authenticator.on_decided_session(id);

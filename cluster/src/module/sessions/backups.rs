@@ -15,35 +15,37 @@ use crate::{
     recording_log::layout::Entry,
 };
 
-/// Those that are heard at a time. Who is not asks again.
+/// The maximum number of concurrent backup and standby requests. Further ones are dropped, and
+/// their senders retry.
 const BACKUPS_MAX: usize = 16;
-/// Standby snapshots that wait to be noted; the oldest makes room.
+/// The maximum number of pending standby snapshots. The oldest is dropped to make room.
 const NOTIFICATIONS_MAX: usize = 64;
 
-/// One that asks.
+/// A request from a backup or standby node that is being served.
 #[derive(Debug)]
 pub(super) struct AskingBackup {
     pub(super) request: Connecting,
     wish: Wish,
-    /// Why it is told nothing, if that is known before it listens.
+    /// The rejection to send, if it was decided before the response publication connected.
     refusal: Option<(EventCode, String)>,
 }
 
-/// A snapshot that a standby node has told of.
+/// A snapshot that a standby node has announced.
 #[derive(Debug)]
 pub(super) struct Notification {
     parts: Vec<Entry>,
-    /// Since when its place in the log is committed.
+    /// When the snapshot's log position was first seen to be committed.
     committed_ns: Option<i64>,
 }
 
 impl Sessions {
-    /// Standby nodes may tell of their snapshots from now on.
+    /// Enables snapshot notifications from standby nodes.
     pub(in crate::module) fn accept_standby_snapshots(&mut self) {
         self.notifications = Some(Vec::new());
     }
 
-    /// The parts of one whose place has been committed for `delay_ns`.
+    /// Removes a standby snapshot whose log position has been committed for `delay_ns`, and returns
+    /// its recording log entries.
     pub(in crate::module) fn next_standby_snapshot(
         &mut self,
         committed: i64,
@@ -58,7 +60,8 @@ impl Sessions {
         Some(waiting.remove(due).parts)
     }
 
-    /// One of them asks. A backup has given up what it asked before.
+    /// Handles a request from a backup or standby node. A backup query replaces an earlier one with
+    /// the same response channel and stream.
     pub(in crate::module) fn on_question(&mut self, question: Question, time: Time) {
         let response = match self.settings.refine(&question.response_channel) {
             Ok(channel) => Response {
@@ -102,7 +105,8 @@ impl Sessions {
         });
     }
 
-    /// One step for each of them. `answer` has all there is to tell, by correlation id and up to a position. Returns the work done.
+    /// Advances each backup and standby request, and returns the work count. `answer` encodes the
+    /// backup response for a correlation id and a maximum snapshot position.
     pub(in crate::module) fn answer_backups(
         &mut self,
         time: Time,
@@ -125,7 +129,7 @@ impl Sessions {
         work
     }
 
-    /// Whether there is another step to come.
+    /// Advances one request, and returns whether it is still pending.
     fn check_backup(
         &mut self,
         backup: &mut AskingBackup,
@@ -170,7 +174,7 @@ impl Sessions {
         !served.unwrap_or_else(|(code, why)| self.send_event(&request.egress, ids, code, &why))
     }
 
-    /// Whether it is done; or why it never is.
+    /// Serves an authorised request. Returns whether it is complete, or the reason to reject it.
     fn serve(
         &mut self,
         request: &Connecting,
@@ -196,7 +200,8 @@ impl Sessions {
         }
     }
 
-    /// Without rules of its own a cluster allows all of this to whoever it knows, as Aeron's.
+    /// Returns whether the principal may send this message type. Without an authorisation service
+    /// every authenticated node may, as in Aeron.
     fn is_allowed(&mut self, template: u16, encoded_principal: &[u8]) -> bool {
         let Some(authorisation) = &mut self.guards.authorisation else {
             return true;

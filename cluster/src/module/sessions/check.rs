@@ -13,7 +13,8 @@ use super::{
 use crate::codecs::{CloseReason, EventCode, egress::NewLeaderEvent};
 
 impl Sessions {
-    /// A service wants a session closed: on every member; the leader, in ACTIVE, appends it.
+    /// Handles a service's request to close a session. Every member marks the session as closing,
+    /// and the leader, in state ACTIVE, appends the close event.
     pub fn on_service_close(&mut self, cluster_session_id: i64, post: SessionRole<'_>, time: Time) {
         let Some(session) = self.by_id.get_mut(cluster_session_id) else {
             return;
@@ -24,8 +25,8 @@ impl Sessions {
         }
     }
 
-    /// Sends redirects and refusals to clients that listen by now; gives up on those that don't. Returns the work done.
-    /// While nobody knows who leads, redirects wait.
+    /// Sends pending redirects and rejections to clients that have connected, and drops those that
+    /// have timed out. Does nothing while the leader is unknown. Returns the work count.
     pub fn send_answers(&mut self, time: Time) -> usize {
         if self.leader_member_id().is_none() || self.answers.is_empty() {
             return 0;
@@ -60,8 +61,10 @@ impl Sessions {
         work
     }
 
-    /// The leader's slow tick: opens sessions whose clients listen, ends those that are silent or to be ended, and tells the
-    /// others what they do not know yet. Returns the work done.
+    /// Runs the leader's slow tick, and returns the work count.
+    ///
+    /// It opens sessions for connected and authenticated clients, closes sessions that have timed
+    /// out or are closing, and sends pending events to the other clients.
     pub fn check(&mut self, log: &mut LogPublisher, time: Time) -> usize {
         if !log.has_begun() {
             return 0;
@@ -87,7 +90,7 @@ impl Sessions {
         work
     }
 
-    /// One step of a request; whether there is another to come.
+    /// Advances a connect request, and returns whether it is still pending.
     fn check_request(
         &mut self,
         request: &mut Connecting,
@@ -125,7 +128,7 @@ impl Sessions {
         true
     }
 
-    /// Makes a request a session; whether the log took it.
+    /// Opens a session for a request. Returns `false` if the open event could not be appended.
     fn open(&mut self, request: &mut Connecting, log: &mut LogPublisher, time: Time) -> bool {
         let Some(position) = self.append_open(request, log, time) else {
             return false;
@@ -181,8 +184,8 @@ impl Sessions {
         work + self.tell_sessions()
     }
 
-    /// Tells clients of open sessions what they do not know. That it is open is none of it before that can't be lost any more: a client would wait for a leader
-    /// that does not know it.
+    /// Sends pending events to the clients of open sessions. Nothing is sent until the open event
+    /// is committed, or a client could wait for a new leader that does not know its session.
     pub(super) fn tell_sessions(&mut self) -> usize {
         let committed = self.committed;
         let mut untold = Vec::new();
@@ -192,12 +195,12 @@ impl Sessions {
                 untold.push(id);
             }
         });
-        // That it is open, and who leads: a new leader's clients wait for the second.
+        // Up to two events each: the open event, then the new-leader event that clients wait for.
         let twice = untold.into_iter().flat_map(|id| [id, id]);
         twice.filter(|id| self.tell(*id)).count()
     }
 
-    /// Tells an open session one thing that it does not know; whether it went.
+    /// Sends the next pending event of a session, and returns whether one was sent.
     fn tell(&mut self, id: i64) -> bool {
         let is_untold = |session: &&mut ClusterSession| session.untold != Untold::default();
         let Some(session) = self.by_id.get_mut(id).filter(is_untold) else {
@@ -236,7 +239,8 @@ impl Sessions {
         went
     }
 
-    /// Appends that a session ends, and ends it; whether it could. If not, it stays closing and the next check tries again.
+    /// Appends a session's close event and removes the session. If the append fails, returns
+    /// `false`; the session stays closing and the next check retries.
     pub(super) fn append_close(
         &mut self,
         (id, reason): (i64, CloseReason),

@@ -6,10 +6,11 @@ use taranis_transport::{
     counters::{LABEL_MAX, type_id},
 };
 
-/// Attempts of one send.
+/// The maximum number of offers per send.
 const ATTEMPTS: usize = 3;
 
-/// A response publication, while it is added and after. Nothing waits for it: who has something to say asks each turn.
+/// A client's response publication and session counter. Both are added asynchronously, so a caller
+/// with something to send polls once per duty cycle.
 #[derive(Debug, Default)]
 pub(super) struct Egress {
     way: Way,
@@ -18,48 +19,50 @@ pub(super) struct Egress {
 
 #[derive(Debug, Default)]
 enum Way {
-    /// Not asked for, given up, or refused.
+    /// The publication was never requested, or was closed or refused.
     #[default]
     None,
-    /// To be asked for: the client's queue was full, or the driver was still closing something.
+    /// The publication has yet to be requested, or must be requested again after a temporary error.
     Ask,
     Adding(Pending<Publication>),
     Open(Box<Publication>),
 }
 
-/// Counter 241: which clients there are. It is for people to look at: a session does without it when it can't be had.
+/// The session counter (type id 241), which shows operators the connected clients. A session works
+/// without it if it cannot be added.
 #[derive(Debug, Default)]
 enum SessionCounter {
     #[default]
     None,
     Adding(Pending<Counter>),
-    /// It is there as long as its handle.
+    /// The counter exists until this handle is dropped.
     Added(#[expect(dead_code, reason = "held for its drop")] Counter),
 }
 
-/// Where a response leads.
+/// The channel and stream on which a client receives responses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Response {
     pub(super) channel: Box<str>,
     pub(super) stream_id: i32,
 }
 
-/// How far a way is.
+/// The connection state of a response publication.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Progress {
-    /// There is no publication yet.
+    /// The publication has not been added yet.
     Awaited,
-    /// There is one, as of this call.
+    /// The publication was added during this poll.
     Added,
-    /// There is one that the client does not listen to.
+    /// The publication exists, but the client is not connected to it.
     NotConnected,
     Connected,
-    /// There is none, and none is coming.
+    /// There is no publication, and none is being added.
     Absent,
 }
 
 impl Egress {
-    /// Begins to make the way.
+    /// Creates the egress of a session and requests its counter. The first poll requests the
+    /// publication.
     pub(super) fn connect(aeron: &Aeron, cluster_id: i32, (id, info): (i64, &str)) -> Self {
         let mut key = [0; 12];
         let (first, second) = key.split_at_mut(4);
@@ -76,7 +79,7 @@ impl Egress {
         }
     }
 
-    /// The way for a single answer, to a client that gets no session and no counter.
+    /// Creates an egress without a counter, for a single response to a client that gets no session.
     pub(super) fn for_one_answer() -> Self {
         Self {
             way: Way::Ask,
@@ -84,10 +87,10 @@ impl Egress {
         }
     }
 
-    /// One step further.
+    /// Advances adding the publication and the counter, and returns the connection state.
     ///
     /// # Errors
-    /// Why there will be no publication; said once.
+    /// Returns the reason why the publication cannot be added. Later polls return `Absent`.
     pub(super) fn poll(
         &mut self,
         aeron: &Aeron,
@@ -121,12 +124,12 @@ impl Egress {
         })
     }
 
-    /// Whether there is no publication, and none is coming.
+    /// Returns whether there is no publication and none is being added.
     pub(super) fn is_absent(&self) -> bool {
         matches!(self.way, Way::None)
     }
 
-    /// Whether a first message can be sent at once.
+    /// Returns whether the publication's flow control window is open.
     pub(super) fn has_window(&self) -> bool {
         match &self.way {
             Way::Open(publication) => publication
@@ -136,12 +139,12 @@ impl Egress {
         }
     }
 
-    /// Sends a message; whether it went.
+    /// Sends a message, and returns whether the publication accepted it.
     pub(super) fn send(&self, message: &impl Message) -> bool {
         self.send_bytes(&message.to_vec())
     }
 
-    /// The same of a message that is made.
+    /// Sends an encoded message, and returns whether the publication accepted it.
     pub(super) fn send_bytes(&self, message: &[u8]) -> bool {
         let Way::Open(publication) = &self.way else {
             return false;
@@ -152,7 +155,7 @@ impl Egress {
         (0..ATTEMPTS).any(|_| publication.offer(message).is_ok())
     }
 
-    /// Takes the way down.
+    /// Closes the publication and the counter.
     pub(super) fn disconnect(&mut self) {
         *self = Self::default();
     }
@@ -176,7 +179,7 @@ impl Egress {
     }
 }
 
-/// `cluster-session: <info> - clusterId=<id>`; a client's overlong words are cut.
+/// Returns the counter label `cluster-session: <info> - clusterId=<id>`, truncating `info` to fit.
 fn label(info: &str, cluster_id: i32) -> String {
     let (before, after) = ("cluster-session: ", format!(" - clusterId={cluster_id}"));
     let room = LABEL_MAX.saturating_sub(before.len() + after.len());

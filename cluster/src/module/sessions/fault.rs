@@ -10,66 +10,68 @@ use taranis_transport::{
 use super::log_publisher::NotAppended;
 use crate::codecs::EventCode;
 
-/// Something to be recorded and counted. The session it is of is dropped or goes on, as each says.
+/// A session error to be logged and counted. Each variant describes its effect on the session.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum SessionFault {
-    /// A client sent what is no message of the ingress stream; it was skipped.
+    /// A client sent a malformed ingress message, which was skipped.
     #[error("ingress message: {0}")]
     Ingress(Malformed),
-    /// A connect request names a channel that can't be one; it was dropped.
+    /// A request with an invalid response channel was dropped.
     #[error("response channel: {0}")]
     ResponseChannel(UriError),
-    /// A response publication can't be had; a request is dropped, an open session stays without it.
+    /// A response publication could not be added. A connect request is dropped; an open session
+    /// continues without the publication.
     #[error("response publication of clusterSessionId={id}: {source}")]
     Response {
-        /// The session.
+        /// The cluster session id.
         id: i64,
-        /// Why.
+        /// The underlying error.
         source: ClientError,
     },
-    /// A client was refused.
+    /// A connect request was rejected.
     #[error("{code:?} {detail}, clusterMemberId={member_id}, id={id}")]
     Rejected {
-        /// What it is told.
+        /// The event code sent to the client.
         code: EventCode,
-        /// Why.
+        /// The reason sent to the client.
         detail: String,
-        /// This member.
+        /// The id of this member.
         member_id: i32,
-        /// The session it asked for.
+        /// The id that the session would have had.
         id: i64,
     },
-    /// A client's principal is too long for the log; it gets no session.
+    /// A client's principal is too long for the log, so the client gets no session.
     #[error("principal of clusterSessionId={id}: {length} bytes; allowed are {PRINCIPAL_MAX}")]
     Principal {
-        /// The session it asked for.
+        /// The id that the session would have had.
         id: i64,
-        /// Of the principal.
+        /// The length of the principal in bytes.
         length: usize,
     },
-    /// Clients ask faster than they listen to what they are told. Said once, until one is told again.
+    /// Too many redirects and rejections are pending, so requests are being dropped. Reported once,
+    /// until there is room for a response again.
     #[error("too many requests for sessions: some are not answered")]
     Flood,
-    /// The log can never take a client's message; it was dropped, and the client was told.
+    /// A client's message is too long for the log. It was dropped, and the client was notified.
     #[error("message of clusterSessionId={id}: {refused}")]
     Message {
-        /// The session.
+        /// The cluster session id.
         id: i64,
-        /// Why.
+        /// The error from the log publication.
         refused: Refused,
     },
-    /// The log's stream is at its end: the leadership must end.
+    /// The log publication has failed permanently, so this member must stop leading.
     #[error(transparent)]
     Log(NotAppended),
-    /// A publication other than the client's has named a session. Everything that it sends for that
-    /// session is dropped, and this is reported once per session.
+    /// A publication other than the client's has used a session's id. Everything that it sends for
+    /// that session is dropped, and this is reported once per session.
     #[error(
         "a message from {sender} was dropped: clusterSessionId={id} belongs to another \
          ingress publication"
     )]
     Foreign {
-        /// The session.
+        /// The cluster session id.
         id: i64,
         /// The source identity of the publication.
         sender: String,
@@ -77,7 +79,7 @@ pub enum SessionFault {
 }
 
 impl SessionFault {
-    /// Whether this member can't go on as the leader with this log.
+    /// Returns whether this member must stop leading because of the error.
     pub fn ends_leadership(&self) -> bool {
         matches!(self, Self::Log(_))
     }

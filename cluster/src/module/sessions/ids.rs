@@ -18,7 +18,7 @@ use super::table::Sessions;
 /// highest id in the log, so half of the positive numbers stay free.
 const FIRST: u64 = 1 << 61;
 
-/// A key from the kernel. A simulated machine has none.
+/// A random key from the kernel, or `None` if it is unavailable, as in a simulation.
 #[derive(Clone, Copy)]
 pub(in crate::module) struct Entropy(Option<[u8; 32]>);
 
@@ -36,7 +36,8 @@ impl fmt::Debug for Entropy {
     }
 }
 
-/// A cipher stream: the ids that a client has seen tell it nothing about the others.
+/// A cryptographic generator of session ids and tokens, so that the ids a client has seen reveal
+/// nothing about others.
 #[derive(Debug)]
 pub(super) struct SecretIds(Box<ChaCha20Rng>);
 
@@ -53,7 +54,7 @@ impl SecretIds {
 
 impl Sessions {
     /// Enables resume tokens, and secret session ids if clients are authenticated. Without a key
-    /// from the kernel they follow from the agent's seed, so that a simulated run repeats.
+    /// from the kernel they are derived from the agent's seed, so simulated runs are reproducible.
     pub(in crate::module) fn use_secret_ids(&mut self, entropy: Entropy, seeded: &mut Rng) {
         let from_seed = || std::array::from_fn(|_| seeded.u8(..));
         let key = entropy.0.unwrap_or_else(from_seed);

@@ -5,11 +5,12 @@ use taranis_transport::{
     log::{Action, Fragment},
 };
 
-/// Fragments of one image before the others have their share.
+/// The maximum number of fragments read from one image before moving on to the next.
 const SHARE: usize = 64;
 
-/// The ingress subscription, perhaps one beside it, and their images. Each image brings whole messages, its share at a time; which one comes first changes
-/// with every poll.
+/// The ingress subscription, an optional second subscription, and their images.
+///
+/// Images are polled round-robin for whole messages, starting with a different image each time.
 #[derive(Debug)]
 pub struct Ingress {
     subscription: Subscription,
@@ -18,7 +19,7 @@ pub struct Ingress {
     first: usize,
 }
 
-/// A second subscription.
+/// The state of the optional second ingress subscription.
 #[derive(Debug)]
 enum Beside {
     None,
@@ -34,7 +35,7 @@ struct Source {
 }
 
 impl Ingress {
-    /// Reads a subscription; make it anew for every term.
+    /// Wraps an ingress subscription. Create a new `Ingress` for every leadership term.
     pub fn new(mut subscription: Subscription) -> Self {
         subscription.track_images();
         Self {
@@ -45,15 +46,15 @@ impl Ingress {
         }
     }
 
-    /// The subscription, for its addresses.
+    /// Returns the main subscription, for example to read its addresses.
     pub fn subscription(&self) -> &Subscription {
         &self.subscription
     }
 
-    /// Reads another subscription, too, which `add` asks for; to be called until it is there.
+    /// Adds a second subscription, which `add` requests. Call it repeatedly until that is ready.
     ///
     /// # Errors
-    /// The driver refuses it. It is not asked again.
+    /// Fails if the driver refuses the subscription, which is then not requested again.
     pub(in crate::module) fn hear_beside(
         &mut self,
         add: impl FnOnce() -> Result<Pending<Subscription>, ClientError>,
@@ -72,7 +73,8 @@ impl Ingress {
         Ok(())
     }
 
-    /// Takes up images that came; tells of those that went, before anything of a later image is read.
+    /// Adopts new images, and passes the correlation id of each unavailable image to `gone` before
+    /// any later image is read.
     pub(super) fn track(&mut self, mut gone: impl FnMut(i64)) {
         track(&mut self.subscription, &mut self.sources, &mut gone);
         if let Beside::There(subscription) = &mut self.beside {
@@ -80,8 +82,8 @@ impl Ingress {
         }
     }
 
-    /// Gives whole messages to the handler, of at most `limit` fragments; returns how many it took. Many clients get on alike: each
-    /// has its share before one that floods the stream has its next.
+    /// Passes whole messages to `handler`, reading at most `limit` fragments, and returns the
+    /// number read. Images are polled round-robin, so a flooding client cannot starve the others.
     pub(super) fn poll(
         &mut self,
         limit: usize,
@@ -103,7 +105,7 @@ impl Ingress {
                     taken += image.controlled_poll(share, |fragment| handler(info, fragment));
                 }
             }
-            // One that has nothing, or whose message has no room in the log, has brought nothing since.
+            // Stop after a round in which every image was empty or back-pressured by the log.
             if taken == before || taken == limit {
                 return taken;
             }

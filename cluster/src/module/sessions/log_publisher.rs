@@ -12,16 +12,17 @@ use crate::codecs::{
     },
 };
 
-/// Attempts of one append: the first may only find that the term of the stream has to be rotated.
+/// The maximum number of attempts per append. The first may only rotate the term buffer.
 const ATTEMPTS: usize = 3;
 
-/// Writes the log of one leadership term.
+/// The leader's writer of the log for one leadership term.
 ///
-/// The first thing in it is its [`NewLeadershipTermEvent`], which the election asks for when the leader's gate is open; until
-/// then every other append is refused, so that nothing gets above the floor before (09 §19.4 G).
+/// The first event is the term's [`NewLeadershipTermEvent`], which the election appends once the
+/// leader is allowed to write. Every other append is refused until then, so that nothing precedes
+/// it in the term (09 §19.4 G).
 ///
-/// Appends take an event whole or not at all and return the position behind it; they allocate nothing, but for
-/// [`Self::append_session_open`].
+/// An append writes a whole event or nothing, and returns the log position after the event. Only
+/// [`Self::append_session_open`] allocates.
 #[derive(Debug)]
 pub struct LogPublisher {
     publication: ExclusivePublication,
@@ -29,11 +30,11 @@ pub struct LogPublisher {
     has_begun: bool,
 }
 
-/// Why an event is not in the log.
+/// The reason why an event was not appended to the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum NotAppended {
-    /// The stream does not take it.
+    /// The log publication refused the event.
     #[error("log publication: {0}")]
     Refused(#[from] Refused),
     /// The term's first event is not in the log yet.
@@ -41,19 +42,20 @@ pub enum NotAppended {
         "leadershipTermId={leadership_term_id} has not begun: nothing is appended before its NewLeadershipTermEvent"
     )]
     NotBegun {
-        /// The term.
+        /// The leadership term id.
         leadership_term_id: i64,
     },
     /// The term's first event is in the log already.
     #[error("leadershipTermId={leadership_term_id} has begun: it has one NewLeadershipTermEvent")]
     HasBegun {
-        /// The term.
+        /// The leadership term id.
         leadership_term_id: i64,
     },
 }
 
 impl NotAppended {
-    /// Whether the same append may succeed later. A stream that was closed or is used up ends the leadership.
+    /// Returns whether the same append may succeed later. A publication that is closed or has
+    /// reached its maximum position ends the leadership.
     pub fn is_temporary(self) -> bool {
         match self {
             Self::Refused(refused) => refused.is_temporary(),
@@ -63,23 +65,24 @@ impl NotAppended {
     }
 }
 
-/// What a [`NewLeadershipTermEvent`] says, besides what the publication knows.
+/// The fields of a [`NewLeadershipTermEvent`] that the publisher cannot supply itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TermBeginning {
-    /// Cluster time.
+    /// The cluster time at which the term begins.
     pub timestamp: i64,
-    /// Base of the term: the position of the election.
+    /// The log position at which the term begins, as decided by the election.
     pub term_base_log_position: i64,
-    /// This member.
+    /// The id of this member, the leader.
     pub leader_member_id: i32,
-    /// Unit of the cluster's time.
+    /// The unit of cluster time.
     pub time_unit: ClusterTimeUnit,
-    /// The application's version, packed.
+    /// The application's semantic version, packed into an integer.
     pub app_version: i32,
 }
 
 impl LogPublisher {
-    /// The log of a term whose publication was made at its base (09 §13.1).
+    /// Creates the publisher for a term. `publication` must start at the term's base position
+    /// (09 §13.1).
     pub fn new(publication: ExclusivePublication, leadership_term_id: i64) -> Self {
         Self {
             publication,
@@ -88,27 +91,27 @@ impl LogPublisher {
         }
     }
 
-    /// The term.
+    /// Returns the leadership term id.
     pub fn leadership_term_id(&self) -> i64 {
         self.leadership_term_id
     }
 
-    /// Whether the term's first event was appended.
+    /// Returns whether the term's first event has been appended.
     pub fn has_begun(&self) -> bool {
         self.has_begun
     }
 
-    /// Position behind everything appended.
+    /// Returns the log position after the last appended event.
     pub fn position(&self) -> i64 {
         self.publication.position()
     }
 
-    /// Session id of the stream: the `logSessionId` of the term.
+    /// Returns the publication's session id, which is the term's `logSessionId`.
     pub fn session_id(&self) -> i32 {
         self.publication.session_id()
     }
 
-    /// The stream, for destinations and its end.
+    /// Returns the log publication, for managing its destinations and ending it.
     pub fn publication(&mut self) -> &mut ExclusivePublication {
         &mut self.publication
     }
@@ -116,7 +119,7 @@ impl LogPublisher {
     /// Appends the term's first event.
     ///
     /// # Errors
-    /// [`NotAppended`]; [`NotAppended::is_temporary`] says whether to try again.
+    /// Returns [`NotAppended`]. Use [`NotAppended::is_temporary`] to decide whether to retry.
     pub fn begin_term(&mut self, beginning: &TermBeginning) -> Result<i64, NotAppended> {
         let leadership_term_id = self.leadership_term_id;
         if self.has_begun {
@@ -137,11 +140,12 @@ impl LogPublisher {
         Ok(position)
     }
 
-    /// Appends a message of a client, or of a service under its negative id (09 §9.1). Its bytes are copied once: into the
-    /// log.
+    /// Appends a client message, or a service message under its negative id (09 §9.1). The payload
+    /// is copied once, directly into the log buffer.
     ///
     /// # Errors
-    /// As [`Self::begin_term`]; [`Refused::MessageTooLong`] when no log of these terms ever takes it.
+    /// As for [`Self::begin_term`]. [`Refused::MessageTooLong`] means that the message exceeds the
+    /// log's maximum message length.
     #[inline]
     pub fn append_message(
         &mut self,
@@ -160,10 +164,10 @@ impl LogPublisher {
         self.offer(&[&header, payload])
     }
 
-    /// Appends that a session was opened. The event's term is this log's, whatever it says.
+    /// Appends a session open event, replacing its leadership term id with this publisher's.
     ///
     /// # Errors
-    /// As [`Self::append_message`].
+    /// As for [`Self::append_message`].
     pub fn append_session_open(
         &mut self,
         event: &SessionOpenEvent<'_>,
@@ -175,10 +179,10 @@ impl LogPublisher {
         self.offer(&[&event.to_vec()])
     }
 
-    /// Appends that a session was closed.
+    /// Appends a session close event.
     ///
     /// # Errors
-    /// As [`Self::begin_term`].
+    /// As for [`Self::begin_term`].
     pub fn append_session_close(
         &mut self,
         cluster_session_id: i64,
@@ -195,10 +199,10 @@ impl LogPublisher {
         })
     }
 
-    /// Appends that a timer has fired.
+    /// Appends the event for an expired timer.
     ///
     /// # Errors
-    /// As [`Self::begin_term`].
+    /// As for [`Self::begin_term`].
     pub fn append_timer(
         &mut self,
         correlation_id: i64,
@@ -213,10 +217,11 @@ impl LogPublisher {
         })
     }
 
-    /// Appends what all nodes do at the position that it returns, which is also in the event. `flags` is 0 for all nodes.
+    /// Appends a cluster action, such as a snapshot. Nodes perform it at the returned position,
+    /// which the event also contains. A `flags` value of 0 addresses all nodes.
     ///
     /// # Errors
-    /// As [`Self::begin_term`].
+    /// As for [`Self::begin_term`].
     pub fn append_cluster_action(
         &mut self,
         timestamp: i64,
@@ -256,8 +261,9 @@ impl LogPublisher {
         Err(last.into())
     }
 
-    /// Appends an event of one frame, which is told the position behind it: known only once its room is claimed, because a
-    /// refused claim may have moved on to the next term of the stream.
+    /// Appends a single-frame event, which `event` builds from the log position after it. That
+    /// position is known only after the claim succeeds, because a failed claim may rotate the term
+    /// buffer.
     fn claim<M: Message>(&mut self, event: impl Fn(i64) -> M) -> Result<i64, NotAppended> {
         let length = event(0).encoded_len();
         let mut last = Refused::BackPressured;

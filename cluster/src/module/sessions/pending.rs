@@ -7,7 +7,7 @@ use super::{
 };
 use crate::codecs::EventCode;
 
-/// A connect request on the leader, up to its open event.
+/// A connect request on the leader whose open event has not been appended yet.
 #[derive(Debug)]
 pub(super) struct Connecting {
     pub(super) id: i64,
@@ -16,28 +16,29 @@ pub(super) struct Connecting {
     pub(super) egress: Egress,
     pub(super) ingress_image: Option<i64>,
     pub(super) standing: Standing,
-    /// Its egress has been connected. If it no longer is, the client has given up.
+    /// Whether the egress has ever been connected. If it disconnects, the client has given up.
     pub(super) has_listened: bool,
-    /// Monotonic time since when its client is to listen; none while there is no publication, for which it can't be blamed.
+    /// The monotonic time from which the client's timeout runs. `None` until the response
+    /// publication is added, since that delay is not the client's.
     pub(super) since_ns: Option<i64>,
 }
 
-/// An answer that waits for its client to listen.
+/// A redirect or rejection that is waiting for its response publication to connect.
 #[derive(Debug)]
 pub(super) struct Answer {
-    /// Id that the session would have had; -1 on a follower.
+    /// The id that the session would have had, or -1 on a follower.
     pub(super) id: i64,
     pub(super) correlation_id: i64,
     pub(super) response: Response,
     pub(super) egress: Egress,
-    /// By which it was asked for.
+    /// The correlation id of the ingress image on which the request arrived.
     pub(super) ingress_image: i64,
     pub(super) code: EventCode,
     pub(super) detail: String,
     pub(super) since_ns: Option<i64>,
 }
 
-/// Whether `timeout_ns` have passed since then.
+/// Returns whether more than `timeout_ns` has passed since `since_ns`, if that is set.
 pub(super) fn is_over(since_ns: Option<i64>, now_ns: i64, timeout_ns: i64) -> bool {
     since_ns.is_some_and(|since| now_ns.saturating_sub(since) > timeout_ns)
 }

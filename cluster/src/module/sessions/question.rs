@@ -11,11 +11,11 @@ use crate::{
     recording_log::layout::{ENDPOINT_LENGTH_MAX, Entry, Kind, NO_SERVICE},
 };
 
-/// Somebody asks.
+/// A request from a backup or standby node.
 #[derive(Clone, Debug)]
 pub(in crate::module) struct Question {
     pub(in crate::module) correlation_id: i64,
-    /// Of the protocol.
+    /// The sender's protocol version.
     pub(super) version: i32,
     pub(in crate::module) wish: Wish,
     pub(in crate::module) response_channel: String,
@@ -23,19 +23,19 @@ pub(in crate::module) struct Question {
     pub(super) encoded_credentials: Vec<u8>,
 }
 
-/// What for.
+/// The kind of request that a backup or standby node has sent.
 #[derive(Clone, Debug)]
 pub(in crate::module) enum Wish {
-    /// What there is to copy; later snapshots are not wanted.
+    /// A query for the log and snapshot to copy, ignoring snapshots after position `up_to`.
     Backup { up_to: i64 },
-    /// A sign of life.
+    /// A heartbeat request.
     Heartbeat,
-    /// That the parts of a snapshot in its archive are noted; or why they can't be.
+    /// A standby snapshot notification: the entries for the recording log, or why they are invalid.
     StandbySnapshot(Result<Vec<Entry>, String>),
 }
 
 impl Wish {
-    /// The template by which it is authorised, and Aeron's name of it.
+    /// Returns the SBE template id used to authorise the request, and Aeron's name for it.
     pub(super) const fn action(&self) -> (u16, &'static str) {
         match self {
             Self::Backup { .. } => (BackupQuery::TEMPLATE_ID, "BackupQuery"),
@@ -94,7 +94,8 @@ impl From<StandbySnapshot<'_>> for Question {
     }
 }
 
-/// Nothing gets into `recording.log` for which the next start would refuse that file.
+/// Validates one part of a standby snapshot and converts it to an entry. An invalid entry would
+/// make the next start reject `recording.log`.
 fn entry_of(part: &StandbySnapshotEntry<'_>) -> Result<Entry, String> {
     for (field, value, least) in [
         ("recordingId", part.recording_id, 0),

@@ -21,16 +21,17 @@ use crate::codecs::{
 };
 use crate::dropped;
 
-/// Redirects and refusals that may wait for one client to listen.
+/// The maximum number of pending redirects and rejections per ingress image.
 const ANSWERS_OF_CLIENT: usize = 16;
-/// For all of them.
+/// The maximum number of pending redirects and rejections in total.
 const ANSWERS_MAX: usize = 256;
 
 impl Sessions {
-    /// Takes what clients have sent, of at most the limit's fragments; returns the work done.
+    /// Polls client messages, up to `ingress_fragment_limit` fragments, and returns the work count.
     ///
-    /// Nothing is read while the leader's log has not begun: it may answer nothing before. A message that the log does not
-    /// take now stays in its image and comes again.
+    /// A leader reads nothing until it has appended its term's first event, because it may not
+    /// respond before then. A message that the log back-pressures stays in its image and is read
+    /// again.
     pub fn poll_ingress(
         &mut self,
         ingress: &mut Ingress,
@@ -53,7 +54,8 @@ impl Sessions {
         })
     }
 
-    /// A client's bytes may be lost with its image: its session ends, so that no gap is ever delivered.
+    /// Closes the sessions of an unavailable image. Messages may have been lost with the image, and
+    /// services must never see a gap.
     fn on_unavailable_image(&mut self, image: i64) {
         self.by_id.for_each_mut(|_, session| {
             if session.is_open() && session.ingress_image == Some(image) {
@@ -62,7 +64,7 @@ impl Sessions {
         });
     }
 
-    /// A client that has closed its ingress publication has given up connecting.
+    /// Drops the pending requests of a client that has closed its ingress publication.
     fn forget_requests_of(&mut self, image: i64) {
         self.answers.retain(|answer| answer.ingress_image != image);
         let is_its = |request: &Connecting| request.ingress_image == Some(image);
@@ -133,7 +135,8 @@ impl Sessions {
                     session.on_token(&message, image.correlation_id());
                 }
             }
-            // Of another term, or not for a follower; and what a newer client may say.
+            // Ignore messages for another term, leader-only messages on a follower, and unknown
+            // messages from newer clients.
             (
                 IngressMessage::SessionMessage(_)
                 | IngressMessage::SessionKeepAlive(_)
@@ -168,8 +171,8 @@ impl Sessions {
                 session.time_of_last_activity = time.timestamp;
                 Action::Continue
             }
-            // The log never takes it, so it is dropped, but only once its client has been told. The
-            // session of a client that does not listen times out meanwhile.
+            // The message can never fit, so it is dropped, but only once the client has been
+            // notified. If the client is not connected, its session times out meanwhile.
             Err(NotAppended::Refused(refused @ Refused::MessageTooLong { max, .. })) => {
                 if !self.tell_too_long(id, message.payload.len(), max) {
                     return Action::Abort;
@@ -188,8 +191,8 @@ impl Sessions {
         }
     }
 
-    /// Tells a client that its message is dropped, and returns whether the event was sent. `max` is
-    /// the limit of the log, which counts the session header too.
+    /// Notifies a client that its message is dropped, and returns whether the event was sent. `max`
+    /// is the log's limit, which includes the session header.
     #[cold]
     fn tell_too_long(&self, id: i64, length: usize, max: usize) -> bool {
         let max = max.saturating_sub(SessionMessageHeader::LENGTH);
@@ -259,8 +262,11 @@ impl Sessions {
         });
     }
 
-    /// Each answer has a publication until its client listens, or for a session's time-out. One client has a few, so that others get theirs; who asks for
-    /// more gets none, and whoever missed one asks again.
+    /// Returns whether another redirect or rejection may be queued for this image.
+    ///
+    /// Each one holds a publication until the client connects or the session timeout expires. The
+    /// limit per image stops one client from starving others. A client that gets no response
+    /// retries.
     pub(super) fn has_room_for_answer(&mut self, ingress_image: i64) -> bool {
         let answers = self.answers.iter();
         let of_client = answers.filter(|answer| answer.ingress_image == ingress_image);
@@ -272,7 +278,8 @@ impl Sessions {
         has_room
     }
 
-    /// Why a client gets no session, if it gets none.
+    /// Returns the event code and detail with which to reject a connect request, if it must be
+    /// rejected.
     fn refusal(&self, version: i32) -> Option<(EventCode, String)> {
         if let Some(detail) = fault_of_version(version) {
             return Some((EventCode::Error, detail));
@@ -289,14 +296,14 @@ impl Sessions {
     }
 }
 
-/// What a session's counter says of its client.
+/// Returns the description of a client for the label of its session counter.
 fn session_info(client_info: &str, image: &ImageInfo) -> String {
     let (source, session) = (image.source_identity(), image.session_id());
     let separator = if client_info.is_empty() { "" } else { " " };
     format!("{client_info}{separator}sourceIdentity={source} sessionId={session}")
 }
 
-/// Why nobody of that version is served, if so.
+/// Returns an error message if the major protocol version differs from this member's.
 pub(super) fn fault_of_version(version: i32) -> Option<String> {
     (version >> 16 != PROTOCOL_VERSION >> 16).then(|| {
         let (version, own) = (dotted(version), dotted(PROTOCOL_VERSION));
@@ -304,7 +311,7 @@ pub(super) fn fault_of_version(version: i32) -> Option<String> {
     })
 }
 
-/// A version as people write it.
+/// Formats a packed version as `major.minor.patch`.
 fn dotted(version: i32) -> String {
     let part = |shift: i32| (version >> shift) & 0xFF;
     format!("{}.{}.{}", part(16), part(8), part(0))

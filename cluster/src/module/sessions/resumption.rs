@@ -9,7 +9,7 @@ use super::session::ClusterSession;
 use crate::codecs::resumption::ResumeToken;
 
 impl ClusterSession {
-    /// Whether a publication gets this session just by naming it.
+    /// Returns whether the first publication to use this session's id becomes its owner.
     pub(super) const fn is_claimable(&self) -> bool {
         self.ingress_image.is_none() && self.resume_token.is_none() && !self.untold.new_leader
     }
@@ -24,8 +24,8 @@ impl ClusterSession {
             })
     }
 
-    /// Binds the session to `image` if that has returned the token. The client repeats the token
-    /// until it has the acknowledgement.
+    /// Binds the session to `image` if the message carries the right token. The client repeats the
+    /// token until it receives the acknowledgement.
     pub(super) fn on_token(&mut self, message: &ResumeToken, image: i64) {
         let is_right = message.token.is_some() && message.token == self.resume_token;
         if !is_right || *self.ingress_image.get_or_insert(image) != image {

@@ -5,32 +5,34 @@ use taranis_transport::{client::Aeron, log::Header};
 use super::egress::{Egress, Response};
 use crate::codecs::{CloseReason, log::SessionOpenEvent};
 
-/// A session that the log has opened, or that this leader has appended to be.
+/// A client session whose open event is in the log. On the leader, that event may be uncommitted.
 #[derive(Debug)]
 pub struct ClusterSession {
     pub(super) id: i64,
     pub(super) correlation_id: i64,
     pub(super) response: Response,
-    /// As whom its client was authenticated; empty where that was in a snapshot, which has no word of it.
+    /// The client's authenticated principal. Empty if the session was loaded from a snapshot, which
+    /// does not store it.
     pub(super) encoded_principal: Box<[u8]>,
     pub(super) opened_log_position: i64,
-    /// Cluster time of the last event of it in the log.
+    /// The cluster time of the session's last event in the log.
     pub(super) time_of_last_activity: i64,
-    /// Monotonic time at which its client was last heard.
+    /// The monotonic time at which a message was last received from the client.
     pub(super) heard_ns: i64,
     pub(super) state: SessionState,
     pub(super) untold: Untold,
     pub(super) egress: Egress,
-    /// Correlation id of the ingress image its client speaks through.
+    /// The correlation id of the ingress image that the session is bound to.
     pub(super) ingress_image: Option<i64>,
-    /// The secret that its client has to return to this leader.
+    /// The secret that the client must return to this leader to resume the session.
     pub(super) resume_token: Option<i64>,
-    /// Another image has named this session, and that has been reported.
+    /// Whether use of this session's id by another image has been reported.
     pub(super) has_foreign_sender: bool,
     pub(super) taken: Taken,
 }
 
-/// The place in a client's ingress stream behind the last that this leader has taken of it; position 0 while that is nothing.
+/// The position in a client's ingress stream after the last message that this leader accepted, or 0
+/// if it has accepted none.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Taken {
     pub(super) session_id: i32,
@@ -47,26 +49,26 @@ impl From<&Header> for Taken {
     }
 }
 
-/// Where a session stands.
+/// The state of a client session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SessionState {
-    /// Its client may send.
+    /// The client may send messages.
     Open,
-    /// Its end is decided, and is to be appended to the log by whoever leads.
+    /// The session is closing, and the leader has yet to append its close event.
     Closing(CloseReason),
 }
 
-/// What the client of an open session has not been told yet.
+/// The events that have yet to be sent to the client of an open session.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Untold {
-    /// That it is open.
+    /// The `OK` event, which confirms that the session is open.
     pub(super) open: bool,
-    /// That there is a new leader; told after the other.
+    /// The `NewLeaderEvent`, which is sent after the `OK` event.
     pub(super) new_leader: bool,
 }
 
 impl ClusterSession {
-    /// The session of an open event that ends at `position`.
+    /// Creates a session from its open event, which ends at log position `position`.
     pub(super) fn opened(event: &SessionOpenEvent<'_>, position: i64) -> Self {
         Self {
             id: event.cluster_session_id,
@@ -92,65 +94,67 @@ impl ClusterSession {
         }
     }
 
-    /// Its id in the cluster.
+    /// Returns the cluster session id.
     pub fn id(&self) -> i64 {
         self.id
     }
 
-    /// Id of the request that it answers.
+    /// Returns the correlation id of the request that opened the session.
     pub fn correlation_id(&self) -> i64 {
         self.correlation_id
     }
 
-    /// Channel of its answers.
+    /// Returns the channel on which the client receives responses.
     pub fn response_channel(&self) -> &str {
         &self.response.channel
     }
 
-    /// Stream of its answers.
+    /// Returns the stream id on which the client receives responses.
     pub fn response_stream_id(&self) -> i32 {
         self.response.stream_id
     }
 
-    /// Whom its client was authenticated as; empty without authentication, and after a start from a snapshot.
+    /// Returns the client's authenticated principal. It is empty without authentication, and for a
+    /// session loaded from a snapshot.
     pub fn encoded_principal(&self) -> &[u8] {
         &self.encoded_principal
     }
 
-    /// Position behind its open event.
+    /// Returns the log position after the session's open event.
     pub fn opened_log_position(&self) -> i64 {
         self.opened_log_position
     }
 
-    /// Cluster time of its last event in the log.
+    /// Returns the cluster time of the session's last event in the log.
     pub fn time_of_last_activity(&self) -> i64 {
         self.time_of_last_activity
     }
 
-    /// Where it stands.
+    /// Returns whether the session is open or closing, and why.
     pub fn state(&self) -> SessionState {
         self.state
     }
 
-    /// Whether its client may send.
+    /// Returns whether the client may send messages.
     pub fn is_open(&self) -> bool {
         self.state == SessionState::Open
     }
 
-    /// Begins to make the way to its client, unless there is one.
+    /// Starts connecting the egress, unless it already exists.
     pub(super) fn connect(&mut self, aeron: &Aeron, cluster_id: i32) {
         if self.egress.is_absent() {
             self.egress = Egress::connect(aeron, cluster_id, (self.id, &self.response.channel));
         }
     }
 
-    /// Decides its end. What its client was still to be told of its life is not told any more.
+    /// Marks the session as closing, and discards its unsent events.
     pub(super) fn close(&mut self, reason: CloseReason) {
         self.state = SessionState::Closing(reason);
         self.untold = Untold::default();
     }
 
-    /// That its client is silent was this member's finding alone, perhaps because nobody reached it. The next leader finds out for itself.
+    /// Reopens a session that is closing because of a timeout. This member may have been the one
+    /// cut off, so the next leader decides for itself.
     pub(super) fn take_back_timeout(&mut self) {
         if self.state == SessionState::Closing(CloseReason::Timeout) {
             self.state = SessionState::Open;

@@ -4,26 +4,26 @@ use taranis_transport::uri::{ChannelUri, UriError};
 
 const IPC: &str = "aeron:ipc";
 
-/// Settings of the sessions of one member; the names are those of the consensus module's (08 §8.1).
+/// A member's session settings, named as in the consensus module's settings (08 §8.1).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SessionSettings {
-    /// Id of the cluster, for the sessions' counters.
+    /// The cluster id, used in the session counters.
     pub cluster_id: i32,
-    /// This member.
+    /// The id of this member.
     pub member_id: i32,
-    /// `id=host:port` of all members, joined by commas (08 §3.5).
+    /// The ingress endpoints of all members, as a comma-separated list of `id=host:port` (08 §3.5).
     pub ingress_endpoints: String,
-    /// What is put onto every response channel; none when empty.
+    /// A channel whose parameters override those of every response channel. Unused if empty.
     pub egress_channel: String,
     /// Whether clients on this machine may use IPC.
     pub ingress_ipc_allowed: bool,
-    /// How many sessions there may be, opening and open.
+    /// The maximum number of sessions, including those that are still connecting.
     pub max_concurrent_sessions: usize,
-    /// For how long a client may be silent.
+    /// The time without a message from a client after which its session is closed.
     pub session_timeout_ns: i64,
-    /// Told to clients.
+    /// The leader heartbeat timeout, which is sent to clients in session events.
     pub leader_heartbeat_timeout_ns: i64,
-    /// Fragments taken in one turn from each ingress subscription.
+    /// The maximum number of ingress fragments read per duty cycle.
     pub ingress_fragment_limit: usize,
 }
 
@@ -44,7 +44,8 @@ impl Default for SessionSettings {
 }
 
 impl SessionSettings {
-    /// The response channel that is used for the one a client gave (08 §3.3).
+    /// Returns the response channel to use, after applying `egress_channel` to the one that a
+    /// client sent (08 §3.3).
     pub(super) fn refine(&self, received: &str) -> Result<String, UriError> {
         if self.egress_channel.is_empty() {
             return Ok(received.to_owned());

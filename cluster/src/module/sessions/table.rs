@@ -31,78 +31,87 @@ use crate::{
     quorum::Committed,
 };
 
-/// Faults kept until they are taken; more of them are dropped.
+/// The version of the client protocol, 0.3.0 (08 §1.3).
+pub(super) const PROTOCOL_VERSION: i32 = 3 << 8;
+/// The maximum number of errors queued for reporting. Further errors are dropped.
 const FAULTS_MAX: usize = 64;
 
-/// The time of a call: one reading for a whole turn.
+/// The current time, read once per duty cycle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Time {
-    /// Monotonic nanoseconds: clients' silence is measured on this, so that a step of the system clock ends no session.
+    /// Monotonic nanoseconds. Session timeouts use this clock, so that a step of the system clock
+    /// closes no session.
     pub mono_ns: i64,
-    /// Cluster time, in the cluster's unit: what goes into the log.
+    /// The cluster time, in the cluster's time unit, which is written to the log.
     pub timestamp: i64,
 }
 
-/// What this member may do with what clients send.
+/// The role in which this member handles client messages.
 #[derive(Debug)]
 pub enum SessionRole<'a> {
-    /// It leads: the log of its term.
+    /// The member is the leader, and appends to this log.
     Leader(&'a mut LogPublisher),
-    /// It follows: clients are sent on.
+    /// The member is a follower, and redirects clients to the leader.
     Follower,
 }
 
-/// Clients' sessions of one member.
+/// The client sessions of one member.
 ///
 /// # Calls
-/// * following, and replaying: `on_session_open`, `on_session_close`, `on_session_message` for what is in the log;
-/// * every turn without an election: [`Sessions::poll_ingress`] (module state ACTIVE when leading, or it waits);
-/// * every slow tick: [`Sessions::send_answers`]; leading in ACTIVE: [`Sessions::check`] too;
-/// * when the commit position moves on the leader: [`Sessions::sweep`];
-/// * a service's `CloseSession`: [`Sessions::on_service_close`];
-/// * an election begins: [`Sessions::prepare_for_election`]; it is over: [`Sessions::lead`] or [`Sessions::follow`];
-/// * recovery and snapshots: the `load_` functions, [`Sessions::snapshot`], [`Sessions::next_committed_session_id`].
+///
+/// * When following or replaying: `on_session_open`, `on_session_close` and `on_session_message`.
+/// * In each duty cycle outside elections: [`Sessions::poll_ingress`] (a leader only in ACTIVE).
+/// * On each slow tick: [`Sessions::send_answers`], and on an ACTIVE leader [`Sessions::check`].
+/// * When the leader's commit position advances: [`Sessions::sweep`].
+/// * On a service's `CloseSession`: [`Sessions::on_service_close`].
+/// * When an election begins: [`Sessions::prepare_for_election`].
+/// * When an election ends: [`Sessions::lead`] or [`Sessions::follow`].
+/// * For recovery: the `load_` functions.
+/// * For snapshots: [`Sessions::snapshot`] and [`Sessions::next_committed_session_id`].
 ///
 /// # Threading
-/// Belongs to the consensus module's agent. Nothing in it waits or reads a clock. A message on its way allocates nothing.
+///
+/// The consensus module's agent owns the table. No method blocks or reads a clock, and appending a
+/// client message does not allocate.
 #[derive(Debug)]
 pub struct Sessions {
     pub(super) settings: SessionSettings,
     pub(super) aeron: Aeron,
     pub(super) guards: AccessControl,
-    /// Of [`Time::timestamp`]; an authenticator is told milliseconds.
+    /// The unit of [`Time::timestamp`], which is converted to milliseconds for the authenticator.
     pub(in crate::module) time_unit: ClusterTimeUnit,
     pub(super) by_id: IdMap<ClusterSession>,
     pub(super) connecting: Vec<Connecting>,
     pub(super) answers: Vec<Answer>,
     pub(super) farewells: Vec<Farewell>,
-    /// From when this member expects to lead until it does so no more.
+    /// Set while this member expects to become leader through a leadership transfer.
     pub(super) ahead: Option<Ahead>,
-    /// Backup nodes that ask what there is to copy.
+    /// The pending requests from backup and standby nodes.
     pub(super) backups: Vec<AskingBackup>,
-    /// Id of the last of them, for the authenticator: below those of sessions.
+    /// The id given to the latest such request for the authenticator. These ids are negative, so
+    /// they never clash with session ids.
     pub(super) last_backup_id: i64,
-    /// Snapshots that standby nodes have told of; `None` where they are not accepted.
+    /// The snapshots announced by standby nodes, or `None` if they are not accepted.
     pub(super) notifications: Option<Vec<Notification>>,
     pub(super) uncommitted: Uncommitted,
-    /// What authorised clients want.
+    /// The pending snapshot requests from authorised clients.
     pub(super) snapshot_requests: Vec<SnapshotRequest>,
     pub(super) next_session_id: i64,
     pub(super) secret_ids: Option<SecretIds>,
     next_committed_session_id: i64,
-    /// How far the log can't be lost any more.
+    /// The commit position of the log.
     pub(super) committed: i64,
     pub(super) leadership_term_id: i64,
-    /// None before the first election is over.
+    /// The id of the leader, or `None` until an election has completed.
     leader_member_id: Option<i32>,
     pub(super) timed_out: i64,
-    /// The last request was one too many.
+    /// Whether the last request was dropped because too many responses were pending.
     pub(super) is_flooded: bool,
     faults: Vec<SessionFault>,
 }
 
 impl Sessions {
-    /// No sessions; the first will have id 1.
+    /// Creates an empty table. Session ids start at 1.
     pub fn new(settings: SessionSettings, aeron: Aeron) -> Self {
         Self {
             settings,
@@ -131,47 +140,49 @@ impl Sessions {
         }
     }
 
-    /// A session, open or closing.
+    /// Returns the open or closing session with this id.
     pub fn get(&self, id: i64) -> Option<&ClusterSession> {
         self.by_id.get(id)
     }
 
-    /// Sessions, open or closing.
+    /// Returns the number of open and closing sessions.
     pub fn len(&self) -> usize {
         self.by_id.len()
     }
 
-    /// Whether there is none.
+    /// Returns whether there are no sessions.
     pub fn is_empty(&self) -> bool {
         self.by_id.is_empty()
     }
 
-    /// Requests on their way to a session.
+    /// Returns the number of connect requests in progress.
     pub fn pending(&self) -> usize {
         self.connecting.len()
     }
 
-    /// Id of the next session.
+    /// Returns the next sequential session id.
     pub fn next_session_id(&self) -> i64 {
         self.next_session_id
     }
 
-    /// Id of the next session as far as the log is committed: what a snapshot holds.
+    /// Returns the next session id as of the commit position, which is the value that a snapshot
+    /// stores.
     pub fn next_committed_session_id(&self) -> i64 {
         self.next_committed_session_id
     }
 
-    /// Clients that were given up since this table was made: what counter 213 grows by.
+    /// Returns the number of clients that have timed out since the table was created. It feeds the
+    /// counter with type id 213.
     pub fn timed_out_clients(&self) -> i64 {
         self.timed_out
     }
 
-    /// Takes what there is to be recorded; look whether one [`SessionFault::ends_leadership`].
+    /// Drains the queued errors. The caller must check each with [`SessionFault::ends_leadership`].
     pub fn take_faults(&mut self) -> impl Iterator<Item = SessionFault> + '_ {
         self.faults.drain(..)
     }
 
-    /// The log opens a session; `position` is behind the event.
+    /// Applies a session open event from the log. `position` is the log position after the event.
     pub fn on_session_open(&mut self, event: &SessionOpenEvent<'_>, position: i64) {
         let session = ClusterSession::opened(event, position);
         let next = event.cluster_session_id.saturating_add(1);
@@ -180,19 +191,20 @@ impl Sessions {
         self.by_id.insert(event.cluster_session_id, session);
     }
 
-    /// The log closes a session. One that is not known is not missed.
+    /// Applies a session close event from the log. An unknown session is ignored.
     pub fn on_session_close(&mut self, event: &SessionCloseEvent) {
         self.by_id.remove(event.cluster_session_id);
     }
 
-    /// The log has a message of a session; a service's, of a negative id, is not for here.
+    /// Updates a session's last activity time from a message in the log. Service messages, which
+    /// have negative ids, are ignored.
     pub fn on_session_message(&mut self, header: &SessionMessageHeader) {
         if let Some(session) = self.by_id.get_mut(header.cluster_session_id) {
             session.time_of_last_activity = header.timestamp;
         }
     }
 
-    /// A snapshot has a session. One with a reason is closing.
+    /// Loads a session from a snapshot. A record with a close reason is loaded as closing.
     pub fn load_session(&mut self, record: &snapshot::ClusterSession<'_>) {
         let event = SessionOpenEvent {
             leadership_term_id: self.leadership_term_id,
@@ -211,19 +223,20 @@ impl Sessions {
         }
     }
 
-    /// A snapshot, or a bootstrap, says which id the next session has.
+    /// Sets the next session id from a snapshot or a bootstrap.
     pub fn load_next_session_id(&mut self, next_session_id: i64) {
         self.next_session_id = next_session_id;
         self.next_committed_session_id = next_session_id;
     }
 
-    /// Nobody was heard for a while, because nobody listened.
+    /// Restarts all session timeouts, after a period in which the ingress was not polled.
     pub(crate) fn refresh(&mut self, now_ns: i64) {
         self.by_id
             .for_each_mut(|_, session| session.heard_ns = now_ns);
     }
 
-    /// All sessions as a snapshot holds them, by id. That a service wants one closed is known on all members; what else is closing one only the leader knows.
+    /// Returns the snapshot records of all sessions, ordered by id. Only a close by a service is
+    /// stored, because the other close reasons are known only to the leader.
     pub fn snapshot(&self) -> impl Iterator<Item = snapshot::ClusterSession<'_>> {
         let mut sessions: Vec<&ClusterSession> = self.by_id.values().collect();
         sessions.sort_unstable_by_key(|session| session.id);
@@ -245,7 +258,7 @@ impl Sessions {
             })
     }
 
-    /// What was appended up to there can't be lost any more. Clients whose sessions were opened by that are told.
+    /// Advances the commit position, and notifies clients whose open events are now committed.
     pub fn sweep(&mut self, committed: Committed) {
         self.committed = self.committed.max(committed.position());
         let next = self.uncommitted.sweep(committed.position());
@@ -255,8 +268,11 @@ impl Sessions {
         }
     }
 
-    /// An election begins, from a position of the log: what is above it may never have been. Sessions opened there and
-    /// requests are ended; closes appended there are taken back; nobody is reached through this member any more.
+    /// Rolls back to `log_position` when an election begins, because later events may be lost.
+    ///
+    /// Sessions opened after that position and pending connect requests are closed, and closes
+    /// appended after it are undone. All egress publications are closed, unless this member expects
+    /// to lead.
     pub fn prepare_for_election(&mut self, log_position: i64) {
         let gone: Vec<i64> = (self.by_id.values())
             .filter(|session| session.opened_log_position > log_position)
@@ -290,7 +306,8 @@ impl Sessions {
         self.leader_member_id = None;
     }
 
-    /// This member leads from now on: clients are reached, and are told. Those that are gone time out, also after a start of the whole cluster.
+    /// Makes this member the leader. It connects to the clients of all open sessions and notifies
+    /// them. Clients that are gone time out, even after a restart of the whole cluster.
     pub fn lead(&mut self, leadership_term_id: i64, time: Time) {
         self.follow(leadership_term_id, self.settings.member_id);
         let (aeron, cluster_id) = (&self.aeron, self.settings.cluster_id);
@@ -306,7 +323,7 @@ impl Sessions {
                 .map(SecretIds::draw_token);
             session.taken = Taken::default();
             session.heard_ns = time.mono_ns;
-            // Aeron tells a client of which nobody here knows that it was told, first that it is open.
+            // As in Aeron, `OK` is sent first unless this member knows that the client has had it.
             session.untold = Untold {
                 new_leader: true,
                 ..session.untold
@@ -314,19 +331,19 @@ impl Sessions {
         });
     }
 
-    /// Another member leads from now on.
+    /// Records the leadership term and the leader that this member now follows.
     pub fn follow(&mut self, leadership_term_id: i64, leader_member_id: i32) {
         self.leadership_term_id = leadership_term_id;
         self.leader_member_id = Some(leader_member_id);
     }
 
-    /// Who leads, once that is known and no election is on.
+    /// Returns the id of the leader, or `None` until the current election has completed.
     pub fn leader_member_id(&self) -> Option<i32> {
         self.leader_member_id
     }
 
-    /// Returns an open session if `image` may speak for it. That is the image of its connect
-    /// request, or after an election the one that the `resumption` module has chosen.
+    /// Returns an open session if it is bound to `image`. That is the image of its connect request,
+    /// or after an election the one that the `resumption` module has chosen.
     #[inline]
     pub(super) fn session_of(&mut self, id: i64, image: &ImageInfo) -> Option<&mut ClusterSession> {
         let session = self.by_id.get_mut(id).filter(|session| session.is_open())?;
@@ -359,7 +376,8 @@ impl Sessions {
         Egress::connect(&self.aeron, self.settings.cluster_id, (id, info))
     }
 
-    /// Answers a client: leader and term are those this member knows of.
+    /// Sends a `SessionEvent` with the leader and term known to this member. Returns whether it was
+    /// sent.
     pub(super) fn send_event(
         &self,
         egress: &Egress,
@@ -384,7 +402,7 @@ impl Sessions {
         self.next_committed_session_id = committed.max(next.unwrap_or(committed));
     }
 
-    /// The bytes of an open event of a request, for whoever appends it.
+    /// Builds the open event for a connect request.
     pub(super) fn open_event<'a>(
         request: &'a Connecting,
         leadership_term_id: i64,

@@ -14,28 +14,29 @@ use crate::codecs::{
     transfer::{HandingOver, Invitation},
 };
 
-/// A last word that a client's egress had no room for.
+/// A final `HandingOver` message that could not be sent to a client, and is being retried.
 #[derive(Debug)]
 pub(super) struct Farewell {
     egress: Egress,
     response: Response,
-    /// This is sent before the last word.
+    /// An optional message to send before the `HandingOver` message.
     pending: Option<AnswersPending>,
     word: HandingOver,
     since_ns: i64,
 }
 
-/// What a member has done that expects to lead.
+/// The preparations of a member that expects to become leader.
 #[derive(Debug)]
 pub(super) struct Ahead {
-    /// Of the ingress subscription that it keeps through the election, if it has one.
+    /// The registration id of the ingress subscription kept through the election, if there is one.
     registration_id: Option<i64>,
     /// Sessions whose egress is not connected yet.
     uninvited: Vec<i64>,
 }
 
 impl Sessions {
-    /// This leader is about to hand over. A client that misses this only waits less for the last word.
+    /// Announces to clients that this leader is about to transfer leadership. A client that misses
+    /// the announcement only waits less long for the final message.
     pub(in crate::module) fn announce_transfer(&self) {
         for session in self.by_id.values().filter(|session| session.is_open()) {
             session.egress.send(&HandingOver {
@@ -45,8 +46,8 @@ impl Sessions {
         }
     }
 
-    /// This leader has handed over, and all that it took is committed. With `are_answers_pending`,
-    /// clients are told not to send an unanswered request again.
+    /// Sends each client the final `HandingOver` message, once everything this leader accepted is
+    /// committed. With `are_answers_pending`, clients are told not to resend unanswered requests.
     pub(in crate::module) fn take_leave(&mut self, time: Time, are_answers_pending: bool) {
         self.by_id.for_each_mut(|_, session| {
             let word = last_word(session, self.leadership_term_id);
@@ -67,7 +68,7 @@ impl Sessions {
         });
     }
 
-    /// Says last words again, for as long as their clients wait for them.
+    /// Retries unsent final messages until the leader heartbeat timeout, when clients stop waiting.
     pub(in crate::module) fn send_farewells(&mut self, time: Time) {
         let (aeron, patience_ns) = (&self.aeron, self.settings.leader_heartbeat_timeout_ns);
         self.farewells.retain_mut(|farewell| {
@@ -85,7 +86,8 @@ impl Sessions {
         });
     }
 
-    /// This follower expects to lead: the ways to its clients are made now, and stay through the election.
+    /// Connects the egress of all open sessions in advance, because this follower expects to lead.
+    /// The publications stay open through the election.
     pub(in crate::module) fn get_ready(&mut self, registration_id: Option<i64>) {
         let (aeron, cluster_id) = (&self.aeron, self.settings.cluster_id);
         let mut uninvited = Vec::new();
@@ -101,7 +103,8 @@ impl Sessions {
         });
     }
 
-    /// Invites the clients that can be reached by now; gives how many.
+    /// Sends an `Invitation` to each client whose egress has connected. Returns the number of
+    /// sessions that are no longer waiting for one.
     pub(in crate::module) fn invite(&mut self) -> usize {
         let Some(mut ahead) = self.ahead.take() else {
             return 0;
@@ -117,7 +120,7 @@ impl Sessions {
                     !session.egress.send(&word)
                 }),
                 Ok(Progress::Awaited | Progress::Added | Progress::NotConnected) => true,
-                // A leader asks again, and says what is wrong.
+                // The egress is retried, and any error reported, once this member leads.
                 Ok(Progress::Absent) | Err(_) => false,
             }
         });
@@ -126,7 +129,7 @@ impl Sessions {
         invited
     }
 
-    /// This leader tells a client that its invitation holds.
+    /// Confirms an earlier invitation to a client, now that this member is the leader.
     pub(super) fn confirm_invitation(&self, session: &ClusterSession) {
         if let Some(it) = self.ahead.as_ref().and_then(|ahead| ahead.registration_id) {
             let term = Some(self.leadership_term_id);
@@ -134,7 +137,8 @@ impl Sessions {
         }
     }
 
-    /// No invitation holds any more. Who does not lead takes the ways to clients down.
+    /// Ends the preparations to lead. Closes the egress publications unless this member is the
+    /// leader.
     pub(in crate::module) fn stand_down(&mut self) {
         let leads = self.leader_member_id() == Some(self.settings.member_id);
         if self.ahead.take().is_some() && !leads {

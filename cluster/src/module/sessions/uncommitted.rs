@@ -7,9 +7,9 @@ use super::session::ClusterSession;
 
 #[derive(Debug, Default)]
 pub(super) struct Uncommitted {
-    /// Sessions by the position behind their close event.
+    /// The closed sessions, each with the log position after its close event.
     closed: VecDeque<(i64, ClusterSession)>,
-    /// Next session ids by the position behind an open event.
+    /// The log position after each open event, with the next session id at that point.
     next_ids: VecDeque<(i64, i64)>,
 }
 
@@ -24,7 +24,8 @@ impl Uncommitted {
         self.next_ids.push_back((position, id.saturating_add(1)));
     }
 
-    /// Forgets what is committed; gives the next session id as of there, if it has changed.
+    /// Drops the entries committed up to `position`. Returns the next session id at that position,
+    /// if it has changed.
     pub(super) fn sweep(&mut self, position: i64) -> Option<i64> {
         while self.closed.front().is_some_and(|(at, _)| *at <= position) {
             self.closed.pop_front();
@@ -40,8 +41,11 @@ impl Uncommitted {
         next
     }
 
-    /// Sweeps, then takes back the rest: the sessions whose close is not in the log any more. One whose opening isn't either
-    /// is gone with it: Aeron brings it back, and its close would be of a session that no service knows.
+    /// Sweeps up to `position` and rolls back the rest. Returns the result of the sweep and the
+    /// sessions whose close was undone.
+    ///
+    /// A session that was also opened after `position` is dropped. Aeron restores it, and later
+    /// closes a session that no service knows.
     pub(super) fn restore(&mut self, position: i64) -> (Option<i64>, Vec<ClusterSession>) {
         let next = self.sweep(position);
         self.next_ids.clear();

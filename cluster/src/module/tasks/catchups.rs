@@ -14,7 +14,7 @@ use crate::module::{
 /// The backoff after the archive has refused or lost a replay.
 const BACKOFF: RetryBackoff = RetryBackoff::new(100_000_000, 500_000_000);
 
-/// The replays of a leader to its followers.
+/// The leader's catch-up replays, at most one per follower.
 #[derive(Debug, Default)]
 pub(in crate::module) struct Catchups(Vec<Catchup>);
 
@@ -25,12 +25,12 @@ struct Catchup {
     position: i64,
     order: Order,
     backoff: RetryBackoff,
-    /// When the follower asked. It gives up and asks again after a heartbeat timeout.
+    /// When the follower requested the replay. It requests another after a heartbeat timeout.
     asked_ns: i64,
 }
 
 impl Catchups {
-    /// Begins a replay to a member at an endpoint.
+    /// Starts a replay from `position` to a member's endpoint, replacing any earlier one.
     pub(in crate::module) fn start(
         &mut self,
         node: &Node,
@@ -51,12 +51,12 @@ impl Catchups {
         Ok(())
     }
 
-    /// Ends the replay to a member.
+    /// Stops the replay to a member.
     pub(in crate::module) fn stop(&mut self, member: i32) {
         self.0.retain(|catchup| catchup.member != member);
     }
 
-    /// Ends all of them.
+    /// Stops all catch-up replays.
     pub(in crate::module) fn stop_all(&mut self) {
         self.0.clear();
     }

@@ -10,7 +10,7 @@ use crate::{
     module::{channels, error::ModuleError, node::Node, sessions::LogPublisher},
 };
 
-/// Records the own publication, then has services join it.
+/// A task that starts recording the leader's log publication, and then has the services join it.
 #[derive(Debug)]
 pub(in crate::module) struct JoinAsLeader {
     leadership_term_id: i64,
@@ -56,7 +56,8 @@ impl JoinAsLeader {
                         max_log_position: i64::MAX,
                         session_id: node.log.session_id,
                         stream_id: node.context.log_stream_id,
-                        // Services reach clients of before, also where the whole cluster has started.
+                        // Services reconnect to existing clients, even after a full cluster
+                        // restart.
                         is_startup: false,
                         role: Role::Leader,
                         channel: channels::leader_services(channel),

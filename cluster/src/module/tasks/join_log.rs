@@ -10,7 +10,8 @@ use crate::{
     module::{error::ModuleError, log::Reading, node::Node},
 };
 
-/// Waits for the image of the leader's log; nothing of it is read before archive and services are there, too: they begin where its slowest reader is.
+/// A task that joins the image of the leader's log. The image is not read until the archive and the
+/// services have joined too, because they start at the position of its slowest subscriber.
 #[derive(Debug)]
 pub(in crate::module) struct JoinLog {
     position: i64,

@@ -6,12 +6,13 @@ use crate::{
     module::{error::ModuleError, node::Node, orders::Order},
 };
 
-/// How long services that can join it later are waited for.
+/// How long to wait for services that are able to join the log later.
 pub(super) const LATE_NS: i64 = 500_000_000;
-/// Heartbeat time-outs for which a leader waits for its first service. Another member has one, perhaps.
+/// The number of heartbeat timeouts for which a leader waits for its first service. It then steps
+/// down, since another member may have a running service.
 const ALONE_TIMEOUTS: i64 = 3;
 
-/// A log that services are to join.
+/// A request for the services to join a log stream.
 #[derive(Debug)]
 pub(super) struct JoinServices {
     pub(super) log_position: i64,
@@ -21,14 +22,15 @@ pub(super) struct JoinServices {
     pub(super) is_startup: bool,
     pub(super) role: Role,
     pub(super) channel: String,
-    /// Of a replay: it goes on for services that come late.
+    /// The archive replay that feeds the stream, if any. It is kept running for late services.
     pub(super) replay: Option<Order>,
-    /// When they were told.
+    /// When the request was sent to the services.
     pub(super) told_ns: Option<i64>,
 }
 
 impl JoinServices {
-    /// Whether the node can go on: all have joined, or those that have not will read from the archive what they miss.
+    /// Returns whether the node can proceed: all services have joined, or the late ones will read
+    /// what they miss from the archive.
     pub(super) fn poll(&mut self, node: &mut Node) -> Result<bool, ModuleError> {
         let now_ns = node.now.mono_ns;
         let Some(told_ns) = self.told_ns else {
@@ -76,7 +78,7 @@ impl JoinServices {
         true
     }
 
-    /// Whether a leader has waited for long enough, and there are others that may lead.
+    /// Returns whether a leader should stop waiting for its services and let another member lead.
     pub(super) fn is_in_vain(&self, node: &Node) -> bool {
         let timeouts_ns = node.context.leader_heartbeat_timeout.0 * ALONE_TIMEOUTS;
         let waited_ns = self.told_ns.map_or(0, |at| node.now.mono_ns - at);

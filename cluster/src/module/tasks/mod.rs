@@ -31,18 +31,18 @@ pub(crate) use scan::first_of_term;
 pub(super) use subscribe::{SubscribeLog, catchup_destination};
 pub(super) use truncate::TruncateLog;
 
-/// How far a task is.
+/// The result of polling a task.
 #[derive(Debug)]
 pub(super) enum Progress {
-    /// Not done.
+    /// The task is still running.
     Pending,
-    /// There is something to say, and more to do.
+    /// The task has an intermediate outcome and is still running.
     Said(Outcome),
-    /// Done, or given up.
+    /// The task has finished or failed.
     Done(Outcome),
 }
 
-/// A task of a member.
+/// An election effect in progress.
 #[derive(Debug)]
 pub(super) enum Task {
     Prepare(Prepare),
@@ -56,7 +56,8 @@ pub(super) enum Task {
 }
 
 impl Task {
-    /// A task that fails is reported and given up: the election decides what follows.
+    /// Advances the task. An error is reported and ends the task with `Outcome::Failed`, and the
+    /// election decides what follows.
     pub(super) fn poll(&mut self, node: &mut Node) -> Progress {
         let progress = match self {
             Self::Prepare(task) => task.poll(node),

@@ -14,8 +14,9 @@ use crate::{
     },
 };
 
-/// Makes the publication. Where the log has no address of its own, each follower becomes a destination later: names may be looked up for long, and voters
-/// wait for their leader's word.
+/// A task that adds the log publication. With multi-destination-cast, the followers are added as
+/// destinations later, because name resolution can be slow and voters are waiting to hear from the
+/// leader.
 #[derive(Debug)]
 pub(in crate::module) struct OpenLog {
     position: i64,

@@ -17,27 +17,30 @@ use crate::{
     },
 };
 
-/// How long the sockets of the last log are waited for.
+/// How long to wait for the sockets of the previous log subscription to close.
 const SOCKETS_NS: i64 = 1_000_000_000;
-/// Of questions where the log ends: the next leader waits for that, and mostly it is a matter of one write.
+/// The backoff between stop position queries. It starts short, because the election is waiting and
+/// usually only one write is outstanding.
 const BACKOFF: RetryBackoff = RetryBackoff::forgiving(100_000, 100_000_000);
 
-/// The log's streams are closed already; here their ends are waited for.
+/// A task that closes the log's streams, and waits until their recording and sockets are gone.
 #[derive(Debug)]
 pub(in crate::module) struct Prepare {
     step: Step,
-    /// Of questions where the log ends, while an archive writes what it has.
+    /// The backoff between stop position queries while the archive finishes writing.
     backoff: RetryBackoff,
-    /// Status counter of the closed log subscription, and until when its sockets are waited for.
+    /// The channel status counter id of the closed log subscription, and the deadline for its
+    /// sockets to close.
     sockets: Option<(i32, i64)>,
-    /// Destinations on their way out.
+    /// The pending removals of destinations.
     leaving: Vec<Pending<()>>,
     subscription: Option<Subscription>,
 }
 
 #[derive(Debug)]
 enum Step {
-    /// What was asked for is being ended, also what the archive has not answered yet: it would write behind the end that is looked up here.
+    /// Waiting until all archive requests that could write are cancelled, including unanswered
+    /// ones. They could otherwise write beyond the stop position that this task looks up.
     Orders,
     Stop(Request),
     StopPosition(Request),
@@ -74,8 +77,8 @@ impl Prepare {
         }
     }
 
-    /// Archive and services may hold the old log's endpoint for longer than this member, and the next log needs its addresses: they are left before the
-    /// subscription is.
+    /// Closes the subscription once its destinations are removed. The archive and the services may
+    /// keep the old log's endpoint open for longer, and the next log needs its addresses.
     fn leave_destinations(&mut self) {
         self.leaving
             .retain_mut(|change| matches!(change.poll(), Ok(None)));
@@ -111,7 +114,7 @@ impl Prepare {
                     .archive
                     .ask(request, |session| session.stop_position(recording_id));
                 match ask? {
-                    // Its end is on its way.
+                    // The recording has not stopped yet.
                     Some(-1) => {
                         *request = Request::default();
                         self.backoff.failed(node.now.mono_ns);
@@ -133,7 +136,8 @@ impl Prepare {
         Ok(Progress::Pending)
     }
 
-    /// The next log's subscription binds the same address.
+    /// Waits for the old sockets to close, because the next log subscription binds the same
+    /// address.
     fn await_sockets(&self, node: &Node) -> Progress {
         let is_leaving = self.subscription.is_some();
         let is_bound = self.sockets.is_some_and(|(status_id, until_ns)| {

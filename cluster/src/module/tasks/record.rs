@@ -9,10 +9,11 @@ use crate::module::{
     orders::{Kind, Order},
 };
 
-/// How long an archive may take to begin: as long as Aeron waits for any answer of it.
+/// How long the archive may take to start recording. This is Aeron's archive message timeout.
 const TIMEOUT_NS: i64 = 10_000_000_000;
 
-/// Has the log recording begin, or go on. A leader that waited for ever would be one that nobody replaces: it goes on telling that it is there.
+/// A request to start or extend the log recording. It has a timeout, because a waiting leader keeps
+/// sending heartbeats and would never be replaced.
 #[derive(Debug)]
 pub(super) struct Record {
     channel: String,
@@ -30,7 +31,7 @@ impl Record {
         }
     }
 
-    /// The recording, once there is a counter of how far it goes.
+    /// Returns the recording id once the recording's position counter exists.
     pub(super) fn poll(&self, node: &mut Node) -> Result<Option<i64>, ModuleError> {
         let (channel, source) = (self.channel.as_str(), self.source);
         let stream_id = node.context.log_stream_id;

@@ -14,7 +14,7 @@ use crate::{
     },
 };
 
-/// Replays a part of the log; the member's turns read it.
+/// A task that replays a range of the log. The member's duty cycle reads the replayed image.
 #[derive(Debug)]
 pub(in crate::module) struct Replay {
     from: i64,
@@ -31,7 +31,7 @@ enum Step {
     Image(String, Box<Subscription>),
     Services(JoinServices),
     Read,
-    /// Only while a step is being taken.
+    /// A placeholder while the step is moved out to be advanced.
     Taken,
 }
 
@@ -119,7 +119,7 @@ impl Replay {
         }))
     }
 
-    /// Whether all is read, or can't be.
+    /// Returns the outcome once the replay has been read to its end, or has closed early.
     fn read(&self, node: &mut Node) -> Option<Outcome> {
         let outcome =
             if node.holds_log {
@@ -138,7 +138,7 @@ impl Replay {
     }
 }
 
-/// Asks for a replay on the channel for it; its id, once it runs.
+/// Requests a replay on the replay channel, and returns the replay id once it has started.
 pub(super) fn start(
     node: &mut Node,
     order: &mut Order,
@@ -172,7 +172,7 @@ pub(super) fn subscribe(
     Ok((channel, pending))
 }
 
-/// The low 32 bits of a replay's id are the session of its stream.
+/// Returns the session id of a replay's stream, which is the low 32 bits of the replay id.
 pub(super) fn session_of(replay_id: i64) -> i32 {
     let low = replay_id & i64::from(u32::MAX);
     u32::try_from(low).unwrap_or_default().cast_signed()

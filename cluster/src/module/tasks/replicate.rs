@@ -13,7 +13,7 @@ use crate::{
     },
 };
 
-/// Has the own archive copy from another's, up to a position.
+/// A task in which the local archive replicates the leader's log recording up to a position.
 #[derive(Debug)]
 pub(in crate::module) struct Replicate {
     leader: i32,
@@ -39,7 +39,7 @@ impl Replicate {
     }
 
     pub(super) fn poll(&mut self, node: &mut Node) -> Polled {
-        // Signals may have come with the answer: they are looked at in the same turn.
+        // Signals may arrive together with the response, so handle them in the same duty cycle.
         let Some(replication_id) = self.ask(node)? else {
             return Ok(Progress::Pending);
         };

@@ -17,12 +17,12 @@ use crate::{
     term_history::TermEvent,
 };
 
-/// Bytes of a first event in the log.
+/// The length of a `NewLeadershipTermEvent` frame in the log, in bytes.
 const EVENT_LENGTH: i64 = 96;
-/// Fragments read in one turn.
+/// The maximum number of fragments read per duty cycle.
 const FRAGMENT_LIMIT: usize = 256;
 
-/// Reads a part of the log for the first events of terms.
+/// A task that scans a range of the log for the first event of each leadership term.
 #[derive(Debug)]
 pub(in crate::module) struct Scan {
     from: i64,
@@ -38,14 +38,14 @@ enum Step {
     Start,
     Subscribe(Pending<Subscription>),
     Image(Box<Subscription>),
-    /// The image ends with its subscription.
+    /// Reading the image. The subscription is held to keep the image open.
     Read(Box<Image>, Box<Subscription>),
-    /// Only while a step is being taken.
+    /// A placeholder while the step is moved out to be advanced.
     Taken,
 }
 
 impl Scan {
-    /// Of all that is between two positions.
+    /// Creates a scan of the range from `from` to `to`.
     pub(in crate::module) fn between(from: i64, to: i64) -> Self {
         Self {
             from,
@@ -57,12 +57,12 @@ impl Scan {
         }
     }
 
-    /// Of the one frame at a position, in a log that ends at `append`.
+    /// Creates a scan of the single frame at `position`, in a log that ends at `append`.
     pub(in crate::module) fn at(position: i64, append: i64) -> Self {
         Self::between(position, append.min(position.saturating_add(EVENT_LENGTH)))
     }
 
-    /// What was found, ascending, once all is read.
+    /// Advances the scan. Returns the events found, in log order, once the whole range is read.
     pub(in crate::module) fn poll(
         &mut self,
         node: &mut Node,
@@ -100,7 +100,8 @@ impl Scan {
         Ok(None)
     }
 
-    /// Whether the end was read. What is missing behind an early one could be the events that the ladder is judged by.
+    /// Reads fragments, and returns whether the end of the range was reached. A replay that ends
+    /// early is an error, because the unread part may hold events needed to check the term history.
     fn read(&mut self, image: &mut Image) -> Result<bool, ModuleError> {
         let found = &mut self.found;
         image.poll_fragments(FRAGMENT_LIMIT, |fragment| {
@@ -114,8 +115,11 @@ impl Scan {
     }
 }
 
-/// The first event of a term: it says itself where that begins. Clients' messages may look like one, but not at its place, which is there, or behind the
-/// padding of a term buffer that had no room for it.
+/// Decodes a fragment as the first event of a leadership term.
+///
+/// A fragment of a client message could look like one, so the event must be unfragmented and lie at
+/// the term base position that it states, or just after the padding of a term buffer that had no
+/// room for it.
 pub(crate) fn first_of_term(fragment: &Fragment<'_>) -> Option<TermEvent> {
     let header = &fragment.header;
     let LogEvent::NewLeadershipTermEvent(event) = LogEvent::decode(fragment.payload).ok()? else {

@@ -12,7 +12,8 @@ use crate::{
     },
 };
 
-/// Subscribes to the session of a leader's log, at its live destination or where a catch-up is to arrive.
+/// A task that subscribes to the session of the leader's log, on either the live or the catch-up
+/// destination.
 #[derive(Debug)]
 pub(in crate::module) struct SubscribeLog {
     source: Source,
@@ -26,7 +27,7 @@ enum Step {
     Add(Pending<Subscription>),
     Destination(Box<Subscription>, String, Pending<()>),
     Resolve(Box<Subscription>, String),
-    /// Only while a step is being taken.
+    /// A placeholder while the step is moved out to be advanced.
     Taken,
 }
 
@@ -90,13 +91,14 @@ impl SubscribeLog {
     }
 }
 
-/// Where a catch-up arrives: the setting, or with port 0 whatever is free.
+/// Returns the destination on which this member receives a catch-up replay. Port 0 in the
+/// configured endpoint picks a free port.
 pub(in crate::module) fn catchup_destination(node: &Node) -> Result<String, ModuleError> {
     let log_channel = &node.context.log_channel;
     Ok(channels::log_destination(log_channel, &node.own.catchup)?)
 }
 
-/// The endpoint that the leader is told; whether it is known yet.
+/// Stores the catch-up endpoint to send to the leader. Returns `false` until its port is known.
 fn resolve(node: &mut Node, subscription: &Subscription) -> bool {
     let Some(host) = node.own.catchup.strip_suffix(":0") else {
         node.catchup_endpoint.clone_from(&node.own.catchup);

@@ -6,7 +6,8 @@ use crate::{
     module::{archive_link::Request, node::Node},
 };
 
-/// Cuts the log recording. Cutting it where it ends is done again: a crash may have been between.
+/// A task that truncates the log recording. It does so even at the current end, because a crash may
+/// have interrupted an earlier truncation.
 #[derive(Debug)]
 pub(in crate::module) struct TruncateLog {
     to: i64,
@@ -27,7 +28,8 @@ impl TruncateLog {
         let Some(recording_id) = node.recording.id() else {
             return Ok(Progress::Done(Outcome::Done));
         };
-        // The archive ends all replays of what it cuts. Services of ours that take their time begin another one then.
+        // Truncating stops all replays of the recording, so wait for the services to read them. A
+        // slow Taranis service starts another replay afterwards.
         let (counters, stream_id) = (node.aeron.counters(), node.context.replay_stream_id);
         let now_ns = node.now.mono_ns;
         let began_ns = *self.began_ns.get_or_insert(now_ns);

@@ -1,4 +1,5 @@
-//! Whatever the archive was asked to write is over before it is asked where the log ends (09 §12.1).
+//! Tests that all archive requests that could write to the log have ended before the member looks
+//! up its stop position (09 §12.1).
 
 use taranis_transport::client::ExclusivePublication;
 
@@ -14,12 +15,12 @@ use crate::{
 const END: i64 = 1_024;
 const FOREIGN_END: i64 = 1_536;
 
-/// The election begins anew: what was begun is given up, and the log's end is looked up.
+/// Restarts the election, which abandons work in progress and looks up the end of the log.
 fn begin_anew(world: &mut World) -> Task {
     Task::Prepare(Prepare::new(&mut world.node))
 }
 
-/// Nothing is left that could write behind what this member takes for its log's end.
+/// Asserts that no remaining request can write beyond the log end that this member has found.
 fn assert_quiet(world: &mut World) {
     world.archive.write_what_was_asked(FOREIGN_END);
     let recorded = world.node.recording.recorded().position();
@@ -30,7 +31,7 @@ fn replicate() -> Task {
     Task::Replicate(Replicate::new(1, 9, FOREIGN_END))
 }
 
-/// A leader that gave up with its publication, which its archive was to record.
+/// Returns the task of a new leader whose archive has yet to record its log publication.
 fn lead(world: &mut World) -> Task {
     let log = world
         .aeron
@@ -72,7 +73,7 @@ fn a_recording_that_the_archive_has_not_granted_yet_does_not_outlive_its_electio
     assert_quiet(&mut world);
 }
 
-/// The archive grants a recording once its subscription is there, and can find afterwards that it can't record.
+/// The archive acknowledges a recording once its subscription exists, and may fail to record later.
 #[test]
 fn a_leader_whose_recording_is_refused_late_does_not_wait_for_it_for_ever() {
     let mut world = World::new("order-late", END);
@@ -88,7 +89,7 @@ fn a_leader_whose_recording_is_refused_late_does_not_wait_for_it_for_ever() {
     assert!(fault.contains("no counter is left"), "{fault}");
 }
 
-/// Members that hear a leader don't replace it.
+/// Followers do not replace a leader that still sends heartbeats, so it must give up by itself.
 #[test]
 fn a_leader_gives_up_when_its_archive_does_not_answer() {
     let mut world = World::new("order-silent", END);

@@ -1,4 +1,5 @@
-//! The event of a timer is kept until its service's request for it has come: a request that comes later would have it fire again (09 §8).
+//! Tests that a timer event is kept until the service's request for that timer has arrived.
+//! Otherwise a late request would make the timer fire again (09 §8).
 
 use taranis_runtime::sbe::Message as _;
 use taranis_transport::client::{ExclusivePublication, ImageHandlers, Publication, Subscription};
@@ -13,21 +14,21 @@ const TIMER: ScheduleTimer = ScheduleTimer {
     correlation_id: 7,
     deadline: 1_000,
 };
-/// Behind the message for which the service schedules it, and behind its event.
+/// The log positions after the message that schedules the timer, and after the timer's event.
 const ASKED_AT: i64 = 64;
 const FIRED_AT: i64 = 128;
 
 /// A member that has read the timer's event, and its service.
 struct Scene {
     world: World,
-    /// Shared by services and tools.
+    /// The control publication, which services and tools share.
     control: Publication,
     log: ExclusivePublication,
     reading: Subscription,
 }
 
 impl Scene {
-    /// The service has subscribed to a log that begins there.
+    /// Creates the fixture with the service subscribed to a log that starts at `join_position`.
     fn new(test: &str, join_position: i64) -> Self {
         let mut world = World::new(test, 0);
         let (aeron, context) = (world.aeron.clone(), world.node.context.clone());
@@ -78,7 +79,7 @@ impl Scene {
         }
     }
 
-    /// Then the timer is not pending, and its event is kept no longer.
+    /// Asserts that the timer is not pending and that its event has been dropped.
     fn assert_it_has_fired(mut self) {
         look(&mut self.world);
         let timers = &self.world.node.services.asked.timers;
@@ -90,7 +91,7 @@ fn request() -> Vec<u8> {
     [TIMER.to_vec(), ASKED_AT.to_le_bytes().to_vec()].concat()
 }
 
-/// The member looks how far its service is, and takes what that has said.
+/// Makes the member check its service's position and poll the service's requests.
 fn look(world: &mut World) {
     for _ in 0..3 {
         world.ahead_ns += 1_000_000_000;
@@ -101,7 +102,7 @@ fn look(world: &mut World) {
     world.turn(&mut []);
 }
 
-/// A poll takes nothing there, as it does at the padding that ends a term.
+/// A poll reads nothing at an uncommitted claim, just as at the padding that ends a term buffer.
 #[test]
 fn a_request_behind_an_open_claim_is_waited_for() {
     let mut scene = Scene::new("fired-behind-a-claim", 0);
@@ -113,7 +114,7 @@ fn a_request_behind_an_open_claim_is_waited_for() {
     scene.assert_it_has_fired();
 }
 
-/// It holds on to the live log meanwhile, at a position that it has not come to.
+/// Meanwhile the service stays subscribed to the live log, at a position that it has not reached.
 #[test]
 fn a_service_that_reads_from_the_archive_what_it_has_missed_is_waited_for() {
     let mut scene = Scene::new("fired-and-missed", 1_024);

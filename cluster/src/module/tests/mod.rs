@@ -1,4 +1,4 @@
-//! What the module asks of its archive, over an archive that answers when a test says so.
+//! Tests of the consensus module's archive requests, using a mock archive that the test controls.
 
 mod ended_orders;
 mod fired_timers;

@@ -15,7 +15,7 @@ use crate::{
 };
 
 const SEGMENT: i64 = SEGMENT_LENGTH as i64;
-/// After this many turns, everything has happened that can happen without the test.
+/// Enough duty cycles for all work that needs no action from the test.
 const TURNS: usize = 200;
 
 /// A member that keeps one snapshot.
@@ -59,7 +59,7 @@ impl Purger {
         self.begin();
     }
 
-    /// A member does this after each snapshot and at the end of each election.
+    /// Starts a retention round, as a member does after each snapshot and each election.
     fn begin(&mut self) {
         self.retention.begin(&self.log, (1, 0), i64::MAX);
     }

@@ -1,4 +1,4 @@
-//! Replays of the own recording, which services read at their own pace (09 §13.3).
+//! Tests of replays of the local log recording, which services read at their own pace (09 §13.3).
 
 use taranis_runtime::sbe::Message as _;
 use taranis_transport::client::{ExclusivePublication, Image, ImageHandlers, Subscription};
@@ -16,21 +16,21 @@ use crate::{
 };
 
 const END: i64 = 1_024;
-/// What of it was read when the election begins anew.
+/// The position up to which the replay has been read when the election restarts.
 const READ: i64 = 96;
 const HEADER: i64 = 32;
 
-/// A replay that this member has joined, and its service.
+/// A replay that this member and its service have joined.
 struct Joined {
     task: Task,
-    /// The archive's.
+    /// The archive's replay publication.
     stream: ExclusivePublication,
-    /// The service's.
+    /// The service's image of the replay.
     image: Image,
     _subscription: Subscription,
 }
 
-/// A replay that a service was told of.
+/// A replay that the service has been asked to join.
 struct Told {
     task: Task,
     stream: ExclusivePublication,
@@ -57,7 +57,7 @@ fn tell(world: &mut World, from: i64) -> Told {
     }
 }
 
-/// The service looks for the replay.
+/// Subscribes to the replay as the service would, and waits for its image.
 fn find(world: &mut World, told: &Told) -> (Subscription, Image) {
     let stream_id = world.node.context.replay_stream_id;
     let handlers = ImageHandlers::default();
@@ -92,7 +92,7 @@ fn join(world: &mut World, from: i64) -> Joined {
     }
 }
 
-/// The election begins anew: what was begun is given up.
+/// Restarts the election, which abandons the task.
 fn give_up(world: &mut World, task: &mut Task) {
     let nothing = Task::Truncate(TruncateLog::new(END));
     drop(std::mem::replace(task, nothing));
@@ -100,13 +100,14 @@ fn give_up(world: &mut World, task: &mut Task) {
     assert_eq!(world.finish(&mut prepare), Outcome::Done);
 }
 
-/// As a member's turn does.
+/// Reads the log as a member's duty cycle does.
 fn read_log(world: &mut World) {
     let mut sessions = Sessions::new(SessionSettings::default(), world.aeron.clone());
     world.node.read_log(END, &mut sessions).unwrap();
 }
 
-/// This member has read a part of a replay when the election begins anew, and its service nothing.
+/// Restarts the election when the member has read part of a replay and its service has read
+/// nothing.
 fn leave_half_read(world: &mut World) -> Joined {
     let mut joined = join(world, 0);
     joined
@@ -118,7 +119,8 @@ fn leave_half_read(world: &mut World) -> Joined {
     joined
 }
 
-/// The next log begins where this member is: a service that could not come there would stop its node.
+/// The next log starts at this member's position. A service that could not reach it would stop the
+/// node.
 #[test]
 fn a_replay_goes_on_for_services_until_they_have_joined_the_next_log() {
     let mut world = World::new("replay-left", END);
@@ -132,7 +134,8 @@ fn a_replay_goes_on_for_services_until_they_have_joined_the_next_log() {
     assert_eq!(world.archive.replays.len(), 1, "the next one goes on");
 }
 
-/// A service of Aeron's that is told of a log waits for it without an end, and hears of no other meanwhile (09 §14.3).
+/// An Aeron service that is asked to join a log waits for it indefinitely, and ignores other join
+/// requests meanwhile (09 §14.3).
 #[test]
 fn a_replay_that_was_given_up_waits_for_services_that_were_told_of_it() {
     let mut world = World::new("replay-late", END);
@@ -151,7 +154,7 @@ fn a_replay_that_was_given_up_waits_for_services_that_were_told_of_it() {
     assert_eq!(world.archive.replays.len(), 1, "the next one goes on");
 }
 
-/// The archive ends the replays of what it cuts.
+/// The archive stops all replays of a recording that it truncates.
 #[test]
 fn a_log_is_cut_only_when_services_have_read_what_this_member_has() {
     let mut world = World::new("replay-cut", END);
@@ -164,7 +167,7 @@ fn a_log_is_cut_only_when_services_have_read_what_this_member_has() {
     assert_eq!(world.archive.cuts, [READ]);
 }
 
-/// Whoever came to it afterwards would wait for ever.
+/// A service that subscribed after the truncation would wait forever.
 #[test]
 fn a_log_is_cut_only_when_services_have_come_to_the_replay_that_they_were_told_of() {
     let mut world = World::new("replay-cut-late", END);
@@ -177,7 +180,7 @@ fn a_log_is_cut_only_when_services_have_come_to_the_replay_that_they_were_told_o
     assert_eq!(world.finish(&mut truncate), Outcome::Done);
 }
 
-/// A leader was killed when the padding of a term had gone out, and the next frame had not.
+/// The leader was killed after sending a term buffer's padding, but before the next frame.
 #[test]
 fn a_log_that_ends_with_padding_is_replayed_to_its_end() {
     let mut world = World::new("replay-padding", END);
@@ -197,7 +200,8 @@ fn a_log_that_ends_with_padding_is_replayed_to_its_end() {
     panic!("the replay never ends");
 }
 
-/// 09 §13.7: a leader whose clock goes behind the one before it, or was set back, must not have timers and sessions go back in time.
+/// Timers and sessions must not go back in time when a leader's clock is behind its predecessor's,
+/// or was set back (09 §13.7).
 #[test]
 fn a_members_time_is_never_before_what_the_log_says() {
     let mut world = World::new("replay-time", END);

@@ -1,4 +1,5 @@
-//! An archive with one recording, which does what a test says. It knows what was started, as Aeron's does, and forgets nothing by itself.
+//! A mock archive with one recording, controlled by the test. Like Aeron's archive, it tracks the
+//! operations that were started, and it never ends one by itself.
 
 use std::collections::VecDeque;
 
@@ -27,27 +28,27 @@ pub(super) const SEGMENT_LENGTH: i32 = 64 << 10;
 pub(super) struct ScriptedArchive {
     requests: Subscription,
     answers: ExclusivePublication,
-    /// It reads nothing.
+    /// Whether the archive has stopped reading requests.
     pub(super) is_stalled: bool,
-    /// Where the recording starts.
+    /// The start position of the recording.
     pub(super) start_position: i64,
     /// The correlation id of a request to purge segments that has not been answered.
     pub(super) purge: Option<i64>,
-    /// Where the recording stops.
+    /// The stop position of the recording.
     pub(super) stop_position: i64,
-    /// Ids of replications that were granted and not stopped.
+    /// The ids of the active replications.
     pub(super) replications: Vec<i64>,
-    /// Correlation ids and ids of recording subscriptions that were granted and not stopped.
+    /// The correlation id and subscription id of each active recording.
     pub(super) recordings: Vec<(i64, i64)>,
-    /// The same of replays.
+    /// The correlation id and replay id of each active replay.
     pub(super) replays: Vec<(i64, i64)>,
-    /// Where the recording was cut.
+    /// The positions at which the recording was truncated.
     pub(super) cuts: Vec<i64>,
     next_id: i64,
 }
 
 impl ScriptedArchive {
-    /// The archive, and a session with it.
+    /// Starts the archive, and returns it with a connected control session.
     pub(super) fn start(turns: &mut TestDriver, aeron: &Aeron) -> (Self, Session) {
         let handlers = ImageHandlers::default();
         let requests = aeron.async_add_subscription(CONTROL, 10, handlers).unwrap();
@@ -108,7 +109,7 @@ impl ScriptedArchive {
         panic!("the session is not there");
     }
 
-    /// Takes what was asked, unless it is stalled.
+    /// Handles pending requests, unless the archive is stalled.
     pub(super) fn turn(&mut self) {
         if self.is_stalled {
             return;
@@ -123,14 +124,14 @@ impl ScriptedArchive {
         }
     }
 
-    /// Whatever was asked to write into the log's recording does so.
+    /// Extends the recording to `to` if any replication or recording is still active.
     pub(super) fn write_what_was_asked(&mut self, to: i64) {
         if !self.replications.is_empty() || !self.recordings.is_empty() {
             self.stop_position = to;
         }
     }
 
-    /// Says under the id of a request that it has failed after all.
+    /// Sends an error for a request that was already acknowledged.
     pub(super) fn refuse_late(&mut self, correlation_id: i64, why: &'static str) {
         let refusal = Err((ErrorCode::Generic, why));
         answer(&mut self.answers, correlation_id, refusal);
@@ -193,13 +194,14 @@ impl ScriptedArchive {
                 remove(&mut self.replays, |(_, id)| *id == one.replay_session_id);
                 (one.correlation_id, Ok(0))
             }
-            // Replays end with that, read or not.
+            // Truncation stops all replays, whether or not they have been read.
             ControlRequest::TruncateRecordingRequest(one) => {
                 self.replays.clear();
                 self.cuts.push(one.position);
                 (one.correlation_id, Ok(0))
             }
-            // Nothing is being written at the moment: what only waits for its stream is not stopped by this.
+            // Nothing is being written. This request does not stop a recording that is still
+            // waiting for its image.
             ControlRequest::StopRecordingByIdentityRequest(one) => (one.correlation_id, Ok(0)),
             ControlRequest::StopPositionRequest(one) => {
                 (one.correlation_id, Ok(self.stop_position))

@@ -22,7 +22,7 @@ use crate::{
 };
 
 const MEMBERS: &str = "0,a:1,a:2,a:3,a:4,a:5|1,b:1,b:2,b:3,b:4,b:5|2,c:1,c:2,c:3,c:4,c:5";
-/// Turns after which whatever can happen without the archive has happened.
+/// Enough duty cycles for all work that does not depend on the archive.
 const MANY: usize = 200;
 
 pub(super) struct World {
@@ -30,18 +30,18 @@ pub(super) struct World {
     pub(super) archive: ScriptedArchive,
     pub(super) aeron: Aeron,
     pub(super) turns: TestDriver,
-    /// The node's clock goes ahead by so much.
+    /// The offset added to the node's monotonic clock.
     pub(super) ahead_ns: i64,
-    /// What the node's service says, and how often it has.
+    /// The service's publication to the consensus module. `acks` counts its acknowledgements.
     service: ExclusivePublication,
     acks: i64,
-    /// What it is told.
+    /// The service's subscription to messages from the consensus module.
     orders: Subscription,
     _fresh: FreshDir,
 }
 
 impl World {
-    /// The log's recording has id 0 and ends at that position.
+    /// Creates the fixture. The log recording has id 0 and ends at `stop_position`.
     pub(super) fn new(test: &str, stop_position: i64) -> Self {
         let fresh = FreshDir::in_shm(test);
         let (mut turns, aeron) = TestDriver::start(&fresh);
@@ -100,7 +100,7 @@ impl World {
         }
     }
 
-    /// One turn of all, in which the member polls its tasks.
+    /// Runs one duty cycle of the driver, the archive and the member, and polls `tasks`.
     pub(super) fn turn(&mut self, tasks: &mut [&mut Task]) -> Vec<Progress> {
         self.turns.turn();
         self.archive.turn();
@@ -115,7 +115,7 @@ impl World {
             .collect()
     }
 
-    /// The service has joined the log that it was told of last.
+    /// Acknowledges, as the service, that it has joined the log on `channel`.
     pub(super) fn ack(&mut self, log_position: i64, channel: &str) {
         let ack = ServiceAck {
             log_position,
@@ -128,12 +128,12 @@ impl World {
         self.service.offer(&ack.to_vec()).unwrap();
     }
 
-    /// Whether the service was told something since.
+    /// Polls the service's subscription, and returns whether a message arrived.
     pub(super) fn hears_an_order(&mut self) -> bool {
         self.orders.poll(1, |_| {}) > 0
     }
 
-    /// Many turns, in none of which the task says anything.
+    /// Runs many duty cycles, and asserts that the task stays pending.
     pub(super) fn many_turns(&mut self, task: &mut Task) {
         for _ in 0..MANY {
             let progress = self.turn(&mut [task]);
@@ -141,7 +141,7 @@ impl World {
         }
     }
 
-    /// Turns until the task is over.
+    /// Runs duty cycles until the task is done.
     pub(super) fn finish(&mut self, task: &mut Task) -> crate::election::Outcome {
         for _ in 0..CYCLES_MAX {
             if let Some(Progress::Done(outcome)) = self.turn(&mut [task]).pop() {
@@ -151,7 +151,7 @@ impl World {
         panic!("the task does not end: {task:?}");
     }
 
-    /// Turns until the condition holds.
+    /// Runs duty cycles until the condition holds.
     pub(super) fn until(&mut self, task: &mut Task, mut holds: impl FnMut(&mut Self) -> bool) {
         for _ in 0..CYCLES_MAX {
             self.turn(&mut [task]);

@@ -17,26 +17,27 @@ use taranis_runtime::idmap::IdMap;
 
 use queue::Queue;
 
-/// The timers of all services of a member, which share their correlation ids.
+/// The timers of all services of a member. The services share one space of correlation ids.
 ///
-/// Scheduling, cancelling and firing are O(log n). Deadlines and timestamps are in the cluster's unit of time.
+/// Scheduling, cancelling and firing are O(log n). Deadlines and timestamps are in the cluster's
+/// time unit.
 #[derive(Clone, Debug, Default)]
 pub struct Timers {
     pending: Queue,
-    /// The last event of a correlation id, while there may be services that have not read it.
+    /// The latest timer event for each correlation id, kept while a service may not have read it.
     fired: IdMap<Fired>,
-    /// Those events, as they are in the log.
+    /// The timer events that a service may not have read, in log order.
     events: VecDeque<Event>,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Fired {
-    /// Behind the event.
+    /// The log position after the event.
     position: i64,
     timestamp: i64,
-    /// Deadline of the timer that it was of, unless that was moved or cancelled since.
+    /// The deadline of the timer that fired, unless it has since been rescheduled or cancelled.
     deadline: Option<i64>,
-    /// Events up to this one that came before the timer was scheduled here.
+    /// The number of events for this id that arrived before the timer was scheduled on this member.
     early: u32,
 }
 
@@ -44,12 +45,13 @@ struct Fired {
 struct Event {
     position: i64,
     correlation_id: i64,
-    /// What was known of that id before.
+    /// The previous entry in `fired` for this id, which a rollback restores.
     before: Option<Fired>,
 }
 
 impl Timers {
-    /// A service schedules a timer, or moves the one of that id. It was at that position of the log then, if that is known.
+    /// Schedules a timer, or reschedules the timer with this id. `asked_at` is the service's log
+    /// position when it made the request, if known.
     pub fn schedule(&mut self, correlation_id: i64, deadline: i64, asked_at: Option<i64>) {
         if let Some(fired) = self.fired.get_mut(correlation_id) {
             if fired.take(deadline, asked_at) {
@@ -63,7 +65,7 @@ impl Timers {
         self.pending.set(correlation_id, deadline);
     }
 
-    /// A service cancels a timer; whether there was one.
+    /// Cancels a timer, and returns whether it was pending.
     pub fn cancel(&mut self, correlation_id: i64) -> bool {
         if let Some(fired) = self.fired.get_mut(correlation_id) {
             fired.deadline = None;
@@ -71,46 +73,49 @@ impl Timers {
         self.pending.remove(correlation_id).is_some()
     }
 
-    /// A snapshot has a timer.
+    /// Loads a timer from a snapshot.
     pub fn load(&mut self, correlation_id: i64, deadline: i64) {
         self.pending.set(correlation_id, deadline);
     }
 
-    /// Correlation id and deadline of all that are pending, as a snapshot holds them: in the order in which they fire, which is the same on all members.
+    /// Returns the correlation id and deadline of each pending timer, for a snapshot. They are in
+    /// firing order, which is the same on all members.
     pub fn pending(&self) -> impl Iterator<Item = (i64, i64)> + use<> {
         let timers = self.pending.in_order();
         timers.map(|(deadline, correlation_id)| (correlation_id, deadline))
     }
 
-    /// How many are pending.
+    /// Returns the number of pending timers.
     pub fn len(&self) -> usize {
         self.pending.len()
     }
 
-    /// Whether none is.
+    /// Returns whether no timer is pending.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// The earliest deadline.
+    /// Returns the earliest deadline.
     pub fn next_deadline(&self) -> Option<i64> {
         self.pending.first().map(|(deadline, _)| deadline)
     }
 
-    /// The first timer whose deadline has come. It stays until [`Self::on_event`].
+    /// Returns the correlation id of the first timer that is due at `timestamp`. The timer stays
+    /// pending until [`Self::on_event`].
     pub fn next_due(&self, timestamp: i64) -> Option<i64> {
         let (deadline, correlation_id) = self.pending.first()?;
         (deadline <= timestamp).then_some(correlation_id)
     }
 
-    /// The log has the event of a timer, which this member has appended or read; `position` is behind it.
+    /// Applies a timer event that this member has appended to the log or read from it. `position`
+    /// is the log position after the event.
     pub fn on_event(&mut self, correlation_id: i64, timestamp: i64, position: i64) {
         let before = self.fired.get(correlation_id).copied();
         if before.is_some_and(|fired| fired.position >= position) {
             return;
         }
         let deadline = self.pending.deadline(correlation_id);
-        // One that was moved while it fired is still to come.
+        // A timer that was rescheduled to a later deadline while it fired stays pending.
         let is_due = deadline.is_some_and(|deadline| deadline <= timestamp);
         if is_due {
             self.pending.remove(correlation_id);
@@ -133,7 +138,8 @@ impl Timers {
         });
     }
 
-    /// An election begins, from a position of the log: events above it may never have been, and their timers are pending again.
+    /// Rolls back to `log_position` when an election begins. Later events may be lost, so their
+    /// timers become pending again.
     pub fn take_back(&mut self, log_position: i64) {
         while self
             .events
@@ -152,7 +158,8 @@ impl Timers {
         }
     }
 
-    /// All that services have asked for up to a position of the log has come here: nothing will be held against the events up to there.
+    /// Drops the events up to `log_position`. Call it once all requests that services made up to
+    /// that position have been received, so that none can match those events any more.
     pub fn forget(&mut self, log_position: i64) {
         while self
             .events
@@ -167,15 +174,15 @@ impl Timers {
         }
     }
 
-    /// Events that are kept for services that may not have read them.
+    /// Returns the number of events kept because a service may not have read them.
     pub fn unread_events(&self) -> usize {
         self.events.len()
     }
 }
 
 impl Fired {
-    /// Whether a timer has fired before it was scheduled here. Of Aeron's services it is not known where they were when they scheduled it: then each event that
-    /// came too early stands for one.
+    /// Returns whether the timer being scheduled has already fired. Aeron's services do not report
+    /// their log position, so for them each early event consumes one request.
     fn take(&mut self, deadline: i64, asked_at: Option<i64>) -> bool {
         if deadline > self.timestamp {
             return false;

@@ -4,18 +4,19 @@ use std::{cmp::Reverse, collections::BinaryHeap};
 
 use taranis_runtime::idmap::IdMap;
 
-/// Pending timers: the earliest deadline first, of equal ones the smallest correlation id. So the order is one of their state alone, whatever led to it.
+/// The pending timers, ordered by deadline and then by correlation id, so that the order does not
+/// depend on the history of operations.
 ///
-/// A binary heap that knows where each timer is in it. To set, to remove and to take the first one is O(log n); nothing is allocated below the greatest number of
-/// timers that there ever were.
+/// This is an indexed binary heap. Setting and removing a timer are O(log n), and allocate only
+/// when the number of timers exceeds its previous maximum.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Queue {
     heap: Vec<Entry>,
-    /// Places in the heap, by ticket.
+    /// The heap index of each timer, indexed by its ticket, a slot number that stays fixed.
     places: Vec<usize>,
-    /// Tickets that no timer has.
+    /// The tickets that are free for reuse.
     vacant: Vec<usize>,
-    /// Tickets by correlation id.
+    /// The ticket of each timer, by correlation id.
     tickets: IdMap<usize>,
 }
 
@@ -46,13 +47,13 @@ impl Queue {
         Some(self.heap[self.places[ticket]].deadline)
     }
 
-    /// Deadline and correlation id of the first one.
+    /// Returns the deadline and correlation id of the earliest timer.
     pub(super) fn first(&self) -> Option<(i64, i64)> {
         let first = self.heap.first()?;
         Some((first.deadline, first.correlation_id))
     }
 
-    /// Adds a timer, or moves it.
+    /// Adds a timer, or changes its deadline.
     pub(super) fn set(&mut self, correlation_id: i64, deadline: i64) {
         if let Some(ticket) = self.tickets.get(correlation_id) {
             let place = self.places[*ticket];
@@ -74,7 +75,7 @@ impl Queue {
         self.settle(place);
     }
 
-    /// Takes a timer out; its deadline.
+    /// Removes a timer and returns its deadline.
     pub(super) fn remove(&mut self, correlation_id: i64) -> Option<i64> {
         let ticket = self.tickets.remove(correlation_id)?;
         let place = self.places[ticket];
@@ -86,7 +87,8 @@ impl Queue {
         Some(removed.deadline)
     }
 
-    /// All timers that there are now, in their order. They are sorted as they are taken: at once, a million would hold up the log.
+    /// Returns the current timers in order. They are sorted lazily, because sorting a million at
+    /// once would stall the log.
     pub(super) fn in_order(&self) -> impl Iterator<Item = (i64, i64)> + use<> {
         let timers = self.heap.iter();
         let mut timers: BinaryHeap<_> = timers
@@ -95,7 +97,7 @@ impl Queue {
         std::iter::from_fn(move || Some(timers.pop()?.0))
     }
 
-    /// Brings an entry that is new at its place to where it belongs.
+    /// Sifts the entry at index `place` up or down to restore the heap order.
     fn settle(&mut self, mut place: usize) {
         let entry = self.heap[place];
         while place > 0 {

@@ -4,7 +4,7 @@ use taranis_runtime::cycle::Rng;
 
 use super::Timers;
 
-/// Appends all that are due, as a leader does; the next position.
+/// Fires all due timers as a leader would. Returns their ids and the new log position.
 fn fire(timers: &mut Timers, now: i64, mut position: i64) -> (Vec<i64>, i64) {
     let mut fired = Vec::new();
     while let Some(id) = timers.next_due(now) {
@@ -43,7 +43,7 @@ fn the_same_id_again_moves_a_timer_and_cancelling_ends_it() {
     assert!(timers.is_empty());
 }
 
-/// A heap beside the obvious map.
+/// Compares the heap with a simple map as the model.
 #[test]
 fn the_queue_is_what_a_sorted_map_would_be() {
     let (mut timers, mut model) = (Timers::default(), BTreeMap::new());
@@ -93,7 +93,7 @@ fn what_an_election_takes_back_fires_again_and_what_is_committed_does_not_09_12_
     assert_eq!(pending(&timers), [(3, 30)]);
 }
 
-/// What a service has asked for meanwhile is newer than what is taken back.
+/// A service's later request takes precedence over the event that is rolled back.
 #[test]
 fn a_timer_that_was_moved_or_cancelled_while_it_fired_is_not_taken_back() {
     let mut timers = Timers::default();
@@ -108,7 +108,7 @@ fn a_timer_that_was_moved_or_cancelled_while_it_fired_is_not_taken_back() {
     assert_eq!(pending(&timers), [(3, 10), (1, 99)]);
 }
 
-/// Two events of one id in an uncommitted end, of which the first stays.
+/// One id has two uncommitted events, and only the second is rolled back.
 #[test]
 fn an_id_that_fired_twice_is_taken_back_one_event_at_a_time() {
     let mut timers = Timers::default();
@@ -118,7 +118,7 @@ fn an_id_that_fired_twice_is_taken_back_one_event_at_a_time() {
     timers.on_event(1, 20, 2_000);
     timers.take_back(1_000);
     assert_eq!(pending(&timers), [(1, 20)]);
-    // Asked for before the event that stays, and due by then.
+    // This request predates the remaining event and was due by then, so it has already fired.
     timers.schedule(1, 10, Some(950));
     assert!(timers.is_empty());
 }
@@ -146,7 +146,8 @@ fn an_event_of_a_deadline_that_was_moved_leaves_the_new_one() {
     assert_eq!(pending(&timers), [(1, 50)]);
 }
 
-/// A leader may append the event of a timer that its service has cancelled by then. In Aeron that event would swallow the id's next timer on a follower.
+/// A leader may append the event of a timer that its service has already cancelled. In Aeron, that
+/// event would swallow the id's next timer on a follower.
 #[test]
 fn an_event_of_a_cancelled_timer_takes_no_later_one() {
     let mut timers = Timers::default();
@@ -188,7 +189,7 @@ fn a_snapshots_timers_are_those_of_the_one_who_took_it() {
 #[test]
 fn of_a_million_that_are_pending_just_those_fire_that_are_due() {
     const MILLION: i64 = 1_000_000;
-    // Each deadline below a million, once.
+    // A permutation of the deadlines below one million.
     let deadline = |id| id * 7_919 % MILLION;
     let mut timers = Timers::default();
     for id in 0..MILLION {

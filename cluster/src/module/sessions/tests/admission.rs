@@ -1,4 +1,4 @@
-//! Who gets a session, and who may administrate through it (08 §7.4, 09 §6.3).
+//! Tests of client authentication and of the authorisation of admin requests (08 §7.4, 09 §6.3).
 
 use taranis_transport::security::{
     AccessControl, Authenticator, AuthorisationService, PRINCIPAL_MAX, Verdict,
@@ -10,7 +10,8 @@ use crate::codecs::{
     ingress::{AdminRequest, ChallengeResponse, SessionConnectRequest},
 };
 
-/// Knows `ann`, challenges `bob`, cannot decide on `eve`, takes `max` for somebody with a long name, and rejects everybody else.
+/// An authenticator that accepts `ann`, challenges `bob`, never decides on `eve`, gives `max` an
+/// overlong principal, and rejects everyone else.
 #[derive(Default)]
 pub(super) struct Doorman {
     asked: Vec<(i64, Vec<u8>)>,
@@ -58,7 +59,7 @@ impl Authenticator for Doorman {
     }
 }
 
-/// Lets `ann` administrate.
+/// An authorisation service that allows admin requests only from `ann`.
 struct Rights;
 
 impl AuthorisationService for Rights {
@@ -91,7 +92,7 @@ pub(super) fn ask(world: &mut World, correlation_id: i64, encoded_credentials: &
     });
 }
 
-/// What the one who asked hears next.
+/// Runs the leader until the client receives a response, and returns it.
 pub(super) fn answer(world: &mut World) -> String {
     let heard = world.until("an answer", |world| {
         world.lead();
@@ -188,7 +189,7 @@ fn an_answer_that_nobody_asked_for_opens_nothing() {
         world.turn();
     }
     assert_eq!((world.sessions.len(), world.sessions.pending()), (0, 1));
-    // An undecided client has as long as one that does not listen.
+    // An undecided request has the same timeout as a client that never connects.
     world.pass(11);
     world.lead();
     assert_eq!((world.sessions.len(), world.sessions.pending()), (0, 0));
@@ -249,7 +250,7 @@ fn a_request_ends_when_its_client_closes_its_ingress_publication() {
     assert_eq!(world.sessions.pending(), 0);
 }
 
-/// Its ingress publication may be shared with other clients, and stay open.
+/// A client's ingress publication may be shared with other clients, and so stay open.
 #[test]
 fn a_request_ends_when_its_client_stops_listening() {
     let mut world = guarded("sessions-left-egress");

@@ -1,4 +1,4 @@
-//! Sessions across elections, and as the log and snapshots have them (09 §6.5, §12.2, §13.7, §17).
+//! Tests of sessions across elections, log replay and snapshots (09 §6.5, §12.2, §13.7, §17).
 
 use super::world::{TERM, World};
 use crate::{
@@ -59,7 +59,7 @@ fn the_table_follows_the_log() {
     );
 }
 
-/// 09 §6.5, trap: a session learnt from the log hears that it is open first, then of its leader.
+/// The client of a session learnt from the log gets `OK` first, then `NewLeaderEvent` (09 §6.5).
 #[test]
 fn a_new_leader_reaches_all_open_sessions_and_tells_them() {
     let mut world = World::new("sessions-new-leader");
@@ -80,13 +80,13 @@ fn a_new_leader_reaches_all_open_sessions_and_tells_them() {
         "NewLeaderEvent(NewLeaderEvent { leadership_term_id: 5, cluster_session_id: 1, leader_member_id: 1, ingress_endpoints: \
          \"0=a:1,1=b:2\" })"
     );
-    // Time runs from the election on.
+    // The session timeout runs from the election.
     world.pass(9);
     world.lead();
     assert_eq!(world.sessions.len(), 1);
 }
 
-/// Aeron ends them all (09 §6.5); here clients that are still there go on.
+/// Aeron closes all sessions after a full restart (09 §6.5). Taranis keeps those of live clients.
 #[test]
 fn after_a_start_of_the_whole_cluster_only_silent_clients_are_given_up() {
     let mut world = World::new("sessions-startup");
@@ -130,7 +130,7 @@ fn an_election_takes_back_what_was_not_committed() {
 
     world.sessions.prepare_for_election(position);
     assert_eq!(world.sessions.pending(), 0);
-    // Until it is over, nobody is sent anywhere.
+    // No client is redirected until the election is over.
     assert_eq!(world.sessions.leader_member_id(), None);
     assert!(world.sessions.get(lost).is_none());
     let session = world.sessions.get(kept).unwrap();
@@ -147,7 +147,8 @@ fn an_election_takes_back_what_was_not_committed() {
     assert_eq!(world.sessions.next_committed_session_id(), kept + 1);
 }
 
-/// Its network was cut: it found all clients silent before it knew that it led nobody any more. They went on with the next leader.
+/// A partitioned leader times out all clients before it learns that it has lost the leadership. The
+/// clients continue with the next leader.
 #[test]
 fn a_leader_that_was_cut_off_takes_clients_back_that_it_had_given_up() {
     let mut world = World::leader("sessions-cut-off");
@@ -174,7 +175,7 @@ fn a_leader_that_was_cut_off_takes_clients_back_that_it_had_given_up() {
     assert!(session.untold.new_leader);
 }
 
-/// 09 §12.2, trap.
+/// Aeron restores such a session, although no service knows it (09 §12.2).
 #[test]
 fn a_session_opened_and_closed_above_the_position_is_not_brought_back() {
     let mut world = World::leader("sessions-both");

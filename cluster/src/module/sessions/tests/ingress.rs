@@ -1,4 +1,4 @@
-//! What clients send, on leader and follower (08 §1.3, §4.3; 09 §6.3, §6.4).
+//! Tests of ingress handling on leaders and followers (08 §1.3, §4.3; 09 §6.3, §6.4).
 
 use taranis_runtime::clock::Now;
 
@@ -14,7 +14,8 @@ use crate::{
 
 const NOTHING: [&str; 0] = [];
 
-/// 09 §6.3, §20 check 15: the first session has id 1, and its open event follows the term's 96 bytes.
+/// The first session has id 1, and its open event follows the term's 96-byte first event (09 §6.3,
+/// §20 check 15).
 #[test]
 fn a_client_that_listens_gets_a_session_in_the_log_and_its_ok() {
     let mut world = World::leader("sessions-open");
@@ -44,7 +45,7 @@ fn a_client_that_listens_gets_a_session_in_the_log_and_its_ok() {
     assert!(session.is_open());
     assert_eq!(session.opened_log_position(), events[1].0);
     assert_eq!(world.sessions.next_committed_session_id(), 1);
-    // Another leader might not know it.
+    // No `OK` is sent before the commit, because another leader might not know the session.
     world.commit(events[1].0 - 1);
     world.lead();
     assert_eq!(world.heard(), [] as [&str; 0]);
@@ -96,7 +97,8 @@ fn another_major_version_and_one_session_too_many_are_refused_in_aerons_words() 
     );
 }
 
-/// 09 §6.3 2: detail and leader are what this member knows; without a leader it waits.
+/// A redirect carries the endpoints and leader that this member knows, and is delayed while there
+/// is no leader (09 §6.3 2).
 #[test]
 fn a_follower_sends_clients_to_its_leader_once_it_has_one() {
     let mut world = World::new("sessions-redirect");
@@ -149,7 +151,7 @@ fn a_log_that_takes_nothing_stops_ingress_and_nothing_is_lost_or_doubled() {
             }
             sent += 1;
         }
-        // Until the log is full, nobody reads it.
+        // The log is not read until it is full.
         while world.lead() > 0 {}
         was_refused |= world.log.append_timer(1, 1).is_err();
         world.read_messages(&mut received);
@@ -184,7 +186,7 @@ fn messages_of_another_term_or_session_are_dropped_and_others_get_cluster_time()
     );
 }
 
-/// 08 §7.4: by default nobody is authorised.
+/// By default no client is authorised to make admin requests (08 §7.4).
 #[test]
 fn an_administrator_is_refused_by_default_and_bytes_that_mean_nothing_are_reported() {
     let mut world = World::leader("sessions-admin");
@@ -211,7 +213,7 @@ fn an_administrator_is_refused_by_default_and_bytes_that_mean_nothing_are_report
     );
 }
 
-/// The way of a message, and a slow tick that finds nothing to do.
+/// Covers the path of a client message, and an idle slow tick.
 #[test]
 fn a_message_on_its_way_into_the_log_allocates_nothing() {
     let mut world = World::leader("sessions-allocations");
@@ -234,7 +236,7 @@ fn a_message_on_its_way_into_the_log_allocates_nothing() {
     }
 }
 
-/// 08 §1.1: what the log can never take must not stop what is behind it.
+/// A message that can never fit in the log must not block later messages (08 §1.1).
 #[test]
 fn a_message_too_long_for_the_log_is_dropped_and_reported() {
     let mut world = World::leader("sessions-too-long");
@@ -272,7 +274,7 @@ fn a_client_is_told_that_its_message_is_too_long_for_the_log() {
     assert!(matches!(&heard[..], [event] if is_told(event)), "{heard:?}");
 }
 
-/// The client must not take the answer to a later message as a sign that all went well.
+/// The client must not mistake the response to a later message for success of the dropped one.
 #[test]
 fn a_session_does_not_go_on_until_its_client_is_told_of_a_dropped_message() {
     let mut world = World::leader("sessions-too-long-untold");
@@ -327,7 +329,7 @@ fn nothing_is_appended_or_answered_before_the_terms_first_event() {
     });
 }
 
-/// 08 §1.4, position traps: the claim that finds the stream's term full moves on first.
+/// A claim that finds the term buffer full rotates it first, which changes the position (08 §1.4).
 #[test]
 fn an_action_says_the_position_behind_itself_across_the_end_of_a_term() {
     let mut world = World::leader("sessions-rotate");
@@ -339,7 +341,7 @@ fn an_action_says_the_position_behind_itself_across_the_end_of_a_term() {
             world.events();
             continue;
         };
-        // A poll ends where the stream's term does.
+        // A poll stops at the end of a term buffer.
         let (at, event) = world.until("the event", |world| world.events().pop());
         assert_eq!(at, position);
         assert!(
@@ -350,7 +352,7 @@ fn an_action_says_the_position_behind_itself_across_the_end_of_a_term() {
     assert!(world.log.position() > 2 * 65_536);
 }
 
-/// 08 §4.2–§4.5: our own client, so both ends are ours.
+/// Uses the Taranis cluster client, so this does not test compatibility with Aeron (08 §4.2–§4.5).
 #[test]
 fn our_cluster_client_opens_a_session_sends_and_closes() {
     let mut world = World::leader("sessions-client");
@@ -393,7 +395,7 @@ fn our_cluster_client_opens_a_session_sends_and_closes() {
     assert!(closed);
 }
 
-/// Whoever asks again and again, and listens to nothing, costs a publication each time.
+/// Each request from a client that never connects to its responses costs a publication.
 #[test]
 fn a_client_that_floods_with_requests_gets_a_few_answers_and_others_get_theirs() {
     let mut world = World::new("sessions-flood");

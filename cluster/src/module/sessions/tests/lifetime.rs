@@ -1,4 +1,4 @@
-//! How sessions end (09 §6.1, §6.4).
+//! Tests of how sessions close (09 §6.1, §6.4).
 
 use super::world::{TERM, World};
 use crate::{
@@ -29,7 +29,7 @@ fn a_silent_client_is_closed_and_counted_and_one_that_keeps_alive_is_not() {
     assert!(heard[0].contains("code: Closed") && heard[0].contains("detail: \"TIMEOUT\""));
 }
 
-/// A keep-alive of an earlier term says nothing.
+/// A keep-alive from an earlier term is ignored.
 #[test]
 fn a_sign_of_life_of_another_term_does_not_count() {
     let mut world = World::leader("sessions-old-sign");
@@ -95,12 +95,12 @@ fn a_follower_marks_a_session_that_its_service_closes_and_leaves_the_log_alone()
         SessionState::Closing(CloseReason::ServiceAction)
     );
     assert!(world.events().is_empty());
-    // Leading, it appends it.
+    // As leader, the member appends the close event.
     world.lead();
     assert_eq!(world.events().len(), 1);
 }
 
-/// A close that the log does not take is tried again, once it goes it is there once.
+/// A back-pressured close event is retried, and is appended exactly once.
 #[test]
 fn a_close_that_the_log_refuses_is_appended_later() {
     let mut world = World::leader("sessions-close-later");
@@ -127,7 +127,7 @@ fn a_close_that_the_log_refuses_is_appended_later() {
     );
 }
 
-/// 09 §6.1: no gap is ever delivered.
+/// Services must never see a gap in a client's messages (09 §6.1).
 #[test]
 fn a_session_whose_ingress_image_is_lost_ends_before_anything_later_of_it_is_read() {
     let mut world = World::leader("sessions-image");

@@ -1,5 +1,5 @@
-//! Behaviour of sessions over a driver of ours on the same thread. The clients are bytes that a test sends, or our own
-//! cluster client: self-consistency, no peer.
+//! Tests of sessions over a Taranis driver on the test's thread. Clients are simulated with raw
+//! messages or use the Taranis cluster client, so no Aeron peer is involved.
 
 mod admission;
 mod elections;

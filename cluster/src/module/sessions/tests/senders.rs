@@ -11,7 +11,8 @@ use crate::codecs::{
 };
 use crate::module::sessions::ids::SecretIds;
 
-/// Ann has session 1. What is sent next comes from a client that has failed authentication.
+/// Opens session 1 for `ann`, then switches to the publication of a client that has failed
+/// authentication.
 fn beside_a_rejected_client(test: &str) -> World {
     let mut world = guarded(test);
     ask(&mut world, 7, b"ann");
@@ -134,7 +135,7 @@ fn a_wrong_or_missing_token_gets_no_session_of_a_taranis_client() {
     }
 }
 
-/// The member wins an election, and tells its client.
+/// Makes the member win an election, and waits until the client has its `NewLeaderEvent`.
 fn elect_again(world: &mut World) {
     world.commit(world.log.position());
     world.sessions.prepare_for_election(world.log.position());

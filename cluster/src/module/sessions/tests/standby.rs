@@ -1,4 +1,4 @@
-//! What standby nodes may say to a member (08 §7.4; 09 §6.6, §17.5).
+//! Tests of the requests that standby nodes send to a member (08 §7.4; 09 §6.6, §17.5).
 
 use taranis_transport::security::{AccessControl, AuthorisationService};
 

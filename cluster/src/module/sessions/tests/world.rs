@@ -1,4 +1,5 @@
-//! One member's sessions, a driver and a client's conductor, all on the test's thread; the sessions' time is the test's.
+//! A test fixture with one member's sessions, a driver and a client conductor, all on the test's
+//! thread. The test controls the sessions' clock.
 
 use taranis_runtime::{sbe::Message, testing::FreshDir};
 use taranis_transport::{
@@ -29,7 +30,7 @@ pub(super) struct World {
     pub(super) log: LogPublisher,
     pub(super) ingress: Ingress,
     pub(super) time: Time,
-    /// A client's way in.
+    /// The client's ingress publication.
     pub(super) client: Option<ExclusivePublication>,
     pub(super) aeron: Aeron,
     kept: Option<ExclusivePublication>,
@@ -40,7 +41,7 @@ pub(super) struct World {
 }
 
 impl World {
-    /// A member that leads a term whose first event is in the log.
+    /// Creates a leader whose term's first event is in the log.
     pub(super) fn leader(test: &str) -> Self {
         let mut world = Self::new(test);
         world.sessions.lead(TERM, world.time);
@@ -88,7 +89,7 @@ impl World {
         }
     }
 
-    /// Turns until the condition gives something.
+    /// Runs duty cycles until `look` returns a value.
     pub(super) fn until<T>(
         &mut self,
         what: &str,
@@ -109,12 +110,12 @@ impl World {
 
     pub(super) fn offer(&mut self, bytes: &[u8]) {
         let client = self.client.as_mut().unwrap();
-        // One is refused where a term ends.
+        // The first offer fails at the end of a term buffer.
         let offered = client.offer(bytes).or_else(|_| client.offer(bytes));
         offered.unwrap();
     }
 
-    /// A message of an application.
+    /// Sends an application message.
     pub(super) fn send(&mut self, term: i64, id: i64, payload: &[u8]) {
         let mut bytes = SessionMessageHeader {
             leadership_term_id: term,
@@ -126,13 +127,13 @@ impl World {
         self.offer(&bytes);
     }
 
-    /// Opens a session over a stream whose terms are longer than the log's.
+    /// Opens a session over an ingress stream with a larger term length than the log's.
     pub(super) fn open_with_long_terms(&mut self) -> i64 {
         self.speak_through("aeron:ipc?term-length=1m");
         self.open(1)
     }
 
-    /// What is said from now on comes by another stream; the one before stays.
+    /// Switches the client to a new ingress publication. The previous one stays open.
     pub(super) fn speak_through(&mut self, channel: &str) {
         let pending = self.aeron.async_add_exclusive_publication(channel, 101);
         self.kept = self.client.replace(self.turns.wait(pending.unwrap()));
@@ -155,7 +156,7 @@ impl World {
         self.say(&connect_request(correlation_id));
     }
 
-    /// One turn of the leader: ingress and slow tick.
+    /// Runs one duty cycle of the leader: the ingress poll and the slow tick.
     pub(super) fn lead(&mut self) -> usize {
         let polled = (self.sessions).poll_ingress(
             &mut self.ingress,
@@ -166,7 +167,7 @@ impl World {
         polled + answered + self.sessions.check(&mut self.log, self.time)
     }
 
-    /// A majority has the log up to there.
+    /// Advances the commit position.
     pub(super) fn commit(&mut self, position: i64) {
         self.sessions.sweep(Committed::read_by_service(position));
     }
@@ -176,7 +177,7 @@ impl World {
         self.sessions.send_answers(self.time);
     }
 
-    /// A session that is open, whose events were read.
+    /// Opens a session, drains the resulting events, and returns the session id.
     pub(super) fn open(&mut self, correlation_id: i64) -> i64 {
         self.request(correlation_id);
         let id = self.until("a session", |world| {
@@ -200,7 +201,7 @@ impl World {
         faults.map(|fault| fault.to_string()).collect()
     }
 
-    /// What was appended since, with positions.
+    /// Returns the log events appended since the last call, with their positions.
     pub(super) fn events(&mut self) -> Vec<(i64, String)> {
         let mut events = Vec::new();
         let mut read = |fragment: Fragment<'_>| {
@@ -213,7 +214,7 @@ impl World {
         events
     }
 
-    /// Numbers at the beginning of the messages in the log; timers are passed over.
+    /// Collects the number at the start of each message in the log, skipping timer events.
     pub(super) fn read_messages(&mut self, numbers: &mut Vec<u32>) {
         self.log_reader.controlled_poll(1_000, |fragment| {
             if let Ok(LogEvent::SessionMessage(message)) = LogEvent::decode(fragment.payload) {
@@ -224,7 +225,7 @@ impl World {
         });
     }
 
-    /// What clients were told since.
+    /// Returns the egress messages received since the last call.
     pub(super) fn heard(&mut self) -> Vec<String> {
         let mut heard = Vec::new();
         self.egress.controlled_poll(1_000, |fragment| {
@@ -236,14 +237,15 @@ impl World {
         heard
     }
 
-    /// Nobody listens to answers any more.
+    /// Closes the client's egress subscription.
     pub(super) fn deafen(&mut self) {
         let other = self.turns.wait(subscribe(&self.aeron, IPC, 999));
         self.egress = other;
         self.turn();
     }
 
-    /// The client's stream into the cluster ends, which the member is told of, and another begins; it has not polled since.
+    /// Closes the client's ingress publication and opens another. The member has not polled the
+    /// change yet when this returns.
     pub(super) fn replace_client(&mut self) {
         let mut witness = self.turns.wait(subscribe(&self.aeron, IPC, 101));
         assert!(witness.is_connected());
