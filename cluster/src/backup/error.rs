@@ -36,7 +36,8 @@ pub enum BackupError {
     Write(#[from] WriteFailed),
     /// The recording log names a recording that the archive does not have.
     #[error(
-        "{} names recording {recording_id}, which this node's archive does not have: bring its directory back, or empty both to have the backup begin anew",
+        "{} names recording {recording_id}, which this node's archive does not have: restore the \
+         archive directory, or empty both directories to start a new backup",
         recording_log.display()
     )]
     LogLost {
@@ -46,7 +47,7 @@ pub enum BackupError {
         recording_id: i64,
     },
     /// A member rejected the backup query.
-    #[error("the member at {endpoint} refuses: {why}")]
+    #[error("the member at {endpoint} rejected the backup query: {why}")]
     Refused {
         /// The member's consensus endpoint.
         endpoint: String,
@@ -54,7 +55,7 @@ pub enum BackupError {
         why: String,
     },
     /// A member's backup response is unusable.
-    #[error("the answer of the member at {endpoint} can't be used: {why}")]
+    #[error("invalid backup response from the member at {endpoint}: {why}")]
     Answer {
         /// The member's consensus endpoint.
         endpoint: String,
@@ -74,7 +75,9 @@ pub enum BackupError {
     },
     /// A member reports an earlier leadership term than this node has already copied.
     #[error(
-        "member {member_id} is in leadershipTermId={term}, and this node has copied {copied}: the member is behind. If its cluster was started from something older, empty this node's two directories"
+        "member {member_id} is in leadershipTermId={term}, and this node has copied {copied}: the \
+         member is behind. If the cluster was restarted from older data, empty this node's \
+         cluster and archive directories"
     )]
     Behind {
         /// The id of the member.
@@ -87,7 +90,8 @@ pub enum BackupError {
     /// The cluster's log has diverged from the copy, because the cluster was restarted from older
     /// data.
     #[error(
-        "the log of member {member_id} does not go on from what was copied up to position {log_position}: the backup begins anew with the cluster's newest snapshot"
+        "the log of member {member_id} does not continue the copy that ends at position \
+         {log_position}: the backup restarts from the cluster's latest snapshot"
     )]
     OtherLog {
         /// The id of the source member.
@@ -125,7 +129,7 @@ pub enum BackupError {
         log_position: i64,
     },
     /// Copying the log made no progress within `progress_timeout`.
-    #[error("the log of member {member_id} does not come: {what} for {waited_ms} ms")]
+    #[error("copying the log of member {member_id} has stalled: {what} for {waited_ms} ms")]
     NoProgress {
         /// The id of the source member.
         member_id: i32,

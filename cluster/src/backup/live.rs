@@ -292,7 +292,7 @@ impl Live {
                 self.hear(&mut theirs)?;
                 if self.start(&mut theirs, &mut stream, hands)? {
                     let (member, log_position) = (self.source.member.id, stream.begin.from);
-                    tracing::info!(target: crate::NOTICE, member, log_position, "follows the log of a member");
+                    tracing::info!(target: crate::NOTICE, member, log_position, "following a member's log");
                     Step::Follow(theirs, stream)
                 } else {
                     Step::Record(theirs, stream)

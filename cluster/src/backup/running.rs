@@ -301,7 +301,7 @@ impl Backup {
         self.leave_log();
         Err(BackupError::NoProgress {
             member_id,
-            what: "it has not come to the snapshot that was copied, or lacks its term,",
+            what: "the log has not reached the copied snapshot or its term",
             waited_ms: waited_ns / 1_000_000,
         })
     }
@@ -482,7 +482,7 @@ impl Backup {
                 let (base, log_position) = (copied.term_base_log_position, copied.at.log_position);
                 tracing::info!(
                     log_position,
-                    "begins with a snapshot, in the place of what was here"
+                    "started a new backup from a snapshot, replacing any earlier one"
                 );
                 self.log.take_over(&set_of(copied), base, stamp);
                 self.garbage.discard(before);
@@ -508,7 +508,7 @@ impl Backup {
             let log_position = copied.at.log_position;
             self.log.write_snapshot(&set_of(copied));
             self.counters.on_snapshot();
-            tracing::info!(log_position, "has a snapshot more");
+            tracing::info!(log_position, "added a snapshot to the backup");
             let settled = self.contexts.module.settled_before(self.timestamp());
             let kept = (self.contexts.backup.snapshots_kept, 0);
             self.retention.begin(&self.log, kept, settled);

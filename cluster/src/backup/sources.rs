@@ -187,7 +187,7 @@ impl Question {
 
     fn meet(&mut self, challenge: &Challenge<'_>, aeron: &Aeron) -> Result<(), String> {
         let supplier = self.supplier.as_mut();
-        let supplier = supplier.ok_or("it asks for more than credentials")?;
+        let supplier = supplier.ok_or("it sent a challenge, but no credentials supplier is set")?;
         self.correlation_id = aeron.next_correlation_id();
         let response = ChallengeResponse {
             correlation_id: self.correlation_id,

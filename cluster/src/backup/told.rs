@@ -24,9 +24,9 @@ pub(super) struct Source {
 pub(super) fn read(told: Told) -> Result<(Source, Option<Offer>), String> {
     let member_id = told
         .member_id
-        .ok_or("it does not say whose it is; needed is Aeron 1.46 or later")?;
+        .ok_or("it has no member id; Aeron 1.46 or later is required")?;
     let members = Members::from_str(&told.cluster_members)
-        .map_err(|bad| format!("its list of members is none: {bad}"))?;
+        .map_err(|bad| format!("its member list is invalid: {bad}"))?;
     let member = members
         .get(member_id)
         .ok_or_else(|| format!("member {member_id} is not in its own list of members"))?;
@@ -46,6 +46,6 @@ pub(super) fn read(told: Told) -> Result<(Source, Option<Offer>), String> {
     let is_service = |one: &&crate::codecs::backup::Snapshot| one.service_id != NO_SERVICE;
     let services = told.snapshots.iter().filter(is_service).count();
     let offer = told.into_offer(services, 0);
-    let offer = offer.map_err(|what| format!("of its snapshot: {what}"))?;
+    let offer = offer.map_err(|what| format!("its snapshot is invalid: {what}"))?;
     Ok((source, Some(offer)))
 }

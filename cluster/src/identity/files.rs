@@ -168,7 +168,7 @@ impl Stored {
         let path = directory.join(FILE_NAME);
         let content = match disk.read(&path) {
             Ok(bytes) => Content::decode(&bytes).ok_or_else(|| {
-                "the file is damaged; expected are the lines identity=, state= and owner=. Delete \
+                "the file is damaged; expected the lines identity=, state= and owner=. Delete \
                  it, and the node learns the identity again"
                     .into()
             }),

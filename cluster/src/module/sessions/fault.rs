@@ -42,7 +42,7 @@ pub enum SessionFault {
         id: i64,
     },
     /// A client's principal is too long for the log, so the client gets no session.
-    #[error("principal of clusterSessionId={id}: {length} bytes; allowed are {PRINCIPAL_MAX}")]
+    #[error("principal of clusterSessionId={id}: {length} bytes; the limit is {PRINCIPAL_MAX}")]
     Principal {
         /// The id that the session would have had.
         id: i64,

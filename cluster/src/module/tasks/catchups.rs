@@ -70,7 +70,7 @@ impl Catchups {
             Ok(()) => true,
             Err(error) if now_ns - catchup.asked_ns < timeout_ns => {
                 let (member, follower) = (node.own.id, catchup.member);
-                tracing::info!(member, follower, "repeats a catch-up replay: {error}");
+                tracing::info!(member, follower, "retrying a catch-up replay: {error}");
                 catchup.order = Order::new(Kind::Replay);
                 catchup.backoff.failed(now_ns);
                 true

@@ -159,6 +159,6 @@ impl World {
                 return;
             }
         }
-        panic!("in vain: {task:?}");
+        panic!("the condition never held: {task:?}");
     }
 }

@@ -35,7 +35,7 @@ impl Entry {
 
 #[expect(
     clippy::indexing_slicing,
-    reason = "places and tickets are the queue's own: each entry's ticket has its place, and all places are below the heap's length"
+    reason = "every entry's ticket indexes `places`, and every stored place is within the heap"
 )]
 impl Queue {
     pub(super) fn len(&self) -> usize {

@@ -138,7 +138,7 @@ fn a_client_that_is_not_known_is_told_so_and_holds_nothing() {
     assert_eq!(world.events(), []);
     assert_eq!(
         world.faults(),
-        ["principal of clusterSessionId=3: 4097 bytes; allowed are 4096"]
+        ["principal of clusterSessionId=3: 4097 bytes; the limit is 4096"]
     );
 }
 

@@ -101,7 +101,7 @@ impl World {
             }
             self.turns.turn();
         }
-        panic!("in vain: {what}");
+        panic!("timed out waiting for: {what}");
     }
 
     pub(super) fn say(&mut self, message: &impl Message) {
