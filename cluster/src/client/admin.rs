@@ -7,18 +7,18 @@ use taranis_transport::client::Refused;
 use super::session::ClusterSession;
 use crate::codecs::{AdminRequestType, AdminResponseCode, egress, ingress::AdminRequest};
 
-/// Responses that wait to be taken; older ones make room.
+/// The maximum number of queued responses. When the queue is full, the oldest is dropped.
 const RESPONSES_MAX: usize = 64;
 
-/// What the cluster says to an admin request.
+/// The cluster's response to an admin request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct AdminResponse {
-    /// Of the request.
+    /// The correlation id of the request.
     pub correlation_id: i64,
-    /// `Ok` says that the order is given, not that it is done.
+    /// The result. `Ok` means that the request was accepted, not that it has completed.
     pub code: AdminResponseCode,
-    /// Why it is refused.
+    /// The reason, if the request was refused.
     pub message: String,
 }
 
@@ -33,11 +33,14 @@ impl AdminResponse {
 }
 
 impl ClusterSession {
-    /// Asks for a snapshot, which the cluster's `AuthorisationService` has to allow. A later [`Self::poll`] brings the answer for [`Self::take_admin_response`],
-    /// unless the leader changes before.
+    /// Asks the cluster to take a snapshot. The cluster's `AuthorisationService` must allow the
+    /// request.
+    ///
+    /// A later [`Self::poll`] receives the response and queues it for
+    /// [`Self::take_admin_response`]. The response may be lost if the leader changes first.
     ///
     /// # Errors
-    /// As [`Self::offer`].
+    /// Fails like [`Self::offer`].
     pub fn send_admin_request_to_take_a_snapshot(
         &mut self,
         correlation_id: i64,
@@ -53,7 +56,7 @@ impl ClusterSession {
         self.send(&[&request.to_vec()], now)
     }
 
-    /// The oldest answer to an admin request that was not taken yet, of the last 64.
+    /// Removes and returns the oldest queued admin response. Only the latest 64 are kept.
     pub fn take_admin_response(&mut self) -> Option<AdminResponse> {
         self.admin_responses.pop_front()
     }

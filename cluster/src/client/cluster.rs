@@ -17,7 +17,11 @@ use super::{
     session::{ClusterSession, State},
 };
 
-/// A session whose offers wait until they are taken. The Aeron client must have a thread of its own, or be invoked here.
+/// A blocking cluster client, which wraps a `ClusterSession`.
+///
+/// Use `request` to send a message and wait for its response, or `offer` and `poll` to send and
+/// receive separately. If the Aeron client has no conductor thread of its own, the calls that wait
+/// run the conductor.
 #[derive(Debug)]
 pub struct AeronCluster<'c> {
     client: HeldClient<'c>,
@@ -25,20 +29,20 @@ pub struct AeronCluster<'c> {
 }
 
 impl<'c> AeronCluster<'c> {
-    /// Opens a session, waiting up to the message timeout.
+    /// Opens a session, waiting for up to the context's `message_timeout`.
     ///
     /// # Errors
-    /// As [`Connect::poll`].
+    /// Fails if the context is invalid, and otherwise like [`Connect::poll`].
     pub fn connect(client: &'c mut Client, context: ClusterContext) -> Result<Self, ClusterError> {
         let client = HeldClient::borrowed(client, context.idle_strategy);
         let connect = Connect::new(context, Now::read())?;
         Self::open(client, connect)
     }
 
-    /// The same for a client that shows who it is.
+    /// Like `connect`, but authenticates with `credentials`, which also answers challenges.
     ///
     /// # Errors
-    /// As [`Connect::poll`].
+    /// Fails if the context is invalid, and otherwise like [`Connect::poll`].
     pub fn connect_with(
         client: &'c mut Client,
         context: ClusterContext,
@@ -49,15 +53,13 @@ impl<'c> AeronCluster<'c> {
         Self::open(client, connect)
     }
 
-    /// Opens a session over a client that it keeps: a [`Client`], or a share of a [`SharedClient`](taranis_transport::client::SharedClient).
-    /// It borrows nothing, so it is an `AeronCluster<'static>`.
+    /// Like `connect`, but takes ownership of a [`Client`] or of a handle to a
+    /// [`SharedClient`](taranis_transport::client::SharedClient). The result borrows nothing, so it
+    /// can be an `AeronCluster<'static>`.
     ///
     /// # Errors
-    /// As [`Connect::poll`].
-    pub fn with_client(
-        client: impl Into<Client>,
-        context: ClusterContext,
-    ) -> Result<Self, ClusterError> {
+    /// Fails if the context is invalid, and otherwise like [`Connect::poll`].
+    pub fn over(client: impl Into<Client>, context: ClusterContext) -> Result<Self, ClusterError> {
         let client = HeldClient::owned(client.into(), context.idle_strategy);
         Self::open(client, Connect::new(context, Now::read())?)
     }
@@ -75,32 +77,37 @@ impl<'c> AeronCluster<'c> {
         }
     }
 
-    /// The session, for what has no waiting form.
+    /// Returns the underlying session, for operations that have no blocking form.
     pub fn session(&mut self) -> &mut ClusterSession {
         self.requester.session()
     }
 
-    /// Requests that don't wait, for a loop of one's own.
+    /// Returns the non-blocking request API, for use in the application's own loop.
     pub fn requester(&mut self) -> &mut Requester {
         &mut self.requester
     }
 
-    /// Sends a request and waits for its answer; meanwhile it keeps the session alive, and sends the request again to each new leader.
-    /// A service that must not apply it twice knows it by an id of the application's.
+    /// Sends a request and waits for its response.
     ///
-    /// Answers are known by their order: the service answers each request with one message, and sends nothing else. Where it does
-    /// otherwise, or [`Self::offer`] or [`Self::poll`] are used too, take [`Self::request_matching`].
+    /// While it waits, the call keeps the session alive and resends the request to each new leader.
+    /// The service may therefore receive a request twice. If it must not apply it twice, the
+    /// application must put an id into the request by which the service can detect duplicates.
+    ///
+    /// Responses are matched by order, so the service must answer each request with exactly one
+    /// message and send nothing else. If it does not, or if the application also calls
+    /// [`Self::offer`] or [`Self::poll`], use [`Self::request_matching`].
     ///
     /// # Errors
-    /// As [`Requester::poll`].
+    /// Fails like [`Requester::poll`].
     pub fn request(&mut self, request: &[u8]) -> Result<&[u8], ClusterError> {
         self.await_answer(request, None)
     }
 
-    /// The same for any service: `is_answer` is shown every message, and knows the answer by what is in it.
+    /// Like `request`, but identifies the response by its content. `is_answer` is called with every
+    /// message from the service, and returns `true` for the response.
     ///
     /// # Errors
-    /// As [`Requester::poll`].
+    /// Fails like [`Requester::poll`].
     pub fn request_matching(
         &mut self,
         request: &[u8],
@@ -109,11 +116,13 @@ impl<'c> AeronCluster<'c> {
         self.await_answer(request, Some(&mut is_answer))
     }
 
-    /// Lets time pass between requests, and keeps the session alive; egress goes to `handler`. A cluster closes a session that it does
-    /// not hear of for its session time-out (10 s).
+    /// Waits for `time` while it keeps the session alive and passes egress to `handler`.
+    ///
+    /// Use this between requests. A cluster closes a session that is silent for longer than its
+    /// session timeout (10 s by default).
     ///
     /// # Errors
-    /// As [`ClusterSession::poll`].
+    /// Fails like [`ClusterSession::poll`].
     pub fn idle_for(
         &mut self,
         time: Duration,
@@ -130,10 +139,14 @@ impl<'c> AeronCluster<'c> {
         }
     }
 
-    /// Offers a message until it is taken, with egress going to `handler` meanwhile.
+    /// Sends a message, retrying until the ingress publication accepts it, and returns the new
+    /// position of that publication. Egress that arrives meanwhile is passed to `handler`.
+    ///
+    /// Success does not mean that the message is committed.
     ///
     /// # Errors
-    /// [`ClusterError::Closed`] when the session is over.
+    /// Returns `ClusterError::NotTaken` if the message is refused permanently, for example because
+    /// it is too long. A closed session is reported as either that or [`ClusterError::Closed`].
     pub fn offer(
         &mut self,
         message: &[u8],
@@ -158,11 +171,13 @@ impl<'c> AeronCluster<'c> {
         }
     }
 
-    /// Takes egress; gives the number of fragments. Without any the client works, or other threads do. It never sleeps, as the
-    /// caller's loop may have other work; [`Self::idle_for`] does.
+    /// Passes available egress to `handler`, and returns the number of fragments read.
+    ///
+    /// If there is none, the call runs the Aeron client's conductor or yields the thread. It never
+    /// sleeps, because the caller's loop may have other work. To sleep, use [`Self::idle_for`].
     ///
     /// # Errors
-    /// As [`ClusterSession::poll`].
+    /// Fails like [`ClusterSession::poll`].
     pub fn poll(&mut self, handler: impl FnMut(Egress<'_>)) -> Result<usize, ClusterError> {
         let polled = self.session().poll(Now::read(), handler)?;
         if polled == 0 && self.client.invoke() == 0 {
@@ -171,7 +186,7 @@ impl<'c> AeronCluster<'c> {
         Ok(polled)
     }
 
-    /// Ends the session.
+    /// Closes the session.
     pub fn close(self) {
         self.requester.close(Now::read());
     }

@@ -21,14 +21,15 @@ use crate::codecs::{
     resumption,
 };
 
-/// Version of the client protocol, 0.3.0 (08 §1.3).
+/// The version of the client protocol, 0.3.0 (08 §1.3).
 pub(crate) const PROTOCOL_VERSION: i32 = 3 << 8;
-/// Fragments taken in one poll.
+/// The maximum number of fragments read in one poll.
 const FRAGMENT_LIMIT: usize = 10;
-/// Heartbeat time-out of a cluster that does not tell its own.
+/// The leader heartbeat timeout to assume if the cluster does not report one.
 const HEARTBEAT_TIMEOUT_NS: i64 = 10_000_000_000;
 
-/// A session that is being opened. Poll it once per turn.
+/// A non-blocking attempt to open a session. Poll it once per duty cycle until it returns the
+/// session.
 #[derive(Debug)]
 pub struct Connect {
     context: ClusterContext,
@@ -42,7 +43,7 @@ pub struct Connect {
 enum Step {
     AddEgress,
     Egress(Pending<Subscription>),
-    /// Publications to the members; the first that connects is asked.
+    /// Adding publications to the members. The request goes to the first one that connects.
     Ingress {
         egress: Subscription,
         members: Vec<Way>,
@@ -56,24 +57,24 @@ enum Step {
         ingress: Ingress,
         correlation_id: i64,
     },
-    /// The cluster wants to know more.
+    /// Sending the response to the cluster's authentication challenge.
     AnswerChallenge {
         egress: Subscription,
         ingress: Ingress,
         cluster_session_id: i64,
         encoded_credentials: Vec<u8>,
     },
-    /// Only while a step is being taken.
+    /// A placeholder during a state transition, and the state after success or an error.
     Taken,
 }
 
-/// A way into the cluster.
+/// The ingress publication on which the connect request is sent.
 #[derive(Debug)]
 struct Ingress {
     publication: ExclusivePublication,
 }
 
-/// What the cluster answered to the connect request.
+/// The cluster's response to the connect request.
 enum Answer {
     Opened(Opened),
     Redirect {
@@ -87,10 +88,10 @@ enum Answer {
 }
 
 impl Connect {
-    /// Begins to connect.
+    /// Starts to connect. The context's `message_timeout` counts from `now`.
     ///
     /// # Errors
-    /// When a channel or the endpoints can't be parsed, or are needed and not set.
+    /// Fails if a channel or the endpoints cannot be parsed, or are required but not set.
     pub fn new(context: ClusterContext, now: Now) -> Result<Self, ClusterError> {
         let endpoints = Endpoints::parse(&context.ingress_endpoints)?;
         let context = context.concluded(&endpoints)?;
@@ -104,20 +105,24 @@ impl Connect {
         })
     }
 
-    /// Shows what the supplier gives, and answers challenges; without, the context's credentials are shown, and a challenge is an error.
+    /// Authenticates with the credentials from `supplier`, which also answers challenges. Without a
+    /// supplier, the context's credentials are sent and a challenge is an error.
     #[must_use]
     pub fn with_credentials(mut self, supplier: Box<dyn CredentialsSupplier>) -> Self {
         self.credentials = Some(supplier);
         self
     }
 
-    /// One step further, if there is one; gives the session at the end. Call it no more after that, or after an error.
+    /// Advances the attempt, and returns the session once it is open. Do not call this again after
+    /// it has returned a session or an error.
     ///
     /// # Errors
-    /// [`ClusterError::Timeout`] past the message timeout, [`ClusterError::Refused`] when the cluster refuses,
-    /// [`ClusterError::Challenged`] when it asks a client without credentials for more.
-    /// [`ClusterError::Client`] when the Aeron client is closed, or the media driver refuses the
-    /// publications to all members.
+    /// - [`ClusterError::Timeout`] if the message timeout has passed.
+    /// - [`ClusterError::Refused`] if the cluster refuses the session.
+    /// - [`ClusterError::Challenged`] if the cluster sends a challenge and there is no credentials
+    ///   supplier.
+    /// - [`ClusterError::Client`] if the Aeron client is closed, or the media driver refuses the
+    ///   publications to all members.
     pub fn poll(
         &mut self,
         aeron: &Aeron,
@@ -294,7 +299,8 @@ impl Connect {
         self.ask(egress, ingress, (correlation_id, &request.to_vec()))
     }
 
-    /// Sends something that is answered under the correlation id; stays at the request when it is not taken now.
+    /// Offers a message whose response will carry `correlation_id`. Returns `Step::Request` if the
+    /// offer must be retried.
     fn ask(
         &self,
         egress: Subscription,
@@ -311,7 +317,7 @@ impl Connect {
                 Ok(Step::Request { egress, ingress })
             }
             Err(refused @ Refused::MessageTooLong { .. }) => Err(ClusterError::NotTaken(refused)),
-            // The member went away between connecting and asking: begin again with all.
+            // The member disconnected before the request was sent. Start again with all members.
             Err(_) => Ok(Step::Ingress {
                 egress,
                 members: self.members(),
@@ -319,7 +325,7 @@ impl Connect {
         }
     }
 
-    /// Asks the leader; its endpoint comes with the redirect.
+    /// Connects to the leader, using the endpoints in the redirect.
     fn redirect(
         &mut self,
         egress: Subscription,

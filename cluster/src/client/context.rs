@@ -12,47 +12,56 @@ use taranis_transport::{
 
 use super::{endpoints::Endpoints, error::ClusterError};
 
-/// Terms that take messages of 128 KiB: there is a log for each member while the leader is looked for.
+/// The default ingress channel. Its terms allow messages of 128 KiB. They are small because the
+/// client has a log buffer for each member while it looks for the leader.
 const INGRESS: &str = "aeron:udp?term-length=1m";
 
 settings! {
-    /// Settings of a cluster client; names and defaults are Aeron's.
+    /// The settings of a cluster client. Names and defaults follow Aeron's.
     pub struct ClusterContext {
-        /// Channel to the cluster; with endpoints, each member's is put into it. Empty: `aeron:udp?term-length=1m`.
+        /// The channel for messages to the cluster. If `ingress_endpoints` is set, each member's
+        /// endpoint is inserted into it. If empty, it is `aeron:udp?term-length=1m`.
         pub ingress_channel: String = "", env "AERON_CLUSTER_INGRESS_CHANNEL", allowed "a channel";
-        /// `id=host:port` of each member, joined by commas; empty with multicast or IPC.
+        /// The members' ingress endpoints, as comma-separated `id=host:port` entries. Leave it
+        /// empty for multicast or IPC ingress.
         pub ingress_endpoints: String = "", env "AERON_CLUSTER_INGRESS_ENDPOINTS",
             allowed "id=host:port,… of the members";
-        /// Stream to the cluster.
+        /// The stream id for messages to the cluster.
         pub ingress_stream_id: i32 = "101", env "AERON_CLUSTER_INGRESS_STREAM_ID", allowed "a 32-bit number";
-        /// Channel on which the cluster answers; may be empty where all members are on this machine.
+        /// The channel on which the client receives responses. It may be empty if all members are
+        /// on this machine and are addressed by loopback or IPC.
         pub egress_channel: String = "", env "AERON_CLUSTER_EGRESS_CHANNEL", allowed "a channel";
-        /// Stream on which the cluster answers.
+        /// The stream id for responses from the cluster.
         pub egress_stream_id: i32 = "102", env "AERON_CLUSTER_EGRESS_STREAM_ID", allowed "a 32-bit number";
-        /// For how long connecting may take, and the way to a new leader.
+        /// The timeout for opening a session, and for connecting to a new leader.
         pub message_timeout: Nanos = "5s", env "AERON_CLUSTER_MESSAGE_TIMEOUT",
             allowed "a duration from 1us" if |v: &Nanos| v.0 >= 1_000;
-        /// For how long a new leader is waited for; empty: twice the cluster's heartbeat time-out.
+        /// How long to wait for a new leader before the session closes. If empty, it is twice the
+        /// cluster's leader heartbeat timeout.
         pub new_leader_timeout: Option<Nanos> = "", env none, allowed "a duration";
-        /// Whether what was offered to a leader that hands over, and not taken by it, goes to the next one by itself: once, and in order. Whoever sets it sends
-        /// nothing again after a new leader unless [`ClusterSession::may_have_lost`](super::ClusterSession::may_have_lost).
+        /// Whether to resend automatically, once and in order, the messages that the old leader did
+        /// not accept during a leadership transfer. If this is set, the application should resend
+        /// after a leader change only if
+        /// [`ClusterSession::may_have_lost`](super::ClusterSession::may_have_lost) returns true.
         pub carry_over: bool = "false", env "TARANIS_CLUSTER_CARRY_OVER", allowed "true or false";
-        /// For how long a request waits for its answer, changes of leader included.
+        /// How long a request waits for its response, including any leader changes.
         pub request_timeout: Nanos = "30s", env none, allowed "a duration from 1us" if |v: &Nanos| v.0 >= 1_000;
-        /// After how much silence a client of requests says that it lives; less than the cluster's session time-out.
+        /// How long `Requester` and `AeronCluster` may be silent before they send a keep-alive. It
+        /// must be less than the cluster's session timeout.
         pub keep_alive_interval: Nanos = "1s", env none, allowed "a duration from 1ms" if |v: &Nanos| v.0 >= 1_000_000;
-        /// What calls that wait do between two looks.
+        /// The idle strategy that blocking calls use between polls.
         pub idle_strategy: IdleStrategy = "backoff", env none, allowed "noop, spin, yield, sleep-ns, sleep-ms or backoff";
-        /// Whom this client shows itself as.
+        /// The credentials with which this client authenticates.
         pub credentials: Secret = "", env "TARANIS_CLUSTER_CREDENTIALS", allowed "NAME:PASSWORD, or empty";
-        /// Shown by the cluster beside the session.
+        /// A name that the cluster displays with the session.
         pub client_name: String = "", env "AERON_CLUSTER_CLIENT_NAME",
             allowed "up to 100 characters" if |v: &String| v.len() <= 100;
     }
 }
 
 impl ClusterContext {
-    /// The defaults, for the members at `0=host:port,1=host:port`. Members on other machines need an `egress_channel`, too.
+    /// Returns the default settings with the given endpoints, written as `0=host:port,1=host:port`.
+    /// If any member is on another machine, set `egress_channel` too.
     pub fn new(ingress_endpoints: impl Into<String>) -> Self {
         Self {
             ingress_endpoints: ingress_endpoints.into(),
@@ -60,16 +69,18 @@ impl ClusterContext {
         }
     }
 
-    /// These settings, and over them the process's `AERON_CLUSTER_*` variables.
+    /// Overrides these settings with the process's environment variables, such as
+    /// `AERON_CLUSTER_INGRESS_ENDPOINTS`.
     ///
     /// # Errors
-    /// The first variable that can't be taken.
+    /// Returns an error for the first variable with an invalid value.
     pub fn with_env(mut self) -> Result<Self, ConfigError> {
         let faults = apply_env(&mut self, system_environment);
         faults.into_iter().next().map_or(Ok(self), Err)
     }
 
-    /// Checked, and with the channels that go without saying on one machine.
+    /// Validates the channels, and fills in the default for each empty one. The egress channel has
+    /// a default only for a cluster on this machine.
     pub(super) fn concluded(mut self, endpoints: &Endpoints) -> Result<Self, ClusterError> {
         if self.ingress_channel.is_empty() {
             self.ingress_channel = INGRESS.to_owned();

@@ -2,30 +2,30 @@
 
 use crate::codecs::EventCode;
 
-/// Something that came in on egress.
+/// A message or event that a session has received from the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Egress<'a> {
-    /// A message of the service.
+    /// A message from the service.
     Message {
-        /// Cluster time at which it was sent.
+        /// The cluster time at which the message was sent.
         timestamp: i64,
-        /// The service's bytes.
+        /// The bytes that the service sent.
         payload: &'a [u8],
     },
-    /// The session opened, was refused, or closed.
+    /// A session event, such as an error or the closing of the session.
     Session {
-        /// Of the request it answers; −1 for none.
+        /// The correlation id of the request that caused the event, or −1 if there is none.
         correlation_id: i64,
-        /// What happened.
+        /// The kind of event.
         code: EventCode,
-        /// In words.
+        /// A description of the event.
         detail: &'a str,
     },
-    /// There is a new leader; the session goes on with it.
+    /// The cluster has a new leader, to which the session reconnects automatically.
     NewLeader {
-        /// Its leadership term.
+        /// The new leadership term id.
         leadership_term_id: i64,
-        /// Its member id.
+        /// The member id of the new leader.
         leader_member_id: i32,
     },
 }

@@ -6,17 +6,17 @@ use taranis_transport::uri::{ChannelUri, keys};
 
 use super::error::ClusterError;
 
-/// Ingress endpoints by member id.
+/// The ingress endpoints of a cluster's members, by member id.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Endpoints {
     members: BTreeMap<i32, String>,
 }
 
 impl Endpoints {
-    /// Reads `0=host:port,1=host:port`; the empty text has no members.
+    /// Parses a list such as `0=host:port,1=host:port`. An empty string gives an empty list.
     ///
     /// # Errors
-    /// [`ClusterError::Endpoints`] with what is wrong.
+    /// Returns [`ClusterError::Endpoints`] if an entry is malformed.
     pub fn parse(text: &str) -> Result<Self, ClusterError> {
         let refuse = |rule| ClusterError::Endpoints {
             endpoints: text.to_owned(),
@@ -43,17 +43,18 @@ impl Endpoints {
         Ok(Self { members })
     }
 
-    /// Whether there are none: the ingress channel leads to the whole cluster.
+    /// Returns whether the list is empty, in which case the ingress channel itself must reach the
+    /// whole cluster.
     pub fn is_empty(&self) -> bool {
         self.members.is_empty()
     }
 
-    /// Member ids in ascending order.
+    /// Returns the member ids in ascending order.
     pub fn ids(&self) -> impl Iterator<Item = i32> {
         self.members.keys().copied()
     }
 
-    /// The first member's host, if all are on this machine.
+    /// Returns the first member's host, if all members have loopback addresses.
     pub(super) fn loopback_host(&self) -> Option<&str> {
         let is_here = |endpoint: &String| {
             let address = endpoint.parse::<SocketAddr>();
@@ -63,7 +64,8 @@ impl Endpoints {
         self.members.values().all(is_here).then_some(host)
     }
 
-    /// The ingress channel of one member; the template itself without endpoints.
+    /// Returns `template` with the member's endpoint inserted, or unchanged if the member has no
+    /// endpoint.
     pub(super) fn channel_of(
         &self,
         template: &str,

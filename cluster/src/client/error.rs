@@ -6,56 +6,57 @@ use taranis_transport::{
     uri::UriError,
 };
 
-/// A failure of the cluster client.
+/// An error of the cluster client.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ClusterError {
-    /// The Aeron client under it.
+    /// The underlying Aeron client failed.
     #[error(transparent)]
     Client(#[from] ClientError),
-    /// A setting that is needed, and empty.
+    /// A required setting is empty.
     #[error("{key} is not set; expected {allowed}")]
     NotSet {
-        /// Its field of the context.
+        /// The name of the field in `ClusterContext`.
         key: &'static str,
-        /// What it may be.
+        /// A description of the allowed values.
         allowed: &'static str,
     },
-    /// A channel that can't be parsed.
+    /// A channel cannot be parsed.
     #[error(transparent)]
     Channel(#[from] UriError),
-    /// Endpoints that can't be parsed.
+    /// The ingress endpoints cannot be parsed.
     #[error("ingress endpoints `{endpoints}`: {rule}")]
     Endpoints {
-        /// As given.
+        /// The text that was given.
         endpoints: String,
-        /// What is wrong.
+        /// The syntax rule that the text violates.
         rule: &'static str,
     },
     /// The cluster refused the session.
     #[error("the cluster refused the session: {detail}")]
     Refused {
-        /// The cluster's words.
+        /// The reason that the cluster gave.
         detail: String,
     },
-    /// The cluster asks for credentials, which this client has none of.
+    /// The cluster sent an authentication challenge, but the client has no credentials supplier.
     #[error("the cluster asks who this is; expected a client with credentials")]
     Challenged,
-    /// Not connected within the message timeout.
+    /// The session did not open within the message timeout.
     #[error("not connected to the cluster within {timeout_ms} ms while {waiting_for}")]
     Timeout {
-        /// What was awaited.
+        /// The step that was in progress.
         waiting_for: &'static str,
-        /// The message timeout.
+        /// The message timeout in milliseconds.
         timeout_ms: i64,
     },
     /// The session is closed.
     #[error("the cluster session is closed: {why}")]
     Closed {
-        /// Why.
+        /// The reason.
         why: &'static str,
     },
-    /// A request was not answered in time.
+    /// A request received no response within the request timeout. It may have been applied, or may
+    /// still be applied later.
     #[error(
         "no answer within request_timeout={timeout}; the request may have been applied, or may still be"
     )]
@@ -63,17 +64,17 @@ pub enum ClusterError {
         /// The request timeout.
         timeout: Nanos,
     },
-    /// The service has applied a request and can't send its answer, or the request was too long
-    /// for the log and was not applied. The detail says which.
+    /// The service has applied a request but cannot send its response, or the request was too long
+    /// for the log and was not applied. `detail` says which.
     #[error("the cluster can't answer: {detail}")]
     Unanswerable {
-        /// The cluster's words.
+        /// The reason that the cluster gave.
         detail: String,
     },
-    /// An offer was not taken.
+    /// The ingress publication permanently refused a message.
     #[error("not taken: {0}")]
     NotTaken(Refused),
-    /// The cluster sent something that is no message of its protocol.
+    /// The cluster sent a malformed message.
     #[error("the cluster sent a malformed message: {0}")]
     Malformed(#[from] Malformed),
 }

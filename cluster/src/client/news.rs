@@ -13,14 +13,14 @@ use crate::codecs::{
     transfer::{HandingOver, Invitation},
 };
 
-/// What one poll brought besides messages.
+/// The results of one egress poll, other than the messages passed to the application.
 #[derive(Default)]
 pub(super) struct News {
     pub(super) change: Option<Change>,
     pub(super) malformed: Option<Malformed>,
-    /// A new leader's word is left where it is, if that is another stream than the last leader's.
+    /// Whether to leave a `NewLeaderEvent` unread if it is not on the current leader's image.
     pub(super) holds_new_leader: bool,
-    /// One was.
+    /// Whether such an event was left unread.
     pub(super) has_held: bool,
 }
 
@@ -48,7 +48,7 @@ impl News {
         resumption: &mut Resumption,
         handler: &mut impl FnMut(i64, Egress<'_>),
     ) -> Action {
-        // What has changed must be taken in before anything else is read, of the same stream or of another leader's.
+        // A change must be applied before any further message is read, from any leader's image.
         if self.change.is_some() {
             return Action::Abort;
         }
@@ -87,8 +87,9 @@ fn of_a_transfer(message: &[u8], known: &Opened) -> Option<Change> {
     (invitation.cluster_session_id == mine).then_some(Change::Invitation(invitation))
 }
 
-/// Several sessions may share an egress stream: what belongs to another one is skipped. So is what a leader says of itself or of the session that has been
-/// followed by another: streams of different leaders are read in any order.
+/// Passes this session's messages to `handler`, and records state changes. Messages for other
+/// sessions that share the egress stream are skipped. So are close and new leader events of an
+/// earlier term, because the images of different leaders are read in any order.
 fn dispatch(
     egress: &EgressMessage<'_>,
     (known, image_id): (&Opened, i32),

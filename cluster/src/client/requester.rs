@@ -12,13 +12,16 @@ use taranis_transport::client::Refused;
 use super::{egress::Egress, error::ClusterError, session::ClusterSession, transfer::LAST_WORD_NS};
 use crate::{codecs::EventCode, dropped};
 
-/// One request at a time, for a loop of one's own: the form of [`AeronCluster::request`](super::AeronCluster::request) that never waits.
+/// A non-blocking form of [`AeronCluster::request`](super::AeronCluster::request), for use in the
+/// application's own loop. It handles one request at a time.
 ///
-/// Polling sends the request, sends it again to each new leader, and keeps the session alive, also between requests. A request that
-/// was sent twice may be applied twice. Nothing is added to its bytes, and only the longest request and answer so far allocate.
+/// Polling sends the request, resends it to each new leader, and keeps the session alive, even
+/// between requests. A request that is sent twice may be applied twice. The request's bytes are
+/// sent unchanged. Memory is allocated only for a request or response that is longer than all
+/// earlier ones.
 ///
 /// A leader that steps down as planned while a service is stalled reports which requests it has
-/// committed. Such a request is not sent again: it gets that service's late answer, or times out.
+/// committed. Such a request is not resent: it receives that service's late response, or times out.
 ///
 /// ```no_run
 /// # use taranis_cluster::client::{ClusterError, ClusterSession, Requester};
@@ -42,24 +45,25 @@ pub struct Requester {
     answers: Answers,
     deadline_ns: i64,
     keep_alive_ns: i64,
-    /// Until this time, a request is sent again only after a poll that found the egress empty.
+    /// Until this time, a request is resent only after a poll that found the egress empty.
     reads_first_until_ns: i64,
     /// The ingress position after the request, unless its leader has reported it as committed.
     unconfirmed_position: Option<i64>,
 }
 
-/// Says whether a message answers the request; without one, their order does.
+/// A predicate that identifies the response to a request. If `None`, responses are matched by
+/// order.
 pub(super) type Matcher<'m> = Option<&'m mut dyn FnMut(&[u8]) -> bool>;
 
-/// Which message is the one that is waited for.
+/// The state that matches egress messages to the current request.
 #[derive(Debug, Default)]
 struct Answers {
     stage: Stage,
-    /// In which the last request was sent.
+    /// The leadership term in which the last request was sent.
     term: i64,
     /// The length of the last request.
     length: usize,
-    /// Requests of that term without an answer, those that were given up too.
+    /// The number of unanswered requests in that term, including abandoned ones.
     owed: usize,
     last: Vec<u8>,
 }
@@ -89,7 +93,7 @@ impl From<ClusterSession> for Requester {
 }
 
 impl Requester {
-    /// Begins a request, which the next poll sends. One that is still under way is given up.
+    /// Starts a request, which the next poll sends. A request that is still pending is abandoned.
     pub fn begin(&mut self, request: &[u8], now: Now) {
         request.clone_into(&mut self.request);
         self.answers.stage = Stage::ToSend;
@@ -98,20 +102,24 @@ impl Requester {
             .saturating_add(self.session.context().request_timeout.0);
     }
 
-    /// Gives the answer once it is there. For a service that answers each request with one message, in order, and sends nothing else.
+    /// Advances the request, and returns the response once it has arrived.
+    ///
+    /// Responses are matched by order, so the service must answer each request with exactly one
+    /// message, in order, and send nothing else.
     ///
     /// # Errors
-    /// [`ClusterError::Unanswered`], [`ClusterError::Unanswerable`] and [`ClusterError::NotTaken`] end the request, and the session goes on.
-    /// Others are those of [`ClusterSession::poll`].
+    /// [`ClusterError::Unanswered`], [`ClusterError::Unanswerable`] and [`ClusterError::NotTaken`]
+    /// end the request but leave the session open. Other errors come from [`ClusterSession::poll`].
     pub fn poll(&mut self, now: Now) -> Result<Option<&[u8]>, ClusterError> {
         self.work(now, &mut None, |_| {})?;
         Ok(self.conclude(now)?.then(|| self.answer()))
     }
 
-    /// The same for any service: `is_answer` is shown every message, and knows the answer by what is in it.
+    /// Like `poll`, but identifies the response by its content. `is_answer` is called with every
+    /// message from the service, and returns `true` for the response.
     ///
     /// # Errors
-    /// As [`Self::poll`].
+    /// Fails like [`Self::poll`].
     pub fn poll_matching(
         &mut self,
         now: Now,
@@ -121,12 +129,13 @@ impl Requester {
         Ok(self.conclude(now)?.then(|| self.answer()))
     }
 
-    /// The session under it. What is offered or polled there, [`Self::poll`] does not count.
+    /// Returns the underlying session. [`Self::poll`] does not count messages that are offered or
+    /// polled on it directly, so they can break matching by order.
     pub fn session(&mut self) -> &mut ClusterSession {
         &mut self.session
     }
 
-    /// Ends the session.
+    /// Closes the session.
     pub fn close(self, now: Now) {
         self.session.close(now);
     }
@@ -135,7 +144,8 @@ impl Requester {
         &self.answers.last
     }
 
-    /// Takes egress, and sends what is due; gives the number of fragments.
+    /// Polls the egress, and sends the request or a keep-alive if one is due. Returns the number of
+    /// fragments read.
     pub(super) fn work(
         &mut self,
         now: Now,
@@ -155,7 +165,7 @@ impl Requester {
             self.unconfirmed_position
                 .take_if(|position| *position <= pending.ingress_position);
         }
-        // Streams are read in any order, so the old leader's answer may still be unread.
+        // Images are read in any order, so the old leader's response may still be unread.
         let may_be_answered = self.answers.stage == Stage::Sent
             && polled > 0
             && now.mono_ns < self.reads_first_until_ns;
@@ -168,7 +178,7 @@ impl Requester {
         Ok(polled)
     }
 
-    /// Whether the request is answered; that, or an error, is its end.
+    /// Returns whether the response has arrived. A response or an error ends the request.
     pub(super) fn conclude(&mut self, now: Now) -> Result<bool, ClusterError> {
         match mem::take(&mut self.answers.stage) {
             Stage::Answered => Ok(true),
@@ -184,7 +194,8 @@ impl Requester {
         }
     }
 
-    /// Sends the request if this leader lacks it; says whether it did.
+    /// Sends the request if it is new or may have been lost in a leader change. Returns whether it
+    /// was sent.
     fn send(&mut self, now: Now) -> Result<bool, ClusterError> {
         let (term, answers) = (self.session.leadership_term_id(), &mut self.answers);
         let may_be_lost = answers.term != term && self.unconfirmed_position.is_some();
@@ -212,7 +223,7 @@ impl Requester {
                     max,
                 }))
             }
-            // The session finds its leader, or the next poll says that it is over.
+            // Retry later. Either the session reconnects, or a later poll reports it closed.
             Err(_) => Ok(false),
         }
     }
@@ -247,7 +258,7 @@ impl Answers {
         }
     }
 
-    /// Counts what the service has said; whether that is what the request waits for.
+    /// Counts a response of the given term, and returns whether it answers the current request.
     fn settles(&mut self, term: i64, matches: Option<bool>) -> bool {
         if term != self.term {
             return false;
@@ -267,7 +278,8 @@ mod tests {
 
     const TERM: i64 = 3;
 
-    /// The last of `owed` requests has 9,000 bytes, and the leader drops a message of `length`.
+    /// Returns the state after the leader drops a message of `length` bytes, while `owed` requests
+    /// are unanswered and the last of them has 9,000 bytes.
     fn after_drop(owed: usize, length: usize) -> Answers {
         let mut answers = Answers {
             stage: Stage::Sent,

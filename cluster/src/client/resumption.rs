@@ -5,7 +5,7 @@ use taranis_transport::client::{ExclusivePublication, Refused};
 
 use crate::codecs::resumption::ResumeToken;
 
-/// The tokens that leaders have sent to a session.
+/// The resume tokens that leaders have sent to a session.
 #[derive(Debug, Default)]
 pub(super) struct Resumption {
     /// The newest token. It arrives before its leader's `NewLeaderEvent`.
@@ -15,7 +15,8 @@ pub(super) struct Resumption {
 }
 
 impl Resumption {
-    /// Takes a token or an acknowledgement. The streams of different leaders are read in any order.
+    /// Handles a token or an acknowledgement. The images of different leaders are read in any
+    /// order.
     pub(super) fn on_message(&mut self, message: ResumeToken) {
         let term = message.leadership_term_id;
         if message.token.is_none() {
@@ -26,7 +27,7 @@ impl Resumption {
         }
     }
 
-    /// Java leaders and those of older releases send no token.
+    /// Selects the new leader's token, if any. Java leaders and those of older releases send none.
     pub(super) fn on_new_leader(&mut self, leadership_term_id: i64) {
         let is_of_term = |it: &mut ResumeToken| it.leadership_term_id == leadership_term_id;
         self.unacknowledged = self.received.take_if(is_of_term);

@@ -24,16 +24,19 @@ use crate::codecs::{
     transfer::{HandingOver, Invitation},
 };
 
-/// Fragments taken in one poll.
+/// The maximum number of fragments read in one poll.
 const FRAGMENT_LIMIT: usize = 10;
-/// Why a session ends whose own streams are gone. No leader could ever reach it again.
+/// The close reason of a session whose Aeron client is closed. No leader could reach it again.
 const CLIENT_CLOSED: &str = "its Aeron client is closed: this client's own media driver has \
     stopped, restarted or timed it out, or the application has closed it";
 
-/// A session with a cluster.
+/// An open, non-blocking session with a cluster.
+///
+/// Create one with `Connect`, send messages with `offer`, and call `poll` regularly to receive
+/// responses and to follow leader changes. Call `keep_alive` while there is nothing to send.
 ///
 /// # Threading
-/// Belongs to one agent or application thread. Nothing in it waits.
+/// A session belongs to one agent or application thread. None of its methods block.
 #[derive(Debug)]
 pub struct ClusterSession {
     aeron: Aeron,
@@ -47,34 +50,34 @@ pub struct ClusterSession {
     transfer: Transfer,
     resumption: Resumption,
     may_have_lost: bool,
-    /// The last such notice that was read.
+    /// The last `AnswersPending` notice received, until the requester takes it.
     pub(super) answers_pending: Option<AnswersPending>,
     pub(super) admin_responses: VecDeque<AdminResponse>,
 }
 
-/// What the cluster said when the session opened, kept up with each new leader.
+/// The session's ids and timeout as the cluster reported them, updated at each leader change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Opened {
     pub(super) cluster_session_id: i64,
     pub(super) leadership_term_id: i64,
     pub(super) leader_member_id: i32,
     pub(super) heartbeat_timeout_ns: i64,
-    /// Session id of the egress image in use.
+    /// The Aeron session id of the current leader's egress image.
     pub(super) image_id: i32,
 }
 
-/// Where a session stands, for its user.
+/// The connection state of a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
-    /// Offers go to the leader.
+    /// The session is connected to the leader.
     Connected,
-    /// The leader is gone; a new one is waited for.
+    /// The session has lost its leader, and is waiting for a new one.
     AwaitNewLeader,
-    /// There is a new leader; the way to it is being made.
+    /// A new leader is known, and the session is connecting to it.
     AwaitNewLeaderConnection,
-    /// It is over.
+    /// The session is closed and cannot be used again.
     Closed {
-        /// Why.
+        /// The reason.
         why: &'static str,
     },
 }
@@ -115,7 +118,7 @@ impl ClusterSession {
         }
     }
 
-    /// Where the session stands.
+    /// Returns the connection state.
     pub fn state(&self) -> State {
         match self.link {
             Link::Connected => State::Connected,
@@ -125,33 +128,37 @@ impl ClusterSession {
         }
     }
 
-    /// Id of the session in the cluster.
+    /// Returns the id that the cluster has assigned to this session.
     pub fn cluster_session_id(&self) -> i64 {
         self.opened.cluster_session_id
     }
 
-    /// Term of the leader in use.
+    /// Returns the leadership term id of the last known leader.
     pub fn leadership_term_id(&self) -> i64 {
         self.opened.leadership_term_id
     }
 
-    /// Member id of the leader in use.
+    /// Returns the member id of the last known leader.
     pub fn leader_member_id(&self) -> i32 {
         self.opened.leader_member_id
     }
 
-    /// Heartbeat time-out of the cluster.
+    /// Returns the cluster's leader heartbeat timeout in nanoseconds.
     pub fn heartbeat_timeout_ns(&self) -> i64 {
         self.opened.heartbeat_timeout_ns
     }
 
-    /// Whether messages that were offered before the last [`Egress::NewLeader`] may never be applied. That is so after every change of leader, but for one that
-    /// was handed over with [`ClusterContext::carry_over`] set. A poll brings one change at most.
+    /// Returns whether messages offered before the last [`Egress::NewLeader`] may have been lost.
+    ///
+    /// This is true after every leader change, except for a leadership transfer in which
+    /// [`ClusterContext::carry_over`] preserved all messages. One poll reports at most one leader
+    /// change.
     pub fn may_have_lost(&self) -> bool {
         self.may_have_lost
     }
 
-    /// Longest message that one offer takes.
+    /// Returns the maximum length in bytes of a message for `offer`, or 0 while the session has no
+    /// ingress publication.
     pub fn max_message_length(&self) -> usize {
         let longest = self
             .ingress
@@ -160,16 +167,22 @@ impl ClusterSession {
         longest.saturating_sub(SessionMessageHeader::LENGTH)
     }
 
-    /// Offers a message; it has been taken, but it is not committed before it is answered. Allocates nothing.
+    /// Sends a message to the leader without waiting or allocating, and returns the new position of
+    /// the ingress publication.
+    ///
+    /// Success does not mean that the message is committed. Only a response from the service shows
+    /// that.
     ///
     /// # Errors
-    /// [`Refused`]: temporary while the leader is busy or being changed, final when the session is closed.
+    /// Returns [`Refused`]. The refusal is temporary during back pressure or a leader change, and
+    /// permanent if the message is too long or the session is closed.
     pub fn offer(&mut self, message: &[u8], now: Now) -> Result<i64, Refused> {
         self.carry_over(now)?;
         self.send_message(message, 0, now)
     }
 
-    /// The same for whoever sends the message again to each new leader.
+    /// Like `offer`, but excludes the message from carry-over, because the caller resends it to
+    /// each new leader.
     pub(super) fn offer_uncarried(&mut self, message: &[u8], now: Now) -> Result<i64, Refused> {
         self.carry_over(now)?;
         let timestamp = if self.context.carry_over {
@@ -180,7 +193,7 @@ impl ClusterSession {
         self.send_message(message, timestamp, now)
     }
 
-    /// Sends what the last leader has not taken.
+    /// Resends the messages that the previous leader did not accept.
     #[inline]
     fn carry_over(&mut self, now: Now) -> Result<(), Refused> {
         while let Some(message) = self.transfer.untaken.pop_front() {
@@ -206,11 +219,11 @@ impl ClusterSession {
         self.send(&[&bytes, message], now)
     }
 
-    /// Tells the cluster that the session lives. Needed within the cluster's session time-out (10 s) when nothing is
-    /// offered, and after a change of leader.
+    /// Sends a keep-alive. If the application offers nothing, it must call this within the
+    /// cluster's session timeout (10 s by default), including after a leader change.
     ///
     /// # Errors
-    /// As [`Self::offer`].
+    /// Fails like [`Self::offer`].
     pub fn keep_alive(&mut self, now: Now) -> Result<i64, Refused> {
         let message = SessionKeepAlive {
             leadership_term_id: self.opened.leadership_term_id,
@@ -223,10 +236,13 @@ impl ClusterSession {
         self.send(&[&bytes[..length]], now)
     }
 
-    /// Takes what the cluster said to this session and looks after the way to the leader; gives the number of fragments.
+    /// Passes this session's egress messages and events to `handler`, and reconnects after a leader
+    /// change. Returns the number of fragments read.
     ///
     /// # Errors
-    /// [`ClusterError::Closed`] once the session is over, with the reason.
+    /// Returns [`ClusterError::Closed`], with the reason, once the session is closed. It also fails
+    /// if the cluster sends a malformed message, or if the publication to a new leader cannot be
+    /// added.
     pub fn poll(
         &mut self,
         now: Now,
@@ -239,7 +255,7 @@ impl ClusterSession {
         &self.context
     }
 
-    /// As [`Self::poll`], with the leadership term in which each thing was said.
+    /// Like [`Self::poll`], but also passes the leadership term id of each message to `handler`.
     pub(super) fn poll_with_terms(
         &mut self,
         now: Now,
@@ -251,7 +267,7 @@ impl ClusterSession {
         if let Link::Closed { why } = self.link {
             return Err(ClusterError::Closed { why });
         }
-        // A new leader comes with a new image.
+        // A new leader's messages arrive on a new image, so wake up for client events too.
         self.aeron.wake_for_events();
         let (mut polled, mut news) = self.read(self.context.carry_over, &mut handler);
         if news.has_held && news.change.is_none() && self.has_heard_the_last_leader(now) {
@@ -295,7 +311,8 @@ impl ClusterSession {
         (polled, news)
     }
 
-    /// Whether nothing more is to come that says how far it has taken this session's messages: leaders' streams are read in any order.
+    /// Returns whether the old leader can no longer be expected to report how many of this
+    /// session's messages it accepted. The images of different leaders are read in any order.
     fn has_heard_the_last_leader(&mut self, now: Now) -> bool {
         let is_awaited = self.transfer.awaits_beside_a_new_leader(now.mono_ns);
         let image = self.egress.image_by_session_id(self.opened.image_id);
@@ -307,7 +324,8 @@ impl ClusterSession {
         now.mono_ns.saturating_add(self.opened.heartbeat_timeout_ns)
     }
 
-    /// It also announces the hand-over to a client for which the leader's egress had no room.
+    /// Handles an invitation to connect to the next leader. It also serves as the announcement of
+    /// the transfer, in case the old leader's announcement was back pressured.
     fn on_invitation(&mut self, invitation: Invitation, now: Now) {
         let until_ns = self.heartbeat_from(now);
         if self.ingress.is_some() || self.transfer.has_former() {
@@ -316,7 +334,9 @@ impl ClusterSession {
         self.transfer.on_invitation(invitation, until_ns);
     }
 
-    /// From its last word on, a leader is offered nothing that it would drop.
+    /// Handles the announcement of a transfer, or the leader's final notice with the ingress
+    /// position that it accepted. After that notice the leader would drop messages, so none are
+    /// sent to it.
     fn on_handing_over(&mut self, word: &HandingOver, now: Now) {
         let Some(position) = word.ingress_position else {
             self.transfer.awaited_until_ns = Some(self.heartbeat_from(now));
@@ -327,12 +347,13 @@ impl ClusterSession {
         self.transfer.take_back(word.ingress_session_id, position);
     }
 
-    /// Makes the way that it is invited to, and lets go of what nobody will ask for any more.
+    /// Advances a leadership transfer: adds the publication to the expected leader, releases
+    /// expired state, and resends carried-over messages.
     #[inline]
     fn follow_transfer(&mut self, polled: usize, now: Now) {
         let transfer = &mut self.transfer;
         if let Some(invited) = &mut transfer.invited {
-            // What is wrong with it is said when that member leads.
+            // An error is ignored here. It is reported if that member becomes leader.
             let made = invited
                 .way
                 .advance(&self.aeron, (&self.context, &self.endpoints));
@@ -343,11 +364,12 @@ impl ClusterSession {
         if polled == 0 && transfer.awaited_until_ns < Some(now.mono_ns) {
             transfer.give_up_former();
         }
-        // What is refused stays for the next poll.
+        // Refused messages stay queued for the next poll.
         let _ = self.carry_over(now);
     }
 
-    /// Ends the session. A message that can't be sent any more is not missed: the cluster's time-out ends it, too.
+    /// Closes the session. The close request is sent on a best-effort basis; without it, the
+    /// cluster closes the session after its session timeout.
     pub fn close(mut self, now: Now) {
         let _ = self.carry_over(now);
         let message = SessionCloseRequest {
@@ -435,7 +457,7 @@ impl ClusterSession {
         Ok(())
     }
 
-    /// Makes the way to a new leader, and minds the deadlines.
+    /// Connects to a new leader, and closes the session if a deadline has passed.
     fn advance(&mut self, now: Now) -> Result<(), ClusterError> {
         match &mut self.link {
             Link::Connected => {}
@@ -451,7 +473,7 @@ impl ClusterSession {
                 }
                 way.advance(&self.aeron, (&self.context, &self.endpoints))?;
                 self.ingress = self.ingress.take().or_else(|| way.take());
-                // The first thing said to the new leader makes it known.
+                // The first message on the new publication identifies the session to the leader.
                 if self.ingress.as_ref().is_some_and(|it| it.is_connected()) {
                     let _ = self.keep_alive(now);
                 }

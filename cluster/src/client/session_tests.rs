@@ -1,4 +1,5 @@
-//! A client that reads late what several leaders have told it (08 §4.5, 09 §7), and its requests to them.
+//! Tests of a client that reads the events of several leaders late (08 §4.5, 09 §7), and of its
+//! requests to those leaders.
 
 use std::iter;
 
@@ -34,14 +35,14 @@ const ID: i64 = 9;
 struct World {
     requester: Requester,
     aeron: Aeron,
-    /// What members answer on.
+    /// The egress publication of each scripted leader.
     leaders: Vec<ExclusivePublication>,
     turns: TestDriver,
     _fresh: FreshDir,
 }
 
 impl World {
-    /// A session of term 4, whose cluster has had so many leaders.
+    /// Creates a session in term 4, with `leaders` scripted leaders.
     fn new(test: &str, leaders: usize) -> Self {
         Self::with(test, leaders, false)
     }
@@ -117,7 +118,8 @@ impl World {
         );
     }
 
-    /// Polls until there is nothing more to read; the leaders that its user was told of.
+    /// Polls until the egress is empty, and returns the term ids of the new leader events
+    /// delivered.
     fn poll(&mut self) -> Vec<i64> {
         let mut told = Vec::new();
         loop {
@@ -147,7 +149,7 @@ fn an_end_that_comes_with_a_new_leader_is_not_lost() {
     assert!(matches!(state, State::Closed { .. }), "{state:?}");
 }
 
-/// Many sessions of one client look for the new leader at once.
+/// The request queue can fill when many sessions of one client reconnect at once.
 #[test]
 fn a_conductor_that_has_no_room_for_a_request_is_asked_again() {
     let mut world = World::new("client-busy", 2);
@@ -191,7 +193,7 @@ fn of_two_new_leaders_the_later_one_is_followed_in_whatever_order_they_are_heard
     }
 }
 
-/// A leader that was deposed may give a client up that its successor serves.
+/// A deposed leader may time out a session that its successor still serves.
 #[test]
 fn the_end_that_a_deposed_leader_tells_is_none() {
     let mut world = World::new("client-deposed", 2);
@@ -203,7 +205,8 @@ fn the_end_that_a_deposed_leader_tells_is_none() {
     assert!(!matches!(state, State::Closed { .. }), "{state:?}");
 }
 
-/// A member that has subscribed anew since would miss the first messages of a publication that thinks itself connected.
+/// If the member has resubscribed since the invitation, it would miss the first messages of a
+/// publication that still appears connected.
 #[test]
 fn the_way_that_was_made_for_an_invitation_is_taken_only_if_the_new_leader_says_that_it_holds() {
     for (confirmed, is_taken) in [(Some(7), true), (Some(8), false), (None, false)] {
@@ -234,7 +237,8 @@ fn the_way_that_was_made_for_an_invitation_is_taken_only_if_the_new_leader_says_
     }
 }
 
-/// The old leader may have ended with its last word unsent, and the new one gives a silent client up.
+/// The old leader may have stopped before it sent its final notice, and the new leader times out a
+/// silent client.
 #[test]
 fn a_last_word_that_does_not_come_is_waited_for_a_quarter_of_a_second() {
     let mut world = World::with("client-last-word", 2, true);
@@ -257,7 +261,7 @@ fn a_last_word_that_does_not_come_is_waited_for_a_quarter_of_a_second() {
     assert!(session.may_have_lost());
 }
 
-/// Requests, in a time that the test moves.
+/// A fixture for requests, with a clock that the test advances.
 struct Asking {
     world: World,
     ingress: Subscription,
@@ -297,7 +301,7 @@ impl Asking {
         panic!("never sent: {expected:?}");
     }
 
-    /// Leader 0 has term 4.
+    /// Sends a response from `leader`, whose term id is 4 plus its index.
     fn answer(&mut self, leader: usize, text: &str) {
         let bytes = framed(4 + leader as i64, text);
         self.world.leaders[leader].offer(&bytes).unwrap();
@@ -444,14 +448,14 @@ fn a_request_is_not_sent_again_while_the_old_leaders_answer_is_unread() {
             world.requester.poll(Now::read()).unwrap().is_some()
         };
         world.requester.begin(b"once", Now::read());
-        // Each poll begins with another image.
+        // Each poll starts at a different image.
         (0..=delay).for_each(|_| assert!(!turn(&mut world)));
         let header = SessionMessageHeader {
             leadership_term_id: 4,
             cluster_session_id: ID,
             timestamp: 0,
         };
-        // Answers to other sessions, which share the stream, come first.
+        // Responses to other sessions, which share the stream, come first.
         let other = SessionMessageHeader {
             cluster_session_id: ID + 1,
             ..header

@@ -8,36 +8,39 @@ use taranis_transport::{client::ExclusivePublication, log::Fragment};
 use super::way::Way;
 use crate::codecs::{IngressMessage, transfer::Invitation};
 
-/// In the time stamp of a message, which no leader reads: whoever offered it sends it again.
+/// The header timestamp that excludes a message from carry-over, because its sender resends it.
+/// Leaders ignore the timestamp field.
 pub(super) const NOT_CARRIED: i64 = -1;
 
-/// For how long a new leader waits for the last word of the old one, which may have ended: a datagram that was lost at the end of a stream is missed with
-/// the next heartbeat, after 100 ms.
+/// How long a client that sees a new leader still waits for the final notice of the old one, which
+/// may have stopped. The loss of a stream's last datagram is detected only at the next heartbeat,
+/// after 100 ms.
 pub(super) const LAST_WORD_NS: i64 = 250_000_000;
 
-/// A session's part in a hand-over.
+/// A session's state during a leadership transfer.
 #[derive(Debug, Default)]
 pub(super) struct Transfer {
-    /// The leader has announced one, and its last word is waited for until then.
+    /// The deadline for the leader's final notice, once it has announced a transfer.
     pub(super) awaited_until_ns: Option<i64>,
     former: Former,
     pub(super) invited: Option<Invited>,
-    /// For the next leader, oldest first.
+    /// The messages to resend to the next leader, oldest first.
     pub(super) untaken: VecDeque<Box<[u8]>>,
 }
 
-/// What has become of the messages to a leader that is left.
+/// What is known about the messages sent to the previous leader.
 #[derive(Debug, Default)]
 enum Former {
-    /// Each is committed, or among the untaken.
+    /// Every message is either committed or queued in `untaken`.
     #[default]
     Settled,
-    /// Its last word may come, and tell.
+    /// The publication is kept, because the leader's final notice may still report what it
+    /// accepted.
     Kept(Box<ExclusivePublication>),
     Unknown,
 }
 
-/// The way to a member that expects to lead.
+/// The publication to a member that expects to become leader.
 #[derive(Debug)]
 pub(super) struct Invited {
     pub(super) way: Way,
@@ -46,7 +49,8 @@ pub(super) struct Invited {
 }
 
 impl Transfer {
-    /// A way that was made for another subscription is of no use.
+    /// Records an invitation. An existing publication is reused only if it was added for the same
+    /// member and subscription.
     pub(super) fn on_invitation(&mut self, invitation: Invitation, until_ns: i64) {
         let whose = |it: &Invitation| (it.member_id, it.registration_id);
         let made = self.invited.take();
@@ -58,7 +62,8 @@ impl Transfer {
         });
     }
 
-    /// The way to a new leader: the one that is made, if the leader has said that it holds.
+    /// Returns the publication to a new leader. The one added for an invitation is reused only if
+    /// that leader has confirmed the invitation for this term.
     pub(super) fn way_to(&mut self, member_id: i32, leadership_term_id: i64) -> Way {
         let holds = |Invited { invitation, .. }: &Invited| {
             invitation.member_id == member_id
@@ -68,7 +73,8 @@ impl Transfer {
         invited.map_or_else(|| Way::to(member_id), |invited| invited.way)
     }
 
-    /// A leader is offered nothing any more; the publication to it, if that is to be looked into.
+    /// Records that the session has stopped sending to a leader. `ingress` is the publication to
+    /// that leader, if messages may have to be read back from it.
     pub(super) fn on_left(&mut self, ingress: Option<ExclusivePublication>) {
         self.former = ingress.map_or(Former::Unknown, |it| Former::Kept(Box::new(it)));
     }
@@ -78,14 +84,15 @@ impl Transfer {
         matches!(self.former, Former::Kept(_))
     }
 
-    /// A new leader has spoken; whether the last word is still waited for.
+    /// Shortens the deadline for the old leader's final notice, now that a new leader has appeared.
+    /// Returns whether the notice is still awaited.
     pub(super) fn awaits_beside_a_new_leader(&mut self, now_ns: i64) -> bool {
         let latest_ns = now_ns.saturating_add(LAST_WORD_NS);
         self.awaited_until_ns = self.awaited_until_ns.min(Some(latest_ns));
         self.awaited_until_ns > Some(now_ns)
     }
 
-    /// No last word is coming.
+    /// Releases the publication to the previous leader, because no final notice is expected.
     #[inline]
     pub(super) fn give_up_former(&mut self) {
         if self.has_former() {
@@ -93,7 +100,8 @@ impl Transfer {
         }
     }
 
-    /// Copies what the leader has not taken out of the publication to it.
+    /// Copies the messages after `position`, which the previous leader did not accept, from its
+    /// publication into `untaken`.
     pub(super) fn take_back(&mut self, session_id: i32, position: i64) {
         let Former::Kept(former) = &self.former else {
             return;
@@ -107,7 +115,7 @@ impl Transfer {
         };
         let is_its = position == 0 || former.session_id() == session_id;
         if is_its && former.read_back(position, keep) {
-            // Those of a hand-over before, which this leader was never offered.
+            // Append the messages left from an earlier transfer, which this leader was never sent.
             untaken.append(&mut self.untaken);
             (self.untaken, self.former) = (untaken, Former::Settled);
         } else {
@@ -115,7 +123,8 @@ impl Transfer {
         }
     }
 
-    /// Another leads; whether nothing is lost. Otherwise nothing is carried over: it would be applied behind a gap.
+    /// Ends the transfer, and returns whether no message was lost. If one may have been, nothing is
+    /// carried over, because later messages would be applied after a gap.
     pub(super) fn conclude(&mut self) -> bool {
         self.awaited_until_ns = None;
         let is_settled = matches!(std::mem::take(&mut self.former), Former::Settled);

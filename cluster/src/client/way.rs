@@ -5,7 +5,7 @@ use taranis_transport::client::{Aeron, ExclusivePublication, Pending};
 
 use super::{context::ClusterContext, endpoints::Endpoints, error::ClusterError};
 
-/// A publication that is asked for until the driver has room for the request.
+/// An ingress publication to one member. Adding it is retried after temporary errors.
 #[derive(Debug)]
 pub(super) struct Way {
     pub(super) member_id: i32,
@@ -17,7 +17,7 @@ enum Adding {
     Add,
     Pending(Pending<ExclusivePublication>),
     Added(Box<ExclusivePublication>),
-    /// By the driver.
+    /// The driver permanently refused to add the publication.
     Refused,
     Taken,
 }
@@ -30,7 +30,7 @@ impl Way {
         }
     }
 
-    /// One step further.
+    /// Requests the publication, or polls the pending request.
     pub(super) fn advance(
         &mut self,
         aeron: &Aeron,
@@ -61,7 +61,7 @@ impl Way {
         Ok(())
     }
 
-    /// Whether the driver has said no; it is not asked again.
+    /// Returns whether the driver has permanently refused the publication.
     pub(super) const fn is_refused(&self) -> bool {
         matches!(self.adding, Adding::Refused)
     }
@@ -70,7 +70,7 @@ impl Way {
         matches!(&self.adding, Adding::Added(publication) if publication.is_connected())
     }
 
-    /// The publication, once it is there; once.
+    /// Takes the publication if it has been added. Later calls return `None`.
     pub(super) fn take(&mut self) -> Option<ExclusivePublication> {
         match std::mem::replace(&mut self.adding, Adding::Taken) {
             Adding::Added(publication) => Some(*publication),

@@ -7,34 +7,37 @@
 
 use crate::codecs::ClusterTimeUnit;
 
-/// An odd number whose bits are well mixed.
+/// The hash multiplier: an odd number whose bits are well mixed.
 const FACTOR: u128 = 0x9E37_79B9_7F4A_7C15;
-/// Members compare only stretches with the same two ends, so they need not agree on this length.
+/// The length of a digest interval. Members compare only intervals with the same start and end
+/// positions, so they need not agree on this value.
 const STRETCH_NS: i64 = 1_000_000_000;
 
-/// A running digest.
+/// A running digest of the service's output.
 #[derive(Debug, Default)]
 pub(super) struct Answers {
-    /// The consensus module compares them.
+    /// Whether the consensus module compares digests. If not, none are computed.
     pub(super) is_wanted: bool,
     stretch: Stretch,
-    /// From this time of the log on another stretch begins.
+    /// The cluster time at which the next interval begins.
     next: i64,
-    /// What could not be sent at that place of the log: the service tries again, here alone.
+    /// The hashes of the offers that were refused at log position `refused_at`. Only this member's
+    /// service retries them, so a retry must not be counted again.
     refused: Vec<u64>,
     refused_at: i64,
 }
 
-/// What has come together since an event of the log.
+/// The digest of the output during one interval of the log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Stretch {
-    /// Behind that event; none where the service has not seen all since.
+    /// The log position after the interval's first event, or `None` if the service did not see the
+    /// whole interval.
     pub(super) from: Option<i64>,
     pub(super) sent: i64,
     pub(super) digest: u64,
 }
 
-/// Whom something is for.
+/// The destination of a service's output.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum For {
     Session(i64),
@@ -45,13 +48,13 @@ pub(super) enum For {
 }
 
 impl Answers {
-    /// Whether an event of that time belongs to the next stretch.
+    /// Returns whether an event at cluster time `time` belongs to the next interval.
     #[inline]
     pub(super) const fn are_over(&self, time: i64) -> bool {
         self.is_wanted && time >= self.next
     }
 
-    /// An event of the log begins the next stretch; gives the one before.
+    /// Starts a new interval at a log event, and returns the previous interval.
     pub(super) fn next(&mut self, position: i64, time: i64, unit: ClusterTimeUnit) -> Stretch {
         let length = unit.of_nanos(STRETCH_NS);
         self.next = time
@@ -64,7 +67,8 @@ impl Answers {
         std::mem::replace(&mut self.stretch, begun)
     }
 
-    /// The service sends something at a place of the log. Gives its name, for [`Self::on_refused`].
+    /// Adds a message that the service offers at `log_position` to the digest. Returns the
+    /// message's hash, for [`Self::on_refused`].
     #[inline]
     pub(super) fn on_offer(&mut self, log_position: i64, to: For, message: &[u8]) -> u64 {
         if !self.is_wanted {
@@ -94,7 +98,7 @@ impl Answers {
         at.map(|at| self.refused.swap_remove(at)).is_some()
     }
 
-    /// It was not taken, and may be offered again.
+    /// Records that the offer with this hash was refused and may be retried.
     #[cold]
     pub(super) fn on_refused(&mut self, log_position: i64, name: u64) {
         if self.is_wanted {
@@ -165,7 +169,8 @@ mod tests {
         }
     }
 
-    /// Only a leader sends, and only it can be refused: its service offers again, to one client or to several in turn.
+    /// Only the leader sends, so only its offers can be refused. Its service retries them, to one
+    /// client or to several in turn.
     #[test]
     fn what_is_offered_again_counts_once() {
         let (first, second) = ((128, For::Session(1), b"a"), (128, For::Session(2), b"b"));

@@ -3,17 +3,17 @@
 //! The limit is high while the callbacks are fast and low while they are slow, because other agents
 //! on the same thread have to wait for them.
 
-/// Of a turn whatever the last one took.
+/// The lowest value to which the fragment limit adapts, however slow the last duty cycle was.
 const LEAST: usize = 50;
-/// A turn that takes longer is followed by a shorter one.
+/// The target duration of a duty cycle. A longer cycle lowers the limit for the next one.
 const TURN_NS: i64 = 1_000_000;
 
-/// A turn's share, by what the turns before came to.
+/// The fragment limit per duty cycle, adapted to the duration of earlier cycles.
 #[derive(Debug)]
 pub(super) struct Burst {
     most: usize,
     share: usize,
-    /// When the last turn that took something began, and how much it took.
+    /// The start time and fragment count of the last duty cycle, if it processed any fragments.
     last: Option<(i64, usize)>,
 }
 
@@ -26,7 +26,7 @@ impl Burst {
         }
     }
 
-    /// What this turn may take.
+    /// Returns the number of fragments that this duty cycle may process.
     pub(super) fn begin(&mut self, now_ns: i64) -> usize {
         if let Some((began_ns, taken)) = self.last.take() {
             let took_ns = now_ns.saturating_sub(began_ns);
@@ -43,7 +43,7 @@ impl Burst {
         self.share.min(self.most)
     }
 
-    /// What it has taken.
+    /// Records the number of fragments that the duty cycle processed.
     pub(super) fn end(&mut self, now_ns: i64, taken: usize) {
         self.last = (taken > 0).then_some((now_ns, taken));
     }
@@ -60,7 +60,8 @@ mod tests {
 
     const US: i64 = 1_000;
 
-    /// Turns without a pause, of a service that takes so long for each fragment of a log without end; the shares.
+    /// Simulates back-to-back duty cycles on an endless log, with `fragment_ns` per fragment.
+    /// Returns the limit of each cycle.
     fn shares(burst: &mut Burst, fragment_ns: i64, turns: usize) -> Vec<usize> {
         let mut now_ns = 0;
         let mut turn = || {

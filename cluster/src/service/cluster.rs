@@ -17,13 +17,16 @@ use crate::codecs::{
     service::{CancelTimer, ScheduleTimer},
 };
 
-/// The cluster in one callback.
+/// A service's handle to the cluster, valid for the duration of one callback.
+///
+/// It provides the cluster time, the log position and the open client sessions. A service also uses
+/// it to schedule timers, to append messages to the log, and to idle while it waits.
 pub struct Cluster<'a> {
     pub(super) node: &'a mut Node,
     turns: &'a mut dyn Turns,
 }
 
-/// Turns of others, for a callback that idles.
+/// Runs the thread's other agents while a callback idles.
 pub(super) trait Turns {
     fn run_peers(&mut self) -> Result<usize, Stopping>;
     fn now(&self) -> Now;
@@ -44,79 +47,88 @@ impl<'a> Cluster<'a> {
         Self { node, turns }
     }
 
-    /// This member's id; `None` before it has joined a log.
+    /// Returns this member's id, or `None` before the service has joined a log.
     pub fn member_id(&self) -> Option<i32> {
         self.node.member_id
     }
 
-    /// The cluster's id.
+    /// Returns the cluster id.
     pub fn cluster_id(&self) -> i32 {
         self.node.cluster_id
     }
 
-    /// This service's id.
+    /// Returns this service's id.
     pub fn service_id(&self) -> i32 {
         self.node.service_id
     }
 
-    /// This member's role. State must not depend on it.
+    /// Returns this member's role. The replicated state must not depend on it.
     pub fn role(&self) -> Role {
         self.node.role
     }
 
-    /// The leadership term of the log here; −1 before the first.
+    /// Returns the leadership term id at the current log position, or −1 before the first term.
     pub fn leadership_term_id(&self) -> i64 {
         self.node.leadership_term_id
     }
 
-    /// Position in the log: behind the event that is being processed.
+    /// Returns the log position at the end of the event that is being processed.
     pub fn log_position(&self) -> i64 {
         self.node.log_position
     }
 
-    /// The cluster's time, in [`Self::time_unit`]s: that of the event that is being processed.
+    /// Returns the cluster time, which is the timestamp of the event that is being processed. Its
+    /// unit is [`Self::time_unit`].
     pub fn time(&self) -> i64 {
         self.node.time
     }
 
-    /// Unit of the cluster's time; `None` before the first leadership term of the log.
+    /// Returns the unit of cluster time, or `None` before the service has seen a leadership term
+    /// event or loaded a snapshot.
     pub fn time_unit(&self) -> Option<ClusterTimeUnit> {
         self.node.time_unit
     }
 
-    /// The open sessions, by id.
+    /// Returns the open client sessions in ascending order of id.
     pub fn client_sessions(&self) -> impl Iterator<Item = ClientSession> + '_ {
         self.node.sessions.ids().map(ClientSession::of)
     }
 
-    /// The session of an id, if it is open.
+    /// Returns the client session with the given id, if it is open.
     pub fn client_session(&self, id: i64) -> Option<ClientSession> {
         self.node.sessions.get(id).map(|_| ClientSession::of(id))
     }
 
-    /// Sends a message through the log to all services of the cluster, this one too: once, in the order in which they were sent. Every member's service has to
-    /// send it, whoever leads.
+    /// Sends a message through the log to all services of the cluster, including this one.
     ///
-    /// While the consensus module is busy, the call idles ([`Self::idle`]) and tries again.
+    /// Messages are delivered exactly once, in the order in which they were sent. The service must
+    /// make this call on every member, whatever the member's role.
+    ///
+    /// While the consensus module is busy, the call idles ([`Self::idle`]) and retries.
     ///
     /// # Errors
-    /// [`NotSent`], but never one that is worth a retry. [`Refused::Closed`] means that the node is
+    /// Returns [`NotSent`], but never a retryable one. [`Refused::Closed`] means that the node is
     /// stopping: the callback must return, and its error is not counted as a failure.
     pub fn offer(&mut self, message: &[u8]) -> Result<i64, NotSent> {
         self.ensure_may_send()?;
         self.send_to_module(|node| node.send_to_cluster(message))
     }
 
-    /// Has [`ClusteredService::on_timer_event`] called on all members once the cluster's time has come to `deadline`, in [`Self::time_unit`]s. One that has
-    /// passed already is due at once. A timer of the same id that is still to come is moved. Ids are one namespace for all services of the cluster, and may be
-    /// used again. Every member's service has to schedule it.
+    /// Schedules a timer. [`ClusteredService::on_timer_event`] is called on all members once the
+    /// cluster time reaches `deadline`, whose unit is [`Self::time_unit`].
+    ///
+    /// A deadline in the past is due immediately. If a timer with the same `correlation_id` is
+    /// pending, it is rescheduled. All services of the cluster share one namespace of ids, and an
+    /// id may be reused. The service must make this call on every member, whatever the member's
+    /// role.
     ///
     /// Like [`Self::offer`], the call waits while the consensus module is busy.
     ///
     /// [`ClusteredService::on_timer_event`]: super::ClusteredService::on_timer_event
     ///
     /// # Errors
-    /// As [`Self::offer`]; [`NotSent::Timer`] for [`i64::MAX`], which Aeron takes for no number.
+    /// Fails like [`Self::offer`]. Returns [`NotSent::Timer`] if either argument is [`i64::MAX`],
+    /// which Aeron reserves as a null value.
     pub fn schedule_timer(&mut self, correlation_id: i64, deadline: i64) -> Result<i64, NotSent> {
         ensure_number("correlation_id", correlation_id)?;
         ensure_number("deadline", deadline)?;
@@ -128,10 +140,11 @@ impl<'a> Cluster<'a> {
         self.send_to_module(|node| node.ask((correlation_id, Some(deadline)), &request))
     }
 
-    /// Cancels a timer, if there is one. Its event may be on its way already, and comes then.
+    /// Cancels the timer with this id, if there is one. If the timer has already expired, its event
+    /// may still be delivered.
     ///
     /// # Errors
-    /// As [`Self::schedule_timer`].
+    /// Fails like [`Self::schedule_timer`].
     pub fn cancel_timer(&mut self, correlation_id: i64) -> Result<i64, NotSent> {
         ensure_number("correlation_id", correlation_id)?;
         self.ensure_may_send()?;
@@ -139,11 +152,11 @@ impl<'a> Cluster<'a> {
         self.send_to_module(|node| node.ask((correlation_id, None), &request))
     }
 
-    /// Lets the thread's other agents work for a turn, for a callback that has to try again. To be called in every loop of a
-    /// callback.
+    /// Runs one duty cycle of the other agents on this thread. Call this in every iteration of a
+    /// loop in which a callback waits or retries.
     ///
     /// # Errors
-    /// [`Stopping`]: the callback must come back, with this error.
+    /// Returns [`Stopping`] if the node is stopping. The callback must then return that error.
     pub fn idle(&mut self) -> Result<(), Stopping> {
         let turned = self.turns.run_peers();
         if turned.is_err() || self.node.aeron.is_closed() {
@@ -154,10 +167,11 @@ impl<'a> Cluster<'a> {
         Ok(())
     }
 
-    /// Idles until an answer of [`Self::aeron`] is there.
+    /// Idles until an asynchronous request made through [`Self::aeron`] completes, and returns its
+    /// result.
     ///
     /// # Errors
-    /// The driver's, or [`Stopping`].
+    /// Returns the request's error, or [`Stopping`] if the node is stopping.
     pub fn wait<T>(&mut self, mut pending: Pending<T>) -> Result<T, ServiceError> {
         loop {
             match pending.poll() {
@@ -168,12 +182,13 @@ impl<'a> Cluster<'a> {
         }
     }
 
-    /// The container's Aeron client, for counters and streams of the service's own.
+    /// Returns the container's Aeron client, with which the service can add its own counters and
+    /// streams.
     pub fn aeron(&self) -> &Aeron {
         &self.node.aeron
     }
 
-    /// For how long to wait; no state may come from it.
+    /// Returns the local time, for timeouts only. The replicated state must not depend on it.
     pub(super) fn now(&self) -> Now {
         self.turns.now()
     }
@@ -189,15 +204,17 @@ impl<'a> Cluster<'a> {
         }
     }
 
-    /// Sends a request to the consensus module, and idles until the stream takes it. Back pressure
-    /// depends on this member's timing alone, so a deterministic service must not see it. The
-    /// consensus module reads this stream in every turn, also during elections and snapshots.
+    /// Sends a request to the consensus module, and idles until the publication accepts it. Back
+    /// pressure depends on this member's timing alone, so a deterministic service must not see it.
+    /// The consensus module polls this stream in every duty cycle, even during elections and
+    /// snapshots.
     #[inline]
     pub(super) fn send_to_module<T>(
         &mut self,
         send: impl Fn(&mut Node) -> Result<T, NotSent>,
     ) -> Result<T, NotSent> {
-        // No request may follow one that was given up: the module numbers them as they arrive.
+        // No request may follow an abandoned one, because the consensus module numbers requests as
+        // they arrive.
         while !self.node.was_stopped {
             match send(self.node) {
                 Err(not_sent) if not_sent.is_retryable() => {

@@ -9,41 +9,49 @@ use super::{
 };
 use crate::codecs::{CloseReason, log::NewLeadershipTermEvent};
 
-/// Why a callback could not do its work. It stops the node: skipping a message would let its state diverge silently.
-/// A callback that has changed nothing can return a [`Rejection`](super::Rejection) instead.
+/// The error type of a service's callbacks.
+///
+/// An error from a callback for a log event stops the node, because skipping the event would let
+/// its state diverge silently. A callback that has changed nothing can return a
+/// [`Rejection`](super::Rejection) instead.
 pub type ServiceError = Box<dyn Error + Send + Sync>;
 
-/// A deterministic state machine that every member of a cluster feeds with the same log.
+/// A deterministic state machine to which every member of a cluster applies the same log.
 ///
-/// Its state may depend on nothing but the callbacks' arguments and what [`Cluster`] says of the log: no clock, no random
-/// numbers, no iteration over randomly hashed maps. A message is delivered once it is committed.
+/// Log events are delivered only after they are committed. The service's state may depend only on
+/// the callbacks' arguments and on the values that [`Cluster`] derives from the log. It must not
+/// depend on a local clock, on random numbers, or on the iteration order of a randomly seeded hash
+/// map.
 ///
 /// # Threading
-/// All callbacks come from the container's thread. They may idle ([`Cluster::idle`]), nothing else may wait. One that takes long
-/// holds up whoever shares that thread; the log names it, its node's signs of life go on ([`taranis_runtime::heartbeat`]), and an end
-/// waits for it for five seconds, and for `on_terminate` for sixty.
+/// All callbacks run on the container's thread. A callback must not block; to wait, it calls
+/// [`Cluster::idle`] in a loop. A slow callback stalls the other agents on that thread. The stall
+/// is logged, and the node's heartbeats continue ([`taranis_runtime::heartbeats`]). Shutdown waits
+/// up to five seconds for a running callback, and up to sixty for `on_terminate`.
 ///
 /// # Errors
 /// An error stops the node if the callback may have left the replicated state incomplete; each
-/// callback says whether it does. An error that comes of [`Cluster::idle`] saying that the node is
-/// stopping is not counted as one, so `?` is the right thing to do with it.
+/// callback documents whether it does. The error that [`Cluster::idle`] returns when the node is
+/// stopping is not counted as a failure, so propagate it with `?`.
 ///
 /// # Panics
 /// A panic in any callback stops the node. If it happens while a snapshot is taken, or in
-/// [`Self::digest`], the node leaves that work out when it replays the log after its restart.
+/// [`Self::digest`], the node skips that work when it replays the log after its restart.
 pub trait ClusteredService: Send {
-    /// Once, before anything else. Sending is not allowed here; asking for counters is.
+    /// Called once, before any other callback. The service may add counters here, but must not send
+    /// messages or schedule timers.
     ///
     /// # Errors
-    /// The container does not start, and the consensus module is told.
+    /// An error prevents the container from starting, and is reported to the consensus module.
     fn on_start(&mut self, _cluster: &mut Cluster<'_>) -> Result<(), ServiceError> {
         Ok(())
     }
 
-    /// A client's session was opened; it comes before the session's first message. `timestamp` is the cluster's time.
+    /// Called when a client session has opened, before the session's first message. `timestamp` is
+    /// the cluster time.
     ///
     /// # Errors
-    /// The node stops, unless the error is a [`Rejection`](super::Rejection).
+    /// An error stops the node, unless it is a [`Rejection`](super::Rejection).
     fn on_session_open(
         &mut self,
         _cluster: &mut Cluster<'_>,
@@ -53,10 +61,10 @@ pub trait ClusteredService: Send {
         Ok(())
     }
 
-    /// A client's session was closed: nothing can be sent to it any more.
+    /// Called when a client session has closed. Nothing more can be sent to the session.
     ///
     /// # Errors
-    /// The node stops, unless the error is a [`Rejection`](super::Rejection).
+    /// An error stops the node, unless it is a [`Rejection`](super::Rejection).
     fn on_session_close(
         &mut self,
         _cluster: &mut Cluster<'_>,
@@ -67,10 +75,11 @@ pub trait ClusteredService: Send {
         Ok(())
     }
 
-    /// A message of a client, or of a service of the cluster, which has no session.
+    /// Called for each committed message. `session` is the client that sent it, or `None` if a
+    /// service sent it with `Cluster::offer`. `timestamp` is the cluster time.
     ///
     /// # Errors
-    /// The node stops, unless the error is a [`Rejection`](super::Rejection).
+    /// An error stops the node, unless it is a [`Rejection`](super::Rejection).
     fn on_session_message(
         &mut self,
         cluster: &mut Cluster<'_>,
@@ -79,13 +88,17 @@ pub trait ClusteredService: Send {
         message: &[u8],
     ) -> Result<(), ServiceError>;
 
-    /// A timer has fired ([`Cluster::schedule_timer`]), at the same place of the log on all members. `timestamp` is the cluster's time, which is the deadline or
-    /// later. Where several services schedule timers, each is told of all.
+    /// Called when a timer ([`Cluster::schedule_timer`]) expires, at the same log position on all
+    /// members.
     ///
-    /// One that a callback has moved or cancelled when its time had come may still fire once: `timestamp` is before the deadline that it was moved to.
+    /// `timestamp` is the cluster time, which is at or after the deadline. If the cluster has
+    /// several services, each receives the timer events of all of them.
+    ///
+    /// A timer that was already due when it was rescheduled or cancelled may still fire once. For a
+    /// rescheduled timer, `timestamp` is then earlier than the new deadline.
     ///
     /// # Errors
-    /// The node stops, unless the error is a [`Rejection`](super::Rejection).
+    /// An error stops the node, unless it is a [`Rejection`](super::Rejection).
     fn on_timer_event(
         &mut self,
         _cluster: &mut Cluster<'_>,
@@ -95,19 +108,24 @@ pub trait ClusteredService: Send {
         Ok(())
     }
 
-    /// The cluster takes a snapshot here: the state of all that has come so far. A service that hands it over must be able to load it, too. Sending is possible, and
-    /// wrong: it is not done again by a node that starts from the snapshot.
+    /// Called when the cluster takes a snapshot at the current log position. Returns how the
+    /// service provides its state, which must reflect every event so far.
+    ///
+    /// A service that provides snapshots must also implement `on_load_snapshot`. Do not send
+    /// messages or schedule timers here. The calls succeed, but a node that starts from the
+    /// snapshot does not repeat them.
     ///
     /// # Errors
-    /// There will be no such snapshot; the cluster goes on.
+    /// An error fails this snapshot. The cluster continues without it.
     fn on_take_snapshot(&mut self, _cluster: &mut Cluster<'_>) -> Result<Snapshot, ServiceError> {
         Ok(Snapshot::NotSupported)
     }
 
-    /// The rest of a snapshot that is taken [`Snapshot::AtOnce`]: writes all of the state.
+    /// Writes the service's entire state. Called after `on_take_snapshot` has returned
+    /// [`Snapshot::AtOnce`], before any further log event.
     ///
     /// # Errors
-    /// As [`Self::on_take_snapshot`].
+    /// An error has the same effect as in [`Self::on_take_snapshot`].
     fn write_snapshot(
         &mut self,
         _cluster: &mut Cluster<'_>,
@@ -116,11 +134,14 @@ pub trait ClusteredService: Send {
         Err("this service writes no snapshots".into())
     }
 
-    /// The cluster starts from a snapshot: reads the state back, as it was written. It comes once, after [`Self::on_start`], and [`Cluster::log_position`] is that
-    /// of the snapshot. Sending is not allowed here.
+    /// Restores the service's state when the node starts from a snapshot. The pieces are read in
+    /// the order in which they were written.
+    ///
+    /// Called at most once, after [`Self::on_start`]. [`Cluster::log_position`] is the snapshot's
+    /// position. The service must not send messages or schedule timers here.
     ///
     /// # Errors
-    /// The container does not start, and the consensus module is told.
+    /// An error prevents the container from starting, and is reported to the consensus module.
     fn on_load_snapshot(
         &mut self,
         _cluster: &mut Cluster<'_>,
@@ -129,12 +150,13 @@ pub trait ClusteredService: Send {
         Err("this service loads no snapshots, and the cluster starts from one".into())
     }
 
-    /// This member's role changed. It comes between messages, but not at the same place of the log on all members. Sending
-    /// is not allowed here.
+    /// Called when this member's role has changed. The call comes between log events, but not at
+    /// the same log position on all members. The service must not send messages or schedule timers
+    /// here.
     ///
     /// # Errors
-    /// The error is recorded and the node goes on, because the replicated state must not depend on
-    /// this callback.
+    /// The error is recorded and the node continues, because the replicated state must not depend
+    /// on this callback.
     fn on_role_change(
         &mut self,
         _cluster: &mut Cluster<'_>,
@@ -143,10 +165,10 @@ pub trait ClusteredService: Send {
         Ok(())
     }
 
-    /// A leader began its term.
+    /// Called when a new leadership term begins in the log.
     ///
     /// # Errors
-    /// The node stops, unless the error is a [`Rejection`](super::Rejection).
+    /// An error stops the node, unless it is a [`Rejection`](super::Rejection).
     fn on_new_leadership_term_event(
         &mut self,
         _cluster: &mut Cluster<'_>,
@@ -155,35 +177,41 @@ pub trait ClusteredService: Send {
         Ok(())
     }
 
-    /// A digest of the state, where the service keeps one up to date: members compare it about once a second of the log's time, and who differs from a majority is
-    /// named. What it sends is compared without it. It must depend on the state alone, and be quick.
+    /// Returns a digest of the replicated state, if the service maintains one.
+    ///
+    /// Members compare digests about once per second of cluster time, and report a member that
+    /// differs from the majority. The service's output is compared even without a state digest. The
+    /// result must depend only on the replicated state, and the call must be fast.
     fn digest(&self) -> Option<u64> {
         None
     }
 
-    /// The container ends, at the position the consensus module named or because its node stops. Not after a callback that
-    /// failed. Sending is not allowed here, and idling is refused when the node stops.
+    /// Called when the container terminates, either at the log position that the consensus module
+    /// requested or because the node is stopping.
+    ///
+    /// It is not called after a callback's error has stopped the node. The service must not send
+    /// messages or schedule timers here, and `Cluster::idle` fails if the node is stopping.
     ///
     /// # Errors
-    /// Are recorded.
+    /// An error is recorded and has no other effect.
     fn on_terminate(&mut self, _cluster: &mut Cluster<'_>) -> Result<(), ServiceError> {
         Ok(())
     }
 }
 
-/// What a member is in its cluster.
+/// The Raft role of a cluster member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// It follows a leader; what it sends to clients goes nowhere.
+    /// The member follows a leader. Its service's messages to clients are discarded.
     Follower,
-    /// It stands for election.
+    /// The member is a candidate in an election.
     Candidate,
-    /// It leads: its answers reach the clients.
+    /// The member is the leader. Its service's messages are sent to clients.
     Leader,
 }
 
 impl Role {
-    /// Of a `JoinLog`'s code (08 §1.6).
+    /// Converts the role code of a `JoinLog` message (08 §1.6).
     pub(super) fn from_code(code: i32) -> Option<Self> {
         match code {
             0 => Some(Self::Follower),

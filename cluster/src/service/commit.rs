@@ -7,13 +7,14 @@ use taranis_transport::counters::type_id;
 use super::recovery::i32_at;
 use crate::quorum::Committed;
 
-/// The consensus module's commit position (counter 203 of the cluster).
+/// The consensus module's commit position counter (type id 203).
 #[derive(Debug)]
 pub(super) struct CommitPosition(ReadableCounter);
 
 impl CommitPosition {
-    /// The counter, once the consensus module has made it and the driver has stored its registration id, which it does last: before, the handle would take
-    /// it for gone as soon as that comes.
+    /// Finds the counter. Returns `None` until the driver has stored the counter's registration id,
+    /// which it does last. A handle created earlier would treat the counter as freed as soon as the
+    /// id changed.
     pub(super) fn find(counters: &CountersReader, cluster_id: i32) -> Option<Self> {
         let id = counters
             .iter()
@@ -26,7 +27,8 @@ impl CommitPosition {
         (counter.registration_id() != 0).then_some(Self(counter))
     }
 
-    /// Up to where the log is committed; `None` once the counter is gone, and with it its consensus module.
+    /// Returns the commit position, or `None` if the counter has been freed because the consensus
+    /// module has ended.
     pub(super) fn read(&self) -> Option<Committed> {
         self.0.get_if_alive().map(Committed::read_by_service)
     }

@@ -28,17 +28,20 @@ use crate::{
 };
 
 const IPC: &str = "aeron:ipc";
-/// Offset of response streams of services' archive sessions.
+/// The base stream id for the responses to a service's archive session.
 const RESPONSE_STREAM: i32 = 121;
-/// For how long a service that failed to start tries to say so.
+/// How long a container keeps trying to report a failed start to the consensus module.
 const FAILED_ACK_NS: i64 = 5_000_000_000;
-/// Between two looks at what nobody says: that a log to join is there, or the consensus module gone.
+/// The polling interval for events that do not wake the agent, such as the arrival of a log image
+/// or the end of the consensus module.
 const LOOK_NS: i64 = 1_000_000;
 
-/// A service container: follows its node's consensus module through logs and leadership terms, and calls its service.
+/// The agent that hosts a clustered service. It joins the logs that the node's consensus module
+/// announces, and invokes the service's callbacks for the committed events.
 ///
-/// It is made over an Aeron client whose conductor has turns elsewhere: on the same thread before it, or on another. It never
-/// waits; its service's callbacks may ([`Cluster::idle`](super::Cluster::idle)).
+/// The conductor of its Aeron client must be run separately, either before the container on the
+/// same thread or on another thread. The container itself never waits, but the service's callbacks
+/// may ([`Cluster::idle`](super::Cluster::idle)).
 ///
 /// ```no_run
 /// use taranis_cluster::service::{
@@ -80,7 +83,7 @@ pub struct ServiceContainer {
     context: ServiceContext,
     service: Box<dyn ClusteredService>,
     counters: Option<ServiceCounters>,
-    /// Until the node has it.
+    /// The mark file, except while the `Node` owns it.
     mark: Option<ClusterMark>,
     stage: Stage,
     on_termination: Option<Halt>,
@@ -94,18 +97,19 @@ enum Stage {
     Loading(Box<Loading>),
     Running(Box<Running>),
     FailedStart(Box<FailedStart>),
-    /// The service has had its last callback, or must have none.
+    /// The container has ended, and no more callbacks may be invoked.
     Ended,
 }
 
-/// Waits for the consensus module to say where to begin.
+/// The start-up stage that waits for the consensus module's commit and recovery counters.
 struct Recovering {
     control: ControlAdapter,
     module: ModuleProxy,
     commit: Option<CommitPosition>,
 }
 
-/// Its service did not start; the consensus module is to be told, which ends the other services, too.
+/// The stage after the service has failed to start. It reports the failure to the consensus module,
+/// which then terminates the other services too.
 struct FailedStart {
     module: ModuleProxy,
     error: ContainerError,
@@ -113,10 +117,13 @@ struct FailedStart {
 }
 
 impl ServiceContainer {
-    /// A container, not started. The mark file is made before, with `ClusterMark::create`; without one, tools see less.
+    /// Creates a container, which starts when it is run as an agent.
+    ///
+    /// Create `mark` beforehand with [`ClusterMark::create`](crate::mark::ClusterMark::create).
+    /// Without a mark file, tools can show less about the service.
     ///
     /// # Errors
-    /// [`ContainerError::Setting`].
+    /// Returns [`ContainerError::Setting`] if a setting is invalid.
     pub fn new(
         aeron: Aeron,
         context: ServiceContext,
@@ -137,10 +144,11 @@ impl ServiceContainer {
         })
     }
 
-    /// Where the node's archive is, which keeps snapshots. An empty channel is Aeron's default one. It must be an IPC channel.
+    /// Sets how to reach the node's archive, which stores the snapshots. Both control channels must
+    /// be IPC channels. An empty channel selects Aeron's default.
     ///
     /// # Errors
-    /// [`ContainerError::Setting`].
+    /// Returns [`ContainerError::Setting`] if a control channel is not an IPC channel.
     pub fn with_archive(mut self, archive: ArchiveContext) -> Result<Self, ContainerError> {
         for (key, channel) in [
             ("control_channel", &archive.control_channel),
@@ -161,14 +169,14 @@ impl ServiceContainer {
         Ok(self)
     }
 
-    /// What the archive is shown, if not the credentials of its context.
+    /// Sets the credentials to present to the archive, in place of those in the archive context.
     #[must_use]
     pub fn with_archive_credentials(mut self, credentials: Option<Credentials>) -> Self {
         self.archive.credentials = credentials;
         self
     }
 
-    /// The settings of a session with it (08 §3.1).
+    /// Returns the settings for this service's archive sessions (08 §3.1).
     fn archive_context(&self) -> ArchiveLogin {
         let ServiceContext {
             cluster_id,
@@ -196,15 +204,16 @@ impl ServiceContainer {
         })
     }
 
-    /// Has the node halted when the consensus module ends the service, as it should: for a container that is a process's
-    /// purpose. (A failure halts it in any case.)
+    /// Makes the container halt the node when the consensus module terminates the service normally.
+    /// Use this if the process exists only to run the container. A failure halts the node in any
+    /// case.
     #[must_use]
     pub fn with_halt(mut self, halt: Halt) -> Self {
         self.on_termination = Some(halt);
         self
     }
 
-    /// Goes on to the next stage, if there is one.
+    /// Advances start-up to the next stage if possible, and returns the work count.
     fn advance(&mut self, cycle: &mut Cycle<'_>) -> Result<usize, End> {
         if self.aeron.is_closed() {
             return Err(ContainerError::AeronClosed.into());
@@ -240,7 +249,9 @@ impl ServiceContainer {
         Ok(work)
     }
 
-    /// The commit counter is looked for first: it is there before the recovery counter, which is gone after the start.
+    /// Waits for the consensus module's counters, then loads the snapshot or starts the service.
+    /// The commit counter is looked up first because it is created before the recovery counter,
+    /// which exists only during start-up.
     fn recover(
         &mut self,
         mut recovering: Box<Recovering>,
@@ -295,7 +306,8 @@ impl ServiceContainer {
         }
     }
 
-    /// The snapshot is there, as far as it is the container's: the service starts, and reads the rest.
+    /// Loads the container's section of the snapshot, then starts the service and lets it read the
+    /// rest.
     fn load(
         &mut self,
         mut loading: Box<Loading>,
@@ -332,7 +344,7 @@ impl ServiceContainer {
             .call_silently(cycle, "on_start", |cluster| service.on_start(cluster))
     }
 
-    /// The consensus module is told how it went.
+    /// Queues the ack that tells the consensus module whether the service has started.
     fn finish_start(
         &mut self,
         mut running: Running,
@@ -360,7 +372,7 @@ impl ServiceContainer {
         }
     }
 
-    /// A fault that an event left behind, if there is one.
+    /// Records and returns the next non-fatal error that an event has queued, if there is one.
     fn next_fault(&mut self, cycle: &Cycle<'_>) -> Result<(), Fault> {
         let Stage::Running(running) = &mut self.stage else {
             return Ok(());
@@ -403,7 +415,7 @@ impl ServiceContainer {
         }
     }
 
-    /// No callback any more; the mark file is kept for its last word.
+    /// Ends the container. It keeps the mark file so that the termination can be written there.
     fn end(&mut self) {
         match std::mem::replace(&mut self.stage, Stage::Ended) {
             Stage::Running(running) => self.mark = running.node.mark,
@@ -413,7 +425,7 @@ impl ServiceContainer {
     }
 
     fn on_end(&mut self, end: End, cycle: &Cycle<'_>) -> Result<WorkStatus, Fault> {
-        // What on_terminate, or the cause of the end, left to be reported.
+        // Report the errors queued by `on_terminate` or by whatever ended the service.
         if let Stage::Running(running) = &mut self.stage {
             for error in std::mem::take(&mut running.node.faults) {
                 tracing::warn!("{}: {error}", self.name);
@@ -421,7 +433,7 @@ impl ServiceContainer {
             }
         }
         let result = match end {
-            // Who waits for this process must learn that nobody serves any more.
+            // Fail, so that the process's supervisor learns that the service no longer runs.
             End::Stopped if self.aeron.is_closed() => Err(Fault::stop(ContainerError::AeronClosed)),
             End::Stopped => Ok(WorkStatus::Worked(0)),
             End::Terminated => {
@@ -498,7 +510,7 @@ impl Agent for ServiceContainer {
     }
 }
 
-/// What is left of a service that did not start: an ack that says so.
+/// Marks the start as failed, and queues the ack that reports the failure.
 fn fail_start(
     mut node: Node,
     broken: Broken,

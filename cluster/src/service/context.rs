@@ -16,54 +16,57 @@ use crate::{
 const SERVICE_ID_MAX: i32 = 9;
 
 settings! {
-    /// Settings of a service container; names and defaults are Aeron's. Streams and cluster id must be those of the consensus
-    /// module.
+    /// The settings of a service container. Names and defaults follow Aeron's. The stream ids and
+    /// the cluster id must match those of the consensus module.
     pub struct ServiceContext {
-        /// The cluster, where a driver serves several.
+        /// The cluster id, which distinguishes clusters that share a media driver.
         pub cluster_id: i32 = "0", env "AERON_CLUSTER_ID", allowed "a 32-bit number";
-        /// The service among those of its node.
+        /// The id of this service among the services of its node.
         pub service_id: i32 = "0", env "AERON_CLUSTER_SERVICE_ID",
             allowed "0 to 9" if |id: &i32| (0..=SERVICE_ID_MAX).contains(id);
-        /// Its name; empty: `clustered-service-<cluster>-<service>`.
+        /// The service's name. If empty, it is `clustered-service-<cluster>-<service>`.
         pub service_name: String = "", env "AERON_CLUSTER_SERVICE_NAME", allowed "text";
-        /// Where its mark file is.
+        /// The directory of the service's mark file.
         pub cluster_dir: PathBuf = "aeron-cluster", env "AERON_CLUSTER_DIR", allowed "a path";
-        /// Channel between consensus module and services.
+        /// The channel between the consensus module and the services.
         pub control_channel: String = "aeron:ipc?term-length=128k", env "AERON_CLUSTER_CONTROL_CHANNEL",
             allowed "a channel";
-        /// Stream from the consensus module.
+        /// The stream id for messages from the consensus module.
         pub service_stream_id: i32 = "104", env "AERON_CLUSTER_SERVICE_STREAM_ID", allowed "a 32-bit number";
-        /// Stream to the consensus module.
+        /// The stream id for messages to the consensus module.
         pub consensus_module_stream_id: i32 = "105", env "AERON_CLUSTER_CONSENSUS_MODULE_STREAM_ID",
             allowed "a 32-bit number";
-        /// Whether it answers clients; one that doesn't never opens a way to them.
+        /// Whether the service responds to clients. If false, it opens no egress publications.
         pub is_responder: bool = "true", env "AERON_CLUSTER_SERVICE_RESPONDER", allowed "true or false";
-        /// Fragments of the log taken in one turn.
+        /// The maximum number of log fragments processed in one duty cycle.
         pub log_fragment_limit: usize = "2000", env "AERON_CLUSTER_LOG_FRAGMENT_LIMIT",
             allowed "at least 1" if |limit: &usize| *limit >= 1;
-        /// Channel of its snapshots on their way into the archive; a piece may have an eighth of its term length.
+        /// The channel on which snapshots are sent to the archive. One piece of a snapshot can be
+        /// at most an eighth of its term length.
         pub snapshot_channel: String = "aeron:ipc?alias=snapshot", env "AERON_CLUSTER_SNAPSHOT_CHANNEL", allowed "a channel";
-        /// Its stream; empty: 106.
+        /// The stream id for snapshots. If empty, it is 106.
         pub snapshot_stream_id: Option<i32> = "", env "AERON_CLUSTER_SNAPSHOT_STREAM_ID", allowed "a 32-bit number, or nothing";
-        /// Snapshots longer than this are counted.
+        /// Snapshots that take longer than this increment a counter.
         pub snapshot_threshold: Nanos = "1s", env "AERON_CLUSTER_SERVICE_SNAPSHOT_THRESHOLD",
             allowed "a duration from 1ns" if |v: &Nanos| v.0 >= 1;
-        /// Bytes per second at which a service's snapshot in pieces is written while messages come; twice as many after each minute. 0: as many as go.
+        /// The rate limit, in bytes per second, for a snapshot that is written in pieces while the
+        /// log advances. It doubles after each minute of a snapshot. 0 means no limit.
         pub snapshot_rate: Bytes = "32m", env "TARANIS_CLUSTER_SNAPSHOT_RATE", allowed "a number of bytes";
-        /// Room for errors in the mark file.
+        /// The length of the error log in the mark file.
         pub error_buffer_length: Bytes = "1m", env "AERON_CLUSTER_SERVICE_ERROR_BUFFER_LENGTH",
             allowed "1m to 2g less 8k" if |v: &Bytes| (1 << 20..=(1 << 31) - 8193).contains(&v.0);
-        /// Turns longer than this are counted.
+        /// Duty cycles that take longer than this increment a counter.
         pub cycle_threshold: Nanos = "100ms", env "AERON_CLUSTER_SERVICE_CYCLE_THRESHOLD",
             allowed "a duration from 1ns" if |v: &Nanos| v.0 >= 1;
-        /// The application's version, packed; a log of another major version stops the node.
+        /// The application's packed semantic version. A log with a different major version stops
+        /// the node.
         pub app_version: i32 = "1", env none,
             allowed "major << 16 | minor << 8 | patch, from 1" if |v: &i32| (1..=0xFF_FF_FF).contains(v);
     }
 }
 
 impl ServiceContext {
-    /// The service's name, as it was given or by Aeron's rule.
+    /// Returns the configured service name, or Aeron's default name if none is set.
     pub fn name(&self) -> String {
         if self.service_name.is_empty() {
             format!("clustered-service-{}-{}", self.cluster_id, self.service_id)
@@ -72,7 +75,7 @@ impl ServiceContext {
         }
     }
 
-    /// What its mark file says, over a driver in that directory.
+    /// Returns the path and contents of the service's mark file, for a media driver in `aeron_dir`.
     pub fn mark(&self, aeron_dir: &Path) -> MarkSpec {
         MarkSpec {
             path: self
@@ -98,10 +101,10 @@ impl ServiceContext {
         }
     }
 
-    /// Checks every setting against what is allowed.
+    /// Validates every setting.
     ///
     /// # Errors
-    /// [`ContainerError::Setting`] for the first fault.
+    /// Returns [`ContainerError::Setting`] for the first invalid setting.
     pub fn check(&self) -> Result<(), ContainerError> {
         let mut taken = self.clone();
         for row in Self::rows() {

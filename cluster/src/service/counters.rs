@@ -9,7 +9,8 @@ use taranis_transport::{
 use super::context::ServiceContext;
 use crate::cycle_time::CycleTime;
 
-/// Errors, and how long turns take. A counter the driver has not made yet, or refuses, counts nothing.
+/// The counters for errors, duty cycle times and snapshot durations. Updates are dropped for a
+/// counter that the driver has not yet allocated or has refused.
 #[derive(Debug)]
 pub(super) struct ServiceCounters {
     errors: Slot,
@@ -30,7 +31,7 @@ enum Slot {
 }
 
 impl ServiceCounters {
-    /// Asks for them.
+    /// Requests the counters from the driver, without waiting.
     pub(super) fn add(aeron: &Aeron, context: &ServiceContext) -> Result<Self, ClientError> {
         let (cluster_id, service_id) = (context.cluster_id, context.service_id);
         let mut key = [0; 8];
@@ -76,7 +77,7 @@ impl ServiceCounters {
         })
     }
 
-    /// A turn begins: what lies between it and the one before is a cycle.
+    /// Records the time since the start of the previous duty cycle. Call it when a cycle begins.
     pub(super) fn on_turn(&mut self, now_ns: i64) {
         let cycled = self.cycle_time.turn(now_ns);
         if let Some(longest_ns) = cycled.longest_ns {
@@ -89,7 +90,7 @@ impl ServiceCounters {
         }
     }
 
-    /// A snapshot has taken so long.
+    /// Records the duration of a snapshot.
     pub(super) fn on_snapshot(&mut self, took_ns: i64) {
         if took_ns > self.longest_snapshot_ns {
             self.longest_snapshot_ns = took_ns;
@@ -102,7 +103,7 @@ impl ServiceCounters {
         }
     }
 
-    /// Something went wrong.
+    /// Increments the error count.
     pub(super) fn on_error(&mut self) {
         self.errors.with(|counter| {
             counter.increment();

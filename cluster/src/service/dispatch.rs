@@ -20,26 +20,27 @@ use crate::codecs::{
 };
 use crate::snapshot::At;
 
-/// Flag of an action that only standby nodes take.
+/// The flag of a cluster action that applies only to standby nodes.
 const ACTION_ON_STANDBY: i32 = 1;
 
-/// The events' way to the service.
+/// Delivers log events to the service.
 pub(super) struct Dispatch<'a> {
     pub(super) node: &'a mut Node,
     pub(super) service: &'a mut dyn ClusteredService,
     pub(super) turns: &'a mut dyn Turns,
 }
 
-/// How to go on after an event.
+/// Whether to keep polling the log after an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Flow {
     Continue,
-    /// Something is to be acked, or reported, before the next event.
+    /// A snapshot request or an error must be handled before the next event.
     Pause,
 }
 
 impl Dispatch<'_> {
-    /// Does what an event says. An event that can't be understood stops the node: skipping it diverges silently.
+    /// Applies one log event. A malformed event stops the node, because skipping it would let the
+    /// state diverge silently.
     #[inline]
     pub(super) fn on_event(&mut self, event: &Fragment<'_>) -> Result<Flow, Broken> {
         let position = event.header.position;
@@ -173,7 +174,7 @@ impl Dispatch<'_> {
 }
 
 impl Node {
-    /// The service comes to an event, whose position is behind it.
+    /// Advances the log position and cluster time to an event. `log_position` is the event's end.
     #[inline]
     fn enter(&mut self, log_position: i64, time: i64, service: &dyn ClusteredService) {
         if self.answers.are_over(time) {
@@ -183,7 +184,8 @@ impl Node {
         self.time = time;
     }
 
-    /// What the service has made of the log since the last time, for the other members.
+    /// Sends the digests of the finished interval to the consensus module, for comparison with the
+    /// other members.
     #[cold]
     fn tell_digest(&mut self, log_position: i64, time: i64, service: &dyn ClusteredService) {
         let stretch = self
@@ -221,7 +223,7 @@ impl Node {
     }
 }
 
-/// Of a packed semantic version.
+/// Returns the major part of a packed semantic version.
 fn major(version: i32) -> i32 {
     version >> 16 & 0xFF
 }

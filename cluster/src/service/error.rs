@@ -9,36 +9,39 @@ use taranis_transport::{
 use super::clustered_service::ServiceError;
 use crate::{codecs::CloseReason, snapshot::SnapshotError};
 
-/// Why a message was not sent. Plain values, so that refusing costs nothing.
+/// The reason why a service's message or request was not sent. Creating one does not allocate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum NotSent {
-    /// The stream does not take it.
+    /// The publication refused the message.
     #[error(transparent)]
     Refused(#[from] Refused),
-    /// There is no such session, or it was closed.
+    /// The session does not exist or has been closed.
     #[error("session {id} is not open")]
     UnknownSession {
-        /// Its id.
+        /// The cluster session id.
         id: i64,
     },
-    /// A timer with a number that Aeron takes for none.
+    /// A timer's id or deadline is `i64::MAX`, which Aeron reserves as a null value.
     #[error("{name}={}: expected any smaller number", i64::MAX)]
     Timer {
-        /// Which of its numbers.
+        /// The name of the invalid argument.
         name: &'static str,
     },
-    /// In this callback nothing may be sent: other members would not send it at the same place of the log.
+    /// The current callback may not send, because other members would not send at the same log
+    /// position.
     #[error("sending messages or scheduling timers is not allowed from {callback}")]
     NotAllowed {
-        /// The callback.
+        /// The name of the callback.
         callback: &'static str,
     },
 }
 
 impl NotSent {
-    /// Whether the same call may succeed soon, so that a callback may idle and try again. A client that is gone is none of
-    /// these: whoever waits for it never reads of its session's end (09 §20.4).
+    /// Returns whether the same call may succeed soon, so that a callback can idle and retry.
+    ///
+    /// A disconnected client is not a retryable condition. A callback that waited for it would
+    /// never reach the log event that closes its session (09 §20.4).
     pub fn is_retryable(self) -> bool {
         matches!(
             self,
@@ -47,171 +50,175 @@ impl NotSent {
     }
 }
 
-/// A failure of the container.
+/// An error of a service container.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ContainerError {
-    /// A setting that can't be used.
+    /// A setting is invalid.
     #[error("{key}={value}: expected {allowed}")]
     Setting {
-        /// Which.
+        /// The name of the setting.
         key: &'static str,
-        /// Its value.
+        /// The invalid value.
         value: String,
-        /// What it may be.
+        /// A description of the allowed values.
         allowed: &'static str,
     },
-    /// The Aeron client under it.
+    /// The Aeron client failed.
     #[error(transparent)]
     Client(#[from] ClientError),
-    /// A channel of the consensus module that can't be parsed.
+    /// A channel received from the consensus module cannot be parsed.
     #[error(transparent)]
     Channel(#[from] UriError),
-    /// The Aeron client was closed under the container.
+    /// The Aeron client was closed while the container was running.
     #[error("unexpected Aeron close")]
     AeronClosed,
-    /// A callback failed.
+    /// A callback of the service returned an error.
     #[error("{callback} failed at log position {log_position}: {source}")]
     Callback {
-        /// Which.
+        /// The name of the callback.
         callback: &'static str,
-        /// Position of the log.
+        /// The log position at which the callback failed.
         log_position: i64,
         /// The service's error.
         source: ServiceError,
     },
-    /// The cluster starts from a snapshot that has no part of this service.
+    /// The node recovers from a snapshot that has no recording for this service.
     #[error(
         "recovery at leadershipTermId={leadership_term_id} logPosition={log_position} needs a snapshot, and the consensus module names none \
          of this service"
     )]
     SnapshotNeeded {
-        /// Term of the snapshot.
+        /// The leadership term id of the snapshot.
         leadership_term_id: i64,
-        /// Position of the snapshot.
+        /// The log position of the snapshot.
         log_position: i64,
     },
-    /// The cluster takes a snapshot, which this service has answered as failed.
+    /// The cluster requested a snapshot, but the service does not support snapshots. The request
+    /// was acknowledged as failed.
     #[error(
         "a snapshot was asked for at log position {log_position}: not supported, and answered as failed"
     )]
     SnapshotRefused {
-        /// Position of the request.
+        /// The log position of the request.
         log_position: i64,
     },
-    /// A snapshot was not taken, and was answered as failed.
+    /// Taking a snapshot failed. The request was acknowledged as failed.
     #[error("the snapshot at log position {log_position} failed: {source}")]
     SnapshotFailed {
-        /// Position of the request.
+        /// The log position of the request.
         log_position: i64,
-        /// Why.
+        /// The cause.
         source: ServiceError,
     },
-    /// A snapshot can't be loaded.
+    /// A snapshot cannot be loaded.
     #[error("snapshot: {0}")]
     Snapshot(#[from] SnapshotError),
-    /// The log to be joined does not begin where this service is.
+    /// The log to join does not begin at the service's log position.
     #[error(
         "cluster log must be contiguous for joining: image joins at {image}, the consensus module says {module}, this service is \
          at {service}"
     )]
     NotContiguous {
-        /// Join position of the image.
+        /// The join position of the log's image.
         image: i64,
-        /// Position in the `JoinLog`.
+        /// The position in the consensus module's `JoinLog` message.
         module: i64,
-        /// Position of the service.
+        /// The service's log position.
         service: i64,
     },
-    /// The log was written by another version of the application.
+    /// The log was written by a different major version of the application.
     #[error(
         "app version {actual:#08x} of the log is incompatible with this service's {own:#08x}: another major version"
     )]
     AppVersion {
-        /// In the log.
+        /// The packed version in the log.
         actual: i32,
-        /// Of this service.
+        /// The packed version of this service.
         own: i32,
     },
-    /// The log has something that is no log event.
+    /// The log contains a malformed event.
     #[error("log position {log_position}: {malformed}")]
     Log {
-        /// End of the event.
+        /// The log position at the end of the event.
         log_position: i64,
-        /// What is wrong with it.
+        /// The decoding error.
         malformed: Malformed,
     },
-    /// The consensus module sent something that is no message of its stream.
+    /// The consensus module sent a malformed control message.
     #[error("control message: {0}")]
     Control(Malformed),
-    /// The consensus module names a role that there is none of.
+    /// The consensus module sent an unknown role.
     #[error("role={code} in a JoinLog: 0 (follower), 1 (candidate) or 2 (leader)")]
     Role {
-        /// Its code.
+        /// The role code.
         code: i32,
     },
-    /// The log opens a session that is open.
+    /// The log opens a session that is already open.
     #[error("clashing open clusterSessionId={id}")]
     ClashingSession {
-        /// The session.
+        /// The cluster session id.
         id: i64,
     },
     /// The log closes a session that is not open.
     #[error("unknown clusterSessionId={id} for close reason={reason:?}")]
     UnknownSession {
-        /// The session.
+        /// The cluster session id.
         id: i64,
-        /// Why it was closed.
+        /// The close reason in the event.
         reason: CloseReason,
     },
-    /// An answer channel could not be opened; the session stays, without it.
+    /// The egress publication to a client could not be added. The session stays open without it.
     #[error("response publication of clusterSessionId={id}: {source}")]
     Response {
-        /// The session.
+        /// The cluster session id.
         id: i64,
-        /// Why.
+        /// The cause.
         source: ClientError,
     },
-    /// An answer does not fit the client's egress; the client is told so, and the session stays.
+    /// A response is too long for the client's egress channel. The client receives an error event,
+    /// and the session stays open.
     #[error(
         "an answer of {length} bytes to clusterSessionId={id} is too long; allowed are {max}, or more with a larger term-length of the egress channel"
     )]
     AnswerTooLong {
-        /// The session.
+        /// The cluster session id.
         id: i64,
-        /// Bytes of the answer.
+        /// The length of the response in bytes.
         length: usize,
-        /// Those of the longest.
+        /// The maximum length of a response in bytes.
         max: usize,
     },
-    /// The log can't be subscribed to; it is tried again.
+    /// The subscription to the log could not be added. The container retries.
     #[error("joining log {channel}: {source}")]
     JoinLog {
-        /// Its channel.
+        /// The log channel.
         channel: String,
-        /// Why.
+        /// The cause.
         source: ClientError,
     },
-    /// The archive does not give what the service has missed of the log; it is asked again.
+    /// The archive could not replay the part of the log that the service missed. The container
+    /// retries.
     #[error("the log in the archive: {0}")]
     MissedLog(SnapshotError),
-    /// The stream to the consensus module refuses for good.
+    /// The publication to the consensus module permanently refused an ack.
     #[error("ack to the consensus module: {0}")]
     Ack(Refused),
-    /// The consensus module's commit counter is gone, and so is the module.
+    /// The commit position counter has been freed, which means that the consensus module has ended.
     #[error("commit-pos counter unexpectedly closed, terminating")]
     CommitCounterGone,
-    /// The consensus module ended in the middle of the log.
+    /// The service has already passed the log position at which it was asked to terminate.
     #[error(
         "service terminates at logPosition={log_position}, past terminationPosition={termination_position}"
     )]
     UnexpectedTermination {
-        /// Position of the service.
+        /// The service's log position.
         log_position: i64,
-        /// Where it should have ended.
+        /// The requested termination position.
         termination_position: i64,
     },
-    /// The service's state digest is left out, so that its panic does not recur on replay.
+    /// The service's `digest` panicked in the previous process. It is not called in this one, so
+    /// that the panic does not recur on replay.
     #[error(
         "the service's digest() panicked in the previous process, so it is not called until the \
          next start"

@@ -15,17 +15,19 @@ use crate::{
     snapshot::{ReplaySource, Replayed},
 };
 
-/// Pauses before a log that can't be subscribed to is tried again.
+/// The initial backoff before a failed attempt to join a log is retried.
 const FIRST_PAUSE_NS: i64 = 100_000_000;
 const LONGEST_PAUSE_NS: i64 = 5_000_000_000;
-/// Of a term, what a log may hold for a service that reads from the archive what comes before: publishers stop at half a term.
+/// The live log stays subscribed during a catch-up replay only if the missed range is at most the
+/// term length divided by this value. Publishers stall at half a term.
 const HELD_PART: i64 = 8;
 
-/// A log that is being joined. The order is kept until it is done: the consensus module may wait for the ack.
+/// The state of joining a log. The join request is kept until it completes, because the consensus
+/// module may be waiting for the ack.
 #[derive(Debug)]
 pub(super) struct Joining {
     pub(super) join: Join,
-    /// The consensus module was told that it is joined: the service has read so far.
+    /// Whether the service has reached the join position and acknowledged the join.
     pub(super) is_joined: bool,
     backoff: RetryBackoff,
     step: Step,
@@ -36,22 +38,23 @@ enum Step {
     Add,
     Adding(Pending<Subscription>),
     AwaitImage(Box<Subscription>),
-    /// The log has gone on without the service. It reads what it has missed; where that is little, the log waits behind it.
+    /// The log has advanced without the service, which replays the missed range. If that range is
+    /// short, the live log is kept to be read next.
     Missed(Box<Missed>, Option<Box<JoinedLog>>),
-    /// What was missed is read by now.
+    /// The missed range has been read, and the live log is next.
     Ahead(Box<JoinedLog>),
-    /// Only while a step is being taken, and when nothing is left to be joined.
+    /// A placeholder during a state transition, and the final state once the live log is joined.
     Taken,
 }
 
-/// A log that is being read.
+/// A log that the service is reading, either live or replayed from the archive.
 #[derive(Debug)]
 pub(super) struct JoinedLog {
     image: Image,
     max_position: i64,
-    /// The image lives as long as it.
+    /// Keeps the image alive.
     _source: Source,
-    /// What is joined when this is read.
+    /// The join to resume when this part of the log has been read.
     then: Option<Box<Joining>>,
 }
 
@@ -71,9 +74,10 @@ impl Joining {
         }
     }
 
-    /// One step further; the log once its image is there, or what of it comes before.
+    /// Advances the join. Returns the live log once its image is available, or first a replay of
+    /// the range that the service has missed.
     ///
-    /// An error is to be reported; the next turns try again.
+    /// The caller should report an error. Later calls retry.
     pub(super) fn poll(
         &mut self,
         node: &Node,
@@ -84,7 +88,7 @@ impl Joining {
         match std::mem::replace(&mut self.step, Step::Taken) {
             Step::Add if !self.backoff.is_due(now.mono_ns) => self.step = Step::Add,
             Step::Add if self.join.recording_id.is_some() && here < self.join.log_position => {
-                // A log before was over before the service had come to it.
+                // An earlier log ended before the service had joined it.
                 self.step = self.miss(self.join.log_position, None, (node, archive), now)?;
             }
             Step::Add => {
@@ -108,7 +112,7 @@ impl Joining {
                         if self.join.recording_id.is_none() || begin <= here {
                             return Ok(Some(log));
                         }
-                        // Who reads nothing of a log for long holds it up.
+                        // An image that is left unread for long back-pressures the log.
                         let is_near = begin.saturating_sub(here) <= log.held_at_most();
                         let ahead = is_near.then(|| Box::new(log));
                         self.step = self.miss(begin, ahead, (node, archive), now)?;
@@ -128,19 +132,19 @@ impl Joining {
                 }
             },
             Step::Ahead(log) if log.join_position() == here => return Ok(Some(*log)),
-            // The recording has ended before.
+            // The replay ended before the join position of the live log.
             Step::Ahead(_) => self.fail(now),
             Step::Taken => {}
         }
         Ok(None)
     }
 
-    /// Whether what it gave last is not all of the log.
+    /// Returns whether more of the log follows the part that `poll` returned last.
     pub(super) const fn has_more(&self) -> bool {
         !matches!(self.step, Step::Taken)
     }
 
-    /// Reads up to there from the archive.
+    /// Starts a replay from the service's position up to `to`.
     fn miss(
         &mut self,
         to: i64,
@@ -164,7 +168,8 @@ impl Joining {
         self.step = Step::Add;
     }
 
-    /// The channel must reach the driver as it came, but for the alias: its tags lead to the consensus module's endpoint.
+    /// Subscribes to the log. Except for the alias, the channel must reach the driver unchanged,
+    /// because its tags refer to the consensus module's endpoint.
     fn subscribe(
         &self,
         aeron: &Aeron,
@@ -187,7 +192,7 @@ impl JoinedLog {
         }
     }
 
-    /// A stretch that was read from the archive.
+    /// Wraps an archive replay of the log that ends at `end`.
     pub(super) fn missed(Replayed { image, source }: Replayed, end: i64) -> Self {
         Self {
             image,
@@ -197,38 +202,40 @@ impl JoinedLog {
         }
     }
 
-    /// What is left of a log that was read in part.
+    /// Sets the join to resume when this part of the log has been read.
     pub(super) fn followed_by(mut self, joining: Box<Joining>) -> Self {
         self.then = Some(joining);
         self
     }
 
-    /// What is to be joined now that this is read.
+    /// Takes the join to resume now that this part has been read.
     pub(super) fn take_next(&mut self) -> Option<Box<Joining>> {
         self.then.take()
     }
 
-    /// Whether it is a part of a log, and more is to be joined.
+    /// Returns whether this is only a part of the log, with more to join afterwards.
     pub(super) const fn is_part(&self) -> bool {
         self.then.is_some()
     }
 
-    /// How much of a log may wait for a reader without a word from anybody.
+    /// Returns the longest missed range, in bytes, for which this image may be left unread.
     fn held_at_most(&self) -> i64 {
         i64::from(self.image.info().shape().term_length()) / HELD_PART
     }
 
-    /// Where its image began.
+    /// Returns the join position of the image.
     pub(super) fn join_position(&self) -> i64 {
         self.image.info().join_position()
     }
 
-    /// Up to where it was read.
+    /// Returns the position up to which the log has been read.
     pub(super) fn position(&self) -> i64 {
         self.image.position()
     }
 
-    /// Another log goes on from there. A module that does not wait may have told of several: what comes behind the first is not what this one has.
+    /// Limits this log to the position at which the next one begins. A consensus module that does
+    /// not wait for services may announce several logs. The lowest position then applies, because
+    /// this log's data beyond it is not what was committed.
     pub(super) fn end_for(&mut self, next: &Join) {
         self.max_position = match next.recording_id {
             Some(_) => self.max_position.min(next.log_position),
@@ -236,15 +243,16 @@ impl JoinedLog {
         };
     }
 
-    /// Whether there is nothing more to be read of it, after a poll that found nothing.
+    /// Returns whether the log has ended. Call it after a poll that found nothing.
     pub(super) fn is_done(&self) -> bool {
         self.image.is_closed()
             || self.image.position() >= self.max_position
             || self.image.info().is_end_of_stream()
     }
 
-    /// Gives whole events to the handler, as far as they are committed. The assembler is the caller's: the commit position can
-    /// lie inside an event when one log ends and the next goes on (09 §13.4).
+    /// Passes reassembled events to `handler`, up to the commit position. The caller owns the
+    /// assembler, because the commit position can lie inside an event when one log ends and the
+    /// next begins (09 §13.4).
     pub(super) fn poll(
         &mut self,
         committed: Committed,

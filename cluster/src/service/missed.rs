@@ -19,7 +19,7 @@ use crate::{
     snapshot::{Replaying, SnapshotError, wait},
 };
 
-/// A stretch of the log on its way.
+/// A pending archive replay of a missed range of the log.
 #[derive(Debug)]
 pub(super) struct Missed {
     recording_id: i64,
@@ -32,12 +32,12 @@ pub(super) struct Missed {
 enum Step {
     Connect(Box<Connect>),
     Replaying(Box<Replaying>),
-    /// Only while a step is being taken.
+    /// A placeholder during a state transition.
     Taken,
 }
 
 impl Missed {
-    /// Of the log's recording.
+    /// Starts to replay a range of the log's recording.
     pub(super) fn begin(
         (aeron, archive): (&Aeron, &ArchiveLogin),
         (recording_id, stretch): (i64, Range<i64>),
@@ -51,7 +51,7 @@ impl Missed {
         })
     }
 
-    /// One step further; the stretch, once its image is there.
+    /// Advances the request. Returns the replayed range once its image is available.
     pub(super) fn poll(
         &mut self,
         aeron: &Aeron,

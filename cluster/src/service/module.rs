@@ -20,9 +20,10 @@ use crate::codecs::{
     snapshot::SnapshotMarker,
 };
 
-/// Encoded, a [`ServiceAck`] is the longest fixed message to the consensus module.
+/// The size of the encoding buffer. A [`ServiceAck`] is the longest fixed-length message to the
+/// consensus module.
 const MESSAGE_MAX: usize = 64;
-/// The longest cause of a failure that the consensus module is told, in bytes.
+/// The maximum length in bytes of a failure cause that is sent to the consensus module.
 const CAUSE_MAX: usize = 1_000;
 
 /// The control streams while they are being added.
@@ -47,7 +48,7 @@ impl Connecting {
         })
     }
 
-    /// Both streams, once they are there.
+    /// Returns both streams once the driver has added them, or else `self` to be polled again.
     pub(super) fn poll(
         mut self,
         service_id: i32,
@@ -70,21 +71,21 @@ impl Connecting {
     }
 }
 
-/// The way to the consensus module.
+/// Sends messages to the consensus module.
 #[derive(Debug)]
 pub(super) struct ModuleProxy {
     publication: Publication,
     service_id: i32,
     next_ack_id: i64,
-    /// Acks that the stream did not take yet, in order. Nothing that leads to another ack is done while there is one, so
-    /// there are never more than the few of one turn.
+    /// The acks that the publication has not yet accepted, oldest first. No work that produces
+    /// another ack starts while one is queued, so the queue holds only those of one duty cycle.
     unsent: VecDeque<ServiceAck>,
     /// The [`ServiceFailure`] that follows the ack of a failed start, in the same message.
     behind_ack: Vec<u8>,
 }
 
 impl ModuleProxy {
-    /// Says that this service has come to a position.
+    /// Queues an ack that the service has reached `log_position`.
     pub(super) fn ack(&mut self, log_position: i64, timestamp: i64, relevant_id: i64) {
         self.unsent.push_back(ServiceAck {
             log_position,
@@ -96,7 +97,7 @@ impl ModuleProxy {
         self.next_ack_id = self.next_ack_id.saturating_add(1);
     }
 
-    /// Sends what acks the stream takes; whether all are gone.
+    /// Sends as many queued acks as the publication accepts. Returns whether the queue is empty.
     pub(super) fn flush(&mut self) -> Result<bool, ContainerError> {
         while let Some(ack) = self.unsent.front() {
             match self.send_with(ack, &self.behind_ack) {
@@ -110,18 +111,21 @@ impl ModuleProxy {
         Ok(true)
     }
 
-    /// Says that the service's state of a place in the log is kept, and the log may go on while it is written. Where that does not arrive, it goes on with the
-    /// ack; Aeron's modules don't look at it.
+    /// Reports that the service has captured its state for a snapshot, so that the log may advance
+    /// while the snapshot is written. If this message is lost, the log resumes at the ack. Aeron's
+    /// consensus modules ignore it.
     pub(super) fn say_begun(&self, marker: &SnapshotMarker) {
         let _ = self.send(marker);
     }
 
-    /// Says what the service has sent, and what it has come to. Where that does not arrive, members compare the next one.
+    /// Sends the digests of the service's output and state. If this message is lost, members
+    /// compare the next one.
     pub(super) fn say_digest(&self, digest: &ServiceDigest) {
         let _ = self.send(digest);
     }
 
-    /// Says why the service stops. If that does not arrive, only the service's own log has it.
+    /// Reports why the service stops. If this message is lost, the cause appears only in the
+    /// service's own error log.
     pub(super) fn say_failure(&self, cause: &str) {
         let message = self.failure(cause);
         if self.publication.offer(&message) == Err(Refused::AdminAction) {
@@ -129,8 +133,8 @@ impl ModuleProxy {
         }
     }
 
-    /// Has the next ack carry the reason why the service did not start. The consensus module stops
-    /// at that ack, and reads no later message.
+    /// Attaches the reason for a failed start to the next ack. The consensus module stops at that
+    /// ack, and reads no later message.
     pub(super) fn explain_ack(&mut self, cause: &str) {
         self.behind_ack = self.failure(cause);
     }
@@ -144,17 +148,18 @@ impl ModuleProxy {
         failure.to_vec()
     }
 
-    /// Asks for the end of a client's session.
+    /// Asks the consensus module to close a client session.
     pub(super) fn close_session(&self, cluster_session_id: i64) -> Result<i64, Refused> {
         self.send(&CloseSession { cluster_session_id })
     }
 
-    /// Asks for something that depends on where in the log the service is: that stands behind the message ([`asked_at`](crate::codecs::service::asked_at)).
+    /// Sends a request followed by the service's log position, on which the request depends
+    /// ([`asked_at`](crate::codecs::service::asked_at)).
     pub(super) fn ask_at(&self, log_position: i64, request: &impl Message) -> Result<i64, Refused> {
         self.send_with(request, &log_position.to_le_bytes())
     }
 
-    /// Sends an application's message, for the log.
+    /// Sends a service's message, to be appended to the log.
     pub(super) fn send_message(
         &self,
         header: &SessionMessageHeader,
@@ -185,7 +190,7 @@ impl Drop for ModuleProxy {
     }
 }
 
-/// What the consensus module wants of a service.
+/// A command from the consensus module to a service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Order {
     Join(Join),
@@ -198,10 +203,11 @@ pub(super) enum Order {
     },
 }
 
-/// A log to join.
+/// A request to join a log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Join {
-    /// Where what of the log has gone by can be read. A module that says so does not wait for the service.
+    /// The log's recording, from which missed ranges can be replayed. A consensus module that
+    /// provides it does not wait for the service to join.
     pub(super) recording_id: Option<i64>,
     pub(super) log_position: i64,
     pub(super) max_log_position: i64,
@@ -213,12 +219,13 @@ pub(super) struct Join {
     pub(super) channel: String,
 }
 
-/// The way from the consensus module.
+/// Receives commands from the consensus module.
 #[derive(Debug)]
 pub(super) struct ControlAdapter(Subscription);
 
 impl ControlAdapter {
-    /// The next order, if there is one. One message at most, so that each is done before the next is looked at.
+    /// Returns the fragment count and the next command, if any. It reads at most one message, so
+    /// that each command is handled before the next is decoded.
     pub(super) fn poll(&mut self) -> Result<(usize, Option<Order>), ContainerError> {
         let mut order = Ok(None);
         let polled = self.0.controlled_poll(1, |message| {
@@ -241,7 +248,7 @@ fn to_order(control: &ServiceControl<'_>, message: &[u8]) -> Result<Option<Order
         ServiceControl::RequestServiceAck(request) => Some(Order::Ack {
             log_position: request.log_position,
         }),
-        // Answers to tools, and what a newer consensus module may say.
+        // Ignore responses to tools, and messages from a newer consensus module.
         ServiceControl::ClusterMembersResponse(_)
         | ServiceControl::ClusterMembersExtendedResponse(_)
         | ServiceControl::Unknown(_) => None,
@@ -262,8 +269,9 @@ fn to_join(join: &JoinLog<'_>, message: &[u8]) -> Result<Join, ContainerError> {
     })
 }
 
-/// What an ack of joining a log says of it: which one it was. Its channel tells, which has session and tags: a session alone may be joined again. Aeron's
-/// modules do not look at it, its services say -1.
+/// Returns the id by which the ack of a join identifies the log: a hash of the log's channel. The
+/// channel includes the session id and tags; a session id alone could be joined twice. Aeron's
+/// consensus modules ignore the value, and Aeron's services send -1.
 pub(crate) fn joined_log(channel: &str) -> i64 {
     let mix = |digest: i64, byte: u8| (digest ^ i64::from(byte)).wrapping_mul(0x100_0000_01b3);
     channel.bytes().fold(0x811c_9dc5, mix) & i64::MAX

@@ -20,7 +20,7 @@ use crate::mark::ClusterMark;
 use crate::snapshot::{At, SERVICE_STREAM};
 use crate::time_unit::LogCompatibility;
 
-/// A service's place in its cluster.
+/// The state that the container shares with the service's callbacks.
 pub(super) struct Node {
     pub(super) aeron: Aeron,
     pub(super) cluster_id: i32,
@@ -35,29 +35,29 @@ pub(super) struct Node {
     pub(super) time_unit: Option<ClusterTimeUnit>,
     pub(super) sessions: Sessions,
     pub(super) module: ModuleProxy,
-    /// What it sends.
+    /// The digest of the service's output.
     pub(super) answers: Answers,
-    /// Where the log asks for a snapshot, until it is begun.
+    /// The snapshot request read from the log, until that snapshot is started.
     pub(super) snapshot_asked: Option<At>,
     pub(super) snapshot_channel: String,
     pub(super) snapshot_stream_id: i32,
-    /// Bytes of one per second, while the log moves.
+    /// The snapshot rate limit in bytes per second, which applies while the log advances.
     pub(super) snapshot_rate: u64,
-    /// How long the last one took, until that is told.
+    /// The duration of the last snapshot, until it is written to the counters.
     pub(super) snapshot_took_ns: Option<i64>,
-    /// The callback in which nothing may be sent.
+    /// The name of the running callback, if that callback may not send.
     pub(super) silent_in: Option<&'static str>,
-    /// A callback was told that the node is stopping.
+    /// Whether a callback has been told that the node is stopping.
     pub(super) was_stopped: bool,
     /// The monotonic time from which the next rejection is recorded.
     pub(super) records_rejection_from_ns: i64,
     pub(super) panics: Panics,
     pub(super) mark: Option<ClusterMark>,
-    /// To be reported when the turn ends: at most one an event.
+    /// Non-fatal errors to report in later duty cycles. Each event adds at most one.
     pub(super) faults: Vec<ContainerError>,
 }
 
-/// Why a callback came back without having done its work.
+/// The reason why a callback did not complete.
 #[derive(Debug)]
 pub(super) enum Broken {
     /// The node is stopping.
@@ -106,7 +106,8 @@ impl Node {
         }
     }
 
-    /// What its snapshots say. Whoever takes one has read a term's first event, or a snapshot.
+    /// Returns the application version and time unit to write into snapshots. The unit is known by
+    /// then, from a leadership term event or a loaded snapshot.
     pub(super) fn convention(&self) -> LogCompatibility {
         LogCompatibility {
             app_version: self.app_version,
@@ -128,7 +129,7 @@ impl Node {
         }
     }
 
-    /// Runs a callback in which nothing may be sent.
+    /// Runs a callback that may not send messages or schedule timers.
     pub(super) fn call_silently(
         &mut self,
         turns: &mut dyn Turns,
@@ -141,14 +142,14 @@ impl Node {
         result
     }
 
-    /// Says in the mark file that the container lives, when it is time to.
+    /// Updates the activity timestamp in the mark file, if that is due.
     pub(super) fn beat(&mut self, now: Now) {
         if let Some(mark) = &mut self.mark {
             mark.beat(now);
         }
     }
 
-    /// Says to the consensus module that the service has come to where it is.
+    /// Queues an ack of the service's current log position.
     pub(super) fn ack(&mut self, relevant_id: i64) {
         self.module.ack(self.log_position, self.time, relevant_id);
     }
@@ -179,7 +180,7 @@ impl Node {
         self.offered(name, sent)
     }
 
-    /// What became of an offer.
+    /// Converts the result of an offer, and notes a temporary refusal in the output digest.
     #[inline]
     fn offered(&mut self, name: u64, sent: Result<i64, Refused>) -> Result<i64, NotSent> {
         sent.map_err(|refused| {
@@ -213,7 +214,7 @@ impl Node {
         self.offered(name, sent)
     }
 
-    /// Asks the consensus module for something about a timer, which depends on where in the log the service is.
+    /// Sends a request to schedule or cancel a timer, together with the service's log position.
     pub(super) fn ask(
         &mut self,
         (correlation_id, deadline): (i64, Option<i64>),
@@ -226,7 +227,7 @@ impl Node {
         self.offered(name, sent)
     }
 
-    /// Opens the ways to all clients, as their new leader.
+    /// Adds the egress publications to all clients after this member has become leader.
     pub(super) fn connect_sessions(&mut self, is_startup: bool) {
         let connects = self.is_responder && !is_startup;
         for (id, session) in self.sessions.iter_mut() {

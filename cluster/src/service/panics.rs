@@ -16,13 +16,13 @@ const DIGEST_AT: usize = 8;
 /// The panics of earlier processes, and the place to note the next one.
 #[derive(Debug)]
 pub(super) struct Panics {
-    /// A container without a mark file remembers nothing.
+    /// The region of the mark file that records panics, or `None` without a mark file.
     note: Option<Region>,
     snapshot_timestamp: i64,
     has_digest_panicked: bool,
 }
 
-/// Writes a word of the note if a panic drops it.
+/// A guard that writes a word of the panic note if it is dropped during a panic.
 pub(super) struct Guard {
     note: Option<Region>,
     at: usize,
@@ -30,7 +30,8 @@ pub(super) struct Guard {
 }
 
 impl Panics {
-    /// Reads the note. The digest is tried again by the next process, which may have a fix.
+    /// Reads the note. It clears the digest flag, so that the next process, which may have a fix,
+    /// calls the digest again.
     pub(super) fn noted_in(note: Option<Region>) -> Self {
         let word = |at| {
             let mut bytes = [0; 8];

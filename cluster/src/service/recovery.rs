@@ -15,17 +15,18 @@ const CLUSTER_ID_OFFSET: usize = 24;
 const SERVICE_COUNT_OFFSET: usize = 28;
 const SNAPSHOTS_OFFSET: usize = 32;
 
-/// Where a service begins. The counter exists only while the consensus module recovers, and after its commit counter.
+/// The point in the log from which a service starts. The recovery counter is created after the
+/// commit counter, and exists only while the consensus module recovers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct RecoveryState {
-    /// Term of the snapshot to load; −1 without one.
+    /// The leadership term id of the snapshot to load, or −1 if there is none.
     pub(super) leadership_term_id: i64,
     pub(super) log_position: i64,
     pub(super) timestamp: i64,
 }
 
 impl RecoveryState {
-    /// What the consensus module says, once it does.
+    /// Reads the recovery counter, if the consensus module has created it.
     pub(super) fn find(counters: &CountersReader, cluster_id: i32) -> Option<Self> {
         let key = Self::keys(counters, cluster_id).next()?;
         Self::parse(&key)
@@ -35,7 +36,7 @@ impl RecoveryState {
         self.leadership_term_id != -1
     }
 
-    /// The recording of a service's part.
+    /// Returns the recording id of a service's snapshot.
     pub(super) fn snapshot_of(
         counters: &CountersReader,
         cluster_id: i32,
@@ -65,7 +66,7 @@ impl RecoveryState {
     }
 }
 
-/// A little-endian word of a counter's key.
+/// Reads a little-endian `i32` from a counter's key.
 pub(super) fn i32_at(key: &[u8], at: usize) -> Option<i32> {
     let bytes = key.get(at..)?.first_chunk()?;
     Some(i32::from_le_bytes(*bytes))

@@ -49,7 +49,7 @@ pub struct Rejection {
 }
 
 impl Rejection {
-    /// A rejection for this reason, which the client will see.
+    /// Creates a rejection. The reason is sent to the client whose message is rejected.
     pub fn new(reason: impl Into<ServiceError>) -> Self {
         Self {
             reason: reason.into(),
@@ -58,7 +58,8 @@ impl Rejection {
 }
 
 impl Node {
-    /// Runs the callback for an event of the log. `sender` is told if the service rejects it.
+    /// Runs the callback for a log event. If the service rejects the event, `sender` receives an
+    /// error.
     #[inline]
     pub(super) fn apply(
         &mut self,

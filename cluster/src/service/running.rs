@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{login::ArchiveLogin, quorum::Committed};
 
-/// Attempts of the ack of a service that ends.
+/// The number of attempts to send the ack of a termination.
 const LAST_ACK_ATTEMPTS: usize = 5;
 
 /// A container whose service has started.
@@ -26,14 +26,15 @@ pub(super) struct Running {
     control: ControlAdapter,
     commit: CommitPosition,
     log: Log,
-    /// Of all logs in turn: each begins where the one before ended.
+    /// One assembler serves all logs, because each log begins where the previous one ended.
     assembler: ImageAssembler,
     burst: Burst,
-    /// The newest order to join, until the log before it is read.
+    /// The latest join request, which waits until the current log has been read.
     next_join: Option<Join>,
     termination: Option<Termination>,
     requested_ack: Option<i64>,
-    /// The last place that was acked on request: where its cluster ends, if nothing comes behind it (09 §10.3).
+    /// The last position that was acknowledged on request. The cluster terminates there if no event
+    /// follows it (09 §10.3).
     acked_end: Option<i64>,
     snapshots: Snapshots,
     archive: ArchiveLogin,
@@ -51,12 +52,12 @@ struct Termination {
     ack_required: bool,
 }
 
-/// How a container's turns end.
+/// The reason why a container ends.
 #[derive(Debug)]
 pub(super) enum End {
     /// A callback was told that the node is stopping.
     Stopped,
-    /// The consensus module ended the service, where it should.
+    /// The service terminated normally.
     Terminated,
     /// The node must stop.
     Failed(ContainerError),
@@ -100,20 +101,22 @@ impl Running {
         }
     }
 
-    /// Whether it has nothing to look for but what others ring for.
+    /// Returns whether the container is only reading the live log, so that it can sleep until it is
+    /// woken instead of polling.
     pub(super) fn only_reads(&self) -> bool {
         let is_reading = matches!(&self.log, Log::Joined(log) if !log.is_part());
         is_reading && !self.snapshots.is_taking()
     }
 
-    /// One turn.
+    /// Runs one duty cycle and returns the work count.
     pub(super) fn work(
         &mut self,
         service: &mut dyn ClusteredService,
         cycle: &mut Cycle<'_>,
     ) -> Result<usize, End> {
         if self.node.aeron.is_closed() {
-            // A node that has ended in order does not wait until a service in another process has read that, too.
+            // After an orderly shutdown, the node does not wait for a service in another process to
+            // read the termination command.
             return Err(if self.acked_end == Some(self.node.log_position) {
                 self.terminate(service, cycle)
             } else {
@@ -145,7 +148,7 @@ impl Running {
         Ok(work)
     }
 
-    /// The last callback.
+    /// Invokes `on_terminate`, the service's last callback.
     pub(super) fn terminate(
         &mut self,
         service: &mut dyn ClusteredService,
@@ -186,8 +189,9 @@ impl Running {
         end
     }
 
-    /// Takes all there are. The commit position may have gone on behind an order to join, and beyond that the log before has not what is committed: so none
-    /// may be left when that is read further.
+    /// Handles all pending commands. None may be left when the log is next read: the commit
+    /// position may have advanced past a join request, and beyond that point the old log does not
+    /// hold the committed data.
     fn take_orders(&mut self) -> usize {
         let mut taken = 0_usize;
         loop {
@@ -253,7 +257,8 @@ impl Running {
                 self.log = Log::Joining(Box::new(Joining::new(join)));
                 Ok(1)
             }
-            // The log it was to join may never come: the module has gone on to another, and counts no ack of this one.
+            // The awaited log may never arrive. The consensus module has moved on to another log,
+            // and ignores acks for this one.
             Log::Joining(joining) if self.next_join.is_some() => {
                 let was_joined = joining.is_joined;
                 self.log = Log::None;
@@ -280,7 +285,8 @@ impl Running {
         }
     }
 
-    /// A log can be read, or what of it has gone by.
+    /// Starts to read a live log, or a replay of its missed range, after checking that it is
+    /// contiguous with the service's position.
     fn on_log(
         &mut self,
         log: JoinedLog,
@@ -314,7 +320,7 @@ impl Running {
         }
     }
 
-    /// The service has come to a log that it was to join.
+    /// Acknowledges that the service has reached the join position, and applies the new role.
     fn on_joined(
         &mut self,
         join: &Join,
@@ -328,7 +334,7 @@ impl Running {
             mark.set_member_id(join.member_id);
         }
         node.ack(joined_log(&join.channel));
-        // The consensus module may wait for it; the role's callback may idle.
+        // Flush first: the consensus module may be waiting, and `on_role_change` may idle.
         node.module.flush()?;
         if join.role == Role::Leader {
             node.connect_sessions(join.is_startup);
@@ -384,7 +390,7 @@ impl Running {
         Ok(polled)
     }
 
-    /// A log that it had joined is over.
+    /// Closes the egress publications and reverts to follower, because the joined log has ended.
     fn leave_log(
         &mut self,
         service: &mut dyn ClusteredService,

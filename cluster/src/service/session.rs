@@ -20,10 +20,14 @@ use crate::{
     },
 };
 
-/// What an offer returns on a member that does not lead: nothing was sent, and nothing has to be.
+/// The value that an offer to a client returns on a member that is not the leader. Nothing was
+/// sent, and the offer counts as successful.
 pub const MOCKED_OFFER: i64 = 1;
 
-/// A client's session. It is a name: it may be kept, across changes of leader too, for as long as the session is open.
+/// A handle to a client's session with the cluster.
+///
+/// The handle holds only the session id. A service may store it for as long as the session is open,
+/// including across leader changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClientSession {
     id: i64,
@@ -34,28 +38,38 @@ impl ClientSession {
         Self { id }
     }
 
-    /// Its id in the cluster.
+    /// Returns the cluster session id.
     pub fn id(self) -> i64 {
         self.id
     }
 
-    /// Sends a message to the client, if this member leads; the others return [`MOCKED_OFFER`]. Allocates nothing.
+    /// Sends a message to the client without waiting or allocating, and returns the new position of
+    /// the egress publication.
+    ///
+    /// Only the leader sends. On other members, the call returns [`MOCKED_OFFER`].
     ///
     /// # Errors
-    /// [`NotSent`]; [`NotSent::is_retryable`] says whether to [`Cluster::idle`] and try again. The way to the client is
-    /// made while the session is opened: until it is there, an offer is back pressured.
+    /// Returns [`NotSent`]. If [`NotSent::is_retryable`] is true, call [`Cluster::idle`] and retry.
+    /// The egress publication is added asynchronously when the session opens, and offers are back
+    /// pressured until it is ready.
     pub fn offer(self, cluster: &mut Cluster<'_>, message: &[u8]) -> Result<i64, NotSent> {
         cluster.ensure_may_send()?;
         cluster.node.send_to(self.id, message)
     }
 
-    /// Offers until the client takes the message, and idles meanwhile; says whether it was sent. What a callback waits for, all clients wait for: so one that
-    /// takes nothing for so long is closed, and one that is being closed is not waited for. Followers send nothing and say yes.
+    /// Sends a message to the client, idling and retrying for up to `timeout` while it is back
+    /// pressured. Returns whether the message was sent.
     ///
-    /// A message that is too long for the client's egress becomes an error with its length and the limit, for the client and in the node's error log.
+    /// While a callback waits, all clients wait. The session of a client that does not accept the
+    /// message in time is therefore closed, and a session that is already closing is not waited
+    /// for. Followers send nothing and return `true`, so the replicated state must not depend on
+    /// the result.
+    ///
+    /// If the message is too long for the egress channel, an error with its length and the limit is
+    /// sent to the client and recorded in the node's error log.
     ///
     /// # Errors
-    /// [`Stopping`]: the callback must come back, with this error.
+    /// Returns [`Stopping`] if the node is stopping. The callback must then return that error.
     pub fn offer_within(
         self,
         cluster: &mut Cluster<'_>,
@@ -77,11 +91,14 @@ impl ClientSession {
         Ok(false)
     }
 
-    /// The same for a service that deals itself with what was not sent, and nobody else is told: the inner result says why. Only a
-    /// leader gets an error there, so the service's state must not depend on it.
+    /// Like `offer_within`, but returns the reason why a message was not sent in the inner result,
+    /// and reports it to neither the client nor the error log.
+    ///
+    /// Send failures occur only on the leader, so the replicated state must not depend on the inner
+    /// result.
     ///
     /// # Errors
-    /// As [`Self::offer_within`].
+    /// Fails like [`Self::offer_within`].
     pub fn try_offer_within(
         self,
         cluster: &mut Cluster<'_>,
@@ -90,7 +107,7 @@ impl ClientSession {
     ) -> Result<Result<(), NotSent>, Stopping> {
         Ok(
             match self.within(cluster, timeout, |cluster| self.offer(cluster, message))? {
-                // The stream counts the session's header, too.
+                // The publication's limit includes the session header.
                 Err(NotSent::Refused(Refused::MessageTooLong { max, .. })) => {
                     let max = max.saturating_sub(SessionMessageHeader::LENGTH);
                     Err(Refused::MessageTooLong {
@@ -104,7 +121,8 @@ impl ClientSession {
         )
     }
 
-    /// Tells the client, and once a session the error log. It is not the callback's error: any client with short terms could stop the leader.
+    /// Sends `error` to the client, and records it in the error log once per session. It must not
+    /// fail the callback, or any client with a short term length could stop the leader.
     #[cold]
     fn report(
         self,
@@ -120,7 +138,8 @@ impl ClientSession {
         self.send_error(cluster, timeout, &detail)
     }
 
-    /// Sends the client a session event with the code ERROR, if this member answers it.
+    /// Sends the client a session event with the code `ERROR`, if this member has an egress
+    /// publication to it.
     pub(super) fn send_error(
         self,
         cluster: &mut Cluster<'_>,
@@ -145,7 +164,7 @@ impl ClientSession {
             let report = |error| node.faults.push(error);
             Ok(session.send(self.id, &[&event], &node.aeron, report)?)
         };
-        // A client that takes not even this is gone, or was closed.
+        // If this fails too, the client has disconnected or its session was closed.
         self.within(cluster, timeout, tell).map(drop)
     }
 
@@ -168,23 +187,25 @@ impl ClientSession {
                 return Ok(Err(not_sent));
             }
             cluster.idle()?;
-            // The time before is that of the turn's begin, and the callback may have taken long since.
+            // Start the timeout only now. Before idling, the cached time is that of the duty
+            // cycle's start, and the callback may have run for long since then.
             until_ns
                 .get_or_insert_with(|| cluster.mono_ns().saturating_add(Nanos::from(timeout).0));
         }
     }
 
-    /// Asks the consensus module to close the session; it ends with a session close event in the log.
+    /// Asks the consensus module to close the session. The session ends when its close event
+    /// appears in the log.
     ///
     /// # Errors
-    /// [`NotSent::UnknownSession`] if it is closed already; otherwise as [`Cluster::offer`], which
-    /// also waits while the consensus module is busy.
+    /// Returns [`NotSent::UnknownSession`] if the session is already closed. Otherwise it fails
+    /// like [`Cluster::offer`], and it also waits while the consensus module is busy.
     pub fn close(self, cluster: &mut Cluster<'_>) -> Result<(), NotSent> {
         cluster.ensure_may_send()?;
         cluster.send_to_module(|node| node.close_session(self.id))
     }
 
-    /// Channel of its answers; `None` once it is closed.
+    /// Returns the client's egress channel, or `None` if the session is closed.
     pub fn response_channel<'c>(self, cluster: &'c Cluster<'_>) -> Option<&'c str> {
         cluster
             .node
@@ -193,7 +214,8 @@ impl ClientSession {
             .map(|session| &*session.response_channel)
     }
 
-    /// Whom it was authenticated as, possibly nothing; `None` once it is closed.
+    /// Returns the encoded principal from the session's authentication, which may be empty, or
+    /// `None` if the session is closed.
     pub fn encoded_principal<'c>(self, cluster: &'c Cluster<'_>) -> Option<&'c [u8]> {
         cluster
             .node
@@ -202,7 +224,8 @@ impl ClientSession {
             .map(|session| &*session.encoded_principal)
     }
 
-    /// Whether its closing was asked for in this term.
+    /// Returns whether this service has asked to close the session. The flag is cleared when this
+    /// member becomes leader.
     pub fn is_closing(self, cluster: &Cluster<'_>) -> bool {
         cluster
             .node
@@ -225,17 +248,18 @@ pub(super) struct Session {
     response_channel: Box<str>,
     encoded_principal: Box<[u8]>,
     pub(super) is_closing: bool,
-    /// The error log has an answer that was too long for it.
+    /// Whether an oversized response to this session has been recorded in the error log.
     was_reported: bool,
     egress: Egress,
 }
 
-/// The way to a client.
+/// The state of the egress publication to a client.
 #[derive(Debug)]
 enum Egress {
-    /// This member does not lead, does not answer, or could not open it.
+    /// This member is not the leader, is not a responder, or failed to add the publication.
     None,
-    /// To be asked for with the first message: a new leader has more clients than requests can wait.
+    /// The publication is requested with the first message, because the Aeron client's request
+    /// queue was full. A new leader can have more sessions than that queue holds.
     Ask,
     Adding(Pending<Publication>),
     Open(Box<Publication>),
@@ -258,7 +282,7 @@ impl Sessions {
         self.by_id.iter_mut().map(|(id, session)| (*id, session))
     }
 
-    /// All of them, as a snapshot holds them.
+    /// Returns the snapshot record of each open session.
     pub(super) fn snapshot(&self) -> impl Iterator<Item = snapshot::ClientSession<'_>> {
         self.by_id
             .iter()
@@ -270,7 +294,7 @@ impl Sessions {
             })
     }
 
-    /// Opens a session; `None` when one of its id is open.
+    /// Opens a session. Returns `None` if a session with that id is already open.
     pub(super) fn open(&mut self, event: &SessionOpenEvent<'_>) -> Option<&mut Session> {
         let std::collections::btree_map::Entry::Vacant(entry) =
             self.by_id.entry(event.cluster_session_id)
@@ -287,12 +311,12 @@ impl Sessions {
         }))
     }
 
-    /// Takes a session out, and its egress down.
+    /// Removes a session. Dropping it closes its egress publication.
     pub(super) fn remove(&mut self, id: i64) -> Option<Session> {
         self.by_id.remove(&id)
     }
 
-    /// Takes the ways to all clients down.
+    /// Closes the egress publications of all sessions.
     pub(super) fn disconnect(&mut self) {
         for session in self.by_id.values_mut() {
             session.egress = Egress::None;
@@ -301,7 +325,7 @@ impl Sessions {
 }
 
 impl Session {
-    /// Begins to open the way to the client.
+    /// Starts to add the egress publication.
     pub(super) fn connect(&mut self, id: i64, aeron: &Aeron) -> Result<(), ContainerError> {
         let asked = aeron.async_add_publication(&self.response_channel, self.response_stream_id);
         match asked {
@@ -320,7 +344,7 @@ impl Session {
         }
     }
 
-    /// Sends the parts as one message. A way that can't be opened is reported, once.
+    /// Sends `parts` as one message. A failure to add the publication is reported once.
     #[inline]
     pub(super) fn send(
         &mut self,
@@ -378,7 +402,7 @@ impl Session {
     }
 }
 
-/// The bytes before an application's message.
+/// Encodes the header that precedes an application's message.
 #[inline]
 pub(super) fn encoded(header: &SessionMessageHeader) -> [u8; SessionMessageHeader::LENGTH] {
     let mut bytes = [0; SessionMessageHeader::LENGTH];

@@ -9,106 +9,107 @@ use taranis_transport::{
 
 use crate::codecs::ClusterTimeUnit;
 
-/// A failure with a snapshot.
+/// An error while taking or loading a snapshot.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum SnapshotError {
-    /// The Aeron client.
+    /// The Aeron client failed.
     #[error(transparent)]
     Client(#[from] ClientError),
-    /// The archive.
+    /// An archive operation failed.
     #[error(transparent)]
     Archive(#[from] ArchiveError),
-    /// A channel that can't be used.
+    /// A channel is invalid.
     #[error(transparent)]
     Channel(#[from] UriError),
-    /// The stream to the archive does not take it.
+    /// The publication to the archive refused a piece of the snapshot.
     #[error("snapshot stream: {0}")]
     Refused(#[from] Refused),
-    /// The archive does not record any more.
+    /// The archive stopped recording before the snapshot was complete.
     #[error("recording {recording_id} of a snapshot stopped before position {position}")]
     Stopped {
-        /// The recording.
+        /// The recording id.
         recording_id: i64,
-        /// What was to be recorded.
+        /// The position that the recording should have reached.
         position: i64,
     },
-    /// Nothing has moved.
+    /// The operation made no progress within the timeout.
     #[error("a snapshot has waited {waited_ms} ms for {what}")]
     Timeout {
-        /// For how long.
+        /// The time waited, in milliseconds.
         waited_ms: i64,
-        /// For what.
+        /// What the operation was waiting for.
         what: &'static str,
     },
-    /// The archive does not have it.
+    /// The archive has no recording with this id.
     #[error("unknown recording id: {recording_id}")]
     Unknown {
-        /// The recording.
+        /// The recording id.
         recording_id: i64,
     },
-    /// Less is there than was recorded.
+    /// The recording does not end where it did when the snapshot was taken.
     #[error("recording {recording_id} ends at position {end}; expected is {expected}")]
     Torn {
-        /// The recording.
+        /// The recording id.
         recording_id: i64,
-        /// Its end.
+        /// The stop position of the recording.
         end: i64,
-        /// Where it ended when the snapshot was taken.
+        /// The stop position when the snapshot was taken.
         expected: i64,
     },
-    /// It ends before its end mark.
+    /// The replay ended before the end of the snapshot.
     #[error("recording {recording_id}: snapshot ended unexpectedly")]
     Ended {
-        /// The recording.
+        /// The recording id.
         recording_id: i64,
     },
-    /// Something in it is no part of a snapshot.
+    /// The recording contains a malformed message.
     #[error("recording {recording_id}: {malformed}")]
     Malformed {
-        /// The recording.
+        /// The recording id.
         recording_id: i64,
-        /// What is wrong with it.
+        /// The decoding error.
         malformed: Malformed,
     },
-    /// Something in it is not of this snapshot.
+    /// The recording contains a value that does not belong to this snapshot.
     #[error("recording {recording_id}: {what} is {value}; expected is {expected}")]
     Content {
-        /// The recording.
+        /// The recording id.
         recording_id: i64,
-        /// What.
+        /// The name of the field.
         what: &'static str,
-        /// What is there.
+        /// The value found.
         value: i64,
-        /// What should be.
+        /// The expected value.
         expected: i64,
     },
-    /// It is of an application of another major version.
+    /// The snapshot was written by a different major version of the application.
     #[error(
         "recording {recording_id}: app version {theirs:#08x} of the snapshot is incompatible with {ours:#08x}: another major version"
     )]
     AppVersion {
-        /// The recording.
+        /// The recording id.
         recording_id: i64,
-        /// The snapshot's.
+        /// The packed version in the snapshot.
         theirs: i32,
-        /// This node's.
+        /// The packed version of this node.
         ours: i32,
     },
-    /// It counts time in another unit.
+    /// The snapshot uses a different time unit than this node.
     #[error(
         "recording {recording_id}: time unit of the snapshot is {theirs:?}, and cluster.time_unit of this node is another"
     )]
     TimeUnit {
-        /// The recording.
+        /// The recording id.
         recording_id: i64,
-        /// The snapshot's.
+        /// The time unit of the snapshot.
         theirs: ClusterTimeUnit,
     },
 }
 
 impl SnapshotError {
-    /// Whether the snapshot itself is no good, so that an older one has to do. Everything else may be better next time, or is for people to put right.
+    /// Returns whether the snapshot itself is missing or corrupt, so that an older one must be
+    /// used. Other errors are transient or need an operator.
     pub(crate) const fn is_of_content(&self) -> bool {
         matches!(
             self,

@@ -28,30 +28,30 @@ use crate::{
     time_unit::LogCompatibility,
 };
 
-/// Where snapshots are replayed.
+/// The channel on which snapshots are replayed.
 const REPLAY_CHANNEL: &str = "aeron:ipc";
 const REPLAY_STREAM: i32 = 103;
-/// For how long nothing may move.
+/// How long a snapshot operation may make no progress before it fails.
 const TIMEOUT_NS: i64 = 10_000_000_000;
 
-/// Streams of snapshots.
+/// The default stream ids of service and consensus module snapshots.
 pub(crate) const SERVICE_STREAM: i32 = 106;
 pub(crate) const MODULE_STREAM: i32 = 107;
-/// Whose snapshot it is, by `type_id` of its marks.
+/// The `type_id` values in the markers of consensus module and service snapshots.
 pub(crate) const MODULE_TYPE: i64 = 1;
 pub(crate) const SERVICE_TYPE: i64 = 2;
 
-/// The place in the log that a snapshot is of.
+/// The point in the log at which a snapshot is taken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct At {
     pub(crate) leadership_term_id: i64,
     pub(crate) log_position: i64,
-    /// Cluster time there.
+    /// The cluster time at that position.
     pub(crate) timestamp: i64,
 }
 
 impl At {
-    /// A mark of a snapshot, as bytes.
+    /// Encodes a snapshot marker for this point in the log.
     pub(crate) fn mark(
         self,
         type_id: i64,
@@ -71,18 +71,19 @@ impl At {
     }
 }
 
-/// What stands at the beginning of every snapshot, looked at against what is expected there.
+/// The values that a snapshot's markers are checked against.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Expected {
     pub(crate) recording_id: i64,
     pub(crate) type_id: i64,
     pub(crate) app_version: i32,
-    /// None for a service, which takes it from there.
+    /// `None` for a service, which adopts the snapshot's time unit.
     pub(crate) time_unit: Option<ClusterTimeUnit>,
 }
 
 impl Expected {
-    /// Whether a mark belongs to this snapshot. Times in another unit, or of another application, can't be gone on from.
+    /// Checks that a marker has the expected snapshot type, major application version and time
+    /// unit.
     pub(crate) fn check(self, marker: &SnapshotMarker) -> Result<(), SnapshotError> {
         let Self {
             recording_id,

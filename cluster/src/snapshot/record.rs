@@ -15,14 +15,15 @@ use taranis_transport::{
 use super::{Owner, TIMEOUT_NS, error::SnapshotError};
 use crate::{adding::Adding, login::ArchiveLogin};
 
-/// A stream that the archive records. Poll it until it is open, offer the snapshot's pieces, and poll again until all is recorded.
+/// A snapshot publication that the archive records. Call `poll` until it returns `true`, `offer`
+/// the pieces, and then call `recorded` until it returns the recording id.
 #[derive(Debug)]
 pub(crate) struct SnapshotRecording {
-    /// Nothing is recorded without it.
+    /// The publication that carries the snapshot.
     publication: Adding<ExclusivePublication>,
     owner: Option<Owner>,
     archive: Archive,
-    /// When something has moved last, and how far it had come.
+    /// The time of the last progress. `position` is the recorded position at that time.
     moved_ns: i64,
     position: i64,
 }
@@ -31,20 +32,20 @@ pub(crate) struct SnapshotRecording {
 enum Archive {
     Connecting(Box<Connect>),
     There(Box<Session>),
-    /// Asked to record the publication.
+    /// The request to start recording has been sent, with this correlation id.
     Asked(Box<Session>, i64),
-    /// The recording lives as long as the session.
+    /// The archive is recording. The session is kept because the recording ends with it.
     Records(
         #[expect(dead_code, reason = "held for its drop")] Visit,
         i64,
         Box<RecPos>,
     ),
-    /// Only while a step is being taken.
+    /// A placeholder during a state transition.
     Taken,
 }
 
 impl SnapshotRecording {
-    /// Begins one on a stream.
+    /// Starts to add the publication and to connect to the archive.
     pub(crate) fn begin(
         aeron: &Aeron,
         archive: &ArchiveLogin,
@@ -54,7 +55,7 @@ impl SnapshotRecording {
     ) -> Result<Self, SnapshotError> {
         let mut channel = ChannelUri::parse(channel)?;
         if !channel.contains(keys::ALIAS) {
-            // By which an archive of ours knows it (D-161).
+            // A Taranis archive recognises snapshot recordings by this alias (D-161).
             channel.put(keys::ALIAS, "snapshot")?;
         }
         let publication = aeron.async_add_exclusive_publication(&channel.to_string(), stream_id)?;
@@ -68,7 +69,7 @@ impl SnapshotRecording {
         })
     }
 
-    /// One step further; whether pieces can be offered.
+    /// Advances the set-up, and returns whether pieces can be offered.
     pub(crate) fn poll(&mut self, aeron: &Aeron, now: Now) -> Result<bool, SnapshotError> {
         if let Adding::Pending(pending) = &mut self.publication {
             match pending.poll()? {
@@ -117,7 +118,7 @@ impl SnapshotRecording {
         self.wait(now, "the archive to record it")
     }
 
-    /// Offers a piece; whether it was taken.
+    /// Offers a piece, and returns whether the publication accepted it.
     pub(crate) fn offer(&mut self, piece: &[u8]) -> Result<bool, SnapshotError> {
         let Adding::Added(publication) = &mut self.publication else {
             return Ok(false);
@@ -125,12 +126,12 @@ impl SnapshotRecording {
         match publication.offer(piece) {
             Ok(_) => Ok(true),
             Err(Refused::BackPressured | Refused::AdminAction) => Ok(false),
-            // The archive was there when the first piece was offered.
+            // Even `NotConnected` is final: the archive was connected before the first offer.
             Err(refused) => Err(refused.into()),
         }
     }
 
-    /// The recording, once it has all that was offered.
+    /// Returns the recording id once the archive has recorded everything that was offered.
     pub(crate) fn recorded(&mut self, now: Now) -> Result<Option<i64>, SnapshotError> {
         let (Adding::Added(publication), Archive::Records(_, recording_id, counter)) =
             (&self.publication, &self.archive)
@@ -159,7 +160,7 @@ impl SnapshotRecording {
     }
 }
 
-/// A session with the archive that says when it is over.
+/// An archive session that is closed when it is dropped.
 #[derive(Debug)]
 pub(crate) struct Visit(Option<Box<Session>>);
 
@@ -183,7 +184,7 @@ impl Drop for Visit {
     }
 }
 
-/// Fails when nothing has moved for too long.
+/// Returns a timeout error if there has been no progress for too long since `moved_ns`.
 pub(crate) fn wait(moved_ns: i64, now: Now, what: &'static str) -> Result<(), SnapshotError> {
     let waited_ns = now.mono_ns.saturating_sub(moved_ns);
     if waited_ns <= TIMEOUT_NS {
@@ -193,15 +194,15 @@ pub(crate) fn wait(moved_ns: i64, now: Now, what: &'static str) -> Result<(), Sn
     Err(SnapshotError::Timeout { waited_ms, what })
 }
 
-/// Whether a request was only not sent yet.
+/// Returns whether a request failed to be sent for a temporary reason, and can be retried.
 pub(super) fn is_temporary(error: &taranis_archive::client::ArchiveError) -> bool {
     matches!(error, taranis_archive::client::ArchiveError::Send { cause, .. } if cause.is_temporary())
 }
 
-/// The answer to a request, once it is there.
+/// Polls the session, and returns the result of the request once its response has arrived.
 ///
 /// # Errors
-/// The archive's refusal.
+/// Fails if the archive responds with an error or the session fails.
 pub(super) fn hear(
     session: &mut Session,
     correlation_id: i64,

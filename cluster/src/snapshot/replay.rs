@@ -17,19 +17,20 @@ use super::{
 };
 use crate::login::ArchiveLogin;
 
-/// Of questions where a recording ends that is about to.
+/// The backoff between queries for the stop position of a recording that is about to stop.
 const END_BACKOFF: RetryBackoff = RetryBackoff::forgiving(1_000_000, 100_000_000);
 
-/// The pieces of a snapshot, in their order. Poll it until it is open, then take one after the other.
+/// A reader of a snapshot's pieces, in order. Call `poll` until it returns `true`, and then `next`
+/// for each piece.
 #[derive(Debug)]
 pub(crate) struct SnapshotReplay {
     recording_id: i64,
-    /// Where it ended when it was taken, if that is known.
+    /// The recording's stop position when the snapshot was taken, if it is known.
     end: Option<i64>,
     step: Step,
     backoff: RetryBackoff,
     moved_ns: i64,
-    /// The last one that was taken.
+    /// The last piece that was read.
     piece: Vec<u8>,
 }
 
@@ -39,11 +40,11 @@ enum Step {
     Describe(Box<Session>, Option<i64>),
     Replaying(Extent, Box<Replaying>),
     Open(Box<Open>),
-    /// Only while a step is being taken.
+    /// A placeholder during a state transition.
     Taken,
 }
 
-/// What there is of it.
+/// The start and stop positions of a recording.
 #[derive(Clone, Copy, Debug)]
 struct Extent {
     start: i64,
@@ -57,19 +58,19 @@ struct Open {
     end: i64,
 }
 
-/// What comes next.
+/// The result of an attempt to read the next piece.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Next {
-    /// [`SnapshotReplay::piece`] has it.
+    /// A piece was read, and [`SnapshotReplay::piece`] returns it.
     Piece,
-    /// Nothing yet.
+    /// No piece is available yet.
     Nothing,
-    /// All was taken.
+    /// All pieces have been read.
     End,
 }
 
 impl SnapshotReplay {
-    /// Begins with a recording.
+    /// Starts to connect to the archive in order to replay a recording.
     pub(crate) fn begin(
         aeron: &Aeron,
         archive: &ArchiveLogin,
@@ -86,12 +87,12 @@ impl SnapshotReplay {
         })
     }
 
-    /// The recording that it is of.
+    /// Returns the id of the recording that is replayed.
     pub(crate) const fn recording_id(&self) -> i64 {
         self.recording_id
     }
 
-    /// One step further; whether pieces can be taken.
+    /// Advances the set-up, and returns whether pieces can be read.
     pub(crate) fn poll(&mut self, aeron: &Aeron, now: Now) -> Result<bool, SnapshotError> {
         let step = std::mem::replace(&mut self.step, Step::Taken);
         self.step = self.advance(step, aeron, now)?;
@@ -119,7 +120,7 @@ impl SnapshotReplay {
             Step::Describe(mut session, Some(correlation_id)) => {
                 match self.described(&mut session, correlation_id)? {
                     None => Step::Describe(session, Some(correlation_id)),
-                    // Its end is on its way.
+                    // The recording has not stopped yet.
                     Some(extent) if extent.end < 0 => {
                         self.backoff.failed(now.mono_ns);
                         Step::Describe(session, None)
@@ -186,7 +187,7 @@ impl SnapshotReplay {
         }
     }
 
-    /// Takes the next piece, if it is there.
+    /// Reads the next piece, if one is available.
     pub(crate) fn next(&mut self, now: Now) -> Result<Next, SnapshotError> {
         let Step::Open(open) = &mut self.step else {
             return Ok(Next::Nothing);
@@ -228,7 +229,7 @@ impl SnapshotReplay {
         }
     }
 
-    /// The last piece that was taken.
+    /// Returns the last piece that was read.
     pub(crate) fn piece(&self) -> &[u8] {
         &self.piece
     }

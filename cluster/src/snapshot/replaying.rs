@@ -15,7 +15,7 @@ use super::{
     record::{Visit, hear, is_temporary},
 };
 
-/// A replay that is asked for. Poll it until its image is there.
+/// A pending replay. Poll it until it returns the image.
 #[derive(Debug)]
 pub(crate) struct Replaying {
     recording_id: i64,
@@ -29,18 +29,18 @@ enum Step {
     Asked(Visit, i64),
     Subscribe(Visit, i32, Pending<Subscription>),
     Image(Visit, i32, Box<Subscription>),
-    /// Only while a step is being taken.
+    /// A placeholder during a state transition.
     Taken,
 }
 
-/// A replay that can be read.
+/// A replay whose image is ready to be read.
 #[derive(Debug)]
 pub(crate) struct Replayed {
     pub(crate) image: Image,
     pub(crate) source: ReplaySource,
 }
 
-/// Image and replay live as long as it.
+/// The subscription and archive session that keep a replay and its image alive.
 #[derive(Debug)]
 pub(crate) struct ReplaySource {
     _subscription: Box<Subscription>,
@@ -48,7 +48,8 @@ pub(crate) struct ReplaySource {
 }
 
 impl Replaying {
-    /// Of a recording, from one position to another. The rest of what is still being recorded comes as it is.
+    /// Prepares a replay of a range of a recording. Any part of the range that is not yet recorded
+    /// is replayed as it is recorded.
     pub(crate) const fn new(
         session: Box<Session>,
         (recording_id, stretch): (i64, Range<i64>),
@@ -60,7 +61,7 @@ impl Replaying {
         }
     }
 
-    /// One step further.
+    /// Advances the request, and returns the replay once its image is available.
     pub(crate) fn poll(&mut self, aeron: &Aeron) -> Result<Option<Replayed>, SnapshotError> {
         self.step = match std::mem::replace(&mut self.step, Step::Taken) {
             Step::Ask(mut visit) => {
@@ -80,7 +81,8 @@ impl Replaying {
             Step::Asked(mut visit, correlation_id) => {
                 match hear(visit.session(), correlation_id)? {
                     Some(replay_id) => {
-                        // The low half of a replay's id is the session of its stream.
+                        // The low 32 bits of a replay session id are the Aeron session id of its
+                        // image.
                         let session_id = replay_id as i32;
                         let mut channel = ChannelUri::parse(REPLAY_CHANNEL)?;
                         channel.set_session_id(session_id)?;
@@ -114,7 +116,7 @@ impl Replaying {
     }
 }
 
-/// The correlation id of a request; none where it was not sent yet.
+/// Returns the correlation id of a request, or `None` if sending it must be retried.
 pub(super) fn unless_busy(asked: Result<i64, ArchiveError>) -> Result<Option<i64>, SnapshotError> {
     match asked {
         Ok(correlation_id) => Ok(Some(correlation_id)),

@@ -13,7 +13,7 @@ use crate::{
     snapshot::{Expected, Next, SERVICE_TYPE, SnapshotError, SnapshotReplay},
 };
 
-/// A container that starts from a snapshot.
+/// The start-up stage in which a container loads a snapshot.
 pub(in crate::service) struct Loading {
     pub(in crate::service) running: Running,
     replay: SnapshotReplay,
@@ -29,7 +29,7 @@ impl Loading {
         }
     }
 
-    /// One turn's work; whether the rest is the service's.
+    /// Reads the container's section. Returns `true` once only the service's state remains.
     pub(in crate::service) fn poll(&mut self, cycle: &Cycle<'_>) -> Result<bool, SnapshotError> {
         if !self.replay.poll(&self.running.node.aeron, cycle.now)? {
             return Ok(false);
@@ -47,7 +47,7 @@ impl Loading {
         }
     }
 
-    /// Takes a piece; whether it was the container's last one.
+    /// Applies the current record, and returns whether it ends the container's section.
     fn take(&mut self) -> Result<bool, SnapshotError> {
         let recording_id = self.replay.recording_id();
         let node = &mut self.running.node;
@@ -93,13 +93,13 @@ impl Loading {
                     encoded_principal: session.encoded_principal,
                 });
             }
-            // What newer versions may add.
+            // Ignore records that newer versions may add.
             _ => {}
         }
         Ok(false)
     }
 
-    /// The service's part.
+    /// Lets the service read its state, by invoking `on_load_snapshot`.
     pub(in crate::service) fn load(
         &mut self,
         service: &mut dyn ClusteredService,

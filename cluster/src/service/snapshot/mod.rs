@@ -11,29 +11,40 @@ use crate::snapshot::{Next, SnapshotError, SnapshotRecording, SnapshotReplay};
 pub(super) use loading::Loading;
 pub(super) use taking::Snapshots;
 
-/// How a service hands over its state for a snapshot.
+/// How a service provides its state for a snapshot.
 #[non_exhaustive]
 pub enum Snapshot {
-    /// Not at all. The cluster goes on without this snapshot, and a node that starts again applies its log from the beginning.
+    /// The service does not support snapshots. The cluster continues without this snapshot, and a
+    /// restarted node replays its log from the beginning.
     NotSupported,
-    /// In pieces, which are asked for from turn to turn until there are no more: clients are served meanwhile. They are of the state as it is now, whatever comes
-    /// between them: of a copy, or of parts that are shared and never changed in place.
+    /// The container reads the state from this iterator over several duty cycles, and the service
+    /// keeps processing messages meanwhile.
+    ///
+    /// The pieces must describe the state at the time of `on_take_snapshot`, whatever events
+    /// follow. The iterator should therefore own a copy, or share data that is never modified in
+    /// place.
     InPieces(Box<dyn Iterator<Item = Vec<u8>> + Send>),
-    /// At once, by [`ClusteredService::write_snapshot`](super::ClusteredService::write_snapshot): without a copy, and no message comes before it is done.
+    /// The service writes its state in
+    /// [`ClusteredService::write_snapshot`](super::ClusteredService::write_snapshot). This needs no
+    /// copy, but no message is processed until the call returns.
     AtOnce,
 }
 
-/// Where a service writes its state to.
+/// The writer to which a service saves its state during a snapshot.
 pub struct SnapshotWriter<'a> {
     pub(super) recording: &'a mut SnapshotRecording,
 }
 
 impl SnapshotWriter<'_> {
-    /// Writes a piece, which is read again as one. Idles while the archive is behind. A piece may have as many bytes as a message of the driver's IPC streams: an
-    /// eighth of their terms.
+    /// Writes one piece of the snapshot, which is read back as one piece. Idles while the archive
+    /// applies back pressure.
+    ///
+    /// A piece is limited to the maximum message length of the snapshot channel, which is an eighth
+    /// of its term length.
     ///
     /// # Errors
-    /// The snapshot can't be taken, or the node stops: the callback must come back with it.
+    /// Fails if the snapshot cannot be written or the node is stopping. The callback must then
+    /// return the error.
     pub fn write(&mut self, cluster: &mut Cluster<'_>, piece: &[u8]) -> Result<(), ServiceError> {
         while !self.recording.offer(piece)? {
             cluster.idle()?;
@@ -42,16 +53,18 @@ impl SnapshotWriter<'_> {
     }
 }
 
-/// Where a service reads its state from.
+/// The reader from which a service restores its state from a snapshot.
 pub struct SnapshotReader<'a> {
     pub(super) replay: &'a mut SnapshotReplay,
 }
 
 impl SnapshotReader<'_> {
-    /// The next piece, as it was written; `None` behind the last one. Idles while the archive is behind.
+    /// Returns the next piece as it was written, or `None` after the last one. Idles until the
+    /// archive has replayed the piece.
     ///
     /// # Errors
-    /// The snapshot can't be read, or the node stops: the callback must come back with it.
+    /// Fails if the snapshot cannot be read or the node is stopping. The callback must then return
+    /// the error.
     pub fn read(&mut self, cluster: &mut Cluster<'_>) -> Result<Option<&[u8]>, ServiceError> {
         loop {
             match self.replay.next(cluster.now())? {
@@ -63,7 +76,7 @@ impl SnapshotReader<'_> {
     }
 }
 
-/// A snapshot that is not to be.
+/// The reason why a snapshot was abandoned.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Failed {
     #[error(transparent)]

@@ -2,17 +2,19 @@
 //! the snapshot would take archive time away from recording the log.
 
 const SECOND_NS: u64 = 1_000_000_000;
-/// A log that has not moved for so long has nobody who waits.
+/// If the log has not advanced for this long, no client is waiting and the limit is lifted.
 const QUIET_NS: i64 = 100_000_000;
-/// Pieces go so much time's worth at once: each on its own would cost a write, and keep the node's threads from ever waiting. Time that
-/// was not used is made up for, up to as much.
+/// Pieces are written in bursts of this much time's allowance. Writing each on its own would cost a
+/// write per piece and keep the node's threads from sleeping. Unused allowance accumulates up to
+/// the same amount.
 const BURST_NS: i64 = 1_000_000;
-/// The rate doubles that often, so that a state of any size is saved before the snapshot is given up.
+/// The interval at which the rate doubles, so that a state of any size is saved before the snapshot
+/// times out.
 const DOUBLES_NS: i64 = 60_000_000_000;
 
-/// The pace of one snapshot.
+/// The rate limiter of one snapshot.
 pub(super) struct Pace {
-    /// Bytes per second; 0: any.
+    /// The limit in bytes per second, or 0 for no limit.
     rate: u64,
     doubles_ns: i64,
     next_ns: i64,
@@ -34,7 +36,7 @@ impl Pace {
         }
     }
 
-    /// Whether a piece may be written, now that the service is there in the log.
+    /// Returns whether a piece may be written now, given the service's current log position.
     pub(super) fn is_due(&mut self, log_position: i64, now_ns: i64) -> bool {
         if log_position != self.log_position {
             self.log_position = log_position;
@@ -70,7 +72,8 @@ impl Pace {
 mod tests {
     use super::*;
 
-    /// Kilobytes of each minute, in turns of a millisecond that take ten at most.
+    /// Returns the kilobytes written in each of three minutes, with one duty cycle per millisecond
+    /// and at most ten 1 kB pieces per cycle.
     fn written(rate: u64, log_position: fn(i64) -> i64) -> [i64; 3] {
         let mut pace = Pace::new(rate, 0, 0);
         [0, 1, 2].map(|minute| {

@@ -17,12 +17,12 @@ use crate::{
     snapshot::{At, Owner, SERVICE_TYPE, SnapshotRecording},
 };
 
-/// Pieces that are written in one turn.
+/// The maximum number of pieces written in one duty cycle.
 const PIECES_MAX: usize = 64;
 /// Why a snapshot is left out on replay.
 const PANICKED: &str = "the service panicked in this snapshot or a later one before its restart";
 
-/// The snapshot that is being taken, if there is one.
+/// Takes the service's snapshots, one at a time.
 pub(in crate::service) struct Snapshots {
     archive: ArchiveLogin,
     taking: Option<Box<Taking>>,
@@ -31,17 +31,17 @@ pub(in crate::service) struct Snapshots {
 struct Taking {
     at: At,
     recording: SnapshotRecording,
-    /// The container's, then the service's.
+    /// The pieces still to write: the container's section, then the service's state.
     pieces: iter::Peekable<Box<dyn Iterator<Item = Vec<u8>> + Send>>,
-    /// The service writes the rest by itself.
+    /// Whether `write_snapshot` has yet to be called to write the service's state.
     is_at_once: bool,
     began_ns: i64,
     pace: Pace,
 }
 
-/// How one step went.
+/// The result of one step of taking a snapshot.
 enum Step {
-    /// So many pieces are written.
+    /// The snapshot is in progress, and this many pieces were written in the step.
     Goes(usize),
     Recorded(i64),
 }
@@ -54,17 +54,18 @@ impl Snapshots {
         }
     }
 
-    /// Whether the log must not be read on: the state is still needed as it is.
+    /// Returns whether reading the log must pause, because a snapshot needs the current state.
     pub(in crate::service) fn hold_log(&self, node: &Node) -> bool {
         node.snapshot_asked.is_some() || self.taking.as_ref().is_some_and(|it| it.is_at_once)
     }
 
-    /// Whether one is being taken.
+    /// Returns whether a snapshot is in progress.
     pub(in crate::service) const fn is_taking(&self) -> bool {
         self.taking.is_some()
     }
 
-    /// One turn's work on it. What goes wrong is answered as failed, and the log goes on.
+    /// Starts or advances a snapshot, and returns the work count. On an error, the snapshot is
+    /// acknowledged as failed and the log continues.
     pub(in crate::service) fn work(
         &mut self,
         node: &mut Node,
@@ -89,7 +90,7 @@ impl Snapshots {
         let at = taking.at;
         let _guard = node.panics.guard_snapshot(at.timestamp);
         let step = if is_overtaken {
-            // The consensus module waits for services to join: it has given the snapshot up.
+            // The consensus module has abandoned the snapshot and requested a new log join.
             Err(Failed::Overtaken.into())
         } else {
             taking.step(node, service, cycle)
@@ -108,7 +109,8 @@ impl Snapshots {
         Ok(1)
     }
 
-    /// The service's state is that of the place in the log from here until this returns.
+    /// Invokes `on_take_snapshot` and starts the recording. The service's state corresponds to `at`
+    /// throughout this call.
     fn begin(
         &mut self,
         at: At,
@@ -179,7 +181,7 @@ impl Snapshots {
     }
 }
 
-/// What ends a snapshot before its time.
+/// The reason why a snapshot ends early.
 enum Stop {
     Snapshot(ServiceError),
     Node,
@@ -227,7 +229,8 @@ impl Taking {
     }
 }
 
-/// The consensus module takes no snapshot of its own then, and goes on (09 §10.2).
+/// Acknowledges a snapshot as failed. The consensus module then skips its own snapshot and
+/// continues (09 §10.2).
 fn fail(node: &mut Node, at: At, source: ServiceError) {
     node.module.ack(at.log_position, at.timestamp, -1);
     let log_position = at.log_position;
@@ -237,7 +240,7 @@ fn fail(node: &mut Node, at: At, source: ServiceError) {
     });
 }
 
-/// The container's part: the open sessions.
+/// Encodes the container's section of a snapshot, which holds the open sessions.
 fn section(node: &Node, at: At) -> VecDeque<Vec<u8>> {
     let mark = |mark| at.mark(SERVICE_TYPE, mark, node.convention());
     let mut pieces = VecDeque::from([mark(SnapshotMark::Begin)]);
