@@ -208,7 +208,7 @@ impl Connect {
             }
             Step::Taken => {
                 return Err(ClusterError::Closed {
-                    why: "connecting failed before",
+                    why: "the connection attempt has ended",
                 });
             }
         };

@@ -30,13 +30,13 @@ impl Endpoints {
         {
             let (id, endpoint) = entry
                 .split_once('=')
-                .ok_or_else(|| refuse("each entry is `id=host:port`"))?;
+                .ok_or_else(|| refuse("`id=host:port` entries"))?;
             let id = id
                 .trim()
                 .parse()
-                .map_err(|_| refuse("a member id is a 32-bit number"))?;
+                .map_err(|_| refuse("a 32-bit number as member id"))?;
             if endpoint.is_empty() {
-                return Err(refuse("an endpoint is `host:port`"));
+                return Err(refuse("`host:port` after the `=`"));
             }
             members.insert(id, endpoint.trim().to_owned());
         }

@@ -25,11 +25,11 @@ pub enum ClusterError {
     #[error(transparent)]
     Channel(#[from] UriError),
     /// The ingress endpoints cannot be parsed.
-    #[error("ingress endpoints `{endpoints}`: {rule}")]
+    #[error("ingress_endpoints={endpoints} is invalid; expected {rule}")]
     Endpoints {
         /// The text that was given.
         endpoints: String,
-        /// The syntax rule that the text violates.
+        /// A description of the expected syntax.
         rule: &'static str,
     },
     /// The cluster refused the session.
@@ -39,7 +39,7 @@ pub enum ClusterError {
         detail: String,
     },
     /// The cluster sent an authentication challenge, but the client has no credentials supplier.
-    #[error("the cluster asks who this is; expected a client with credentials")]
+    #[error("the cluster sent a challenge, but this client has no credentials supplier")]
     Challenged,
     /// The session did not open within the message timeout.
     #[error("not connected to the cluster within {timeout_ms} ms while {waiting_for}")]
@@ -72,7 +72,7 @@ pub enum ClusterError {
         detail: String,
     },
     /// The ingress publication permanently refused a message.
-    #[error("not taken: {0}")]
+    #[error("the message was not sent: {0}")]
     NotTaken(Refused),
     /// The cluster sent a malformed message.
     #[error("the cluster sent a malformed message: {0}")]

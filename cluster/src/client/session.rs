@@ -407,7 +407,7 @@ impl ClusterSession {
             {
                 self.lose_leader(now);
             }
-            Err(Refused::MaxPositionExceeded) => self.end("the ingress stream is at its end"),
+            Err(Refused::MaxPositionExceeded) => self.end("the ingress publication is exhausted"),
             Err(_) => {}
         }
         offered
@@ -463,12 +463,12 @@ impl ClusterSession {
             Link::Connected => {}
             Link::AwaitNewLeader { deadline_ns } => {
                 if now.mono_ns > *deadline_ns {
-                    self.end("no new leader within the time-out");
+                    self.end("no new leader within the timeout");
                 }
             }
             Link::AwaitConnection { deadline_ns, way } => {
                 if now.mono_ns > *deadline_ns {
-                    self.end("no connection to the new leader within the time-out");
+                    self.end("no connection to the new leader within the timeout");
                     return Ok(());
                 }
                 way.advance(&self.aeron, (&self.context, &self.endpoints))?;

@@ -131,7 +131,7 @@ pub trait ClusteredService: Send {
         _cluster: &mut Cluster<'_>,
         _snapshot: &mut SnapshotWriter<'_>,
     ) -> Result<(), ServiceError> {
-        Err("this service writes no snapshots".into())
+        Err("this service does not implement write_snapshot".into())
     }
 
     /// Restores the service's state when the node starts from a snapshot. The pieces are read in
@@ -147,7 +147,7 @@ pub trait ClusteredService: Send {
         _cluster: &mut Cluster<'_>,
         _snapshot: &mut SnapshotReader<'_>,
     ) -> Result<(), ServiceError> {
-        Err("this service loads no snapshots, and the cluster starts from one".into())
+        Err("cannot start from a snapshot: this service does not implement on_load_snapshot".into())
     }
 
     /// Called when this member's role has changed. The call comes between log events, but not at

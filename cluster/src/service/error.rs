@@ -23,7 +23,7 @@ pub enum NotSent {
         id: i64,
     },
     /// A timer's id or deadline is `i64::MAX`, which Aeron reserves as a null value.
-    #[error("{name}={}: expected any smaller number", i64::MAX)]
+    #[error("{name}={} is invalid; expected a smaller number", i64::MAX)]
     Timer {
         /// The name of the invalid argument.
         name: &'static str,
@@ -55,7 +55,7 @@ impl NotSent {
 #[non_exhaustive]
 pub enum ContainerError {
     /// A setting is invalid.
-    #[error("{key}={value}: expected {allowed}")]
+    #[error("{key}={value} is invalid; expected {allowed}")]
     Setting {
         /// The name of the setting.
         key: &'static str,
@@ -86,7 +86,7 @@ pub enum ContainerError {
     /// The node recovers from a snapshot that has no recording for this service.
     #[error(
         "recovery at leadershipTermId={leadership_term_id} logPosition={log_position} needs a snapshot, and the consensus module names none \
-         of this service"
+         for this service"
     )]
     SnapshotNeeded {
         /// The leadership term id of the snapshot.
@@ -97,7 +97,8 @@ pub enum ContainerError {
     /// The cluster requested a snapshot, but the service does not support snapshots. The request
     /// was acknowledged as failed.
     #[error(
-        "a snapshot was asked for at log position {log_position}: not supported, and answered as failed"
+        "a snapshot was asked for at log position {log_position}, but the service does not \
+         support snapshots; the request was acknowledged as failed"
     )]
     SnapshotRefused {
         /// The log position of the request.
@@ -129,7 +130,8 @@ pub enum ContainerError {
     },
     /// The log was written by a different major version of the application.
     #[error(
-        "app version {actual:#08x} of the log is incompatible with this service's {own:#08x}: another major version"
+        "app version {actual:#08x} of the log is incompatible with this service's {own:#08x}: the \
+         major versions differ"
     )]
     AppVersion {
         /// The packed version in the log.
@@ -146,10 +148,12 @@ pub enum ContainerError {
         malformed: Malformed,
     },
     /// The consensus module sent a malformed control message.
-    #[error("control message: {0}")]
+    #[error("malformed control message: {0}")]
     Control(Malformed),
     /// The consensus module sent an unknown role.
-    #[error("role={code} in a JoinLog: 0 (follower), 1 (candidate) or 2 (leader)")]
+    #[error(
+        "role={code} in a JoinLog is invalid; expected 0 (follower), 1 (candidate) or 2 (leader)"
+    )]
     Role {
         /// The role code.
         code: i32,
@@ -179,7 +183,8 @@ pub enum ContainerError {
     /// A response is too long for the client's egress channel. The client receives an error event,
     /// and the session stays open.
     #[error(
-        "an answer of {length} bytes to clusterSessionId={id} is too long; allowed are {max}, or more with a larger term-length of the egress channel"
+        "an answer of {length} bytes to clusterSessionId={id} is too long; the limit is {max}, or \
+         more with a larger term-length on the egress channel"
     )]
     AnswerTooLong {
         /// The cluster session id.
@@ -199,10 +204,10 @@ pub enum ContainerError {
     },
     /// The archive could not replay the part of the log that the service missed. The container
     /// retries.
-    #[error("the log in the archive: {0}")]
+    #[error("cannot replay the missed part of the log from the archive: {0}")]
     MissedLog(SnapshotError),
     /// The publication to the consensus module permanently refused an ack.
-    #[error("ack to the consensus module: {0}")]
+    #[error("cannot send an ack to the consensus module: {0}")]
     Ack(Refused),
     /// The commit position counter has been freed, which means that the consensus module has ended.
     #[error("commit-pos counter unexpectedly closed, terminating")]

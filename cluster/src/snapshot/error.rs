@@ -34,7 +34,7 @@ pub enum SnapshotError {
         position: i64,
     },
     /// The operation made no progress within the timeout.
-    #[error("a snapshot has waited {waited_ms} ms for {what}")]
+    #[error("timed out after waiting {waited_ms} ms for {what}")]
     Timeout {
         /// The time waited, in milliseconds.
         waited_ms: i64,
@@ -48,7 +48,7 @@ pub enum SnapshotError {
         recording_id: i64,
     },
     /// The recording does not end where it did when the snapshot was taken.
-    #[error("recording {recording_id} ends at position {end}; expected is {expected}")]
+    #[error("recording {recording_id} ends at position {end}; expected {expected}")]
     Torn {
         /// The recording id.
         recording_id: i64,
@@ -72,7 +72,7 @@ pub enum SnapshotError {
         malformed: Malformed,
     },
     /// The recording contains a value that does not belong to this snapshot.
-    #[error("recording {recording_id}: {what} is {value}; expected is {expected}")]
+    #[error("recording {recording_id}: {what} is {value}; expected {expected}")]
     Content {
         /// The recording id.
         recording_id: i64,
@@ -85,7 +85,8 @@ pub enum SnapshotError {
     },
     /// The snapshot was written by a different major version of the application.
     #[error(
-        "recording {recording_id}: app version {theirs:#08x} of the snapshot is incompatible with {ours:#08x}: another major version"
+        "recording {recording_id}: app version {theirs:#08x} of the snapshot is incompatible with \
+         {ours:#08x}: the major versions differ"
     )]
     AppVersion {
         /// The recording id.
@@ -97,7 +98,8 @@ pub enum SnapshotError {
     },
     /// The snapshot uses a different time unit than this node.
     #[error(
-        "recording {recording_id}: time unit of the snapshot is {theirs:?}, and cluster.time_unit of this node is another"
+        "recording {recording_id}: the snapshot's time unit is {theirs:?}, which differs from \
+         this node's cluster.time_unit"
     )]
     TimeUnit {
         /// The recording id.

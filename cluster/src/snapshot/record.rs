@@ -74,7 +74,7 @@ impl SnapshotRecording {
         if let Adding::Pending(pending) = &mut self.publication {
             match pending.poll()? {
                 Some(publication) => self.publication = Adding::Added(publication),
-                None => return self.wait(now, "its publication"),
+                None => return self.wait(now, "the snapshot publication"),
             }
         }
         let Adding::Added(publication) = &self.publication else {
@@ -115,7 +115,7 @@ impl SnapshotRecording {
         if matches!(self.archive, Archive::Records(..)) {
             return Ok(true);
         }
-        self.wait(now, "the archive to record it")
+        self.wait(now, "the archive to start recording the snapshot")
     }
 
     /// Offers a piece, and returns whether the publication accepted it.
@@ -151,7 +151,7 @@ impl SnapshotRecording {
         if recorded.position() > self.position {
             (self.position, self.moved_ns) = (recorded.position(), now.mono_ns);
         }
-        self.wait(now, "the archive to record all of it")?;
+        self.wait(now, "the archive to finish recording the snapshot")?;
         Ok(None)
     }
 
@@ -170,9 +170,7 @@ impl Visit {
     }
 
     pub(super) fn session(&mut self) -> &mut Session {
-        self.0
-            .as_mut()
-            .expect("only its end takes the session away")
+        self.0.as_mut().expect("the session is taken only on drop")
     }
 }
 

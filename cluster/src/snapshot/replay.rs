@@ -100,7 +100,7 @@ impl SnapshotReplay {
             self.moved_ns = now.mono_ns;
             return Ok(true);
         }
-        wait(self.moved_ns, now, "its replay")?;
+        wait(self.moved_ns, now, "the snapshot replay to start")?;
         Ok(false)
     }
 
@@ -224,7 +224,7 @@ impl SnapshotReplay {
                 let recording_id = self.recording_id;
                 return Err(SnapshotError::Ended { recording_id });
             }
-            wait(self.moved_ns, now, "the rest of its replay")?;
+            wait(self.moved_ns, now, "the rest of the snapshot replay")?;
             return Ok(Next::Nothing);
         }
     }

@@ -81,6 +81,6 @@ impl SnapshotReader<'_> {
 pub(super) enum Failed {
     #[error(transparent)]
     Snapshot(#[from] SnapshotError),
-    #[error("another log is to be joined")]
+    #[error("the service was asked to join a new log before the snapshot was complete")]
     Overtaken,
 }
