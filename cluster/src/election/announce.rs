@@ -9,12 +9,13 @@ use crate::quorum::{Question, Quorum, quorum};
 use crate::rules::{PROTOCOL_JAVA, Rules};
 use crate::term_history::Next;
 
-/// Followers of ours are told of what is committed at most this often, unless set: they answer nobody, so under load one message says it of many
-/// bids, and nothing that is answered waits for it.
+/// The default minimum interval between `CommitPosition` messages. Followers send no responses to
+/// clients, so no response waits for this message, and under load one message covers many entries.
 pub(crate) const COMMIT_GAP_NS: i64 = 1_000_000;
 
 impl StepContext<'_> {
-    /// A new leader of `term`: its log publication starts where its log ends.
+    /// Starts leading `term`, and requests a log publication that begins at the end of the local
+    /// log.
     pub(crate) fn lead(&mut self, term: i64) -> Leading {
         let base = self.append().position();
         self.common.leadership_term_id = term;
@@ -35,7 +36,7 @@ impl StepContext<'_> {
         }
     }
 
-    /// The members' evidence as it stands.
+    /// Computes the quorum position from the members' latest reports.
     pub(crate) fn count(&self, leading: &Leading) -> Quorum {
         quorum(&Question {
             rules: self.rules(),
@@ -51,7 +52,8 @@ impl StepContext<'_> {
         })
     }
 
-    /// NewLeadershipTerm by interval, and the commit position when it has grown or by interval.
+    /// Sends `NewLeadershipTerm` every heartbeat interval, and the commit position whenever it has
+    /// advanced or that interval has passed.
     pub(crate) fn announce(&mut self, leading: &mut Leading, count: &Quorum) {
         let interval_ns = self.facts.settings.leader_heartbeat_interval_ns;
         if passed(&mut leading.announced_ns, self.now(), interval_ns) {
@@ -66,7 +68,8 @@ impl StepContext<'_> {
         self.announce_commit(leading, count, 0);
     }
 
-    /// CommitPosition to all; before the gate to each member what rule G 2 lets it have.
+    /// Sends `CommitPosition` to the other members, if it is due. Until a quorum has adopted the
+    /// term, each member gets the position from `commit_for` (09 §19.4 G 2).
     pub(crate) fn announce_commit(&mut self, leading: &mut Leading, count: &Quorum, gap_ns: i64) {
         let interval_ns = self.facts.settings.leader_heartbeat_interval_ns;
         let is_shut = self.rules().ours() && !leading.gate_open;
@@ -102,7 +105,7 @@ impl StepContext<'_> {
         }
     }
 
-    /// What is committed becomes so here.
+    /// Advances the local commit position to the position that the quorum has committed.
     pub(crate) fn commit(&mut self, count: &Quorum) {
         if let Some(committed) = count.committed()
             && committed.position() > self.common.commit
@@ -112,7 +115,10 @@ impl StepContext<'_> {
         }
     }
 
-    /// G 2: before the gate a member at or above the base, or of unknown position, is told 0, one further back the floor.
+    /// Returns the commit position to send to `member` (09 §19.4 G 2).
+    ///
+    /// Until a quorum has adopted the term, a member that is behind the term's base gets the
+    /// position known to be committed in earlier terms. Any other member gets 0.
     pub(crate) fn commit_for(&self, leading: &Leading, member: usize, count: &Quorum) -> i64 {
         match self.rules() {
             Rules::Aeron => count.position,
@@ -124,14 +130,14 @@ impl StepContext<'_> {
         }
     }
 
-    /// Answers one member by its own last term.
+    /// Sends `NewLeadershipTerm` to one member, built for that member's last term, `log_term`.
     pub(crate) fn answer(&mut self, leading: &Leading, member: usize, log_term: i64) {
         let count = self.count(leading);
         let commit = self.commit_for(leading, member, &count);
         self.answer_with(leading, member, log_term, (commit, false));
     }
 
-    /// As an established leader answers a canvass.
+    /// Answers a canvass with `NewLeadershipTerm`, as a leader does after its election has ended.
     pub(crate) fn answer_established(&mut self, leading: &Leading, member: usize, log_term: i64) {
         self.answer_with(leading, member, log_term, (self.common.commit, true));
     }
@@ -146,7 +152,7 @@ impl StepContext<'_> {
         let lacks_seed = self.common.seed_term.is_some_and(|seed| log_term < seed);
         let runs_java = self.common.members[member].protocol_version == PROTOCOL_JAVA;
         if lacks_seed && (runs_java || !self.rules().ours()) {
-            // It knows no offer of a snapshot, and would take one for a term to follow.
+            // The member would mistake a snapshot offer for a term to follow.
             return self.report_hole(log_term);
         }
         let message = if lacks_seed || self.needs_snapshot(member, log_term) {
@@ -159,7 +165,8 @@ impl StepContext<'_> {
         }
     }
 
-    /// S 1: whether what a member needs next of the log is not there any more. Terms that this node's ladder lacks at its beginning lie below its log.
+    /// Returns whether the log data that `member` needs next has been purged (09 §19.4 S 1). Terms
+    /// before the first entry of the term history lie below the start of the log.
     fn needs_snapshot(&self, member: usize, log_term: i64) -> bool {
         let common = &*self.common;
         let Some(evidence) = common.evidence[member].filter(|_| self.rules().ours()) else {
@@ -187,7 +194,8 @@ impl StepContext<'_> {
         self.term_message(leading, nothing, commit)
     }
 
-    /// None while there is no log publication, and where the ladder has a hole (§19.4 R).
+    /// Builds the `NewLeadershipTerm` for a member whose last term is `log_term`. Returns `None` if
+    /// there is no log publication yet, or the term history lacks the next term (09 §19.4 R).
     fn new_leadership_term(
         &mut self,
         leading: &Leading,
@@ -243,7 +251,7 @@ impl StepContext<'_> {
             leader_member_id: self.own_id(),
             log_session_id,
             app_version: self.facts.settings.app_version,
-            // Aeron's leaders end all sessions after a start; ours has them go on.
+            // Aeron's leaders close all client sessions after a start. Taranis keeps them open.
             is_startup: false,
             commit_position: commit,
         })

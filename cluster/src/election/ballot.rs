@@ -55,7 +55,7 @@ pub(crate) fn request_vote(
     if turn.common.impaired.is_some()
         && !(is_higher && may_vote(code) && turn.may_elect(member, candidate))
     {
-        // A refusal would veto a candidacy under Aeron's ballot: this node has no say.
+        // This member may have lost its state, so it abstains: in Aeron a refusal is a veto.
         turn.common.raise_promise(request.candidate_term_id);
         return state;
     }
@@ -88,7 +88,8 @@ const fn may_vote(code: Code) -> bool {
     )
 }
 
-/// §5.4: a greater term ends the term that runs; the request is answered on entering CANVASS (P 6).
+/// Handles a vote request in `CLOSED`. A greater term ends the current one (09 §5.4), and the
+/// request is answered on entering `CANVASS` (§19.4 P 6).
 fn request_in_term(
     state: State,
     turn: &mut StepContext<'_>,
@@ -133,7 +134,8 @@ pub(crate) fn vote(state: State, turn: &mut StepContext<'_>, member: usize, vote
         let called = turn.common.called;
         let was_called = called.is_some_and(|called| called.term == leading.term);
         if was_called && vote.vote && vote.candidate_term_id == leading.term {
-            // Elected before this vote came, which says that the first announcement was missed; the next is far away.
+            // This vote arrived after the election was won, so the voter has missed the first
+            // announcement. Answer now rather than at the next interval.
             let log_term = vote.log_leadership_term_id;
             if state.code() == Code::Closed {
                 turn.answer_established(leading, member, log_term);
@@ -148,7 +150,8 @@ pub(crate) fn vote(state: State, turn: &mut StepContext<'_>, member: usize, vote
     };
     if vote.candidate_term_id == ballot.term && vote.candidate_member_id == turn.own_id() {
         let given = Some((ballot.term, true));
-        // Whoever has voted unasked refuses the request that comes after that.
+        // A leader that transferred leadership has already voted, and so refuses the later vote
+        // request. That refusal must not replace its vote.
         if turn.common.members[member].vote != given || !turn.rules().ours() {
             turn.common.members[member].vote = Some((vote.candidate_term_id, vote.vote));
         }
@@ -209,8 +212,9 @@ pub(crate) fn candidate_tick(ballot: CandidateBallot, turn: &mut StepContext<'_>
     )
 }
 
-/// Whether only the vote of the lost leader is missing, and this member is the best of those that
-/// have refused it. The others go on waiting in their ballots, where they can vote.
+/// Returns whether this candidate should break a split vote: only the former leader has not voted,
+/// and this member outranks all that refused it. The other candidates stay in their ballots, where
+/// they can still vote.
 fn breaks_tie(ballot: &CandidateBallot, turn: &StepContext<'_>) -> bool {
     let common = &*turn.common;
     let since_ns = turn.now() - turn.facts.settings.leader_heartbeat_timeout_ns;

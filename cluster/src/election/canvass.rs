@@ -15,7 +15,7 @@ use crate::rules::{PROTOCOL_JAVA, PROTOCOL_TARANIS, Rules};
 
 pub(crate) fn tick(mut canvass: Canvass, turn: &mut StepContext<'_>) -> State {
     if !turn.common.writes.is_empty() {
-        // Nothing is said of a rank that is about to change.
+        // Do not report the last term and position while a pending write may change them.
         return State::Canvass(canvass);
     }
     if let Some(called) = turn.take_call() {
@@ -71,7 +71,8 @@ fn send_positions(turn: &mut StepContext<'_>) {
     }
 }
 
-/// A member that canvasses may not have heard this one, which began before it: the next interval is far away.
+/// Answers a member's first canvass at once. That member may have started after this one last sent
+/// its position, and would otherwise wait a whole interval.
 pub(crate) fn answer(turn: &mut StepContext<'_>, member: usize) {
     let common = &*turn.common;
     let is_said = common.sent_ns.is_some() && common.writes.is_empty();
@@ -93,7 +94,8 @@ fn may_nominate(canvass: &Canvass, turn: &StepContext<'_>) -> Option<Reason> {
         return None;
     }
     let own = turn.rank();
-    // Members that canvassed while this one stood back may have elected a leader since.
+    // Ignore canvasses from while this member delayed its candidacy: their senders may have elected
+    // a leader since.
     let since_ns = turn.common.yields_until_ns.filter(|_| turn.majority_wins());
     let not_better = |member: usize| {
         turn.common.evidence[member]
@@ -125,7 +127,8 @@ fn may_nominate(canvass: &Canvass, turn: &StepContext<'_>) -> Option<Reason> {
 }
 
 impl Canvass {
-    /// P 5: for a heartbeat time-out no leader was heard but those below the promise.
+    /// Returns whether, for a heartbeat timeout, this member has received only from leaders of
+    /// terms below the one that it has promised to honour (09 §19.4 P 5).
     fn hears_only_deposed(&self, turn: &StepContext<'_>) -> bool {
         let patience_ns = turn.facts.settings.leader_heartbeat_timeout_ns;
         let is_over = |since_ns: i64| turn.now() - since_ns >= patience_ns;
@@ -143,7 +146,8 @@ pub(crate) fn nominate_tick(mut nominate: Nominate, turn: &mut StepContext<'_>) 
     }
     let ours = turn.rules().ours();
     let common = &mut *turn.common;
-    // Promises travel in CANVASS: a candidacy at or below one of them is refused before it is asked.
+    // Each canvass carries the highest term that its sender has promised to honour. A candidacy at
+    // or below such a term would be refused.
     let heard = common
         .evidence
         .iter()
@@ -156,11 +160,11 @@ pub(crate) fn nominate_tick(mut nominate: Nominate, turn: &mut StepContext<'_>) 
         .max(common.promise)
         .max(heard.unwrap_or(-1));
     let spent = common.candidate_term.max(common.promise);
-    // The leader that called has promised that very term.
+    // In a leadership transfer, use the term that the former leader voted in, if still possible.
     nominate.called = (nominate.called).filter(|call| call.term > spent && call.term >= highest);
     let wanted = nominate.called.map(|call| call.term);
     let Some(next) = wanted.or_else(|| highest.checked_add(1)) else {
-        // Of a damaged file: no term is left to stand in.
+        // The term number would overflow, which only a damaged file can cause.
         return turn.enter_init(Code::Nominate, Reason::Failed);
     };
     common.candidate_term = next;

@@ -16,150 +16,165 @@ use crate::recorded::Recorded;
 use crate::rules::Rules;
 use crate::term_history::TermHistory;
 
-/// What the node's files say at start; read before the first step.
+/// The state recovered from the node's files at startup, before the first election step.
 #[derive(Clone, Debug)]
 pub struct Recovered {
-    /// `node-state.dat`: its candidate term and our entry, if the file exists.
+    /// The candidate term and the Taranis entry in `node-state.dat`, if the file exists.
     pub node_state: Option<(TermProposed, NodeStateEntry)>,
-    /// The TERM entries.
+    /// The term history: the `TERM` entries of the recording log.
     pub ladder: TermHistory,
-    /// The log recording, if a TERM entry names one.
+    /// The id of the log recording, if a `TERM` entry names one.
     pub recording_id: Option<i64>,
-    /// First byte of that recording.
+    /// The start position of the log recording.
     pub log_start: i64,
-    /// Its end, or the newest snapshot's position without a recording.
+    /// The end of the log recording, or the newest snapshot's position if there is no recording.
     pub append: Recorded,
-    /// Position of the newest valid snapshot, 0 without one.
+    /// The position of the newest valid snapshot, or 0 if there is none.
     pub snapshot: i64,
-    /// leadershipTermId of that snapshot, -1 without one.
+    /// The leadership term id of the newest valid snapshot, or -1 if there is none.
     pub snapshot_term: i64,
-    /// From here on the log may be damaged: its machine has lost its power, and nothing was forced.
+    /// The position from which the log may be damaged, because the machine lost power before that
+    /// data was synced.
     pub doubtful_from: Option<i64>,
 }
 
-/// A member as this node knows it, beside its [`FollowerProgress`].
+/// This node's view of a member, in addition to the member's [`FollowerProgress`].
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Member {
     pub(crate) id: i32,
-    /// Its vote: term, granted.
+    /// The member's vote: the term, and whether the vote was granted.
     pub(crate) vote: Option<(i64, bool)>,
-    /// Any message of it.
+    /// The time of the last message from the member.
     pub(crate) heard_ns: Option<i64>,
-    /// An AppendPosition of it: it hears this leader, and is heard.
+    /// The time of the member's last `AppendPosition`, which shows that both directions work.
     pub(crate) reported_ns: Option<i64>,
-    /// What this node's clock has left out since that report.
+    /// The total length of this node's own pauses since `reported_ns`. Its clock excludes them.
     pub(crate) paused_since_report_ns: i64,
-    /// The last message sent to it alone or to all.
+    /// The time of the last message sent to the member, including broadcasts.
     pub(crate) sent_ns: Option<i64>,
-    /// It has told a term or promise since this start.
+    /// Whether the member has sent any message with a term since this node started.
     pub(crate) told: bool,
-    /// It has said that it leads, at this term.
+    /// The term in which the member claims to be the leader.
     pub(crate) leads: Option<i64>,
-    /// Since when it canvasses with a greater promise than the term led here (P 4).
+    /// The time since which the member has canvassed with a greater term than the one that this
+    /// node leads (09 §19.4 P 4).
     pub(crate) fenced_since_ns: Option<i64>,
     pub(crate) catchup: Catchup,
-    /// Since when it reports to this member, which does not lead.
+    /// The time since which the member has sent `AppendPosition` to this node, which is not
+    /// leading.
     pub(crate) strays_since_ns: Option<i64>,
-    /// The replay may end when the member has come there: the leader's log as it ended when the member had come near to it.
+    /// The position at which the member's catch-up replay may end: the end of the leader's log at
+    /// the moment when the member came near it.
     pub(crate) catchup_end: Option<i64>,
     pub(crate) protocol_version: i32,
 }
 
-/// What a member has missed of this leader's log, and asks for. From then on all that it reports is of that log, until it canvasses.
+/// The state of a member's catch-up replay from this leader. Once the member has requested one, all
+/// positions that it reports refer to this leader's log, until it canvasses again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Catchup {
     NotAsked,
-    /// A replay to it runs.
+    /// The replay is running.
     Replaying,
-    /// It has come near enough for the live log.
+    /// The replay has ended, because the member is close enough to join the live log.
     Replayed,
 }
 
-/// How far a node start has come.
+/// Whether the node is still in its first canvass after startup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Startup {
-    /// In its first canvass, which waits longer.
+    /// The first canvass, which has a longer timeout, has not ended.
     Canvassing,
-    /// It has left that.
+    /// The first canvass has ended.
     Over,
 }
 
-/// All that states share. Fields are written by the election alone; the rest of the crate reads them.
+/// The data shared by all election states. The election writes it, and the rest of the crate reads
+/// it.
 #[derive(Debug)]
 pub struct Common {
     pub(crate) own: usize,
     pub(crate) members: Vec<Member>,
-    /// The latest report of each member since evidence was last reset.
+    /// The latest report from each member since this node last entered `CANVASS`.
     pub(crate) evidence: Vec<Option<FollowerProgress>>,
     pub(crate) term_history: TermHistory,
     pub(crate) recording_id: Option<i64>,
     pub(crate) log_start: i64,
-    /// Highest candidate term known to be on disk.
+    /// The highest candidate term known to be on disk.
     pub(crate) proposed: Option<TermProposed>,
     pub(crate) entry: NodeStateEntry,
     pub(crate) entry_on_disk: Option<NodeStateEntry>,
-    /// First term whose event in the log lets a leader send up to its base before the gate. Among Java members any: they climb no other way. Rule X
-    /// trusts only terms that began under strict rules.
+    /// The first term whose event in the log allows a new leader to send up to that term's base
+    /// before a quorum has adopted the new term. In a mixed cluster any term does, because Java
+    /// members cannot catch up otherwise. The truncation guard (09 §19.4 X) trusts only terms that
+    /// began under strict rules.
     floor_from: i64,
     pub(crate) entry_stored_ns: i64,
-    /// Highest term stood in, voted TRUE in or followed (§19.4 P).
+    /// The highest term that this node has been a candidate in, granted a vote in, or followed. The
+    /// node takes no part in lower terms (09 §19.4 P).
     pub(crate) promise: i64,
-    /// Highest term this node stood in or voted in, either way.
+    /// The highest term that this node has been a candidate in, or granted or refused a vote in.
     pub(crate) candidate_term: i64,
-    /// The last term voted TRUE in for another.
+    /// The last term in which this node voted for another member.
     pub(crate) voted_term: Option<i64>,
-    /// The election's leadershipTermId.
+    /// The current leadership term id, as in Aeron's `Election`.
     pub(crate) leadership_term_id: i64,
-    /// Term of the last NewLeadershipTermEvent consumed: what Java's module calls its leadershipTermId in catch-up.
+    /// The term of the last `NewLeadershipTermEvent` consumed. Java's consensus module uses this as
+    /// its `leadershipTermId` during catch-up.
     pub(crate) consumed_term: i64,
-    /// The highest position known to be committed in this run.
+    /// The highest position known to be committed since the node started.
     pub(crate) commit: i64,
     pub(crate) snapshot: i64,
-    /// Term of the snapshot that the log was begun anew from (§19.4 S 5).
+    /// The term of the seed: a snapshot from which the log was restarted at 0 (09 §19.4 S 5).
     pub(crate) seed_term: Option<i64>,
-    /// The leader's commit position, as told in this election.
+    /// The highest commit position received from the leader since this election began.
     pub(crate) notified: i64,
     pub(crate) impaired: Option<Impaired>,
     pub(crate) java_seen: bool,
-    /// It was said that no member runs Java any more.
+    /// Whether the operator has been notified that no member runs Java any more.
     pub(crate) all_ours_reported: bool,
-    /// The last member term for which a hole in the ladder was reported.
+    /// The last term for which a missing successor in the term history was reported.
     pub(crate) hole_reported: Option<i64>,
-    /// The greatest term out of reach that was reported.
+    /// The greatest implausibly high term that was reported to the operator.
     pub(crate) unreached_reported: Option<i64>,
-    /// A vote request that could not be answered yet (P 6).
+    /// A vote request that could not be answered yet (09 §19.4 P 6).
     pub(crate) kept_vote: Option<RequestVote>,
-    /// Its leader has handed over to this node, which is to stand, or has stood in that term.
+    /// The vote with which a leader has transferred leadership to this node. It is set before the
+    /// candidacy, and again once this node is a candidate in that term.
     pub(crate) called: Option<Called>,
-    /// Where the first frame of the last term that this node has led ends; the executor says it with the frame's outcome.
+    /// The end position of the `NewLeadershipTermEvent` of the last term that this node led. The
+    /// executor sets it when the event has been appended.
     pub(crate) term_event_end: Option<i64>,
-    /// Between two commit positions that a leader tells.
+    /// The minimum interval between a leader's `CommitPosition` messages.
     pub(crate) commit_gap_ns: i64,
     pub(crate) gracefully_closed_leader: Option<usize>,
     /// The last leader, if it has stepped down and canvasses.
     pub(crate) abdicated: Option<usize>,
-    /// This node has handed over or got no answers, and does not stand before this time.
+    /// The time before which this node does not become a candidate, because it has transferred
+    /// leadership or its messages went unanswered.
     pub(crate) yields_until_ns: Option<i64>,
     pub(crate) leader_update_ns: Option<i64>,
     /// When this node last resumed after a pause.
     pub(crate) resumed_ns: Option<i64>,
-    /// How long ago the node has started.
+    /// Whether the node is still in its first canvass.
     pub(crate) startup: Startup,
     pub(crate) since_ns: i64,
-    /// The interval clock of the state's periodic send.
+    /// When the current state last sent its periodic message.
     pub(crate) sent_ns: Option<i64>,
-    /// When a member whose last attempts failed stands or follows again. It canvasses and votes meanwhile: others may need it.
+    /// The backoff before a member whose attempts have failed becomes a candidate or follower
+    /// again. It still canvasses and votes meanwhile, because the others may need it for a quorum.
     pub(crate) backoff: RetryBackoff,
-    /// Ladder writes under way.
+    /// The pending writes to the term history.
     pub(crate) writes: Vec<Ticket>,
     next_ticket: u32,
 }
 
 impl Common {
-    /// A node start: the shared part and the first state.
+    /// Creates the shared data and the first election state at node startup.
     ///
     /// # Panics
-    /// If the settings' member is not among its members: checked when settings are read.
+    /// Panics if `settings.member_id` is not in `settings.members`. This is checked when the
+    /// settings are read.
     #[must_use]
     pub fn start(settings: &Settings, recovered: Recovered, now_ns: i64) -> (Self, State) {
         let own = settings
@@ -209,7 +224,7 @@ impl Common {
             voted_term: None,
             leadership_term_id: last_term.max(recovered.snapshot_term),
             consumed_term: recovered.snapshot_term,
-            // Of what is gone nothing is known to be committed.
+            // The snapshot may lie beyond a log that has lost its end. Lost data does not count.
             commit: recovered.snapshot.min(recovered.append.position()),
             snapshot: recovered.snapshot,
             seed_term: None,
@@ -239,19 +254,20 @@ impl Common {
         (common, State::Init(Init::new(Stage::Flag, cut)))
     }
 
-    /// The term that no leader, vote or report may go below.
+    /// Returns the node's promise: the lowest term in which it may still follow, vote or report.
     #[must_use]
     pub const fn promise(&self) -> i64 {
         self.promise
     }
 
-    /// The highest position known to be committed in this run, in bytes.
+    /// Returns the highest log position known to be committed since the node started.
     #[must_use]
     pub const fn commit(&self) -> i64 {
         self.commit
     }
 
-    /// Our node-state entry with the last commit position, if the file has an older one (§19.4 X).
+    /// Returns the node-state entry updated with the current commit position, or `None` if it needs
+    /// no update (09 §19.4 X).
     #[must_use]
     pub(crate) fn last_entry(&self) -> Option<NodeStateEntry> {
         let is_kept = self.floor_from >= 0;
@@ -262,25 +278,26 @@ impl Common {
         })
     }
 
-    /// The TERM entries on disk.
+    /// Returns the term history: the `TERM` entries on disk.
     #[must_use]
     pub const fn term_history(&self) -> &TermHistory {
         &self.term_history
     }
 
-    /// Whether this node has lost what it may have promised (§19.4 D).
+    /// Returns whether this node is impaired: it may have lost votes or log data (09 §19.4 D).
     #[must_use]
     pub const fn is_impaired(&self) -> bool {
         self.impaired.is_some()
     }
 
-    /// The bytes a leader may publish and apply before its gate opens (§19.4 G).
+    /// Returns the position up to which a new leader may publish and apply the log before a quorum
+    /// has adopted its term (09 §19.4 G).
     #[must_use]
     pub fn floor(&self) -> i64 {
         self.known_commit().max(self.proven_base(self.floor_from))
     }
 
-    /// The position no truncation may go below (§19.4 X).
+    /// Returns the position below which the log must never be truncated (09 §19.4 X).
     #[must_use]
     pub fn protected(&self) -> i64 {
         let proven = self.proven_base(self.entry.strict_from);
@@ -298,7 +315,8 @@ impl Common {
         self.term_history.proven_base(from).unwrap_or(0)
     }
 
-    /// A seed counts as a term without bytes: who has it ranks above who has nothing.
+    /// Returns the last term of the log. A seed snapshot counts as an empty term, so that a seeded
+    /// member outranks a blank one.
     pub(crate) fn log_term(&self) -> i64 {
         self.term_history
             .last_term()
@@ -316,12 +334,12 @@ impl Common {
         self.members.iter().position(|member| member.id == id)
     }
 
-    /// What a member said of its log last, since evidence was last reset.
+    /// Returns the latest log position report from member `id` since `CANVASS` was last entered.
     pub(crate) fn evidence_of(&self, id: i32) -> Option<FollowerProgress> {
         *self.evidence.get(self.index_of(id)?)?
     }
 
-    /// Whether a member has said anything since then.
+    /// Returns whether a message from member `id` has arrived at or after `since_ns`.
     pub(crate) fn is_heard_since(&self, id: i32, since_ns: i64) -> bool {
         let mut members = self.members.iter();
         let heard_ns = members
@@ -340,17 +358,19 @@ impl Common {
         Ticket(self.next_ticket)
     }
 
-    /// The own term rises in memory; the disk follows before anything hangs on it.
+    /// Raises the promised term and the candidate term to `term`, in memory only. They are written
+    /// to disk before anything depends on them.
     pub(crate) fn raise_promise(&mut self, term: i64) {
         self.promise = self.promise.max(term);
         self.candidate_term = self.candidate_term.max(term);
     }
 }
 
-/// Longest pause of a member whose attempts fail.
+/// The longest backoff between failed election attempts.
 const LONGEST_PAUSE_NS: i64 = 5_000_000_000;
 
-/// A member alone has nobody to wait for it.
+/// Returns the backoff for failed attempts. A single-member cluster gets the stricter kind, because
+/// no other member is waiting for it.
 const fn backoff(settings: &Settings) -> RetryBackoff {
     let first_ns = settings.election_status_interval_ns;
     match settings.members.len() {

@@ -18,7 +18,8 @@ use crate::term_history::Change;
 
 pub(crate) fn tick(mut state: FollowerLogReplication, turn: &mut StepContext<'_>) -> State {
     report(&mut state, turn);
-    // Twice the time that a live log has: the own archive first connects to the leader's.
+    // Allow twice the timeout of the live log, because the local archive must first connect to the
+    // leader's archive.
     let patience_ns = 2 * turn.facts.settings.leader_heartbeat_timeout_ns;
     let is_stuck = state
         .progress
@@ -70,7 +71,8 @@ fn begin(mut state: FollowerLogReplication, turn: &mut StepContext<'_>) -> State
     if turn.rules().ours() && has_recording && !has_entry {
         return open(state, turn);
     }
-    // Without a recording the replication makes one, and its entry is written as soon as the id is known.
+    // If there is no recording, the replication creates one, and the `TERM` entry is written as
+    // soon as the recording id is known.
     if turn.append().position() < state.stop || (turn.rules().ours() && !has_recording) {
         let ticket = turn.common.next_ticket();
         let leader = turn.common.members[state.following.leader].id;
@@ -99,7 +101,7 @@ fn open(mut state: FollowerLogReplication, turn: &mut StepContext<'_>) -> State 
 
 fn close(mut state: FollowerLogReplication, turn: &mut StepContext<'_>) -> State {
     match turn.rules() {
-        // Applying waits for the leader's commit; copying does not.
+        // Copying a term does not wait for the leader's commit position. Only applying it does.
         Rules::Mixed | Rules::Strict if state.opening.is_none() => {
             state.copy = Copying::Closing(turn.write_term_history(Change::End {
                 term: state.term,
@@ -198,7 +200,7 @@ pub(crate) fn done(
     }
 }
 
-/// By INIT, which checks the ladder too.
+/// Abandons the copy and returns to `INIT`, which also checks the term history against the log.
 fn fail(state: &FollowerLogReplication, turn: &mut StepContext<'_>) -> State {
     if matches!(state.copy, Copying::Running(_)) {
         turn.out.push(Effect::StopReplication);

@@ -1,50 +1,50 @@
 //! The counter codes of the election states, and the table of legal state transitions (spec
 //! 09 §11.1).
 
-/// The states by the codes of the election state counter (type 207).
+/// The election states, numbered as in the election state counter (type 207).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u8)]
 pub enum Code {
-    /// Clean-up, and whatever must be on disk before a canvass.
+    /// The member cleans up, and performs the disk writes that must precede a canvass.
     Init = 0,
-    /// Learning where the others' logs end.
+    /// The member learns where the other members' logs end.
     Canvass = 1,
-    /// About to stand.
+    /// The member is about to become a candidate.
     Nominate = 2,
-    /// Standing.
+    /// The member is a candidate and is collecting votes.
     CandidateBallot = 3,
-    /// Voted; waiting for the winner.
+    /// The member has voted for another and is waiting for the winner.
     FollowerBallot = 4,
-    /// Elected; a quorum has to adopt the term.
+    /// The elected leader waits for a quorum to adopt its term.
     LeaderLogReplication = 5,
-    /// Applying the own log.
+    /// The leader replays its own log.
     LeaderReplay = 6,
-    /// Joining the log as its publisher.
+    /// The leader joins the log as its publisher.
     LeaderInit = 7,
-    /// Waiting for a quorum, then the first byte.
+    /// The leader waits for a quorum, and then appends the first event of its term.
     LeaderReady = 8,
-    /// Copying earlier terms from the leader.
+    /// The follower copies earlier terms from the leader's archive.
     FollowerLogReplication = 9,
-    /// Adopting the term and applying the own log.
+    /// The follower adopts the leader's term and replays its own log.
     FollowerReplay = 10,
-    /// Asking for a catch-up replay.
+    /// The follower requests a catch-up replay from the leader.
     FollowerCatchupInit = 11,
-    /// Waiting for its image.
+    /// The follower waits for the image of the catch-up replay.
     FollowerCatchupAwait = 12,
-    /// Reading it.
+    /// The follower consumes the catch-up replay.
     FollowerCatchup = 13,
-    /// About to join the live log.
+    /// The follower is about to join the live log.
     FollowerLogInit = 14,
-    /// Waiting for its image.
+    /// The follower waits for the image of the live log.
     FollowerLogAwait = 15,
-    /// Telling the leader.
+    /// The follower reports its position to the leader and completes the election.
     FollowerReady = 16,
-    /// No election: the term runs.
+    /// No election is in progress.
     Closed = 17,
 }
 
 impl Code {
-    /// All, by code.
+    /// All states, in the order of their codes.
     pub const ALL: [Self; 18] = [
         Self::Init,
         Self::Canvass,
@@ -66,7 +66,7 @@ impl Code {
         Self::Closed,
     ];
 
-    /// Aeron's name.
+    /// Returns Aeron's name for the state.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -91,8 +91,11 @@ impl Code {
         }
     }
 
-    /// The states that may follow. INIT follows every state after an error; CLOSED follows a state that hears leaders or reads the log when the node stops
-    /// (rule X, a term event that the ladder lacks).
+    /// Returns the states that may follow this one.
+    ///
+    /// `INIT` may follow any other state after an error. `CLOSED` may also follow a state that
+    /// handles leader messages or reads the log, when the node stops on a fatal error: a truncation
+    /// of committed data (09 §19.4 X), or a term event that is missing from the term history.
     #[must_use]
     pub const fn successors(self) -> &'static [Self] {
         match self {
@@ -148,7 +151,7 @@ impl Code {
         }
     }
 
-    /// Whether `to` may follow.
+    /// Returns whether the transition from this state to `to` is legal.
     #[must_use]
     pub fn leads_to(self, to: Self) -> bool {
         self.successors().contains(&to)

@@ -9,32 +9,32 @@ use super::reason::Reason;
 use crate::quorum::Committed;
 use crate::term_history::Change;
 
-/// Names an effect whose completion comes back as [`super::Input::Done`].
+/// The id of an effect whose completion is returned as [`super::Input::Done`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Ticket(pub(crate) u32);
 
-/// Where a message goes.
+/// The destination of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum To {
     /// Every other member.
     All,
-    /// The member of this id.
+    /// The member with this id.
     Member(i32),
 }
 
-/// Role counter values (type 201).
+/// A member's role, as shown in the role counter (type 201).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// 0.
+    /// A follower (code 0).
     Follower,
-    /// 1.
+    /// A candidate (code 1).
     Candidate,
-    /// 2.
+    /// The leader (code 2).
     Leader,
 }
 
 impl Role {
-    /// The value of the counter, and of a JoinLog (spec 08 §1.6).
+    /// Returns the role's code in the role counter and in `JoinLog` (spec 08 §1.6).
     #[must_use]
     pub const fn code(self) -> i32 {
         match self {
@@ -45,21 +45,22 @@ impl Role {
     }
 }
 
-/// Our entry behind the footer of `node-state.dat` (spec 09 §19.4), written as one.
+/// The entry that Taranis adds after the footer of `node-state.dat` (spec 09 §19.4). It is stored
+/// with a single write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NodeStateEntry {
-    /// The node can't rely on what it remembers.
+    /// Whether the node may have lost votes or log data.
     pub impaired: bool,
-    /// First term whose TERM entry this node wrote under Strict, -1 none.
+    /// The first term whose `TERM` entry this node wrote under strict rules, or -1 if none.
     pub strict_from: i64,
-    /// A commit position it has seen, in bytes; old is harmless.
+    /// A commit position that the node has seen. An outdated value is harmless.
     pub commit: i64,
-    /// A truncation under way.
+    /// The log truncation in progress, if any.
     pub truncation: Option<Truncation>,
 }
 
 impl NodeStateEntry {
-    /// What an absent entry means: a whole node.
+    /// The values assumed if the file has no such entry: the node has lost nothing.
     pub const ABSENT: Self = Self {
         impaired: false,
         strict_from: -1,
@@ -73,261 +74,282 @@ impl NodeStateEntry {
 pub struct Truncation {
     /// The position to truncate to.
     pub to: i64,
-    /// The member's last term then.
+    /// The member's last term when the truncation was decided.
     pub term: i64,
 }
 
 /// Where the log is read from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Source {
-    /// The leader's publication.
+    /// The leader's live log publication.
     Live,
     /// A replay of the leader's recording to this node's catch-up endpoint.
     Catchup,
 }
 
-/// Why a node stops. Nothing but an operator continues.
+/// An error that stops the node until an operator intervenes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Fatal {
-    /// Rule X.
+    /// Following the leader would truncate committed data (spec 09 §19.4 X).
     #[error("refused truncation below commit position: to={to} committed={committed}")]
     TruncationBelowCommit {
-        /// Where the leader's ladder asks to truncate.
+        /// The position to which the leader's term history requires the log to be truncated.
         to: i64,
-        /// What this node knows to be committed.
+        /// The position that this node knows to be committed.
         committed: i64,
     },
-    /// A term event consumed that the ladder contradicts.
+    /// A `NewLeadershipTermEvent` in the log contradicts the term history.
     #[error("term event leadershipTermId={term} base={base} is not in the recording log")]
     TermNotOnLadder {
         /// The event's term.
         term: i64,
-        /// The event's base.
+        /// The event's term base log position.
         base: i64,
     },
-    /// This node has begun its log anew, and its leader has not.
+    /// This node's log was restarted from a seed snapshot, but the leader's log was not.
     #[error(
         "this node's log was seeded from a snapshot, and that of member {leader}, which leads, was not: seed all members, or start this one on empty directories"
     )]
     LeaderNotSeeded {
-        /// Its id.
+        /// The leader's member id.
         leader: i32,
     },
 }
 
-/// One thing to do. Those with a ticket are answered by [`super::Input::Done`].
+/// An action for the executor to perform. An effect that has a ticket is completed with
+/// [`super::Input::Done`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// Set the election state counter (release) and log `OLD -> NEW reason`.
+    /// Sets the election state counter with release ordering, and logs `OLD -> NEW reason`.
     Enter {
-        /// The state left.
+        /// The previous state.
         from: Code,
-        /// The state entered.
+        /// The new state.
         to: Code,
-        /// Why.
+        /// The reason for the transition.
         reason: Reason,
     },
-    /// Set the role counter.
+    /// Sets the role counter.
     SetRole(Role),
-    /// Send at once; the proofs are inside.
+    /// Sends a message immediately. Everything that the message reports is already on disk.
     Send {
-        /// To whom.
+        /// The destination.
         to: To,
-        /// What.
+        /// The message to send.
         message: Message,
     },
-    /// Write `candidate_term` to `node-state.dat` (only upwards), force it, make the proof, [`UnsentMessage::seal`] the message, send. In this order: the draft can't
-    /// be sent otherwise. Done with [`super::Outcome::Proposed`].
+    /// Raises the candidate term in `node-state.dat`, syncs the file, and then sends the message.
+    /// The order is enforced by [`UnsentMessage::seal`], which needs proof of the write. Completes
+    /// with [`super::Outcome::Proposed`].
     PersistThenSend {
-        /// Whose completion.
+        /// The id under which the completion is returned.
         ticket: Ticket,
         /// The term to persist.
         candidate_term: i64,
-        /// The message, if one waits.
+        /// The message to send after the write, if any, and its destination.
         then: Option<(To, UnsentMessage)>,
     },
-    /// Write our entry of `node-state.dat` and force it. Done with [`super::Outcome::Written`].
+    /// Writes and syncs the Taranis entry of `node-state.dat`. Completes with
+    /// [`super::Outcome::Written`].
     WriteNodeState {
-        /// Whose completion.
+        /// The id under which the completion is returned.
         ticket: Ticket,
-        /// The whole entry.
+        /// The entry to write.
         entry: NodeStateEntry,
     },
-    /// Write the entry when convenient, unforced; nobody waits (a lazily stored commit position).
+    /// Writes the node-state entry when convenient, with no sync and no completion. This stores the
+    /// commit position lazily.
     StoreNodeState(NodeStateEntry),
-    /// Write TERM entries and force them. Done with [`super::Outcome::LadderWritten`].
+    /// Writes and syncs `TERM` entries. Completes with [`super::Outcome::LadderWritten`].
     WriteLadder {
-        /// Whose completion.
+        /// The id under which the completion is returned.
         ticket: Ticket,
-        /// What to write.
+        /// The change to the term history.
         change: Change,
     },
-    /// Compare the ladder with the log and repair it on disk (§19.4 R, "At start"). Done with [`super::Outcome::LadderChecked`].
+    /// Compares the term history with the log and repairs it on disk (spec 09 §19.4 R, "At start").
+    /// Completes with [`super::Outcome::LadderChecked`].
     CheckLadder {
-        /// Whose completion.
+        /// The id under which the completion is returned.
         ticket: Ticket,
     },
-    /// prepareForNewLeadership and what INIT closes (§11.2, §12.1). Done with [`super::Outcome::Done`] when nothing records the log any more.
+    /// Performs Aeron's `prepareForNewLeadership`, and closes what the previous attempt opened
+    /// (spec 09 §11.2, §12.1). Completes with [`super::Outcome::Done`] once nothing is recording
+    /// the log any more.
     Prepare {
-        /// Whose completion.
+        /// The id under which the completion is returned.
         ticket: Ticket,
         /// The applied position to restore to.
         log_position: i64,
     },
-    /// Truncate the log recording; the cut is done again when it was begun before. Done with [`super::Outcome::Done`].
+    /// Truncates the log recording, or repeats an interrupted truncation. Completes with
+    /// [`super::Outcome::Done`].
     TruncateLog {
-        /// Whose completion.
+        /// The id under which the completion is returned.
         ticket: Ticket,
         /// The new stop position.
         to: i64,
     },
-    /// Create the log publication of the term at `position` (§13.1). Done with [`super::Outcome::Published`].
+    /// Creates the term's log publication at `position` (spec 09 §13.1). Completes with
+    /// [`super::Outcome::Published`].
     OpenLog {
-        /// Whose completion.
+        /// The id under which the completion is returned.
         ticket: Ticket,
-        /// Its initial position.
+        /// The initial position of the publication.
         position: i64,
     },
-    /// Start recording the own publication, let services join it (§13.2). Done with [`super::Outcome::Joined`].
+    /// Starts recording the leader's log publication, and has the services join it (spec 09 §13.2).
+    /// Completes with [`super::Outcome::Joined`].
     JoinAsLeader {
-        /// Whose completion.
+        /// The id under which the completion is returned.
         ticket: Ticket,
         /// The leader's term.
         leadership_term_id: i64,
-        /// Where.
+        /// The log position at which to join.
         position: i64,
     },
-    /// Append the NewLeadershipTermEvent. Done with [`super::Outcome::Done`], or Failed to be asked again.
+    /// Appends the `NewLeadershipTermEvent`. Completes with [`super::Outcome::Done`], or with
+    /// `Failed`, in which case the election requests it again.
     AppendTermEvent {
-        /// Whose completion.
+        /// The id under which the completion is returned.
         ticket: Ticket,
-        /// The term.
+        /// The new term.
         leadership_term_id: i64,
-        /// Its base.
+        /// The log position at which the term begins.
         base: i64,
     },
-    /// Replay the own recording to consensus module and services (§13.3). Done with [`super::Outcome::Done`]; `StepInputs::applied` then is `to`.
+    /// Replays the local recording to the consensus module and the services (spec 09 §13.3).
+    /// Completes with [`super::Outcome::Done`], when `StepInputs::applied` has reached `to`.
     Replay {
-        /// Whose completion.
+        /// The id under which the completion is returned.
         ticket: Ticket,
-        /// First byte.
+        /// The start position of the replay.
         from: i64,
-        /// End.
+        /// The end position of the replay.
         to: i64,
     },
-    /// Replicate from the leader's archive (§13.5). Done with [`super::Outcome::Joined`] when a recording exists that had none, and with
-    /// [`super::Outcome::Replicated`] when ended and stopped.
+    /// Replicates the log from the leader's archive (spec 09 §13.5). Reports
+    /// [`super::Outcome::Joined`] if this creates the local recording, and completes with
+    /// [`super::Outcome::Replicated`] when the replication has ended and the recording has stopped.
     Replicate {
-        /// Whose completion.
+        /// The id under which the completion is returned.
         ticket: Ticket,
-        /// Whose archive.
+        /// The leader's member id.
         leader: i32,
-        /// Its recording.
+        /// The id of the leader's log recording.
         recording_id: i64,
-        /// Stop position.
+        /// The position at which to stop.
         to: i64,
     },
-    /// End a replication that is running.
+    /// Stops the running replication.
     StopReplication,
-    /// Take the leader's newest snapshot, and its log around it, in the place of the own log; then begin anew from the files (§19.4 S). Done with
-    /// [`super::Outcome::Failed`] alone: this process's election does not live to see it done.
+    /// Replaces the local log with the leader's newest snapshot and the adjoining part of its log,
+    /// and then restarts the node from those files (spec 09 §19.4 S). The only completion is
+    /// [`super::Outcome::Failed`], because on success the restart discards this election.
     TakeSnapshot {
-        /// Whose completion.
+        /// The id under which the completion is returned.
         ticket: Ticket,
-        /// Whose archive.
+        /// The leader's member id.
         leader: i32,
-        /// What this member knows to be committed: the snapshot has to have it.
+        /// The position that this member knows to be committed. The snapshot must cover it.
         committed: i64,
     },
-    /// Subscribe to the leader's log, resolve the own endpoint. Done with [`super::Outcome::Done`].
+    /// Subscribes to the leader's log and resolves the local endpoint. Completes with
+    /// [`super::Outcome::Done`].
     SubscribeLog {
-        /// Whose completion.
+        /// The id under which the completion is returned.
         ticket: Ticket,
-        /// From where.
+        /// Whether to subscribe to the live log or to a catch-up replay.
         source: Source,
-        /// Of which publication.
+        /// The session id of the leader's log publication.
         log_session_id: i32,
     },
-    /// Wait for the image, record it, let services join (§13.4). Done with [`super::Outcome::Joined`], Failed if it joins elsewhere than at `position`.
+    /// Waits for the log image, starts recording it, and has the services join it (spec 09 §13.4).
+    /// Completes with [`super::Outcome::Joined`], or with `Failed` if the image does not join at
+    /// `position`.
     JoinLog {
-        /// Whose completion.
+        /// The id under which the completion is returned.
         ticket: Ticket,
-        /// Where the image has to join.
+        /// The join position that the image must have.
         position: i64,
-        /// The leader has just started.
+        /// Whether the leader has just started.
         is_startup: bool,
     },
-    /// Add the live destination to the catch-up subscription.
+    /// Adds the live log's destination to the catch-up subscription.
     AddLiveDestination,
-    /// Remove the catch-up destination.
+    /// Removes the catch-up destination from the subscription.
     RemoveCatchupDestination,
-    /// Leader: replay the log from `position` to the member that asked, at the endpoint that came with its CatchupPosition (§13.6).
+    /// On the leader, starts replaying the log from `position` to a member, at the endpoint given
+    /// in that member's `CatchupPosition` (spec 09 §13.6).
     StartCatchup {
-        /// For whom.
+        /// The id of the member that is catching up.
         member: i32,
-        /// First byte.
+        /// The start position of the replay.
         position: i64,
     },
-    /// Leader: end that replay.
+    /// On the leader, stops a member's catch-up replay.
     StopCatchup {
-        /// For whom.
+        /// The id of the member that was catching up.
         member: i32,
     },
-    /// Leader: commit counter := max. Follower: consume the log up to here; the commit counter follows what is consumed.
+    /// Advances the commit position. A leader raises its commit counter. A follower consumes the
+    /// log up to this position, and its commit counter tracks what it has consumed.
     Commit(Committed),
-    /// Election complete (§11.7); the node has a leader.
+    /// Completes the election (spec 09 §11.7): the node now has a leader.
     Complete {
-        /// The leader.
+        /// The leader's member id.
         leader: i32,
-        /// Its term.
+        /// The leader's term.
         leadership_term_id: i64,
-        /// The position of the election.
+        /// The log position at which the election completed.
         log_position: i64,
     },
-    /// Tell the operator; said once.
+    /// Notifies the operator. The same condition is reported only once.
     Report(Report),
-    /// Stop the node, touch no file.
+    /// Stops the node without modifying any file.
     Stop(Fatal),
 }
 
-/// What an operator has to know, and may have to mend.
+/// A condition that an operator should know about, and may have to fix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Report {
-    /// A member runs Java: rule M is off.
+    /// A member runs Java, so ballots use Aeron's rules instead of a simple majority (spec 09 §19.4
+    /// M).
     Java {
-        /// The member.
+        /// The id of the Java member.
         member: i32,
     },
-    /// Rules are those for a cluster with Java members, and no member runs Java.
+    /// The node is configured for a mixed cluster, but no member runs Java.
     AllOurs,
-    /// This node's ladder lacks the term after `term`.
+    /// This node's term history lacks the term after `term`.
     Hole {
-        /// The last term of the member that asked for it.
+        /// The last term of the member that needs the missing term.
         term: i64,
     },
-    /// A member's message was dropped: no cluster can have come to its term.
+    /// A member's message was dropped because its term is implausibly high.
     OutOfReach {
-        /// The term.
+        /// The term in the message.
         term: i64,
-        /// The highest one that this node knows.
+        /// The highest term that this node knows.
         known: i64,
     },
-    /// This node's files are gone, or it never had any: without this member it can neither elect nor tell which (§19.4 D 2).
+    /// This node has lost its state or never had any, so it cannot vote or become a candidate until
+    /// it has received every other member's position (spec 09 §19.4 D 2).
     Blank {
-        /// The first member that has not been heard.
+        /// The id of the first member whose position is missing.
         missing: i32,
     },
 }
 
-/// Effects of one step, in order. The list is kept between steps, so that a step allocates nothing.
+/// The effects of one step, in order. The list is reused, so that a step does not allocate.
 #[derive(Debug, Default)]
 pub struct Effects {
     list: Vec<Effect>,
 }
 
 impl Effects {
-    /// Room for what a step of a cluster of `members` can ask.
+    /// Creates an empty list with capacity for one step in a cluster of `members` members.
     #[must_use]
     pub fn with_room_for(members: usize) -> Self {
         Self {
@@ -335,12 +357,12 @@ impl Effects {
         }
     }
 
-    /// Takes the effects out, first to last.
+    /// Removes the effects and returns them in order.
     pub fn drain(&mut self) -> impl Iterator<Item = Effect> + '_ {
         self.list.drain(..)
     }
 
-    /// Whether nothing is asked.
+    /// Returns whether the list is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.list.is_empty()

@@ -9,10 +9,12 @@ use super::state::{Closed, Following, Leading, State};
 use super::turn::{StepContext, passed};
 use crate::rules::Rules;
 
-/// A commit position is stored at most this often, for rule X after a restart.
+/// The minimum interval between writes of the commit position, which guards against the truncation
+/// of committed data after a restart (09 §19.4 X).
 const STORE_INTERVAL_NS: i64 = 1_000_000_000;
 
-/// FOLLOWER_READY: the leader hears the position, the election is over. A report that is not sent is sent again in CLOSED.
+/// Runs `FOLLOWER_READY`: reports the position to the leader and completes the election. If the
+/// report cannot be sent, it is repeated in `CLOSED`.
 pub(crate) fn ready_tick(mut following: Following, turn: &mut StepContext<'_>) -> State {
     following.reported_ns = None;
     turn.report(&mut following, 0);
@@ -73,7 +75,7 @@ pub(crate) fn leader_tick(mut leading: Leading, turn: &mut StepContext<'_>) -> S
 }
 
 impl Following {
-    /// When its leader has been silent for too long, unless it is heard before.
+    /// Returns the time at which the leader times out, unless a message from it arrives first.
     pub(crate) fn silent_ns(&self, settings: &Settings) -> i64 {
         self.heard_ns
             .saturating_add(settings.leader_heartbeat_timeout_ns)
@@ -81,7 +83,8 @@ impl Following {
 }
 
 impl StepContext<'_> {
-    /// Whether enough members report to this leader to commit anything. That they are heard is not enough: who canvasses hears no leader.
+    /// Returns whether a quorum has recently sent `AppendPosition` to this leader. Other messages
+    /// do not count, because a member that is canvassing does not receive from any leader.
     fn is_acknowledged(&self) -> bool {
         let since_ns = self.now() - self.facts.settings.leader_heartbeat_timeout_ns;
         let reports = |member: usize| self.common.members[member].reported_ns > Some(since_ns);

@@ -4,39 +4,42 @@
 use crate::recorded::Recorded;
 use crate::rules::Rules;
 
-/// The settings of an election; the same for a node's life. Times in nanoseconds of the monotonic clock.
+/// The election's settings, which are fixed for the life of a node. Durations are in nanoseconds.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// This member's id; one of `members`.
+    /// This member's id, which must be in `members`.
     pub member_id: i32,
-    /// All members' ids, ascending.
+    /// The ids of all members, in ascending order.
     pub members: Vec<i32>,
-    /// The rules; alike on all members.
+    /// The consensus rules, which must be the same on all members.
     pub rules: Rules,
-    /// `aeron.cluster.appointed.leader.id`: only this member nominates.
+    /// The only member that may become a candidate (`aeron.cluster.appointed.leader.id`).
     pub appointed_leader: Option<i32>,
-    /// An operator's word for one start: this node is whole although its files look like a first start or a loss (spec 09 §19.4 D).
+    /// Whether to trust this node's state for one start, although its files look new or incomplete
+    /// (spec 09 §19.4 D).
     ///
-    /// Needed for a first start without all members. Never leave it set: a disk that is replaced later would pass as whole.
+    /// This is needed to start a new cluster without all of its members. Never leave it set: the
+    /// node would also be trusted after its disk had been replaced.
     pub bootstrap: bool,
-    /// leaderHeartbeatTimeout.
+    /// How long a leader may be silent before it is presumed lost (`leaderHeartbeatTimeout`).
     pub leader_heartbeat_timeout_ns: i64,
-    /// leaderHeartbeatInterval.
+    /// The interval between heartbeats (`leaderHeartbeatInterval`).
     pub leader_heartbeat_interval_ns: i64,
-    /// startupCanvassTimeout.
+    /// How long the first canvass waits for all members (`startupCanvassTimeout`).
     pub startup_canvass_timeout_ns: i64,
-    /// electionTimeout.
+    /// How long a ballot may last (`electionTimeout`).
     pub election_timeout_ns: i64,
-    /// electionStatusInterval.
+    /// The interval between canvass messages (`electionStatusInterval`).
     pub election_status_interval_ns: i64,
-    /// How near the end of a catch-up the live destination is added: min(term length / 4, 32 MiB), in bytes.
+    /// The distance in bytes from the end of a catch-up at which the live destination is added:
+    /// min(term length / 4, 32 MiB).
     pub live_join_window: i64,
-    /// Sent in NewLeadershipTerm.
+    /// The application version, which is sent in `NewLeadershipTerm`.
     pub app_version: i32,
 }
 
 impl Settings {
-    /// Aeron's defaults (spec 09 §0.1) for `member_id` of `members`.
+    /// Creates settings with Aeron's defaults (spec 09 §0.1) for member `member_id` of `members`.
     #[must_use]
     pub fn new(member_id: i32, mut members: Vec<i32>) -> Self {
         members.sort_unstable();
@@ -57,7 +60,8 @@ impl Settings {
         }
     }
 
-    /// How long an impaired node waits for silent members (spec 09 §19.4 D 1).
+    /// Returns how long a node that may have lost its state waits for silent members (spec 09 §19.4
+    /// D 1).
     #[must_use]
     pub const fn silence_ns(&self) -> i64 {
         self.election_timeout_ns + 2 * self.leader_heartbeat_timeout_ns
@@ -67,29 +71,29 @@ impl Settings {
 /// The state of the follower's log image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Image {
-    /// Position received.
+    /// The position received so far.
     pub position: i64,
-    /// The image has been closed.
+    /// Whether the image has been closed.
     pub closed: bool,
-    /// It ended at the leader's end of stream.
+    /// Whether the image ended at the leader's end of stream.
     pub end_of_stream: bool,
 }
 
-/// Read once per turn by the executor.
+/// The read-only inputs of an election step, which the executor samples once per duty cycle.
 #[derive(Clone, Copy, Debug)]
 pub struct StepInputs<'a> {
-    /// The settings.
+    /// The election's settings.
     pub settings: &'a Settings,
-    /// Monotonic time.
+    /// The time on the monotonic clock.
     pub now_ns: i64,
-    /// Cluster time, sent in NewLeadershipTerm.
+    /// The cluster time, which is sent in `NewLeadershipTerm`.
     pub timestamp: i64,
     /// Random bits, fresh for every step.
     pub random: u64,
-    /// The log recording: its counter, or its stop position while nothing records.
+    /// The position of the log recording: its counter, or its stop position if it is not active.
     pub recorded: Recorded,
-    /// Up to where the consensus module has consumed the log.
+    /// The position up to which the consensus module has consumed the log.
     pub applied: i64,
-    /// The log image of a follower, while subscribed and joined.
+    /// A follower's log image, once the follower has subscribed and joined.
     pub image: Option<Image>,
 }

@@ -16,38 +16,39 @@ use crate::evidence::Rank;
 use crate::rules::Rules;
 use crate::term_history::{Change, TermEvent};
 
-/// What a NewLeadershipTerm asks of a node whose log ends at its rank.
+/// The action that a `NewLeadershipTerm` requires, given the member's last term and log position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Decision {
-    /// It was built for another last term: canvass, so that the leader learns the right one.
+    /// The message was built for a different last term. The member canvasses, so that the leader
+    /// learns the right one.
     OtherLogTerm,
-    /// The leader's next term starts below this log's end.
+    /// Truncate the local log, because the leader's next term starts before its end.
     Truncate(Truncation),
-    /// Copy to the end of the current term.
+    /// Copy the rest of the local log's last term from the leader.
     CopyRest {
-        /// Its end.
+        /// The end position of the term.
         stop: i64,
     },
-    /// Copy the next term.
+    /// Copy the next term from the leader.
     CopyNext {
-        /// The term.
+        /// The term to copy.
         term: i64,
-        /// Its base, which is this log's end.
+        /// The term's base position, which is the end of the local log.
         base: i64,
-        /// Its end.
+        /// The term's end position.
         stop: i64,
     },
-    /// The leader has not the log that this one lacks any more.
+    /// Install a snapshot, because the leader no longer has the log data that this member lacks.
     TakeSnapshot,
-    /// The leader's term starts at this log's end, or this log is already in it.
+    /// Adopt the leader's term, which starts at the end of the local log or is already its last.
     Adopt,
-    /// The next term is still open at the leader: wait for a later message.
+    /// Wait for a later message, because the next term has no end position on the leader yet.
     Stay,
     /// The message contradicts itself.
     Invalid,
 }
 
-/// The table of §11.5, in its order.
+/// Evaluates the decision table of spec 09 §11.5, row by row.
 pub(crate) fn decide(own: Rank, message: &NewLeadershipTerm, rules: Rules) -> Decision {
     let next_base = message.next_term_base_log_position;
     if rules.ours() && message.offers_snapshot() {
@@ -150,7 +151,8 @@ const fn is_below_promise(turn: &StepContext<'_>, term: i64) -> bool {
     turn.rules().ours() && term < turn.common.promise
 }
 
-/// P 1: dropped, but P 5 counts how long nothing better is heard.
+/// Drops a message from a leader whose term is below this member's promised term (09 §19.4 P 1). In
+/// `CANVASS`, notes since when only such leaders have been seen (P 5).
 fn drop_deposed(state: State, turn: &StepContext<'_>) -> State {
     let State::Canvass(canvass) = state else {
         return state;
@@ -166,7 +168,7 @@ fn leave_term(turn: &mut StepContext<'_>, term: i64) -> State {
     turn.enter_init(Code::Closed, Reason::NewLeader)
 }
 
-/// The known leader's commit position, and a sign of life.
+/// Records a commit position from the current leader, which also counts as a heartbeat.
 fn told(
     mut state: State,
     turn: &mut StepContext<'_>,
@@ -180,7 +182,7 @@ fn told(
     let Some(following) = state.following_mut() else {
         return state;
     };
-    // Aeron compares no terms here, for the sake of older leaders.
+    // Aeron does not compare terms here, for compatibility with older leaders.
     if following.leader != leader || (rules.ours() && following.term != term) {
         return state;
     }
@@ -294,7 +296,8 @@ fn consider(
     }
 }
 
-/// Whether the leader's log has bytes of a seed's term: they would be applied on top of the state that has come of them (S 5).
+/// Returns whether the leader's log has data of the seed snapshot's term. That data would be
+/// applied on top of a state that already includes it (09 §19.4 S 5).
 const fn has_log_before(message: &NewLeadershipTerm, seed_term: i64) -> bool {
     message.log_leadership_term_id == seed_term
         && (message.leadership_term_id == seed_term || message.next_term_base_log_position > 0)
@@ -324,7 +327,7 @@ fn copy_term(
     )
 }
 
-/// The leader becomes this node's; its term this node's promise.
+/// Accepts the sender as this node's leader, and raises the node's own term to the leader's.
 fn adopt(turn: &mut StepContext<'_>, leader: usize, message: &NewLeadershipTerm) -> Following {
     let term = message.leadership_term_id;
     turn.common.leadership_term_id = term;
@@ -349,7 +352,8 @@ fn adopt(turn: &mut StepContext<'_>, leader: usize, message: &NewLeadershipTerm)
     }
 }
 
-/// Java writes a term's entry when it consumes its event; ours finds it there (§13.6, §19.4 F).
+/// Handles a consumed `NewLeadershipTermEvent`. Aeron writes the `TERM` entry at this point.
+/// Taranis has written it earlier, and stops if it does not match (09 §13.6, §19.4 F).
 pub(crate) fn term_event(state: State, turn: &mut StepContext<'_>, event: TermEvent) -> State {
     turn.common.consumed_term = event.term;
     match turn.rules() {
@@ -406,7 +410,8 @@ mod tests {
         }
     }
 
-    /// The table said in another way: each outcome has its own condition, and exactly one holds for every input.
+    /// Restates the decision table with an independent condition for each outcome, and checks that
+    /// exactly one condition holds for every input.
     #[test]
     fn exactly_one_row_of_the_table_holds_for_every_input_09_11_5() {
         for rules in [Rules::Aeron, Rules::Mixed, Rules::Strict] {

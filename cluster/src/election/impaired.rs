@@ -13,24 +13,26 @@ use super::turn::StepContext;
 use crate::evidence::Rank;
 use crate::rules::PROTOCOL_TARANIS;
 
-/// Why a node may not be trusted with its own memory, and how far it is on its way back.
+/// The recovery progress of a node that may have lost votes or log data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Impaired {
     start_ns: i64,
-    /// TERM entries lie above the recorded bytes, or those that are to stay: they go, after the flag.
+    /// Whether some `TERM` entries lie beyond the log data that exists or will be kept. They are
+    /// invalidated after the impaired flag has been written.
     pub(crate) term_history_above_log: bool,
-    /// Bytes of the log from here on may not be what they were.
+    /// The position from which the log may be damaged.
     doubtful_from: Option<i64>,
-    /// The leader and term for which silent members were given up.
+    /// The leader and term that this node may follow without waiting further for silent members.
     given_up: Option<(usize, i64)>,
-    /// A term, and the first commit position that its leader has told: under load the last one is always ahead of a disk that is slower than others.
+    /// The term and position that this node must reach to recover: the first commit position from
+    /// that term's leader. Under load, a slow disk would never reach the latest one.
     goal: Option<(i64, i64)>,
     snapshot_install: Option<Ticket>,
     is_reported: bool,
 }
 
 impl Impaired {
-    /// What the files say; none for a whole node.
+    /// Checks the recovered files for signs of lost state. Returns `None` if the node is intact.
     pub(crate) fn diagnose(
         settings: &Settings,
         recovered: &Recovered,
@@ -68,7 +70,8 @@ impl Impaired {
 }
 
 impl StepContext<'_> {
-    /// D 1: may this node follow that leader yet?
+    /// Returns whether this node may follow `leader` yet. A node that has lost state first waits to
+    /// learn the other members' terms (09 §19.4 D 1).
     pub(crate) fn may_follow(&self, leader: usize, term: i64) -> bool {
         let Some(impaired) = self.common.impaired else {
             return true;
@@ -78,7 +81,9 @@ impl StepContext<'_> {
             || impaired.given_up == Some((leader, term))
     }
 
-    /// D 1: a node that hears a leader sends it nothing until all have told or the silent ones are given up.
+    /// Returns whether this node may send a canvass to `member`. A node that has lost state sends a
+    /// leader nothing until all members have reported a term, or its wait for the silent ones has
+    /// timed out (09 §19.4 D 1).
     pub(crate) fn may_canvass(&mut self, member: usize) -> bool {
         let Some(impaired) = self.common.impaired else {
             return true;
@@ -86,7 +91,7 @@ impl StepContext<'_> {
         let Some(term) = self.common.members[member].leads else {
             return true;
         };
-        // A leader below the promise is deposed by a canvass, not kept active.
+        // A canvass deposes a leader whose term is below the promised one, so it is safe to send.
         if term < self.common.promise
             || self.all_have_told()
             || impaired.given_up == Some((member, term))
@@ -107,7 +112,9 @@ impl StepContext<'_> {
         waited
     }
 
-    /// D 2: may this node elect, itself or another? It has heard all since it entered CANVASS, and `rank` is the best of all.
+    /// Returns whether this node may vote for `candidate`, which may be itself. A node that has
+    /// lost state may do so only if all other members have reported since it entered `CANVASS`, and
+    /// no log is better than `rank` (09 §19.4 D 2).
     pub(crate) fn may_elect(&self, candidate: usize, rank: Rank) -> bool {
         if self.common.impaired.is_none() {
             return true;
@@ -119,8 +126,9 @@ impl StepContext<'_> {
         is_best && self.rank() <= rank
     }
 
-    /// What of the own log is to be copied again from this leader, which has all of it: a disk may have torn a message, and nothing tells. Not
-    /// what is before the services' position: they get nothing twice.
+    /// Returns the truncation that drops the possibly damaged end of the log, if this leader can
+    /// supply all of it again. A torn write cannot be detected. Data that the services have already
+    /// applied is kept, so that they receive nothing twice.
     pub(crate) fn cut_doubtful(&mut self, message: &NewLeadershipTerm) -> Option<Truncation> {
         let (own, applied) = (self.rank(), self.facts.applied);
         let impaired = self.common.impaired.as_mut()?;
@@ -132,13 +140,14 @@ impl StepContext<'_> {
         if to >= own.position {
             return None;
         }
-        // Clamped, they would say that their terms begin here.
+        // Invalidate the later `TERM` entries. If clamped, they would claim to begin at the cut.
         impaired.term_history_above_log = true;
         let term = own.term;
         Some(Truncation { to, term })
     }
 
-    /// Tells the operator whom a blank node waits for, once the start-up canvass should have been over.
+    /// Reports which member a node without state is waiting for, once the startup canvass timeout
+    /// has passed.
     pub(crate) fn report_blank(&mut self) {
         let Some(impaired) = &self.common.impaired else {
             return;
@@ -164,8 +173,9 @@ impl StepContext<'_> {
         });
     }
 
-    /// D 4: the term is on disk, and its bytes as far as its leader has once told them committed: whole again. `told` is above the term's base, so it is no commit
-    /// position of before the gate.
+    /// Starts clearing the impaired flag once `term` is on disk and the log has reached a commit
+    /// position from that term's leader (09 §19.4 D 4). The position, `told`, counts only if it is
+    /// above the term's base, which shows that a quorum had adopted the term.
     pub(crate) fn heal(&mut self, term: i64, told: i64) {
         let Some(impaired) = self.common.impaired else {
             return;
@@ -197,8 +207,11 @@ impl StepContext<'_> {
         });
     }
 
-    /// D 1, the other side: in a cluster at rest only the leader speaks, and a blank member waits for all. So a follower tells one that canvasses what it has
-    /// promised, as the refusal that it would send to a candidate: no member in an election takes it for more.
+    /// Replies to a canvass with this follower's promised term (09 §19.4 D 1).
+    ///
+    /// In a stable cluster followers send each other nothing, but a member that has lost its state
+    /// waits to learn every member's term. The reply is a refused vote, which has no other effect
+    /// on a member in an election.
     pub(crate) fn tell_promise(&mut self, member: usize, leader: usize) {
         let is_ours = self.common.members[member].protocol_version == PROTOCOL_TARANIS;
         if !self.rules().ours() || !is_ours || member == leader {
@@ -222,7 +235,8 @@ impl StepContext<'_> {
             .all(|member| self.common.members[member].told)
     }
 
-    /// The member has told a term or promise; an impaired node takes the highest as its own.
+    /// Records that `member` has reported `term`. A node that has lost state raises its own
+    /// promised term to the highest one reported.
     pub(crate) fn note_term(&mut self, member: usize, term: i64) {
         self.note_told(member);
         if self.common.impaired.is_some() {
@@ -240,7 +254,8 @@ impl StepContext<'_> {
     }
 }
 
-/// The cleared flag is on disk: the node is whole. A write that failed is tried again.
+/// Handles the completion of the write that clears the impaired flag. On success the node has
+/// recovered. A failed write is retried.
 pub(crate) fn written(turn: &mut StepContext<'_>, ticket: Ticket, outcome: &Outcome) {
     let Some(impaired) = turn
         .common

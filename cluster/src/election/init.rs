@@ -15,7 +15,7 @@ use crate::rules::Rules;
 use crate::term_history::Change;
 
 pub(crate) fn tick(mut init: Init, turn: &mut StepContext<'_>) -> State {
-    // Writes of the last attempt have to be over: what they leave is part of this node's rank.
+    // Wait for the previous attempt's writes, which may change this node's last term.
     let is_writing = init.stage != Stage::Prepare && !turn.common.writes.is_empty();
     let is_too_early = init.has_failed && !turn.may_try();
     if init.waiting.is_some() || is_writing || is_too_early {
@@ -47,7 +47,7 @@ const fn following(stage: Stage) -> Option<Stage> {
     }
 }
 
-/// Asks for what the stage needs; none if it needs nothing.
+/// Requests the current stage's effect and returns its ticket, or `None` if there is nothing to do.
 fn begin(init: &Init, turn: &mut StepContext<'_>) -> Option<Ticket> {
     let ours = turn.rules().ours();
     match init.stage {
@@ -109,7 +109,7 @@ fn begin(init: &Init, turn: &mut StepContext<'_>) -> Option<Ticket> {
     }
 }
 
-/// Writes our node-state entry if the disk holds another; Aeron's rules have none.
+/// Writes the node-state entry if it differs from the one on disk. Aeron's rules use no such entry.
 fn write_entry(turn: &mut StepContext<'_>) -> Option<Ticket> {
     if !turn.rules().ours() || turn.common.entry_on_disk == Some(turn.common.entry) {
         return None;
@@ -122,7 +122,8 @@ fn write_entry(turn: &mut StepContext<'_>) -> Option<Ticket> {
     Some(ticket)
 }
 
-/// The terms this election starts from; one member elects itself.
+/// Sets the terms from which this election starts. In a single-member cluster, also starts writing
+/// the next candidate term, with which the member elects itself.
 fn propose(turn: &mut StepContext<'_>) -> Option<Ticket> {
     let ours = turn.rules().ours();
     let common = &mut *turn.common;
@@ -150,7 +151,7 @@ pub(crate) fn done(
     }
     init.waiting = None;
     match outcome {
-        // Nothing may be skipped here: it is tried again, but not in every turn.
+        // No stage may be skipped, so retry this one after a backoff.
         Outcome::Failed => {
             init.has_failed = true;
             turn.common.backoff.failed(turn.now());
@@ -191,12 +192,13 @@ fn elect_self(turn: &mut StepContext<'_>) -> State {
     )
 }
 
-/// Where INIT starts for a truncation: the attempt is closed first.
+/// Returns the `INIT` state for a truncation, which begins by cleaning up the current attempt.
 pub(crate) const fn truncating(cut: super::Truncation) -> State {
     State::Init(Init::new(Stage::Prepare, Some(cut)))
 }
 
-/// Under Aeron's rules nothing guards what is known to be committed (A4).
+/// Returns the fatal error if truncating to `to` would drop committed data. Aeron's rules have no
+/// such check (09 §19.3 A4).
 pub(crate) fn refuses_truncation(turn: &StepContext<'_>, to: i64) -> Option<super::Fatal> {
     let committed = match turn.rules() {
         Rules::Aeron => return None,

@@ -10,8 +10,12 @@ use super::turn::StepContext;
 use crate::rules::{PROTOCOL_JAVA, PROTOCOL_TARANIS, Rules};
 
 impl StepContext<'_> {
-    /// An elected leader without a quorum leads for ever, and refuses whoever has a worse log, which vetoes all candidates. No promise moves it, but the word of a
-    /// later term does: a canvass before its first byte, a commit position after that. Neither says more than that the term has been promised: of no byte.
+    /// Makes Java leaders of outdated terms step down (09 §19.4 P 5).
+    ///
+    /// A Java leader that is elected but has no quorum leads forever, and vetoes every candidate
+    /// with a worse log. It ignores promised terms, but reacts to a later term in a
+    /// `CanvassPosition` (before its first append) or a `CommitPosition` (after it). Both are sent
+    /// with position 0, so they make no claim about log data.
     pub(crate) fn depose_java(&mut self) {
         let promise = self.common.promise;
         let canvass = CanvassPosition {
@@ -35,8 +39,9 @@ impl StepContext<'_> {
         }
     }
 
-    /// A8: a Java member does not keep to its vote. If somebody has led a lower term during this ballot, it may have followed, and have helped to commit what
-    /// the candidate lacks.
+    /// Returns whether a Java voter may have abandoned its vote in `term` (09 §19.3 A8). If a
+    /// leader of a lower term was active during this ballot, the voter may have followed it and
+    /// helped to commit data that the candidate lacks.
     pub(crate) fn may_have_lost_voters(&self, term: i64) -> bool {
         let common = &*self.common;
         let has_led = |at: usize| {
@@ -50,16 +55,19 @@ impl StepContext<'_> {
         self.rules().ours() && common.others().any(has_led) && common.others().any(is_java_voter)
     }
 
-    /// A3: a Java member that catches up ranks by its old term until it has consumed the first frame of this one. It counts for that frame, which it needs
-    /// committed, and no further.
+    /// Caps the position reported by a Java member that is catching up (09 §19.3 A3). Such a member
+    /// stays in its old term until it has consumed the first event of the new one. It needs that
+    /// event committed, so it counts towards the quorum up to the event's end and no further.
     pub(crate) fn counted_in_old_term(&self, position: i64) -> i64 {
         let end = self.common.term_event_end.filter(|_| self.rules().ours());
         end.map_or(position, |end| position.min(end))
     }
 
-    /// A follower that waits for its leader's first commit position (FOLLOWER_REPLAY) reports to it for ever. It has reported to this member, which leads its term
-    /// no more: told any position, it looks for the next leader. The first byte is all that it may take for committed then, and that has to be true. In other states it gives up by
-    /// itself, and would wait longer for this.
+    /// Releases a Java follower that keeps reporting to this member, which no longer leads.
+    ///
+    /// In `FOLLOWER_REPLAY`, Java waits forever for a first commit position, and looks for a new
+    /// leader once it gets any. The position sent is 1, so the first byte must really be committed.
+    /// In other states the follower times out by itself, which this message would only delay.
     pub(crate) fn release_java(&mut self, member: usize, term: i64) {
         if !self.may_run_java(member) || self.common.floor() == 0 {
             return;
@@ -79,13 +87,16 @@ impl StepContext<'_> {
         self.send_to(member, Message::CommitPosition(message));
     }
 
-    /// Who leads says no version.
+    /// Returns whether `member` may run Java. Its version can be unknown, because a leader's
+    /// messages carry none.
     fn may_run_java(&self, member: usize) -> bool {
         self.rules() == Rules::Mixed
             && self.common.members[member].protocol_version != PROTOCOL_TARANIS
     }
 
-    /// A Java member turns rule M off (§19.4 M) for as long as it is one, and is said to whoever set rules for a cluster without; or the other way round.
+    /// Records a member's protocol version. While any member runs Java, ballots use Aeron's rules
+    /// (09 §19.4 M). Notifies the operator of a Java member under strict rules, or of the absence
+    /// of any under mixed rules.
     pub(crate) fn note_protocol(&mut self, member: usize, protocol_version: i32) {
         let common = &mut *self.common;
         common.members[member].protocol_version = protocol_version;

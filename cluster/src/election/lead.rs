@@ -49,7 +49,8 @@ pub(crate) fn replication_tick(
                 turn.commit(&count);
                 return to_replay(state.leading, turn, Reason::GateOpen);
             }
-            // The own TERM entry comes last: a leader that fails alone leaves no rank behind.
+            // The leader writes its own `TERM` entry last, so that a leader that fails without
+            // followers does not outrank the others in the next election.
             let is_on_disk = turn.common.term_history.proof(state.leading.term).is_some();
             if !is_on_disk && state.writing.is_none() && count.adopted + 1 >= turn.needed() {
                 state.writing = Some(turn.open_term(Change::Term {
@@ -96,7 +97,7 @@ fn published(leading: &mut Leading, ticket: Ticket, outcome: &Outcome) -> bool {
     true
 }
 
-/// The log publication could not be created: there is nothing to lead with.
+/// Returns to `INIT` if `ticket` belongs to the failed creation of the log publication.
 fn failed_opening(state: State, turn: &mut StepContext<'_>, ticket: Ticket) -> State {
     let is_opening = state
         .leading()
@@ -268,7 +269,8 @@ pub(crate) fn ready_done(
 }
 
 impl StepContext<'_> {
-    /// After the gate of LEADER_LOG_REPLICATION: step down if one must, else count, commit and tell.
+    /// Does the periodic work of the states after `LEADER_LOG_REPLICATION`: counts the quorum,
+    /// announces the term and commits. Returns a reason instead if the leader must step down.
     fn watch(&mut self, leading: &mut Leading) -> Option<Reason> {
         if let Some(reason) = self.must_step_down(leading) {
             return Some(reason);
@@ -284,7 +286,8 @@ impl StepContext<'_> {
         None
     }
 
-    /// G 5: a leader that its members have left.
+    /// Returns the reason why this leader must step down, if any: it has lost contact with its
+    /// quorum (09 §19.4 G 5), or has promised a later term.
     pub(crate) fn must_step_down(&self, leading: &Leading) -> Option<Reason> {
         if !self.rules().ours() {
             return None;
@@ -302,7 +305,8 @@ impl StepContext<'_> {
         (leading.term < self.common.promise).then_some(Reason::Deposed)
     }
 
-    /// P 4 for a greater term in a message of a leader or follower: at once.
+    /// Steps down at once, because a leader's or follower's message has a greater term (09 §19.4 P
+    /// 4).
     pub(crate) fn depose(&mut self, code: Code, term: i64) -> State {
         self.common.raise_promise(term);
         self.enter_init(code, Reason::Deposed)
@@ -320,8 +324,9 @@ impl StepContext<'_> {
         });
     }
 
-    /// How far a member has to come before the live log alone can bring it on. Under a load that never pauses it is never where this log ends; once it is near,
-    /// it takes part in the live log, which has all that was added since.
+    /// Returns the position at which a member's catch-up replay may end. Under constant load the
+    /// member never reaches the end of the log, so the target is fixed once the member is near.
+    /// From then on it also receives the live log, which carries everything appended later.
     fn catchup_end(&mut self, member: usize, position: i64) -> i64 {
         let append = self.append().position();
         let is_near = position >= append - self.facts.settings.live_join_window;
@@ -332,7 +337,7 @@ impl StepContext<'_> {
         *end.get_or_insert(append)
     }
 
-    /// The replay to a member is over, or the member starts anew.
+    /// Stops a member's catch-up replay, because the member has caught up or is canvassing again.
     fn end_catchup(&mut self, member: usize) {
         self.common.members[member].catchup_end = None;
         if self.common.members[member].catchup == Catchup::Replaying {
@@ -404,7 +409,7 @@ fn greater_promise(
     let count: Quorum = turn.count(leading);
     let member_is_active = usize::from(turn.common.evidence[member].is_some());
     let has_others = leading.gate_open && count.active - member_is_active >= turn.needed();
-    // Raised only when it steps down, or its own term would fall below it at once.
+    // Raise the promised term only when stepping down. Raising it now would depose this leader.
     let since = turn.common.members[member]
         .fenced_since_ns
         .unwrap_or_else(|| turn.now());

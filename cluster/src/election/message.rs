@@ -8,89 +8,95 @@ use crate::recorded::Recorded;
 use crate::rules::FromMemory;
 use crate::term_history::TermOnDisk;
 
-/// 50: where a member's log ends; its promise travels in `leadership_term_id` (spec 09 §19.4 P 3).
+/// A member's announcement of where its log ends (template 50). `leadership_term_id` carries the
+/// member's promise: the lowest term that it will still take part in (spec 09 §19.4 P 3).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CanvassPosition {
-    /// Last TERM entry of the member.
+    /// The last term in the member's recording log.
     pub log_leadership_term_id: i64,
-    /// Bytes recorded by the member.
+    /// The member's recorded log position.
     pub log_position: i64,
-    /// The member's promise; of a Java member the election's term.
+    /// The member's promised term. A Java member sends its election's current term.
     pub leadership_term_id: i64,
-    /// The sender.
+    /// The sender's member id.
     pub follower_member_id: i32,
-    /// Which rules the sender keeps.
+    /// The sender's protocol version, which distinguishes Taranis from Java.
     pub protocol_version: i32,
 }
 
-/// 51: a candidate asks for a vote.
+/// A candidate's request for a vote (template 51).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RequestVote {
-    /// Last TERM entry of the candidate.
+    /// The last term in the candidate's recording log.
     pub log_leadership_term_id: i64,
-    /// Bytes recorded by the candidate.
+    /// The candidate's recorded log position.
     pub log_position: i64,
-    /// The term it stands in.
+    /// The term of the candidacy.
     pub candidate_term_id: i64,
-    /// The sender.
+    /// The sender's member id.
     pub candidate_member_id: i32,
-    /// Which rules the sender keeps.
+    /// The sender's protocol version, which distinguishes Taranis from Java.
     pub protocol_version: i32,
 }
 
-/// 52: the answer.
+/// The response to a vote request (template 52).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Vote {
-    /// The term voted in.
+    /// The term that the vote applies to.
     pub candidate_term_id: i64,
-    /// Last TERM entry of the voter.
+    /// The last term in the voter's recording log.
     pub log_leadership_term_id: i64,
-    /// Bytes recorded by the voter.
+    /// The voter's recorded log position.
     pub log_position: i64,
-    /// The candidate.
+    /// The candidate's member id.
     pub candidate_member_id: i32,
-    /// The voter.
+    /// The voter's member id.
     pub follower_member_id: i32,
-    /// Granted or refused.
+    /// Whether the vote is granted.
     pub vote: bool,
 }
 
-/// 53: a leader's term and what a member needs to climb to it (spec 09 §11.6).
+/// A leader's announcement of its term, with the next step that the receiver needs to catch up
+/// (template 53, spec 09 §11.6).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NewLeadershipTerm {
-    /// Last TERM entry of the member answered, of the leader when sent to all.
+    /// The receiver's last term in a reply, or the leader's last term in a periodic announcement.
     pub log_leadership_term_id: i64,
-    /// The term after it on the leader's ladder, -1 if none.
+    /// The term after `log_leadership_term_id` in the leader's term history, or -1 if none.
     pub next_leadership_term_id: i64,
-    /// Base of that term, -1 if none.
+    /// The base position of the next term, or -1 if none.
     pub next_term_base_log_position: i64,
-    /// End of that term, -1 if open.
+    /// The end position of the next term, or -1 if it has not ended.
     pub next_log_position: i64,
     /// The leader's term.
     pub leadership_term_id: i64,
-    /// Its base.
+    /// The log position at which the leader's term begins.
     pub term_base_log_position: i64,
     /// The leader's append or publication position.
     pub log_position: i64,
-    /// The leader's log recording.
+    /// The id of the leader's log recording.
     pub leader_recording_id: i64,
-    /// Cluster time.
+    /// The leader's cluster time.
     pub timestamp: i64,
-    /// The sender.
+    /// The sender's member id.
     pub leader_member_id: i32,
-    /// Session of the term's log publication.
+    /// The session id of the term's log publication.
     pub log_session_id: i32,
-    /// Application version.
+    /// The leader's application version.
     pub app_version: i32,
-    /// The leader came from a node start.
+    /// Whether the leader was elected directly after its node started.
     pub is_startup: bool,
-    /// Commit position, -1 if unknown.
+    /// The commit position, or -1 if unknown.
     pub commit_position: i64,
 }
 
 impl NewLeadershipTerm {
-    /// Whether the leader's log begins above what the receiver would need of it, which is to take a snapshot instead (spec 09 §19.4 S). No other message has
-    /// neither a last term nor a next one; to a member that does not know it, it is built for another last term, or contradicts itself.
+    /// Returns whether the receiver should install a snapshot, because the leader's log begins
+    /// after the data that the receiver needs (spec 09 §19.4 S).
+    ///
+    /// An offer has neither a last term nor a next term, which is true of no other message. A
+    /// member that does not support offers treats one as built for another last term, or as
+    /// invalid.
     #[must_use]
     pub const fn offers_snapshot(&self) -> bool {
         self.log_leadership_term_id == -1
@@ -99,54 +105,55 @@ impl NewLeadershipTerm {
     }
 }
 
-/// 54: a follower's recorded position.
+/// A follower's report of its recorded position (template 54).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AppendPosition {
-    /// The term said.
+    /// The term that the report applies to.
     pub leadership_term_id: i64,
-    /// Bytes recorded.
+    /// The follower's recorded log position.
     pub log_position: i64,
-    /// The sender.
+    /// The sender's member id.
     pub follower_member_id: i32,
     /// [`APPEND_POSITION_FLAG_CATCHUP`] or 0.
     pub flags: u8,
 }
 
-/// The follower reads a catch-up replay.
+/// The `AppendPosition` flag which shows that the follower is consuming a catch-up replay.
 pub const APPEND_POSITION_FLAG_CATCHUP: u8 = 1;
 
-/// 55: a leader's commit position.
+/// A leader's announcement of its commit position (template 55).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CommitPosition {
     /// The leader's term.
     pub leadership_term_id: i64,
     /// The commit position.
     pub log_position: i64,
-    /// The sender.
+    /// The sender's member id.
     pub leader_member_id: i32,
 }
 
-/// 56: a follower asks for a catch-up replay. Its endpoint travels beside it: the executor adds it when sending and keeps it when receiving.
+/// A follower's request for a catch-up replay (template 56). The executor handles the catch-up
+/// endpoint: it adds the endpoint when sending and stores it when receiving.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CatchupPosition {
     /// The leader's term.
     pub leadership_term_id: i64,
     /// Where the replay has to start.
     pub log_position: i64,
-    /// The sender.
+    /// The sender's member id.
     pub follower_member_id: i32,
 }
 
-/// 57: the catch-up replay has served.
+/// A leader's notice that a catch-up replay has ended (template 57).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StopCatchup {
-    /// Copied from the AppendPosition that triggered it.
+    /// The term of the `AppendPosition` that triggered this message.
     pub leadership_term_id: i64,
-    /// The receiver.
+    /// The receiver's member id.
     pub follower_member_id: i32,
 }
 
-/// A message that may leave: it was built from the proofs it needs.
+/// A message that may be sent, because it was built from proof that what it reports is on disk.
 ///
 /// ```
 /// # use taranis_cluster::{election::{AppendPosition, Message, Proven, Vote}, recorded::Recorded, term_history::TermOnDisk};
@@ -155,7 +162,8 @@ pub struct StopCatchup {
 /// }
 /// fn answer(vote: Proven<Vote>) -> Message { Message::Vote(vote) }
 /// ```
-/// A term and a position that were only received are numbers, and numbers are no proofs; nor is a vote that only has its fields:
+/// Plain numbers are not accepted as proof of a term or position, nor is a plain `Vote`:
+///
 /// ```compile_fail
 /// # use taranis_cluster::{election::{AppendPosition, Message, Proven, Vote}, recorded::Recorded, term_history::TermOnDisk};
 /// fn report(term: i64, recorded: Recorded) -> Message {
@@ -180,7 +188,7 @@ pub struct StopCatchup {
 pub struct Proven<T>(T);
 
 impl<T> Proven<T> {
-    /// What to encode.
+    /// Returns the message to encode.
     #[must_use]
     pub const fn message(&self) -> &T {
         &self.0
@@ -188,7 +196,8 @@ impl<T> Proven<T> {
 }
 
 impl Proven<AppendPosition> {
-    /// A report in a term that is on disk, of bytes that are recorded (spec 09 §19.4 F).
+    /// Creates a position report from a term that is on disk and a position that is recorded (spec
+    /// 09 §19.4 F).
     #[must_use]
     pub const fn append_position(
         term: TermOnDisk,
@@ -204,7 +213,7 @@ impl Proven<AppendPosition> {
         })
     }
 
-    /// Aeron's report, in a term that may be in memory only.
+    /// Creates a position report under Aeron's rules, where the term need not be on disk.
     #[must_use]
     pub const fn from_memory(
         _licence: FromMemory,
@@ -223,7 +232,8 @@ impl Proven<AppendPosition> {
 }
 
 impl Proven<Vote> {
-    /// A vote that binds nobody needs no proof: the refusal of a term not above the own one.
+    /// Creates a refusal, for a term that is not above the voter's own. It needs no proof, because
+    /// a refusal commits the voter to nothing.
     #[must_use]
     pub const fn refusal(mut vote: Vote) -> Self {
         vote.vote = false;
@@ -231,17 +241,17 @@ impl Proven<Vote> {
     }
 }
 
-/// A message that waits for its candidate term to be on disk.
+/// A message that cannot be sent until its candidate term is on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UnsentMessage {
-    /// The candidate's own.
+    /// A candidate's vote request.
     RequestVote(RequestVote),
-    /// The voter's.
+    /// A voter's response.
     Vote(Vote),
 }
 
 impl UnsentMessage {
-    /// The term that has to be on disk.
+    /// Returns the term that must be on disk before the message is sent.
     #[must_use]
     pub const fn candidate_term(&self) -> i64 {
         match self {
@@ -250,7 +260,7 @@ impl UnsentMessage {
         }
     }
 
-    /// The message, if the proof covers its term.
+    /// Returns the sendable message, or `None` if the term on disk is lower than the message's.
     #[must_use]
     pub const fn seal(self, proof: TermProposed) -> Option<Message> {
         if proof.candidate_term() < self.candidate_term() {
@@ -263,29 +273,30 @@ impl UnsentMessage {
     }
 }
 
-/// A message on its way out.
+/// An outgoing election message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Message {
-    /// 50.
+    /// The `CanvassPosition` message (template 50).
     CanvassPosition(CanvassPosition),
-    /// 51.
+    /// The `RequestVote` message (template 51).
     RequestVote(Proven<RequestVote>),
-    /// 52.
+    /// The `Vote` message (template 52).
     Vote(Proven<Vote>),
-    /// 53.
+    /// The `NewLeadershipTerm` message (template 53).
     NewLeadershipTerm(NewLeadershipTerm),
-    /// 54.
+    /// The `AppendPosition` message (template 54).
     AppendPosition(Proven<AppendPosition>),
-    /// 55.
+    /// The `CommitPosition` message (template 55).
     CommitPosition(CommitPosition),
-    /// 56.
+    /// The `CatchupPosition` message (template 56).
     CatchupPosition(CatchupPosition),
-    /// 57.
+    /// The `StopCatchup` message (template 57).
     StopCatchup(StopCatchup),
 }
 
 impl Message {
-    /// Whether a refused send is tried again until the election changes state (spec 09 §5.5). The others are sent again by interval, or never.
+    /// Returns whether a failed send is retried until the election changes state (spec 09 §5.5).
+    /// Other messages are either repeated periodically or not at all.
     #[must_use]
     pub const fn is_retried(&self) -> bool {
         match self {

@@ -7,7 +7,7 @@ use super::message::{
 };
 use super::step::Input;
 
-/// A message as it travels: plain values, without the proofs it was built from.
+/// A message in transit: its plain values, without the proofs that it was built from.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Packet {
     CanvassPosition(CanvassPosition),
@@ -47,7 +47,7 @@ impl Packet {
         }
     }
 
-    /// Aeron's name of the message.
+    /// Returns Aeron's name for the message.
     pub(crate) const fn name(&self) -> &'static str {
         match self {
             Self::CanvassPosition(_) => "CanvassPosition",

@@ -15,7 +15,8 @@ use super::turn::StepContext;
 const CONFIRMATION_INTERVALS: i64 = 2;
 
 impl Common {
-    /// The member resumes at `now_ns`, and its clock has left `paused_ns` out.
+    /// Records that this member resumed at `now_ns` after a pause of `paused_ns`, which its clock
+    /// excludes.
     pub(crate) fn on_pause(&mut self, now_ns: i64, paused_ns: i64) {
         self.resumed_ns = Some(now_ns);
         for member in &mut self.members {
@@ -24,7 +25,7 @@ impl Common {
     }
 }
 
-/// Whether this established leader has lost its quorum if its pauses are counted.
+/// Returns whether this established leader's quorum has timed out if its own pauses are counted.
 pub(crate) fn is_unconfirmed(state: &State, turn: &StepContext<'_>) -> bool {
     let common = &*turn.common;
     let has_paused = common.resumed_ns >= Some(common.since_ns);
@@ -39,8 +40,9 @@ pub(crate) fn is_unconfirmed(state: &State, turn: &StepContext<'_>) -> bool {
     reporting.count() + 1 < turn.needed()
 }
 
-/// An unconfirmed leader drops the message of a joining member. If its followers have had time to
-/// report, it steps down, because an election is the only way in for that member.
+/// Drops a joining member's message while a resumed leader's quorum is unconfirmed. If the
+/// followers have had time to report, the leader steps down, because that member can then join only
+/// through an election.
 pub(crate) fn turn_away(state: State, turn: &mut StepContext<'_>) -> State {
     let wait_ns = CONFIRMATION_INTERVALS * turn.facts.settings.leader_heartbeat_interval_ns;
     if turn.common.resumed_ns > Some(turn.now() - wait_ns) {

@@ -9,9 +9,12 @@ use super::message::CanvassPosition;
 use super::state::Nominate;
 use super::turn::StepContext;
 
-/// Aeron's delay is uniform in [0, electionTimeout / 2). Under rule M the members stand in the
-/// order of their logs. The best draws from the first tenth of that range, or stands at once if it
-/// has heard all but a silent leader. The rest of the range has one slot for each further place.
+/// Returns how long to wait before becoming a candidate.
+///
+/// Aeron's delay is uniform in `[0, electionTimeout / 2)`. Under strict rules (09 §19.4 M), members
+/// go in the order of their logs. The best one draws from the first tenth of that range, or goes at
+/// once if it knows the position of every member except a silent leader. The rest of the range has
+/// one slot for each further place.
 pub(crate) fn nomination_delay(turn: &StepContext<'_>) -> i64 {
     let half = turn.facts.settings.election_timeout_ns / 2;
     let first = turn.facts.settings.election_timeout_ns / 20;
@@ -26,7 +29,7 @@ pub(crate) fn nomination_delay(turn: &StepContext<'_>) -> i64 {
     if place > 0 {
         let slots = i64::try_from(others().count()).unwrap_or(i64::MAX);
         let slot = (half - first) / slots;
-        // The first half of a slot lets the request of the place before arrive.
+        // The first half of a slot is left for the previous member's vote request to arrive.
         let end = first + place * slot;
         uniform(turn.facts.random, end - slot / 2, end)
     } else if others().all(is_known) {
@@ -36,15 +39,16 @@ pub(crate) fn nomination_delay(turn: &StepContext<'_>) -> i64 {
     }
 }
 
-/// A member that is first heard during the nomination delay may change this one's place.
+/// Draws the nomination delay again, because a member's first canvass may change the order.
 pub(crate) fn reconsider(nominate: &mut Nominate, turn: &StepContext<'_>) {
     if turn.majority_wins() && nominate.called.is_none() {
         nominate.deadline_ns = turn.common.since_ns + nomination_delay(turn);
     }
 }
 
-/// Whether a member is expected to stand before this one. A leader that has stepped down is not,
-/// but it can complete the quorum of two followers at once, before they have heard each other.
+/// Returns whether `member` is expected to become a candidate before this one. A leader that has
+/// stepped down is not. But its canvass can give two followers a quorum before they have received
+/// each other's, so members with an unknown position then go first.
 fn goes_first(turn: &StepContext<'_>, member: usize) -> bool {
     let is_unheard = turn.common.evidence[member].is_none();
     match turn.common.abdicated {
@@ -54,9 +58,9 @@ fn goes_first(turn: &StepContext<'_>, member: usize) -> bool {
 }
 
 impl StepContext<'_> {
-    /// A member whose messages went unanswered does not stand for an election timeout, because its
-    /// own links may be at fault. With the best log it would otherwise stand first again and again,
-    /// and each time tie up the voters that it reaches for a whole ballot.
+    /// Suspends this member's candidacy for an election timeout. Its messages went unanswered, so
+    /// its own links may be faulty. With the best log it would otherwise be the first candidate
+    /// again and again, and each time tie up the voters that it reaches for a whole ballot.
     pub(crate) fn stand_back(&mut self) {
         if self.majority_wins() {
             let until_ns = self.now() + self.facts.settings.election_timeout_ns;
@@ -71,8 +75,9 @@ impl StepContext<'_> {
         self.common.evidence[member].is_some_and(|evidence| (evidence.rank(), Reverse(id)) > own)
     }
 
-    /// A leader that canvasses in its own term has stepped down, so nobody waits for its silence
-    /// or for its candidacy. A leader that has handed over differs in that it promises a later term.
+    /// Detects a leader that has stepped down: it canvasses in its own term. The other members then
+    /// wait neither for its heartbeat timeout nor for its candidacy. A leader that has transferred
+    /// leadership is different, because it canvasses with a later term.
     pub(crate) fn note_abdication(&mut self, member: usize, message: &CanvassPosition) {
         let led = self.common.members[member].leads.take();
         let term = self.common.leadership_term_id;

@@ -1,96 +1,96 @@
 //! The reasons for election state transitions, which are logged for operators and scripts.
 
-/// One reason per cause.
+/// The cause of an election state transition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reason {
     /// The clean-up is done.
     Cleaned,
-    /// One member, and it is this node.
+    /// This node is the cluster's only member.
     OnlyMember,
-    /// Every member has been heard and none has a better log.
+    /// Every member has reported its position, and none has a better log.
     UnanimousCanvass,
     /// The canvass deadline passed with a quorum.
     QuorumCanvass,
-    /// Only leaders below the promise are heard (P 5).
+    /// The only active leaders have terms below this node's promised term (spec 09 §19.4 P 5).
     OnlyDeposedLeaders,
     /// The candidate term is on disk.
     Standing,
-    /// All voted TRUE.
+    /// All members granted their votes.
     UnanimousLeader,
-    /// A quorum voted TRUE.
+    /// A quorum granted its votes.
     QuorumLeader,
-    /// Too many refusals.
+    /// Too many members refused their votes.
     Refused,
     /// The ballot has run out of time.
     BallotTimeout,
-    /// This node voted TRUE for another.
+    /// This node voted for another member.
     Voted,
-    /// The leader built its answer for another last term.
+    /// The leader's message was built for a different last term than this node's.
     OtherLogTerm,
-    /// The leader's term starts above this log.
+    /// The leader's term starts beyond the end of the local log.
     BehindTerm,
-    /// This log reaches the leader's term.
+    /// The local log reaches the start of the leader's term.
     AtTerm,
-    /// Bytes above the leader's next term have to go.
+    /// The local log must be truncated to match the leader's.
     Truncating,
-    /// The leader's log begins above what this one needs.
+    /// The leader no longer has the log data that this node needs.
     NeedsSnapshot,
     /// A quorum has adopted the term.
     GateOpen,
-    /// The log starts with this term: nothing to replicate first.
+    /// The log is empty, so there is nothing to replicate before the term starts.
     EmptyLog,
-    /// The own log is applied.
+    /// The local log has been replayed.
     Replayed,
-    /// Publisher and services have joined.
+    /// The log is being recorded, and the services have joined it.
     Joined,
-    /// The term's first byte is appended.
+    /// The first event of the term has been appended.
     TermStarted,
-    /// A term has been copied.
+    /// A term has been copied from the leader.
     Copied,
     /// The replication failed or ran out of time.
     ReplicationFailed,
-    /// The leader has gone on since; a replay fills the gap.
+    /// The leader's log is ahead of the local one, so a catch-up replay is needed.
     NeedsCatchup,
     /// The live log can be joined directly.
     JoinsLive,
-    /// Subscribed.
+    /// The subscription to the log has been added.
     Subscribed,
-    /// Caught up.
+    /// The follower has caught up with the leader.
     CaughtUp,
-    /// The leader will hear the position.
+    /// The follower is ready to report its position to the leader.
     Ready,
-    /// A greater term or promise was seen (P 4).
+    /// This node has seen, or promised to honour, a greater term (spec 09 §19.4 P 4).
     Deposed,
-    /// Too few members are heard (G 5, §5.2).
+    /// The leader has lost contact with its quorum (spec 09 §5.2, §19.4 G 5).
     InactiveQuorum,
     /// The leader has been silent for its heartbeat timeout.
     LeaderSilent,
-    /// The leader's log has ended.
+    /// The leader's log stream has ended.
     LogEnded,
-    /// This leader has handed over.
+    /// This node has transferred its leadership to another member.
     HandedOver,
-    /// The leader has handed over to this node.
+    /// The leader has transferred its leadership to this node.
     Called,
-    /// The own archive records the log no longer (§3.4).
+    /// The local archive has stopped recording the log (spec 09 §3.4).
     RecordingStopped,
-    /// A vote request of a greater term (§5.4).
+    /// A vote request with a greater term has arrived (spec 09 §5.4).
     VoteRequest,
-    /// A leader of a greater term (§5.4).
+    /// A message from the leader of a greater term has arrived (spec 09 §5.4).
     NewLeader,
-    /// A step ran out of time.
+    /// A stage of the election timed out.
     Timeout,
-    /// The executor could not do what was asked.
+    /// The executor failed to perform an effect.
     Failed,
     /// The leader's message contradicts itself.
     InvalidMessage,
-    /// Aeron: the replay has no commit to go by.
+    /// Under Aeron's rules, the leader's commit position does not cover the log to be replayed.
     ReplayRejected,
-    /// The node stops.
+    /// The node is stopping because of a fatal error.
     Stopped,
 }
 
 impl Reason {
-    /// Whether the attempt would fail again if it were made again at once, most likely.
+    /// Returns whether this is a failure that an immediate retry would most likely repeat.
     pub(crate) const fn is_failure(self) -> bool {
         matches!(
             self,
@@ -103,7 +103,7 @@ impl Reason {
         )
     }
 
-    /// Lower-case words for a log line.
+    /// Returns a lower-case description for log lines.
     #[must_use]
     pub const fn text(self) -> &'static str {
         match self {

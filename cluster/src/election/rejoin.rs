@@ -47,7 +47,8 @@ pub(crate) fn replay_tick(mut state: FollowerReplay, turn: &mut StepContext<'_>)
     }
 }
 
-/// A replay may take longer than the cluster can wait for this member's vote. INIT ends one that runs, and keeps what it has applied.
+/// Gives up on a silent leader. A running replay may take longer than the cluster can wait for this
+/// member's vote, so `INIT` stops it and keeps what has been applied.
 fn leave_silent_leader(state: &FollowerReplay, turn: &mut StepContext<'_>) -> State {
     if state.replay.is_some() {
         turn.enter_init(Code::FollowerReplay, Reason::LeaderSilent)
@@ -296,13 +297,14 @@ pub(crate) fn catchup_tick(mut state: FollowerCatchup, turn: &mut StepContext<'_
 }
 
 impl FollowerCatchup {
-    /// Where the leader is, as far as it has told.
+    /// Returns the furthest position that the leader has announced.
     fn target(&self, turn: &StepContext<'_>) -> i64 {
         self.following.join.unwrap_or(0).max(turn.common.notified)
     }
 }
 
-/// The leader has ended its replay. Accepted with the term last reported (§19.4 F; Java: the module's own).
+/// Handles the leader's notice that the catch-up replay has ended. The message must carry the term
+/// that this follower last reported (09 §19.4 F). Java compares it with its module's term.
 pub(crate) fn stop_catchup(
     state: State,
     turn: &mut StepContext<'_>,
@@ -366,7 +368,9 @@ pub(crate) fn log_init_done(
 }
 
 impl StepContext<'_> {
-    /// The term a follower says: in catch-up Java's is that of the log consumed, whose TERM it writes as it consumes the event (§5.3).
+    /// Returns the term that a follower puts in `AppendPosition`. Under Aeron's rules, during
+    /// catch-up, this is the term of the log consumed so far, because Java writes a `TERM` entry
+    /// only when it consumes that term's event (09 §5.3).
     pub(crate) fn report_term(&self, following: &Following, flags: u8) -> i64 {
         match self.rules() {
             Rules::Aeron if flags == APPEND_POSITION_FLAG_CATCHUP => {
@@ -376,7 +380,8 @@ impl StepContext<'_> {
         }
     }
 
-    /// AppendPosition to the leader when it has grown, or by interval (§5.3); a follower without TERM on disk says nothing.
+    /// Sends `AppendPosition` to the leader if the position has advanced or the heartbeat interval
+    /// has passed (09 §5.3). Except under Aeron's rules, sends nothing until the term is on disk.
     pub(crate) fn report(&mut self, following: &mut Following, flags: u8) {
         let position = self.append().position();
         if position > following.reported {
@@ -395,7 +400,7 @@ impl StepContext<'_> {
         }
     }
 
-    /// The follower's log may be consumed as far as it is told and recorded.
+    /// Lets the follower consume the log as far as it is both committed and locally recorded.
     pub(crate) fn consume(&mut self) {
         let committed = crate::quorum::Committed::told(self.common.notified, self.append());
         if committed.position() > self.common.commit {

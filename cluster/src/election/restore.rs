@@ -27,7 +27,8 @@ pub(crate) fn begin(code: Code, turn: &mut StepContext<'_>, following: Following
         copy: Copying::No,
         progress: turn.progress(),
     };
-    // The snapshot brings a TERM entry, and a node that has forgotten what it promised writes that down first (D 1).
+    // The snapshot comes with a `TERM` entry, so a node that has lost its state must first write
+    // its promised term to disk (09 §19.4 D 1).
     if turn.common.impaired.is_some() && !is_promised {
         state.copy = Copying::Promising(turn.persist(None));
     } else {
@@ -37,13 +38,13 @@ pub(crate) fn begin(code: Code, turn: &mut StepContext<'_>, following: Following
     turn.enter(code, state, Reason::NeedsSnapshot)
 }
 
-/// What was promised is on disk.
+/// Starts the snapshot install, now that the promised term is on disk.
 pub(crate) fn ask(mut state: FollowerLogReplication, turn: &mut StepContext<'_>) -> State {
     state.copy = restoring(&state, turn);
     State::FollowerLogReplication(state)
 }
 
-/// A leader that falls silent can't be waited for: others may need this member's vote.
+/// Abandons the install if the leader falls silent, because the others may need this member's vote.
 pub(crate) fn tick(state: FollowerLogReplication, turn: &mut StepContext<'_>) -> State {
     if turn.now() >= state.deadline_ns {
         return turn.enter_init(Code::FollowerLogReplication, Reason::LeaderSilent);

@@ -5,49 +5,50 @@ use super::effect::{Fatal, Ticket, Truncation};
 use super::transfer::Called;
 use crate::term_history::Change;
 
-/// An election, or the term it led to. By value: a step consumes it, so nothing stale survives a change.
+/// The state of an election, or of the term that follows it. Each step consumes the state, so no
+/// stale data survives a transition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum State {
-    /// 0.
+    /// The `INIT` state (code 0).
     Init(Init),
-    /// 1.
+    /// The `CANVASS` state (code 1).
     Canvass(Canvass),
-    /// 2.
+    /// The `NOMINATE` state (code 2).
     Nominate(Nominate),
-    /// 3.
+    /// The `CANDIDATE_BALLOT` state (code 3).
     CandidateBallot(CandidateBallot),
-    /// 4.
+    /// The `FOLLOWER_BALLOT` state (code 4).
     FollowerBallot,
-    /// 5.
+    /// The `LEADER_LOG_REPLICATION` state (code 5).
     LeaderLogReplication(LeaderLogReplication),
-    /// 6.
+    /// The `LEADER_REPLAY` state (code 6).
     LeaderReplay(LeaderReplay),
-    /// 7.
+    /// The `LEADER_INIT` state (code 7).
     LeaderInit(LeaderInit),
-    /// 8.
+    /// The `LEADER_READY` state (code 8).
     LeaderReady(LeaderReady),
-    /// 9.
+    /// The `FOLLOWER_LOG_REPLICATION` state (code 9).
     FollowerLogReplication(FollowerLogReplication),
-    /// 10.
+    /// The `FOLLOWER_REPLAY` state (code 10).
     FollowerReplay(FollowerReplay),
-    /// 11.
+    /// The `FOLLOWER_CATCHUP_INIT` state (code 11).
     FollowerCatchupInit(Subscribing),
-    /// 12.
+    /// The `FOLLOWER_CATCHUP_AWAIT` state (code 12).
     FollowerCatchupAwait(Joining),
-    /// 13.
+    /// The `FOLLOWER_CATCHUP` state (code 13).
     FollowerCatchup(FollowerCatchup),
-    /// 14.
+    /// The `FOLLOWER_LOG_INIT` state (code 14).
     FollowerLogInit(FollowerLogInit),
-    /// 15.
+    /// The `FOLLOWER_LOG_AWAIT` state (code 15).
     FollowerLogAwait(Joining),
-    /// 16.
+    /// The `FOLLOWER_READY` state (code 16).
     FollowerReady(Following),
-    /// 17.
+    /// The `CLOSED` state (code 17).
     Closed(Closed),
 }
 
 impl State {
-    /// The counter's code.
+    /// Returns the state's code in the election state counter.
     #[must_use]
     pub const fn code(&self) -> Code {
         match self {
@@ -72,7 +73,7 @@ impl State {
         }
     }
 
-    /// The term led, in every leading state.
+    /// Returns the leader's data if this is one of the leader states.
     #[must_use]
     pub const fn leading(&self) -> Option<&Leading> {
         match self {
@@ -98,7 +99,7 @@ impl State {
         }
     }
 
-    /// Whether this member follows a leader, and no catch-up replay feeds its log.
+    /// Returns whether this member follows a leader's live log, without a catch-up replay.
     pub(crate) const fn follows_live_log(&self) -> bool {
         matches!(
             self,
@@ -110,7 +111,7 @@ impl State {
         )
     }
 
-    /// The leader followed, in every following state.
+    /// Returns the follower's data if this is one of the follower states.
     pub(crate) const fn following_mut(&mut self) -> Option<&mut Following> {
         match self {
             Self::FollowerLogReplication(state) => Some(&mut state.following),
@@ -138,7 +139,7 @@ impl State {
     }
 }
 
-/// The stages of INIT, in order; those with nothing to do are passed.
+/// The stages of `INIT`, in order. A stage with nothing to do is skipped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Stage {
     Prepare,
@@ -152,13 +153,13 @@ pub(crate) enum Stage {
     Propose,
 }
 
-/// INIT: clean-up, then the disk work that must precede a canvass.
+/// The data of the `INIT` state, which cleans up and performs the disk writes before a canvass.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Init {
     pub(crate) stage: Stage,
     pub(crate) waiting: Option<Ticket>,
     pub(crate) cut: Option<Truncation>,
-    /// The stage, or the attempt before, has failed: it is not tried again in every turn.
+    /// Whether a stage or the previous attempt has failed, so that a retry waits for the backoff.
     pub(crate) has_failed: bool,
 }
 
@@ -173,39 +174,42 @@ impl Init {
     }
 }
 
-/// CANVASS.
+/// The data of the `CANVASS` state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Canvass {
-    /// Since when only leaders below the promise are heard (P 5).
+    /// The time since which only leaders below this node's promised term have been seen (09 §19.4 P
+    /// 5).
     pub(crate) deposed_since_ns: Option<i64>,
 }
 
-/// NOMINATE.
+/// The data of the `NOMINATE` state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Nominate {
     pub(crate) deadline_ns: i64,
-    /// The term asked for, while it is written: a refusal may raise the node's candidate term meanwhile.
+    /// The pending write of the candidate term, and that term. It is kept here because refusing
+    /// another candidate may raise the node's candidate term meanwhile.
     pub(crate) proposing: Option<(Ticket, i64)>,
-    /// The vote of a leader that has handed over.
+    /// The vote of a leader that has transferred leadership to this node.
     pub(crate) called: Option<Called>,
 }
 
-/// CANDIDATE_BALLOT.
+/// The data of the `CANDIDATE_BALLOT` state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CandidateBallot {
     pub(crate) term: i64,
 }
 
-/// What a leader holds from its election to the end of its term.
+/// The data that a leader keeps from its election to the end of its term.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Leading {
-    /// The term.
+    /// The term being led.
     pub term: i64,
-    /// Its base: the append position when elected.
+    /// The term's base position: the leader's append position when it was elected.
     pub base: i64,
-    /// Session of the log publication, once created.
+    /// The session id of the log publication, once that has been created.
     pub log_session_id: Option<i32>,
-    /// The gate is open: bytes above the floor may be published, applied and answered (§19.4 G).
+    /// Whether a quorum has adopted the term. Until then, the leader may publish, apply and respond
+    /// to only data that is known to be committed in earlier terms (spec 09 §19.4 G).
     pub gate_open: bool,
     pub(crate) opening: Ticket,
     pub(crate) announced_ns: Option<i64>,
@@ -213,21 +217,21 @@ pub struct Leading {
     pub(crate) told: i64,
 }
 
-/// LEADER_LOG_REPLICATION.
+/// The data of the `LEADER_LOG_REPLICATION` state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeaderLogReplication {
     pub(crate) leading: Leading,
     pub(crate) writing: Option<TermWrite>,
 }
 
-/// LEADER_REPLAY.
+/// The data of the `LEADER_REPLAY` state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeaderReplay {
     pub(crate) leading: Leading,
     pub(crate) replay: Option<Ticket>,
 }
 
-/// LEADER_INIT.
+/// The data of the `LEADER_INIT` state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeaderInit {
     pub(crate) leading: Leading,
@@ -235,47 +239,48 @@ pub struct LeaderInit {
     pub(crate) writing: Option<TermWrite>,
 }
 
-/// LEADER_READY.
+/// The data of the `LEADER_READY` state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeaderReady {
     pub(crate) leading: Leading,
     pub(crate) appending: Option<Ticket>,
 }
 
-/// What a follower holds of its leader from adoption to the end of the term.
+/// The data that a follower keeps about its leader, from accepting it to the end of the term.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Following {
     /// The leader's term.
     pub term: i64,
-    /// Base of that term.
+    /// The log position at which the leader's term begins.
     pub base: i64,
-    /// Session of the leader's log publication.
+    /// The session id of the leader's log publication.
     pub log_session_id: i32,
     pub(crate) leader: usize,
     pub(crate) recording_id: i64,
-    /// Where a catch-up has to arrive, when this log is behind.
+    /// The position that a catch-up must reach, if the local log is behind the leader's.
     pub(crate) join: Option<i64>,
     pub(crate) is_startup: bool,
     pub(crate) heard_ns: i64,
     pub(crate) reported: i64,
     pub(crate) reported_ns: Option<i64>,
-    /// The leader's latest commit position in this term, as told.
+    /// The highest commit position received from the leader in this term.
     pub(crate) told: Option<i64>,
 }
 
-/// A TERM entry on its way to disk; an impaired node's promise goes first (§19.4 D 1).
+/// A pending write of a `TERM` entry. A node that has lost state writes its promised term first
+/// (09 §19.4 D 1).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TermWrite {
     Promise(Ticket, Change),
     Entry(Ticket),
 }
 
-/// FOLLOWER_LOG_REPLICATION.
+/// The data of the `FOLLOWER_LOG_REPLICATION` state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FollowerLogReplication {
     pub(crate) following: Following,
     pub(crate) term: i64,
-    /// Base of the term, if its TERM entry has to be written.
+    /// The base position of the term being copied, if its `TERM` entry has to be written.
     pub(crate) base: Option<i64>,
     pub(crate) stop: i64,
     pub(crate) deadline_ns: i64,
@@ -284,7 +289,7 @@ pub struct FollowerLogReplication {
     pub(crate) progress: Progress,
 }
 
-/// When the log last grew.
+/// The log position and the time when it last advanced, for detecting a stall.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Progress {
     pub(crate) position: i64,
@@ -292,7 +297,7 @@ pub(crate) struct Progress {
 }
 
 impl Progress {
-    /// Whether the log has not grown for so long.
+    /// Records `position`, and returns whether the log has not grown for `patience_ns`.
     pub(crate) fn is_stuck(&mut self, position: i64, now_ns: i64, patience_ns: i64) -> bool {
         if position > self.position {
             (self.position, self.at_ns) = (position, now_ns);
@@ -301,26 +306,26 @@ impl Progress {
     }
 }
 
-/// How far the copy of a term is.
+/// The progress of copying a term or a snapshot from the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Copying {
-    /// Not started.
+    /// The copy has not started.
     No,
-    /// The archive replicates.
+    /// The archive is replicating the term.
     Running(Ticket),
     /// All bytes up to the stop position are recorded.
     Recorded,
-    /// The end is being written.
+    /// The term's end position is being written.
     Closing(Ticket),
-    /// The ladder is compared with the log (§19.4 F).
+    /// The term history is being checked against the log (09 §19.4 F).
     Checking(Ticket),
-    /// The own log is to go, and a snapshot to come (§19.4 S): what was promised is written before.
+    /// The promised term is being written, before a snapshot replaces the log (09 §19.4 S).
     Promising(Ticket),
-    /// The snapshot comes.
+    /// The leader's snapshot is being installed.
     Restoring(Ticket),
 }
 
-/// FOLLOWER_REPLAY.
+/// The data of the `FOLLOWER_REPLAY` state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FollowerReplay {
     pub(crate) following: Following,
@@ -329,14 +334,14 @@ pub struct FollowerReplay {
     pub(crate) replayed: bool,
 }
 
-/// FOLLOWER_CATCHUP_INIT.
+/// The data of the `FOLLOWER_CATCHUP_INIT` state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Subscribing {
     pub(crate) following: Following,
     pub(crate) ticket: Ticket,
 }
 
-/// FOLLOWER_CATCHUP_AWAIT and FOLLOWER_LOG_AWAIT.
+/// The data of the `FOLLOWER_CATCHUP_AWAIT` and `FOLLOWER_LOG_AWAIT` states.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Joining {
     pub(crate) following: Following,
@@ -344,32 +349,33 @@ pub struct Joining {
     pub(crate) writing: Option<TermWrite>,
 }
 
-/// FOLLOWER_CATCHUP.
+/// The data of the `FOLLOWER_CATCHUP` state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FollowerCatchup {
     pub(crate) following: Following,
     pub(crate) live_added: bool,
-    /// The leader's replay has ended, and the live log is followed alone. This member has caught up where its leader was then.
+    /// The leader's announced position when the catch-up replay ended and only the live log
+    /// remained. This member has caught up once it has applied the log that far.
     pub(crate) live_from: Option<i64>,
     pub(crate) progress: Progress,
 }
 
-/// FOLLOWER_LOG_INIT.
+/// The data of the `FOLLOWER_LOG_INIT` state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FollowerLogInit {
     pub(crate) following: Following,
-    /// The catch-up's subscription is there and carries the live log.
+    /// Whether the catch-up subscription exists and already carries the live log.
     pub(crate) subscribed: bool,
     pub(crate) subscribing: Option<Ticket>,
 }
 
-/// CLOSED: no election is running.
+/// The data of the `CLOSED` state, in which no election is running.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Closed {
-    /// This node leads.
+    /// This node is the leader.
     Leader(Leading),
-    /// This node follows.
+    /// This node is a follower.
     Follower(Following),
-    /// This node has stopped (rule X).
+    /// This node has stopped because of a fatal error.
     Stopped(Fatal),
 }

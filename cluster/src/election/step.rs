@@ -17,50 +17,52 @@ use crate::evidence::{Kind, Rank};
 use crate::proposed::TermProposed;
 use crate::term_history::{GAP_MAX, TermEvent, TermHistory, TermHistoryWritten};
 
-/// What happened. Messages are those of other members, decoded; the executor has checked an appVersion before.
+/// An input to an election step. Messages come from other members. The executor has already decoded
+/// them and checked any application version.
 #[derive(Clone, Debug)]
 pub enum Input<'a> {
     /// A duty cycle.
     Tick,
-    /// 50.
+    /// The `CanvassPosition` message (template 50).
     CanvassPosition(&'a CanvassPosition),
-    /// 51.
+    /// The `RequestVote` message (template 51).
     RequestVote(&'a RequestVote),
-    /// 52.
+    /// The `Vote` message (template 52).
     Vote(&'a Vote),
-    /// 53.
+    /// The `NewLeadershipTerm` message (template 53).
     NewLeadershipTerm(&'a NewLeadershipTerm),
-    /// 54.
+    /// The `AppendPosition` message (template 54).
     AppendPosition(&'a AppendPosition),
-    /// 55.
+    /// The `CommitPosition` message (template 55).
     CommitPosition(&'a CommitPosition),
-    /// 56.
+    /// The `CatchupPosition` message (template 56).
     CatchupPosition(&'a CatchupPosition),
-    /// 57.
+    /// The `StopCatchup` message (template 57).
     StopCatchup(&'a StopCatchup),
     /// The consensus module has consumed a NewLeadershipTermEvent of the log (replay, catch-up or live).
     TermEvent(TermEvent),
-    /// The own archive does not record the log any more, although the log goes on.
+    /// The local archive has stopped recording the log, although the log stream continues.
     RecordingStopped,
-    /// The own archive has the log from there on, in bytes: what was before is purged.
+    /// The local archive has purged the log before this position.
     Purged(i64),
-    /// This leader is to hand over, and appends nothing meanwhile: said again until it leads no more, or is to go on.
+    /// A request for this leader to transfer leadership. The executor appends nothing meanwhile,
+    /// and repeats the input until the leader has stepped down or the transfer is cancelled.
     HandOver {
-        /// To whom; to any member that has the whole log if nobody is named.
+        /// The successor's member id, or `None` for any member that has the whole log.
         to: Option<i32>,
-        /// Where its log ends, in bytes.
+        /// The end position of the leader's log.
         log_position: i64,
     },
-    /// What became of an effect.
+    /// The completion of an effect.
     Done(Ticket, Outcome),
 }
 
-/// What became of an effect.
+/// The result of an effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// Done; nothing more to say.
+    /// The effect succeeded and has no result value.
     Done,
-    /// It could not be done.
+    /// The effect failed.
     Failed,
     /// The candidate term is on disk.
     Proposed(TermProposed),
@@ -68,16 +70,16 @@ pub enum Outcome {
     Written(NodeStateEntry),
     /// The TERM entries are on disk.
     LadderWritten(TermHistoryWritten),
-    /// The ladder agrees with the log now: as it is on disk.
+    /// The term history has been checked against the log. This is the version now on disk.
     LadderChecked(TermHistory),
     /// The log publication exists.
     Published {
-        /// Its session.
+        /// The publication's session id.
         log_session_id: i32,
     },
-    /// The log is recorded here, under this id.
+    /// The local archive is recording the log.
     Joined {
-        /// The recording.
+        /// The id of the log recording.
         recording_id: i64,
     },
     /// The replication has ended and its recording stopped.
@@ -85,7 +87,7 @@ pub enum Outcome {
 }
 
 impl Input<'_> {
-    /// The greatest term that a member speaks of.
+    /// Returns the greatest term in a message, or `None` if the input is not a message.
     fn term(&self) -> Option<i64> {
         Some(match self {
             Self::CanvassPosition(message) => message
@@ -116,7 +118,8 @@ impl Input<'_> {
 }
 
 impl StepContext<'_> {
-    /// Whether no cluster can have come to that term from where this node is; says so once, unless it hears of greater ones.
+    /// Returns whether `term` is implausibly far above the terms that this node knows. Reports such
+    /// a term to the operator, unless an equal or greater one was reported before.
     fn is_out_of_reach(&mut self, term: i64) -> bool {
         let common = &mut *self.common;
         let known = (common.promise)
@@ -134,7 +137,9 @@ impl StepContext<'_> {
     }
 }
 
-/// Takes one input. No I/O, no clock; allocates only when the ladder grows.
+/// Processes one input, adds its effects to `out`, and returns the next state.
+///
+/// This does no I/O and reads no clock. It allocates only when the term history grows.
 pub fn step(
     state: State,
     common: &mut Common,
@@ -236,7 +241,8 @@ pub fn step(
     }
 }
 
-/// A member that records nothing counts for nothing, and can commit nothing: it starts anew (09 §3.4).
+/// Starts a new election, because a member that is not recording can neither count towards a quorum
+/// nor commit (09 §3.4).
 fn recording_stopped(state: State, turn: &mut StepContext<'_>) -> State {
     if matches!(
         state,
@@ -247,7 +253,8 @@ fn recording_stopped(state: State, turn: &mut StepContext<'_>) -> State {
     state
 }
 
-/// Messages of unknown members, of this one, and whatever comes in INIT or after a stop, are dropped (§11.2).
+/// Notes the time of a message from member `id` and passes it to `handle`. Drops it if the sender
+/// is unknown or is this member, or if the node has stopped (09 §11.2).
 fn heard<'a>(
     state: State,
     turn: &mut StepContext<'a>,
@@ -271,7 +278,8 @@ fn heard<'a>(
 fn tick(state: State, turn: &mut StepContext<'_>) -> State {
     let mut state = state;
     let code = state.code();
-    // An impaired node's promise may rise under it: it no longer reports to this leader (§19.4 P 1).
+    // A node that has lost state adopts higher terms as it learns of them. It must then stop
+    // reporting to a leader of a lower term (09 §19.4 P 1).
     if let Some(following) = state.following_mut()
         && turn.rules().ours()
         && following.term < turn.common.promise
@@ -363,7 +371,7 @@ fn append_position(
 }
 
 fn done(state: State, turn: &mut StepContext<'_>, ticket: Ticket, outcome: Outcome) -> State {
-    // What a write left on disk is true whatever the state has become.
+    // Record the result of a write even if the state that requested it has been left.
     turn.common.writes.retain(|&write| write != ticket);
     match outcome {
         Outcome::Proposed(proposed) => {

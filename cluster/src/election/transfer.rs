@@ -24,16 +24,17 @@ use super::turn::StepContext;
 use crate::evidence::{Kind, Rank};
 use crate::rules::PROTOCOL_JAVA;
 
-/// A vote that a leader gave unasked.
+/// The unsolicited vote with which a leader transfers leadership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Called {
     pub(crate) term: i64,
     pub(crate) by: usize,
-    /// Where the voter's log ends.
+    /// The last term and position of the voter's log.
     rank: Rank,
 }
 
-/// A leader is to lead no more: steps aside once a successor has its whole log, which ends at `log_position`.
+/// Transfers leadership and steps down, once the whole log, which ends at `log_position`, is
+/// committed and a successor has recorded it.
 pub(crate) fn hand_over(
     state: State,
     turn: &mut StepContext<'_>,
@@ -52,7 +53,7 @@ pub(crate) fn hand_over(
     let Some(successor) = turn.successor(leading, to, log_position) else {
         return state;
     };
-    // So that the successor has nothing left to apply when it leads.
+    // Send the final commit position, so that the successor has nothing left to apply as leader.
     let commit = CommitPosition {
         leadership_term_id: leading.term,
         log_position,
@@ -65,7 +66,8 @@ pub(crate) fn hand_over(
     turn.enter_init(Code::Closed, Reason::HandedOver)
 }
 
-/// A vote outside a ballot of this member's: nobody asked for it.
+/// Handles a vote that arrives outside this member's own ballot, which may be a leadership
+/// transfer.
 pub(crate) fn on_vote(
     state: State,
     turn: &mut StepContext<'_>,
@@ -76,7 +78,7 @@ pub(crate) fn on_vote(
         State::Closed(Closed::Follower(following)) => {
             following.leader == member && following.term == vote.log_leadership_term_id
         }
-        // The leader's log has ended before its word came.
+        // The leader's log stream may have ended before its vote arrived.
         State::Init(_) | State::Canvass(_) => true,
         State::Nominate(_)
         | State::CandidateBallot(_)
@@ -110,7 +112,8 @@ pub(crate) fn on_vote(
 }
 
 impl Called {
-    /// Whether the vote still counts: the term is unspent here, and this log is no worse than the voter's.
+    /// Returns whether the vote is still valid: this member has not used its term, has lost no
+    /// state, and has a log at least as up to date as the voter's.
     fn holds(&self, common: &Common, own: Rank) -> bool {
         let is_unspent = self.term > common.promise && self.term > common.candidate_term;
         is_unspent && own >= self.rank && common.impaired.is_none()
@@ -118,7 +121,8 @@ impl Called {
 }
 
 impl StepContext<'_> {
-    /// Whether its leader has called this follower, which has consumed all that leader had.
+    /// Returns whether leadership was transferred to this follower, and it has consumed the former
+    /// leader's whole log.
     pub(crate) fn is_called(&self) -> bool {
         let called = self.common.called.as_ref();
         called.is_some_and(|called| {
@@ -126,7 +130,7 @@ impl StepContext<'_> {
         })
     }
 
-    /// The vote that this member stands with at once, if it was called.
+    /// Takes the vote of a leadership transfer, if this member may become a candidate with it now.
     pub(crate) fn take_call(&mut self) -> Option<Called> {
         let rank = self.rank();
         let called = self.common.called.take()?;
@@ -135,7 +139,8 @@ impl StepContext<'_> {
         (may_stand && called.holds(self.common, rank)).then_some(called)
     }
 
-    /// The member that has recorded the whole log in this term: the one that is wanted, or any, if possible one that takes the vote.
+    /// Returns a member that has recorded the whole log in this term: `to` if given, or else any.
+    /// Taranis members are preferred, because Java ignores the unsolicited vote.
     fn successor(&self, leading: &Leading, to: Option<i32>, log_position: i64) -> Option<usize> {
         let settings = self.facts.settings;
         let since_ns = self.now() - settings.leader_heartbeat_timeout_ns;
@@ -156,7 +161,7 @@ impl StepContext<'_> {
         ready.min_by_key(runs_java)
     }
 
-    /// Votes for a successor in the next term, once that is promised on disk.
+    /// Writes the next term to disk, and then votes for `successor` in that term.
     fn call(&mut self, successor: usize) {
         let highest = self.common.candidate_term.max(self.common.promise);
         let Some(next) = highest.checked_add(1) else {

@@ -1,5 +1,5 @@
-//! The context of one election step (`StepContext`): the shared state, the read-only inputs and the list
-//! of effects, with the operations that all states use.
+//! The context of one election step (`StepContext`): the shared state, the read-only inputs and the
+//! list of effects, with the operations that all states use.
 
 use super::common::{Catchup, Common, Startup};
 use super::edges::Code;
@@ -37,7 +37,7 @@ impl StepContext<'_> {
         self.common.rank(self.facts.recorded)
     }
 
-    /// The log as it has grown so far.
+    /// Returns the current log position and time, as the starting point for stall detection.
     pub(crate) const fn progress(&self) -> Progress {
         Progress {
             position: self.append().position(),
@@ -53,7 +53,8 @@ impl StepContext<'_> {
         crate::quorum::threshold(self.facts.settings.members.len())
     }
 
-    /// Rule M holds: Strict, and no Java member has been seen.
+    /// Returns whether a simple majority wins a ballot (09 §19.4 M). This requires strict rules,
+    /// and that no member is known to run Java.
     pub(crate) const fn majority_wins(&self) -> bool {
         matches!(self.rules(), Rules::Strict) && !self.common.java_seen
     }
@@ -79,7 +80,7 @@ impl StepContext<'_> {
         self.send(To::Member(self.common.members[member].id), message);
     }
 
-    /// Whether the state's periodic send is due; starts the next interval if so.
+    /// Returns whether the state's periodic message is due, and if so starts the next interval.
     pub(crate) fn interval_passed(&mut self, interval_ns: i64) -> bool {
         passed(&mut self.common.sent_ns, self.facts.now_ns, interval_ns)
     }
@@ -88,10 +89,11 @@ impl StepContext<'_> {
         self.now() - self.common.since_ns
     }
 
-    /// The one door into a state: the edge is legal, counter, clocks and log line are set, the state's entry actions done.
+    /// Performs a state transition: checks that it is legal, resets the state's timers, and emits
+    /// the effects that update the counters and log the change. All transitions go through here.
     ///
     /// # Panics
-    /// On an edge that is not in the table: a fault of ours, never of a peer's.
+    /// Panics if the transition is illegal. That is a bug in this module, and no peer can cause it.
     pub(crate) fn enter(&mut self, from: Code, to: State, reason: Reason) -> State {
         let code = to.code();
         if from == code {
@@ -147,15 +149,17 @@ impl StepContext<'_> {
         self.enter(from, State::Canvass(Canvass::default()), reason)
     }
 
-    /// Back to INIT: everything of the last attempt is closed there. What failed may fail for long, as on a full disk: the next attempt waits, ever longer. A
-    /// member alone waits before it begins, the others before they stand or follow.
+    /// Returns to `INIT`, which closes everything that the last attempt opened.
+    ///
+    /// A failure such as a full disk may persist, so retries back off. The only member of a cluster
+    /// waits before it begins `INIT`. Others wait before they become a candidate or follower.
     pub(crate) fn enter_init(&mut self, from: Code, reason: Reason) -> State {
         let mut init = Init::new(Stage::Prepare, None);
         init.has_failed = reason.is_failure() && self.common.members.len() == 1;
         self.enter(from, State::Init(init), reason)
     }
 
-    /// Whether another attempt may begin, after those that failed.
+    /// Returns whether the backoff after failed attempts has elapsed.
     pub(crate) const fn may_try(&self) -> bool {
         self.common.backoff.is_due(self.now())
     }
@@ -169,7 +173,8 @@ impl StepContext<'_> {
         )
     }
 
-    /// Evidence starts anew with each canvass; that a member was heard is kept.
+    /// Clears the members' votes and reports for a new canvass, but keeps the times of last
+    /// contact.
     fn forget_members(&mut self) {
         for member in &mut self.common.members {
             member.vote = None;
@@ -208,7 +213,8 @@ impl StepContext<'_> {
         })
     }
 
-    /// The report of this follower in `term`, if it may be made: its TERM entry is on disk, or Aeron's rules don't ask.
+    /// Builds this follower's `AppendPosition` for `term`. Returns `None` if the `TERM` entry is
+    /// not on disk, except under Aeron's rules, which do not require that.
     pub(crate) fn append_position(&self, term: i64, flags: u8) -> Option<Proven<AppendPosition>> {
         if let Some(licence) = self.rules().from_memory() {
             return Some(Proven::from_memory(
@@ -245,7 +251,8 @@ impl StepContext<'_> {
         ticket
     }
 
-    /// Starts to write a TERM entry; an impaired node's promise goes to disk first (§19.4 D 1).
+    /// Starts writing a `TERM` entry. A node that has lost state writes its promised term first
+    /// (09 §19.4 D 1).
     pub(crate) fn open_term(&mut self, change: Change) -> TermWrite {
         let promised = self
             .common
@@ -258,15 +265,15 @@ impl StepContext<'_> {
     }
 }
 
-/// What a completion means for a TERM entry under way.
+/// The meaning of a completion for a pending write of a `TERM` entry.
 pub(crate) enum Opening {
-    /// Some other effect's.
+    /// The completion belongs to another effect.
     NotMine,
-    /// The promise is on disk, the entry is not yet.
+    /// The promised term is on disk, and the entry is now being written.
     Continues(TermWrite),
-    /// On disk.
+    /// The entry is on disk.
     Opened,
-    /// Refused by the disk.
+    /// The write failed.
     Failed,
 }
 
@@ -288,7 +295,8 @@ impl TermWrite {
     }
 }
 
-/// Whether `interval_ns` has passed since the last time it had; the first time is at once.
+/// Returns whether `interval_ns` has passed since `last`, or `last` is `None`. If so, sets `last`
+/// to `now_ns`.
 pub(crate) fn passed(last: &mut Option<i64>, now_ns: i64, interval_ns: i64) -> bool {
     let due = last.is_none_or(|last| now_ns >= last + interval_ns);
     if due {
