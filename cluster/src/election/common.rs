@@ -369,8 +369,8 @@ impl Common {
 /// The longest backoff between failed election attempts.
 const LONGEST_PAUSE_NS: i64 = 5_000_000_000;
 
-/// Returns the backoff for failed attempts. A single-member cluster gets the stricter kind, because
-/// no other member is waiting for it.
+/// Returns the backoff for failed attempts. The first retry is immediate if there are other
+/// members, because they may be waiting for this one.
 const fn backoff(settings: &Settings) -> RetryBackoff {
     let first_ns = settings.election_status_interval_ns;
     match settings.members.len() {

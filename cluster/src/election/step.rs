@@ -39,7 +39,8 @@ pub enum Input<'a> {
     CatchupPosition(&'a CatchupPosition),
     /// The `StopCatchup` message (template 57).
     StopCatchup(&'a StopCatchup),
-    /// The consensus module has consumed a NewLeadershipTermEvent of the log (replay, catch-up or live).
+    /// The consensus module has consumed a `NewLeadershipTermEvent`, from a replay, a catch-up or
+    /// the live log.
     TermEvent(TermEvent),
     /// The local archive has stopped recording the log, although the log stream continues.
     RecordingStopped,

@@ -6,44 +6,47 @@ use super::member::{Member, Reading};
 use super::world::World;
 use crate::election::{Catchup, Input, Outcome, Ticket};
 
-/// What an archive adds to the log recording beside what a member reads: a replication, or the recording of a log that its member has left.
+/// An archive operation that extends a member's log in the background: a replication, or the
+/// recording of a log stream that the member no longer reads.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Copy {
-    /// Who hears of its end: a later process does not.
+    /// The process incarnation and ticket to complete. A restarted process gets no completion.
     pub(crate) asked_by: Option<(u32, Ticket)>,
     pub(crate) source: usize,
-    /// The publication that is recorded; none for a replication, which reads the other archive.
+    /// The session of the recorded publication, or `None` for a replication from another archive.
     pub(crate) session: Option<i32>,
     pub(crate) to: i64,
-    /// The round in which the archive comes to it.
+    /// The round in which the archive starts the operation.
     pub(crate) begins: u64,
-    /// The round in which it has stopped, once that was asked.
+    /// The round in which the operation stops, once a stop has been requested.
     pub(crate) ends: Option<u64>,
 }
 
-/// A fault of the executor, planted to see it found. Whatever an archive does to the log has to be ended before an election reads where the log ends.
+/// A bug injected into the model's executor, to show that the checker finds it. The first two break
+/// the rule that all archive writes must end before an election reads the log's end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Planted {
-    /// A replication that the archive has not begun yet is forgotten.
+    /// A replication that the archive has not started yet is not cancelled.
     ForgetsReplication,
-    /// The end of a recording is not waited for.
+    /// The executor does not wait for a recording to stop.
     ForgetsRecording,
-    /// A snapshot is taken of what is recorded, committed or not.
+    /// A snapshot includes recorded data that may not be committed.
     SnapshotsUncommitted,
-    /// The log is purged up to what is applied, not to a snapshot.
+    /// The log is purged up to the applied position instead of up to a snapshot.
     PurgesApplied,
-    /// A member takes what its leader has recorded for a snapshot, committed or not.
+    /// A member installs the leader's recorded state as a snapshot, even if it is not committed.
     TakesUncommitted,
 }
 
-/// What a copy came to in a round.
+/// The result of one round of a copy operation.
 enum Copied {
     Goes,
     Ended(Outcome),
 }
 
 impl World {
-    /// Rounds until an archive comes to what it is asked: now and then longer than a process waits.
+    /// Draws the number of rounds before an archive acts on a request. This is occasionally longer
+    /// than the requester's timeout.
     pub(crate) fn archive_delay(&mut self) -> u64 {
         if self.rng.one_in(self.stalls) {
             self.rng.below(80)
@@ -52,7 +55,7 @@ impl World {
         }
     }
 
-    /// Asks the archive to copy.
+    /// Requests a replication from member `source` to member `index`, up to position `to`.
     pub(crate) fn ask_replication(&mut self, index: usize, ticket: Ticket, source: usize, to: i64) {
         let delay = self.archive_delay();
         let begins = self.round + delay;
@@ -67,7 +70,8 @@ impl World {
         });
     }
 
-    /// The clean-up of an election: nobody reads the log any more, and the archive is to add nothing to it. Whether that is so.
+    /// Performs the clean-up at the start of an election: stops reading the log, and stops the
+    /// archive's operations on it. Returns whether they have all ended.
     pub(crate) fn end_copies(&mut self, index: usize) -> bool {
         let (round, planted) = (self.round, self.planted);
         let delay = self.archive_delay();
@@ -85,7 +89,8 @@ impl World {
         has_ended
     }
 
-    /// A process starts: it ends what the last one has left running, which went on for a while.
+    /// At process start, ends the archive operations that the previous process left running, after
+    /// letting them make some progress.
     pub(crate) fn end_copies_of_last_life(&mut self, index: usize) {
         let round = self.round;
         let copies = std::mem::take(&mut self.members[index].copies);
@@ -98,12 +103,12 @@ impl World {
         }
     }
 
-    /// The archive's round.
+    /// Runs one round of the archive operations of member `index`.
     pub(crate) fn work_on_copies(&mut self, index: usize) {
         let mut at = 0;
         while let Some(copy) = self.members[index].copies.get(at).copied() {
             let is_over = copy.ends.is_some_and(|ends| ends <= self.round);
-            // A recording has one writer.
+            // A recording can have only one writer.
             let earlier = &self.members[index].copies[..at];
             let is_refused = self.members[index].is_recording()
                 || earlier.iter().any(|copy| copy.begins <= self.round);
@@ -170,7 +175,8 @@ impl World {
         }
     }
 
-    /// The live log or a catch-up replay: the next frames, if the leader still publishes the session.
+    /// Receives the next frames of the live log or a catch-up replay, if the leader still publishes
+    /// the session.
     pub(crate) fn read_log(&mut self, index: usize) {
         let Some(mut reading) = self.members[index]
             .process
@@ -185,7 +191,8 @@ impl World {
         }
         let source = &self.members[leader];
         if !source.publishes(reading.log_session_id) {
-            // The end of a stream is seen when the publisher closes it, or when its driver has been silent for long.
+            // The image closes when the publisher closes it, or when the publisher's driver times
+            // out.
             reading.closed = true;
             reading.end_of_stream = source.process.is_some();
             self.set_reading(index, reading);
@@ -225,7 +232,8 @@ impl World {
         }
     }
 
-    /// Whether an archive still has what a member's log is to go on with. A live stream is not read from there.
+    /// Returns whether the archive of `source` still has the data that member `index` needs next.
+    /// The live stream does not depend on this.
     fn has_next_of(&self, source: usize, index: usize) -> bool {
         self.members[index].disk.log.end() >= self.members[source].disk.log.start
     }
@@ -245,7 +253,8 @@ impl World {
 }
 
 impl Member {
-    /// Whether its archive ignores the connect request of a replication for that member.
+    /// Returns whether this member's archive ignores a replication request from `destination`,
+    /// because that member belongs to another cluster.
     pub(crate) fn refuses(&self, destination: &Self) -> bool {
         let owners = self.archive_owner.zip(destination.archive_owner);
         owners.is_some_and(|(own, expected)| own != expected)
@@ -257,20 +266,21 @@ impl Member {
             .is_some_and(|process| process.publishing == Some(log_session_id))
     }
 
-    /// Its own publication, or the log it reads.
+    /// Returns whether the archive is recording this member's publication or the log that it reads.
     fn is_recording(&self) -> bool {
         self.process.as_ref().is_some_and(|process| {
             process.records_own || process.reading.is_some_and(|reading| reading.joined)
         })
     }
 
-    /// Whether the archive extends the recording at `position`: at its end, and if nothing else writes to it.
+    /// Returns whether the recording can be extended at `position`: that must be its end, and
+    /// nothing else may be writing to it.
     pub(crate) fn may_record(&self, round: u64, position: i64) -> bool {
         let is_copying = self.copies.iter().any(|copy| copy.begins <= round);
         !is_copying && self.disk.log.end() == position
     }
 
-    /// The log is read no more; the archive records it until it is told to stop.
+    /// Stops reading and publishing the log. The archive keeps recording until it is stopped.
     pub(crate) fn leave_log(&mut self, round: u64) {
         let Some(process) = &mut self.process else {
             return;

@@ -13,7 +13,7 @@ use crate::evidence::{FollowerProgress, Kind};
 use crate::quorum::threshold;
 use crate::rules::Rules;
 
-/// Why a leader should not count a position.
+/// The reason why a leader should not count a position towards its quorum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Flaw {
     /// The report is a vote, or is not for the leader's term.
@@ -34,7 +34,7 @@ impl Flaw {
     }
 }
 
-/// A position that a leader holds for a member.
+/// The position that a leader counts for a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Counted {
     member: i32,
@@ -42,7 +42,7 @@ struct Counted {
     flaw: Option<Flaw>,
 }
 
-/// A commit that had its quorum only with a flawed position.
+/// A commit that reached its quorum only by counting a flawed position.
 #[derive(Clone, Copy, Debug)]
 struct Miscount {
     leader: i32,
@@ -59,7 +59,7 @@ pub(crate) struct Audit {
 }
 
 impl Audit {
-    /// Takes note of an effect if a leader commits with it.
+    /// Records the basis of the commit, if `effect` is a commit by a leader.
     pub(crate) fn on_effect(&mut self, members: &[Member], index: usize, effect: &Effect) {
         let leader = &members[index];
         let process = leader.process.as_ref();
@@ -107,8 +107,8 @@ fn runs_java(member: &Member) -> bool {
     member.settings.rules == Rules::Aeron
 }
 
-/// The position that a leader commits with this effect. During its election a Java leader commits
-/// by sending the position to its followers.
+/// Returns the position that a leader commits with `effect`, if any. During its election, a Java
+/// leader commits by sending the position to its followers.
 fn committed_by(leader: &Member, effect: &Effect) -> Option<i64> {
     if let Effect::Commit(committed) = effect {
         return Some(committed.position());
@@ -126,7 +126,7 @@ fn committed_by(leader: &Member, effect: &Effect) -> Option<i64> {
     runs_java(leader).then_some(position)
 }
 
-/// The position that the leader of `term` holds for a member, which may be the leader itself.
+/// Returns the position that the leader of `term` counts for `member`, which may be the leader.
 fn counted(leader: &Member, term: i64, member: &Member) -> Option<Counted> {
     let has_term = member.disk.term_history.last_term() >= term;
     let (position, flaw) = if member.index == leader.index {
@@ -155,8 +155,8 @@ fn flaw_of(report: &FollowerProgress, term: i64, is_from_memory: bool) -> Option
     }
 }
 
-/// A member and the flaw of its position, if `end` has a quorum with the flawed positions and has
-/// none without them.
+/// Returns a member and the flaw in its position, if position `end` has a quorum only when flawed
+/// positions are counted.
 fn decisive_flaw(counted: &[Counted], quorum: usize, end: i64) -> Option<(i32, Flaw)> {
     let reaching = || counted.iter().filter(|one| one.position >= end);
     let sound = reaching().filter(|one| one.flaw.is_none()).count();
@@ -194,7 +194,7 @@ mod tests {
             for member in &mut world.members {
                 member.settings.rules = rules;
             }
-            // The checker has found that the next leader lacks the whole log.
+            // Pretend that the checker has found that the next leader lacks the whole log.
             world.history.broken(Violation::Lost {
                 member: 1,
                 term: term + 1,
@@ -209,7 +209,8 @@ mod tests {
             }
         }
 
-        /// The leader commits its log while it holds these reports of its two followers.
+        /// Has the leader commit its log with these reports from its two followers, and returns the
+        /// audit's explanation of the loss.
         fn commit(&mut self, reports: [Option<(Kind, i64)>; 2]) -> Option<String> {
             let leader = &mut self.world.members[self.leader];
             let position = leader.disk.log.end();
@@ -229,7 +230,8 @@ mod tests {
             self.audit.explain(&self.world.history)
         }
 
-        /// Removes the TERM entries of the member that is so many places after the leader.
+        /// Removes the `TERM` entries of the member whose index is `after` places past the
+        /// leader's.
         fn forget_terms(&mut self, after: usize) -> &mut Member {
             let member = &mut self.world.members[(self.leader + after) % 3];
             member

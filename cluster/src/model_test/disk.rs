@@ -8,28 +8,28 @@ use crate::term_history::{Change, TermEvent, TermHistory, TermHistoryWritten};
 
 use super::snapshot::Snapshot;
 
-/// A run of log bytes that is written, copied and compared as one: a frame.
+/// A log frame, which the model writes, copies and compares as a unit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Block {
-    /// Position after it.
+    /// The frame's end position.
     pub(crate) end: i64,
-    /// Unique for every append; equal ids are equal bytes.
+    /// An id that is unique to each append. Frames with equal ids have equal contents.
     pub(crate) id: u64,
-    /// Set if it is the first frame of a term.
+    /// The term event, if this is the first frame of a term.
     pub(crate) event: Option<TermEvent>,
 }
 
-/// Length of a NewLeadershipTermEvent frame in bytes.
+/// The length of a `NewLeadershipTermEvent` frame in bytes.
 pub(crate) const TERM_EVENT_LENGTH: i64 = 96;
-/// Marks frames that were there before the walk.
+/// The id bit of frames that existed before the test run began.
 const EARLIER: u64 = 1 << 62;
-/// Marks frames that ask all members for a snapshot of what is there behind them.
+/// The id bit of frames that make all members take a snapshot at the frame's end.
 const ACTION: u64 = 1 << 61;
-/// A frame cut in two is no frame.
+/// The id of a frame that has been cut short. It matches no complete frame.
 const TORN: u64 = u64::MAX;
 
 impl Block {
-    /// The id of such a frame.
+    /// Returns `id` marked as a snapshot request.
     pub(crate) const fn action(id: u64) -> u64 {
         id | ACTION
     }
@@ -42,9 +42,9 @@ impl Block {
 /// The log recording.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Log {
-    /// All frames: those before `start` are there for the checker alone.
+    /// All frames. Those before `start` are purged, and are kept only for the checker.
     pub(crate) blocks: Vec<Block>,
-    /// What was before is purged.
+    /// The position before which the log has been purged.
     pub(crate) start: i64,
 }
 
@@ -53,7 +53,8 @@ impl Log {
         self.blocks.last().map_or(0, |block| block.end)
     }
 
-    /// Index of the block that starts at `position`; the number of blocks at the end; none inside a block.
+    /// Returns the index of the block that starts at `position`, the number of blocks if that is
+    /// the end of the log, or `None` if it is not a block boundary.
     pub(crate) fn index_at(&self, position: i64) -> Option<usize> {
         if position == 0 {
             return Some(0);
@@ -85,7 +86,8 @@ impl Log {
         }
     }
 
-    /// Appends the next block of `source`, as far as `limit`; false if there is none or this log ends inside a frame of it.
+    /// Appends the next block of `source`, up to `limit`. Copies nothing if there is no such block,
+    /// or if this log does not end at a frame boundary of `source`.
     pub(crate) fn pull(&mut self, source: &Self, limit: i64) -> Pull {
         let Some(index) = source.index_at(self.end()) else {
             return Pull::Misaligned;
@@ -122,12 +124,13 @@ pub(crate) struct Disk {
     pub(crate) term_history: TermHistory,
     pub(crate) log: Log,
     pub(crate) has_recording: bool,
-    /// Ascending, one a position.
+    /// The snapshots in ascending order, at most one per position.
     pub(crate) snapshots: Vec<Snapshot>,
 }
 
 impl Disk {
-    /// The newest snapshot from which the log goes on: one beyond its end is of bytes that are gone.
+    /// Returns the newest snapshot whose position is within the log. A snapshot beyond the log's
+    /// end covers lost data, and cannot be used.
     pub(crate) fn snapshot(&self) -> Option<Snapshot> {
         let there = self.log.start..=self.log.end();
         let mut newest_first = self.snapshots.iter().rev();
@@ -136,13 +139,13 @@ impl Disk {
             .copied()
     }
 
-    /// Whether the log has lost bytes that a snapshot was taken of.
+    /// Returns whether the log has lost data that a snapshot covers.
     pub(crate) fn is_torn(&self) -> bool {
         let newest = self.snapshots.last();
         newest.is_some_and(|snapshot| snapshot.position > self.log.end())
     }
 
-    /// A member that comes by a position again takes its snapshot again.
+    /// Stores a snapshot. It replaces any at the same position, which a replay takes again.
     pub(crate) fn keep(&mut self, snapshot: Snapshot) {
         self.snapshots
             .retain(|other| other.position != snapshot.position);
@@ -163,7 +166,8 @@ impl Disk {
         written
     }
 
-    /// §19.4 R, "At start": compare, and rebuild from a scan where they differ.
+    /// Checks the term history against the log, and rebuilds it from a scan if they differ
+    /// (09 §19.4 R, "At start").
     pub(crate) fn check_term_history(&mut self) -> TermHistory {
         let append = self.log.end();
         let log = &self.log;
@@ -189,7 +193,7 @@ impl Disk {
         Recorded::completed(self.log.end())
     }
 
-    /// A process starts on these files. A recording that no TERM entry names is an orphan.
+    /// Recovers the state for a starting process. Discards a recording that no `TERM` entry names.
     pub(crate) fn recover(&mut self) -> Recovered {
         if self.term_history.last().is_none() {
             self.log = Log::default();
@@ -215,7 +219,7 @@ impl Disk {
         }
     }
 
-    /// Files of a whole node with these terms and that many bytes.
+    /// Creates the files of an intact node with the given terms and `append` bytes of log.
     pub(crate) fn of_earlier_life(terms: &[(i64, i64)], append: i64) -> Self {
         let mut disk = Self::default();
         for &(term, base) in terms {
@@ -225,7 +229,7 @@ impl Disk {
         }
         let last = disk.term_history.last_term();
         disk.extend(last, append);
-        // A power cut may have taken bytes that a TERM entry counts on.
+        // This models a power loss that has removed data which a `TERM` entry refers to.
         disk.log.truncate(append);
         disk.has_recording = !terms.is_empty();
         disk.propose(last);
@@ -236,7 +240,8 @@ impl Disk {
         disk
     }
 
-    /// Records frames of `term` up to `to`: a term event at the term's base, then one each hundred bytes. Equal terms and positions are equal bytes.
+    /// Records frames of `term` up to `to`: a term event at the term's base, and then a frame every
+    /// 100 bytes. Frames with the same term and position are identical on all members.
     pub(crate) fn extend(&mut self, term: i64, to: i64) {
         while self.log.end() < to {
             let start = self.log.end();

@@ -8,12 +8,12 @@ use super::random::{isolate, start, wipe};
 use super::world::World;
 use crate::election::Code;
 
-/// Rounds that an act may last without its cue.
+/// The number of rounds to wait for the rival to reach its target state.
 const TIMEOUT: u64 = 80;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum FaultSchedule {
-    /// The old leader is heard by nobody; the rival is to reach a state.
+    /// The old leader's messages are dropped, until `rival` has reached the state `cue`.
     Muted {
         old: usize,
         rival: usize,
@@ -21,11 +21,12 @@ pub(crate) enum FaultSchedule {
         lingers: u64,
         until: u64,
     },
-    /// The rival is cut off, everybody else is connected again.
+    /// The rival is isolated, and all other members are connected again.
     Back { until: u64 },
 }
 
-/// One round of it; begins one in so many rounds.
+/// Advances the schedule by one round. If none is running, starts one with a chance of 1 in
+/// `one_in`.
 pub(crate) fn play(
     fault_schedule: &mut Option<FaultSchedule>,
     one_in: u64,
@@ -34,7 +35,7 @@ pub(crate) fn play(
 ) {
     *fault_schedule = match *fault_schedule {
         None => {
-            // The plot needs a voter beside the two.
+            // The scenario needs a voter in addition to the old leader and its rival.
             if !world.rng.one_in(one_in) || world.members.len() < 3 {
                 return;
             }
@@ -108,7 +109,8 @@ fn begin(world: &mut World) -> Option<FaultSchedule> {
     }
     world.network.cut(rival, old, true);
     if world.rng.one_in(3) {
-        // Not longer than an impaired node waits (the residual of §19.4 D).
+        // Keep the pause shorter than the wait of a member that has lost its state. The rules do
+        // not cover longer pauses (09 §19.4 D).
         world.members[old].asleep_until = world.round + 1 + world.rng.below(28);
     }
     let cue = [

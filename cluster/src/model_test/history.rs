@@ -8,73 +8,73 @@ use std::collections::BTreeMap;
 use super::disk::{Block, Log};
 use super::snapshot::{Applied, Snapshot};
 
-/// A rule that a walk has broken.
+/// A violation of a safety or liveness invariant in a model run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Violation {
-    /// Other bytes than those answered or applied before.
+    /// A member commits data that differs from what was acknowledged or applied before.
     #[error(
         "member {member} commits other bytes than were answered or applied, below position {position}"
     )]
     Diverged {
-        /// Whose log.
+        /// The id of the member whose log differs.
         member: i32,
-        /// End of the first frame that differs.
+        /// The end position of the first frame that differs.
         position: i64,
     },
-    /// A leader starts its term without bytes answered in an earlier one.
+    /// A leader starts its term without data that was acknowledged in an earlier term.
     #[error("leader {member} of term {term} lacks answered bytes: has {has}, answered {answered}")]
     Lost {
-        /// The leader.
+        /// The leader's member id.
         member: i32,
-        /// Its term.
+        /// The leader's term.
         term: i64,
-        /// Where its log stops agreeing.
+        /// The position up to which the leader's log matches the acknowledged data.
         has: i64,
-        /// What was answered before.
+        /// The end of the data acknowledged in earlier terms.
         answered: i64,
     },
-    /// Two leaders in one term.
+    /// Two leaders were elected in the same term.
     #[error("members {first} and {second} were both elected in term {term}")]
     TwoLeaders {
         /// The term.
         term: i64,
-        /// The first.
+        /// The id of the member elected first.
         first: i32,
-        /// The second.
+        /// The id of the member elected second.
         second: i32,
     },
-    /// A snapshot of another state than the answered log leads to.
+    /// A snapshot's state differs from the result of applying the acknowledged log.
     #[error("member {member} restores at position {position} what no answered log leads to")]
     Restored {
-        /// Who starts from it.
+        /// The id of the member that loads the snapshot.
         member: i32,
-        /// Its place in the log.
+        /// The snapshot's log position.
         position: i64,
     },
-    /// A member needs of its own log what it has purged.
+    /// A member has purged log data that it needs in order to start.
     #[error("member {member} has purged its log up to {start}, and has no snapshot to start from")]
     Purged {
-        /// Who.
+        /// The member's id.
         member: i32,
-        /// Where its log begins.
+        /// The start position of the member's log.
         start: i64,
     },
-    /// A node refused to go on although nothing was lost on its disk.
+    /// A node stopped with a fatal error.
     #[error("member {member} stopped")]
     Stopped {
-        /// Which.
+        /// The member's id.
         member: i32,
     },
-    /// The calm phase did not end in one term that all members share.
+    /// The members did not converge on one term after the faults had ended.
     #[error("not live {rounds} rounds after the last fault")]
     NotLive {
-        /// How long it had.
+        /// The number of fault-free rounds that were allowed.
         rounds: u64,
     },
 }
 
-/// A committed block and the term it was first known to be committed in.
+/// A committed block, and the lowest term in which it is known to be committed.
 #[derive(Clone, Copy, Debug)]
 struct Answered {
     block: Block,
@@ -93,7 +93,8 @@ impl History {
         self.violation.get_or_insert(violation);
     }
 
-    /// `member` answers or applies its log up to `position` in `term`; `services` is what it has applied before. Gives the last snapshot that the log asks for there.
+    /// Records that `member` acknowledges or applies its log up to `position` in `term`, and
+    /// advances its applied state, `services`. Returns the last snapshot that these frames request.
     pub(crate) fn committed(
         &mut self,
         member: i32,
@@ -131,7 +132,7 @@ impl History {
         asked
     }
 
-    /// Whether what was answered leads to a snapshot.
+    /// Returns whether applying the acknowledged log produces `snapshot`.
     pub(crate) fn leads_to(&self, snapshot: &Snapshot) -> bool {
         let frames = self.answered.iter().take(snapshot.state.frames);
         let end = frames
@@ -153,7 +154,7 @@ impl History {
         }
     }
 
-    /// A leader starts its term: all that was answered in earlier ones is in its log.
+    /// Checks that a new leader's log contains everything acknowledged in earlier terms.
     pub(crate) fn leads(&mut self, member: i32, term: i64, log: &Log) {
         let earlier = self
             .answered
@@ -180,7 +181,7 @@ impl History {
         }
     }
 
-    /// The first answered frame that the violation shows to be lost or replaced, if it is a loss.
+    /// Returns the first acknowledged frame that was lost or replaced, if the violation is a loss.
     pub(crate) fn first_lost(&self) -> Option<Block> {
         let mut blocks = self.answered.iter().map(|answered| answered.block);
         match self.violation? {
@@ -198,7 +199,7 @@ impl History {
         self.broken(Violation::NotLive { rounds });
     }
 
-    /// Terms that had a leader.
+    /// Returns the number of terms that had a leader.
     pub(crate) fn terms(&self) -> u64 {
         self.leaders.len() as u64
     }
@@ -207,7 +208,7 @@ impl History {
         self.broken(Violation::Stopped { member });
     }
 
-    /// Bytes answered or applied so far.
+    /// Returns the position up to which the log has been acknowledged or applied.
     pub(crate) fn position(&self) -> i64 {
         self.answered
             .last()

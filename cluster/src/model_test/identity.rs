@@ -18,16 +18,17 @@ use crate::{
 };
 
 const FOREIGN: u64 = 0xf0;
-/// Rounds between two introductions, and until a silent member's claim is forgotten.
+/// The number of rounds between two `Introduction` messages. The next constant is the time after
+/// which a silent member's identity claim is forgotten.
 const INTERVAL: u64 = 3;
 const TIMEOUT_NS: i64 = 60 * ROUND_NS;
 
 /// How the members treat identities.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Rule {
-    /// As in a real node.
+    /// The members agree on an identity as real nodes do.
     Agreed,
-    /// A leader without an identity draws one, and the others adopt the first that they hear of.
+    /// A leader without an identity draws one, and the others adopt the first that they receive.
     LeaderDraws,
     /// The identity is agreed, but no message is dropped.
     NothingDropped,
@@ -43,10 +44,10 @@ enum Failure {
     Consensus(Violation),
 }
 
-/// What a member has beside its consensus state.
+/// A member's identity state, which it has in addition to its consensus state.
 struct Node {
     claim: Claim,
-    /// A claim that is on its way to the disk, and the round in which it gets there.
+    /// A claim that is being written to disk, and the round in which the write completes.
     storing: Option<(Claim, u64)>,
     agreement: Agreement,
     is_upgraded: bool,
@@ -54,7 +55,7 @@ struct Node {
     had_files: bool,
 }
 
-/// A consensus message with the claim behind its trailer, or an introduction.
+/// A message in flight with its sender's identity claim: a consensus message or an `Introduction`.
 struct Sent {
     due: u64,
     from: usize,
@@ -110,7 +111,8 @@ impl Walk {
         (walk, faults)
     }
 
-    /// Restarts a member with the other release, or gives it a foreign disk, or takes that away.
+    /// Performs random operator actions: restarts a member with the other release, gives a member
+    /// another cluster's disk, or removes that disk.
     fn operate(&mut self) {
         let world = &mut self.world;
         // A disk that is swapped under a pending replication is the rarer and harder case.
@@ -151,7 +153,7 @@ impl Walk {
         }
     }
 
-    /// Applies to the identities what the faults have done to processes and disks.
+    /// Updates the identity state of members whose process or disk was hit by a fault.
     fn follow_faults(&mut self) {
         for (index, node) in self.nodes.iter_mut().enumerate() {
             let member = &self.world.members[index];
@@ -204,7 +206,7 @@ impl Walk {
         }
     }
 
-    /// Gives each message of the last round its sender's trailer.
+    /// Attaches the sender's identity claim to each message sent in the last round.
     fn send(&mut self) {
         for flight in self.world.network.flying.drain(..) {
             let sender = &self.nodes[flight.from];
@@ -311,7 +313,7 @@ impl Walk {
     }
 }
 
-/// Walks one seed, and returns the number of dropped messages.
+/// Runs the model with one seed, and returns the number of dropped messages.
 fn walk(members: usize, rule: Rule, seed: u64) -> Result<u64, Failure> {
     let plan = Plan {
         wipes: true,

@@ -9,13 +9,14 @@ use crate::module::ModuleContext;
 use crate::rules::Rules;
 
 const MEMBERS: usize = 3;
-/// Rounds in which all members have to be in the cluster before anything is cut.
+/// The number of rounds within which all members must have joined, before any link is cut.
 const TIMEOUT: u64 = 600;
 
-/// One-way links from member to member that are cut.
+/// The one-way links to cut, as pairs of sender and receiver indices.
 pub type Cuts = Vec<(usize, usize)>;
 
-/// All ways to cut one or two of the six links: two members can always talk both ways.
+/// Returns every way to cut one or two of the six one-way links. In each, two members can still
+/// communicate in both directions.
 #[must_use]
 pub fn one_or_two_cut() -> Vec<Cuts> {
     let links: Cuts = (0..MEMBERS)
@@ -30,8 +31,8 @@ pub fn one_or_two_cut() -> Vec<Cuts> {
     all
 }
 
-/// Cuts links while `leader` leads, and goes on for so many rounds with a client that bids all the time. The longest pause in which
-/// nothing was answered, in rounds, and the events.
+/// Cuts links while `leader` leads, and runs for `rounds` rounds under constant load. Returns the
+/// longest time without a commit, in rounds, and the event trace.
 #[must_use]
 pub fn longest_pause(cuts: &Cuts, leader: usize, seed: u64, rounds: u64) -> (u64, Vec<String>) {
     pause_in(
@@ -96,7 +97,7 @@ fn pause_in(mut world: World, cuts: &Cuts, leader: usize, rounds: u64) -> (u64, 
     (longest, world.trace.unwrap_or_default())
 }
 
-/// Whether it leads or follows, and may vote.
+/// Returns whether `member` is an established leader or follower with intact state.
 fn is_in(member: &Member) -> bool {
     let is_whole = |process: &Process| !process.common.is_impaired();
     member.is_settled().is_some() && member.process.as_ref().is_some_and(is_whole)

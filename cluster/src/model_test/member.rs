@@ -14,7 +14,7 @@ use crate::election::{
 };
 use crate::identity::Identity;
 
-/// What a member does for itself takes a while; this is asked but not done.
+/// A pending blocking operation, such as a disk write, and the round in which it completes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct BlockingOp {
     pub(crate) due: u64,
@@ -38,7 +38,7 @@ pub(crate) struct Reading {
     pub(crate) end_of_stream: bool,
 }
 
-/// A replay of the own log.
+/// A running replay of the member's own log.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Replaying {
     pub(crate) ticket: Ticket,
@@ -52,20 +52,20 @@ pub(crate) struct Process {
     pub(crate) state: State,
     pub(crate) chores: VecDeque<BlockingOp>,
     pub(crate) applied: i64,
-    /// The log may be consumed up to here.
+    /// The position up to which the log may be consumed.
     pub(crate) bound: i64,
-    /// What the services have come to, compared with the history.
+    /// The services' applied state, which has been checked against the history.
     pub(crate) services: Applied,
-    /// Snapshots that the log has asked for, and those that are being written.
+    /// A snapshot that the log has requested and that is not being written yet.
     pub(crate) asked: Option<Snapshot>,
     pub(crate) writing: Vec<Writing>,
-    /// Session of the own log publication.
+    /// The session id of the member's own log publication.
     pub(crate) publishing: Option<i32>,
-    /// The archive records that publication.
+    /// Whether the archive is recording the member's own publication.
     pub(crate) records_own: bool,
     pub(crate) reading: Option<Reading>,
     pub(crate) replay: Option<Replaying>,
-    /// A snapshot of its leader's is on its way.
+    /// The running install of the leader's snapshot.
     pub(crate) restoring: Option<Restoring>,
     pub(crate) handing_over: Option<HandingOver>,
 }
@@ -74,14 +74,14 @@ pub(crate) struct Process {
 pub(crate) struct Member {
     pub(crate) index: usize,
     pub(crate) settings: Settings,
-    /// The cluster that its archive belongs to, and that it expects of the archives it copies from.
+    /// The cluster that the member's archive belongs to. It copies only from the same cluster.
     pub(crate) archive_owner: Option<Identity>,
     pub(crate) disk: Disk,
     pub(crate) process: Option<Process>,
-    /// What its archive does beside.
+    /// The archive's background operations on the log.
     pub(crate) copies: Vec<Copy>,
     pub(crate) life: u32,
-    /// Stopped, as by a debugger, until this round.
+    /// The round until which the process is suspended, as if by a debugger.
     pub(crate) asleep_until: u64,
 }
 
@@ -108,7 +108,7 @@ impl Member {
         });
     }
 
-    /// One step of the core; its effects are left in `out`.
+    /// Runs one step of the consensus core, and leaves its effects in `out`.
     pub(crate) fn step(&mut self, now_ns: i64, random: u64, input: Input<'_>, out: &mut Effects) {
         let Some(process) = &mut self.process else {
             return;
@@ -134,7 +134,7 @@ impl Member {
         process.state = step(state, &mut process.common, &facts, input, out);
     }
 
-    /// Does a chore to the disk. The outcome, and a message that waited for it.
+    /// Performs a blocking operation, and returns its ticket and outcome if it has a completion.
     pub(crate) fn perform(&mut self, effect: &Effect, session: i32) -> Option<(Ticket, Outcome)> {
         let disk = &mut self.disk;
         let process = self.process.as_mut();
@@ -228,7 +228,7 @@ impl Member {
         }
     }
 
-    /// Whether an effect is answered later than asked.
+    /// Returns whether `effect` is a blocking operation, which is queued and completes later.
     pub(crate) const fn is_blocking_op(effect: &Effect) -> bool {
         match effect {
             Effect::PersistThenSend { .. }

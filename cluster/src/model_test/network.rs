@@ -14,28 +14,28 @@ pub(crate) struct InFlight {
 #[derive(Clone, Debug)]
 pub(crate) struct Network {
     members: usize,
-    /// `cut[from * members + to]`.
+    /// Whether each one-way link is cut, indexed by `from * members + to`.
     cut: Vec<bool>,
     pub(crate) flying: Vec<InFlight>,
-    /// One in so many is lost; 0 for none.
+    /// One in this many messages is lost. 0 means none.
     pub(crate) loss: u64,
-    /// Rounds a message takes at most.
+    /// The maximum latency of a message, in rounds.
     pub(crate) delay: u64,
-    /// What a script keeps from arriving.
+    /// The filters with which a script drops or delays messages.
     pub(crate) filters: Vec<Filter>,
 }
 
-/// Messages of one name; of one sender and to one receiver, if they are named.
+/// A filter for messages of one name, optionally limited to one sender or receiver.
 #[derive(Clone, Debug)]
 pub(crate) struct Filter {
     pub(crate) name: String,
     pub(crate) from: Option<usize>,
     pub(crate) to: Option<usize>,
-    /// They are late, not lost.
+    /// Whether matching messages are delayed rather than dropped.
     pub(crate) holds: bool,
 }
 
-/// When a held message is due.
+/// The delivery round of a message that is delayed until it is released.
 const HELD: u64 = u64::MAX;
 
 impl Network {
@@ -69,7 +69,7 @@ impl Network {
         self.release();
     }
 
-    /// Nothing is kept from arriving any more, nor what has been held.
+    /// Removes all filters and releases the delayed messages.
     pub(crate) fn release(&mut self) {
         self.filters.clear();
         for flight in self.flying.iter_mut().filter(|flight| flight.due == HELD) {
@@ -91,13 +91,14 @@ impl Network {
         self.flying.push(flight);
     }
 
-    /// What has come to the sockets of a member dies with its process; what is on its way reaches the next one.
+    /// Drops the messages already in the sockets of a killed process. Messages still in flight
+    /// reach the next process.
     pub(crate) fn forget_arrived(&mut self, round: u64, to: usize) {
         self.flying
             .retain(|flight| flight.to != to || flight.due > round);
     }
 
-    /// Takes out what is due, in the order sent; delays reorder.
+    /// Moves the messages that are due into `due`, in the order sent. Only delays reorder messages.
     pub(crate) fn take_due(
         &mut self,
         round: u64,

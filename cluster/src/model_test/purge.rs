@@ -12,21 +12,21 @@ use super::world::World;
 use crate::election::{Input, Outcome, Ticket};
 use crate::term_history::PlannedHistory;
 
-/// Snapshots that a member keeps.
+/// The number of snapshots that a member retains.
 const KEPT: usize = 2;
 
-/// A leader's snapshot on its way to a member.
+/// A running install of the leader's snapshot.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Restoring {
     ticket: Ticket,
     leader: i32,
-    /// What the member knows to be committed.
+    /// The position that the installing member knows to be committed.
     committed: i64,
     due: u64,
 }
 
 impl World {
-    /// Each member by itself, and not while another copies from it.
+    /// Purges the log of member `index` at random, unless another member is copying from it.
     pub(crate) fn purge(&mut self, index: usize) {
         let is_read = self.is_copied_from(index);
         let is_up = self.members[index].process.is_some();
@@ -75,7 +75,8 @@ impl World {
         }
     }
 
-    /// Once all has come, it takes the place of the own log at one stroke, and the process begins anew.
+    /// Completes a snapshot install that is due: atomically replaces the member's log, and restarts
+    /// its process.
     pub(crate) fn work_on_restoring(&mut self, index: usize) {
         let process = self.members[index].process.as_ref();
         let Some(restoring) = process.and_then(|process| process.restoring) else {
@@ -110,7 +111,8 @@ impl World {
         self.start(index);
     }
 
-    /// A log that has lost its end may have no snapshot left to start from: an operator empties the disk.
+    /// Erases the disk of a member whose purged log has no usable snapshot, as an operator would.
+    /// This is a violation unless the log has lost its end.
     pub(crate) fn look_for_beginning(&mut self, index: usize) {
         let member = &mut self.members[index];
         let start = member.disk.log.start;
@@ -127,7 +129,8 @@ impl World {
 }
 
 impl Disk {
-    /// Older snapshots go, and the log before those that stay: a segment begins a little before.
+    /// Deletes all but the newest snapshots, and purges the log up to a frame before the oldest one
+    /// retained, because a real purge stops at a segment boundary.
     fn purge(&mut self) {
         let extra = self.snapshots.len().saturating_sub(KEPT);
         self.snapshots.drain(..extra);
@@ -141,7 +144,8 @@ impl Disk {
         self.log.start = self.log.start.max(base);
     }
 
-    /// The files of this member, with another's newest snapshot and the log that leads to it in the place of its own.
+    /// Returns this member's files, with its log replaced by the newest snapshot of `source` and
+    /// the log up to that snapshot.
     fn replaced_by(&self, source: &Self, takes_recorded: bool) -> Option<Self> {
         let snapshot = if takes_recorded {
             Snapshot {

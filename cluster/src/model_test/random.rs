@@ -15,14 +15,16 @@ use super::world::{Edge, World};
 use crate::election::Code;
 use crate::rules::Rules;
 
-/// Members that keep Aeron's rules, as Java's do. Where there are any, links hold: among them answered bytes are lost where messages are.
+/// The members that follow Aeron's rules, as Java members do. If there are any, the network is kept
+/// reliable, because these members can lose acknowledged data when messages are lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Java {
-    /// None.
+    /// No member runs Java.
     Nobody,
-    /// So many, always the same.
+    /// This many members run Java throughout.
     Fixed(usize),
-    /// So many at most: now and then the other implementation starts on a member's files.
+    /// At most this many members run Java. Members occasionally restart with the other
+    /// implementation, on the same files.
     Moving(usize),
 }
 
@@ -35,27 +37,28 @@ impl Java {
     }
 }
 
-/// What kind of walks.
+/// The configuration of a series of randomised runs.
 #[derive(Clone, Copy, Debug)]
 pub struct Plan {
-    /// Members of the cluster.
+    /// The number of members in the cluster.
     pub members: usize,
-    /// Their rules.
+    /// The consensus rules of the members.
     pub rules: Rules,
-    /// Those of them that keep Aeron's, whatever the others are set to.
+    /// The members that follow Aeron's rules regardless of `rules`.
     pub java: Java,
-    /// Disks may be wiped, one member's at a time.
+    /// Whether disks may be wiped, one at a time.
     pub wipes: bool,
-    /// Rounds with faults.
+    /// The number of rounds in which faults are injected.
     pub rounds: u64,
-    /// Rounds the calm phase may take; 0 to leave it out.
+    /// The maximum length of the final fault-free phase in rounds, or 0 to skip it.
     pub calm_rounds: u64,
-    /// A fault of the executor that the walks are to find.
+    /// A bug to inject into the executor, which the runs should find.
     pub planted: Option<Planted>,
 }
 
 impl Plan {
-    /// Three or five members, faults for a hundred heartbeat timeouts or so, and time to come to rest.
+    /// Creates a plan with 500 rounds of faults (about 40 heartbeat timeouts), and up to 1,500
+    /// rounds to converge afterwards.
     #[must_use]
     pub const fn new(members: usize, rules: Rules) -> Self {
         Self {
@@ -70,35 +73,35 @@ impl Plan {
     }
 }
 
-/// What walks came to.
+/// The combined results of a series of randomised runs.
 #[derive(Clone, Debug, Default)]
 pub struct Report {
-    /// Walks done.
+    /// The number of runs.
     pub walks: u64,
-    /// Rounds done.
+    /// The total number of rounds.
     pub rounds: u64,
-    /// Bytes answered or applied.
+    /// The total number of bytes acknowledged or applied.
     pub answered: i64,
-    /// Elections completed, by leaders.
+    /// The number of terms that had a leader.
     pub terms: u64,
-    /// Broken walks by seed.
+    /// The seed and violation of each failed run.
     pub broken: Vec<(u64, Violation)>,
-    /// Snapshots written.
+    /// The number of snapshots written.
     pub snapshots: u64,
-    /// Processes that have started from one.
+    /// The number of processes that started from a snapshot.
     pub restored: u64,
-    /// How often a member has taken its leader's snapshot in the place of its own log.
+    /// The number of times that a member installed its leader's snapshot.
     pub replaced: u64,
-    /// Members that stood because a leader had handed over to them.
+    /// The number of candidacies that resulted from a leadership transfer.
     pub transfers: u64,
-    /// Longest calm phase, in rounds.
+    /// The longest time to converge after the last fault, in rounds.
     pub longest_calm: u64,
-    /// Changes of state seen.
+    /// The election state transitions that occurred.
     pub edges: BTreeSet<(Code, Code)>,
 }
 
 impl Report {
-    /// Broken walks that lost, mixed or doubled something; a walk that is not live has not.
+    /// Returns the number of runs that violated safety, as opposed to liveness.
     #[must_use]
     pub fn unsafe_walks(&self) -> usize {
         self.broken
@@ -108,7 +111,7 @@ impl Report {
     }
 }
 
-/// Walks the seeds `first..first + walks`.
+/// Runs the model once for each seed in `first..first + walks`.
 #[must_use]
 pub fn run(plan: &Plan, first: u64, walks: u64) -> Report {
     let mut report = Report::default();
@@ -118,11 +121,11 @@ pub fn run(plan: &Plan, first: u64, walks: u64) -> Report {
     report
 }
 
-/// One walk again, told event by event.
+/// Repeats the run of one seed, and returns its report and event trace.
 ///
-/// If the walk loses bytes that were committed only because a Java leader counted a report that
-/// it should not count (09 §19.3 A1 to A3), the last line begins with `miscounted:` and names
-/// that report.
+/// If the run loses data that was committed only because a Java leader counted a report that it
+/// should not count (09 §19.3 A1 to A3), the last line begins with `miscounted:` and names that
+/// report.
 #[must_use]
 pub fn replay(plan: &Plan, seed: u64) -> (Report, Vec<String>) {
     let mut report = Report::default();
@@ -143,7 +146,8 @@ fn walk(
     world.needs_readers = true;
     let faults = Faults::draw(plan, &mut world);
     if plan.java != Java::Nobody {
-        // Java members have no way back to a log that was purged (S).
+        // Java members cannot install a snapshot, so they could not recover from a purge (09 §19.4
+        // S).
         world.purge_one_in = 0;
     }
     if world.rng.one_in(2) {
@@ -196,10 +200,10 @@ fn walk(
     world.trace
 }
 
-/// Rounds between two members that are moved.
+/// The mean number of rounds between attempts to switch a member's implementation.
 const MOVE_ONE_IN: u64 = 60;
 
-/// A member ends, and the other implementation starts on its files.
+/// Stops a random member, and starts the other implementation on its files.
 fn move_one(plan: &Plan, world: &mut World) {
     let index = world.rng.index(plan.members);
     let run_java = |member: &super::member::Member| member.settings.rules == Rules::Aeron;
@@ -218,7 +222,7 @@ fn move_one(plan: &Plan, world: &mut World) {
     start(world, index);
 }
 
-/// The faults of one walk: one in so many rounds; 0 for never.
+/// The fault rates of one run. Each fault occurs once in that many rounds, or never if 0.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Faults {
     kill: u64,
@@ -227,11 +231,11 @@ pub(super) struct Faults {
     heal: u64,
     sleep: u64,
     pub(super) wipe: u64,
-    /// A member is killed or cut off just as it enters a state.
+    /// The rate at which a member is killed or isolated just as it enters a state.
     ambush: u64,
-    /// A leader is muted and another elected beside it.
+    /// The rate at which a leader's messages are dropped so that a rival is elected.
     pub(super) fault_schedule: u64,
-    /// A leader hands over.
+    /// The rate of leadership transfers.
     transfer: u64,
 }
 
@@ -259,7 +263,7 @@ impl Faults {
         } else {
             world.network.loss = 0;
             Self {
-                // Whoever moves members does it while the others are there.
+                // An operator switches a member's implementation only while the others are up.
                 kill: match plan.java {
                     Java::Moving(_) => 0,
                     Java::Nobody | Java::Fixed(_) => faults.kill,
@@ -279,7 +283,7 @@ impl Faults {
         world.snapshot_one_in = draw([0, 2, 8, 30]);
         world.purge_one_in = draw([0, 1, 10, 60]);
         if plan.planted.is_some() {
-            // What is planted shows with a stalled archive and a leader that falls silent.
+            // The injected bugs show with a stalled archive and a leader that falls silent.
             world.stalls = 1;
             return Self {
                 fault_schedule: 10,
@@ -313,7 +317,8 @@ impl Faults {
             }
         }
         if world.rng.one_in(self.sleep) {
-            // A process stopped for longer than the heartbeat timeout, not longer than an impaired node's wait (the residual of §19.4 D).
+            // The pause may exceed the heartbeat timeout, but not the wait of a member that has
+            // lost its state. The rules do not cover longer pauses (09 §19.4 D).
             let until = world.round + 1 + world.rng.below(25);
             world.members[any].asleep_until = until;
         }
@@ -342,7 +347,7 @@ impl Faults {
     }
 }
 
-/// A log from before, of which some members lack the end: nobody has answered it.
+/// Gives each member a random prefix of a log from an earlier run, none of it acknowledged.
 pub(super) fn earlier_life(world: &mut World) {
     for index in 0..world.members.len() {
         let append = 100 + 100 * world.rng.below(6);
@@ -365,7 +370,7 @@ pub(super) fn start(world: &mut World, index: usize) {
     }
 }
 
-/// One direction, one link, or one member from all.
+/// Cuts one direction of a link, both directions, or all links of one member.
 fn cut(world: &mut World) {
     let members = world.members.len();
     let (from, to) = (world.rng.index(members), world.rng.index(members));
@@ -391,7 +396,8 @@ pub(super) fn isolate(world: &mut World, index: usize) {
     }
 }
 
-/// A disk, or the end of a log, is lost only while every other member is whole: the rules promise nothing for two at once.
+/// Erases a member's disk or the end of its log, but only if all other members are intact. The
+/// rules do not tolerate two such losses at once.
 pub(super) fn wipe(world: &mut World, index: usize) {
     if are_others_whole(world, index) {
         if world.rng.one_in(3) && world.tear_log(index) {
@@ -434,7 +440,8 @@ pub(super) fn end_faults(world: &mut World) {
     }
 }
 
-/// All faults end. Rounds until every member is in one term, applied to the end, and whole.
+/// Ends all faults, and returns the number of rounds until all members are in the same term, are
+/// intact, and have applied new data.
 fn come_to_rest(plan: &Plan, world: &mut World) -> u64 {
     end_faults(world);
     let before = world.history.position();

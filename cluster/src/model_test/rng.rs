@@ -1,7 +1,7 @@
 //! The model's random number generator. The seed determines its sequence, and it uses no floating
 //! point.
 
-/// SplitMix64.
+/// A SplitMix64 random number generator.
 #[derive(Clone, Debug)]
 pub(crate) struct Rng(u64);
 
@@ -18,7 +18,7 @@ impl Rng {
         z ^ (z >> 31)
     }
 
-    /// Uniform below `n`, which is not 0.
+    /// Returns a uniform number below `n`, which must not be 0.
     pub(crate) const fn below(&mut self, n: u64) -> u64 {
         self.next() % n
     }
@@ -27,7 +27,7 @@ impl Rng {
         usize::try_from(self.below(n as u64)).unwrap_or(0)
     }
 
-    /// True once in `n` times; never for 0.
+    /// Returns true with a chance of 1 in `n`, or never if `n` is 0.
     pub(crate) const fn one_in(&mut self, n: u64) -> bool {
         n != 0 && self.below(n) == 0
     }

@@ -32,10 +32,11 @@ use taranis_runtime::config::Setting as _;
 
 const TIMEOUT: u64 = 600;
 
-/// Plays `script` under Aeron's rules and under ours, among Java members under the mixed ones, too; the outcome, line by line.
+/// Runs a cluster script under Aeron's rules and the strict rules, and returns its output. A script
+/// with Java members also runs under the mixed rules.
 ///
 /// # Errors
-/// If a line is no command.
+/// Returns an error if a line is not a valid command.
 pub fn play(script: &str) -> Result<String, ScriptError> {
     let mut outcome = String::new();
     let has_java = script.lines().any(|line| line.starts_with("java "));
@@ -158,7 +159,7 @@ impl Stage {
         words.end()
     }
 
-    /// One member's process or disk. A process that starts does not stand still, whatever the last one did.
+    /// Runs a command on one member's process or disk. `start` also clears an earlier `pause`.
     fn handle_member(&mut self, verb: &str, index: usize) {
         let member = &mut self.world.members[index];
         match verb {

@@ -6,7 +6,7 @@ use super::member::Member;
 use crate::election::{Effect, Packet, Report, Source, To, UnsentMessage};
 use crate::term_history::{Change, TermHistory};
 
-/// One line for an effect; none for what a script does not show.
+/// Formats an effect as one line, or returns `None` if script output omits it.
 pub(crate) fn effect(effect: &Effect) -> Option<String> {
     Some(match effect {
         Effect::Enter { from, to, reason } => {
@@ -170,7 +170,7 @@ fn packet(packet: &Packet) -> String {
     format!("{name} {body}")
 }
 
-/// The last entries: `0@0..96 1@96..`
+/// Formats the last four entries of a term history, for example `0@0..96 1@96..`.
 pub(crate) fn term_history(term_history: &TermHistory) -> String {
     let hidden = term_history.entries().len().saturating_sub(4);
     let mut text = String::from(if hidden > 0 { " …" } else { "" });
@@ -181,7 +181,7 @@ pub(crate) fn term_history(term_history: &TermHistory) -> String {
     text
 }
 
-/// One line for a member of a world.
+/// Formats a member's role and log as one line.
 pub(crate) fn member(member: &Member) -> String {
     let id = member.settings.member_id;
     let log = &member.disk.log;

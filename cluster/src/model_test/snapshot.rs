@@ -7,24 +7,25 @@ use super::history::Violation;
 use super::member::Member;
 use super::world::World;
 
-/// What services have come to: a digest of the frames they were given. It knows nothing of the log it came from, which may be gone.
+/// The services' state: a digest of the frames that they have applied. It does not refer to the
+/// log, which may have been purged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Applied {
-    /// Frames given to them; as many were compared with the history.
+    /// The number of frames applied, all of which were checked against the history.
     pub(crate) frames: usize,
     digest: u64,
-    /// Of the last term event among them.
+    /// The term of the last term event applied.
     pub(crate) term: i64,
 }
 
-/// That state as of a position of the log.
+/// The services' state at a log position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Snapshot {
     pub(crate) position: i64,
     pub(crate) state: Applied,
 }
 
-/// A snapshot that is being written, while the log goes on.
+/// A snapshot that is being written while the log continues to grow.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Writing {
     due: u64,
@@ -44,7 +45,7 @@ impl Applied {
         self.term = block.event.map_or(self.term, |event| event.term);
     }
 
-    /// What a log leads to.
+    /// Returns the state that results from applying `blocks`.
     pub(crate) fn of<'a>(blocks: impl Iterator<Item = &'a Block>) -> Self {
         let mut state = Self::NOTHING;
         blocks.for_each(|block| state.apply(block));
@@ -53,7 +54,8 @@ impl Applied {
 }
 
 impl World {
-    /// Services have come to a frame that asks for a snapshot. It may take long to be written.
+    /// Starts writing a snapshot if the services have reached a frame that requests one. The write
+    /// may stall.
     pub(crate) fn take_snapshots(&mut self, index: usize) {
         let round = self.round;
         let planted = self.planted == Some(Planted::SnapshotsUncommitted);
@@ -82,7 +84,7 @@ impl World {
         }
     }
 
-    /// What has been written counts from then on; a process that dies before leaves nothing.
+    /// Stores the snapshots whose writes are due. An unfinished snapshot is lost with its process.
     pub(crate) fn write_snapshots(&mut self, index: usize) {
         let round = self.round;
         let Member {
@@ -99,7 +101,7 @@ impl World {
         }
     }
 
-    /// A script has a member take one at once.
+    /// Takes a snapshot immediately, for a script's `snapshot` command.
     pub(crate) fn keep_snapshot(&mut self, index: usize) {
         let Member {
             process: Some(process),
@@ -115,7 +117,7 @@ impl World {
         });
     }
 
-    /// A process starts from the newest snapshot that it can use.
+    /// Loads the newest usable snapshot into a starting process, and checks it against the history.
     pub(crate) fn restore(&mut self, index: usize) {
         let Some(snapshot) = self.members[index].disk.snapshot() else {
             return;
@@ -136,7 +138,8 @@ impl World {
         self.note(index, &format!("restores @{}", snapshot.position));
     }
 
-    /// A machine loses power, and with it the end of a log that was not forced: less is left than the newest snapshot has, which was.
+    /// Simulates a power loss that cuts the unsynced log to before the newest snapshot, which was
+    /// synced. Returns false, and does nothing, if there is no snapshot.
     pub(crate) fn tear_log(&mut self, index: usize) -> bool {
         let Some(newest) = self.members[index].disk.snapshots.last().copied() else {
             return false;

@@ -30,10 +30,10 @@ use crate::election::{
 use crate::rules::{PROTOCOL_JAVA, PROTOCOL_TARANIS, Rules};
 use crate::term_history::TermEvent;
 
-/// Plays the commands of `script` on one core; the outcome, line by line.
+/// Runs a script on a single consensus core, and returns its output.
 ///
 /// # Errors
-/// If a line is no command.
+/// Returns an error if a line is not a valid command.
 pub fn play_core(script: &str) -> Result<String, ScriptError> {
     let mut solo = Solo::new();
     for (index, text) in script.lines().enumerate() {
@@ -53,7 +53,7 @@ pub fn play_core(script: &str) -> Result<String, ScriptError> {
 
 struct Solo {
     member: Member,
-    /// What is to be copied, and up to where.
+    /// The ticket and stop position of the requested replication.
     replication: Option<(Ticket, i64)>,
     now_ms: i64,
     effects: Effects,
@@ -386,7 +386,7 @@ impl Solo {
         for effect in asked {
             self.show(&effect);
             if matches!(effect, Effect::Prepare { .. }) {
-                // The clean-up ends a replay, and leaves the log.
+                // The clean-up stops any replay and leaves the log stream.
                 self.member.leave_log(0);
                 self.chores
                     .retain(|blocking_op| !matches!(blocking_op, Effect::Replay { .. }));
@@ -476,7 +476,7 @@ impl Solo {
     }
 }
 
-/// The files of an earlier life: whole, unless said otherwise.
+/// Builds a member's files from the arguments of a `disk` command. They are intact by default.
 pub(crate) fn disk_of(words: &mut Words<'_>) -> Parsed<Disk> {
     let mut terms = words.terms();
     terms.sort_unstable();

@@ -4,10 +4,10 @@
 use super::world::World;
 use crate::election::{Input, Reason};
 
-/// Rounds after which a leader that could not hand over goes on.
+/// The number of rounds after which a leader abandons a transfer and resumes appending.
 const TIMEOUT: u64 = 10;
 
-/// A leader that appends nothing, and is to lead no more.
+/// A leadership transfer in progress, during which the leader appends nothing.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct HandingOver {
     to: Option<i32>,
@@ -15,7 +15,8 @@ pub(crate) struct HandingOver {
 }
 
 impl World {
-    /// Has whoever leads hand over, to a member or to whoever can.
+    /// Starts a transfer on every established leader, either to a random member or to any that is
+    /// ready.
     pub(crate) fn begin_transfer(&mut self) {
         let members = self.members.len();
         let to =
@@ -31,7 +32,7 @@ impl World {
         }
     }
 
-    /// A round of it.
+    /// Runs one round of the leadership transfer of member `index`, if it has one.
     pub(crate) fn hand_over(&mut self, index: usize) {
         let leads = matches!(self.members[index].is_settled(), Some((_, true)));
         let log_position = self.members[index].disk.log.end();
@@ -47,7 +48,7 @@ impl World {
         }
     }
 
-    /// Counts members that have stood because a leader called them.
+    /// Counts a nomination if it resulted from a leadership transfer.
     pub(crate) fn count_transfers(&mut self, reason: Reason) {
         self.transfers += u64::from(reason == Reason::Called);
     }

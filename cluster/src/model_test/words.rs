@@ -2,21 +2,21 @@
 
 use std::str::FromStr;
 
-/// A line of a script that says nothing this module understands.
+/// The error for a script line that is not a valid command.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("line {line}: {text:?}: {rule}")]
 pub struct ScriptError {
-    /// Line number, from 1.
+    /// The line number, starting at 1.
     pub line: usize,
-    /// The line.
+    /// The text of the line.
     pub text: String,
-    /// What is allowed there.
+    /// A description of what is wrong or what is allowed.
     pub rule: &'static str,
 }
 
 pub(crate) type Parsed<T> = Result<T, &'static str>;
 
-/// One command line, word by word.
+/// The words of a command line that have not been parsed yet.
 #[derive(Clone, Debug)]
 pub(crate) struct Words<'a> {
     words: Vec<&'a str>,
@@ -34,7 +34,7 @@ impl<'a> Words<'a> {
         self.words.is_empty()
     }
 
-    /// The first word, taken.
+    /// Removes and returns the first word, or an empty string if there is none.
     pub(crate) fn verb(&mut self) -> &'a str {
         if self.words.is_empty() {
             ""
@@ -43,13 +43,13 @@ impl<'a> Words<'a> {
         }
     }
 
-    /// Whether `name` stands there; taken.
+    /// Removes the word `name`, and returns whether it was present.
     pub(crate) fn flag(&mut self, name: &str) -> bool {
         let found = self.words.iter().position(|word| *word == name);
         found.map(|at| self.words.remove(at)).is_some()
     }
 
-    /// The number after `name`; both taken.
+    /// Removes the word `name` and the number after it, and returns the number.
     pub(crate) fn value<T: FromStr>(&mut self, name: &str) -> Parsed<Option<T>> {
         let Some(at) = self.words.iter().position(|word| *word == name) else {
             return Ok(None);
@@ -65,17 +65,17 @@ impl<'a> Words<'a> {
             .map_err(|_| "a number has to follow the word")
     }
 
-    /// As [`Self::value`], else `default`.
+    /// Like [`Self::value`], but returns `default` if `name` is absent.
     pub(crate) fn value_or<T: FromStr>(&mut self, name: &str, default: T) -> Parsed<T> {
         Ok(self.value(name)?.unwrap_or(default))
     }
 
-    /// The next word as a number, taken.
+    /// Removes the first word and parses it as a number.
     pub(crate) fn number<T: FromStr>(&mut self) -> Parsed<T> {
         self.verb().parse().map_err(|_| "a number is missing")
     }
 
-    /// `TERM@BASE` entries, taken.
+    /// Removes and returns all words of the form `TERM@BASE`.
     pub(crate) fn terms(&mut self) -> Vec<(i64, i64)> {
         let parse = |word: &str| {
             let (term, base) = word.split_once('@')?;
@@ -86,7 +86,7 @@ impl<'a> Words<'a> {
         terms
     }
 
-    /// Whatever has not been taken must be nothing.
+    /// Fails if any words are left.
     pub(crate) fn end(&self) -> Parsed<()> {
         if self.words.is_empty() {
             Ok(())

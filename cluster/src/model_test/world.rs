@@ -16,10 +16,10 @@ use crate::election::{
 use crate::rules::Rules;
 use crate::term_history::TermEvent;
 
-/// Virtual time of a round.
+/// The virtual time that passes in one round.
 pub(crate) const ROUND_NS: i64 = 20_000_000;
 
-/// A change of state, for scripts and coverage.
+/// An election state transition, from the first state to the second.
 pub(crate) type Edge = (Code, Code);
 
 #[derive(Debug)]
@@ -29,35 +29,35 @@ pub(crate) struct World {
     pub(crate) history: History,
     pub(crate) rng: Rng,
     pub(crate) round: u64,
-    /// One in so many rounds a leader appends a frame; 0 for never.
+    /// A leader appends a frame once in this many rounds. 0 means never.
     pub(crate) append_one_in: u64,
-    /// Rounds a chore takes at most.
+    /// The maximum number of rounds that a blocking operation takes.
     pub(crate) blocking_op_delay: u64,
-    /// One in so many replications begins much later; 0 for none.
+    /// One in this many archive operations stalls. 0 means none.
     pub(crate) stalls: u64,
-    /// Frames of a replay in a round.
+    /// The number of frames that a replay applies per round.
     pub(crate) replay_speed: u64,
-    /// A publication that nobody reads takes nothing, as in life. In scripts a leader appends at once.
+    /// Whether appending a term event needs a subscriber, as in Aeron. Scripts leave this off.
     pub(crate) needs_readers: bool,
-    /// One in so many frames asks for a snapshot; 0 for never.
+    /// One in this many frames requests a snapshot. 0 means none.
     pub(crate) snapshot_one_in: u64,
-    /// Snapshots written, and processes that have started from one.
+    /// The number of snapshots written. `restored` counts the processes that started from one.
     pub(crate) snapshots: u64,
     pub(crate) restored: u64,
-    /// One in so many looks at its disk a member purges its log before the snapshots that it keeps; 0 for never.
+    /// A member purges its log once in this many rounds. 0 means never.
     pub(crate) purge_one_in: u64,
-    /// How often a member has taken its leader's snapshot in the place of its own log.
+    /// The number of times that a member has installed its leader's snapshot.
     pub(crate) replaced: u64,
-    /// Members called to lead by a leader that handed over.
+    /// The number of candidacies that resulted from a leadership transfer.
     pub(crate) transfers: u64,
-    /// A fault of the executor.
+    /// The bug injected into the executor, if any.
     pub(crate) planted: Option<Planted>,
     pub(crate) edges: BTreeSet<Edge>,
-    /// What happened, for a script; none in a walk.
+    /// The event trace, if tracing is enabled.
     pub(crate) trace: Option<Vec<String>>,
     /// Records what each commit rested on, while a random walk is replayed.
     pub(crate) audit: Option<Audit>,
-    /// Members whose state has just changed.
+    /// The members whose election state changed in this round, with their new states.
     pub(crate) changed: Vec<(usize, Code)>,
     next_id: u64,
     next_session: i32,
@@ -133,7 +133,9 @@ impl World {
         }
     }
 
-    /// The process dies, and with it what has come to its sockets; of the writes under way a prefix reaches the disk. Its archive may be another process.
+    /// Kills a member's process and drops the messages in its sockets. With `prefix_survives`, a
+    /// random prefix of its pending writes reaches the disk, and its archive may keep running as a
+    /// separate process.
     pub(crate) fn kill(&mut self, index: usize, prefix_survives: bool) {
         self.network.forget_arrived(self.round, index);
         if prefix_survives && self.rng.one_in(2) {
@@ -163,7 +165,7 @@ impl World {
         }
     }
 
-    /// The disk is replaced by an empty one.
+    /// Kills a member's process and replaces its disk with an empty one.
     pub(crate) fn wipe(&mut self, index: usize) {
         self.network.forget_arrived(self.round, index);
         self.members[index].process = None;
@@ -197,7 +199,7 @@ impl World {
     fn deliver(&mut self) {
         let mut due = std::mem::take(&mut self.due);
         let (round, members) = (self.round, &self.members);
-        // A sleeping process reads its messages when it wakes, before it looks at its clock.
+        // A process that resumes reads its messages before it checks its clock.
         self.network
             .take_due(round, &mut due, |to| members[to].asleep_until <= round);
         for flight in &due {
@@ -220,7 +222,7 @@ impl World {
         }
     }
 
-    /// Takes an effect: at once, or as a chore.
+    /// Performs an effect immediately, or queues it if it is a blocking operation.
     fn take(&mut self, index: usize, effect: Effect) {
         if let Some(audit) = &mut self.audit {
             audit.on_effect(&self.members, index, &effect);
@@ -359,7 +361,7 @@ impl World {
         }
     }
 
-    /// A leader answers up to here; a follower may consume up to here.
+    /// Commits up to `position`: a leader acknowledges the data, and a follower may consume it.
     fn commit(&mut self, index: usize, position: i64) {
         let id = self.members[index].settings.member_id;
         let Member {
@@ -471,7 +473,7 @@ impl World {
         }
     }
 
-    /// Whether the own publication takes anything.
+    /// Returns whether the member's log publication accepts an append.
     fn is_connected(&self, index: usize) -> bool {
         let process = self.members[index].process.as_ref();
         let Some(session) = process.and_then(|process| process.publishing) else {
@@ -509,7 +511,8 @@ impl World {
         }
     }
 
-    /// What an archive refuses while it writes to the log for somebody else.
+    /// Returns the ticket of `effect` if the archive must refuse it, because another operation is
+    /// writing to the log or the recording does not end at the join position.
     fn refused(&self, index: usize, effect: &Effect) -> Option<Ticket> {
         let member = &self.members[index];
         let end = member.disk.log.end();
@@ -541,7 +544,7 @@ impl World {
             return;
         };
         process.replay = None;
-        // One that is to end within a frame ends before.
+        // A replay whose end is inside a frame stops before that frame, and fails.
         let outcome = if process.applied < to {
             Outcome::Failed
         } else {
@@ -550,7 +553,7 @@ impl World {
         self.step(index, Input::Done(ticket, outcome));
     }
 
-    /// A joined follower consumes what it may.
+    /// Lets a follower that has joined the log apply what is committed.
     fn consume(&mut self, index: usize) {
         let Some(process) = &self.members[index].process else {
             return;
@@ -561,7 +564,8 @@ impl World {
         }
     }
 
-    /// Applies whole frames up to `limit`, so many at most: the services have seen them. Whether there may be more.
+    /// Applies at most `frames` whole frames up to position `limit`. Returns whether there may be
+    /// more.
     fn apply(&mut self, index: usize, limit: i64, frames: u64) -> bool {
         for _ in 0..frames {
             let Member {

@@ -1,7 +1,8 @@
-//! Random walks over what members keep of timers and of their services' messages (09 §8, §9).
+//! Randomised model tests of the members' timers and pending service messages (09 §8, §9).
 //!
-//! The log is what the other walks show it to be: what is committed stays, and an election keeps any part of the rest. Modules and services
-//! read it each at its own pace, and start again from anybody's snapshot.
+//! The log is assumed to behave as the consensus tests show: committed entries stay, and an
+//! election keeps an arbitrary prefix of the rest. Each consensus module and service reads the log
+//! at its own pace, and can restart from any member's snapshot.
 
 use taranis_cluster::module::{
     service_messages::{PENDING_MAX, ServiceMessages},
@@ -12,11 +13,12 @@ use taranis_runtime::{cycle::Rng, testing::skip::say};
 use crate::walks::walks;
 
 const MEMBERS: usize = 3;
-/// Few, so that each is used again while others have not read its last event.
+/// The number of timer ids. It is small, so that an id is reused before all members have read its
+/// last event.
 const IDS: usize = 3;
 const STEPS: usize = 300;
 
-/// What an executor may get wrong.
+/// A bug injected into the executor, which the test must find.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Planted {
     KeepsUncommitted,
@@ -25,7 +27,7 @@ enum Planted {
     ForgetsUnread,
 }
 
-/// One position of the log.
+/// A log entry, which occupies one position.
 #[derive(Clone, Copy)]
 enum Entry {
     Bid { id: usize, deadline: i64 },
@@ -33,7 +35,8 @@ enum Entry {
     Message { id: i64, number: u8 },
 }
 
-/// A bid schedules a timer, unless that is pending; a timer sends a message.
+/// A model service. A `Bid` entry schedules a timer unless it is already pending, and an expired
+/// timer sends a service message.
 #[derive(Clone, Copy, Debug, Default)]
 struct Service {
     applied: usize,
@@ -101,7 +104,7 @@ impl Member {
         Ok(())
     }
 
-    /// As it is when it has started from a snapshot of now.
+    /// Returns the member as it would be after restarting from a snapshot taken now.
     fn saved(&self, planted: Option<Planted>) -> Self {
         let mut saved = Self {
             read: self.read,
@@ -151,7 +154,7 @@ impl Walk {
                 let position = self.rng.usize(self.committed..=self.log.len());
                 self.commit(position);
             }
-            // A module lets its service read no further than it has itself.
+            // A service never reads further than its consensus module has.
             10..16 => member.apply(&some[..some.len().min(member.read)])?,
             16 if self.planted == Some(Planted::ForgetsUnread) => {
                 member.timers.forget(member.read as i64)
@@ -206,7 +209,8 @@ impl Walk {
         self.members[next].read(&self.log);
     }
 
-    /// Bids, their timers and their messages come one after the other; then nothing is left, and nothing more comes. Gives how many came.
+    /// Runs without faults until all timers and messages should have arrived, and checks that none
+    /// is missing. Returns the number of messages received.
     fn calm(&mut self) -> Result<u64, String> {
         for _ in 0..4 {
             self.now += 10;

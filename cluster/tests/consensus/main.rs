@@ -1,4 +1,5 @@
-//! The consensus core: what must hold in every walk, and scripts of the rules. What a member keeps for its services.
+//! Tests of the consensus core: randomised model tests, scripted scenarios, and the timers and
+//! messages that a member keeps for its services.
 #![expect(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
 mod errand_walks;

@@ -1,4 +1,4 @@
-//! What a member keeps for its services costs no memory from turn to turn (09 §8, §9).
+//! Tests that timers and pending service messages do not allocate in steady state (09 §8, §9).
 
 use taranis_cluster::module::{
     service_messages::{PENDING_MAX, ServiceMessages},

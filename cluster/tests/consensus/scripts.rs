@@ -1,4 +1,5 @@
-//! Scripts: commands above `----`, the outcome below. `TARANIS_REWRITE=1` writes what the outcome is now; the diff is the review.
+//! Runs the scripts in `tests/scripts`. Each has commands above `----` and the expected output
+//! below it. `TARANIS_REWRITE=1` overwrites the expected output, so that the diff can be reviewed.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -63,7 +64,8 @@ fn the_core_makes_the_transitions_of_its_scripts_09_11() {
     });
 }
 
-/// A step panics on an edge outside the table; so nothing is in the table that no script takes.
+/// A step panics on a transition that is not in the table. This test checks the converse: every
+/// transition in the table is taken by some script.
 #[test]
 fn every_legal_edge_is_taken_by_a_script_09_11_1() {
     let outcomes: Vec<String> = scripts("election")

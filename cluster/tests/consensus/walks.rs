@@ -1,6 +1,7 @@
-//! Random walks over the core's own step (09 §19.4).
+//! Randomised model tests (walks) of the election's real step function (09 §19.4).
 //!
-//! A plain `cargo test` walks a hundredth of a full run; for more: `TARANIS_WALKS=1000000 cargo test --profile sim --test consensus walks`.
+//! A plain `cargo test` runs a hundredth of the seeds of a full run. For more, use
+//! `TARANIS_WALKS=1000000 cargo test --profile sim --test consensus walks`.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +16,7 @@ use taranis_cluster::rules::Rules;
 use taranis_runtime::config::Nanos;
 use taranis_runtime::testing::skip::say;
 
-/// Walks of a plan in a full run, for which `TARANIS_WALKS` asks.
+/// The number of seeds per plan in a full run, which is requested with `TARANIS_WALKS`.
 const MANY: u64 = 20_000;
 
 #[expect(
@@ -112,7 +113,7 @@ fn with_java(java: Java) -> Plan {
     }
 }
 
-/// The seeds and violations of the walks that broke a safety rule.
+/// Returns the seeds and violations of the runs that broke a safety rule.
 fn losses(report: &Report) -> impl Iterator<Item = (u64, Violation)> {
     let broken = report.broken.iter().copied();
     broken.filter(|(_, violation)| !matches!(violation, Violation::NotLive { .. }))
@@ -125,9 +126,9 @@ fn miscount(plan: &Plan, seed: u64) -> Option<String> {
     trace.pop().filter(|line| line.starts_with("miscounted:"))
 }
 
-/// Links hold in these walks, and members are killed or moved from one implementation to the
-/// other. With two fixed Java members a loss must be traced to a Java leader's miscount, which no
-/// other member can prevent (09 §19.4, Mixed clusters). The other plans may lose nothing.
+/// The network is reliable in these runs, and members are killed or switched to the other
+/// implementation. With two fixed Java members, a loss must be traced to a Java leader's miscount,
+/// which no other member can prevent (09 §19.4, Mixed clusters). The other plans must lose nothing.
 #[test]
 fn a_cluster_with_java_members_loses_only_what_a_java_leader_miscounted_09_19_4() {
     for java in [Java::Fixed(1), Java::Fixed(2), Java::Moving(2)] {
@@ -138,14 +139,15 @@ fn a_cluster_with_java_members_loses_only_what_a_java_leader_miscounted_09_19_4(
             let cause = cause.unwrap_or_else(|| panic!("{java:?}, seed {seed}: {violation}"));
             say(&format!("{java:?}, seed {seed}: {cause}"));
         }
-        // Now and then a Java member waits for ever for a leader that is gone: whoever would release it runs Java by now, or knows of nothing committed.
+        // Occasionally a Java member waits forever for a leader that is gone, because the member
+        // that would release it now runs Java or knows of no committed data.
         let stuck = report.broken.len() as u64;
         assert!(stuck * 100 <= report.walks, "{java:?}: {:?}", report.broken);
         assert!(report.terms > report.walks && report.answered > 0);
     }
 }
 
-/// Walks a seed that must lose answered bytes, and returns the miscount behind the loss.
+/// Runs a seed that must lose acknowledged data, and returns the miscount behind the loss.
 fn miscount_of_loss(plan: &Plan, seed: u64) -> Option<String> {
     let broken = run(plan, seed, 1).broken;
     assert!(
@@ -155,7 +157,8 @@ fn miscount_of_loss(plan: &Plan, seed: u64) -> Option<String> {
     miscount(plan, seed)
 }
 
-/// Such losses are too rare for a short run to meet one. A long run prints their seeds.
+/// Losses from a Java leader's miscount are too rare for a short run to find, so their seeds are
+/// fixed here. A long run prints such seeds.
 #[test]
 fn known_losses_with_two_java_members_are_traced_to_a_miscount_09_19_3() {
     for (seed, flaw) in [(26_504, "(A1)"), (120_817, "(A2)"), (51_385, "(A3)")] {
@@ -177,7 +180,8 @@ fn mixed_rules_lose_nothing_once_no_member_runs_java_09_19_4() {
     assert_kept(&Plan::new(3, Rules::Mixed));
 }
 
-/// The executor must end what its archive does before an election reads where the log ends, and take snapshots of what is committed alone.
+/// The executor must stop all archive writes before an election reads the log's end, and snapshots
+/// and purges must cover only committed data. The checker must find a breach of each rule.
 #[test]
 fn an_archive_that_goes_on_in_the_next_election_and_a_hasty_snapshot_are_found_09_19_4_f() {
     for planted in [
@@ -206,8 +210,8 @@ fn the_same_seed_is_the_same_walk() {
     assert_ne!(replay(&plan, 7).1, replay(&plan, 8).1);
 }
 
-/// Legal edges that no walk takes, or one in thousands: the model world closes no member in the middle of these, and hardly ever sees these failures. Scripts
-/// take them, as they do all others.
+/// The legal transitions that random runs take rarely or never: the model stops no member in these
+/// states, and these failures hardly ever occur in it. The scripts cover all transitions.
 const UNWALKED: [&str; 15] = [
     "INIT -> CLOSED",
     "CANVASS -> CLOSED",
@@ -226,7 +230,8 @@ const UNWALKED: [&str; 15] = [
     "FOLLOWER_READY -> INIT",
 ];
 
-/// Every other edge of the table is taken by some walk; a step asserts that it takes none outside the table.
+/// Random runs take every legal transition except those in `UNWALKED`. The step function itself
+/// asserts that no illegal transition is taken.
 #[test]
 fn every_legal_edge_but_a_known_few_is_taken_and_no_other_09_11_1() {
     let mut taken = BTreeSet::new();
@@ -267,11 +272,11 @@ fn every_legal_edge_but_a_known_few_is_taken_and_no_other_09_11_1() {
     assert!(missing.is_empty(), "{missing:?}");
 }
 
-/// A leader that others hear, or that hears them, is none unless they talk both ways.
+/// A leader can serve only with a quorum that it reaches in both directions.
 #[test]
 fn two_members_that_talk_both_ways_serve_whatever_other_links_are_cut_09_19_4_g() {
     const ROUNDS: u64 = 1_500;
-    /// Ten heartbeat timeouts. They are so short here that an election alone takes more than two.
+    /// Ten heartbeat timeouts, which are so short here that an election alone takes more than two.
     const PAUSE_MAX: u64 = 120;
     let all = one_or_two_cut();
     assert_eq!(all.len(), 21);
@@ -303,7 +308,7 @@ fn service_resumes_within_three_timeouts_after_any_one_or_two_links_are_cut_09_1
         election_timeout: Nanos(500_000_000),
         ..ModuleContext::default()
     };
-    // A timeout of the defaults has ten times as many rounds, so they get fewer seeds.
+    // The default timeout lasts ten times as many rounds, so it gets fewer seeds.
     for (context, seeds) in [
         (of_benchmark, walks().div_ceil(20)),
         (ModuleContext::default(), walks().div_ceil(200)),
