@@ -181,7 +181,7 @@ impl Common {
             .members
             .iter()
             .position(|&id| id == settings.member_id);
-        let own = own.expect("settings name a member that is not in members");
+        let own = own.expect("the member id in the settings must be one of the members");
         let impaired = Impaired::diagnose(settings, &recovered, now_ns);
         let on_disk = recovered.node_state.map(|(_, entry)| entry);
         let mut entry = on_disk.unwrap_or(NodeStateEntry::ABSENT);

@@ -45,7 +45,7 @@ pub enum Violation {
         second: i32,
     },
     /// A snapshot's state differs from the result of applying the acknowledged log.
-    #[error("member {member} restores at position {position} what no answered log leads to")]
+    #[error("member {member} loads a snapshot at {position} that does not match the committed log")]
     Restored {
         /// The id of the member that loads the snapshot.
         member: i32,

@@ -171,7 +171,7 @@ impl Solo {
                 let (ticket, _) = self
                     .member
                     .perform(&effect, 7)
-                    .ok_or("that chore has no completion")?;
+                    .ok_or("that operation has no completion")?;
                 self.input(&Input::Done(ticket, Outcome::Failed));
                 Ok(())
             }
@@ -241,12 +241,12 @@ impl Solo {
     }
 
     fn replication_ticket(&mut self) -> Parsed<Ticket> {
-        let (ticket, _) = self.replication.take().ok_or("nothing replicates")?;
+        let (ticket, _) = self.replication.take().ok_or("no replication is running")?;
         Ok(ticket)
     }
 
     fn replicated(&mut self) -> Parsed<()> {
-        let (ticket, to) = self.replication.ok_or("nothing replicates")?;
+        let (ticket, to) = self.replication.ok_or("no replication is running")?;
         if !self.member.disk.has_recording {
             self.member.disk.has_recording = true;
             self.input(&Input::Done(ticket, Outcome::Joined { recording_id: 0 }));
@@ -259,7 +259,7 @@ impl Solo {
 
     fn oldest_blocking_op(&mut self) -> Parsed<Effect> {
         if self.chores.is_empty() {
-            Err("no chore waits")
+            Err("no blocking operation is pending")
         } else {
             Ok(self.chores.remove(0))
         }

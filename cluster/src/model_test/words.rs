@@ -91,7 +91,7 @@ impl<'a> Words<'a> {
         if self.words.is_empty() {
             Ok(())
         } else {
-            Err("there are words too many")
+            Err("the command has too many words")
         }
     }
 }
