@@ -19,7 +19,7 @@ use crate::{
     service::{ClientSession, Cluster, ClusteredService, Role, ServiceError},
 };
 
-/// Members with a service each, and what their counters of that type say.
+/// Starts members with one service each. The observer reads `counter_type` as the service's count.
 fn start(
     members: usize,
     counter_type: i32,
@@ -45,7 +45,7 @@ fn start(
     (simulation, observer)
 }
 
-/// Schedules a timer whenever one has fired, and tells how late that was.
+/// Schedules a new timer whenever one fires, and reports how late each one fired.
 struct Ticking {
     deadline: i64,
     late: Sender<i64>,
@@ -89,7 +89,7 @@ impl ClusteredService for Ticking {
     }
 }
 
-/// Nothing else wakes the consensus module's thread just then.
+/// Nothing but the timer wakes the consensus module's thread at its deadline.
 #[test]
 fn a_thread_that_has_nothing_to_do_wakes_for_the_next_timer() {
     let (late, told): (_, Receiver<i64>) = channel();
@@ -105,7 +105,7 @@ fn a_thread_that_has_nothing_to_do_wakes_for_the_next_timer() {
     assert!(late.iter().all(|late| *late == 0), "{late:?}");
 }
 
-/// Sends a message to its cluster only where it leads.
+/// Sends a message to the cluster only when its member is the leader.
 struct Selfish;
 
 impl ClusteredService for Selfish {

@@ -27,16 +27,16 @@ use crate::{
 };
 
 const MEMBERS: usize = 3;
-/// The machines of the backup, and of who is started from it.
+/// The machine indexes of the backup and of the member that is restored from it.
 const BACKUP: usize = 3;
 const RESTORED: usize = 4;
 const KILLS: u64 = 4;
 const LOOK_NS: u64 = 5_000_000;
-/// Between two timers.
+/// The interval between two timers.
 const TICK_MS: i64 = 2;
 const BACKING_UP: i64 = 5;
 
-/// Counts its own timers, of which each sets the next: a log with a gap is one that it can't go on with.
+/// Counts its timers, each of which schedules the next. It fails if the log has a gap.
 #[derive(Default)]
 struct Ticking {
     count: i64,
@@ -104,7 +104,7 @@ impl ClusteredService for Ticking {
     }
 }
 
-/// Members that keep little of their log, and take a snapshot each second.
+/// Configures a member to take a snapshot every second and to retain little of its log.
 fn keeping_little(mut settings: NodeSettings) -> NodeSettings {
     settings.archive.storage.segment_file_length = Bytes(64 << 10);
     let cluster = &mut settings.cluster.context;
@@ -158,7 +158,7 @@ impl World {
         world.until("the members have settled", |observer| {
             observer.leader().is_some()
         });
-        // Its directories are there from now on.
+        // Run the restored member once, so that its directories exist.
         world.start_alone();
         world.kill_alone();
         world
@@ -195,7 +195,7 @@ impl World {
         }
     }
 
-    /// Up to where the backup says that all is whole, if it is at this moment.
+    /// Returns the backup's live log position, if it is currently in the `BACKING_UP` state.
     fn whole(&self) -> Option<i64> {
         let names = self.simulation.names(self.machines[BACKUP].host);
         let Ok(CncProbe::Found(cnc)) = probe_cnc(&names, &Path::new(AERON_DIR).join(CNC_FILE))
@@ -213,7 +213,8 @@ impl World {
             .flatten()
     }
 
-    /// Lets the backup live for so long and so many steps more; up to where it has said that all is whole.
+    /// Kills the backup after `after_ns` plus `steps` simulation steps. Returns the highest
+    /// position that it reported as backed up.
     fn kill_backup(&mut self, after_ns: u64, steps: u64) -> i64 {
         let (until_ns, mut whole) = (self.simulation.now_ns() + after_ns, -1);
         let mut is_killed = false;
@@ -228,7 +229,8 @@ impl World {
         whole
     }
 
-    /// Starts a cluster of one from what the backup has left, elsewhere; up to where it goes.
+    /// Starts a single-member cluster on another machine from a copy of the backup's files, and
+    /// returns its commit position.
     fn restore(&mut self) -> i64 {
         self.machines[RESTORED].wipe(&mut self.simulation);
         let (from, to) = (self.machines[BACKUP].host, self.machines[RESTORED].host);
@@ -258,7 +260,7 @@ impl World {
         shown.commit_position
     }
 
-    /// A cluster of one.
+    /// Starts the restored member as a single-member cluster.
     fn start_alone(&mut self) {
         let alone = configs::members(RESTORED + 1).get(4).cloned();
         let alone = Members::new(alone.into_iter().collect()).unwrap();

@@ -16,42 +16,43 @@ use crate::{
     demo::{Application, bids::Bids, schedule::Schedule, workload::Workload},
 };
 
-/// Bids offered in one turn.
+/// The maximum number of bids offered in one duty cycle.
 const BURST: usize = 8;
-/// Without an answer for this long, what is unanswered is sent again.
+/// After this time without progress, the client resends all unanswered bids.
 const STUCK_NS: i64 = 2_000_000_000;
-/// Between two turns while bids are due.
+/// The minimum wake-up interval while bids are due.
 const WAKE_NS: i64 = 500_000;
-/// How long a session may be silent before it says that it lives.
+/// How long the client may send nothing before it sends a keep-alive.
 const KEEP_ALIVE_NS: i64 = 1_000_000_000;
 
-/// What the client tells of itself.
+/// An event that the client reports to the scenario.
 pub(super) enum Heard {
-    /// A session is open, or has a new leader.
+    /// A session has opened, or has a new leader.
     Leader,
-    /// So many bids are answered.
+    /// The total number of answered bids has changed to this value.
     Answered(usize),
     /// The bid with this index was answered while that member was the session's leader.
     Answer { bid: usize, leader: usize },
     /// An answer contradicts the order of earlier bids and answers.
     Violation(String),
-    /// The session is over; another one is opened.
+    /// The session has failed with this error. The client opens a new one.
     Lost(String),
-    /// It takes answers again, after a time in which it took none.
+    /// The client has resumed reading answers after a pause.
     Listens,
     /// All bids are answered.
     Done(Box<Bids>),
 }
 
-/// What the client is told.
+/// A command from the scenario to the client.
 pub(super) enum Order {
-    /// So many bids may be sent.
+    /// The client may send bids up to this total.
     Send(usize),
-    /// The cluster may have lost the session, and all bids but so many: the others are sent again.
+    /// The cluster may have lost the session and all but this many bids. The client reconnects and
+    /// resends the other bids.
     KeepOnly(i64),
 }
 
-/// See the module.
+/// The agent that acts as the cluster's client.
 pub(super) struct Bidder {
     aeron: Aeron,
     context: ClusterContext,
@@ -60,14 +61,14 @@ pub(super) struct Bidder {
     count: usize,
     plan: Plan,
     orders: Receiver<Order>,
-    /// Takes no answers until then.
+    /// The client reads no answers until this time.
     deaf_until_ns: Option<i64>,
     link: Link,
-    /// From the first session on, until all are answered.
+    /// The state of the bids, from the opening of the first session until all bids are answered.
     bids: Option<Box<Bids>>,
     order: RealTimeOrder,
     has_begun: bool,
-    /// The first unanswered bid, and since when it is that one.
+    /// The index of the first unanswered bid, and the time from which its resend timeout counts.
     settled: (usize, i64),
     last_word_ns: i64,
     told: Sender<Heard>,
@@ -107,7 +108,7 @@ impl Bidder {
     }
 
     fn tell(&self, heard: Heard) {
-        // Whoever runs the world may have given up.
+        // The scenario may already have ended and dropped the receiver.
         let _ = self.told.send(heard);
     }
 
@@ -166,7 +167,8 @@ impl Bidder {
         }
     }
 
-    /// Whether it takes no answers now: once, from a number of answers on.
+    /// Returns whether the client has paused reading answers. It pauses at most once, after the
+    /// number of answers that the plan specifies.
     fn is_deaf(&mut self, now: Now) -> bool {
         if let Some(until_ns) = self.deaf_until_ns {
             if now.mono_ns < until_ns {
@@ -192,7 +194,8 @@ impl Bidder {
         };
         let (answer, before) = (self.application.answer, bids.acknowledged());
         let mut has_new_leader = false;
-        // Nothing has been sent to a later one.
+        // Read the leader's id before polling: no bid has been sent yet to a leader that this poll
+        // announces.
         let leader = session.leader_member_id().unsigned_abs() as usize;
         let (mut latest, mut violations) = (None, Vec::new());
         let polled = session.poll(now, |egress| match egress {
@@ -246,7 +249,7 @@ impl Bidder {
             sent += 1;
         }
         let is_silent = now.mono_ns - self.last_word_ns > KEEP_ALIVE_NS;
-        // A word that is not taken is tried again in the next turn.
+        // A keep-alive that is refused is retried in the next duty cycle.
         if sent > 0 || is_silent && session.keep_alive(now).is_ok() {
             self.last_word_ns = now.mono_ns;
         }
@@ -264,14 +267,15 @@ impl Agent for Bidder {
 
     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         let now = cycle.now;
-        // All else comes by its driver, or has time until its thread looks again.
+        // Only due bids need a timer. The driver wakes the thread for all other work, or that work
+        // can wait until the thread next polls.
         if let Some(due_ns) = self.bids.as_ref().and_then(|bids| bids.next_due_ns()) {
             cycle.wake.at(due_ns.max(now.mono_ns + WAKE_NS));
         }
         match self.work(now) {
             Ok(work) => Ok(WorkStatus::Worked(work)),
             Err(error) => {
-                // The link is idle again: the next turn begins another session.
+                // The link is idle again, so the next duty cycle opens a new session.
                 self.tell(Heard::Lost(error.to_string()));
                 Ok(WorkStatus::Worked(1))
             }

@@ -21,66 +21,74 @@ use super::{
     machine::Machine,
 };
 
-/// The type of a frame with a message.
+/// The type of an Aeron data frame.
 const DATA: u8 = 1;
-/// Where a frame has its message's template, and where the message's fields begin.
+/// The offsets in a frame of the message's SBE template id and of its first field.
 const TEMPLATE_AT: usize = 32 + 2;
 const FIELDS_AT: usize = 32 + 8;
-/// Templates (08 §1.3, §1.4, §1.8).
+/// SBE template ids (08 §1.3, §1.4, §1.8).
 const SESSION_MESSAGE: u8 = 1;
 const TIMER_EVENT: u8 = 20;
 const APPEND_POSITION: u8 = 54;
-/// Of a session message's fields; and of a bid behind them, where what services send each other is shorter.
+/// The length of a session message's fields, and the minimum length of a bid that follows them.
+/// Messages from services are shorter than a bid.
 const SESSION_FIELDS: usize = 24;
 const BID_MIN: usize = 32;
 /// An answer begins with the id of its bid.
 const BID_ID_LENGTH: usize = 8;
-/// A high byte of a timer event's id, and one of its time.
+/// The offsets of a high byte of a timer event's correlation id and of its timestamp.
 const TIMER_ID_AT: usize = 8 + 6;
 const TIMER_TIME_AT: usize = 16 + 6;
-/// Where an append position has its member.
+/// The offset of the follower's member id in an `AppendPosition` message.
 const FOLLOWER_AT: usize = 16;
-/// Where a counter's record has its type.
+/// The offset of the type id in a counter's metadata record.
 const TYPE_AT: usize = 4;
-/// So many reports to the second leader come through.
+/// The number of `AppendPosition` messages that reach the second leader intact.
 const HEARD_REPORTS: usize = 14;
 
-/// Something that no real world may do, and no cluster survives. There is one for each check of a run.
+/// A deliberate defect in the simulated environment that the cluster is not designed to tolerate.
+/// There is one for each check of a run, to show that the check can fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Bug {
-    /// Disks say that they have synced, and have not. After a blackout a leader lacks what was committed.
+    /// Disks acknowledge an fsync without performing it. After a power failure, a leader lacks
+    /// committed entries.
     LyingDisks,
-    /// The network changes a bit of bids on their way to followers. Digests differ.
+    /// The network flips a bit in bids sent to followers, so the members' digests differ.
     FlippedBits,
-    /// It does so on their way to the leader. All members agree, but not with the client.
+    /// The network flips a bit in bids sent to the leader. The members agree with each other, but
+    /// not with the client.
     FlippedBids,
-    /// It changes the ids of timers on their way to followers. Timers fire that nobody asked for.
+    /// The network corrupts timer ids sent to followers, so timers fire that were never scheduled.
     FlippedTimers,
-    /// It changes the times at which they fired. The digests of errands differ.
+    /// The network corrupts the timestamps of timer events, so the timer workload's digests differ.
     FlippedTimes,
-    /// It changes what services send each other. Their messages come out of turn.
+    /// The network corrupts messages from the services, so they appear to arrive out of order.
     FlippedErrands,
-    /// It soon wipes out what followers report to the second leader. A healthy leader is deposed.
+    /// The network corrupts all but the first few position reports that followers send to the
+    /// second leader, so a healthy leader is deposed.
     MutedFollowers,
-    /// Links that are cut carry on. The client is answered by a leader that counts as deposed.
+    /// Links that were cut still deliver, so a leader that should be isolated answers the client.
     LeakyCuts,
-    /// Links that are healed stay cut. A member is waited for in vain.
+    /// Links stay cut after a partition ends, so the wait for a member times out.
     LastingCuts,
-    /// Memory keeps the first term. Two members lead it.
+    /// The leadership term counter stays at the first term, so two members appear to lead that
+    /// term.
     StuckTerms,
-    /// Memory wipes out a commit position once it is high. It goes back.
+    /// The commit position counter is reset to zero once it reaches 4,096, so it appears to go
+    /// back.
     WipedCommits,
-    /// Memory forgets commit positions that services have seen. They are ahead of it.
+    /// The commit position counter stops at 4,096, so services appear to be ahead of it.
     LostCommits,
-    /// Each member's process records a stream that nothing names. The recording is never deleted.
+    /// Each member's process makes a recording that nothing refers to and that is never deleted.
     StrayRecordings,
-    /// The network gives later answers the contents of the first. The history is not linearizable.
+    /// The network replaces the contents of later answers with those of the first, so the history
+    /// is not linearizable.
     StaleAnswers,
 }
 
 impl Bug {
-    /// In the order of their declaration.
+    /// The command-line name of each bug, in declaration order.
     const NAMES: [(Self, &str); 14] = [
         (Self::LyingDisks, "lying-disks"),
         (Self::FlippedBits, "flipped-bits"),
@@ -121,18 +129,19 @@ impl Bug {
             }
             Self::LostCommits => world.let_memory_fail(memory(COMMIT_POSITION, |at| at.min(4_096))),
             Self::StaleAnswers => world.set_wire(Some(repeat_first_answer())),
-            // The story plants it whenever it starts a member.
+            // The scenario injects this bug each time it starts a member.
             Self::StrayRecordings => {}
         }
     }
 }
 
-/// Changes the fields of a datagram's first message, if it goes to that port and is of that template.
+/// Returns a network hook that applies `change` to the fields of a datagram's first message, if the
+/// datagram goes to `port` and the message has this template id.
 fn wire(port: u16, template: u8, change: impl FnMut(&mut [u8]) + 'static) -> Wire {
     wire_to(move |to| to.port() == port, template, change)
 }
 
-/// Does the same for any destination that `is_target` accepts.
+/// Like `wire`, but for any destination that `is_target` accepts.
 fn wire_to(
     is_target: impl Fn(SocketAddr) -> bool + 'static,
     template: u8,
@@ -152,7 +161,8 @@ fn wire_to(
     })
 }
 
-/// The last byte of session messages with a payload of such a length.
+/// Returns a network hook that flips a bit in the last byte of each session message whose payload
+/// length is in `lengths`.
 fn flip_last(port: u16, lengths: impl RangeBounds<usize> + 'static) -> Wire {
     wire(port, SESSION_MESSAGE, move |message| {
         if lengths.contains(&message.len().saturating_sub(SESSION_FIELDS)) {
@@ -161,7 +171,8 @@ fn flip_last(port: u16, lengths: impl RangeBounds<usize> + 'static) -> Wire {
     })
 }
 
-/// Each answer keeps the id of its bid, and gets the rest from the first answer.
+/// Returns a network hook that overwrites each answer, except for its bid id, with the first
+/// answer.
 fn repeat_first_answer() -> Wire {
     let mut first = None;
     let is_client = |to: SocketAddr| to.ip() == IpAddr::from(configs::ip(CLIENT));
@@ -174,7 +185,8 @@ fn repeat_first_answer() -> Wire {
     })
 }
 
-/// A report of no member is dropped.
+/// Returns a network hook that puts an unknown member id into the later position reports of the
+/// second term, so that the leader drops them.
 fn mute() -> Wire {
     let (mut first, mut second, mut heard) = (None, None, 0);
     wire(CONSENSUS_PORT, APPEND_POSITION, move |report| {
@@ -189,7 +201,7 @@ fn mute() -> Wire {
     })
 }
 
-/// What is kept of stores to counters of a type.
+/// Returns a memory hook that passes each value stored to a counter of this type through `kept`.
 fn memory(type_id: i32, kept: fn(i64) -> i64) -> Memory {
     let records = configs::cnc_lengths()
         .section(Section::CountersMetadata)

@@ -4,9 +4,10 @@ use std::iter;
 
 use crate::service::{Cluster, ServiceError, SnapshotReader};
 
-/// The length of one piece of padding. It fits a message of the shortest term.
+/// The length of one piece of snapshot padding. It fits in one message at the smallest term length.
 const PIECE_LENGTH: usize = 4_096;
-/// The timers of a flood are more than a term of the channel to the consensus module.
+/// The number of timers in a flood. Their requests exceed one term buffer of the channel to the
+/// consensus module.
 const FLOOD_TIMERS: usize = 2_500;
 /// The late service lets the other agents run for this many rounds before its flood.
 const LATE_ROUNDS: usize = 2_000;
@@ -22,7 +23,7 @@ pub(super) struct Burden {
 /// One message makes every service schedule thousands of timers in a single callback.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Flood {
-    /// The flood follows the errand with this number.
+    /// The flood follows the client message with this number.
     pub(super) after_errand: i64,
     /// The service of this member starts its flood later than the others.
     pub(super) late_member: i32,
@@ -46,8 +47,8 @@ impl Burden {
         Ok(())
     }
 
-    /// Returns how many timers the service must schedule after this errand. The late service waits
-    /// first.
+    /// Returns how many extra timers the service must schedule after the client message numbered
+    /// `errand`. The late member's service idles first.
     pub(super) fn timers_after(
         self,
         errand: i64,

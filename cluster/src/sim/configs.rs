@@ -13,17 +13,17 @@ use crate::{
     node::{Member, Members, NodeSettings, ThreadingMode},
 };
 
-/// Where a machine has its driver's directory.
+/// The media driver's directory on each machine.
 pub(super) const AERON_DIR: &str = "/dev/shm/aeron";
-/// Where a machine has what survives its driver.
+/// The directory for each machine's persistent data.
 pub(super) const DATA_DIR: &str = "/data";
-/// Number of the client's machine; members are 1, 2 and 3.
+/// The number of the client's machine. The members' machines are 1, 2 and 3.
 pub(super) const CLIENT: u8 = 9;
-/// Where members take what clients send.
+/// The port on which members receive ingress from clients.
 pub(super) const INGRESS_PORT: u16 = 20_110;
-/// Where they hear each other.
+/// The port on which members receive consensus messages.
 pub(super) const CONSENSUS_PORT: u16 = 20_220;
-/// Where followers take the log.
+/// The port on which followers receive the log.
 pub(super) const LOG_PORT: u16 = 20_330;
 
 const HEARTBEAT_TIMEOUT: Nanos = Nanos(1_000_000_000);
@@ -33,7 +33,8 @@ const NEW_LEADER_TIMEOUT: Nanos = Nanos(30_000_000_000);
 const TERM: Bytes = Bytes(256 << 10);
 const SEGMENT: Bytes = Bytes(512 << 10);
 
-/// The world: one datagram of a hundred is lost, and threads wait as those of a node do.
+/// Returns the simulator's settings: 1% of datagrams are lost, and idle threads park until they are
+/// woken, as in a real node.
 pub(super) fn world(seed: u64) -> Settings {
     let mut settings = Settings::seeded(seed);
     settings.link.loss_ppm = 10_000;
@@ -42,7 +43,7 @@ pub(super) fn world(seed: u64) -> Settings {
     settings
 }
 
-/// The layout of every driver's CnC file, which says so itself only after it was created.
+/// Returns the layout of every driver's CnC file, for use before the file exists.
 pub(super) fn cnc_lengths() -> Lengths {
     let values = driver().driver.counters_buffer_length.0;
     Lengths {
@@ -51,7 +52,7 @@ pub(super) fn cnc_lengths() -> Lengths {
     }
 }
 
-/// The address of a machine.
+/// Returns the IP address of a machine.
 pub(super) fn ip(machine: u8) -> [u8; 4] {
     [10, 0, 0, machine]
 }
@@ -60,12 +61,12 @@ fn endpoint(machine: u8, port: u16) -> String {
     format!("10.0.0.{machine}:{port}")
 }
 
-/// The machine of a member.
+/// Returns the number of a member's machine.
 pub(super) fn machine_of(member: usize) -> u8 {
     u8::try_from(member + 1).unwrap_or(u8::MAX)
 }
 
-/// So many members, each on a machine of its own.
+/// Returns a list of `count` members, each on its own machine.
 pub(super) fn members(count: usize) -> Members {
     let members = (0..count).map(|member| {
         let machine = machine_of(member);
@@ -83,7 +84,7 @@ pub(super) fn members(count: usize) -> Members {
     Members::new(members.collect()).expect("ids count up, and the endpoints have ports")
 }
 
-/// The settings of a member, whose agents share threads as that mode says.
+/// Returns the settings of a member with the given threading mode.
 pub(super) fn node(
     members: &Members,
     member: usize,
@@ -111,7 +112,7 @@ pub(super) fn node(
     settings
 }
 
-/// Those of a driver, in a process with one thread.
+/// Returns the settings of a driver in a single-threaded process.
 pub(super) fn driver() -> NodeSettings {
     let mut settings = NodeSettings::default();
     settings.process.threading_mode = ThreadingMode::OneCore;
@@ -122,7 +123,7 @@ pub(super) fn driver() -> NodeSettings {
     settings
 }
 
-/// The client's way to the cluster.
+/// Returns the client's settings for connecting to the cluster.
 pub(super) fn client(members: &Members) -> ClusterContext {
     let endpoints: Vec<_> = members
         .iter()

@@ -4,43 +4,43 @@ use taranis_runtime::sim::NotReached;
 
 use crate::{client::ClusterError, node::NodeError};
 
-/// A run that did not come to a good end. Its seed tells it again.
+/// The reason why a simulation run failed. Running the same seed again reproduces the failure.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum SimError {
-    /// A member or the client's driver does not start.
+    /// A member or the client's driver failed to start.
     #[error("{process} does not start: {cause}")]
     Start {
-        /// Which.
+        /// The name of the process.
         process: String,
-        /// Why.
+        /// The error that prevented the start.
         cause: NodeError,
     },
-    /// Nothing came of something in time.
+    /// An expected condition was not reached before the timeout.
     #[error("waited in vain for {what}: {cause}; {shown}")]
     InVain {
-        /// What was awaited.
+        /// The condition that the run was waiting for.
         what: &'static str,
-        /// Time and place.
+        /// The simulator's report of the timeout.
         cause: NotReached,
-        /// What the members showed, and what faults there were.
+        /// The members' counters and the errors that agents had reported.
         shown: String,
     },
-    /// A process ended that nobody killed.
+    /// A process exited although the scenario had not killed it.
     #[error("{process} ended by itself: {faults}")]
     Ended {
-        /// Which.
+        /// The name of the process.
         process: String,
-        /// All faults so far.
+        /// All errors that agents had reported so far.
         faults: String,
     },
-    /// The client's cluster session.
+    /// The client's cluster session failed.
     #[error("the client: {0}")]
     Client(#[from] ClusterError),
     /// An agent, or the run itself, panicked.
     #[error("panicked: {0}")]
     Panicked(String),
-    /// A rule was broken.
+    /// One or more invariants were violated. Each string describes one violation.
     #[error("{}", .0.join("\n"))]
     Broken(Vec<String>),
 }

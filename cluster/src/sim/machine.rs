@@ -24,14 +24,14 @@ use crate::{
     service::ClusteredService,
 };
 
-/// A machine and the life of its process.
+/// A simulated machine and its current process.
 pub(super) struct Machine {
     pub(super) name: String,
     pub(super) host: HostId,
     pub(super) process: Option<ProcessId>,
-    /// The process before, which held the locks.
+    /// The most recently started process, which the next one sees as the previous lock owner.
     before: Option<Owner>,
-    /// The process's, which says why it ends by itself.
+    /// The process's shutdown handle, which holds the reason if the process stops by itself.
     halt: Option<Halt>,
     lives: u32,
     #[cfg(test)]
@@ -67,7 +67,8 @@ impl Machine {
         }
     }
 
-    /// Starts the process, on whatever the one before has left. `add` gives it its parts; the settings say on which threads.
+    /// Starts the process on the files that the previous one left. `add` adds its components, and
+    /// `settings` assigns them to threads.
     pub(super) fn start(
         &mut self,
         simulation: &mut Simulation,
@@ -107,13 +108,13 @@ impl Machine {
             .is_some_and(|process| simulation.is_alive(process))
     }
 
-    /// Whether its process has ended only to be started again.
+    /// Returns whether the process has stopped in order to be restarted.
     pub(super) fn needs_restart(&self) -> bool {
         let reason = self.halt.as_ref().and_then(Halt::reason);
         reason.is_some_and(needs_restart)
     }
 
-    /// Asks its process to end.
+    /// Asks the process to shut down.
     #[cfg(test)]
     pub(super) fn terminate(&self) {
         if let Some(halt) = &self.halt {
@@ -121,23 +122,24 @@ impl Machine {
         }
     }
 
-    /// Its disk is replaced by an empty one, while no process runs on it.
+    /// Deletes the archive and cluster files, as if the disk were replaced. No process may be
+    /// running on the machine.
     pub(super) fn wipe(&self, simulation: &mut Simulation) {
         for directory in ["archive", "cluster"] {
             let directory = Path::new(DATA_DIR).join(directory);
             for file in simulation.list(self.host, &directory).unwrap_or_default() {
-                // What is no file is a directory, and has nothing that counts.
+                // Removal fails only for subdirectories, which hold nothing that matters here.
                 let _ = simulation.remove_file(self.host, &directory.join(file.name));
             }
         }
     }
 
-    /// The machine loses its power in some time.
+    /// Schedules a power failure of the machine in `ns` nanoseconds.
     pub(super) fn lose_power_after(&self, simulation: &mut Simulation, ns: u64) {
         simulation.plan(ns, Act::CutPower(self.host));
     }
 
-    /// Kills the process after some steps of its life.
+    /// Kills the process after it has run `steps` more simulation steps.
     pub(super) fn kill_after(&self, simulation: &mut Simulation, steps: u64) {
         if let Some(process) = self.process {
             simulation.act(Act::KillAfter(process, steps));
@@ -145,7 +147,8 @@ impl Machine {
     }
 }
 
-/// The parts of a member, as `taranis node` has them.
+/// Adds the components of a member, as `taranis node` does: driver, archive, consensus module and
+/// service.
 pub(super) fn add_member(
     parts: &mut NodeBuilder,
     settings: &NodeSettings,
@@ -157,7 +160,7 @@ pub(super) fn add_member(
 }
 
 fn environment(place: &mut Place, me: Owner, before: Option<Owner>) -> Environment {
-    // Time stands still while a process is built.
+    // Virtual time does not advance while a process is being built.
     let now = place.now();
     Environment {
         names: place.name_source(),
@@ -168,7 +171,7 @@ fn environment(place: &mut Place, me: Owner, before: Option<Owner>) -> Environme
         },
         rng: place.rng(),
         me,
-        // There is one process at a time, whose locks go with it.
+        // Only one process at a time uses a directory, and its locks are released when it exits.
         lock: Box::new(move |_: &Path, _, _| {
             Ok(LockedDirectory {
                 lock: None,
@@ -199,7 +202,8 @@ mod tests {
     use super::*;
     use crate::sim::configs;
 
-    /// 02 §1.5: a kill leaves a fresh heartbeat behind. Who held the lock tells whose it is.
+    /// A killed driver leaves a recent heartbeat behind. The lock's previous owner shows that the
+    /// heartbeat belongs to the dead process (02 §1.5).
     #[test]
     fn a_restart_meets_the_directory_of_the_life_before() {
         let mut simulation = Simulation::new(configs::world(1));

@@ -24,7 +24,7 @@ fn name(member: usize) -> String {
     format!("node{member}")
 }
 
-/// With the members' names in place of their addresses.
+/// Replaces the members' IP addresses in `text` with their hostnames.
 fn named(text: &str) -> String {
     (0..MEMBERS).fold(text.to_owned(), |text, member| {
         text.replace(&format!("10.0.0.{}", machine_of(member)), &name(member))
@@ -88,7 +88,8 @@ impl Cluster {
         self.observer.on_kill(member);
     }
 
-    /// Waits until these are out of their election, with one of them as leader; gives the leader and the time it took.
+    /// Waits until these members have finished their election and there is a leader. Returns the
+    /// leader and the elapsed time.
     fn settle(&mut self, wanted: &[usize]) -> (usize, u64) {
         let began_ns = self.simulation.now_ns();
         for _ in 0..600 {
@@ -116,7 +117,8 @@ fn a_member_that_comes_back_with_another_address_is_found_again() {
     let (_, took_ns) = cluster.settle(&[0, 1, 2]);
     assert!(took_ns < 15 * SECOND_NS, "{took_ns}");
 
-    // Without the leader it is needed, and must be reached by the one that never heard of its new address.
+    // Without the leader, the quorum needs the moved member. The third member must reach it
+    // although it has not seen the new address yet.
     cluster.kill(leader);
     cluster.settle(&[moved, third]);
 }

@@ -23,24 +23,25 @@ use crate::{
     module::transfer_toggle,
 };
 
-/// Value of the node role's counter of a leader (09 §0.2).
+/// The value of the node role counter on a leader (09 §0.2).
 const LEADER: i64 = 2;
-/// Value of the election's counter when there is none (08 §6.1).
+/// The value of the election state counter when no election is in progress (08 §6.1).
 const NO_ELECTION: i64 = 17;
-/// Values of the toggle (08 §6.1).
+/// Values of the cluster control toggle (08 §6.1).
 const NEUTRAL: i64 = 1;
 const SNAPSHOT: i64 = 4;
-/// Counters of a member whose stores are events. [`Observer::look`] says when a member has more.
+/// The number of counters per member whose stores are recorded as simulation events. A run fails if
+/// a member has more counters.
 pub(super) const WATCHED: usize = 512;
 
-/// Reads what all members show.
+/// Reads the counters of all members.
 pub(super) struct Observer {
     types: CounterTypes,
     members: Vec<Option<Seen>>,
     pub(super) rules: Rules,
 }
 
-/// One life of a member.
+/// The counters of a member's current process.
 struct Seen {
     counters: CountersReader,
     handles: Option<Handles>,
@@ -55,11 +56,11 @@ struct Handles {
     digest: ReadableCounter,
     position: ReadableCounter,
     snapshots: ReadableCounter,
-    /// Where the service has some.
+    /// The timer workload's counters, if the service has them.
     timer_workload: Option<TimerWorkloadCounters>,
 }
 
-/// What a member shows now.
+/// The values of a member's counters at one moment.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Shown {
     role: i64,
@@ -68,7 +69,7 @@ pub(super) struct Shown {
     pub(super) term: i64,
     pub(super) service: ServiceState,
     pub(super) timer_workload: TimerWorkloadState,
-    /// Taken in this life.
+    /// The number of snapshots taken since the member last started.
     pub(super) snapshots: i64,
 }
 
@@ -81,7 +82,7 @@ impl Observer {
         }
     }
 
-    /// A member starts: what it shows from now on is in another file.
+    /// Opens the new CnC file of a member that has just started.
     pub(super) fn on_start(&mut self, member: usize, names: &RegionMapper) {
         let path = Path::new(AERON_DIR).join(CNC_FILE);
         let found = match probe_cnc(names, &path) {
@@ -98,12 +99,12 @@ impl Observer {
         self.rules.on_start(member);
     }
 
-    /// A member was killed: its counters are still there, and say nothing.
+    /// Stops observing a member that was killed. Its counters still exist but are stale.
     pub(super) fn on_kill(&mut self, member: usize) {
         self.members[member] = None;
     }
 
-    /// Looks at all members, and holds what they show against the rules.
+    /// Reads the counters of all members and checks them against the invariants.
     pub(super) fn look(&mut self) {
         let all: Vec<_> = (0..self.members.len())
             .map(|member| self.shown(member))
@@ -111,7 +112,8 @@ impl Observer {
         self.rules.look(&all);
     }
 
-    /// What a member shows; nothing before its module and its service have counters.
+    /// Returns a member's counter values, or `None` if the member is down or its consensus module
+    /// and service have not allocated their counters yet.
     pub(super) fn shown(&mut self, member: usize) -> Option<Shown> {
         let types = self.types;
         let seen = self.members[member].as_mut()?;
@@ -135,7 +137,7 @@ impl Observer {
         })
     }
 
-    /// How often members' answers to sessions have met a client's full window.
+    /// Returns the number of sender back-pressure events on the members' egress streams.
     pub(super) fn held_up_answers(&self) -> i64 {
         let egress = ClusterContext::default().egress_stream_id;
         let lives = self.members.iter().flatten();
@@ -149,12 +151,14 @@ impl Observer {
             .sum()
     }
 
-    /// Has the member that leads take a snapshot with all others, as an operator does; which one, if it takes the order now.
+    /// Requests a cluster snapshot through the leader's control toggle, as an operator would.
+    /// Returns the leader, or `None` if there is none or its toggle is busy.
     pub(super) fn order_snapshot(&mut self) -> Option<usize> {
         self.order(SNAPSHOT)
     }
 
-    /// Has it hand over; to whom, if not to whoever can.
+    /// Requests a leadership transfer to member `to`, or to any suitable member if `to` is `None`.
+    /// Returns the current leader if the request was placed.
     pub(super) fn order_transfer(&mut self, to: Option<i32>) -> Option<usize> {
         self.order(transfer_toggle(to))
     }
@@ -168,12 +172,12 @@ impl Observer {
         toggle.compare_and_set(NEUTRAL, order).then_some(leader)
     }
 
-    /// The member that leads, if one does.
+    /// Returns the current leader, if there is one.
     pub(super) fn leader(&mut self) -> Option<usize> {
         (0..self.members.len()).find(|member| self.shown(*member).is_some_and(|it| it.is_leader()))
     }
 
-    /// Whether a member has counters whose stores are not seen.
+    /// Returns whether any member has more than `WATCHED` counters.
     pub(super) fn has_unwatched(&self) -> bool {
         let mut all = self.members.iter().flatten();
         all.any(|seen| seen.counters.iter().any(|one| one.id() >= WATCHED as i32))
@@ -181,7 +185,7 @@ impl Observer {
 }
 
 impl Shown {
-    /// As a planted history has it.
+    /// Creates the counter values for a history that a test makes up.
     #[cfg(test)]
     pub(super) fn new(
         (role, election): (i64, i64),
@@ -200,12 +204,12 @@ impl Shown {
         }
     }
 
-    /// Leads, and its election is over.
+    /// Returns whether the member is the leader and has finished its election.
     pub(super) fn is_leader(&self) -> bool {
         self.role == LEADER && self.is_settled()
     }
 
-    /// In no election.
+    /// Returns whether the member has no election in progress.
     pub(super) fn is_settled(&self) -> bool {
         self.election == NO_ELECTION
     }
@@ -217,7 +221,7 @@ fn handles(counters: &CountersReader, types: CounterTypes) -> Option<Handles> {
         counters.readable(counter.id())
     };
     Some(Handles {
-        // The service's are there last.
+        // The service's counters are allocated last, so look for them first.
         count: of(types.count)?,
         digest: of(types.digest)?,
         position: of(types.position)?,

@@ -17,14 +17,15 @@ use crate::{
 
 const MEMBERS: usize = 3;
 const PACE_MS: i64 = 100;
-/// A timer that never fires.
+/// A deadline that is never reached.
 const LATE: i64 = i64::MAX - 1;
 
-/// Sets a timer whenever one has fired. On one member it sets another one, once.
+/// Schedules a new timer whenever one fires. On the diverging member, it schedules one extra timer
+/// unless it has a digest.
 struct Clockwork {
     is_odd: bool,
     fired: i64,
-    /// What it says of its state.
+    /// Computes the state digest that the service reports.
     digest: fn(&Self) -> Option<u64>,
 }
 
@@ -67,7 +68,7 @@ impl ClusteredService for Clockwork {
     }
 }
 
-/// What is said when the odd one has ended.
+/// Runs a cluster until the diverging member `odd` stops, and returns the reported errors.
 fn faults_of(odd: usize, digest: fn(&Clockwork) -> Option<u64>) -> String {
     let mut simulation = Simulation::new(configs::world(1));
     let members = configs::members(MEMBERS);

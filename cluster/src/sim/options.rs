@@ -5,16 +5,16 @@ use crate::{demo::Application, service::ClusteredService};
 /// Options of one run.
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
-    /// Where all that is random comes from.
+    /// The seed for all randomness in the run.
     pub seed: u64,
-    /// Bids to be sent; at least 10.
+    /// The number of bids (client messages) to send. Must be at least 10.
     pub bids: usize,
-    /// Members: 1 or 3. A single one is not killed.
+    /// The number of members, 1 or 3. With one member, the leader and follower kills are skipped.
     pub members: usize,
-    /// The bid, from 0, of which one bit of the payload is turned over.
+    /// The zero-based index of a bid in which one payload bit is flipped, if any.
     pub flipped: Option<usize>,
-    /// The service's messages and counters.
+    /// Describes the service's message format and counters.
     pub application: Application,
-    /// Makes a member's service.
+    /// Creates a member's service.
     pub service: fn() -> Box<dyn ClusteredService>,
 }

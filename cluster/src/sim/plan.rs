@@ -9,54 +9,59 @@ use super::{
 };
 use crate::node::ThreadingMode;
 
-/// Sets these numbers apart from the world's, which draws from the seed itself.
+/// Mixed into the seed so that the plan's random numbers differ from the simulator's.
 const PLAN: u64 = 0x5EED_0F57;
-/// Bids per second of virtual time.
+/// The range of send rates, in bids per second of virtual time.
 const RATES: std::ops::Range<u32> = 1_000..10_000;
-/// For how long a client bids whose members lose their power one by one: meanwhile disks get pages of which more is written, and tear them.
+/// How many seconds the client spreads its bids over when members lose power one at a time. At this
+/// low rate, disks write out partly filled pages, which a power failure can tear.
 const SLOW_SECONDS: std::ops::Range<u32> = 3..9;
-/// Which agents of a member share a thread, from seed to seed.
+/// The threading modes that consecutive seeds cycle through.
 const MODES: [ThreadingMode; 4] = [
     ThreadingMode::OneCore,
     ThreadingMode::Dedicated,
     ThreadingMode::Shared,
     ThreadingMode::SharedNetwork,
 ];
-/// What becomes of the machines' power, eight seeds each.
+/// The power failure modes. Each applies to eight consecutive seeds.
 const POWER: [Power; 3] = [Power::Stays, Power::OfOne, Power::OfAll];
 const BLACKOUTS: [Blackout; 2] = [Blackout::All, Blackout::Majority];
-/// Time enough to fill the window of a session's answers, and less than a service waits for a client.
+/// How long the client pauses reading: long enough to fill the session's egress window, but shorter
+/// than a service waits for a client.
 const DEAF_NS: std::ops::Range<i64> = 200_000_000..600_000_000;
 /// A large snapshot has this many pieces of padding, which is 512 KiB.
 const PADDING: usize = 128;
 /// This many bids fill the first segment of a log that is purged.
 const SEGMENT_BIDS: usize = 250;
 
-/// How members go down.
+/// Whether members fail by being killed or by losing power.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Power {
-    /// Their processes are killed.
+    /// Processes are killed, and machines keep their power.
     Stays,
-    /// Their machines lose their power, one at a time, and have forced nothing: the others have what was answered.
+    /// Machines lose power one at a time. Answered bids need not be synced, because the other
+    /// members have them.
     OfOne,
-    /// Their processes are killed; in the end there is a blackout, and they have forced what was answered.
+    /// Processes are killed, and near the end several machines lose power at once. Members fsync
+    /// each bid before it is answered.
     OfAll,
 }
 
-/// The course of a run.
+/// The workload and the faults of one run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Plan {
-    /// Which agents of a member share a thread.
+    /// The members' threading mode.
     pub(super) threading_mode: ThreadingMode,
-    /// What becomes of the machines' power.
+    /// Whether and how machines lose power.
     pub(super) power: Power,
-    /// Bids per second of virtual time.
+    /// The client's send rate, in bids per second of virtual time.
     pub(super) rate: u32,
-    /// Once so many bids are answered, the client takes no answers for so long: they pile up until its service waits.
+    /// The number of answers after which the client pauses reading, and the length of the pause in
+    /// nanoseconds. Answers pile up until the service is back pressured.
     pub(super) deaf: Option<(usize, i64)>,
-    /// A leader hands over before anybody is killed.
+    /// Whether leadership is transferred before the leader is killed.
     pub(super) has_transfer: bool,
-    /// Members purge their logs behind snapshots, and the follower that is killed loses its disk.
+    /// Whether members purge their logs after snapshots, and the killed follower loses its disk.
     pub(super) has_purges: bool,
     /// The follower that loses its disk copies a large snapshot over a slow link.
     pub(super) slow_install: Option<SlowInstall>,
@@ -64,20 +69,22 @@ pub(super) struct Plan {
     pub(super) slow_purge_at: Option<usize>,
     /// What the services do in addition to the bids.
     pub(super) burden: Burden,
-    /// The leader is killed once so many bids are answered, then a follower.
+    /// The numbers of answered bids at which the leader, and later a follower, is killed.
     pub(super) kills_at: [usize; 2],
-    /// Links that are cut for a while after the kills, in every other seed.
+    /// The temporary network partition that follows the kills, in every other seed.
     pub(super) cut: Option<Cut>,
-    /// What one member's disk does before that, in six seeds of seven.
+    /// The fault of one member's disk that precedes the partition, in six of seven seeds.
     pub(super) trouble: Option<Trouble>,
-    /// Machines that lose their power at once, last of all.
+    /// The simultaneous power failure of several machines that ends the faults, if any.
     pub(super) blackout: Option<Blackout>,
-    /// So many bids are sent before the first kill, and before the second: some are left for whoever leads then.
+    /// The maximum numbers of bids sent before the first and the second kill, so that some bids
+    /// remain for afterwards.
     pub(super) sent_before: [usize; 2],
 }
 
 impl Plan {
-    /// The plan of a seed for so many bids. Of eight seeds in a row, each mode has one with a deaf client.
+    /// Returns the plan for a seed and a number of bids. In eight consecutive seeds, each threading
+    /// mode occurs once with a client that pauses reading.
     pub(super) fn of(seed: u64, bids: usize) -> Self {
         let mut rng = Rng::with_seed(seed ^ PLAN);
         let deaf_for_ns = rng.i64(DEAF_NS);
@@ -120,7 +127,9 @@ impl Plan {
         }
     }
 
-    /// The archives' sync level, which is the members', too. A log is purged at once, so a snapshot has to be on the disk when it counts.
+    /// Returns the file sync level of the archives, which the members also use. Runs with purges
+    /// need level 1: the log is purged without delay, so a snapshot must be on disk once it is
+    /// valid.
     pub(super) fn sync_level(&self) -> u32 {
         u32::from(self.power == Power::OfAll || self.has_purges)
     }

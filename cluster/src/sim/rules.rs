@@ -6,36 +6,36 @@ use std::collections::BTreeMap;
 use super::{observer::Shown, timer_workload::TimerWorkloadState};
 use crate::demo::ServiceState;
 
-/// The rules, and what has been seen so far.
+/// The invariants, and the history of observations that is needed to check them.
 ///
-/// | rule | of whom |
+/// | invariant | checked for |
 /// |---|---|
 /// | a term has one leader | all members |
-/// | a leader begins with all that was ever committed | the first look at a term's leader |
-/// | the commit position never goes back | a member in one life, and in all its lives while it is in no election |
-/// | nothing is applied that is not committed | a service, and its member's commit position |
-/// | one digest and one log position behind each bid | all services |
-/// | one digest behind each errand | all services |
-/// | nobody deposes a healthy leader | from [`Self::keep_leader`] to [`Self::release_leader`] |
-/// | a leader that reaches no other member answers nothing new | the client, see [`Self::depose`] |
+/// | a new leader has all committed entries | the first observation of a term's leader |
+/// | the commit position never decreases | each member; across restarts, outside elections |
+/// | only committed entries are applied | each service, against its member's commit position |
+/// | digest and log position agree after each bid | all services |
+/// | the timer workload's digest agrees after each task | all services |
+/// | a healthy leader is not deposed | from [`Self::keep_leader`] to [`Self::release_leader`] |
+/// | an isolated leader answers no new bids | the client, see [`Self::depose`] |
 pub(super) struct Rules {
     members: Vec<Committed>,
-    /// By term.
+    /// The leader of each term.
     leaders: BTreeMap<i64, usize>,
-    /// The greatest commit position that any member has shown.
+    /// The greatest commit position observed on any member.
     committed: i64,
-    /// By number of the bid.
+    /// The service's digest and log position, by number of applied bids.
     applied: BTreeMap<i64, (u64, i64)>,
-    /// By number of errands done.
+    /// The timer workload's digest, by number of completed tasks.
     timer_workload: BTreeMap<i64, i64>,
-    /// The leader that is to stay, and its term.
+    /// The member that must remain leader, and its term.
     kept: Option<(usize, i64)>,
-    /// The leader that reaches no other member, and the first bid that was sent since.
+    /// The isolated leader, and the index of the first bid sent after it was isolated.
     deposed: Option<(usize, usize)>,
     broken: Vec<String>,
 }
 
-/// The greatest commit position that a member has shown.
+/// The greatest commit position observed on a member, since its last start and overall.
 #[derive(Clone, Copy, Default)]
 struct Committed {
     in_this_life: i64,
@@ -56,28 +56,29 @@ impl Rules {
         }
     }
 
-    /// Another life of a member: it shows nothing of its files before it has read them.
+    /// Records that a member has started. Its commit position is zero until it has read its files.
     pub(super) fn on_start(&mut self, member: usize) {
         self.members[member].in_this_life = 0;
     }
 
-    /// The one who leads now has no reason to stop: from now on members come and go, and it stays.
+    /// Requires the current leader to remain leader from now on, even if other members restart.
     pub(super) fn keep_leader(&mut self) {
         let last = self.leaders.last_key_value();
         self.kept = last.map(|(term, leader)| (*leader, *term));
     }
 
-    /// Whoever leads from now on is as good as another.
+    /// Allows the leader to change again.
     pub(super) fn release_leader(&mut self) {
         self.kept = None;
     }
 
-    /// A member has no majority from the bid with some index on; or nobody is known to lack one.
+    /// Records that a member lacks a quorum, starting at the bid with the given index. `None`
+    /// clears the record.
     pub(super) fn depose(&mut self, member_and_bid: Option<(usize, usize)>) {
         self.deposed = member_and_bid;
     }
 
-    /// Takes what the client was answered.
+    /// Checks that an answer to the client did not come from an isolated leader.
     pub(super) fn on_answer(&mut self, bid: usize, leader: usize) {
         if self
             .deposed
@@ -94,7 +95,8 @@ impl Rules {
         self.broken.push(violation);
     }
 
-    /// A majority has lost what it had not forced. What `kept` shows must be there; all behind it may go another way.
+    /// Forgets the history after `kept`, because a majority has lost its unsynced data. The state
+    /// in `kept` must survive, but everything after it may be replaced.
     pub(super) fn forget_behind(&mut self, kept: Option<Shown>) {
         let of = |part: fn(Shown) -> i64| kept.map_or(0, part);
         self.committed = of(|kept| kept.commit_position);
@@ -107,7 +109,7 @@ impl Rules {
             .split_off(&of(|kept| kept.timer_workload.done + 1));
     }
 
-    /// Takes what all members show at one moment; nothing of those that are down.
+    /// Checks one simultaneous observation of all members. A member that is down is `None`.
     pub(super) fn look(&mut self, all: &[Option<Shown>]) {
         let shown = || {
             let all = all.iter().enumerate();
@@ -125,12 +127,12 @@ impl Rules {
         self.committed = positions.fold(self.committed, i64::max);
     }
 
-    /// Terms and who led them.
+    /// Returns the leader of each observed term.
     pub(super) fn leaders(&self) -> &BTreeMap<i64, usize> {
         &self.leaders
     }
 
-    /// What broke a rule, in words.
+    /// Returns a description of each violation found so far.
     pub(super) fn broken(&self) -> &[String] {
         &self.broken
     }
@@ -212,7 +214,7 @@ impl Rules {
 mod tests {
     use super::*;
 
-    /// Out of its election; its service has applied nothing.
+    /// Returns a follower that has finished its election and whose service has applied nothing.
     fn follower(commit_position: i64) -> Shown {
         Shown::new((0, 17), 4, commit_position, state(0, 0, 0))
     }
@@ -237,7 +239,8 @@ mod tests {
         Shown::new((0, 17), 4, commit_position, service)
     }
 
-    /// The rules after looks of which none but the last breaks one, in the words that each of `expected` begins with.
+    /// Asserts that only the last observation in `history` violates invariants, and that the
+    /// messages begin with the texts in `expected`.
     fn breaks(rules: &mut Rules, history: &[&[Option<Shown>]], expected: &[&str]) {
         let (last, before) = history.split_last().unwrap();
         for look in before {
@@ -277,7 +280,8 @@ mod tests {
         breaks(&mut Rules::new(1), &history, &[expected]);
     }
 
-    /// What a member committed it has on its disk: a new life begins at 0, and is no further back when its election is over.
+    /// A member has its committed entries on disk. After a restart its commit position begins at 0,
+    /// but must be back at the old value when its election ends.
     #[test]
     fn a_member_that_has_forgotten_what_it_committed_is_found() {
         let mut rules = Rules::new(1);
@@ -307,7 +311,8 @@ mod tests {
     fn a_service_ahead_of_the_commit_position_is_found() {
         let mut rules = Rules::new(2);
         rules.look(&[Some(leader(4, 96)), Some(applied(96, state(0, 0, 96)))]);
-        // In another life nothing is committed before the member says so again, whatever its log has.
+        // After a restart, nothing counts as committed until the member's counter shows it again,
+        // whatever its log contains.
         rules.on_start(1);
         let restarted = |commit_position, position| {
             let shown = Shown::new((0, 1), 4, commit_position, state(0, 0, position));
@@ -355,7 +360,7 @@ mod tests {
         breaks(&mut Rules::new(2), &history, &[expected]);
     }
 
-    /// By another member, or by itself in a term more.
+    /// The leader of the later term may be any other member.
     #[test]
     fn whoever_deposes_a_healthy_leader_is_found() {
         for deposer in [0, 2] {

@@ -22,33 +22,35 @@ use crate::{
 
 const MEMBERS: usize = 3;
 const SERVICES: usize = 3;
-/// Messages that a service sends when its timer fires, and in all.
+/// The number of messages that a service sends each time its timer fires, and in total.
 const BURST: i64 = 5;
 const LAST: i64 = 30 * BURST;
-/// Timers are of the service whose id is in their lowest bits.
+/// A timer's id modulo this value is the id of the service that owns the timer.
 const IDS: i64 = 16;
 
-/// What a service has seen: the number of the last message of each, and a digest of all events in their order.
+/// A service's progress: the number of the last message from each service, and a digest of all
+/// events in order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Seen {
     numbers: [i64; SERVICES],
     digest: i64,
 }
 
-/// What a service tells of itself.
+/// A progress report from a service to the test.
 struct Told {
     member: usize,
     service: usize,
     seen: Seen,
-    /// It starts from a snapshot.
+    /// Whether the service has just loaded a snapshot.
     is_loaded: bool,
 }
 
-/// Sends messages whenever its timer fires, and sets the next timer when the last of them has come.
+/// Sends a burst of messages whenever its timer fires, and schedules the next timer when the last
+/// of them has arrived.
 struct Chain {
     seen: Seen,
     awaits_timer: bool,
-    /// Which member and service it is.
+    /// The member index and the service id.
     who: (usize, usize),
     tells: Sender<Told>,
 }
@@ -65,7 +67,8 @@ impl Chain {
         })?)
     }
 
-    /// Others have turns meanwhile, and the more the higher its id.
+    /// Records an event, and then idles so that other agents run. Services with higher ids idle
+    /// longer.
     fn see(&mut self, cluster: &mut Cluster<'_>, event: i64) -> Result<(), ServiceError> {
         for word in [event, cluster.log_position()] {
             self.seen.digest = (self.seen.digest ^ word).wrapping_mul(0x100_0000_01b3);
@@ -95,7 +98,7 @@ impl ClusteredService for Chain {
         cluster: &mut Cluster<'_>,
         event: &NewLeadershipTermEvent,
     ) -> Result<(), ServiceError> {
-        // The first in the log, whatever elections were in vain before.
+        // This is the first term in the log, whose id is not 0 if earlier elections failed.
         if event.term_base_log_position == 0 {
             self.set_timer(cluster)?;
         }
@@ -182,7 +185,7 @@ struct World {
     mode: ThreadingMode,
     tells: Sender<Told>,
     told: Receiver<Told>,
-    /// Services that have started from a snapshot.
+    /// The number of times a service has started from a snapshot.
     loaded: usize,
     seen: [[Seen; SERVICES]; MEMBERS],
 }
@@ -274,7 +277,8 @@ impl World {
     }
 }
 
-/// Fails if one does not; how many services have started from a snapshot meanwhile.
+/// Asserts that every message arrives exactly once despite kills. Returns how many times a service
+/// started from a snapshot.
 fn messages_come_once(seed: u64, mode: ThreadingMode) -> usize {
     let mut rng = Rng::with_seed(seed);
     let mut world = World::start(seed, mode);

@@ -17,7 +17,7 @@ use taranis_transport::counters::type_id::CLUSTER_NODE_ROLE;
 
 pub(super) const SECOND_NS: u64 = 1_000_000_000;
 const LOOK_UP_NS: u64 = 10 * SECOND_NS;
-/// Counters that every member has: this service has none of its own.
+/// Counter types for a service without counters of its own. Every member has a role counter.
 pub(super) const TYPES: CounterTypes = CounterTypes {
     count: CLUSTER_NODE_ROLE,
     digest: CLUSTER_NODE_ROLE,
@@ -39,7 +39,7 @@ impl ClusteredService for Idle {
     }
 }
 
-/// Two members of three.
+/// Returns three members, of which the last has a hostname that does not resolve.
 fn members() -> Members {
     let mut all: Vec<_> = configs::members(3).iter().cloned().collect();
     let absent = all.last_mut().unwrap();
@@ -55,12 +55,12 @@ fn members() -> Members {
     Members::new(all).unwrap()
 }
 
-/// A driver does what it is asked one after the other: while it looks a name up, nobody else is served.
+/// A slow name lookup in the driver must not block the commands that the leader needs.
 #[test]
 fn a_leader_settles_while_the_name_of_an_absent_member_is_looked_up() {
     let mut world = configs::world(7);
     world.unknown_name = Delay::between(LOOK_UP_NS, LOOK_UP_NS + 1);
-    // Nothing here is in a hurry.
+    // This test does not depend on low latency.
     world.longest_idle_ns = 5_000_000;
     let mut simulation = Simulation::new(world);
     let (members, mut observer) = (members(), Observer::new(2, TYPES));

@@ -35,7 +35,7 @@ pub(super) fn add_recorder(
         archive,
         recording: None,
     };
-    // Every threading mode has a thread for the roles of a further service.
+    // Use the role names of an additional service, for which every threading mode has a thread.
     parts.add("service-9-client", Box::new(conductor));
     parts.add("service-9", Box::new(recorder));
     Ok(())

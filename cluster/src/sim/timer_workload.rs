@@ -1,8 +1,7 @@
-//! A wrapper service that adds a workload of timers and service messages (`TimerWorkload`) to another
-//! service.
+//! A wrapper service (`TimerWorkload`) that adds timers and service messages to another service.
 //!
-//! Each errand is a timer followed by a message to the cluster. The wrapper checks that both arrive
-//! as expected.
+//! Each task, called an errand in counter labels and messages, is a timer followed by a message to
+//! the cluster. The wrapper checks that both arrive as expected.
 
 use std::collections::VecDeque;
 
@@ -18,27 +17,33 @@ use crate::service::{
     SnapshotWriter,
 };
 
-/// Errands that are done. With the digest it is equal on all members that have applied the same log.
+/// The counter types for the number of completed tasks and for their digest. Both values are equal
+/// on all members that have applied the same log.
 const DONE_TYPE: i32 = 1_211;
 pub(super) const DIGEST_TYPE: i32 = 1_212;
-/// Errands that are not done yet.
+/// The counter type for the number of outstanding tasks.
 const LEFT_TYPE: i32 = 1_213;
-/// The number of those that are done is stored last.
+/// The counters in the order in which they are updated. The completed count comes last.
 const COUNTERS: [(i32, &str); 3] = [
     (LEFT_TYPE, "errands: left"),
     (DIGEST_TYPE, "errands: digest"),
     (DONE_TYPE, "errands: done"),
 ];
-/// What its own messages begin with.
+/// The prefix of the workload's own service messages.
 const MARK: &[u8] = b"errand ";
-/// A timer is due so much later at most, in the cluster's unit of time.
+/// The upper bound of a timer's initial delay, in the cluster's time unit.
 const LATER_MAX: i64 = 200;
 
-/// Whatever a client sends begins an errand: a timer with its number. Some timers are moved and some cancelled at once. When one fires, all services are told by a
-/// message of this one, and the errand is done. A timer that fires twice or too early, and a message that comes twice or out of turn, fail the service; one that
-/// is lost stays among what is left ([`TimerWorkloadCounters`]).
+/// A service wrapper that tests a cluster's timers and service messages, in a simulation or in a
+/// real deployment.
 ///
-/// Put it around a service to have its cluster's timers and messages tested with it, in a simulation or in life.
+/// Each client message starts a task by scheduling a timer with the task's number. Some timers are
+/// immediately rescheduled or cancelled. When a timer fires, the wrapper sends a message to the
+/// cluster, and the task is complete when that message arrives.
+///
+/// The service fails if a timer fires twice or too early, or if a message arrives twice or out of
+/// order. A lost timer or message leaves its task outstanding, which [`TimerWorkloadCounters`]
+/// shows.
 pub struct TimerWorkload {
     service: Box<dyn ClusteredService>,
     ledger: Ledger,
@@ -46,26 +51,27 @@ pub struct TimerWorkload {
     burden: Burden,
 }
 
-/// The counters of a member's errands.
+/// Read-only handles to the counters of a member's timer workload.
 pub struct TimerWorkloadCounters {
     left: ReadableCounter,
     digest: ReadableCounter,
     done: ReadableCounter,
 }
 
-/// What a member's service shows of its errands.
+/// The values of a timer workload's counters.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TimerWorkloadState {
-    /// Done.
+    /// The number of completed tasks.
     pub done: i64,
-    /// Over all that has happened until the last of them was done.
+    /// A digest of all timer events and workload messages up to the last completed task.
     pub digest: i64,
-    /// Begun, and neither done nor called off.
+    /// The number of tasks that were started and are neither completed nor cancelled.
     pub left: i64,
 }
 
 impl TimerWorkload {
-    /// Around a service, which does not see the errands' messages and has no timers of its own.
+    /// Wraps `service`, which must have no timers of its own. It does not see the workload's
+    /// messages.
     pub fn around(service: Box<dyn ClusteredService>) -> Self {
         Self {
             service,
@@ -75,7 +81,8 @@ impl TimerWorkload {
         }
     }
 
-    /// On a consensus module of Aeron's: no timer is moved, because one that is due by then fires twice there.
+    /// Disables the rescheduling of timers, for use with Aeron's consensus module. There, a timer
+    /// that is already due when it is rescheduled fires twice.
     #[must_use]
     pub fn on_aerons(mut self) -> Self {
         self.ledger.moves_none = true;
@@ -115,7 +122,8 @@ impl TimerWorkload {
 }
 
 impl TimerWorkloadCounters {
-    /// Those of a member; none if it has no such service, or not yet.
+    /// Looks up the workload's counters among a member's counters. Returns `None` if the member has
+    /// no timer workload or has not allocated the counters yet.
     pub fn find(counters: &CountersReader) -> Option<Self> {
         let of = |type_id: i32| {
             let counter = counters.iter().find(|one| one.type_id() == type_id)?;
@@ -128,7 +136,7 @@ impl TimerWorkloadCounters {
         })
     }
 
-    /// What they say now.
+    /// Returns the current values of the counters.
     pub fn shown(&self) -> TimerWorkloadState {
         TimerWorkloadState {
             done: self.done.get(),
@@ -228,23 +236,24 @@ impl ClusteredService for TimerWorkload {
     }
 }
 
-/// What was asked for, and what has come of it.
+/// The workload's replicated state: the timers and messages that it requested, and their outcomes.
 #[derive(Default)]
 pub(super) struct Ledger {
     pub(super) moves_none: bool,
     pub(super) begun: i64,
     /// Timers that may still fire.
     pub(super) timers: IdMap<Timer>,
-    /// Messages on their way, in their order.
+    /// The ids of the messages that were sent but have not arrived, in sending order.
     pub(super) messages: VecDeque<i64>,
     pub(super) called_off: i64,
-    /// How many are done, and the digest when the last of them was.
+    /// The number of completed tasks, and the digest when the last one completed.
     pub(super) done: (i64, i64),
     pub(super) digest: i64,
 }
 
 pub(super) struct Timer {
-    /// Deadlines that it had before, each of which may have come before it was moved or cancelled.
+    /// Earlier deadlines. Each may still fire once, because it may have expired before the timer
+    /// was rescheduled or cancelled.
     pub(super) before: Vec<i64>,
     pub(super) deadline: Option<i64>,
 }
@@ -276,7 +285,7 @@ impl Ledger {
         (id, plan)
     }
 
-    /// Whether the errand goes on with a message.
+    /// Records a timer event. Returns whether the task must now send its message.
     pub(super) fn on_timer(
         &mut self,
         (id, timestamp): (i64, i64),
@@ -325,7 +334,7 @@ impl Ledger {
 mod tests {
     use super::*;
 
-    /// Errand 1 alone, whose timer has fired.
+    /// Returns a state with a single task, whose timer has fired.
     fn fired() -> Ledger {
         let mut ledger = Ledger::default();
         let (id, plan) = ledger.begin(1_000);

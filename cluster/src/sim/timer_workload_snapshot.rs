@@ -1,27 +1,27 @@
-//! The snapshot format of the timer workload (`TimerWorkload`). Its state is written before that of the
-//! wrapped service.
+//! The snapshot format of the timer workload (`TimerWorkload`). Its state is written before that of
+//! the wrapped service.
 
 use std::iter;
 
 use super::timer_workload::{Ledger, Timer};
 use crate::service::{Cluster, ServiceError, SnapshotReader};
 
-/// Stands for a timer that was called off.
+/// The deadline value that encodes a cancelled timer.
 const NEVER: i64 = i64::MIN;
-/// Bytes of a piece at most: they fit a message of the shortest terms.
+/// The maximum length of a snapshot piece. It fits in one message at the smallest term length.
 const PIECE: usize = 8 * 1024;
-/// Bytes of the length that stands first.
+/// The size of the length prefix.
 const HEAD: usize = size_of::<u64>();
 
 impl Ledger {
-    /// All of it.
+    /// Encodes the state as snapshot pieces.
     pub(super) fn to_pieces(&self) -> Vec<Vec<u8>> {
         let words = self.to_words();
         let bytes = [&(words.len() as u64).to_le_bytes(), &words[..]].concat();
         bytes.chunks(PIECE).map(<[u8]>::to_vec).collect()
     }
 
-    /// The same again, read from where it was written.
+    /// Reads the state that `to_pieces` encoded from a snapshot.
     pub(super) fn read(
         cluster: &mut Cluster<'_>,
         snapshot: &mut SnapshotReader<'_>,

@@ -20,7 +20,7 @@ struct Cluster {
 }
 
 impl Cluster {
-    /// All are in their first term. The world is the simulator's own.
+    /// Starts a cluster with the simulator's default settings, and waits for its first election.
     fn start(members: usize, seed: u64, mode: ThreadingMode) -> Self {
         let mut cluster = Self {
             simulation: Simulation::new(Settings::seeded(seed)),
@@ -58,7 +58,7 @@ impl Cluster {
         self.simulation.run_for(SECOND_NS);
     }
 
-    /// Who leads next, and how long after the one before has stepped aside.
+    /// Waits for the next leader. Returns it, and the time since the previous leader stepped down.
     fn next_leader(&mut self) -> (usize, u64) {
         let until_ns = self.simulation.now_ns() + 10 * SECOND_NS;
         let mut look = |leads: bool| {
@@ -98,7 +98,7 @@ fn whoever_is_named_leads_within_ten_milliseconds() {
     }
 }
 
-/// A node that is asked to end, as by SIGTERM.
+/// The leader is asked to shut down, as by SIGTERM.
 #[test]
 fn a_leader_that_ends_in_order_hands_over_first() {
     for (seed, mode) in [(1, ThreadingMode::OneCore), (2, ThreadingMode::Dedicated)] {

@@ -1,5 +1,5 @@
-//! A node of one member in this process, whose service panics in work that cannot change its state,
-//! or fails a snapshot.
+//! Tests of an in-process, single-member node whose service fails a snapshot, or panics in work
+//! that cannot change its state.
 
 use std::{
     fs,
@@ -17,7 +17,8 @@ use crate::{harness::TIMEOUT, with_a_java_service::service_as};
 
 const SNAPSHOTS: &str = "cluster.snapshot_interval=1s";
 
-/// Panics at the place of this name, and reports when its member leads. It supports no snapshots.
+/// A service that panics at the named place, and reports when its member becomes the leader. It
+/// does not support snapshots.
 struct Fragile {
     panics_in: &'static str,
     leads: Sender<()>,

@@ -1,7 +1,7 @@
-//! A whole cluster in virtual time (09 §20): every seed comes to a good end, and tells the same story again.
+//! Tests of the whole-cluster simulation (09 §20): every seed must pass, and must be reproducible.
 //!
 //! These tests run a few short seeds; `taranis sim --seeds A..B` runs seeds of full length. A test
-//! that needs one particular sequence of faults is a scripted scene in `src/sim/scenes`.
+//! that needs one particular sequence of faults is a scripted scenario in `src/sim/scenes`.
 
 #![expect(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
@@ -24,7 +24,7 @@ fn taranis_sim(arguments: &str) -> Output {
         .unwrap()
 }
 
-/// What it prints, which must succeed.
+/// Runs `taranis sim`, asserts that it succeeds, and returns its standard output.
 fn told(arguments: &str) -> String {
     let output = taranis_sim(arguments);
     let complaint = String::from_utf8(output.stderr).unwrap();
@@ -32,7 +32,7 @@ fn told(arguments: &str) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// The hashes of the runs, in their order.
+/// Extracts the hash of each run from the output, in order.
 fn hashes(told: &str) -> Vec<&str> {
     let lines = told.lines();
     lines
@@ -75,7 +75,8 @@ fn three_members_elect_lose_their_leader_and_a_follower_and_agree() {
     assert!(told.matches("240 bids answered").count() == 2, "{told}");
 }
 
-/// Members purge their logs, and a follower loses its disk: the log that it lacks is gone (09 §19.4 S).
+/// Members purge their logs and a follower loses its disk, so the log that it needs no longer
+/// exists (09 §19.4 S).
 #[test]
 fn a_member_that_is_wiped_after_a_purge_takes_the_leaders_snapshot() {
     let told = told("--bids 1600 --seed 2");
@@ -83,14 +84,15 @@ fn a_member_that_is_wiped_after_a_purge_takes_the_leaders_snapshot() {
     let lines = told.lines();
     let starts = lines.filter(|line| line.get(39..50).map(str::trim) == Some("start"));
     let of_members = starts.filter(|line| line.contains("node")).count();
-    // Two are killed, one of them loses its disk, and one is killed while that heals; who has taken the snapshot begins anew.
+    // There are three initial starts and three restarts after kills. The member that installs the
+    // snapshot must restart once more.
     assert!(
         of_members > 3 + 3,
         "{of_members} lives: nobody has begun anew"
     );
 }
 
-/// The client takes no answers for a while: its service waits, and all goes on.
+/// The client pauses reading answers. The service is back pressured, and the run then continues.
 #[test]
 fn a_seed_with_dedicated_threads_and_a_deaf_client_finishes() {
     let told = told("--members 1 --bids 700 --seed 5 --quiet");

@@ -1,4 +1,4 @@
-//! Planted faults: each of a run's checks finds what it is there for.
+//! Tests that inject bugs, to show that each check of a simulation run detects what it should.
 
 use taranis_cluster::{
     service::{
@@ -15,13 +15,14 @@ use crate::{
 
 const LEADER: i64 = 2;
 
-/// An auction with a bug. It is told how many bids there were in this life.
+/// An auction service with an injected bug. Its hooks receive the number of bids since the service
+/// started.
 struct Buggy {
     auction: Auction,
     bids: u32,
-    /// What it makes of a bid before it applies it.
+    /// Modifies a bid before it is applied.
     alter: fn(&Cluster<'_>, u32, &mut [u8]),
-    /// What else it does behind one.
+    /// Runs after each bid is applied.
     meddle: fn(&mut Cluster<'_>, u32) -> Result<(), ServiceError>,
 }
 
@@ -78,7 +79,7 @@ impl ClusteredService for Buggy {
     }
 }
 
-/// Adds to a counter of the member: it shows what is not so.
+/// Falsifies one of the member's counters by adding to it.
 fn forge(cluster: &Cluster<'_>, type_id: i32, added: i64) {
     let counters = cluster.aeron().counters();
     let forged = counters.iter().find(|one| one.type_id() == type_id);
@@ -86,7 +87,7 @@ fn forge(cluster: &Cluster<'_>, type_id: i32, added: i64) {
     forged.set(forged.get() + added);
 }
 
-/// A follower that takes itself for a leader, so many terms on.
+/// Makes a follower's counters claim that it is the leader, `terms` terms after the current one.
 fn usurp(cluster: &Cluster<'_>, terms: i64) {
     if cluster.role() == Role::Follower {
         forge(cluster, type_id::LEADERSHIP_TERM_ID, terms);
@@ -109,7 +110,7 @@ fn found(members: usize, service: fn() -> Box<dyn ClusteredService>) -> SimError
     sim::run(&options(members, service), None).unwrap_err()
 }
 
-/// One of the rules that broke says so.
+/// Asserts that the run reports an invariant violation that contains `expected`.
 fn breaks(members: usize, service: fn() -> Box<dyn ClusteredService>, expected: &str) {
     let found = found(members, service);
     let SimError::Broken(broken) = found else {
@@ -137,7 +138,8 @@ fn found_in_the_world(bug: Bug, first_seed: u64, expected: &str) {
     panic!("no seed reported `{expected}`; they reported {others:?}");
 }
 
-/// These seeds have a blackout at level 1. What was not synced may be there all the same.
+/// These seeds have a power failure at sync level 1. Unsynced data may survive by chance, so the
+/// test tries several seeds.
 #[test]
 fn disks_that_do_not_sync_are_found() {
     let finds = |seed| {
@@ -291,7 +293,7 @@ fn a_leader_that_lacks_what_was_committed_is_found() {
     breaks(3, service, "was committed");
 }
 
-/// Half of the bids come after the leader was killed; the next one has no reason to stop.
+/// Half of the bids are sent after the leader was killed, when its successor must stay leader.
 #[test]
 fn whoever_deposes_a_healthy_leader_is_found() {
     let service = || {

@@ -1,4 +1,5 @@
-//! A whole cluster's run asks the system for nothing but memory: no socket, no file, no clock (09 §20).
+//! Tests that a simulation run needs nothing from the operating system but memory: it uses no
+//! socket, file or clock (09 §20).
 
 use std::process::Command;
 
@@ -7,7 +8,7 @@ use taranis_runtime::testing::sealed::{leave, seal};
 
 use crate::{application::auction, auction::Auction};
 
-/// Every layout, and a client that takes no answers for a while.
+/// These seeds cover every threading mode, and a client that pauses reading answers.
 const SEEDS: std::ops::RangeInclusive<u64> = 1..=5;
 
 #[test]

@@ -11,21 +11,22 @@ use crate::sim::{
     options::Options,
 };
 
-/// Each machine is back within so long of the one before.
+/// Each machine restarts within this time after the previous one.
 const DOWN_NS: u64 = 1_500_000_000;
-/// Between two notes of what members show.
+/// The interval at which the members' counters are sampled.
 const NOTE_NS: u64 = 100_000_000;
 
-/// Whose power fails.
+/// The set of machines that lose power.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::sim) enum Blackout {
-    /// That of all but the leader, or of all but a follower.
+    /// All members except the leader, or all except one follower.
     Majority,
-    /// That of all members.
+    /// All members.
     All,
 }
 
-/// What members have shown in their present lives, back to what their systems have written without being asked.
+/// Samples of each member's counters since its last start, going back to the latest state that its
+/// kernel must have written to disk without an fsync.
 pub(super) struct History {
     members: Vec<Notes>,
     next_ns: u64,
@@ -58,7 +59,7 @@ impl History {
         for (member, notes) in self.members.iter_mut().enumerate() {
             match observer.shown(member).filter(Shown::is_settled) {
                 Some(shown) => notes.add(now_ns, shown),
-                // It may cut its log, and copy it again.
+                // A member that is down or in an election may truncate its log and copy it again.
                 None => (notes.unwritten, notes.written) = (VecDeque::new(), None),
             }
         }
@@ -78,7 +79,8 @@ impl Notes {
 }
 
 impl Scenario<'_> {
-    /// The power fails while up to so many bids are sent, and the machines come back one by one.
+    /// Cuts the power while the client sends bids up to a total of `bids`, then restarts the
+    /// machines one by one.
     pub(super) fn black_out(&mut self, blackout: Blackout, bids: usize) -> Result<(), SimError> {
         let (leader, follower) = self.leader_and_follower()?;
         let spared = if self.rng.bool() { leader } else { follower };
@@ -105,7 +107,7 @@ impl Scenario<'_> {
         Ok(())
     }
 
-    /// At one stroke, or within a moment.
+    /// Cuts the power of these members, either simultaneously or within a few milliseconds.
     fn cut_power(&mut self, members: &[usize]) -> Result<(), SimError> {
         let within_ns = if self.rng.bool() { POWER_WITHIN_NS } else { 1 };
         for member in members {
@@ -116,7 +118,8 @@ impl Scenario<'_> {
         self.pass_until(self.simulation.now_ns() + within_ns)
     }
 
-    /// Nothing was forced. What has to be there is what the spared member has committed, and what any system has had the time to write.
+    /// Forgets the history that a power failure at sync level 0 may lose. The cluster must still
+    /// have what the spared member committed, and what any kernel had time to write back.
     fn forget_unwritten(&mut self, spared: Option<usize>) {
         let written = self
             .history

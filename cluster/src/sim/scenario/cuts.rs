@@ -8,23 +8,24 @@ use taranis_runtime::{
 use super::Scenario;
 use crate::sim::error::SimError;
 
-/// Longer than every time-out of the cluster, or shorter.
+/// The duration of a partition. The range includes values below and above the cluster's timeouts.
 const LASTS_NS: std::ops::Range<u64> = 300_000_000..20_000_000_000;
 
-/// Which links are cut. With each of them a majority can still talk, and so has to serve.
+/// The kind of network partition. Each leaves a majority connected, so the cluster must keep
+/// serving.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::sim) enum Cut {
-    /// The leader hears nobody, and nobody hears it, nor does the client.
+    /// The leader is cut off from all other members and from the client.
     Leader,
-    /// The same of a follower.
+    /// A follower is cut off from all other members and from the client.
     Follower,
-    /// The leader is alone with the client, whom the others reach, too.
+    /// The leader is cut off from the other members, but the client can reach every member.
     Deposed,
-    /// The leader and one follower do not hear each other.
+    /// The link between the leader and one follower is cut in both directions.
     Link,
-    /// The follower does not hear the leader.
+    /// Datagrams from the leader to one follower are lost.
     FromLeader,
-    /// The leader does not hear the follower.
+    /// Datagrams from one follower to the leader are lost.
     ToLeader,
 }
 
@@ -42,7 +43,7 @@ impl Cut {
         Self::ALL[rng.usize(..Self::ALL.len())]
     }
 
-    /// The directions between machines that it takes away. The last machine is the client's.
+    /// Returns the `(from, to)` pairs of machines to cut. The last machine is the client's.
     fn directions(self, leader: usize, follower: usize, machines: usize) -> Vec<(usize, usize)> {
         let alone = |machine: usize, machines: usize| {
             let others = (0..machines).filter(move |other| *other != machine);
@@ -62,7 +63,8 @@ impl Cut {
 }
 
 impl Scenario<'_> {
-    /// Cuts links, waits until the cluster has answered so many bids all the same, and heals them.
+    /// Cuts links, waits until a total of `bids` bids is answered despite that, and restores the
+    /// links.
     pub(super) fn cut_links(&mut self, cut: Cut, bids: usize) -> Result<(), SimError> {
         let (leader, follower) = self.leader_and_follower()?;
         let directions = cut.directions(leader, follower, self.machines.len());

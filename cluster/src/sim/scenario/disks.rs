@@ -10,22 +10,22 @@ use taranis_runtime::{
 use super::Scenario;
 use crate::sim::error::SimError;
 
-/// Longer than every time-out of the cluster, or shorter.
+/// The duration of a disk fault. The range includes values below and above the cluster's timeouts.
 const LASTS_NS: Range<u64> = 300_000_000..12_000_000_000;
 const FAILED_SYNCS_PPM: Range<u32> = 20_000..700_000;
-/// After so long a process that has ended is started again.
+/// The delay before a process that has exited is restarted.
 const RESTART_NS: u64 = 3_000_000_000;
 
-/// What a disk does.
+/// The kind of disk fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::sim) enum Trouble {
     /// Reads, writes and syncs take seconds.
     Slow,
-    /// So do stores to mapped files, and the process stands still with them.
+    /// Like `Slow`, but stores to mapped files block too, so the whole process stalls.
     Frozen,
-    /// It has no room.
+    /// The disk is full.
     Full,
-    /// Syncs fail, and leave their pages clean.
+    /// Some fsync calls fail, and leave their unwritten pages marked clean.
     FailedSyncs,
 }
 
@@ -38,22 +38,23 @@ impl Trouble {
     }
 }
 
-/// A member that has a reason to end, and a supervisor that starts it again.
+/// The member with the faulty disk. It may exit, and is then restarted as by a supervisor.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Ailing {
     member: usize,
-    /// If it has ended.
+    /// The time of the restart, if the process has exited.
     restart_ns: Option<u64>,
 }
 
-/// What a member's disk does when its machine loses its power.
+/// Returns how a member's disk behaves when its machine loses power.
 pub(super) fn faults_of(seed: u64, member: usize) -> DiskFaults {
     DiskFaults::seeded(seed.wrapping_add(member as u64))
 }
 
 impl Scenario<'_> {
-    /// The leader's disk or a follower's is in trouble while up to so many bids are sent and a snapshot is taken. A disk that stands still goes on
-    /// by itself; any other is mended only once all of them are answered.
+    /// Injects a fault into the disk of the leader or a follower, requests a snapshot, and sends
+    /// bids up to a total of `bids`. A stall ends by itself. Other faults are cleared only after
+    /// all those bids are answered.
     pub(super) fn trouble_disk(&mut self, trouble: Trouble, bids: usize) -> Result<(), SimError> {
         let (leader, follower) = self.leader_and_follower()?;
         let member = if self.rng.bool() { leader } else { follower };
@@ -72,7 +73,7 @@ impl Scenario<'_> {
         self.simulation.set_disk_full(host, false);
         self.simulation
             .set_disk_faults(host, faults_of(self.options.seed, member));
-        // What was under way may still fail.
+        // Operations that were in flight may still fail.
         self.pass_until(self.simulation.now_ns() + RESTART_NS)?;
         self.wait_for_all("all members to be back after a disk was in trouble")?;
         self.ailing = None;
@@ -99,7 +100,7 @@ impl Scenario<'_> {
         }
     }
 
-    /// Starts the ailing member again, some time after it has ended or was refused.
+    /// Restarts the member with the faulty disk some time after it has exited or failed to start.
     pub(super) fn supervise(&mut self) -> Result<(), SimError> {
         let Some(Ailing { member, restart_ns }) = self.ailing else {
             return Ok(());

@@ -46,7 +46,7 @@ impl Scenario<'_> {
         let (goal, mut loaded) = (self.answered as i64, 0);
         let interval_ns = self.rng.u64(SNAPSHOT_INTERVAL_NS);
         let mut snapshot_ns = self.simulation.now_ns();
-        // A leader that has been told to take a snapshot, and how many it had taken before.
+        // The leader that was asked for a snapshot, and its snapshot count before that request.
         let mut taking = None;
         self.observer.rules.release_leader();
         self.wait(
@@ -87,7 +87,7 @@ impl Scenario<'_> {
         self.observer.shown(member).map(|shown| shown.snapshots)
     }
 
-    /// Stalls the process, as a service does that loads its snapshot on the node's only thread.
+    /// Stalls the process, as if a service were loading its snapshot on the node's only thread.
     fn load_slowly(&mut self, member: usize) {
         if let Some(process) = self.machines[member].process {
             let loading_ns = self.rng.u64(LOADING_NS);

@@ -6,11 +6,11 @@ use crate::sim::{
     plan::{Plan, Power},
 };
 
-/// A kill strikes within so many steps of the process's life.
+/// A process is killed within this many of its simulation steps.
 const KILL_WITHIN: u64 = 400;
 
 impl Scenario<'_> {
-    /// Gives the time for which the leader was missed.
+    /// Kills and restarts the leader and then a follower. Returns the failover time in nanoseconds.
     pub(super) fn kill_one_by_one(&mut self) -> Result<u64, SimError> {
         let Plan {
             kills_at: [leader_at, follower_at],
@@ -18,14 +18,14 @@ impl Scenario<'_> {
             ..
         } = self.plan;
         self.wait_for_bids("bids before the first kill", leader_at)?;
-        // A member that has never followed anybody can't vote for who leads next (09 §19.4 D).
+        // A member that has never followed a leader cannot vote in the next election (09 §19.4 D).
         self.wait("all members to follow", |scenario| {
             scenario.all(|shown| shown.is_settled())
         })?;
         if self.plan.has_transfer {
             self.transfer()?;
         }
-        // The kill strikes while it is taken, or after.
+        // The leader is killed during or after this snapshot.
         self.wait("a leader that takes a snapshot", |scenario| {
             scenario.observer.order_snapshot().is_some()
         })?;
@@ -39,13 +39,14 @@ impl Scenario<'_> {
         Ok(failover_ns)
     }
 
-    /// Has the leader hand over, and waits until the client has heard of the next one and all follow it.
+    /// Transfers leadership, and waits until the client knows the new leader and all members follow
+    /// it.
     fn transfer(&mut self) -> Result<(), SimError> {
         let (before, heard) = (self.observer.leader(), self.leaders_heard);
         self.wait("a leader that hands over", |scenario| {
             let leader = scenario.observer.leader();
             if leader == before {
-                // One that could not leads on, and can be asked again.
+                // A leader whose transfer fails remains leader, so the request can be repeated.
                 scenario.observer.order_transfer(None);
             }
             leader.is_some() && leader != before && scenario.leaders_heard > heard
@@ -55,7 +56,8 @@ impl Scenario<'_> {
         })
     }
 
-    /// Kills the leader, waits for a bid that another one answered, and starts it again; gives the time between.
+    /// Kills the leader, waits until a new leader answers a bid, and restarts the old one. Returns
+    /// the time from the kill to that answer.
     fn kill_leader(&mut self, sent_before_next: usize) -> Result<u64, SimError> {
         self.wait_for_followers()?;
         self.wait("a leader to kill", |scenario| {
@@ -74,14 +76,14 @@ impl Scenario<'_> {
             scenario.answered > answered
         })?;
         let failover_ns = self.simulation.now_ns() - killed_ns;
-        // From here on members come and go, and a majority always has this leader.
+        // From here on members restart, but a majority always follows this leader.
         self.observer.rules.keep_leader();
         self.start(leader)?;
         self.wait_for_member(leader)?;
         Ok(failover_ns)
     }
 
-    /// Has all members take a snapshot, and waits for the leader's.
+    /// Requests a cluster snapshot, and waits until the leader has taken its own.
     pub(super) fn take_snapshot(&mut self) -> Result<(), SimError> {
         let mut leader = None;
         self.wait("a leader that takes a snapshot", |scenario| {
@@ -126,7 +128,8 @@ impl Scenario<'_> {
             self.rng.u64(0..POWER_WITHIN_NS),
         );
         let machine = &self.machines[member];
-        // A process may end by itself, to begin anew, before its machine loses its power: the next one is started after that.
+        // A process may exit for a restart before its machine loses power. Wait for the power
+        // failure, so that it does not hit the next process.
         let mut until_ns = 0;
         match self.plan.power {
             Power::OfOne => {

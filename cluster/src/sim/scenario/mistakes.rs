@@ -13,7 +13,8 @@ const ELECTION_NS: u64 = 6_000_000_000;
 const TERM_NS: u64 = 300_000_000;
 
 impl Scenario<'_> {
-    /// Strikes with one of the two faults in two of three seeds, while up to so many bids are sent.
+    /// Injects a remount or a foreign disk, each in one of three seeds, while the client sends bids
+    /// up to a total of `bids`.
     pub(super) fn remount_or_swap_disk(&mut self, bids: usize) -> Result<(), SimError> {
         if self.options.members != 3 || self.plan.blackout.is_some() {
             return Ok(());
@@ -64,7 +65,7 @@ impl Scenario<'_> {
         }
         self.observer.rules.keep_leader();
         self.start(follower)?;
-        // The rules hold for the members of this cluster only.
+        // The invariants apply only to members of this cluster, so stop observing this one.
         self.observer.on_kill(follower);
         self.pass_until(self.simulation.now_ns() + ELECTION_NS)?;
         self.serve("bids beside a member of another cluster", bids)?;
@@ -74,7 +75,8 @@ impl Scenario<'_> {
         self.wait_for_all("all members to be back after a foreign disk")
     }
 
-    /// Runs a cluster of one on a member's machine for one term, on ports that nobody else knows.
+    /// Runs a single-member cluster on a member's machine for one term, on ports that the other
+    /// members do not know.
     fn run_alone(&mut self, member: usize) -> Result<(), SimError> {
         let number = configs::machine_of(member);
         let endpoint = |port: u16| format!("10.0.0.{number}:{port}");

@@ -48,63 +48,68 @@ use crate::{
     node::Members,
 };
 
-/// Virtual time within which everything must come about.
+/// The timeout of each wait in the scenario, in virtual time.
 const TIMEOUT_NS: u64 = 60_000_000_000;
-/// A machine loses its power within so many nanoseconds.
+/// A scheduled power failure happens within this time.
 const POWER_WITHIN_NS: u64 = 20_000_000;
-/// Sets the kills' random numbers apart from the world's, which draws from the seed itself.
+/// Mixed into the seed so that the scenario's random numbers differ from the simulator's.
 const KILLS: u64 = 0x5EED_D1E5;
 const SIZES: Sizes = Sizes { min: 32, max: 288 };
 
-/// A run that came to a good end. Times are virtual, in nanoseconds.
+/// The result of a successful run. Times are in nanoseconds of virtual time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outcome {
-    /// The seed.
+    /// The seed of the run.
     pub seed: u64,
-    /// Over every delivered byte, completion and counter store.
+    /// A hash of every delivered byte, I/O completion and counter store. Equal runs have equal
+    /// hashes.
     pub hash: u64,
-    /// Events so far.
+    /// The number of simulation events.
     pub events: u64,
-    /// Length of the run.
+    /// The duration of the run.
     pub took_ns: u64,
-    /// From the start to the first leader.
+    /// The time from the start until the first leader was elected.
     pub election_ns: u64,
-    /// From the leader's kill to the first bid that a new leader answered; nothing with one member.
+    /// The time from the leader's kill until a new leader answered a bid, or `None` in a
+    /// single-member cluster.
     pub failover_ns: Option<u64>,
-    /// Bids answered: all.
+    /// The number of answered bids, which is all of them.
     pub answered: usize,
-    /// How often a bid was sent again.
+    /// The number of times a bid was resent.
     pub repeats: usize,
-    /// How often answers met a client that took none.
+    /// The number of back-pressure events on egress streams by the time the client resumed reading
+    /// after its pause. It is 0 if the client never paused.
     pub held_up: i64,
-    /// Terms with a leader.
+    /// The number of leadership terms in which a leader was observed.
     pub terms: usize,
-    /// The digest of all members and of the client.
+    /// The final digest of the service's state, on which all members and the client agree.
     pub digest: u64,
-    /// The log position behind the last bid, on all members.
+    /// The log position after the last bid, on which all members agree.
     pub position: i64,
 }
 
-/// Runs a seed. Each event goes to `trace`, if there is one.
+/// Runs the simulation for one seed. Each event is passed to `trace`, if given.
 ///
 /// # Errors
-/// [`SimError`]: what broke a rule, or never came about.
+/// Returns a [`SimError`] if an invariant is violated, a wait times out, or a process fails to
+/// start or exits unexpectedly.
 ///
-/// A panic of an agent is one of them: [`SimError::Panicked`].
+/// A panic in an agent is caught and returned as [`SimError::Panicked`].
 pub fn run(options: &Options, trace: Option<Sink>) -> Result<Outcome, SimError> {
     run_planted(options, None, trace)
 }
 
-/// The same, where the world may have a bug that the run's checks are to find.
+/// Runs the simulation like `run`, optionally with an injected bug that the run's checks should
+/// detect.
 ///
 /// # Errors
-/// As [`run`].
+/// The same as for [`run`].
 pub fn run_planted(
     options: &Options,
     bug: Option<Bug>,
     trace: Option<Sink>,
 ) -> Result<Outcome, SimError> {
-    // All that the run has touched goes with it, but for the trace, which is the caller's.
+    // Unwinding is safe: all state of the run is dropped, except the caller's trace.
     let told = catch_unwind(AssertUnwindSafe(|| {
         tell(Scenario::begin(options, bug, trace)?)
     }));
@@ -122,7 +127,8 @@ fn tell(mut scenario: Scenario<'_>) -> Result<Outcome, SimError> {
         .transpose()?;
     let [_, sent] = plan.sent_before;
     scenario.serve("the bids from before the kills", sent)?;
-    // Each fault has a share of the bids that are left, and so has the calm. A disk's fills a segment.
+    // Each fault gets a share of the remaining bids, and so does the final fault-free phase. The
+    // disk fault's share is large enough to fill a segment.
     let shares = |eighths: usize| sent + (bids - sent) * eighths / 8;
     if let Some(trouble) = plan.trouble.filter(|_| members > 2) {
         scenario.trouble_disk(trouble, shares(5))?;
@@ -160,12 +166,12 @@ struct Scenario<'o> {
     simulation: Simulation,
     rng: Rng,
     members: Members,
-    /// The members', then the client's.
+    /// The members' machines, followed by the client's.
     machines: Vec<Machine>,
     observer: Observer,
     heard: Receiver<Heard>,
     orders: Sender<Order>,
-    /// So many bids may be sent.
+    /// The total number of bids that the client may send so far.
     allowed: usize,
     ailing: Option<Ailing>,
     history: History,
@@ -292,17 +298,18 @@ impl<'o> Scenario<'o> {
     }
 
     fn order(&self, order: Order) {
-        // A client that is done takes no word any more.
+        // Sending fails only if the client is gone, which then needs no more commands.
         let _ = self.orders.send(order);
     }
 
-    /// Lets the client send up to so many bids, and waits for their answers.
+    /// Lets the client send bids up to a total of `count`, and waits for their answers.
     fn serve(&mut self, what: &'static str, count: usize) -> Result<(), SimError> {
         self.let_send(count);
         self.wait_for_bids(what, count)
     }
 
-    /// Who leads, and any other member if there is one, once all have what is committed.
+    /// Waits until all members have reached the commit position, then returns the leader and a
+    /// random follower. In a single-member cluster, both are the same member.
     fn leader_and_follower(&mut self) -> Result<(usize, usize), SimError> {
         self.wait_for_followers()?;
         self.wait("a leader", |scenario| scenario.observer.leader().is_some())?;
@@ -319,7 +326,7 @@ impl<'o> Scenario<'o> {
         })
     }
 
-    /// Until all members have applied what is answered now.
+    /// Waits until all members have applied every bid answered so far.
     fn wait_for_all(&mut self, what: &'static str) -> Result<(), SimError> {
         let goal = self.answered as i64;
         self.wait(what, |scenario| {
@@ -327,7 +334,8 @@ impl<'o> Scenario<'o> {
         })
     }
 
-    /// Until all members have what is committed now: one that is new can't vote before.
+    /// Waits until all members have reached the current commit position. A new member cannot vote
+    /// before that.
     fn wait_for_followers(&mut self) -> Result<(), SimError> {
         let all = 0..self.options.members;
         let shown = all.filter_map(|member| self.observer.shown(member));
@@ -337,7 +345,7 @@ impl<'o> Scenario<'o> {
         })
     }
 
-    /// Until a member is as far as all were when it started.
+    /// Waits until a restarted member has applied every bid answered so far.
     fn wait_for_member(&mut self, member: usize) -> Result<(), SimError> {
         let goal = self.answered as i64;
         self.wait("a restarted member to catch up", |scenario| {
@@ -352,7 +360,7 @@ impl<'o> Scenario<'o> {
         })
     }
 
-    /// Runs the world round by round until `is_there`, with all rules looked at after each.
+    /// Runs the simulation until `is_there` returns true, checking the invariants after each round.
     fn wait(
         &mut self,
         what: &'static str,
@@ -477,7 +485,7 @@ impl<'o> Scenario<'o> {
     }
 }
 
-/// Makes the stores to all counters of all drivers events.
+/// Records the stores to every driver's counters as simulation events.
 fn watch_counters(simulation: &mut Simulation) {
     let values = configs::cnc_lengths().section(Section::CountersValues);
     simulation.watch_created(Box::new(move |_, path, _| {

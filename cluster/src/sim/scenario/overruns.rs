@@ -10,12 +10,14 @@ use crate::{node::NodeSettings, sim::error::SimError};
 const CATCH_UP_NS: u64 = 5_000_000_000;
 
 impl Scenario<'_> {
-    /// Whether this seed has the fault. A deaf client needs the first bids for itself.
+    /// Returns whether this seed injects an overrun. Seeds in which the client pauses reading do
+    /// not, because that pause needs the first bids.
     fn has_overrun(&self) -> bool {
         self.options.seed.is_multiple_of(3) && self.plan.deaf.is_none() && self.options.members > 2
     }
 
-    /// In a seed with the fault, a few hundred bids fill a term buffer of the log.
+    /// Shrinks the log's term buffers in seeds with an overrun, so that a few hundred bids fill
+    /// one.
     pub(super) fn shorten_log_terms(&self, settings: &mut NodeSettings) {
         if self.has_overrun() {
             "aeron:udp?term-length=64k".clone_into(&mut settings.cluster.context.log_channel);

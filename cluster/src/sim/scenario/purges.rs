@@ -9,37 +9,38 @@ use crate::{
     sim::{error::SimError, leaks::leaked_recordings, plan::Power},
 };
 
-/// The smallest that there are: what a client sends in a run is a few of them.
+/// The smallest term and segment lengths, so that the bids of a run fill several of each.
 const TERM: &str = "aeron:udp?term-length=64k";
 const SEGMENT: Bytes = Bytes(64 << 10);
-/// Within so long a member without a disk is back, in most runs.
+/// In most runs, a member with an empty disk has rejoined within this time.
 const SNAPSHOT_INSTALL_NS: u64 = 1_500_000_000;
 /// Members have this time after their last snapshot to delete what they do not need.
 const CLEAN_UP_NS: u64 = 5_000_000_000;
 const LEAK_CHECK_INTERVAL_NS: u64 = 100_000_000;
-/// Snapshots that are kept.
+/// The number of snapshots that a member retains.
 const KEPT: usize = 2;
 
-/// Files are filled, synced and begun all the time.
+/// Uses small segments, so that segment files are often filled, synced and created.
 pub(super) fn shorten_segments(settings: &mut NodeSettings) {
     settings.archive.storage.segment_file_length = SEGMENT;
     settings.cluster.context.log_channel = TERM.to_owned();
 }
 
-/// Two snapshots, and the log from the older one on, at once.
+/// Retains only two snapshots and the log from the older one on, and purges without delay.
 pub(super) fn keep_little(settings: &mut NodeSettings) {
     settings.cluster.context.purge_delay = Nanos(0);
     settings.cluster.context.snapshots_kept = KEPT;
 }
 
 impl Scenario<'_> {
-    /// Has snapshots taken until the one before this is old enough to be the oldest that is kept.
+    /// Takes more snapshots, until the most recent existing one is the oldest that is retained.
     pub(super) fn purge_logs(&mut self) -> Result<(), SimError> {
         (1..KEPT).try_for_each(|_| self.take_snapshot())
     }
 
-    /// Kills who copies the leader's snapshot, or the leader, and starts it again. A machine that loses its power has lost what was not forced: not while another
-    /// member has no disk.
+    /// Kills and restarts either the member that is installing a snapshot or the leader. The leader
+    /// is spared if kills are power failures, because it must not lose unsynced data while another
+    /// member has an empty disk.
     pub(super) fn disturb_snapshot_install(&mut self, wiped: usize) -> Result<(), SimError> {
         let until_ns = self.simulation.now_ns() + self.rng.u64(0..SNAPSHOT_INSTALL_NS);
         self.pass_until(until_ns)?;
@@ -78,7 +79,7 @@ impl Scenario<'_> {
         }
     }
 
-    /// Starts members again that have ended for that: they have other files now.
+    /// Restarts the members that have exited in order to start from an installed snapshot.
     pub(super) fn start_anew(&mut self) -> Result<(), SimError> {
         for member in 0..self.options.members {
             let machine = &mut self.machines[member];

@@ -20,7 +20,7 @@ use crate::{
     service::{ClientSession, Cluster, ClusteredService, ServiceError, Snapshot, SnapshotReader},
 };
 
-/// Of a client's message, and of a piece of a snapshot.
+/// The length of a client's message, and of a snapshot piece.
 pub(super) const LENGTH: usize = 4_096;
 
 /// A number that a test shares with an agent.
@@ -41,7 +41,8 @@ impl Shared {
     }
 }
 
-/// Counts messages, and answers each with how many came before it, and its first word. No two members write the same bytes as a snapshot, and a mixture does not load.
+/// Counts messages, and answers each with the previous count and the message's first eight bytes.
+/// Each member writes different snapshot bytes, and loading a mix of them panics.
 pub(super) struct Counting {
     pub(super) count: Shared,
     pub(super) member: u8,
@@ -90,16 +91,16 @@ impl ClusteredService for Counting {
     }
 }
 
-/// What a client is to do, and how it fares.
+/// The state that a test shares with a `Caller`.
 #[derive(Clone, Default)]
 pub(super) struct Calls {
-    /// Answers that it is still to get.
+    /// The number of answers that the client must still receive.
     pub(super) left: Shared,
-    /// Longest wait for one.
+    /// The longest time that the client has waited for an answer.
     pub(super) longest_ns: Shared,
 }
 
-/// Sends one message at a time, and again to each new leader.
+/// A client that sends one message at a time, and resends it to each new leader.
 pub(super) struct Caller {
     aeron: Aeron,
     connect: Connect,

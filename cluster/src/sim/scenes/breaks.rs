@@ -17,11 +17,12 @@ const PIECES: usize = 100;
 const SNAPSHOT: i64 = (PIECES * LENGTH) as i64;
 const MOST: i64 = SNAPSHOT * 3 / 4;
 
-/// A cluster with a purged log, and a follower that hears nothing more once it has been sent so many bytes of recordings.
+/// A cluster with a purged log, and a follower that receives nothing more once it has been sent
+/// `left` bytes of recordings.
 struct Scene {
     stage: Stage,
     member: usize,
-    /// The leader first.
+    /// The other two members, with the leader first.
     others: [usize; 2],
     left: Shared,
 }
@@ -57,12 +58,13 @@ impl Scene {
         self.left.set(bytes);
         self.stage.replace_disk(self.member);
         self.stage.until("it breaks off", |_| self.left.get() <= 0);
-        // Longer than a leader may be silent.
+        // This is longer than the leader heartbeat timeout.
         self.stage.simulation.run_for(SECOND_NS * 2 / 5);
         assert_eq!(self.stage.snapshots(self.member), []);
     }
 
-    /// What more it takes, in bytes. Nothing is left in the archive that is not named.
+    /// Restores the network, and returns how many more bytes the follower needs to rejoin. Also
+    /// waits until its archive holds only the recordings that its recording log refers to.
     #[track_caller]
     fn heal(&mut self) -> i64 {
         self.left.set(i64::MAX);
@@ -93,7 +95,7 @@ fn it_goes_on_after_a_cut_and_after_a_kill() {
     scene.break_after(MOST);
     scene.stage.snapshot(&scene.others);
     assert!(scene.heal() < SNAPSHOT / 2);
-    // The second time in the log behind the snapshot's parts.
+    // The second interruption comes after the snapshot, while the log is being copied.
     for bytes in [MOST, SNAPSHOT + 5 * LENGTH as i64] {
         scene.break_after(bytes);
         scene.stage.kill(scene.member);

@@ -18,24 +18,25 @@ use crate::{
 const PACE_NS: i64 = 100_000;
 const MS: u64 = 1_000_000;
 
-/// What a [`Streamer`] is to do, and how it fares.
+/// The controls and statistics that a test shares with a [`Streamer`].
 #[derive(Clone, Default)]
 struct Stream {
-    /// It offers no more than so many.
+    /// The maximum number of messages that the client offers.
     allowed: Shared,
-    /// It polls nothing for so long, and offers on.
+    /// Setting this makes the client stop polling for that long, while it keeps offering.
     deaf_ns: Shared,
     offered: Shared,
     answered: Shared,
-    /// Answers to messages whose place in the log is before their number, and behind it.
+    /// The numbers of messages that were applied earlier, and later, than their sequence number
+    /// implies.
     early: Shared,
     late: Shared,
-    /// New leaders, and those of them that may lack something.
+    /// The number of leader changes, and the number of those in which messages may have been lost.
     leaders: Shared,
     doubts: Shared,
 }
 
-/// Offers numbered messages at a steady pace, some of several frames.
+/// A client that offers numbered messages at a steady rate. Some messages span several frames.
 struct Streamer {
     aeron: Aeron,
     connect: Connect,
@@ -101,7 +102,7 @@ impl Stream {
         polled.unwrap()
     }
 
-    /// On a cluster that has settled.
+    /// Starts the cluster and then the client, and waits for the first answers.
     fn start(stage: &mut Stage, carry_over: bool) -> Self {
         stage.log_channel = "aeron:udp?term-length=1m";
         stage.start_all();
@@ -124,7 +125,7 @@ impl Stream {
         stream
     }
 
-    /// The client has had so many new leaders, and answers of the last.
+    /// Waits until the client has seen this many leader changes, and then for more answers.
     #[track_caller]
     fn goes_on(&self, stage: &mut Stage, leaders: i64) {
         stage.until("it has its leader", |_| self.leaders.get() >= leaders);
@@ -149,7 +150,7 @@ impl Stream {
         assert_eq!(found, (0, 0, 0), "lost, out of order, in doubt");
     }
 
-    /// It stops; how many of its messages were never applied.
+    /// Stops the client, and returns how many of its messages were never applied.
     #[track_caller]
     fn lost(&self, stage: &mut Stage) -> i64 {
         self.allowed.set(0);
@@ -179,7 +180,8 @@ fn every_offer_is_applied_and_answered_once_and_in_order() {
     }
 }
 
-/// The client polls nothing from so long before the order until the next leader has spoken, and offers on.
+/// Transfers leadership while the client keeps offering but does not poll. The pause begins
+/// `before_ms` before the request and lasts until the new leader has contacted the client.
 fn hand_over_unheard(seed: u64, before_ms: u64) {
     let mut stage = Stage::new(seed);
     let stream = Stream::start(&mut stage, true);
@@ -194,7 +196,7 @@ fn a_new_leader_is_not_followed_before_the_old_one_is_read() {
     hand_over_unheard(5, 0);
 }
 
-/// It is full after 70 ms, when the leader has announced the hand-over and serves on.
+/// The egress fills after 70 ms, when the leader has announced the transfer but is still serving.
 #[test]
 fn a_last_word_that_a_full_egress_refuses_is_said_again() {
     hand_over_unheard(10, 62);
@@ -211,7 +213,8 @@ fn a_leader_that_ends_in_order_loses_nothing() {
     stream.has_lost_nothing(&mut stage);
 }
 
-/// Also one that has announced a hand-over, and whose successor has invited the client.
+/// This holds even if the leader has announced a transfer and its successor has contacted the
+/// client.
 #[test]
 fn a_leader_that_is_killed_leaves_doubt() {
     for is_announced in [false, true] {
@@ -230,7 +233,8 @@ fn a_leader_that_is_killed_leaves_doubt() {
     }
 }
 
-/// Such a client sends again itself, and would have its messages applied twice.
+/// A client without `carry_over` resends by itself, so carrying over would apply its messages
+/// twice.
 #[test]
 fn nothing_is_carried_over_unasked() {
     let mut stage = Stage::new(8);
@@ -241,7 +245,7 @@ fn nothing_is_carried_over_unasked() {
     assert_eq!(stream.doubts.get(), 1);
 }
 
-/// Makes one request after the other; each answer must be that of its request.
+/// A client that makes one request at a time, and checks that each answer matches its request.
 struct Asker {
     aeron: Aeron,
     connect: Connect,
@@ -274,7 +278,7 @@ impl Agent for Asker {
     }
 }
 
-/// A requester sends again by itself.
+/// A `Requester` resends by itself.
 #[test]
 fn a_request_is_not_carried_over_as_well() {
     let mut stage = Stage::new(9);

@@ -15,7 +15,7 @@ fn a_follower_that_needs_a_second_catch_up_at_once_does_not_wait_for_a_timeout()
         ..member.clone()
     };
     stage.members = Members::new(stage.members.iter().map(with_fixed_port).collect()).unwrap();
-    // This timeout is longer than a scene waits for anything.
+    // This timeout is longer than any wait in the test.
     stage.set = |settings| {
         settings.cluster.context.leader_heartbeat_timeout = Nanos(20_000_000_000);
         settings.cluster.context.startup_canvass_timeout = Nanos(40_000_000_000);

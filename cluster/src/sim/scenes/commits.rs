@@ -7,7 +7,7 @@ use taranis_runtime::config::Nanos;
 use super::stage::Stage;
 use crate::node::NodeSettings;
 
-/// The commit positions that a follower has in 20 ms of one call after the other.
+/// Returns how many distinct commit positions a follower sees in 20 ms of back-to-back requests.
 fn heard(set: fn(&mut NodeSettings)) -> usize {
     let mut stage = Stage::new(1);
     stage.set = set;

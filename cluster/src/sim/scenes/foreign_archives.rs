@@ -12,7 +12,7 @@ use crate::{
     },
 };
 
-/// The only member of the other cluster.
+/// Returns the only member of the other cluster.
 fn stranger() -> Member {
     configs::members(BACKUP + 1).get(3).unwrap().clone()
 }
@@ -35,7 +35,8 @@ fn start_other_cluster(stage: &mut Stage) {
     }
 }
 
-/// The member reaches the other members, but the other cluster's archive instead of theirs.
+/// Configures a member to reach the other members, but the other cluster's archive instead of
+/// theirs.
 fn misdirect(settings: &mut NodeSettings) {
     let cluster = &mut settings.cluster.context;
     let mut members: Vec<Member> = cluster.members.as_ref().unwrap().iter().cloned().collect();

@@ -1,4 +1,5 @@
-//! Recordings that nothing names are deleted, wherever a kill or a failure interrupts their maker.
+//! Tests that unreferenced recordings are deleted, wherever a kill or a failure interrupts the
+//! process that creates them.
 
 use std::path::Path;
 
@@ -25,7 +26,7 @@ fn await_no_leaks(stage: &mut Stage, at: usize) {
     });
 }
 
-/// Runs round by round, so that a kill can follow at once.
+/// Runs one round at a time until `holds` is true, so that a kill can follow immediately.
 #[track_caller]
 fn step_until(stage: &mut Stage, what: &str, mut holds: impl FnMut(&Stage) -> bool) {
     let until_ns = stage.simulation.now_ns() + 8 * SECOND_NS;
@@ -90,7 +91,7 @@ fn a_member_that_is_killed_just_before_that_keeps_its_old_log_until_it_is_replac
     kill_now(&mut stage, member);
     assert_eq!(stage.entries(member), old);
 
-    // Without its recording log, the member cannot know that it has no use for them.
+    // Without its recording log, the member cannot know that the old recordings are unused.
     let (host, directory) = (stage.machines[member].host, Path::new(DATA_DIR));
     let path = directory.join("cluster/recording.log");
     stage.simulation.remove_file(host, &path).unwrap();
@@ -104,7 +105,8 @@ fn a_member_that_is_killed_just_before_that_keeps_its_old_log_until_it_is_replac
 
 #[test]
 fn a_backup_that_is_killed_deletes_its_unfinished_copies() {
-    // The kill strikes in the first part of the snapshot, in the second, and in the log.
+    // The kill happens while the backup copies the first part of the snapshot, the second part, or
+    // the log.
     for copies in 1..=3 {
         let mut stage = Stage::new(1);
         stage.pieces = 100;
@@ -141,7 +143,8 @@ fn a_backup_that_is_killed_as_it_replaces_its_log_deletes_the_old_one() {
     await_no_leaks(&mut stage, BACKUP);
 }
 
-/// Like one of Aeron's containers, this service makes recordings that the search cannot find.
+/// Like one of Aeron's service containers, this service makes recordings that the member's search
+/// for unreferenced recordings cannot find.
 #[test]
 fn a_member_deletes_the_unfinished_snapshot_of_a_service_on_another_stream() {
     let mut stage = Stage::new(1);

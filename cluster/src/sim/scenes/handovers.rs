@@ -17,7 +17,7 @@ use crate::{
     sim::{configs, slow_names::Idle},
 };
 
-/// Of ten that are allowed; the rest is for a disk that falters.
+/// The target is 10 ms. The remaining time is a margin for a slow disk.
 #[test]
 fn no_answer_takes_four_milliseconds() {
     for (seed, mode) in [(1, ThreadingMode::OneCore), (2, ThreadingMode::Dedicated)] {
@@ -123,8 +123,8 @@ fn a_planned_restart_of_the_leader_applies_no_request_twice() {
     }
 }
 
-/// The service that answers runs in a process of its own. The leader's stalls for much longer than
-/// an election takes, just before the leader is stopped or told to hand over.
+/// The answering service runs in its own process. On the leader, it stalls for much longer than an
+/// election takes, just before the leader is stopped or asked to transfer leadership.
 #[test]
 fn a_slow_service_answers_before_its_leader_hands_over() {
     let stop: fn(&mut Stage, usize) = Stage::terminate;

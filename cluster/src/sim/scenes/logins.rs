@@ -22,10 +22,10 @@ use crate::{
     sim::configs,
 };
 
-/// No text, as a setting would have to be.
+/// A token that is not valid text, so it could not be given as a setting.
 const TOKEN: &[u8] = &[0xFF, 0];
 
-/// Shows the token, and says a challenge backwards.
+/// Supplies the token as credentials, and answers a challenge by reversing its bytes.
 #[derive(Clone)]
 struct Tokens;
 
@@ -39,7 +39,8 @@ impl CredentialsSupplier for Tokens {
     }
 }
 
-/// Decides by a session's id and the first thing that it has shown; who is challenged has to say `ba`.
+/// An authenticator that decides by a session's id and initial credentials. A session that is
+/// challenged must respond with `ba`.
 struct Door(BTreeMap<i64, Vec<u8>>, fn(i64, &[u8]) -> Verdict);
 
 impl Authenticator for Door {
@@ -78,8 +79,8 @@ fn a_member_heals_and_a_challenged_backup_copies_where_archives_demand_a_token()
             TOKEN => Verdict::Authenticated(Vec::new()),
             _ => Verdict::Rejected,
         }));
-        // Ids of backups are below those of clients.
-        parts.set_cluster_access_control(door(|id, shown| match (id, shown) {
+        // The session ids of backups are negative, unlike those of clients.
+        parts.guard_cluster(door(|id, shown| match (id, shown) {
             (0.., _) => Verdict::Authenticated(Vec::new()),
             (_, TOKEN) => Verdict::Challenge(b"ab".to_vec()),
             _ => Verdict::Rejected,
@@ -95,8 +96,8 @@ fn a_member_heals_and_a_challenged_backup_copies_where_archives_demand_a_token()
     stage.back_up();
 }
 
-/// Runs a client with a session. Beside it, and without a session, it keeps sending messages to all
-/// members in the first terms and sessions.
+/// Runs a client with a session. In addition, it keeps sending messages to all members over
+/// separate publications, guessing the first few term and session ids.
 struct Guesser {
     caller: Caller,
     adding: Vec<Pending<ExclusivePublication>>,
@@ -143,7 +144,7 @@ fn a_stranger_gets_into_no_session_before_or_after_a_change_of_leader() {
     assert_stranger_is_kept_out(stage);
 }
 
-/// Without an authenticator, the session has id 1, which the stranger keeps naming.
+/// Without an authenticator, the session has id 1, which is one of the guessed ids.
 #[test]
 fn a_stranger_who_knows_the_id_gets_no_session_of_a_taranis_client() {
     assert_stranger_is_kept_out(Stage::new(2));

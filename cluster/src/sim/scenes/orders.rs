@@ -7,7 +7,7 @@ use super::stage::Stage;
 use crate::module::{ORDER_OUTCOME, OrderOutcome};
 
 const NEUTRAL: i64 = 1;
-/// The toggle, and the state that it leads to.
+/// The value of the control toggle that suspends the cluster, and of the resulting module state.
 const SUSPEND: i64 = 2;
 
 #[test]

@@ -13,7 +13,7 @@ const MS: u64 = 1_000_000;
 /// The heartbeat timeout of a [`Stage`] has this many heartbeat intervals.
 const INTERVALS: usize = 6;
 
-/// Gives a member's process no turns from now on, for `ns`.
+/// Suspends a member's process for `ns` nanoseconds from now.
 pub(super) fn stall(stage: &mut Stage, member: usize, ns: u64) {
     let process = stage.machines[member].process.unwrap();
     stage.simulation.act(Act::Stall(process, ns));

@@ -17,7 +17,7 @@ use crate::{
     sim::{configs::DATA_DIR, slow_names::SECOND_NS},
 };
 
-/// The number of messages between two steps of a scene.
+/// The number of messages between two steps of a test.
 const MESSAGES: usize = 100;
 
 fn stage() -> Stage {

@@ -12,7 +12,8 @@ const PORT: u16 = 8_011;
 const PIECES: usize = 10;
 const LEAST: i64 = (PIECES * LENGTH) as i64;
 
-/// Bytes that were sent from these endpoints for a term, a member's snapshot, and a backup's.
+/// Returns the bytes sent from the response endpoints to copy a term, a snapshot to a member, and a
+/// snapshot to a backup. `fate` decides whether those datagrams are delivered.
 fn copy_all(fate: Fate) -> [i64; 3] {
     let mut stage = Stage::new(1);
     let members = stage.members.iter().map(|member| Member {

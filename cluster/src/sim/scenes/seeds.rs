@@ -4,7 +4,7 @@
 use super::stage::{ALL, BACKUP, Stage, recording_log};
 use crate::recording_log::{layout, offline_edits};
 
-/// With a snapshot of three messages.
+/// Returns a running cluster that has taken a snapshot after three messages.
 fn lived() -> Stage {
     let mut stage = Stage::new(1);
     stage.start_all();
@@ -26,7 +26,7 @@ fn seed(stage: &mut Stage, member: usize) {
 fn blank_members_and_backups_get_the_seed_for_as_long_as_the_log_has_its_beginning() {
     let mut stage = lived();
     ALL.into_iter().for_each(|member| seed(&mut stage, member));
-    // Among equals it would be the one to lead.
+    // If all logs were equal, this member would become the leader.
     stage.wipe(0);
     assert_ne!(stage.start_all(), 0);
     assert_eq!(stage.count(), 3);

@@ -1,4 +1,4 @@
-//! Clusters that count their time in another unit, or write their snapshots on another channel (08 §8.1).
+//! Tests of clusters with a non-default time unit or snapshot channel (08 §8.1).
 
 use std::path::Path;
 
@@ -40,7 +40,7 @@ fn a_cluster_in_nanoseconds_stamps_purges_and_restarts_by_them() {
     stage.settle();
 }
 
-/// It would misread every deadline.
+/// A member with a different time unit would misread every deadline.
 #[test]
 fn a_member_with_another_unit_ends_and_names_the_setting() {
     for has_snapshot in [false, true] {

@@ -29,7 +29,7 @@ use crate::{
 };
 
 pub(super) const ALL: [usize; 3] = [0, 1, 2];
-/// The machine behind the members'.
+/// The index of the backup's machine, which follows the members' machines.
 pub(super) const BACKUP: usize = 3;
 const LOOK_NS: u64 = 2_000_000;
 
@@ -40,11 +40,11 @@ pub(super) struct Stage {
     pub(super) members: Members,
     pub(super) mode: ThreadingMode,
     pub(super) log_channel: &'static str,
-    /// Of a service's snapshot.
+    /// The number of pieces in a service's snapshot.
     pub(super) pieces: usize,
-    /// What a program does to its parts before it adds any.
+    /// Customizes each node's builder before any component is added.
     pub(super) prepare: fn(&mut NodeBuilder),
-    /// The same for its settings.
+    /// Customizes each node's settings.
     pub(super) set: fn(&mut NodeSettings),
     /// Makes the service of each member that starts from now on.
     pub(super) service: fn(Counting) -> Box<dyn ClusteredService>,
@@ -54,12 +54,12 @@ pub(super) struct Stage {
 }
 
 impl Stage {
-    /// Nothing runs yet, no datagram gets lost, and no disk falters.
+    /// Creates a fixture without packet loss or slow disks. No process is started yet.
     pub(super) fn new(seed: u64) -> Self {
         Self::losing(seed, 0)
     }
 
-    /// The same, but so many datagrams of a million get lost.
+    /// Like `new`, but `loss_ppm` of every million datagrams are lost.
     pub(super) fn losing(seed: u64, loss_ppm: u32) -> Self {
         let mut world = configs::world(seed);
         world.link.loss_ppm = loss_ppm;
@@ -67,7 +67,7 @@ impl Stage {
         Self::in_world(world)
     }
 
-    /// Nothing runs yet in a world with these settings.
+    /// Creates a fixture with these simulator settings. No process is started yet.
     pub(super) fn in_world(world: Settings) -> Self {
         let mut simulation = Simulation::new(world);
         let machine = |at| Machine::new(&mut simulation, &format!("node{at}"), machine_of(at));
@@ -78,7 +78,8 @@ impl Stage {
             observer: Observer::new(ALL.len(), TYPES),
             members: configs::members(ALL.len()),
             mode: ThreadingMode::OneCore,
-            // With terms that short a follower that is not waited for loses the stream.
+            // With term buffers this short, a follower loses the stream unless flow control waits
+            // for it.
             log_channel: "aeron:udp?term-length=64k|fc=min,t:100ms",
             pieces: 1,
             prepare: |_| {},
@@ -89,7 +90,7 @@ impl Stage {
         }
     }
 
-    /// Small segments, two snapshots, short time-outs.
+    /// Returns a machine's settings: small segments, two retained snapshots and short timeouts.
     pub(super) fn settings(&self, at: usize) -> NodeSettings {
         let mut settings = configs::node(&self.members, at, self.mode);
         settings.archive.storage.segment_file_length = Bytes(64 << 10);
@@ -124,7 +125,7 @@ impl Stage {
         self.observer.on_start(member, &names);
     }
 
-    /// Who leads them.
+    /// Starts all members, and returns the leader.
     pub(super) fn start_all(&mut self) -> usize {
         ALL.into_iter().for_each(|member| self.start(member));
         self.settle()
@@ -151,7 +152,7 @@ impl Stage {
         self.observer.on_kill(member);
     }
 
-    /// It is asked to end, as by SIGTERM.
+    /// Shuts a member down gracefully, as SIGTERM does.
     pub(super) fn terminate(&mut self, member: usize) {
         self.until("it has handed over", |stage| {
             let machine = &stage.machines[member];
@@ -177,7 +178,8 @@ impl Stage {
         self.machines[member].is_alive(&self.simulation)
     }
 
-    /// Members that begin anew are started meanwhile.
+    /// Runs the simulation until `holds` is true, restarting any member that exits for a restart.
+    /// Panics after eight seconds of virtual time.
     #[track_caller]
     pub(super) fn until(&mut self, what: &str, mut holds: impl FnMut(&mut Self) -> bool) {
         let until_ns = self.simulation.now_ns() + 8 * SECOND_NS;
@@ -193,7 +195,8 @@ impl Stage {
         }
     }
 
-    /// Who leads, once all have come as far; they must have counted the same then.
+    /// Waits until all members have the same term and commit position, asserts that their services'
+    /// counts are equal, and returns the leader.
     #[track_caller]
     pub(super) fn settle(&mut self) -> usize {
         self.until("all have settled", |stage| {
@@ -249,7 +252,7 @@ impl Stage {
         started.unwrap();
     }
 
-    /// So many messages are answered.
+    /// Sends messages one at a time until `count` of them are answered.
     #[track_caller]
     pub(super) fn call(&mut self, count: i64) {
         if self.client.process.is_none() {
@@ -270,7 +273,7 @@ impl Stage {
         unsent
     }
 
-    /// These members take one.
+    /// Requests a snapshot, and waits until these members have taken it.
     #[track_caller]
     pub(super) fn snapshot(&mut self, members: &[usize]) {
         let before = self.snapshots(members[0]).pop();
@@ -282,14 +285,14 @@ impl Stage {
         });
     }
 
-    /// These members purge all of the log that is there now.
+    /// Sends messages and takes two snapshots, so that these members purge all of the existing log.
     pub(super) fn purge(&mut self, members: &[usize]) {
         self.call(20);
         (0..2).for_each(|_| self.snapshot(members));
         self.simulation.run_for(10 * LOOK_NS);
     }
 
-    /// A backup copies the newest snapshot, and the log up to there.
+    /// Starts a backup, and waits until it has copied the latest snapshot.
     #[track_caller]
     pub(super) fn back_up(&mut self) {
         self.start_backup();
@@ -298,7 +301,7 @@ impl Stage {
         });
     }
 
-    /// Positions of those that a machine has.
+    /// Returns the log positions of a machine's valid snapshots.
     pub(super) fn snapshots(&self, at: usize) -> Vec<i64> {
         let entries = self.entries(at).into_iter();
         let modules = entries.filter(|it| it.is_valid_snapshot() && it.service_id < 0);

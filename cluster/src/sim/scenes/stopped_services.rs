@@ -16,11 +16,11 @@ use crate::{
     sim::{machine::Machine, slow_names::SECOND_NS},
 };
 
-/// The number of messages between two steps of a scene.
+/// The number of messages between two steps of a test.
 const MESSAGES: usize = 100;
 /// The counter types of a [`Tally`]'s message count, digest and outstanding requests.
 const COUNTER_TYPES: [i32; 3] = [1_241, 1_242, 1_243];
-/// The value of the control toggle when no order is in progress.
+/// The value of the control toggle when no admin command is in progress.
 const NEUTRAL: i64 = 1;
 
 /// Schedules a timer for each message of a client, and sends a message to the cluster when the
@@ -83,7 +83,7 @@ impl ClusteredService for Tally {
         Ok(())
     }
 
-    /// No scene loads this snapshot.
+    /// No test loads this snapshot.
     fn on_take_snapshot(&mut self, _: &mut Cluster<'_>) -> Result<Snapshot, ServiceError> {
         let piece = self.digest.to_le_bytes().to_vec();
         Ok(Snapshot::InPieces(Box::new(std::iter::once(piece))))
@@ -151,7 +151,7 @@ impl Scene {
     }
 }
 
-/// The service reads the live log, which takes no more once half a term of it is unread.
+/// The service reads the live log, which is back pressured once half a term of it is unread.
 #[test]
 fn a_leader_whose_service_blocks_its_log_hands_over() {
     let mut scene = Scene::start(Stage::new(1));

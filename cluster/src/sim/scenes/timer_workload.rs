@@ -1,4 +1,5 @@
-//! The simulation's rules compare the errands of a member that has started from a snapshot.
+//! Tests that the simulation's invariants cover the timer workload of a member that has started
+//! from a snapshot.
 
 use super::{
     actors::Counting,
@@ -9,7 +10,8 @@ use crate::{
     sim::{TimerWorkload, timer_workload::DIGEST_TYPE},
 };
 
-/// Flips the lowest bit of the errands' digest when it loads a snapshot, and at no other time.
+/// Flips the lowest bit of the timer workload's digest when it loads a snapshot, and at no other
+/// time.
 struct Forging(Counting);
 
 impl ClusteredService for Forging {
@@ -37,14 +39,14 @@ impl ClusteredService for Forging {
     }
 }
 
-/// Has the observer look up a member's counters again. On a stage it does so before the service
-/// has added those of its errands.
+/// Makes the observer look up a member's counters again. In this fixture, the first lookup happens
+/// before the timer workload has added its counters.
 fn find_counters(stage: &mut Stage, member: usize) {
     let names = stage.simulation.names(stage.machines[member].host);
     stage.observer.on_start(member, &names);
 }
 
-/// Restarts a member, and returns the rules that are broken once it has caught up.
+/// Restarts a member, and returns the invariant violations found once it has caught up.
 fn broken_after_restart(stage: &mut Stage, member: usize) -> Vec<String> {
     stage.kill(member);
     stage.start(member);

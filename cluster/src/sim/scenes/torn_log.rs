@@ -57,8 +57,8 @@ fn start_and_read_log_end(stage: &mut Stage, member: usize) -> i64 {
     end.get()
 }
 
-/// Cuts the power of the member that is so many places after the leader. Its disk keeps
-/// everything except one sector inside a message.
+/// Cuts the power of the member whose index is `after_leader` places after the leader's. Its disk
+/// keeps everything except one sector inside a message.
 fn tear_and_restart(after_leader: usize) {
     let mut stage = Stage::new(1);
     stage.service = |counting| Box::new(Checking(counting));
