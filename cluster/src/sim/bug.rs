@@ -231,7 +231,7 @@ impl FromStr for Bug {
         let found = Self::NAMES.into_iter().find(|(_, its)| *its == name);
         found.map(|(bug, _)| bug).ok_or_else(|| {
             let all = Self::NAMES.map(|(_, name)| name).join(", ");
-            format!("`{name}` is no bug; expected one of {all}")
+            format!("`{name}` is not a known bug; expected one of {all}")
         })
     }
 }

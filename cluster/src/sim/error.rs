@@ -9,7 +9,7 @@ use crate::{client::ClusterError, node::NodeError};
 #[non_exhaustive]
 pub enum SimError {
     /// A member or the client's driver failed to start.
-    #[error("{process} does not start: {cause}")]
+    #[error("{process} failed to start: {cause}")]
     Start {
         /// The name of the process.
         process: String,
@@ -17,7 +17,7 @@ pub enum SimError {
         cause: NodeError,
     },
     /// An expected condition was not reached before the timeout.
-    #[error("waited in vain for {what}: {cause}; {shown}")]
+    #[error("timed out waiting for {what}: {cause}; {shown}")]
     InVain {
         /// The condition that the run was waiting for.
         what: &'static str,
@@ -27,7 +27,7 @@ pub enum SimError {
         shown: String,
     },
     /// A process exited although the scenario had not killed it.
-    #[error("{process} ended by itself: {faults}")]
+    #[error("{process} exited unexpectedly: {faults}")]
     Ended {
         /// The name of the process.
         process: String,
@@ -35,7 +35,7 @@ pub enum SimError {
         faults: String,
     },
     /// The client's cluster session failed.
-    #[error("the client: {0}")]
+    #[error("the client failed: {0}")]
     Client(#[from] ClusterError),
     /// An agent, or the run itself, panicked.
     #[error("panicked: {0}")]

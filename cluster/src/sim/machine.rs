@@ -167,7 +167,7 @@ fn environment(place: &mut Place, me: Owner, before: Option<Owner>) -> Environme
         disk: place.disk(),
         time: Time {
             read: Box::new(move || now),
-            pause: || panic!("a process waits for another, while the world waits for its start"),
+            pause: || panic!("a simulated process must not sleep while it is being started"),
         },
         rng: place.rng(),
         me,

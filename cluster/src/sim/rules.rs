@@ -146,7 +146,7 @@ impl Rules {
             ));
         } else if shown.is_settled() && position < ever {
             self.broken.push(format!(
-                "member {member}: its election ended at commit position {position}, and it had {ever} in a life before"
+                "member {member}: its election ended at commit position {position}, and it had {ever} before a restart"
             ));
         }
         self.members[member] = Committed {

@@ -28,7 +28,7 @@ impl Ledger {
     ) -> Result<Self, ServiceError> {
         Self::join(|bytes| {
             let piece = snapshot.read(cluster)?;
-            bytes.extend_from_slice(piece.ok_or("a snapshot that lacks errands")?);
+            bytes.extend_from_slice(piece.ok_or("the timer workload is missing")?);
             Ok(())
         })
     }
@@ -39,7 +39,7 @@ impl Ledger {
         let mut bytes = Vec::new();
         next(&mut bytes)?;
         let head = bytes.first_chunk::<HEAD>().copied();
-        let length = u64::from_le_bytes(head.ok_or("errands without their length")?);
+        let length = u64::from_le_bytes(head.ok_or("timer workload has no length")?);
         while ((bytes.len() - HEAD) as u64) < length {
             next(&mut bytes)?;
         }
@@ -71,7 +71,7 @@ impl Ledger {
             let word = word.first_chunk().copied().unwrap_or_default();
             i64::from_le_bytes(word)
         });
-        let mut next = || words.next().ok_or("the errands of a snapshot are cut off");
+        let mut next = || words.next().ok_or("the timer workload state is truncated");
         let mut ledger = Self {
             begun: next()?,
             called_off: next()?,

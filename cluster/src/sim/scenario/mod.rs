@@ -156,7 +156,7 @@ fn tell(mut scenario: Scenario<'_>) -> Result<Outcome, SimError> {
 fn text_of(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<&str>().copied();
     let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str));
-    text.unwrap_or("without a text").to_owned()
+    text.unwrap_or("no panic message").to_owned()
 }
 
 struct Scenario<'o> {
@@ -461,7 +461,7 @@ impl<'o> Scenario<'o> {
         let mut broken = verdict.differences;
         if self.observer.has_unwatched() {
             broken.push(format!(
-                "a member has more than {WATCHED} counters, whose stores were not seen"
+                "a member has more than {WATCHED} counters, so some were not observed"
             ));
         }
         if !broken.is_empty() {

@@ -43,7 +43,7 @@ impl Scenario<'_> {
         let took_ns = self.simulation.now_ns() - healed_ns;
         if took_ns > CATCH_UP_NS {
             return Err(SimError::Broken(vec![format!(
-                "member {follower} was overrun and needed {} ms to catch up; allowed are {} ms",
+                "member {follower} was overrun and needed {} ms to catch up; the limit is {} ms",
                 took_ns / 1_000_000,
                 CATCH_UP_NS / 1_000_000
             )]));

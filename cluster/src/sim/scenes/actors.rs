@@ -1,7 +1,7 @@
 //! The counting service and the clients that the scenario tests use.
 #![expect(
     clippy::disallowed_types,
-    reason = "numbers between a test and its agents, all on one thread"
+    reason = "a test shares counters with its agents, all on one thread"
 )]
 
 use std::sync::{
