@@ -2,17 +2,17 @@
 //! client on one thread, in virtual time, from one seed (09 §20).
 //!
 //! ```text
-//!   Story ── starts, kills, restarts ──► 3 members: driver, archive, consensus module, service
+//!   Scenario ─ starts, kills, restarts ► 3 members: driver, archive, consensus module, service
 //!     ▲                                  1 client: driver, Bidder
-//!     ├── Heard: events from the Bidder
+//!     ├── ClientEvent: events from the Bidder
 //!     └── Observer: reads all members' counters after each round ──► Rules (invariants)
 //! ```
 //!
-//! `Scenario` is the scenario that drives a run.
+//! `Scenario` drives a run: it injects the faults and waits for the cluster to recover.
 //!
 //! The processes are built from the same components as `taranis node`. Each member's service is
-//! wrapped in [`TimerWorkload`], a workload in which client messages also cause timers and messages from
-//! the services to the cluster.
+//! wrapped in [`TimerWorkload`], a workload in which client messages also cause timers and
+//! messages from the services to the cluster.
 //!
 //! The seed determines delays, packet loss, the order of duty cycles, the layout of agents on
 //! threads, the client's send rate and when it stops reading responses, the exact moment of each
