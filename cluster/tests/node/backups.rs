@@ -247,7 +247,7 @@ fn a_backup_begins_anew_where_its_cluster_was_started_from_an_older_one() {
     bidder.hold_and_compare(&nodes);
     backup.await_position(committed(&nodes));
     let log = backup.log();
-    assert!(log.contains("does not go on from what was copied"), "{log}");
+    assert!(log.contains("does not continue the copy"), "{log}");
     backup.terminate();
     let id = (nodes.await_leader() + 1) % 3;
     nodes.kill(id);

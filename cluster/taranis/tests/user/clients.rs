@@ -69,7 +69,7 @@ fn an_answer_that_is_too_long_is_an_error_with_length_and_limit_and_the_session_
     let place = Fixture::new("user-long");
     let (_node, client) = start(&place);
     let mut cluster = connect(&client, &place, TIMEOUT);
-    let expected = "8161 bytes to clusterSessionId=1 is too long; allowed are 8160";
+    let expected = "8161 bytes to clusterSessionId=1 is too long; the limit is 8160";
     let error = cluster.request(b"8161").unwrap_err().to_string();
     assert!(error.contains(expected), "{error}");
     assert_eq!(cluster.request(b"8160").unwrap().len(), 8_160);
