@@ -38,7 +38,7 @@ pub struct ClusterBackup {
     stage: Stage,
     /// The mark file, in which tools read the node's heartbeat and errors.
     mark: Option<ClusterMark>,
-    said: LogLimiter,
+    error_limiter: LogLimiter,
 }
 
 enum Stage {
@@ -77,7 +77,7 @@ impl ClusterBackup {
             name: contexts.name(),
             stage: Stage::Starting(Box::new(Starting::new(aeron, contexts, log))),
             mark,
-            said: LogLimiter::default(),
+            error_limiter: LogLimiter::default(),
         })
     }
 
@@ -118,7 +118,7 @@ impl ClusterBackup {
 
     fn record(&mut self, cycle: &Cycle<'_>, fault: &BackupError) {
         let fault = fault.to_string();
-        if let Some(again) = self.said.admit(&fault, cycle.now.mono_ns) {
+        if let Some(again) = self.error_limiter.admit(&fault, cycle.now.mono_ns) {
             tracing::warn!("{}: {fault}{again}", self.name);
         }
         if let Some(mark) = &mut self.mark {

@@ -35,7 +35,7 @@ impl BackupState {
 }
 
 #[derive(Clone, Copy)]
-enum Which {
+enum CounterKind {
     State,
     Position,
     Deadline,
@@ -43,7 +43,7 @@ enum Which {
     Snapshots,
 }
 
-/// The type id, label and initial value of each counter, in the order of [`Which`].
+/// The type id, label and initial value of each counter, in the order of [`CounterKind`].
 const LABELS: [(i32, &str, i64); 5] = [
     (type_id::BACKUP_STATE, "ClusterBackup State", 0),
     (
@@ -107,40 +107,40 @@ impl Connecting {
 
 impl Counters {
     pub(super) fn set_state(&self, state: BackupState) {
-        self.set(Which::State, state as i64);
+        self.set(CounterKind::State, state as i64);
     }
 
     /// Publishes the position up to which the log has been copied.
     pub(super) fn set_position(&self, log_position: i64) {
-        self.set(Which::Position, log_position);
+        self.set(CounterKind::Position, log_position);
     }
 
     /// Publishes the time of the next backup query, in epoch milliseconds.
     pub(super) fn set_deadline(&self, epoch_ms: i64) {
-        self.set(Which::Deadline, epoch_ms);
+        self.set(CounterKind::Deadline, epoch_ms);
     }
 
     /// Returns the time of the next backup query. An operator may have changed the counter.
     pub(super) fn deadline(&self) -> i64 {
-        let counter = self.0.get(Which::Deadline as usize);
+        let counter = self.0.get(CounterKind::Deadline as usize);
         counter.map_or(i64::MAX, Counter::get)
     }
 
     pub(super) fn on_error(&self) {
-        self.add(Which::Errors);
+        self.add(CounterKind::Errors);
     }
 
     pub(super) fn on_snapshot(&self) {
-        self.add(Which::Snapshots);
+        self.add(CounterKind::Snapshots);
     }
 
-    fn set(&self, which: Which, value: i64) {
+    fn set(&self, which: CounterKind, value: i64) {
         if let Some(counter) = self.0.get(which as usize) {
             counter.set(value);
         }
     }
 
-    fn add(&self, which: Which) {
+    fn add(&self, which: CounterKind) {
         if let Some(counter) = self.0.get(which as usize) {
             counter.increment();
         }

@@ -19,7 +19,7 @@ use taranis_transport::{
 use super::{counters::BackupState, error::BackupError, start::Contexts, told::Source};
 use crate::{
     module::{
-        archive_link::{ArchiveLink, Described, END_BACKOFF, Request},
+        archive_link::{ArchiveLink, END_BACKOFF, RecordingInfo, Request},
         first_of_term,
         orders::{Kind, Order},
         recording::LogRecording,
@@ -34,7 +34,7 @@ const FRAGMENT_LIMIT: usize = 1_000;
 /// The live copy of a member's log, including the steps that set it up.
 pub(super) struct Live {
     pub(super) source: Source,
-    wanted: Wanted,
+    wanted: LocalState,
     step: Step,
     /// When the current step began.
     since_ns: i64,
@@ -42,7 +42,7 @@ pub(super) struct Live {
 
 /// The local state from which a live copy starts.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Wanted {
+pub(super) struct LocalState {
     /// The id of the local log recording to extend, if there is one.
     pub(super) recording_id: Option<i64>,
     /// The id and base position of the last term in the local recording log.
@@ -54,7 +54,7 @@ pub(super) struct Wanted {
 }
 
 /// The clients, settings and current time that a live copy needs in each step.
-pub(super) struct Hands<'a> {
+pub(super) struct LiveContext<'a> {
     pub(super) aeron: &'a Aeron,
     /// The local archive.
     pub(super) archive: &'a mut ArchiveLink,
@@ -65,10 +65,10 @@ pub(super) struct Hands<'a> {
 enum Step {
     Connect(Box<Connect>),
     /// Looking up the start position of the member's log.
-    LookThere(Box<ArchiveLink>, Request),
+    QueryStart(Box<ArchiveLink>, Request),
     /// Stopping the local recording, so that its end position can be looked up.
     Stop(Box<ArchiveLink>, i64, Request),
-    LookHere(
+    QueryLocalEnd(
         Box<ArchiveLink>,
         i64,
         Request,
@@ -78,7 +78,7 @@ enum Step {
     Record(Box<ArchiveLink>, Box<Stream>),
     Follow(Box<ArchiveLink>, Box<Stream>),
     /// A placeholder while the step is moved out to be advanced.
-    Taken,
+    Transition,
 }
 
 /// The parameters with which the local recording starts.
@@ -104,28 +104,26 @@ struct Stream {
 impl Live {
     pub(super) fn begin(
         source: Source,
-        wanted: Wanted,
-        hands: &mut Hands<'_>,
+        wanted: LocalState,
+        ctx: &mut LiveContext<'_>,
     ) -> Result<Self, BackupError> {
-        let origin = hands
-            .contexts
-            .origin(&source.member, &mut hands.archive.ways)?;
+        let origin = ctx.contexts.origin(&source.member, &mut ctx.archive.ways)?;
         let context = ArchiveContext {
             control_channel: origin.control_channel,
             control_stream_id: origin.login.context.control_stream_id,
             control_response_channel: (origin.response_channel)
-                .unwrap_or_else(|| hands.contexts.any_port()),
-            message_timeout: hands.contexts.backup.progress_timeout,
+                .unwrap_or_else(|| ctx.contexts.any_port()),
+            message_timeout: ctx.contexts.backup.progress_timeout,
             credentials: origin.login.context.credentials.clone(),
-            client_name: hands.contexts.name(),
+            client_name: ctx.contexts.name(),
             ..ArchiveContext::default()
         };
-        let connect = origin.login.with(context).connect(hands.aeron, hands.now)?;
+        let connect = origin.login.with(context).connect(ctx.aeron, ctx.now)?;
         Ok(Self {
             source,
             wanted,
             step: Step::Connect(Box::new(connect)),
-            since_ns: hands.now.mono_ns,
+            since_ns: ctx.now.mono_ns,
         })
     }
 
@@ -183,11 +181,11 @@ impl Live {
     }
 
     /// Runs one duty cycle and returns the number of fragments read.
-    pub(super) fn poll(&mut self, hands: &mut Hands<'_>) -> Result<usize, BackupError> {
+    pub(super) fn poll(&mut self, ctx: &mut LiveContext<'_>) -> Result<usize, BackupError> {
         let before = mem::discriminant(&self.step);
-        let step = mem::replace(&mut self.step, Step::Taken);
-        self.step = self.advance(step, hands)?;
-        let now_ns = hands.now.mono_ns;
+        let step = mem::replace(&mut self.step, Step::Transition);
+        self.step = self.advance(step, ctx)?;
+        let now_ns = ctx.now.mono_ns;
         if mem::discriminant(&self.step) != before {
             self.since_ns = now_ns;
         }
@@ -203,7 +201,7 @@ impl Live {
             }
         }
         let waited_ns = now_ns.saturating_sub(self.since_ns);
-        if waited_ns > hands.contexts.backup.progress_timeout.0 {
+        if waited_ns > ctx.contexts.backup.progress_timeout.0 {
             return Err(BackupError::NoProgress {
                 member_id: self.source.member.id,
                 what: self.step.text(),
@@ -213,53 +211,53 @@ impl Live {
         Ok(0)
     }
 
-    fn advance(&self, step: Step, hands: &mut Hands<'_>) -> Result<Step, BackupError> {
+    fn advance(&self, step: Step, ctx: &mut LiveContext<'_>) -> Result<Step, BackupError> {
         Ok(match step {
-            Step::Connect(mut connect) => match connect.poll(hands.aeron, hands.now)? {
+            Step::Connect(mut connect) => match connect.poll(ctx.aeron, ctx.now)? {
                 Some(session) => {
-                    hands.archive.ways.confirm(self.source.member.id);
+                    ctx.archive.ways.confirm(self.source.member.id);
                     let theirs = Box::new(ArchiveLink::new(session));
-                    Step::LookThere(theirs, Request::default())
+                    Step::QueryStart(theirs, Request::default())
                 }
                 None => Step::Connect(connect),
             },
-            Step::LookThere(mut theirs, mut request) => {
-                self.hear(&mut theirs)?;
+            Step::QueryStart(mut theirs, mut request) => {
+                self.poll_source(&mut theirs)?;
                 let id = self.source.log_recording_id;
                 match theirs.ask(&mut request, |session| session.start_position(id))? {
                     Some(start) if self.wanted.recording_id.is_some() => {
                         Step::Stop(theirs, start, Request::default())
                     }
-                    Some(start) => self.subscribe(theirs, start, None, hands)?,
-                    None => Step::LookThere(theirs, request),
+                    Some(start) => self.subscribe(theirs, start, None, ctx)?,
+                    None => Step::QueryStart(theirs, request),
                 }
             }
             // An abandoned request may still be writing to the recording.
-            step @ Step::Stop(..) if hands.archive.may_write() => step,
+            step @ Step::Stop(..) if ctx.archive.may_write() => step,
             Step::Stop(theirs, start, mut request) => {
                 let id = self.wanted.recording_id.unwrap_or(-1);
-                let asked = hands.archive.ask(&mut request, |session| {
+                let asked = ctx.archive.ask(&mut request, |session| {
                     session.stop_recording_by_identity(id)
                 });
                 match asked {
                     Ok(None) => Step::Stop(theirs, start, request),
                     // The next step detects a missing recording.
                     Ok(Some(_)) | Err(_) => {
-                        Step::LookHere(theirs, start, Request::default(), END_BACKOFF)
+                        Step::QueryLocalEnd(theirs, start, Request::default(), END_BACKOFF)
                     }
                 }
             }
-            Step::LookHere(theirs, start, request, backoff)
-                if !backoff.is_due(hands.now.mono_ns) =>
+            Step::QueryLocalEnd(theirs, start, request, backoff)
+                if !backoff.is_due(ctx.now.mono_ns) =>
             {
-                Step::LookHere(theirs, start, request, backoff)
+                Step::QueryLocalEnd(theirs, start, request, backoff)
             }
-            Step::LookHere(theirs, start, mut request, mut backoff) => {
+            Step::QueryLocalEnd(theirs, start, mut request, mut backoff) => {
                 let recording_id = self.wanted.recording_id.unwrap_or(-1);
-                match hands.archive.describe(&mut request, recording_id)? {
-                    None => Step::LookHere(theirs, start, request, backoff),
+                match ctx.archive.describe(&mut request, recording_id)? {
+                    None => Step::QueryLocalEnd(theirs, start, request, backoff),
                     Some(None) => {
-                        let recording_log = hands.contexts.module.dir.join(layout::FILE_NAME);
+                        let recording_log = ctx.contexts.module.dir.join(layout::FILE_NAME);
                         return Err(BackupError::LogLost {
                             recording_log,
                             recording_id,
@@ -267,15 +265,15 @@ impl Live {
                     }
                     // The recording has not stopped yet.
                     Some(Some(log)) if log.stop_position < 0 => {
-                        backoff.failed(hands.now.mono_ns);
-                        Step::LookHere(theirs, start, Request::default(), backoff)
+                        backoff.failed(ctx.now.mono_ns);
+                        Step::QueryLocalEnd(theirs, start, Request::default(), backoff)
                     }
-                    Some(Some(log)) => self.subscribe(theirs, start, Some(log), hands)?,
+                    Some(Some(log)) => self.subscribe(theirs, start, Some(log), ctx)?,
                 }
             }
             Step::Subscribe(theirs, begin, mut pending) => match pending.poll()? {
                 Some(subscription) => {
-                    let archive_id = hands.archive.archive_id();
+                    let archive_id = ctx.archive.archive_id();
                     let stream = Stream {
                         begin,
                         subscription,
@@ -289,8 +287,8 @@ impl Live {
                 None => Step::Subscribe(theirs, begin, pending),
             },
             Step::Record(mut theirs, mut stream) => {
-                self.hear(&mut theirs)?;
-                if self.start(&mut theirs, &mut stream, hands)? {
+                self.poll_source(&mut theirs)?;
+                if self.start(&mut theirs, &mut stream, ctx)? {
                     let (member, log_position) = (self.source.member.id, stream.begin.from);
                     tracing::info!(target: crate::NOTICE, member, log_position, "following a member's log");
                     Step::Follow(theirs, stream)
@@ -299,9 +297,9 @@ impl Live {
                 }
             }
             Step::Follow(mut theirs, mut stream) => {
-                self.hear(&mut theirs)?;
+                self.poll_source(&mut theirs)?;
                 theirs.check(&stream.replayed)?;
-                hands.archive.check(&stream.recorded)?;
+                ctx.archive.check(&stream.recorded)?;
                 let log_position = stream.recording.recorded().position();
                 if !stream.recording.is_active() {
                     return Err(BackupError::LogEnded {
@@ -311,11 +309,11 @@ impl Live {
                 }
                 Step::Follow(theirs, stream)
             }
-            Step::Taken => Step::Taken,
+            Step::Transition => Step::Transition,
         })
     }
 
-    fn hear(&self, theirs: &mut ArchiveLink) -> Result<(), BackupError> {
+    fn poll_source(&self, theirs: &mut ArchiveLink) -> Result<(), BackupError> {
         let member_id = self.source.member.id;
         let heard = theirs.poll(&mut Vec::new());
         theirs.take_signals();
@@ -330,18 +328,18 @@ impl Live {
         &self,
         theirs: Box<ArchiveLink>,
         log_start: i64,
-        own: Option<Described>,
-        hands: &Hands<'_>,
+        own: Option<RecordingInfo>,
+        ctx: &LiveContext<'_>,
     ) -> Result<Step, BackupError> {
-        let (recording_id, from) = self.begin_at(log_start, own, hands.contexts)?;
-        let tag = hands.aeron.next_correlation_id();
-        let mut channel = ChannelUri::parse(&hands.contexts.backup.catchup_channel)?;
-        channel.put(keys::ENDPOINT, &hands.contexts.catchup_endpoint())?;
+        let (recording_id, from) = self.begin_at(log_start, own, ctx.contexts)?;
+        let tag = ctx.aeron.next_correlation_id();
+        let mut channel = ChannelUri::parse(&ctx.contexts.backup.catchup_channel)?;
+        channel.put(keys::ENDPOINT, &ctx.contexts.catchup_endpoint())?;
         channel.put(keys::TAGS, &tag.to_string())?;
         channel.set_session_id(self.wanted.session_id)?;
-        let pending = hands.aeron.async_add_subscription(
+        let pending = ctx.aeron.async_add_subscription(
             &channel.to_string(),
-            hands.contexts.module.log_stream_id,
+            ctx.contexts.module.log_stream_id,
             ImageHandlers::default(),
         )?;
         let begin = Begin {
@@ -359,10 +357,10 @@ impl Live {
     fn begin_at(
         &self,
         log_start: i64,
-        own: Option<Described>,
+        own: Option<RecordingInfo>,
         contexts: &Contexts,
     ) -> Result<(Option<i64>, i64), BackupError> {
-        let goes_on = own.is_none_or(|own| self.goes_on_from(own.stop_position));
+        let goes_on = own.is_none_or(|own| self.continues_from(own.stop_position));
         if let Some(own) = own.filter(|own| goes_on && own.stop_position >= log_start) {
             return Ok((Some(own.recording_id), own.stop_position));
         }
@@ -390,7 +388,7 @@ impl Live {
     /// It does if the member's last term matches the last local term, or begins at or after that
     /// position. A node that crashed before entering a term in its recording log cannot tell, and
     /// copies the log again.
-    fn goes_on_from(&self, log_position: i64) -> bool {
+    fn continues_from(&self, log_position: i64) -> bool {
         let (term, base) = self.source.last_term;
         match self.wanted.last_term {
             Some((copied, copied_base)) if copied == term => copied_base == base,
@@ -404,9 +402,9 @@ impl Live {
         &self,
         theirs: &mut ArchiveLink,
         stream: &mut Stream,
-        hands: &mut Hands<'_>,
+        ctx: &mut LiveContext<'_>,
     ) -> Result<bool, BackupError> {
-        let (session_id, stream_id) = (self.wanted.session_id, hands.contexts.module.log_stream_id);
+        let (session_id, stream_id) = (self.wanted.session_id, ctx.contexts.module.log_stream_id);
         let Some(replayed_on) = stream.subscription.try_resolve_channel_endpoint_port() else {
             return Ok(false);
         };
@@ -414,7 +412,7 @@ impl Live {
         channel.put(keys::TAGS, &stream.begin.tag.to_string())?;
         channel.set_session_id(session_id)?;
         let (channel, remote) = (channel.to_string(), SourceLocation::Remote);
-        let granted = hands.archive.start(&mut stream.recorded, |session| {
+        let granted = ctx.archive.start(&mut stream.recorded, |session| {
             match stream.begin.recording_id {
                 Some(id) => session.extend_recording(id, (&channel, stream_id), remote, true),
                 None => session.start_recording(&channel, stream_id, remote, true),
@@ -434,7 +432,7 @@ impl Live {
             limit_counter_id: Some(self.source.commit_position_counter_id),
         };
         theirs.start(&mut stream.replayed, |session| session.replay(&replay))?;
-        let counters = hands.aeron.counters();
+        let counters = ctx.aeron.counters();
         Ok(stream.recording.attach(counters, session_id).is_some())
     }
 }
@@ -443,9 +441,9 @@ impl Step {
     /// Describes what this step is waiting for, for use in a timeout error.
     const fn text(&self) -> &'static str {
         match self {
-            Self::Connect(_) | Self::LookThere(..) => "its archive has not answered",
-            Self::Stop(..) | Self::LookHere(..) => "this node's recording has not ended",
-            Self::Subscribe(..) | Self::Taken => "the driver has not answered",
+            Self::Connect(_) | Self::QueryStart(..) => "its archive has not answered",
+            Self::Stop(..) | Self::QueryLocalEnd(..) => "this node's recording has not ended",
+            Self::Subscribe(..) | Self::Transition => "the driver has not answered",
             Self::Record(..) | Self::Follow(..) => "nothing is recorded",
         }
     }

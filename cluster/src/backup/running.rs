@@ -11,7 +11,7 @@ use super::{
     counters::{BackupState, Counters},
     error::BackupError,
     identity::BackupIdentity,
-    live::{Hands, Live, Wanted},
+    live::{Live, LiveContext, LocalState},
     sources::Sources,
     start::Contexts,
     told::{Source, read},
@@ -37,7 +37,7 @@ const SLOW_TICK_NS: i64 = 10_000_000;
 const FIRST_PAUSE: i64 = 30;
 const NS_PER_MS: i64 = 1_000_000;
 /// The ticket for recording log writes whose completion nothing waits for.
-const NOBODYS: Ticket = Ticket(0);
+const UNUSED_TICKET: Ticket = Ticket(0);
 
 /// A backup node that has finished starting.
 pub(super) struct Backup {
@@ -155,7 +155,7 @@ impl Backup {
         }
         self.tidy();
         self.counters.set_state(self.state());
-        self.ask_for_turn(cycle);
+        self.schedule_wake(cycle);
         Ok(work)
     }
 
@@ -202,7 +202,7 @@ impl Backup {
         }
     }
 
-    fn ask_for_turn(&self, cycle: &mut Cycle<'_>) {
+    fn schedule_wake(&self, cycle: &mut Cycle<'_>) {
         let is_busy = self.retention.is_busy() || self.garbage.is_busy() || !self.log.is_idle();
         let pause_ns = match self.step {
             Step::Rest | Step::Pause if !is_busy => SLOW_TICK_NS,
@@ -223,7 +223,7 @@ impl Backup {
             BackupError::Purged { .. } | BackupError::Answer { .. }
         );
         self.faults.push(error);
-        self.sources.pass_over();
+        self.sources.next_member();
         self.backoff.failed(self.now.mono_ns);
         if self.live.as_ref().is_some_and(|live| !live.follows()) {
             self.leave_log();
@@ -263,7 +263,9 @@ impl Backup {
                 }
             }
             Step::Begin if self.live.as_ref().is_some_and(Live::follows) => Step::Name(-1, now_ns),
-            Step::Name(..) if self.copied.is_none() && self.names_log() && self.log.is_idle() => {
+            Step::Name(..)
+                if self.copied.is_none() && self.is_live_log_listed() && self.log.is_idle() =>
+            {
                 if mem::take(&mut self.sources.seeks_seed) {
                     return Ok(Step::Query);
                 }
@@ -315,7 +317,7 @@ impl Backup {
         let wanted = self.contexts.backup.source_type;
         let leader = source.leader_member_id;
         if !wanted.accepts(source.member.id, leader) {
-            self.sources.pass_over();
+            self.sources.next_member();
             // Back off, because the next member may be unacceptable too.
             self.backoff.failed(self.now.mono_ns);
             return Ok(Step::Pause);
@@ -405,19 +407,19 @@ impl Backup {
         if self.live.is_some() {
             return Ok(Step::Name(-1, self.now.mono_ns));
         }
-        let wanted = Wanted {
+        let wanted = LocalState {
             recording_id: self.log.recording_id(),
             last_term: (self.log.term_history().last()).map(|last| (last.term, last.base)),
             snapshot: self.copied.as_ref().map(|copied| copied.at.log_position),
             session_id: cycle.rng.i32(..),
         };
-        let mut hands = Hands {
+        let mut ctx = LiveContext {
             aeron: &self.aeron,
             archive: &mut self.archive,
             contexts: &self.contexts,
             now: self.now,
         };
-        self.live = Some(Live::begin(source, wanted, &mut hands)?);
+        self.live = Some(Live::begin(source, wanted, &mut ctx)?);
         Ok(Step::Begin)
     }
 
@@ -426,13 +428,13 @@ impl Backup {
         let Some(live) = &mut self.live else {
             return Ok(0);
         };
-        let mut hands = Hands {
+        let mut ctx = LiveContext {
             aeron: &self.aeron,
             archive: &mut self.archive,
             contexts: &self.contexts,
             now: self.now,
         };
-        let read = live.poll(&mut hands)?;
+        let read = live.poll(&mut ctx)?;
         let is_new = |id: &i64| Some(*id) != self.log.recording_id();
         self.garbage.hold(live.recording_id().filter(is_new));
         if let (Some(id), Some(recorded)) = (live.recording_id(), live.recorded()) {
@@ -448,7 +450,7 @@ impl Backup {
     }
 
     /// Returns whether the recording log refers to the live copy's recording.
-    fn names_log(&self) -> bool {
+    fn is_live_log_listed(&self) -> bool {
         let id = self.live.as_ref().and_then(Live::recording_id);
         id.is_some() && id == self.log.recording_id()
     }
@@ -496,7 +498,7 @@ impl Backup {
                 term: first.term,
                 base: first.base,
             };
-            self.log.write(NOBODYS, change, stamp);
+            self.log.write(UNUSED_TICKET, change, stamp);
         }
         let is_known = |copied: &Offer| {
             let term_history = self.log.term_history();
@@ -517,7 +519,7 @@ impl Backup {
 
     /// Abandons the live copy, and discards its recording unless the recording log refers to it.
     fn leave_log(&mut self) {
-        let is_named = self.names_log();
+        let is_named = self.is_live_log_listed();
         if let Some(live) = self.live.take()
             && !is_named
         {

@@ -17,7 +17,7 @@ use crate::{
     },
     identity::{Identity, Trailer},
     login::Credentials,
-    module::Told,
+    module::BackupInfo,
 };
 
 /// The client protocol version, 0.3.0, which backup nodes also send.
@@ -26,7 +26,7 @@ const PROTOCOL_VERSION: i32 = 3 << 8;
 const FRAGMENT_LIMIT: usize = 10;
 
 /// A member's response, and the cluster identity if the response carries one.
-type Answer = (Told, Option<Identity>);
+type Answer = (BackupInfo, Option<Identity>);
 
 /// The members to query, and the subscription for their responses.
 #[derive(Debug)]
@@ -37,7 +37,7 @@ pub(super) struct Sources {
     endpoints: Vec<String>,
     /// The index of the endpoint that is being queried, or is queried next.
     at: usize,
-    question: Option<Question>,
+    pending_query: Option<PendingQuery>,
     /// Whether to request the oldest snapshot instead of the latest. A log that was seeded from a
     /// snapshot is useless without that snapshot (09 §19.4 S 5).
     pub(super) seeks_seed: bool,
@@ -45,7 +45,7 @@ pub(super) struct Sources {
 
 /// A backup query to one member that is awaiting its response.
 #[derive(Debug)]
-struct Question {
+struct PendingQuery {
     since_ns: i64,
     link: Link,
     /// The correlation id of the query, or of the latest challenge response.
@@ -75,7 +75,7 @@ impl Sources {
             response_channel,
             endpoints,
             at: 0,
-            question: None,
+            pending_query: None,
             seeks_seed: false,
         }
     }
@@ -86,8 +86,8 @@ impl Sources {
     }
 
     /// Abandons the current query and moves on to the next member.
-    pub(super) fn pass_over(&mut self) {
-        self.question = None;
+    pub(super) fn next_member(&mut self) {
+        self.pending_query = None;
         self.at = (self.at + 1) % self.endpoints.len().max(1);
     }
 
@@ -98,28 +98,28 @@ impl Sources {
         contexts: &Contexts,
         now_ns: i64,
     ) -> Result<Option<Answer>, BackupError> {
-        let Some(question) = &mut self.question else {
-            self.question = Some(self.begin(aeron, contexts, now_ns)?);
+        let Some(pending_query) = &mut self.pending_query else {
+            self.pending_query = Some(self.begin(aeron, contexts, now_ns)?);
             return Ok(None);
         };
-        if let Link::Adding(pending) = &mut question.link
+        if let Link::Adding(pending) = &mut pending_query.link
             && let Some(publication) = pending.poll()?
         {
-            question.link = Link::There(Box::new(publication));
+            pending_query.link = Link::There(Box::new(publication));
         }
-        if let Link::There(publication) = &mut question.link {
-            (question.unsent).take_if(|message| publication.offer(message).is_ok());
+        if let Link::There(publication) = &mut pending_query.link {
+            (pending_query.unsent).take_if(|message| publication.offer(message).is_ok());
         }
-        let waited_ns = now_ns.saturating_sub(question.since_ns);
-        let told = question.hear(&mut self.answers, aeron);
+        let waited_ns = now_ns.saturating_sub(pending_query.since_ns);
+        let told = pending_query.poll_response(&mut self.answers, aeron);
         let told = told.map_err(|why| BackupError::Refused {
             endpoint: self.endpoint(),
             why,
         })?;
         if told.is_some() {
-            self.question = None;
+            self.pending_query = None;
         } else if waited_ns > contexts.backup.response_timeout.0 {
-            self.pass_over();
+            self.next_member();
         }
         Ok(told)
     }
@@ -129,7 +129,7 @@ impl Sources {
         aeron: &Aeron,
         contexts: &Contexts,
         now_ns: i64,
-    ) -> Result<Question, BackupError> {
+    ) -> Result<PendingQuery, BackupError> {
         let channel = format!("aeron:udp?endpoint={}", self.endpoint());
         let stream_id = self.answers.stream_id();
         let mut supplier = contexts.credentials.as_ref().map(Credentials::supplier);
@@ -143,7 +143,7 @@ impl Sources {
             response_channel: &self.response_channel,
             encoded_credentials: supplied.as_deref().unwrap_or(set),
         };
-        Ok(Question {
+        Ok(PendingQuery {
             since_ns: now_ns,
             link: Link::Adding(aeron.async_add_exclusive_publication(&channel, stream_id)?),
             correlation_id: query.correlation_id,
@@ -153,9 +153,9 @@ impl Sources {
     }
 }
 
-impl Question {
+impl PendingQuery {
     /// Polls for the response. Returns the reason as an error if the query was rejected.
-    fn hear(
+    fn poll_response(
         &mut self,
         answers: &mut Subscription,
         aeron: &Aeron,
@@ -167,7 +167,7 @@ impl Question {
             {
                 if response.correlation_id == asked {
                     let identity = Trailer::of(message.payload).and_then(|it| it.identity);
-                    told = Some((Told::of(&response), identity));
+                    told = Some((BackupInfo::of(&response), identity));
                 }
                 return;
             }
@@ -176,7 +176,7 @@ impl Question {
                     refusal = refusal_of(&event);
                 }
                 Ok(EgressMessage::Challenge(challenge)) if challenge.correlation_id == asked => {
-                    refusal = self.meet(&challenge, aeron).err();
+                    refusal = self.answer_challenge(&challenge, aeron).err();
                 }
                 // Ignore responses to abandoned queries and messages for other nodes.
                 Ok(_) | Err(_) => {}
@@ -185,7 +185,7 @@ impl Question {
         refusal.map_or(Ok(told), Err)
     }
 
-    fn meet(&mut self, challenge: &Challenge<'_>, aeron: &Aeron) -> Result<(), String> {
+    fn answer_challenge(&mut self, challenge: &Challenge<'_>, aeron: &Aeron) -> Result<(), String> {
         let supplier = self.supplier.as_mut();
         let supplier = supplier.ok_or("it sent a challenge, but no credentials supplier is set")?;
         self.correlation_id = aeron.next_correlation_id();

@@ -24,7 +24,7 @@ use crate::{
         archive_link::ArchiveLink,
         channels::{archive_of, with_endpoint_if_none},
         garbage::Garbage,
-        replication::{Origin, Ways},
+        replication::{ArchiveRoutes, Origin},
     },
     recording_log::RecordingLog,
 };
@@ -63,7 +63,11 @@ impl Contexts {
     }
 
     /// Returns the channels and login for one attempt to reach a member's archive.
-    pub(super) fn origin(&self, member: &Member, ways: &mut Ways) -> Result<Origin, UriError> {
+    pub(super) fn origin(
+        &self,
+        member: &Member,
+        ways: &mut ArchiveRoutes,
+    ) -> Result<Origin, UriError> {
         let mut channel = ChannelUri::parse(&self.backup.catchup_channel)?;
         channel.put(keys::ENDPOINT, &self.backup.any_port())?;
         Ok(Origin {

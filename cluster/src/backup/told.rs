@@ -4,7 +4,7 @@ use std::str::FromStr as _;
 
 use crate::{
     members::{Member, Members},
-    module::{Offer, Told},
+    module::{BackupInfo, Offer},
     recording_log::layout::NO_SERVICE,
 };
 
@@ -21,7 +21,7 @@ pub(super) struct Source {
 }
 
 /// Validates a backup response. Returns the source member and its snapshot, if it has one.
-pub(super) fn read(told: Told) -> Result<(Source, Option<Offer>), String> {
+pub(super) fn read(told: BackupInfo) -> Result<(Source, Option<Offer>), String> {
     let member_id = told
         .member_id
         .ok_or("it has no member id; Aeron 1.46 or later is required")?;

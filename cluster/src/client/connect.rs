@@ -12,8 +12,8 @@ use super::{
     context::ClusterContext,
     endpoints::Endpoints,
     error::ClusterError,
-    session::{ClusterSession, Opened},
-    way::Way,
+    pending_ingress::PendingIngress,
+    session::{ClusterSession, SessionInfo},
 };
 use crate::codecs::{
     EgressMessage, EventCode,
@@ -46,7 +46,7 @@ enum Step {
     /// Adding publications to the members. The request goes to the first one that connects.
     Ingress {
         egress: Subscription,
-        members: Vec<Way>,
+        members: Vec<PendingIngress>,
     },
     Request {
         egress: Subscription,
@@ -65,7 +65,7 @@ enum Step {
         encoded_credentials: Vec<u8>,
     },
     /// A placeholder during a state transition, and the state after success or an error.
-    Taken,
+    Vacant,
 }
 
 /// The ingress publication on which the connect request is sent.
@@ -76,7 +76,7 @@ struct Ingress {
 
 /// The cluster's response to the connect request.
 enum Answer {
-    Opened(Opened),
+    SessionInfo(SessionInfo),
     Redirect {
         leader_member_id: i32,
         endpoints: String,
@@ -131,7 +131,7 @@ impl Connect {
         if aeron.is_closed() {
             return Err(ClientError::Closed.into());
         }
-        let step = std::mem::replace(&mut self.step, Step::Taken);
+        let step = std::mem::replace(&mut self.step, Step::Vacant);
         let waiting_for = step.waiting_for();
         self.step = match step {
             Step::AddEgress => Step::Egress(self.add_egress(aeron)?),
@@ -173,7 +173,7 @@ impl Connect {
                         encoded_credentials: supplier.on_challenge(&challenge),
                     }
                 }
-                Some(Answer::Opened(opened)) => {
+                Some(Answer::SessionInfo(opened)) => {
                     let both = (ingress.publication, egress);
                     let settings = (self.context.clone(), self.endpoints.clone());
                     return Ok(Some(ClusterSession::new(
@@ -206,7 +206,7 @@ impl Connect {
                     asked => asked,
                 }
             }
-            Step::Taken => {
+            Step::Vacant => {
                 return Err(ClusterError::Closed {
                     why: "the connection attempt has ended",
                 });
@@ -231,11 +231,11 @@ impl Connect {
         Ok(aeron.async_add_subscription(&uri.to_string(), stream_id, ImageHandlers::default())?)
     }
 
-    fn members(&self) -> Vec<Way> {
+    fn members(&self) -> Vec<PendingIngress> {
         if self.endpoints.is_empty() {
-            vec![Way::to(-1)]
+            vec![PendingIngress::to(-1)]
         } else {
-            self.endpoints.ids().map(Way::to).collect()
+            self.endpoints.ids().map(PendingIngress::to).collect()
         }
     }
 
@@ -243,23 +243,31 @@ impl Connect {
         &self,
         aeron: &Aeron,
         egress: Subscription,
-        mut members: Vec<Way>,
+        mut members: Vec<PendingIngress>,
     ) -> Result<Step, ClusterError> {
-        let mut left = members.iter().filter(|way| !way.is_refused()).count();
-        for way in &mut members {
-            match way.advance(aeron, (&self.context, &self.endpoints)) {
-                Err(error) if way.is_refused() && left > 1 => {
+        let mut left = members
+            .iter()
+            .filter(|pending_ingress| !pending_ingress.is_refused())
+            .count();
+        for pending_ingress in &mut members {
+            match pending_ingress.advance(aeron, (&self.context, &self.endpoints)) {
+                Err(error) if pending_ingress.is_refused() && left > 1 => {
                     left -= 1;
-                    let member = way.member_id;
+                    let member = pending_ingress.member_id;
                     tracing::warn!(member, "the ingress publication was refused: {error}");
                 }
                 advanced => advanced?,
             }
         }
         let is_resolved = egress.try_resolve_channel_endpoint_port().is_some();
-        let connected = members.iter_mut().find(|way| way.is_connected());
+        let connected = members
+            .iter_mut()
+            .find(|pending_ingress| pending_ingress.is_connected());
         Ok(
-            match connected.filter(|_| is_resolved).and_then(Way::take) {
+            match connected
+                .filter(|_| is_resolved)
+                .and_then(PendingIngress::take)
+            {
                 Some(publication) => Step::Request {
                     egress,
                     ingress: Ingress { publication },
@@ -333,7 +341,7 @@ impl Connect {
         endpoints: &str,
     ) -> Result<Step, ClusterError> {
         self.endpoints = Endpoints::parse(endpoints)?;
-        let members = vec![Way::to(leader)];
+        let members = vec![PendingIngress::to(leader)];
         Ok(Step::Ingress { egress, members })
     }
 }
@@ -342,13 +350,13 @@ impl Step {
     fn waiting_for(&self) -> &'static str {
         match self {
             Self::AddEgress | Self::Egress(_) => "adding the egress subscription",
-            Self::Ingress { members, .. } if members.iter().any(Way::is_refused) => {
+            Self::Ingress { members, .. } if members.iter().any(PendingIngress::is_refused) => {
                 "waiting for a member to listen; the media driver refused the publication to \
                  another, and this client's log says why"
             }
             Self::Ingress { .. } | Self::Request { .. } => "waiting for a member to listen",
             Self::Response { .. } | Self::AnswerChallenge { .. } => "waiting for the session event",
-            Self::Taken => "failing",
+            Self::Vacant => "failing",
         }
     }
 }
@@ -362,7 +370,7 @@ fn poll_answer(
         match EgressMessage::decode(message.payload) {
             Ok(EgressMessage::SessionEvent(event)) if event.correlation_id == correlation_id => {
                 answer = match event.code {
-                    EventCode::Ok => Ok(Some(Answer::Opened(Opened {
+                    EventCode::Ok => Ok(Some(Answer::SessionInfo(SessionInfo {
                         cluster_session_id: event.cluster_session_id,
                         leadership_term_id: event.leadership_term_id,
                         leader_member_id: event.leader_member_id,

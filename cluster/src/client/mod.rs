@@ -22,14 +22,14 @@ mod context;
 mod egress;
 mod endpoints;
 mod error;
-mod news;
+mod pending_ingress;
+mod poll_outcome;
 mod requester;
 mod resumption;
 mod session;
 #[cfg(test)]
 mod session_tests;
 mod transfer;
-mod way;
 
 pub use admin::AdminResponse;
 pub use cluster::AeronCluster;

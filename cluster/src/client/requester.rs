@@ -9,7 +9,9 @@ use std::mem;
 use taranis_runtime::clock::Now;
 use taranis_transport::client::Refused;
 
-use super::{egress::Egress, error::ClusterError, session::ClusterSession, transfer::LAST_WORD_NS};
+use super::{
+    egress::Egress, error::ClusterError, session::ClusterSession, transfer::FINAL_NOTICE_TIMEOUT_NS,
+};
 use crate::{codecs::EventCode, dropped};
 
 /// A non-blocking form of [`AeronCluster::request`](super::AeronCluster::request), for use in the
@@ -42,7 +44,7 @@ use crate::{codecs::EventCode, dropped};
 pub struct Requester {
     session: ClusterSession,
     request: Vec<u8>,
-    answers: Answers,
+    answers: ResponseTracker,
     deadline_ns: i64,
     keep_alive_ns: i64,
     /// Until this time, a request is resent only after a poll that found the egress empty.
@@ -57,14 +59,14 @@ pub(super) type Matcher<'m> = Option<&'m mut dyn FnMut(&[u8]) -> bool>;
 
 /// The state that matches egress messages to the current request.
 #[derive(Debug, Default)]
-struct Answers {
+struct ResponseTracker {
     stage: Stage,
     /// The leadership term in which the last request was sent.
     term: i64,
     /// The length of the last request.
     length: usize,
     /// The number of unanswered requests in that term, including abandoned ones.
-    owed: usize,
+    unanswered: usize,
     last: Vec<u8>,
 }
 
@@ -83,7 +85,7 @@ impl From<ClusterSession> for Requester {
         Self {
             session,
             request: Vec::new(),
-            answers: Answers::default(),
+            answers: ResponseTracker::default(),
             deadline_ns: 0,
             keep_alive_ns: 0,
             reads_first_until_ns: i64::MIN,
@@ -154,7 +156,7 @@ impl Requester {
     ) -> Result<usize, ClusterError> {
         let polled = self.session.poll_with_terms(now, |term, egress| {
             if matches!(egress, Egress::NewLeader { .. }) {
-                self.reads_first_until_ns = now.mono_ns.saturating_add(LAST_WORD_NS);
+                self.reads_first_until_ns = now.mono_ns.saturating_add(FINAL_NOTICE_TIMEOUT_NS);
             }
             self.answers.on_egress(term, egress, matcher);
             handler(egress);
@@ -206,8 +208,8 @@ impl Requester {
         match self.session.offer_uncarried(&self.request, now) {
             Ok(position) => {
                 self.unconfirmed_position = Some(position);
-                answers.owed = if answers.term == term {
-                    answers.owed + 1
+                answers.unanswered = if answers.term == term {
+                    answers.unanswered + 1
                 } else {
                     1
                 };
@@ -229,7 +231,7 @@ impl Requester {
     }
 }
 
-impl Answers {
+impl ResponseTracker {
     fn on_egress(&mut self, term: i64, egress: Egress<'_>, matcher: &mut Matcher<'_>) {
         match egress {
             Egress::Message { payload, .. } => {
@@ -263,12 +265,12 @@ impl Answers {
         if term != self.term {
             return false;
         }
-        self.owed = match matches {
+        self.unanswered = match matches {
             Some(true) => 0,
             Some(false) => return false,
-            None => self.owed.saturating_sub(1),
+            None => self.unanswered.saturating_sub(1),
         };
-        self.owed == 0 && self.stage == Stage::Sent
+        self.unanswered == 0 && self.stage == Stage::Sent
     }
 }
 
@@ -278,14 +280,14 @@ mod tests {
 
     const TERM: i64 = 3;
 
-    /// Returns the state after the leader drops a message of `length` bytes, while `owed` requests
+    /// Returns the state after the leader drops a message of `length` bytes, while `unanswered` requests
     /// are unanswered and the last of them has 9,000 bytes.
-    fn after_drop(owed: usize, length: usize) -> Answers {
-        let mut answers = Answers {
+    fn after_drop(unanswered: usize, length: usize) -> ResponseTracker {
+        let mut answers = ResponseTracker {
             stage: Stage::Sent,
             term: TERM,
             length: 9_000,
-            owed,
+            unanswered,
             last: Vec::new(),
         };
         let event = Egress::Session {
@@ -301,13 +303,13 @@ mod tests {
     fn a_dropped_request_ends_although_an_earlier_answer_is_still_to_come() {
         let answers = after_drop(2, 9_000);
         assert!(matches!(answers.stage, Stage::Unanswerable(_)));
-        assert_eq!(answers.owed, 1);
+        assert_eq!(answers.unanswered, 1);
     }
 
     #[test]
     fn another_dropped_message_does_not_end_the_request() {
-        for owed in [1, 2] {
-            let mut answers = after_drop(owed, 20_000);
+        for unanswered in [1, 2] {
+            let mut answers = after_drop(unanswered, 20_000);
             assert_eq!(answers.stage, Stage::Sent);
             assert!(answers.settles(TERM, None));
         }

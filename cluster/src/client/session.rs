@@ -12,10 +12,10 @@ use super::{
     egress::Egress,
     endpoints::Endpoints,
     error::ClusterError,
-    news::{Change, NewLeader, News},
+    pending_ingress::PendingIngress,
+    poll_outcome::{Change, NewLeader, PollOutcome},
     resumption::Resumption,
     transfer::{NOT_CARRIED, Transfer},
-    way::Way,
 };
 use crate::codecs::{
     SessionMessageHeader,
@@ -44,7 +44,7 @@ pub struct ClusterSession {
     endpoints: Endpoints,
     egress: Subscription,
     ingress: Option<ExclusivePublication>,
-    opened: Opened,
+    opened: SessionInfo,
     new_leader_timeout_ns: i64,
     link: Link,
     transfer: Transfer,
@@ -57,7 +57,7 @@ pub struct ClusterSession {
 
 /// The session's ids and timeout as the cluster reported them, updated at each leader change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Opened {
+pub(super) struct SessionInfo {
     pub(super) cluster_session_id: i64,
     pub(super) leadership_term_id: i64,
     pub(super) leader_member_id: i32,
@@ -85,9 +85,16 @@ pub enum State {
 #[derive(Debug)]
 enum Link {
     Connected,
-    AwaitNewLeader { deadline_ns: i64 },
-    AwaitConnection { deadline_ns: i64, way: Way },
-    Closed { why: &'static str },
+    AwaitNewLeader {
+        deadline_ns: i64,
+    },
+    AwaitConnection {
+        deadline_ns: i64,
+        pending_ingress: PendingIngress,
+    },
+    Closed {
+        why: &'static str,
+    },
 }
 
 impl ClusterSession {
@@ -95,7 +102,7 @@ impl ClusterSession {
         aeron: Aeron,
         (context, endpoints): (ClusterContext, Endpoints),
         (ingress, egress): (ExclusivePublication, Subscription),
-        opened: Opened,
+        opened: SessionInfo,
     ) -> Self {
         let two_heartbeats_ns = opened.heartbeat_timeout_ns.saturating_mul(2);
         let given = context.new_leader_timeout.map(|timeout| timeout.0);
@@ -269,14 +276,17 @@ impl ClusterSession {
         }
         // A new leader's messages arrive on a new image, so wake up for client events too.
         self.aeron.wake_for_events();
-        let (mut polled, mut news) = self.read(self.context.carry_over, &mut handler);
-        if news.has_held && news.change.is_none() && self.has_heard_the_last_leader(now) {
+        let (mut polled, mut poll_outcome) = self.read(self.context.carry_over, &mut handler);
+        if poll_outcome.has_deferred
+            && poll_outcome.change.is_none()
+            && self.is_previous_leader_drained(now)
+        {
             let (more, later) = self.read(false, &mut handler);
             polled += more;
-            news.change = later.change;
-            news.malformed = news.malformed.or(later.malformed);
+            poll_outcome.change = later.change;
+            poll_outcome.malformed = poll_outcome.malformed.or(later.malformed);
         }
-        match news.change {
+        match poll_outcome.change {
             Some(Change::NewLeader(new_leader)) => self.on_new_leader(new_leader, now)?,
             Some(Change::HandingOver(word)) => self.on_handing_over(&word, now),
             Some(Change::Invitation(invitation)) => self.on_invitation(invitation, now),
@@ -288,7 +298,7 @@ impl ClusterSession {
         }
         self.advance(now)?;
         self.follow_transfer(polled, now);
-        match news.malformed {
+        match poll_outcome.malformed {
             Some(error) => Err(error.into()),
             None => Ok(polled),
         }
@@ -297,24 +307,24 @@ impl ClusterSession {
     #[inline]
     fn read(
         &mut self,
-        holds_new_leader: bool,
+        defers_new_leader: bool,
         handler: &mut impl FnMut(i64, Egress<'_>),
-    ) -> (usize, News) {
-        let mut news = News {
-            holds_new_leader,
-            ..News::default()
+    ) -> (usize, PollOutcome) {
+        let mut poll_outcome = PollOutcome {
+            defers_new_leader,
+            ..PollOutcome::default()
         };
         let known = &self.opened;
         let polled = (self.egress).controlled_poll(FRAGMENT_LIMIT, |message| {
-            news.on_message(&message, known, &mut self.resumption, handler)
+            poll_outcome.on_message(&message, known, &mut self.resumption, handler)
         });
-        (polled, news)
+        (polled, poll_outcome)
     }
 
     /// Returns whether the old leader can no longer be expected to report how many of this
     /// session's messages it accepted. The images of different leaders are read in any order.
-    fn has_heard_the_last_leader(&mut self, now: Now) -> bool {
-        let is_awaited = self.transfer.awaits_beside_a_new_leader(now.mono_ns);
+    fn is_previous_leader_drained(&mut self, now: Now) -> bool {
+        let is_awaited = self.transfer.still_awaits_final_notice(now.mono_ns);
         let image = self.egress.image_by_session_id(self.opened.image_id);
         image
             .is_none_or(|image| image.is_closed() || !is_awaited && image.frames().next().is_none())
@@ -344,7 +354,8 @@ impl ClusterSession {
         };
         self.transfer.awaited_until_ns = None;
         self.lose_leader(now);
-        self.transfer.take_back(word.ingress_session_id, position);
+        self.transfer
+            .recover_unaccepted(word.ingress_session_id, position);
     }
 
     /// Advances a leadership transfer: adds the publication to the expected leader, releases
@@ -355,14 +366,14 @@ impl ClusterSession {
         if let Some(invited) = &mut transfer.invited {
             // An error is ignored here. It is reported if that member becomes leader.
             let made = invited
-                .way
+                .pending_ingress
                 .advance(&self.aeron, (&self.context, &self.endpoints));
             if made.is_err() || now.mono_ns > invited.until_ns {
                 transfer.invited = None;
             }
         }
         if polled == 0 && transfer.awaited_until_ns < Some(now.mono_ns) {
-            transfer.give_up_former();
+            transfer.release_previous_ingress();
         }
         // Refused messages stay queued for the next poll.
         let _ = self.carry_over(now);
@@ -450,10 +461,13 @@ impl ClusterSession {
             }
             self.endpoints = endpoints;
         }
-        let way =
-            (self.transfer).way_to(new_leader.leader_member_id, new_leader.leadership_term_id);
+        let pending_ingress =
+            (self.transfer).ingress_to(new_leader.leader_member_id, new_leader.leadership_term_id);
         let deadline_ns = now.mono_ns.saturating_add(self.context.message_timeout.0);
-        self.link = Link::AwaitConnection { deadline_ns, way };
+        self.link = Link::AwaitConnection {
+            deadline_ns,
+            pending_ingress,
+        };
         Ok(())
     }
 
@@ -466,13 +480,16 @@ impl ClusterSession {
                     self.end("no new leader within the timeout");
                 }
             }
-            Link::AwaitConnection { deadline_ns, way } => {
+            Link::AwaitConnection {
+                deadline_ns,
+                pending_ingress,
+            } => {
                 if now.mono_ns > *deadline_ns {
                     self.end("no connection to the new leader within the timeout");
                     return Ok(());
                 }
-                way.advance(&self.aeron, (&self.context, &self.endpoints))?;
-                self.ingress = self.ingress.take().or_else(|| way.take());
+                pending_ingress.advance(&self.aeron, (&self.context, &self.endpoints))?;
+                self.ingress = self.ingress.take().or_else(|| pending_ingress.take());
                 // The first message on the new publication identifies the session to the leader.
                 if self.ingress.as_ref().is_some_and(|it| it.is_connected()) {
                     let _ = self.keep_alive(now);

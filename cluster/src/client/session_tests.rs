@@ -16,7 +16,7 @@ use super::{
     endpoints::Endpoints,
     error::ClusterError,
     requester::Requester,
-    session::{ClusterSession, Opened, State},
+    session::{ClusterSession, SessionInfo, State},
 };
 use crate::{
     codecs::{
@@ -63,7 +63,7 @@ impl World {
                 break;
             }
         }
-        let opened = Opened {
+        let opened = SessionInfo {
             cluster_session_id: ID,
             leadership_term_id: 4,
             leader_member_id: 0,
@@ -262,13 +262,13 @@ fn a_last_word_that_does_not_come_is_waited_for_a_quarter_of_a_second() {
 }
 
 /// A fixture for requests, with a clock that the test advances.
-struct Asking {
+struct RequestFixture {
     world: World,
     ingress: Subscription,
     now: Now,
 }
 
-impl Asking {
+impl RequestFixture {
     fn new(test: &str) -> Self {
         let mut world = World::new(test, 2);
         let ingress = world
@@ -324,7 +324,7 @@ fn framed(leadership_term_id: i64, text: &str) -> Vec<u8> {
 
 #[test]
 fn a_request_goes_to_the_new_leader_and_the_old_ones_answer_is_not_taken_for_the_next() {
-    let mut asking = Asking::new("request-again");
+    let mut asking = RequestFixture::new("request-again");
     asking.ask(4, "one");
     asking.world.lead(1, 5);
     asking.await_ingress(&framed(5, "one"));
@@ -339,7 +339,7 @@ fn a_request_goes_to_the_new_leader_and_the_old_ones_answer_is_not_taken_for_the
 
 #[test]
 fn the_answer_to_a_request_that_timed_out_is_not_taken_for_the_next() {
-    let mut asking = Asking::new("request-late");
+    let mut asking = RequestFixture::new("request-late");
     asking.ask(4, "one");
     asking.now.mono_ns += 31_000_000_000;
     assert!(matches!(
@@ -354,7 +354,7 @@ fn the_answer_to_a_request_that_timed_out_is_not_taken_for_the_next() {
 
 #[test]
 fn an_answer_is_found_among_other_messages_and_none_of_them_is_lost() {
-    let mut asking = Asking::new("request-matching");
+    let mut asking = RequestFixture::new("request-matching");
     asking.ask(4, "one");
     for text in ["news ", "ONE", " more"] {
         asking.answer(0, text);
@@ -370,7 +370,7 @@ fn an_answer_is_found_among_other_messages_and_none_of_them_is_lost() {
 
 #[test]
 fn a_silent_requester_says_once_a_second_that_it_lives() {
-    let mut asking = Asking::new("request-alive");
+    let mut asking = RequestFixture::new("request-alive");
     asking.ask(4, "one");
     let alive = SessionKeepAlive {
         leadership_term_id: 4,
@@ -388,7 +388,7 @@ fn a_silent_requester_says_once_a_second_that_it_lives() {
 
 #[test]
 fn a_request_that_is_too_long_is_refused_and_later_ones_allocate_nothing() {
-    let mut asking = Asking::new("request-long");
+    let mut asking = RequestFixture::new("request-long");
     asking.ask(4, "one");
     asking.answer(0, "ONE");
     asking.poll().unwrap();

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 
 use taranis_transport::{client::ExclusivePublication, log::Fragment};
 
-use super::way::Way;
+use super::pending_ingress::PendingIngress;
 use crate::codecs::{IngressMessage, transfer::Invitation};
 
 /// The header timestamp that excludes a message from carry-over, because its sender resends it.
@@ -15,35 +15,35 @@ pub(super) const NOT_CARRIED: i64 = -1;
 /// How long a client that sees a new leader still waits for the final notice of the old one, which
 /// may have stopped. The loss of a stream's last datagram is detected only at the next heartbeat,
 /// after 100 ms.
-pub(super) const LAST_WORD_NS: i64 = 250_000_000;
+pub(super) const FINAL_NOTICE_TIMEOUT_NS: i64 = 250_000_000;
 
 /// A session's state during a leadership transfer.
 #[derive(Debug, Default)]
 pub(super) struct Transfer {
     /// The deadline for the leader's final notice, once it has announced a transfer.
     pub(super) awaited_until_ns: Option<i64>,
-    former: Former,
-    pub(super) invited: Option<Invited>,
+    former: PreviousIngress,
+    pub(super) invited: Option<InvitedIngress>,
     /// The messages to resend to the next leader, oldest first.
     pub(super) untaken: VecDeque<Box<[u8]>>,
 }
 
 /// What is known about the messages sent to the previous leader.
 #[derive(Debug, Default)]
-enum Former {
+enum PreviousIngress {
     /// Every message is either committed or queued in `untaken`.
     #[default]
     Settled,
     /// The publication is kept, because the leader's final notice may still report what it
     /// accepted.
-    Kept(Box<ExclusivePublication>),
+    Retained(Box<ExclusivePublication>),
     Unknown,
 }
 
 /// The publication to a member that expects to become leader.
 #[derive(Debug)]
-pub(super) struct Invited {
-    pub(super) way: Way,
+pub(super) struct InvitedIngress {
+    pub(super) pending_ingress: PendingIngress,
     invitation: Invitation,
     pub(super) until_ns: i64,
 }
@@ -55,8 +55,11 @@ impl Transfer {
         let whose = |it: &Invitation| (it.member_id, it.registration_id);
         let made = self.invited.take();
         let made = made.filter(|made| whose(&made.invitation) == whose(&invitation));
-        self.invited = Some(Invited {
-            way: made.map_or_else(|| Way::to(invitation.member_id), |made| made.way),
+        self.invited = Some(InvitedIngress {
+            pending_ingress: made.map_or_else(
+                || PendingIngress::to(invitation.member_id),
+                |made| made.pending_ingress,
+            ),
             invitation,
             until_ns,
         });
@@ -64,46 +67,51 @@ impl Transfer {
 
     /// Returns the publication to a new leader. The one added for an invitation is reused only if
     /// that leader has confirmed the invitation for this term.
-    pub(super) fn way_to(&mut self, member_id: i32, leadership_term_id: i64) -> Way {
-        let holds = |Invited { invitation, .. }: &Invited| {
+    pub(super) fn ingress_to(&mut self, member_id: i32, leadership_term_id: i64) -> PendingIngress {
+        let holds = |InvitedIngress { invitation, .. }: &InvitedIngress| {
             invitation.member_id == member_id
                 && invitation.leadership_term_id == Some(leadership_term_id)
         };
         let invited = self.invited.take().filter(holds);
-        invited.map_or_else(|| Way::to(member_id), |invited| invited.way)
+        invited.map_or_else(
+            || PendingIngress::to(member_id),
+            |invited| invited.pending_ingress,
+        )
     }
 
     /// Records that the session has stopped sending to a leader. `ingress` is the publication to
     /// that leader, if messages may have to be read back from it.
     pub(super) fn on_left(&mut self, ingress: Option<ExclusivePublication>) {
-        self.former = ingress.map_or(Former::Unknown, |it| Former::Kept(Box::new(it)));
+        self.former = ingress.map_or(PreviousIngress::Unknown, |it| {
+            PreviousIngress::Retained(Box::new(it))
+        });
     }
 
     #[inline]
     pub(super) const fn has_former(&self) -> bool {
-        matches!(self.former, Former::Kept(_))
+        matches!(self.former, PreviousIngress::Retained(_))
     }
 
     /// Shortens the deadline for the old leader's final notice, now that a new leader has appeared.
     /// Returns whether the notice is still awaited.
-    pub(super) fn awaits_beside_a_new_leader(&mut self, now_ns: i64) -> bool {
-        let latest_ns = now_ns.saturating_add(LAST_WORD_NS);
+    pub(super) fn still_awaits_final_notice(&mut self, now_ns: i64) -> bool {
+        let latest_ns = now_ns.saturating_add(FINAL_NOTICE_TIMEOUT_NS);
         self.awaited_until_ns = self.awaited_until_ns.min(Some(latest_ns));
         self.awaited_until_ns > Some(now_ns)
     }
 
     /// Releases the publication to the previous leader, because no final notice is expected.
     #[inline]
-    pub(super) fn give_up_former(&mut self) {
+    pub(super) fn release_previous_ingress(&mut self) {
         if self.has_former() {
-            self.former = Former::Unknown;
+            self.former = PreviousIngress::Unknown;
         }
     }
 
     /// Copies the messages after `position`, which the previous leader did not accept, from its
     /// publication into `untaken`.
-    pub(super) fn take_back(&mut self, session_id: i32, position: i64) {
-        let Former::Kept(former) = &self.former else {
+    pub(super) fn recover_unaccepted(&mut self, session_id: i32, position: i64) {
+        let PreviousIngress::Retained(former) = &self.former else {
             return;
         };
         let mut untaken = VecDeque::new();
@@ -117,9 +125,9 @@ impl Transfer {
         if is_its && former.read_back(position, keep) {
             // Append the messages left from an earlier transfer, which this leader was never sent.
             untaken.append(&mut self.untaken);
-            (self.untaken, self.former) = (untaken, Former::Settled);
+            (self.untaken, self.former) = (untaken, PreviousIngress::Settled);
         } else {
-            self.former = Former::Unknown;
+            self.former = PreviousIngress::Unknown;
         }
     }
 
@@ -127,7 +135,7 @@ impl Transfer {
     /// carried over, because later messages would be applied after a gap.
     pub(super) fn conclude(&mut self) -> bool {
         self.awaited_until_ns = None;
-        let is_settled = matches!(std::mem::take(&mut self.former), Former::Settled);
+        let is_settled = matches!(std::mem::take(&mut self.former), PreviousIngress::Settled);
         if !is_settled {
             self.untaken.clear();
         }

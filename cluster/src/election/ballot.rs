@@ -21,13 +21,13 @@ pub(crate) fn request_vote(
     match code {
         Code::Init => {
             if keep {
-                turn.common.kept_vote = Some(*request);
+                turn.common.deferred_vote_request = Some(*request);
             }
             return state;
         }
         Code::Closed => return request_in_term(state, turn, request, keep),
         Code::Canvass if !turn.common.writes.is_empty() => {
-            turn.common.kept_vote = Some(*request);
+            turn.common.deferred_vote_request = Some(*request);
             return state;
         }
         Code::Canvass
@@ -104,7 +104,7 @@ fn request_in_term(
         return state;
     }
     if keep {
-        turn.common.kept_vote = Some(*request);
+        turn.common.deferred_vote_request = Some(*request);
     }
     turn.enter_init(Code::Closed, Reason::VoteRequest)
 }
@@ -189,7 +189,7 @@ pub(crate) fn candidate_tick(ballot: CandidateBallot, turn: &mut StepContext<'_>
             return turn.enter_canvass(Code::CandidateBallot, Reason::Refused);
         }
         if refused < turn.needed() && breaks_tie(&ballot, turn) {
-            return stand_again(turn);
+            return renominate(turn);
         }
     }
     if turn.since_state_change() < turn.facts.settings.election_timeout_ns {
@@ -199,7 +199,7 @@ pub(crate) fn candidate_tick(ballot: CandidateBallot, turn: &mut StepContext<'_>
         return elected(ballot, turn, Reason::QuorumLeader);
     }
     if granted == 1 && refused == 0 {
-        turn.stand_back();
+        turn.suspend_candidacy();
     }
     turn.depose_java();
     turn.enter_canvass(
@@ -238,7 +238,7 @@ fn breaks_tie(ballot: &CandidateBallot, turn: &StepContext<'_>) -> bool {
 
 /// The vote is split, so nobody can win this term. The ballot has shown where the others' logs
 /// end, so the next candidacy needs neither the timeout nor another canvass.
-fn stand_again(turn: &mut StepContext<'_>) -> State {
+fn renominate(turn: &mut StepContext<'_>) -> State {
     turn.enter_canvass(Code::CandidateBallot, Reason::Refused);
     let nominate = Nominate {
         deadline_ns: turn.now(),

@@ -18,7 +18,7 @@ pub(crate) fn tick(mut canvass: Canvass, turn: &mut StepContext<'_>) -> State {
         // Do not report the last term and position while a pending write may change them.
         return State::Canvass(canvass);
     }
-    if let Some(called) = turn.take_call() {
+    if let Some(called) = turn.take_transfer_vote() {
         let nominate = Nominate {
             deadline_ns: turn.now(),
             proposing: None,
@@ -26,7 +26,7 @@ pub(crate) fn tick(mut canvass: Canvass, turn: &mut StepContext<'_>) -> State {
         };
         return turn.enter(Code::Canvass, State::Nominate(nominate), Reason::Called);
     }
-    if let Some(request) = turn.common.kept_vote.take()
+    if let Some(request) = turn.common.deferred_vote_request.take()
         && let Some(member) = turn.common.index_of(request.candidate_member_id)
     {
         return ballot::request_vote(State::Canvass(canvass), turn, member, &request);
@@ -34,7 +34,7 @@ pub(crate) fn tick(mut canvass: Canvass, turn: &mut StepContext<'_>) -> State {
     send_positions(turn);
     turn.report_blank();
     let reason = may_nominate(&canvass, turn);
-    if canvass.hears_only_deposed(turn) {
+    if canvass.sees_only_deposed_leaders(turn) {
         canvass.deposed_since_ns = None;
         turn.depose_java();
     }
@@ -75,9 +75,9 @@ fn send_positions(turn: &mut StepContext<'_>) {
 /// its position, and would otherwise wait a whole interval.
 pub(crate) fn answer(turn: &mut StepContext<'_>, member: usize) {
     let common = &*turn.common;
-    let is_said = common.sent_ns.is_some() && common.writes.is_empty();
-    let is_news = is_said && common.evidence[member].is_none();
-    if is_news && turn.rules().ours() && turn.common.impaired.is_none() {
+    let has_sent = common.sent_ns.is_some() && common.writes.is_empty();
+    let is_first = has_sent && common.evidence[member].is_none();
+    if is_first && turn.rules().ours() && turn.common.impaired.is_none() {
         turn.send_to(member, turn.canvass_position());
     }
 }
@@ -123,15 +123,15 @@ fn may_nominate(canvass: &Canvass, turn: &StepContext<'_>) -> Option<Reason> {
     if turn.now() >= deadline_ns && count >= turn.needed() {
         return Some(Reason::QuorumCanvass);
     }
-    (canvass.hears_only_deposed(turn)).then_some(Reason::OnlyDeposedLeaders)
+    (canvass.sees_only_deposed_leaders(turn)).then_some(Reason::OnlyDeposedLeaders)
 }
 
 impl Canvass {
     /// Returns whether, for a heartbeat timeout, this member has received only from leaders of
     /// terms below the one that it has promised to honour (09 §19.4 P 5).
-    fn hears_only_deposed(&self, turn: &StepContext<'_>) -> bool {
-        let patience_ns = turn.facts.settings.leader_heartbeat_timeout_ns;
-        let is_over = |since_ns: i64| turn.now() - since_ns >= patience_ns;
+    fn sees_only_deposed_leaders(&self, turn: &StepContext<'_>) -> bool {
+        let timeout_ns = turn.facts.settings.leader_heartbeat_timeout_ns;
+        let is_over = |since_ns: i64| turn.now() - since_ns >= timeout_ns;
         turn.rules().ours() && self.deposed_since_ns.is_some_and(is_over)
     }
 }

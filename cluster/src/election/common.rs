@@ -7,7 +7,7 @@ use super::facts::Settings;
 use super::impaired::Impaired;
 use super::message::RequestVote;
 use super::state::{Init, Stage, State};
-use super::transfer::Called;
+use super::transfer::TransferVote;
 use taranis_runtime::retry_backoff::RetryBackoff;
 
 use crate::evidence::{FollowerProgress, Rank};
@@ -62,7 +62,7 @@ pub(crate) struct Member {
     pub(crate) catchup: Catchup,
     /// The time since which the member has sent `AppendPosition` to this node, which is not
     /// leading.
-    pub(crate) strays_since_ns: Option<i64>,
+    pub(crate) misdirected_since_ns: Option<i64>,
     /// The position at which the member's catch-up replay may end: the end of the leader's log at
     /// the moment when the member came near it.
     pub(crate) catchup_end: Option<i64>,
@@ -138,10 +138,10 @@ pub struct Common {
     /// The greatest implausibly high term that was reported to the operator.
     pub(crate) unreached_reported: Option<i64>,
     /// A vote request that could not be answered yet (09 §19.4 P 6).
-    pub(crate) kept_vote: Option<RequestVote>,
+    pub(crate) deferred_vote_request: Option<RequestVote>,
     /// The vote with which a leader has transferred leadership to this node. It is set before the
     /// candidacy, and again once this node is a candidate in that term.
-    pub(crate) called: Option<Called>,
+    pub(crate) called: Option<TransferVote>,
     /// The end position of the `NewLeadershipTermEvent` of the last term that this node led. The
     /// executor sets it when the event has been appended.
     pub(crate) term_event_end: Option<i64>,
@@ -234,7 +234,7 @@ impl Common {
             all_ours_reported: false,
             hole_reported: None,
             unreached_reported: None,
-            kept_vote: None,
+            deferred_vote_request: None,
             called: None,
             term_event_end: None,
             commit_gap_ns: COMMIT_GAP_NS,
@@ -392,7 +392,7 @@ impl Member {
             leads: None,
             fenced_since_ns: None,
             catchup: Catchup::NotAsked,
-            strays_since_ns: None,
+            misdirected_since_ns: None,
             catchup_end: None,
             protocol_version: 0,
         }

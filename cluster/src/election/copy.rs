@@ -10,9 +10,9 @@ use super::effect::{Effect, Ticket};
 use super::message::Message;
 use super::reason::Reason;
 use super::restore;
-use super::state::{Copying, FollowerLogReplication, State};
+use super::state::{CopyStage, FollowerLogReplication, State};
 use super::step::Outcome;
-use super::turn::{Opening, StepContext, passed};
+use super::turn::{StepContext, TermWriteStatus, passed};
 use crate::rules::Rules;
 use crate::term_history::Change;
 
@@ -20,19 +20,19 @@ pub(crate) fn tick(mut state: FollowerLogReplication, turn: &mut StepContext<'_>
     report(&mut state, turn);
     // Allow twice the timeout of the live log, because the local archive must first connect to the
     // leader's archive.
-    let patience_ns = 2 * turn.facts.settings.leader_heartbeat_timeout_ns;
+    let timeout_ns = 2 * turn.facts.settings.leader_heartbeat_timeout_ns;
     let is_stuck = state
         .progress
-        .is_stuck(turn.append().position(), turn.now(), patience_ns);
+        .is_stuck(turn.append().position(), turn.now(), timeout_ns);
     match state.copy {
-        Copying::No => begin(state, turn),
-        Copying::Running(_) if is_stuck || turn.now() >= state.deadline_ns => {
+        CopyStage::No => begin(state, turn),
+        CopyStage::Running(_) if is_stuck || turn.now() >= state.deadline_ns => {
             turn.out.push(Effect::StopReplication);
             turn.enter_init(Code::FollowerLogReplication, Reason::ReplicationFailed)
         }
-        Copying::Recorded => close(state, turn),
-        Copying::Promising(_) | Copying::Restoring(_) => restore::tick(state, turn),
-        Copying::Running(_) | Copying::Closing(_) | Copying::Checking(_) => {
+        CopyStage::Recorded => close(state, turn),
+        CopyStage::Promising(_) | CopyStage::Restoring(_) => restore::tick(state, turn),
+        CopyStage::Running(_) | CopyStage::Closing(_) | CopyStage::Checking(_) => {
             State::FollowerLogReplication(state)
         }
     }
@@ -51,7 +51,7 @@ fn report(state: &mut FollowerLogReplication, turn: &mut StepContext<'_>) {
     }
     let says = matches!(
         state.copy,
-        Copying::Running(_) | Copying::Recorded | Copying::Restoring(_)
+        CopyStage::Running(_) | CopyStage::Recorded | CopyStage::Restoring(_)
     );
     if !says || !passed(&mut state.following.reported_ns, turn.now(), interval_ns) {
         return;
@@ -82,9 +82,9 @@ fn begin(mut state: FollowerLogReplication, turn: &mut StepContext<'_>) -> State
             recording_id: state.following.recording_id,
             to: state.stop,
         });
-        state.copy = Copying::Running(ticket);
+        state.copy = CopyStage::Running(ticket);
     } else {
-        state.copy = Copying::Recorded;
+        state.copy = CopyStage::Recorded;
     }
     State::FollowerLogReplication(state)
 }
@@ -103,7 +103,7 @@ fn close(mut state: FollowerLogReplication, turn: &mut StepContext<'_>) -> State
     match turn.rules() {
         // Copying a term does not wait for the leader's commit position. Only applying it does.
         Rules::Mixed | Rules::Strict if state.opening.is_none() => {
-            state.copy = Copying::Closing(turn.write_term_history(Change::End {
+            state.copy = CopyStage::Closing(turn.write_term_history(Change::End {
                 term: state.term,
                 end: state.stop,
             }));
@@ -114,7 +114,7 @@ fn close(mut state: FollowerLogReplication, turn: &mut StepContext<'_>) -> State
                 || turn.append().position() == 0 =>
         {
             let base = state.base.unwrap_or(0);
-            state.copy = Copying::Closing(turn.write_term_history(Change::AeronTerm {
+            state.copy = CopyStage::Closing(turn.write_term_history(Change::AeronTerm {
                 term: state.term,
                 base,
                 end: Some(state.stop),
@@ -136,65 +136,66 @@ pub(crate) fn done(
 ) -> State {
     if let Some(opening) = state.opening {
         match opening.done(ticket, &outcome, turn) {
-            Opening::NotMine => {}
-            Opening::Continues(opening) => {
+            TermWriteStatus::NotMine => {}
+            TermWriteStatus::Continues(opening) => {
                 state.opening = Some(opening);
                 return State::FollowerLogReplication(state);
             }
-            Opening::Opened => {
+            TermWriteStatus::Opened => {
                 state.opening = None;
                 return State::FollowerLogReplication(state);
             }
-            Opening::Failed => return fail(&state, turn),
+            TermWriteStatus::Failed => return fail(&state, turn),
         }
     }
     match (state.copy, outcome) {
-        (Copying::Running(own), Outcome::Joined { .. })
+        (CopyStage::Running(own), Outcome::Joined { .. })
             if own == ticket && turn.rules().ours() && state.opening.is_none() =>
         {
             open(state, turn)
         }
-        (Copying::Running(own), Outcome::Joined { .. }) if own == ticket => {
+        (CopyStage::Running(own), Outcome::Joined { .. }) if own == ticket => {
             State::FollowerLogReplication(state)
         }
-        (Copying::Running(own), Outcome::Replicated)
+        (CopyStage::Running(own), Outcome::Replicated)
             if own == ticket && turn.append().position() >= state.stop =>
         {
-            state.copy = Copying::Recorded;
+            state.copy = CopyStage::Recorded;
             State::FollowerLogReplication(state)
         }
-        (Copying::Closing(own), Outcome::LadderWritten(_)) if own == ticket => match turn.rules() {
+        (CopyStage::Closing(own), Outcome::LadderWritten(_)) if own == ticket => match turn.rules()
+        {
             Rules::Aeron => turn.enter_canvass(Code::FollowerLogReplication, Reason::Copied),
             Rules::Mixed | Rules::Strict => {
                 let ticket = turn.common.next_ticket();
                 turn.out.push(Effect::CheckLadder { ticket });
-                state.copy = Copying::Checking(ticket);
+                state.copy = CopyStage::Checking(ticket);
                 State::FollowerLogReplication(state)
             }
         },
-        (Copying::Checking(own), Outcome::LadderChecked(term_history)) if own == ticket => {
+        (CopyStage::Checking(own), Outcome::LadderChecked(term_history)) if own == ticket => {
             turn.common.term_history = term_history;
             turn.enter_canvass(Code::FollowerLogReplication, Reason::Copied)
         }
-        (Copying::Promising(own), Outcome::Proposed(_)) if own == ticket => {
+        (CopyStage::Promising(own), Outcome::Proposed(_)) if own == ticket => {
             restore::ask(state, turn)
         }
         (
-            Copying::Running(own)
-            | Copying::Closing(own)
-            | Copying::Checking(own)
-            | Copying::Promising(own)
-            | Copying::Restoring(own),
+            CopyStage::Running(own)
+            | CopyStage::Closing(own)
+            | CopyStage::Checking(own)
+            | CopyStage::Promising(own)
+            | CopyStage::Restoring(own),
             _,
         ) if own == ticket => fail(&state, turn),
         (
-            Copying::No
-            | Copying::Running(_)
-            | Copying::Recorded
-            | Copying::Closing(_)
-            | Copying::Checking(_)
-            | Copying::Promising(_)
-            | Copying::Restoring(_),
+            CopyStage::No
+            | CopyStage::Running(_)
+            | CopyStage::Recorded
+            | CopyStage::Closing(_)
+            | CopyStage::Checking(_)
+            | CopyStage::Promising(_)
+            | CopyStage::Restoring(_),
             _,
         ) => State::FollowerLogReplication(state),
     }
@@ -202,7 +203,7 @@ pub(crate) fn done(
 
 /// Abandons the copy and returns to `INIT`, which also checks the term history against the log.
 fn fail(state: &FollowerLogReplication, turn: &mut StepContext<'_>) -> State {
-    if matches!(state.copy, Copying::Running(_)) {
+    if matches!(state.copy, CopyStage::Running(_)) {
         turn.out.push(Effect::StopReplication);
     }
     turn.enter_init(Code::FollowerLogReplication, Reason::ReplicationFailed)

@@ -32,7 +32,7 @@ pub(crate) fn follower_tick(mut following: Following, turn: &mut StepContext<'_>
     turn.report(&mut following, 0);
     turn.consume();
     if let Some(told) = following.told {
-        turn.heal(following.term, told);
+        turn.clear_impaired_if_recovered(following.term, told);
     }
     store_commit(turn);
     let readable = turn.append().position().min(turn.common.notified);
@@ -44,7 +44,7 @@ pub(crate) fn follower_tick(mut following: Following, turn: &mut StepContext<'_>
         turn.common.gracefully_closed_leader = image.end_of_stream.then_some(following.leader);
         return turn.enter_init(Code::Closed, Reason::LogEnded);
     }
-    if turn.is_called() {
+    if turn.has_transfer_vote() {
         return turn.enter_init(Code::Closed, Reason::Called);
     }
     if turn.now() >= following.silent_ns(turn.facts.settings) {
@@ -59,7 +59,7 @@ pub(crate) fn leader_tick(mut leading: Leading, turn: &mut StepContext<'_>) -> S
     }
     let count = turn.count(&leading);
     if count.active < turn.needed() || !turn.is_acknowledged() {
-        turn.stand_back();
+        turn.suspend_candidacy();
         return turn.enter_init(Code::Closed, Reason::InactiveQuorum);
     }
     leading.gate_open |= count.gate && turn.rules().ours();
@@ -69,7 +69,7 @@ pub(crate) fn leader_tick(mut leading: Leading, turn: &mut StepContext<'_>) -> S
         Rules::Mixed | Rules::Strict => turn.common.commit_gap_ns,
     };
     turn.announce_commit(&mut leading, &count, gap_ns);
-    turn.heal(leading.term, turn.common.commit);
+    turn.clear_impaired_if_recovered(leading.term, turn.common.commit);
     store_commit(turn);
     State::Closed(Closed::Leader(leading))
 }

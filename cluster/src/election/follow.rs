@@ -8,7 +8,7 @@ use super::effect::{Fatal, Truncation};
 use super::message::{CommitPosition, NewLeadershipTerm};
 use super::reason::Reason;
 use super::state::{
-    Canvass, Closed, Copying, FollowerLogReplication, FollowerReplay, Following, State,
+    Canvass, Closed, CopyStage, FollowerLogReplication, FollowerReplay, Following, State,
 };
 use super::turn::StepContext;
 use super::{init, restore};
@@ -317,7 +317,7 @@ fn copy_term(
         stop,
         deadline_ns,
         opening: None,
-        copy: Copying::No,
+        copy: CopyStage::No,
         progress: turn.progress(),
     };
     turn.enter(

@@ -27,7 +27,7 @@ pub(crate) struct Impaired {
     /// The term and position that this node must reach to recover: the first commit position from
     /// that term's leader. Under load, a slow disk would never reach the latest one.
     goal: Option<(i64, i64)>,
-    snapshot_install: Option<Ticket>,
+    clearing_flag: Option<Ticket>,
     is_reported: bool,
 }
 
@@ -63,7 +63,7 @@ impl Impaired {
             doubtful_from: recovered.doubtful_from,
             given_up: None,
             goal: None,
-            snapshot_install: None,
+            clearing_flag: None,
             is_reported: false,
         })
     }
@@ -77,7 +77,7 @@ impl StepContext<'_> {
             return true;
         };
         self.common.voted_term == Some(term)
-            || self.all_have_told()
+            || self.all_reported_terms()
             || impaired.given_up == Some((leader, term))
     }
 
@@ -93,7 +93,7 @@ impl StepContext<'_> {
         };
         // A canvass deposes a leader whose term is below the promised one, so it is safe to send.
         if term < self.common.promise
-            || self.all_have_told()
+            || self.all_reported_terms()
             || impaired.given_up == Some((member, term))
         {
             return true;
@@ -176,14 +176,14 @@ impl StepContext<'_> {
     /// Starts clearing the impaired flag once `term` is on disk and the log has reached a commit
     /// position from that term's leader (09 §19.4 D 4). The position, `told`, counts only if it is
     /// above the term's base, which shows that a quorum had adopted the term.
-    pub(crate) fn heal(&mut self, term: i64, told: i64) {
+    pub(crate) fn clear_impaired_if_recovered(&mut self, term: i64, told: i64) {
         let Some(impaired) = self.common.impaired else {
             return;
         };
         let Some(proof) = self.common.term_history.proof(term) else {
             return;
         };
-        if impaired.snapshot_install.is_some() || told <= proof.base() {
+        if impaired.clearing_flag.is_some() || told <= proof.base() {
             return;
         }
         let goal = impaired.goal.filter(|(of, _)| *of == term);
@@ -198,7 +198,7 @@ impl StepContext<'_> {
         let ticket = self.common.next_ticket();
         self.common.entry.impaired = false;
         self.common.impaired = Some(Impaired {
-            snapshot_install: Some(ticket),
+            clearing_flag: Some(ticket),
             ..impaired
         });
         self.out.push(Effect::WriteNodeState {
@@ -212,7 +212,7 @@ impl StepContext<'_> {
     /// In a stable cluster followers send each other nothing, but a member that has lost its state
     /// waits to learn every member's term. The reply is a refused vote, which has no other effect
     /// on a member in an election.
-    pub(crate) fn tell_promise(&mut self, member: usize, leader: usize) {
+    pub(crate) fn send_promise(&mut self, member: usize, leader: usize) {
         let is_ours = self.common.members[member].protocol_version == PROTOCOL_TARANIS;
         if !self.rules().ours() || !is_ours || member == leader {
             return;
@@ -229,7 +229,7 @@ impl StepContext<'_> {
         self.send_to(member, Message::Vote(Proven::refusal(vote)));
     }
 
-    fn all_have_told(&self) -> bool {
+    fn all_reported_terms(&self) -> bool {
         self.common
             .others()
             .all(|member| self.common.members[member].told)
@@ -238,13 +238,13 @@ impl StepContext<'_> {
     /// Records that `member` has reported `term`. A node that has lost state raises its own
     /// promised term to the highest one reported.
     pub(crate) fn note_term(&mut self, member: usize, term: i64) {
-        self.note_told(member);
+        self.note_term_reported(member);
         if self.common.impaired.is_some() {
             self.common.raise_promise(term);
         }
     }
 
-    pub(crate) fn note_told(&mut self, member: usize) {
+    pub(crate) fn note_term_reported(&mut self, member: usize) {
         self.common.members[member].told = true;
     }
 
@@ -260,13 +260,13 @@ pub(crate) fn written(turn: &mut StepContext<'_>, ticket: Ticket, outcome: &Outc
     let Some(impaired) = turn
         .common
         .impaired
-        .filter(|impaired| impaired.snapshot_install == Some(ticket))
+        .filter(|impaired| impaired.clearing_flag == Some(ticket))
     else {
         return;
     };
     let is_written = matches!(outcome, Outcome::Written(_));
     turn.common.impaired = (!is_written).then_some(Impaired {
-        snapshot_install: None,
+        clearing_flag: None,
         ..impaired
     });
     turn.common.entry.impaired = !is_written;

@@ -73,7 +73,7 @@ impl StepContext<'_> {
             return;
         }
         let now_ns = self.now();
-        let since = &mut self.common.members[member].strays_since_ns;
+        let since = &mut self.common.members[member].misdirected_since_ns;
         let since_ns = *since.get_or_insert(now_ns);
         if now_ns < since_ns + 2 * self.facts.settings.leader_heartbeat_timeout_ns {
             return;
@@ -103,11 +103,11 @@ impl StepContext<'_> {
         let version_of = |at: usize| common.members[at].protocol_version;
         let java_seen = common.others().any(|at| version_of(at) == PROTOCOL_JAVA);
         let is_all_ours = (common.others()).all(|at| version_of(at) == PROTOCOL_TARANIS);
-        let is_news = java_seen && !common.java_seen;
+        let is_first = java_seen && !common.java_seen;
         common.java_seen = java_seen;
         let id = common.members[member].id;
         match self.rules() {
-            Rules::Strict if is_news => self.out.push(Effect::Report(Report::Java { member: id })),
+            Rules::Strict if is_first => self.out.push(Effect::Report(Report::Java { member: id })),
             Rules::Mixed if is_all_ours && !self.common.all_ours_reported => {
                 self.common.all_ours_reported = true;
                 self.out.push(Effect::Report(Report::AllOurs));

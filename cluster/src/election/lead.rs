@@ -14,7 +14,7 @@ use super::state::{
     Closed, LeaderInit, LeaderLogReplication, LeaderReady, LeaderReplay, Leading, State,
 };
 use super::step::Outcome;
-use super::turn::{Opening, StepContext};
+use super::turn::{StepContext, TermWriteStatus};
 use crate::evidence::{Kind, Rank};
 use crate::quorum::Quorum;
 use crate::rules::Rules;
@@ -76,12 +76,14 @@ pub(crate) fn replication_done(
         return failed_opening(State::LeaderLogReplication(state), turn, ticket);
     };
     match writing.done(ticket, outcome, turn) {
-        Opening::NotMine => {
+        TermWriteStatus::NotMine => {
             return failed_opening(State::LeaderLogReplication(state), turn, ticket);
         }
-        Opening::Continues(writing) => state.writing = Some(writing),
-        Opening::Opened => state.writing = None,
-        Opening::Failed => return turn.enter_init(Code::LeaderLogReplication, Reason::Failed),
+        TermWriteStatus::Continues(writing) => state.writing = Some(writing),
+        TermWriteStatus::Opened => state.writing = None,
+        TermWriteStatus::Failed => {
+            return turn.enter_init(Code::LeaderLogReplication, Reason::Failed);
+        }
     }
     State::LeaderLogReplication(state)
 }
@@ -184,13 +186,13 @@ pub(crate) fn init_done(
 ) -> State {
     if let Some(writing) = state.writing {
         return match writing.done(ticket, outcome, turn) {
-            Opening::NotMine => State::LeaderInit(state),
-            Opening::Continues(writing) => {
+            TermWriteStatus::NotMine => State::LeaderInit(state),
+            TermWriteStatus::Continues(writing) => {
                 state.writing = Some(writing);
                 State::LeaderInit(state)
             }
-            Opening::Opened => to_ready(state.leading, turn),
-            Opening::Failed => turn.enter_init(Code::LeaderInit, Reason::Failed),
+            TermWriteStatus::Opened => to_ready(state.leading, turn),
+            TermWriteStatus::Failed => turn.enter_init(Code::LeaderInit, Reason::Failed),
         };
     }
     if state.joining != ticket {
@@ -389,7 +391,7 @@ pub(crate) fn canvass_position(
     turn.end_catchup(member);
     turn.common.members[member].catchup = Catchup::NotAsked;
     if pause::is_unconfirmed(&state, turn) {
-        return pause::turn_away(state, turn);
+        return pause::reject_joining_member(state, turn);
     }
     if is_established {
         turn.answer_established(&leading, member, log_term);
@@ -440,12 +442,12 @@ pub(crate) fn append_position(
     let has_reported = turn.common.evidence[member]
         .is_some_and(|evidence| matches!(evidence.kind, Kind::Append | Kind::Catchup));
     if !has_reported && pause::is_unconfirmed(&state, turn) {
-        return pause::turn_away(state, turn);
+        return pause::reject_joining_member(state, turn);
     }
     let is_catchup = message.flags & APPEND_POSITION_FLAG_CATCHUP != 0;
     let catchup = turn.common.members[member].catchup;
-    let says_less = is_catchup && term < leading.term && catchup != Catchup::NotAsked;
-    let (kind, position) = if says_less {
+    let reports_older_term = is_catchup && term < leading.term && catchup != Catchup::NotAsked;
+    let (kind, position) = if reports_older_term {
         (
             Kind::Catchup,
             turn.counted_in_old_term(message.log_position),

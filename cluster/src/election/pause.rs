@@ -43,7 +43,7 @@ pub(crate) fn is_unconfirmed(state: &State, turn: &StepContext<'_>) -> bool {
 /// Drops a joining member's message while a resumed leader's quorum is unconfirmed. If the
 /// followers have had time to report, the leader steps down, because that member can then join only
 /// through an election.
-pub(crate) fn turn_away(state: State, turn: &mut StepContext<'_>) -> State {
+pub(crate) fn reject_joining_member(state: State, turn: &mut StepContext<'_>) -> State {
     let wait_ns = CONFIRMATION_INTERVALS * turn.facts.settings.leader_heartbeat_interval_ns;
     if turn.common.resumed_ns > Some(turn.now() - wait_ns) {
         return state;

@@ -61,7 +61,7 @@ impl StepContext<'_> {
     /// Suspends this member's candidacy for an election timeout. Its messages went unanswered, so
     /// its own links may be faulty. With the best log it would otherwise be the first candidate
     /// again and again, and each time tie up the voters that it reaches for a whole ballot.
-    pub(crate) fn stand_back(&mut self) {
+    pub(crate) fn suspend_candidacy(&mut self) {
         if self.majority_wins() {
             let until_ns = self.now() + self.facts.settings.election_timeout_ns;
             self.common.yields_until_ns = Some(until_ns);

@@ -9,7 +9,7 @@ use super::state::{
     FollowerCatchup, FollowerLogInit, FollowerReplay, Following, Joining, State, Subscribing,
 };
 use super::step::Outcome;
-use super::turn::{Opening, StepContext, passed};
+use super::turn::{StepContext, TermWriteStatus, passed};
 use crate::rules::Rules;
 use crate::term_history::Change;
 
@@ -120,10 +120,12 @@ pub(crate) fn replay_done(
 ) -> State {
     if let Some(writing) = state.writing {
         match writing.done(ticket, outcome, turn) {
-            Opening::NotMine => {}
-            Opening::Continues(writing) => state.writing = Some(writing),
-            Opening::Opened => state.writing = None,
-            Opening::Failed => return turn.enter_init(Code::FollowerReplay, Reason::Failed),
+            TermWriteStatus::NotMine => {}
+            TermWriteStatus::Continues(writing) => state.writing = Some(writing),
+            TermWriteStatus::Opened => state.writing = None,
+            TermWriteStatus::Failed => {
+                return turn.enter_init(Code::FollowerReplay, Reason::Failed);
+            }
         }
     }
     if state.replay == Some(ticket) {
@@ -211,13 +213,13 @@ pub(crate) fn await_done(
 ) -> State {
     if let Some(writing) = state.writing {
         return match writing.done(ticket, outcome, turn) {
-            Opening::NotMine => again(code, state),
-            Opening::Continues(writing) => {
+            TermWriteStatus::NotMine => again(code, state),
+            TermWriteStatus::Continues(writing) => {
                 state.writing = Some(writing);
                 again(code, state)
             }
-            Opening::Opened => joined(code, state.following, turn),
-            Opening::Failed => turn.enter_init(code, Reason::Failed),
+            TermWriteStatus::Opened => joined(code, state.following, turn),
+            TermWriteStatus::Failed => turn.enter_init(code, Reason::Failed),
         };
     }
     if state.ticket != ticket {
@@ -259,10 +261,10 @@ fn joined(code: Code, following: Following, turn: &mut StepContext<'_>) -> State
 }
 
 pub(crate) fn catchup_tick(mut state: FollowerCatchup, turn: &mut StepContext<'_>) -> State {
-    let patience_ns = turn.facts.settings.leader_heartbeat_timeout_ns;
+    let timeout_ns = turn.facts.settings.leader_heartbeat_timeout_ns;
     if state
         .progress
-        .is_stuck(turn.append().position(), turn.now(), patience_ns)
+        .is_stuck(turn.append().position(), turn.now(), timeout_ns)
     {
         return turn.enter_init(Code::FollowerCatchup, Reason::Timeout);
     }

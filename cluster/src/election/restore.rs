@@ -8,7 +8,7 @@
 use super::edges::Code;
 use super::effect::Effect;
 use super::reason::Reason;
-use super::state::{Copying, FollowerLogReplication, Following, State};
+use super::state::{CopyStage, FollowerLogReplication, Following, State};
 use super::turn::StepContext;
 
 pub(crate) fn begin(code: Code, turn: &mut StepContext<'_>, following: Following) -> State {
@@ -24,13 +24,13 @@ pub(crate) fn begin(code: Code, turn: &mut StepContext<'_>, following: Following
         stop: turn.append().position(),
         deadline_ns,
         opening: None,
-        copy: Copying::No,
+        copy: CopyStage::No,
         progress: turn.progress(),
     };
     // The snapshot comes with a `TERM` entry, so a node that has lost its state must first write
     // its promised term to disk (09 §19.4 D 1).
     if turn.common.impaired.is_some() && !is_promised {
-        state.copy = Copying::Promising(turn.persist(None));
+        state.copy = CopyStage::Promising(turn.persist(None));
     } else {
         state.copy = restoring(&state, turn);
     }
@@ -52,12 +52,12 @@ pub(crate) fn tick(state: FollowerLogReplication, turn: &mut StepContext<'_>) ->
     State::FollowerLogReplication(state)
 }
 
-fn restoring(state: &FollowerLogReplication, turn: &mut StepContext<'_>) -> Copying {
+fn restoring(state: &FollowerLogReplication, turn: &mut StepContext<'_>) -> CopyStage {
     let ticket = turn.common.next_ticket();
     turn.out.push(Effect::TakeSnapshot {
         ticket,
         leader: turn.common.members[state.following.leader].id,
         committed: turn.common.protected(),
     });
-    Copying::Restoring(ticket)
+    CopyStage::Restoring(ticket)
 }

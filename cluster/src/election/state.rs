@@ -2,7 +2,7 @@
 
 use super::edges::Code;
 use super::effect::{Fatal, Ticket, Truncation};
-use super::transfer::Called;
+use super::transfer::TransferVote;
 use crate::term_history::Change;
 
 /// The state of an election, or of the term that follows it. Each step consumes the state, so no
@@ -190,7 +190,7 @@ pub struct Nominate {
     /// another candidate may raise the node's candidate term meanwhile.
     pub(crate) proposing: Option<(Ticket, i64)>,
     /// The vote of a leader that has transferred leadership to this node.
-    pub(crate) called: Option<Called>,
+    pub(crate) called: Option<TransferVote>,
 }
 
 /// The data of the `CANDIDATE_BALLOT` state.
@@ -285,7 +285,7 @@ pub struct FollowerLogReplication {
     pub(crate) stop: i64,
     pub(crate) deadline_ns: i64,
     pub(crate) opening: Option<TermWrite>,
-    pub(crate) copy: Copying,
+    pub(crate) copy: CopyStage,
     pub(crate) progress: Progress,
 }
 
@@ -297,18 +297,18 @@ pub(crate) struct Progress {
 }
 
 impl Progress {
-    /// Records `position`, and returns whether the log has not grown for `patience_ns`.
-    pub(crate) fn is_stuck(&mut self, position: i64, now_ns: i64, patience_ns: i64) -> bool {
+    /// Records `position`, and returns whether the log has not grown for `timeout_ns`.
+    pub(crate) fn is_stuck(&mut self, position: i64, now_ns: i64, timeout_ns: i64) -> bool {
         if position > self.position {
             (self.position, self.at_ns) = (position, now_ns);
         }
-        now_ns >= self.at_ns + patience_ns
+        now_ns >= self.at_ns + timeout_ns
     }
 }
 
 /// The progress of copying a term or a snapshot from the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Copying {
+pub(crate) enum CopyStage {
     /// The copy has not started.
     No,
     /// The archive is replicating the term.

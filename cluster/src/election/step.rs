@@ -162,7 +162,7 @@ pub fn step(
             |state, turn, member| {
                 turn.note_protocol(member, message.protocol_version);
                 turn.note_abdication(member, message);
-                turn.common.members[member].strays_since_ns = None;
+                turn.common.members[member].misdirected_since_ns = None;
                 turn.note_term(
                     member,
                     message
@@ -180,7 +180,7 @@ pub fn step(
                 turn.note_protocol(member, message.protocol_version);
                 turn.common.members[member].leads = None;
                 turn.common.abdicated.take_if(|leader| *leader == member);
-                turn.note_told(member);
+                turn.note_term_reported(member);
                 ballot::request_vote(state, turn, member, message)
             },
         ),
@@ -326,7 +326,7 @@ fn canvass_position(
         return lead::canvass_position(state, turn, member, message);
     }
     if let Some(following) = state.following_mut() {
-        turn.tell_promise(member, following.leader);
+        turn.send_promise(member, following.leader);
     }
     if matches!(state.code(), Code::Init | Code::Closed) {
         return state;
@@ -338,9 +338,9 @@ fn canvass_position(
         term: message.log_leadership_term_id,
         position: message.log_position,
     };
-    let is_news = turn.common.evidence[member].is_none();
+    let is_first = turn.common.evidence[member].is_none();
     turn.report_of(member, Kind::Canvass, rank, message.leadership_term_id);
-    if is_news && let State::Nominate(nominate) = &mut state {
+    if is_first && let State::Nominate(nominate) = &mut state {
         precedence::reconsider(nominate, turn);
     }
     state

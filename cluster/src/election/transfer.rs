@@ -26,7 +26,7 @@ use crate::rules::PROTOCOL_JAVA;
 
 /// The unsolicited vote with which a leader transfers leadership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Called {
+pub(crate) struct TransferVote {
     pub(crate) term: i64,
     pub(crate) by: usize,
     /// The last term and position of the voter's log.
@@ -99,7 +99,7 @@ pub(crate) fn on_vote(
     };
     let is_for_this = vote.vote && vote.candidate_member_id == turn.own_id();
     if is_of_its_leader && is_for_this && turn.rules().ours() {
-        turn.common.called = Some(Called {
+        turn.common.called = Some(TransferVote {
             term: vote.candidate_term_id,
             by: member,
             rank: Rank {
@@ -111,7 +111,7 @@ pub(crate) fn on_vote(
     state
 }
 
-impl Called {
+impl TransferVote {
     /// Returns whether the vote is still valid: this member has not used its term, has lost no
     /// state, and has a log at least as up to date as the voter's.
     fn holds(&self, common: &Common, own: Rank) -> bool {
@@ -123,7 +123,7 @@ impl Called {
 impl StepContext<'_> {
     /// Returns whether leadership was transferred to this follower, and it has consumed the former
     /// leader's whole log.
-    pub(crate) fn is_called(&self) -> bool {
+    pub(crate) fn has_transfer_vote(&self) -> bool {
         let called = self.common.called.as_ref();
         called.is_some_and(|called| {
             called.holds(self.common, self.rank()) && self.facts.applied >= called.rank.position
@@ -131,7 +131,7 @@ impl StepContext<'_> {
     }
 
     /// Takes the vote of a leadership transfer, if this member may become a candidate with it now.
-    pub(crate) fn take_call(&mut self) -> Option<Called> {
+    pub(crate) fn take_transfer_vote(&mut self) -> Option<TransferVote> {
         let rank = self.rank();
         let called = self.common.called.take()?;
         let appointed = self.facts.settings.appointed_leader;

@@ -266,7 +266,7 @@ impl StepContext<'_> {
 }
 
 /// The meaning of a completion for a pending write of a `TERM` entry.
-pub(crate) enum Opening {
+pub(crate) enum TermWriteStatus {
     /// The completion belongs to another effect.
     NotMine,
     /// The promised term is on disk, and the entry is now being written.
@@ -283,14 +283,16 @@ impl TermWrite {
         ticket: Ticket,
         outcome: &Outcome,
         turn: &mut StepContext<'_>,
-    ) -> Opening {
+    ) -> TermWriteStatus {
         match (self, outcome) {
-            (Self::Promise(own, _) | Self::Entry(own), _) if own != ticket => Opening::NotMine,
-            (Self::Promise(_, change), Outcome::Proposed(_)) => {
-                Opening::Continues(turn.open_term(change))
+            (Self::Promise(own, _) | Self::Entry(own), _) if own != ticket => {
+                TermWriteStatus::NotMine
             }
-            (Self::Entry(_), Outcome::LadderWritten(_)) => Opening::Opened,
-            (Self::Promise(..) | Self::Entry(_), _) => Opening::Failed,
+            (Self::Promise(_, change), Outcome::Proposed(_)) => {
+                TermWriteStatus::Continues(turn.open_term(change))
+            }
+            (Self::Entry(_), Outcome::LadderWritten(_)) => TermWriteStatus::Opened,
+            (Self::Promise(..) | Self::Entry(_), _) => TermWriteStatus::Failed,
         }
     }
 }

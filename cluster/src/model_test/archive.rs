@@ -2,7 +2,7 @@
 //! stop late, and they outlive the process that requested them.
 
 use super::disk::Pull;
-use super::member::{Member, Reading};
+use super::member::{LogSubscription, Member};
 use super::world::World;
 use crate::election::{Catchup, Input, Outcome, Ticket};
 
@@ -11,7 +11,7 @@ use crate::election::{Catchup, Input, Outcome, Ticket};
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Copy {
     /// The process incarnation and ticket to complete. A restarted process gets no completion.
-    pub(crate) asked_by: Option<(u32, Ticket)>,
+    pub(crate) requested_by: Option<(u32, Ticket)>,
     pub(crate) source: usize,
     /// The session of the recorded publication, or `None` for a replication from another archive.
     pub(crate) session: Option<i32>,
@@ -39,8 +39,8 @@ pub enum Planted {
 }
 
 /// The result of one round of a copy operation.
-enum Copied {
-    Goes,
+enum CopyStatus {
+    InProgress,
     Ended(Outcome),
 }
 
@@ -56,12 +56,18 @@ impl World {
     }
 
     /// Requests a replication from member `source` to member `index`, up to position `to`.
-    pub(crate) fn ask_replication(&mut self, index: usize, ticket: Ticket, source: usize, to: i64) {
+    pub(crate) fn request_replication(
+        &mut self,
+        index: usize,
+        ticket: Ticket,
+        source: usize,
+        to: i64,
+    ) {
         let delay = self.archive_delay();
         let begins = self.round + delay;
         let member = &mut self.members[index];
         member.copies.push(Copy {
-            asked_by: Some((member.life, ticket)),
+            requested_by: Some((member.life, ticket)),
             source,
             session: None,
             to,
@@ -91,7 +97,7 @@ impl World {
 
     /// At process start, ends the archive operations that the previous process left running, after
     /// letting them make some progress.
-    pub(crate) fn end_copies_of_last_life(&mut self, index: usize) {
+    pub(crate) fn end_copies_of_previous_process(&mut self, index: usize) {
         let round = self.round;
         let copies = std::mem::take(&mut self.members[index].copies);
         for copy in copies {
@@ -113,32 +119,32 @@ impl World {
             let is_refused = self.members[index].is_recording()
                 || earlier.iter().any(|copy| copy.begins <= self.round);
             let copied = if copy.begins > self.round {
-                Copied::Goes
+                CopyStatus::InProgress
             } else if is_over || is_refused {
-                Copied::Ended(Outcome::Failed)
+                CopyStatus::Ended(Outcome::Failed)
             } else {
                 self.copy(index, &copy)
             };
-            let Copied::Ended(outcome) = copied else {
+            let CopyStatus::Ended(outcome) = copied else {
                 at += 1;
                 continue;
             };
             self.members[index].copies.remove(at);
             if copy.ends.is_none() {
-                self.tell(index, &copy, outcome);
+                self.complete_copy(index, &copy, outcome);
             }
         }
     }
 
-    fn tell(&mut self, index: usize, copy: &Copy, outcome: Outcome) {
-        if let Some((life, ticket)) = copy.asked_by
+    fn complete_copy(&mut self, index: usize, copy: &Copy, outcome: Outcome) {
+        if let Some((life, ticket)) = copy.requested_by
             && life == self.members[index].life
         {
             self.step(index, Input::Done(ticket, outcome));
         }
     }
 
-    fn copy(&mut self, index: usize, copy: &Copy) -> Copied {
+    fn copy(&mut self, index: usize, copy: &Copy) -> CopyStatus {
         let source = copy.source;
         let is_replication = copy.session.is_none();
         let is_up = self.network.is_up(source, index)
@@ -147,31 +153,31 @@ impl World {
             .session
             .is_some_and(|session| !self.members[source].publishes(session))
         {
-            return Copied::Ended(Outcome::Done);
+            return CopyStatus::Ended(Outcome::Done);
         }
         if !is_up || self.members[source].process.is_none() {
-            return Copied::Goes;
+            return CopyStatus::InProgress;
         }
         if is_replication && self.members[source].refuses(&self.members[index]) {
-            return Copied::Goes;
+            return CopyStatus::InProgress;
         }
         if !self.members[index].disk.has_recording {
             self.members[index].disk.has_recording = true;
-            self.tell(index, copy, Outcome::Joined { recording_id: 0 });
-            return Copied::Goes;
+            self.complete_copy(index, copy, Outcome::Joined { recording_id: 0 });
+            return CopyStatus::InProgress;
         }
         if is_replication && !self.has_next_of(source, index) {
-            return Copied::Ended(Outcome::Failed);
+            return CopyStatus::Ended(Outcome::Failed);
         }
         for _ in 0..=self.rng.below(3) {
             if self.pull(index, source, copy.to) == Pull::Misaligned {
-                return Copied::Ended(Outcome::Failed);
+                return CopyStatus::Ended(Outcome::Failed);
             }
         }
         if self.members[index].disk.log.end() >= copy.to {
-            Copied::Ended(Outcome::Replicated)
+            CopyStatus::Ended(Outcome::Replicated)
         } else {
-            Copied::Goes
+            CopyStatus::InProgress
         }
     }
 
@@ -238,7 +244,7 @@ impl World {
         self.members[index].disk.log.end() >= self.members[source].disk.log.start
     }
 
-    fn set_reading(&mut self, index: usize, reading: Reading) {
+    fn set_reading(&mut self, index: usize, reading: LogSubscription) {
         if let Some(process) = &mut self.members[index].process {
             process.reading = Some(reading);
         }
@@ -290,7 +296,7 @@ impl Member {
         process.replay = None;
         if let Some(reading) = process.reading.take().filter(|reading| reading.joined) {
             self.copies.push(Copy {
-                asked_by: None,
+                requested_by: None,
                 source: reading.leader,
                 session: Some(reading.log_session_id),
                 to: i64::MAX,

@@ -36,7 +36,7 @@ impl Flaw {
 
 /// The position that a leader counts for a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Counted {
+struct CountedPosition {
     member: i32,
     position: i64,
     flaw: Option<Flaw>,
@@ -70,7 +70,7 @@ impl Audit {
             return;
         };
         let term = leading.term;
-        let counted: Vec<Counted> = (members.iter())
+        let counted: Vec<CountedPosition> = (members.iter())
             .filter_map(|member| counted(leader, term, member))
             .collect();
         let log = leader.disk.log.blocks.iter();
@@ -127,7 +127,7 @@ fn committed_by(leader: &Member, effect: &Effect) -> Option<i64> {
 }
 
 /// Returns the position that the leader of `term` counts for `member`, which may be the leader.
-fn counted(leader: &Member, term: i64, member: &Member) -> Option<Counted> {
+fn counted(leader: &Member, term: i64, member: &Member) -> Option<CountedPosition> {
     let has_term = member.disk.term_history.last_term() >= term;
     let (position, flaw) = if member.index == leader.index {
         let flaw = (!has_term).then_some(Flaw::LeaderWithoutTerm);
@@ -138,7 +138,7 @@ fn counted(leader: &Member, term: i64, member: &Member) -> Option<Counted> {
         let is_from_memory = runs_java(member) && !has_term;
         (report.position, flaw_of(&report, term, is_from_memory))
     };
-    Some(Counted {
+    Some(CountedPosition {
         member: member.settings.member_id,
         position,
         flaw,
@@ -157,7 +157,7 @@ fn flaw_of(report: &FollowerProgress, term: i64, is_from_memory: bool) -> Option
 
 /// Returns a member and the flaw in its position, if position `end` has a quorum only when flawed
 /// positions are counted.
-fn decisive_flaw(counted: &[Counted], quorum: usize, end: i64) -> Option<(i32, Flaw)> {
+fn decisive_flaw(counted: &[CountedPosition], quorum: usize, end: i64) -> Option<(i32, Flaw)> {
     let reaching = || counted.iter().filter(|one| one.position >= end);
     let sound = reaching().filter(|one| one.flaw.is_none()).count();
     let flawed = reaching().find_map(|one| Some((one.member, one.flaw?)));
@@ -173,14 +173,14 @@ mod tests {
     use crate::term_history::Change;
 
     /// A cluster of three that has an established leader and a committed frame.
-    struct Scene {
+    struct Fixture {
         world: World,
         audit: Audit,
         leader: usize,
         term: i64,
     }
 
-    impl Scene {
+    impl Fixture {
         fn new(rules: Rules) -> Self {
             let mut world = World::new(3, Rules::Mixed, 1);
             (0..3).for_each(|index| world.start(index));
@@ -243,7 +243,7 @@ mod tests {
 
     #[test]
     fn a_loss_is_explained_only_while_no_quorum_of_sound_reports_has_committed_the_frame() {
-        let mut scene = Scene::new(Rules::Aeron);
+        let mut scene = Fixture::new(Rules::Aeron);
         let old = Some((Kind::Canvass, scene.term - 1));
         let sound = Some((Kind::Append, scene.term));
         assert!(scene.commit([old, None]).unwrap().ends_with("(A1)"));
@@ -253,14 +253,14 @@ mod tests {
 
     #[test]
     fn a_commit_without_any_quorum_explains_no_loss() {
-        let mut scene = Scene::new(Rules::Aeron);
+        let mut scene = Fixture::new(Rules::Aeron);
         scene.forget_terms(0);
         assert_eq!(scene.commit([None, None]), None);
     }
 
     #[test]
     fn a_miscount_by_a_taranis_leader_explains_no_loss() {
-        let mut scene = Scene::new(Rules::Mixed);
+        let mut scene = Fixture::new(Rules::Mixed);
         let old = Some((Kind::Canvass, scene.term - 1));
         assert_eq!(scene.commit([old, None]), None);
     }
@@ -268,7 +268,7 @@ mod tests {
     #[test]
     fn a_term_that_is_not_on_disk_explains_a_loss_only_on_a_java_member() {
         let explain = |after, rules| {
-            let mut scene = Scene::new(Rules::Aeron);
+            let mut scene = Fixture::new(Rules::Aeron);
             scene.forget_terms(after).settings.rules = rules;
             scene.commit([Some((Kind::Append, scene.term)), None])
         };

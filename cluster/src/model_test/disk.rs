@@ -220,7 +220,7 @@ impl Disk {
     }
 
     /// Creates the files of an intact node with the given terms and `append` bytes of log.
-    pub(crate) fn of_earlier_life(terms: &[(i64, i64)], append: i64) -> Self {
+    pub(crate) fn with_log(terms: &[(i64, i64)], append: i64) -> Self {
         let mut disk = Self::default();
         for &(term, base) in terms {
             let previous = disk.term_history.last_term();

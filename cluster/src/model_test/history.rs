@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use super::disk::{Block, Log};
-use super::snapshot::{Applied, Snapshot};
+use super::snapshot::{ServiceState, Snapshot};
 
 /// A violation of a safety or liveness invariant in a model run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -76,14 +76,14 @@ pub enum Violation {
 
 /// A committed block, and the lowest term in which it is known to be committed.
 #[derive(Clone, Copy, Debug)]
-struct Answered {
+struct CommittedBlock {
     block: Block,
     term: i64,
 }
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct History {
-    answered: Vec<Answered>,
+    answered: Vec<CommittedBlock>,
     leaders: BTreeMap<i64, i32>,
     pub(crate) violation: Option<Violation>,
 }
@@ -101,7 +101,7 @@ impl History {
         log: &Log,
         position: i64,
         term: i64,
-        services: &mut Applied,
+        services: &mut ServiceState,
     ) -> Option<Snapshot> {
         let mut asked = None;
         while let Some(block) = log
@@ -116,7 +116,7 @@ impl History {
                     self.broken(Violation::Diverged { member, position });
                     return None;
                 }
-                None => self.answered.push(Answered {
+                None => self.answered.push(CommittedBlock {
                     block: *block,
                     term,
                 }),
@@ -140,7 +140,7 @@ impl History {
             .next_back()
             .map(|answered| answered.block.end);
         end == Some(snapshot.position)
-            && Applied::of(frames.map(|answered| &answered.block)) == snapshot.state
+            && ServiceState::of(frames.map(|answered| &answered.block)) == snapshot.state
     }
 
     pub(crate) fn elected(&mut self, member: i32, term: i64) {
@@ -240,7 +240,7 @@ mod tests {
     fn a_snapshot_of_another_state_is_found() {
         let mut disk = Disk::default();
         disk.extend(0, 1_000);
-        let (mut history, mut state) = (History::default(), Applied::NOTHING);
+        let (mut history, mut state) = (History::default(), ServiceState::NOTHING);
         history.committed(1, &disk.log, 1_000, 0, &mut state);
         let snapshot = Snapshot {
             position: history.position(),

@@ -56,7 +56,7 @@ struct Node {
 }
 
 /// A message in flight with its sender's identity claim: a consensus message or an `Introduction`.
-struct Sent {
+struct ClaimedMessage {
     due: u64,
     from: usize,
     to: usize,
@@ -68,7 +68,7 @@ struct Walk {
     rule: Rule,
     world: World,
     nodes: Vec<Node>,
-    flying: Vec<Sent>,
+    flying: Vec<ClaimedMessage>,
     /// The member that runs on another cluster's disk.
     foreign: Option<usize>,
     /// The first identity that a member of this cluster has confirmed.
@@ -88,7 +88,7 @@ impl Walk {
         let faults = Faults::draw(plan, &mut world);
         let is_new = world.rng.one_in(2);
         if !is_new {
-            random::earlier_life(&mut world);
+            random::give_initial_logs(&mut world);
         }
         (0..plan.members).for_each(|index| world.start(index));
         let nodes = (0..plan.members).map(|index| Node {
@@ -130,7 +130,7 @@ impl Walk {
             self.remove_foreign_disk();
         } else if self.foreign.is_none()
             && self.nodes.iter().all(is_protected)
-            && random::are_others_whole(world, index)
+            && random::are_others_intact(world, index)
             && world.rng.one_in(if source.is_some() { 5 } else { 40 })
         {
             world.wipe(index);
@@ -140,7 +140,7 @@ impl Walk {
                 .map(|it| it.disk.term_history.last_term())
                 .max();
             let term = term.unwrap_or(0) + 3;
-            world.members[index].disk = Disk::of_earlier_life(&[(0, 0), (term, 200)], 900);
+            world.members[index].disk = Disk::with_log(&[(0, 0), (term, 200)], 900);
             self.nodes[index].claim = Claim::Confirmed(Identity::drawn(FOREIGN));
             self.foreign = Some(index);
         }
@@ -210,7 +210,7 @@ impl Walk {
     fn send(&mut self) {
         for flight in self.world.network.flying.drain(..) {
             let sender = &self.nodes[flight.from];
-            self.flying.push(Sent {
+            self.flying.push(ClaimedMessage {
                 due: flight.due,
                 from: flight.from,
                 to: flight.to,
@@ -249,7 +249,7 @@ impl Walk {
         }
         for to in (0..world.members.len()).filter(|to| *to != index) {
             if world.network.is_up(index, to) && !world.rng.one_in(world.network.loss) {
-                self.flying.push(Sent {
+                self.flying.push(ClaimedMessage {
                     due: round + 1 + world.rng.below(world.network.delay),
                     from: index,
                     to,
@@ -289,7 +289,7 @@ impl Walk {
     }
 
     /// Ends all faults. Every member must then learn the identity and apply new messages.
-    fn come_to_rest(&mut self, plan: &Plan) -> Result<(), Failure> {
+    fn converge(&mut self, plan: &Plan) -> Result<(), Failure> {
         self.remove_foreign_disk();
         for (index, node) in self.nodes.iter_mut().enumerate() {
             if !std::mem::replace(&mut node.is_upgraded, true) {
@@ -301,7 +301,7 @@ impl Walk {
         let is_agreed = |nodes: &[Node]| nodes.iter().all(|it| it.claim.confirmed().is_some());
         for _ in 0..plan.calm_rounds {
             self.run_round()?;
-            if is_agreed(&self.nodes) && random::is_at_rest(&self.world, before) {
+            if is_agreed(&self.nodes) && random::has_converged(&self.world, before) {
                 return Ok(());
             }
         }
@@ -326,7 +326,7 @@ fn walk(members: usize, rule: Rule, seed: u64) -> Result<u64, Failure> {
         let wipes = walk.foreign.is_none();
         let mut strikes = faults;
         strikes.wipe *= u64::from(wipes);
-        strikes.strike(&mut walk.world);
+        strikes.inject(&mut walk.world);
         fault_schedule::play(
             &mut fault_schedule,
             faults.fault_schedule,
@@ -337,7 +337,7 @@ fn walk(members: usize, rule: Rule, seed: u64) -> Result<u64, Failure> {
         walk.operate();
         walk.run_round()?;
     }
-    walk.come_to_rest(&plan).map(|()| walk.dropped)
+    walk.converge(&plan).map(|()| walk.dropped)
 }
 
 #[expect(clippy::disallowed_methods, reason = "a test's switch")]

@@ -5,9 +5,9 @@ use std::collections::VecDeque;
 
 use super::archive::Copy;
 use super::disk::Disk;
-use super::purge::Restoring;
-use super::snapshot::{Applied, Snapshot, Writing};
-use super::transfer::HandingOver;
+use super::purge::SnapshotInstall;
+use super::snapshot::{ServiceState, Snapshot, SnapshotWrite};
+use super::transfer::LeadershipTransfer;
 use crate::election::{
     Closed, Common, Effect, Effects, Image, Input, Outcome, Settings, Source, State, StepInputs,
     Ticket, step,
@@ -27,7 +27,7 @@ pub(crate) struct BlockingOp {
     clippy::struct_excessive_bools,
     reason = "independent facts about a subscription, not states of one machine"
 )]
-pub(crate) struct Reading {
+pub(crate) struct LogSubscription {
     pub(crate) leader: usize,
     pub(crate) log_session_id: i32,
     pub(crate) live: bool,
@@ -40,7 +40,7 @@ pub(crate) struct Reading {
 
 /// A running replay of the member's own log.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Replaying {
+pub(crate) struct LogReplay {
     pub(crate) ticket: Ticket,
     pub(crate) to: i64,
 }
@@ -50,24 +50,24 @@ pub(crate) struct Replaying {
 pub(crate) struct Process {
     pub(crate) common: Common,
     pub(crate) state: State,
-    pub(crate) chores: VecDeque<BlockingOp>,
+    pub(crate) blocking_ops: VecDeque<BlockingOp>,
     pub(crate) applied: i64,
     /// The position up to which the log may be consumed.
     pub(crate) bound: i64,
     /// The services' applied state, which has been checked against the history.
-    pub(crate) services: Applied,
+    pub(crate) services: ServiceState,
     /// A snapshot that the log has requested and that is not being written yet.
     pub(crate) asked: Option<Snapshot>,
-    pub(crate) writing: Vec<Writing>,
+    pub(crate) writing: Vec<SnapshotWrite>,
     /// The session id of the member's own log publication.
     pub(crate) publishing: Option<i32>,
     /// Whether the archive is recording the member's own publication.
     pub(crate) records_own: bool,
-    pub(crate) reading: Option<Reading>,
-    pub(crate) replay: Option<Replaying>,
+    pub(crate) reading: Option<LogSubscription>,
+    pub(crate) replay: Option<LogReplay>,
     /// The running install of the leader's snapshot.
-    pub(crate) restoring: Option<Restoring>,
-    pub(crate) handing_over: Option<HandingOver>,
+    pub(crate) restoring: Option<SnapshotInstall>,
+    pub(crate) handing_over: Option<LeadershipTransfer>,
 }
 
 #[derive(Debug)]
@@ -93,10 +93,10 @@ impl Member {
         self.process = Some(Process {
             common,
             state,
-            chores: VecDeque::new(),
+            blocking_ops: VecDeque::new(),
             applied: 0,
             bound: 0,
-            services: Applied::NOTHING,
+            services: ServiceState::NOTHING,
             asked: None,
             writing: Vec::new(),
             publishing: None,
@@ -265,7 +265,7 @@ impl Member {
 impl Process {
     pub(crate) fn subscribe(&mut self, source: Source, log_session_id: i32, leader: usize) {
         let catchup = source == Source::Catchup;
-        self.reading = Some(Reading {
+        self.reading = Some(LogSubscription {
             leader,
             log_session_id,
             live: !catchup,

@@ -7,17 +7,17 @@ use super::archive::Planted;
 use super::disk::{Disk, Log};
 use super::history::Violation;
 use super::member::Member;
-use super::snapshot::{Applied, Snapshot};
+use super::snapshot::{ServiceState, Snapshot};
 use super::world::World;
 use crate::election::{Input, Outcome, Ticket};
 use crate::term_history::PlannedHistory;
 
 /// The number of snapshots that a member retains.
-const KEPT: usize = 2;
+const RETAINED_SNAPSHOTS: usize = 2;
 
 /// A running install of the leader's snapshot.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Restoring {
+pub(crate) struct SnapshotInstall {
     ticket: Ticket,
     leader: i32,
     /// The position that the installing member knows to be committed.
@@ -63,10 +63,15 @@ impl World {
         members.any(|member| copies(member) || restores(member))
     }
 
-    pub(crate) fn ask_snapshot(&mut self, index: usize, ticket: Ticket, from: (i32, i64)) {
+    pub(crate) fn request_snapshot_install(
+        &mut self,
+        index: usize,
+        ticket: Ticket,
+        from: (i32, i64),
+    ) {
         let due = self.round + 2 + self.rng.below(8) + self.archive_delay();
         if let Some(process) = &mut self.members[index].process {
-            process.restoring = Some(Restoring {
+            process.restoring = Some(SnapshotInstall {
                 ticket,
                 leader: from.0,
                 committed: from.1,
@@ -113,7 +118,7 @@ impl World {
 
     /// Erases the disk of a member whose purged log has no usable snapshot, as an operator would.
     /// This is a violation unless the log has lost its end.
-    pub(crate) fn look_for_beginning(&mut self, index: usize) {
+    pub(crate) fn wipe_if_unstartable(&mut self, index: usize) {
         let member = &mut self.members[index];
         let start = member.disk.log.start;
         if start == 0 || member.disk.snapshot().is_some() {
@@ -132,9 +137,9 @@ impl Disk {
     /// Deletes all but the newest snapshots, and purges the log up to a frame before the oldest one
     /// retained, because a real purge stops at a segment boundary.
     fn purge(&mut self) {
-        let extra = self.snapshots.len().saturating_sub(KEPT);
+        let extra = self.snapshots.len().saturating_sub(RETAINED_SNAPSHOTS);
         self.snapshots.drain(..extra);
-        if self.snapshots.len() < KEPT {
+        if self.snapshots.len() < RETAINED_SNAPSHOTS {
             return;
         }
         let oldest = self.snapshots.first().map_or(0, |oldest| oldest.position);
@@ -150,7 +155,7 @@ impl Disk {
         let snapshot = if takes_recorded {
             Snapshot {
                 position: source.log.end(),
-                state: Applied::of(source.log.blocks.iter()),
+                state: ServiceState::of(source.log.blocks.iter()),
             }
         } else {
             source.snapshots.last().copied()?

@@ -151,7 +151,7 @@ fn walk(
         world.purge_one_in = 0;
     }
     if world.rng.one_in(2) {
-        earlier_life(&mut world);
+        give_initial_logs(&mut world);
     }
     for index in 0..plan.members {
         if index + plan.java.most() >= plan.members {
@@ -164,7 +164,7 @@ fn walk(
         if world.history.violation.is_some() {
             break;
         }
-        faults.strike(&mut world);
+        faults.inject(&mut world);
         if matches!(plan.java, Java::Moving(_)) && world.rng.one_in(MOVE_ONE_IN) {
             move_one(plan, &mut world);
         }
@@ -177,7 +177,7 @@ fn walk(
         world.run_round();
     }
     if world.history.violation.is_none() && plan.calm_rounds > 0 {
-        let calm = come_to_rest(plan, &mut world);
+        let calm = converge(plan, &mut world);
         report.longest_calm = report.longest_calm.max(calm);
     }
     report.walks += 1;
@@ -293,7 +293,7 @@ impl Faults {
         faults
     }
 
-    pub(super) fn strike(&self, world: &mut World) {
+    pub(super) fn inject(&self, world: &mut World) {
         let members = world.members.len();
         let any = world.rng.index(members);
         if world.rng.one_in(self.kill) {
@@ -348,11 +348,10 @@ impl Faults {
 }
 
 /// Gives each member a random prefix of a log from an earlier run, none of it acknowledged.
-pub(super) fn earlier_life(world: &mut World) {
+pub(super) fn give_initial_logs(world: &mut World) {
     for index in 0..world.members.len() {
         let append = 100 + 100 * world.rng.below(6);
-        world.members[index].disk =
-            Disk::of_earlier_life(&[(0, 0)], i64::try_from(append).unwrap_or(100));
+        world.members[index].disk = Disk::with_log(&[(0, 0)], i64::try_from(append).unwrap_or(100));
     }
 }
 
@@ -399,7 +398,7 @@ pub(super) fn isolate(world: &mut World, index: usize) {
 /// Erases a member's disk or the end of its log, but only if all other members are intact. The
 /// rules do not tolerate two such losses at once.
 pub(super) fn wipe(world: &mut World, index: usize) {
-    if are_others_whole(world, index) {
+    if are_others_intact(world, index) {
         if world.rng.one_in(3) && world.tear_log(index) {
             world.note(index, "has lost the end of its log");
             return;
@@ -409,7 +408,7 @@ pub(super) fn wipe(world: &mut World, index: usize) {
     }
 }
 
-pub(super) fn are_others_whole(world: &World, index: usize) -> bool {
+pub(super) fn are_others_intact(world: &World, index: usize) -> bool {
     let whole = |member: &super::member::Member| {
         let is_marked = member.disk.entry.is_some_and(|entry| entry.impaired)
             || member.disk.candidate.is_none()
@@ -442,12 +441,12 @@ pub(super) fn end_faults(world: &mut World) {
 
 /// Ends all faults, and returns the number of rounds until all members are in the same term, are
 /// intact, and have applied new data.
-fn come_to_rest(plan: &Plan, world: &mut World) -> u64 {
+fn converge(plan: &Plan, world: &mut World) -> u64 {
     end_faults(world);
     let before = world.history.position();
     for calm in 1..=plan.calm_rounds {
         world.run_round();
-        if world.history.violation.is_some() || is_at_rest(world, before) {
+        if world.history.violation.is_some() || has_converged(world, before) {
             return calm;
         }
     }
@@ -455,7 +454,7 @@ fn come_to_rest(plan: &Plan, world: &mut World) -> u64 {
     plan.calm_rounds
 }
 
-pub(super) fn is_at_rest(world: &World, before: i64) -> bool {
+pub(super) fn has_converged(world: &World, before: i64) -> bool {
     let term = world.members[0].is_settled().map(|(term, _)| term);
     let same_term = term.is_some()
         && world

@@ -23,7 +23,7 @@
 use super::history::Violation;
 use super::network::Filter;
 use super::show;
-use super::snapshot::Applied;
+use super::snapshot::ServiceState;
 use super::solo::disk_of;
 use super::words::{Parsed, ScriptError, Words};
 use super::world::World;
@@ -48,7 +48,7 @@ pub fn play(script: &str) -> Result<String, ScriptError> {
     {
         let name = rules.show();
         outcome.push_str(&format!("{name}\n"));
-        let mut stage = Stage {
+        let mut stage = ScriptRunner {
             world: World::new(1, rules, 1),
             rules,
             is_played: true,
@@ -81,14 +81,14 @@ fn verdict(violation: Option<Violation>) -> String {
     )
 }
 
-struct Stage {
+struct ScriptRunner {
     world: World,
     rules: Rules,
     is_played: bool,
     lines: Vec<String>,
 }
 
-impl Stage {
+impl ScriptRunner {
     fn command(&mut self, words: &mut Words<'_>) -> Parsed<()> {
         let verb = words.verb();
         match verb {
@@ -194,7 +194,7 @@ impl Stage {
             member.settings.member_id,
             member.disk.term_history.last_term(),
         );
-        let mut services = Applied::NOTHING;
+        let mut services = ServiceState::NOTHING;
         self.world
             .history
             .committed(id, &member.disk.log, words.number()?, term, &mut services);

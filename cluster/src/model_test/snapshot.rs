@@ -10,7 +10,7 @@ use super::world::World;
 /// The services' state: a digest of the frames that they have applied. It does not refer to the
 /// log, which may have been purged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Applied {
+pub(crate) struct ServiceState {
     /// The number of frames applied, all of which were checked against the history.
     pub(crate) frames: usize,
     digest: u64,
@@ -22,17 +22,17 @@ pub(crate) struct Applied {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Snapshot {
     pub(crate) position: i64,
-    pub(crate) state: Applied,
+    pub(crate) state: ServiceState,
 }
 
 /// A snapshot that is being written while the log continues to grow.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Writing {
+pub(crate) struct SnapshotWrite {
     due: u64,
     snapshot: Snapshot,
 }
 
-impl Applied {
+impl ServiceState {
     pub(crate) const NOTHING: Self = Self {
         frames: 0,
         digest: 0,
@@ -71,7 +71,7 @@ impl World {
         if let Some(last) = last.filter(|last| last.asks_for_snapshot()) {
             process.asked = Some(Snapshot {
                 position: last.end,
-                state: Applied::of(disk.log.blocks.iter()),
+                state: ServiceState::of(disk.log.blocks.iter()),
             });
         }
         if process.asked.is_none() {
@@ -80,7 +80,7 @@ impl World {
         let delay = if self.rng.one_in(self.stalls) { 80 } else { 4 };
         if let Some(snapshot) = process.asked.take() {
             let due = round + delay;
-            process.writing.push(Writing { due, snapshot });
+            process.writing.push(SnapshotWrite { due, snapshot });
         }
     }
 

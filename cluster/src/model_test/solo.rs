@@ -35,7 +35,7 @@ use crate::term_history::TermEvent;
 /// # Errors
 /// Returns an error if a line is not a valid command.
 pub fn play_core(script: &str) -> Result<String, ScriptError> {
-    let mut solo = Solo::new();
+    let mut solo = SingleCoreRunner::new();
     for (index, text) in script.lines().enumerate() {
         let mut words = Words::new(text);
         if words.is_empty() {
@@ -51,19 +51,19 @@ pub fn play_core(script: &str) -> Result<String, ScriptError> {
     Ok(solo.outcome)
 }
 
-struct Solo {
+struct SingleCoreRunner {
     member: Member,
     /// The ticket and stop position of the requested replication.
     replication: Option<(Ticket, i64)>,
     now_ms: i64,
     effects: Effects,
-    chores: Vec<Effect>,
+    blocking_ops: Vec<Effect>,
     holds: bool,
     shown: Vec<String>,
     outcome: String,
 }
 
-impl Solo {
+impl SingleCoreRunner {
     fn new() -> Self {
         let settings = Settings::new(1, vec![1, 2, 3]);
         let member = Member {
@@ -81,7 +81,7 @@ impl Solo {
             replication: None,
             now_ms: 0,
             effects: Effects::default(),
-            chores: Vec::new(),
+            blocking_ops: Vec::new(),
             holds: false,
             shown: Vec::new(),
             outcome: String::new(),
@@ -206,7 +206,7 @@ impl Solo {
         self.member.start(self.now_ms * 1_000_000);
         self.process()?.applied = words.value_or("applied", 0)?;
         self.input(&Input::Tick);
-        while matches!(self.process()?.state, State::Init(_)) && self.chores.is_empty() {
+        while matches!(self.process()?.state, State::Init(_)) && self.blocking_ops.is_empty() {
             self.input(&Input::Tick);
         }
         Ok(())
@@ -258,10 +258,10 @@ impl Solo {
     }
 
     fn oldest_blocking_op(&mut self) -> Parsed<Effect> {
-        if self.chores.is_empty() {
+        if self.blocking_ops.is_empty() {
             Err("no blocking operation is pending")
         } else {
-            Ok(self.chores.remove(0))
+            Ok(self.blocking_ops.remove(0))
         }
     }
 
@@ -388,11 +388,11 @@ impl Solo {
             if matches!(effect, Effect::Prepare { .. }) {
                 // The clean-up stops any replay and leaves the log stream.
                 self.member.leave_log(0);
-                self.chores
+                self.blocking_ops
                     .retain(|blocking_op| !matches!(blocking_op, Effect::Replay { .. }));
             }
             if Member::is_blocking_op(&effect) {
-                self.chores.push(effect);
+                self.blocking_ops.push(effect);
             } else {
                 self.take(&effect);
             }
@@ -437,8 +437,8 @@ impl Solo {
     }
 
     fn do_blocking_ops(&mut self) {
-        while !self.chores.is_empty() {
-            let effect = self.chores.remove(0);
+        while !self.blocking_ops.is_empty() {
+            let effect = self.blocking_ops.remove(0);
             self.complete(&effect);
         }
     }
@@ -482,7 +482,7 @@ pub(crate) fn disk_of(words: &mut Words<'_>) -> Parsed<Disk> {
     terms.sort_unstable();
     let end = terms.last().map_or(0, |&(_, base)| base);
     let append = words.value_or("append", end)?;
-    let mut disk = Disk::of_earlier_life(&terms, append);
+    let mut disk = Disk::with_log(&terms, append);
     let last = disk.term_history.last_term();
     let candidate = words.value_or("candidate", last)?;
     let truncation = match words.value("truncating")? {

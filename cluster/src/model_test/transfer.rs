@@ -9,7 +9,7 @@ const TIMEOUT: u64 = 10;
 
 /// A leadership transfer in progress, during which the leader appends nothing.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct HandingOver {
+pub(crate) struct LeadershipTransfer {
     to: Option<i32>,
     until: u64,
 }
@@ -27,7 +27,7 @@ impl World {
         for index in leaders {
             self.note(index, "is to hand over");
             if let Some(process) = &mut self.members[index].process {
-                process.handing_over = Some(HandingOver { to, until });
+                process.handing_over = Some(LeadershipTransfer { to, until });
             }
         }
     }
@@ -43,7 +43,7 @@ impl World {
         process
             .handing_over
             .take_if(|it| !leads || round >= it.until);
-        if let Some(HandingOver { to, .. }) = process.handing_over {
+        if let Some(LeadershipTransfer { to, .. }) = process.handing_over {
             self.step(index, Input::HandOver { to, log_position });
         }
     }

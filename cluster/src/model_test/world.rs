@@ -7,7 +7,7 @@ use super::archive::Planted;
 use super::audit::Audit;
 use super::disk::{Block, Disk, TERM_EVENT_LENGTH};
 use super::history::History;
-use super::member::{BlockingOp, Member, Replaying};
+use super::member::{BlockingOp, LogReplay, Member};
 use super::network::{InFlight, Network};
 use super::rng::Rng;
 use crate::election::{
@@ -126,8 +126,8 @@ impl World {
     pub(crate) fn start(&mut self, index: usize) {
         let now_ns = self.now_ns();
         if self.members[index].process.is_none() {
-            self.end_copies_of_last_life(index);
-            self.look_for_beginning(index);
+            self.end_copies_of_previous_process(index);
+            self.wipe_if_unstartable(index);
             self.members[index].start(now_ns);
             self.restore(index);
         }
@@ -146,7 +146,7 @@ impl World {
         let Some(process) = self.members[index].process.take() else {
             return;
         };
-        for blocking_op in process.chores {
+        for blocking_op in process.blocking_ops {
             if !prefix_survives || self.rng.one_in(2) {
                 break;
             }
@@ -230,7 +230,7 @@ impl World {
         if Member::is_blocking_op(&effect) {
             let due = self.round + 1 + self.rng.below(self.blocking_op_delay.max(1));
             if let Some(process) = &mut self.members[index].process {
-                process.chores.push_back(BlockingOp { due, effect });
+                process.blocking_ops.push_back(BlockingOp { due, effect });
             }
             return;
         }
@@ -290,7 +290,7 @@ impl World {
         {
             let is_leader = |member: &Member| member.settings.member_id == leader;
             if let Some(source) = self.members.iter().position(is_leader) {
-                self.ask_replication(index, ticket, source, to);
+                self.request_replication(index, ticket, source, to);
             }
         }
         if let Effect::TakeSnapshot {
@@ -299,7 +299,7 @@ impl World {
             committed,
         } = *effect
         {
-            self.ask_snapshot(index, ticket, (leader, committed));
+            self.request_snapshot_install(index, ticket, (leader, committed));
         }
         let Some(process) = &mut self.members[index].process else {
             return;
@@ -387,7 +387,7 @@ impl World {
                 return;
             };
             let Some(blocking_op) = process
-                .chores
+                .blocking_ops
                 .front()
                 .copied()
                 .filter(|blocking_op| blocking_op.due <= self.round)
@@ -398,7 +398,7 @@ impl World {
                 return;
             }
             if let Some(process) = &mut self.members[index].process {
-                process.chores.pop_front();
+                process.blocking_ops.pop_front();
             }
             self.next_session += 1;
             if let Effect::AppendTermEvent {
@@ -410,7 +410,7 @@ impl World {
                 self.append_event(index, ticket, leadership_term_id, base);
             } else if let Effect::Replay { ticket, to, .. } = blocking_op.effect {
                 if let Some(process) = &mut self.members[index].process {
-                    process.replay = Some(Replaying { ticket, to });
+                    process.replay = Some(LogReplay { ticket, to });
                 }
             } else if let Some(ticket) = self.refused(index, &blocking_op.effect) {
                 self.step(index, Input::Done(ticket, Outcome::Failed));
@@ -530,7 +530,7 @@ impl World {
     }
 
     fn replay(&mut self, index: usize) {
-        let Some(Replaying { ticket, to }) = self.members[index]
+        let Some(LogReplay { ticket, to }) = self.members[index]
             .process
             .as_ref()
             .and_then(|process| process.replay)

@@ -14,7 +14,7 @@ use crate::{
 /// The maximum number of acks that may be queued for one service.
 const ACKS_MAX: usize = 64;
 /// The `relevant_id` of an ack that names nothing. Aeron's services ack a joined log with it.
-const UNSAID: i64 = -1;
+const NO_RELEVANT_ID: i64 = -1;
 
 /// The queued acks of all services. Every service acks the same events in the same order.
 #[derive(Debug)]
@@ -66,7 +66,7 @@ impl Acks {
             if service.client_id.is_some() {
                 return Err(ModuleError::ServiceTwice { service_id });
             }
-            service.client_id = Some(ack.relevant_id).filter(|id| *id != UNSAID);
+            service.client_id = Some(ack.relevant_id).filter(|id| *id != NO_RELEVANT_ID);
         }
         // After its start, Aeron's container gives an id only in the ack of a snapshot.
         if service.is_aerons && ack.ack_id > 0 && ack.relevant_id >= 0 {
@@ -114,7 +114,7 @@ impl Acks {
         joined: Option<&str>,
     ) -> Result<bool, ModuleError> {
         for service in &mut self.services {
-            service.pass_over(log_position, joined);
+            service.skip_stale_acks(log_position, joined);
         }
         self.check_next(log_position)?;
         if self.services.iter().any(|service| service.acks.is_empty()) {
@@ -131,7 +131,7 @@ impl Acks {
     ///
     /// Only a Taranis service can catch up by itself. This does nothing and returns `None` if a
     /// late service is one of Aeron's, or if its kind is not known yet.
-    pub(super) fn take_but_late(&mut self) -> Option<Vec<i32>> {
+    pub(super) fn take_except_late(&mut self) -> Option<Vec<i32>> {
         let mut missing = self.services.iter().filter(|it| it.acks.is_empty());
         if !missing.all(|service| service.is_ours) {
             return None;
@@ -153,7 +153,7 @@ impl Acks {
     fn check_next(&self, log_position: i64) -> Result<(), ModuleError> {
         for (service_id, service) in (0..).zip(&self.services) {
             if let Some(ack) = service.acks.front()
-                && (ack.ack_id, ack.relevant_id) == (0, UNSAID)
+                && (ack.ack_id, ack.relevant_id) == (0, NO_RELEVANT_ID)
             {
                 return Err(ModuleError::ServiceFailed { service_id });
             }
@@ -219,7 +219,7 @@ impl Acks {
 
     /// Returns the number of services that still need the newest log: those that have not joined
     /// it, and those that are still reading it.
-    pub(super) fn readers_to_come(&self, reads: impl Fn(i64) -> bool) -> usize {
+    pub(super) fn remaining_readers(&self, reads: impl Fn(i64) -> bool) -> usize {
         let to_come = self
             .services
             .iter()
@@ -236,7 +236,7 @@ impl Acks {
         log_position: i64,
     ) -> Result<Option<Vec<ServiceAck>>, ModuleError> {
         for service in &mut self.services {
-            service.pass_over(log_position, None);
+            service.skip_stale_acks(log_position, None);
         }
         self.check_next(log_position)?;
         if self.services.iter().any(|service| service.acks.is_empty()) {
@@ -252,10 +252,11 @@ impl Acks {
     /// Returns whether the acks of this position can only refer to the newest log. If an abandoned
     /// log started at the same position, the ack of an Aeron service is ambiguous until that
     /// service reads the newest log.
-    pub(super) fn tell_apart(&self, log_position: i64, reads: impl Fn(i64) -> bool) -> bool {
+    pub(super) fn is_unambiguous(&self, log_position: i64, reads: impl Fn(i64) -> bool) -> bool {
         self.services.iter().all(|service| {
             let begun_there = service.joins.iter().filter(|(at, _)| *at == log_position);
-            let says_which = (service.acks.front()).is_none_or(|ack| ack.relevant_id != UNSAID);
+            let says_which =
+                (service.acks.front()).is_none_or(|ack| ack.relevant_id != NO_RELEVANT_ID);
             says_which || begun_there.count() < 2 || service.client_id.is_some_and(&reads)
         })
     }
@@ -301,15 +302,15 @@ impl Service {
         self.begun == Some(log_position) || acked.any(|at| at == log_position)
     }
 
-    fn pass_over(&mut self, log_position: i64, joined: Option<&str>) {
+    fn skip_stale_acks(&mut self, log_position: i64, joined: Option<&str>) {
         let wanted = joined.map(joined_log);
         while let Some(ack) = self.acks.front()
             && ack.ack_id == self.next_ack_id
         {
             let is_other = match ack.relevant_id {
                 // This ack is for a snapshot, because a Taranis service would name a log.
-                UNSAID if self.is_ours && wanted.is_some() => true,
-                UNSAID => {
+                NO_RELEVANT_ID if self.is_ours && wanted.is_some() => true,
+                NO_RELEVANT_ID => {
                     let mut told = self.joins.iter();
                     ack.log_position != log_position && told.any(|(at, _)| *at == ack.log_position)
                 }
@@ -345,7 +346,7 @@ impl Service {
             return true;
         };
         self.acks.iter().any(|ack| match ack.relevant_id {
-            UNSAID => ack.log_position == at,
+            NO_RELEVANT_ID => ack.log_position == at,
             joined => joined == log,
         })
     }
@@ -357,7 +358,7 @@ impl Service {
         self.settle(ack.log_position);
         self.next_ack_id = self.next_ack_id.saturating_add(1);
         if has_joined {
-            self.is_aerons = ack.relevant_id == UNSAID;
+            self.is_aerons = ack.relevant_id == NO_RELEVANT_ID;
             self.is_ours = !self.is_aerons;
         }
     }
@@ -387,11 +388,11 @@ mod tests {
 
     #[test]
     fn only_the_snapshot_acks_of_aerons_services_name_recordings() {
-        for (joined, expected) in [(UNSAID, &[5][..]), (joined_log("log"), &[])] {
+        for (joined, expected) in [(NO_RELEVANT_ID, &[5][..]), (joined_log("log"), &[])] {
             let mut acks = acks(&[ack(0, 0, 0, 71), ack(0, 1, 0, joined)]);
             assert!(acks.take(0, None).unwrap() && acks.take(0, Some("log")).unwrap());
             acks.queue(ack(0, 2, 96, 5)).unwrap();
-            acks.queue(ack(0, 3, 192, UNSAID)).unwrap();
+            acks.queue(ack(0, 3, 192, NO_RELEVANT_ID)).unwrap();
             assert_eq!(acks.take_recordings_of_aerons(), expected);
             assert_eq!(acks.take_recordings_of_aerons(), []);
         }
@@ -464,10 +465,10 @@ mod tests {
         assert!(acks.take(0, None).unwrap());
         acks.on_join(96, "another");
         acks.queue(ack(0, 1, 96, -1)).unwrap();
-        assert!(acks.tell_apart(96, |_| false), "there is no other");
+        assert!(acks.is_unambiguous(96, |_| false), "there is no other");
         acks.on_join(96, "another");
-        assert!(!acks.tell_apart(96, |_| false));
-        assert!(acks.tell_apart(96, |client_id| client_id == 71));
+        assert!(!acks.is_unambiguous(96, |_| false));
+        assert!(acks.is_unambiguous(96, |client_id| client_id == 71));
     }
 
     /// The module stops even while another service is still starting.
@@ -519,10 +520,10 @@ mod tests {
         }
         assert!(acks.take(0, None).unwrap());
         acks.on_join(0, "replay");
-        assert_eq!(acks.readers_to_come(|_| false), 2);
+        assert_eq!(acks.remaining_readers(|_| false), 2);
         acks.queue(ack(0, 1, 0, joined_log("replay"))).unwrap();
-        assert_eq!(acks.readers_to_come(|client_id| client_id == 70), 2);
-        assert_eq!(acks.readers_to_come(|_| false), 1);
+        assert_eq!(acks.remaining_readers(|client_id| client_id == 70), 2);
+        assert_eq!(acks.remaining_readers(|_| false), 1);
     }
 
     /// An election can restart while a service is still busy with the previous log. Its late ack
@@ -575,7 +576,7 @@ mod tests {
         acks.on_join(0, "old");
         acks.queue(ack(0, 1, 0, old)).unwrap();
         assert!(!acks.take(0, Some("old")).unwrap());
-        let late = acks.take_but_late();
+        let late = acks.take_except_late();
         assert_eq!(late, None, "the second may be one of Aeron's");
         acks.queue(ack(1, 1, 0, old)).unwrap();
         assert!(acks.take(0, Some("old")).unwrap());
@@ -583,7 +584,7 @@ mod tests {
         acks.on_join(96, "new");
         acks.queue(ack(0, 2, 96, new)).unwrap();
         assert!(!acks.take(96, Some("new")).unwrap());
-        assert_eq!(acks.take_but_late(), Some(vec![1]));
+        assert_eq!(acks.take_except_late(), Some(vec![1]));
         acks.queue(ack(0, 3, 128, 7)).unwrap();
         assert_eq!(acks.take_snapshot(128).unwrap(), None);
         acks.give_up_snapshot(128);

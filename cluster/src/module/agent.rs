@@ -16,7 +16,7 @@ use crate::{login::Credentials, mark::ClusterMark};
 use super::{
     category::WARNING_PREFIX,
     context::ModuleContext,
-    departure::{Departure, Leaving},
+    departure::{Departure, DepartureRunner},
     error::ModuleError,
     files::ModuleFiles,
     member::{Member, SOON_NS},
@@ -57,9 +57,9 @@ pub struct ConsensusModule {
     stage: Stage,
     /// The mark file, through which tools find and monitor the module.
     mark: Option<ClusterMark>,
-    said: LogLimiter,
+    error_limiter: LogLimiter,
     on_termination: Option<Halt>,
-    leaving: Leaving,
+    leaving: DepartureRunner,
 }
 
 enum Stage {
@@ -98,9 +98,9 @@ impl ConsensusModule {
                 files,
             ))),
             mark,
-            said: LogLimiter::default(),
+            error_limiter: LogLimiter::default(),
             on_termination: None,
-            leaving: Leaving::default(),
+            leaving: DepartureRunner::default(),
         })
     }
 
@@ -114,7 +114,7 @@ impl ConsensusModule {
 
     /// Lets a leader transfer its leadership before its process closes any agent.
     pub(crate) fn departing(mut self, departure: Departure) -> Self {
-        self.leaving = Leaving::new(departure);
+        self.leaving = DepartureRunner::new(departure);
         self
     }
 
@@ -171,7 +171,7 @@ impl ConsensusModule {
     }
 
     fn record(&mut self, cycle: &Cycle<'_>, fault: &str) {
-        if let Some(again) = self.said.admit(fault, cycle.now.mono_ns) {
+        if let Some(again) = self.error_limiter.admit(fault, cycle.now.mono_ns) {
             // The log line already shows its level.
             let fault = fault.trim_start_matches(WARNING_PREFIX);
             tracing::warn!("{}: {fault}{again}", self.name);
@@ -234,7 +234,7 @@ impl Agent for ConsensusModule {
             return Ok(WorkStatus::Worked(1));
         }
         match &self.stage {
-            Stage::Member(member) => member.ask_for_turn(cycle),
+            Stage::Member(member) => member.schedule_wake(cycle),
             _ => cycle.wake.at(cycle.now.mono_ns.saturating_add(SOON_NS)),
         }
         self.show(cycle);
@@ -253,7 +253,7 @@ impl Agent for ConsensusModule {
         let mut files = match std::mem::replace(&mut self.stage, Stage::Ended) {
             Stage::Member(mut member) => {
                 if member.is_leaving(cycle) {
-                    member.ask_for_turn(cycle);
+                    member.schedule_wake(cycle);
                     self.stage = Stage::Member(member);
                     return Ok(WorkStatus::Worked(0));
                 }

@@ -16,7 +16,7 @@ use super::{
     channels::LogShape,
     error::ModuleError,
     orders::{Order, Orders},
-    replication::Ways,
+    replication::ArchiveRoutes,
 };
 
 /// The maximum number of uncollected responses. The oldest are dropped first, since they belong to
@@ -30,7 +30,7 @@ const ANY_CHANNEL: &str = "aeron";
 
 /// The fields of a recording descriptor that the module needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Described {
+pub(crate) struct RecordingInfo {
     pub(crate) recording_id: i64,
     pub(crate) start_timestamp: i64,
     pub(crate) start_position: i64,
@@ -40,7 +40,7 @@ pub(crate) struct Described {
     pub(crate) segment_length: i32,
 }
 
-impl Described {
+impl RecordingInfo {
     /// Returns the base position of the segment file that contains `position`.
     pub(crate) fn segment_base(&self, position: i64) -> Option<i64> {
         let shape = Shape::new(self.shape.term_length, self.shape.initial_term_id).ok()?;
@@ -66,13 +66,13 @@ pub(crate) struct ArchiveLink {
     signals: Vec<Signal>,
     orders: Orders,
     /// The routes from this archive to the archives of other members.
-    pub(crate) ways: Ways,
+    pub(crate) ways: ArchiveRoutes,
 }
 
 #[derive(Debug)]
 enum Answer {
     Response(Response),
-    Described(Described),
+    RecordingInfo(RecordingInfo),
 }
 
 /// The state of a request that has one response and starts no lasting operation. Sending is retried
@@ -93,7 +93,7 @@ impl ArchiveLink {
             answers: VecDeque::new(),
             signals: Vec::new(),
             orders: Orders::default(),
-            ways: Ways::default(),
+            ways: ArchiveRoutes::default(),
         }
     }
 
@@ -117,7 +117,7 @@ impl ArchiveLink {
                 answers.extend(left.map(|one| (one.correlation_id, Answer::Response(one))));
             }
             Incoming::Descriptor(descriptor) => {
-                let described = Described {
+                let described = RecordingInfo {
                     recording_id: descriptor.recording_id,
                     start_timestamp: descriptor.start_timestamp,
                     start_position: descriptor.start_position,
@@ -129,7 +129,7 @@ impl ArchiveLink {
                     },
                     segment_length: descriptor.segment_file_length,
                 };
-                answers.push_back((descriptor.correlation_id, Answer::Described(described)));
+                answers.push_back((descriptor.correlation_id, Answer::RecordingInfo(described)));
             }
             Incoming::Signal(signal) => signals.push(signal),
             Incoming::Challenged => {}
@@ -164,7 +164,7 @@ impl ArchiveLink {
         };
         match self.take_answer(correlation_id) {
             Some(Answer::Response(response)) => Ok(Some(response.into_result()?)),
-            Some(Answer::Described(_)) | None => Ok(None),
+            Some(Answer::RecordingInfo(_)) | None => Ok(None),
         }
     }
 
@@ -174,7 +174,7 @@ impl ArchiveLink {
         &mut self,
         request: &mut Request,
         recording_id: i64,
-    ) -> Result<Option<Option<Described>>, ModuleError> {
+    ) -> Result<Option<Option<RecordingInfo>>, ModuleError> {
         self.list(request, |session| session.list_recording(recording_id))
     }
 
@@ -183,7 +183,7 @@ impl ArchiveLink {
         &mut self,
         request: &mut Request,
         stream_id: i32,
-    ) -> Result<Option<Option<Described>>, ModuleError> {
+    ) -> Result<Option<Option<RecordingInfo>>, ModuleError> {
         self.find_from(request, 0, (ANY_CHANNEL, stream_id))
     }
 
@@ -194,7 +194,7 @@ impl ArchiveLink {
         request: &mut Request,
         recording_id: i64,
         (fragment, stream_id): (&str, i32),
-    ) -> Result<Option<Option<Described>>, ModuleError> {
+    ) -> Result<Option<Option<RecordingInfo>>, ModuleError> {
         self.list(request, |session| {
             session.list_recordings_for_uri((recording_id, 1), fragment, stream_id)
         })
@@ -204,12 +204,12 @@ impl ArchiveLink {
         &mut self,
         request: &mut Request,
         send: impl FnOnce(&mut Session) -> Result<i64, ArchiveError>,
-    ) -> Result<Option<Option<Described>>, ModuleError> {
+    ) -> Result<Option<Option<RecordingInfo>>, ModuleError> {
         let Some(correlation_id) = self.send(request, send)? else {
             return Ok(None);
         };
         match self.take_answer(correlation_id) {
-            Some(Answer::Described(described)) => Ok(Some(Some(described))),
+            Some(Answer::RecordingInfo(described)) => Ok(Some(Some(described))),
             Some(Answer::Response(response))
                 if response.code == ControlResponseCode::RecordingUnknown =>
             {

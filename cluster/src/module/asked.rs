@@ -1,6 +1,6 @@
 //! The log entries that services request: timers, and messages to their own cluster (09 §8, §9).
 //!
-//! Every member holds the pending requests (`Asked`), and the leader appends those that are due.
+//! Every member holds the pending requests (`ServiceRequests`), and the leader appends those that are due.
 
 use taranis_transport::client::Refused;
 
@@ -24,13 +24,13 @@ const NEVER: i64 = i64::MAX;
 /// The pending timers and service messages. Every member holds them, and the leader appends those
 /// that are due.
 #[derive(Clone, Debug)]
-pub(super) struct Asked {
+pub(super) struct ServiceRequests {
     pub(super) timers: Timers,
     /// The pending messages, indexed by service id.
     pub(super) messages: Vec<ServiceMessages>,
 }
 
-impl Asked {
+impl ServiceRequests {
     /// Creates an empty set for the given number of services.
     pub(super) fn of(services: usize) -> Self {
         let ids = (0..).take(services);
@@ -175,12 +175,12 @@ mod tests {
 
     use super::*;
 
-    fn schedule(deadline: i64, behind: &[u8]) -> (Result<(), ModuleError>, Asked) {
+    fn schedule(deadline: i64, behind: &[u8]) -> (Result<(), ModuleError>, ServiceRequests) {
         let timer = ScheduleTimer {
             correlation_id: 7,
             deadline,
         };
-        let mut asked = Asked::of(1);
+        let mut asked = ServiceRequests::of(1);
         // The timer fired at position 640, before this member's service scheduled it.
         asked.timers.on_event(7, 1_000, 640);
         asked.timers.on_event(7, 1_000, 704);
@@ -226,7 +226,7 @@ mod tests {
                 },
                 payload: b"x",
             };
-            let taken = Asked::of(1).on_message(&message);
+            let taken = ServiceRequests::of(1).on_message(&message);
             assert_eq!(taken.is_ok(), is_there, "{session_id}: {taken:?}");
         }
     }

@@ -35,14 +35,14 @@ impl Step {
 /// The step that the member is waiting for. The waiting code must renew it in every duty cycle,
 /// because an election can abandon that code's task.
 #[derive(Debug, Default)]
-pub(super) struct Awaited {
+pub(super) struct ServiceWait {
     /// The step and log position passed to `on_wait` since the last check.
-    said: Option<(Step, i64)>,
-    since: Option<Since>,
+    current: Option<(Step, i64)>,
+    since: Option<WaitTimer>,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Since {
+struct WaitTimer {
     place: (Step, i64),
     began_ns: i64,
     next_ns: i64,
@@ -54,22 +54,22 @@ pub(super) fn patience_ns(context: &ModuleContext) -> i64 {
     timeouts_ns.min(TIMEOUT_NS)
 }
 
-impl Awaited {
+impl ServiceWait {
     /// Notes that some services have not completed `step` at `log_position`.
     pub(super) const fn on_wait(&mut self, step: Step, log_position: i64) {
-        self.said = Some((step, log_position));
+        self.current = Some((step, log_position));
     }
 
     /// Returns the step, its log position and the milliseconds waited, if a report is due.
     pub(super) fn check(&mut self, now_ns: i64, patience_ns: i64) -> Option<(Step, i64, i64)> {
-        let place = self.said.take();
+        let place = self.current.take();
         let Some(place) = place else {
             self.since = None;
             return None;
         };
         let since = match &mut self.since {
             Some(since) if since.place == place => since,
-            since => since.insert(Since {
+            since => since.insert(WaitTimer {
                 place,
                 began_ns: now_ns,
                 next_ns: now_ns.saturating_add(patience_ns),
@@ -94,7 +94,7 @@ mod tests {
     /// A service that fails to start or dies must not leave the module waiting silently.
     #[test]
     fn who_waits_for_long_says_so_again_and_again_and_who_does_not_any_more_is_quiet() {
-        let mut awaited = Awaited::default();
+        let mut awaited = ServiceWait::default();
         let mut told = Vec::new();
         for second in 0..40 {
             // An election interrupts the wait for a moment.
@@ -118,7 +118,7 @@ mod tests {
 
     #[test]
     fn what_is_done_at_one_place_is_waited_for_anew_at_the_next() {
-        let mut awaited = Awaited::default();
+        let mut awaited = ServiceWait::default();
         for log_position in 0..40 {
             awaited.on_wait(Step::Reach, log_position);
             let check = awaited.check(log_position * SECOND_NS, 2 * SECOND_NS);

@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// A view of the member's state from which a backup response is built.
-pub(super) struct WhatIsHere<'a> {
+pub(super) struct BackupView<'a> {
     node: &'a Node,
     log: &'a RecordingLog,
     term_history: &'a TermHistory,
@@ -23,8 +23,8 @@ pub(super) struct WhatIsHere<'a> {
 }
 
 impl Member {
-    pub(super) fn what_is_here(&self) -> WhatIsHere<'_> {
-        WhatIsHere {
+    pub(super) fn backup_view(&self) -> BackupView<'_> {
+        BackupView {
             node: &self.node,
             log: &self.files.log,
             term_history: self.common.term_history(),
@@ -39,7 +39,7 @@ impl Member {
         if !is_settled || self.common.term_history().last().is_none() {
             return 0;
         }
-        let here = WhatIsHere {
+        let here = BackupView {
             leader: self.leader(),
             node: &self.node,
             log: &self.files.log,
@@ -54,7 +54,7 @@ impl Member {
     }
 }
 
-impl WhatIsHere<'_> {
+impl BackupView<'_> {
     /// Encodes the response. It lists the newest snapshot at or before `up_to`, or the oldest
     /// snapshot if all are later.
     pub(super) fn answer(&self, correlation_id: i64, up_to: i64) -> Vec<u8> {

@@ -9,8 +9,8 @@ use super::{
     digests::Digests,
     member::Member,
     node_control::NodeOrder,
-    order_outcome::{OrderOutcome, Ordered},
-    snapshot::{Taking, Took},
+    order_outcome::{OrderOutcome, PendingCommand},
+    snapshot::{PendingSnapshot, SnapshotProgress},
     tasks::Task,
     termination::Termination,
     transfer::Transfer,
@@ -31,7 +31,7 @@ pub(super) struct Control {
     /// For each uncommitted action that this leader has appended: the log position after the
     /// action, and the module's state before it.
     before: VecDeque<(i64, ModuleState)>,
-    taking: Option<Box<Taking>>,
+    taking: Option<Box<PendingSnapshot>>,
     /// The log position and monotonic time of the last snapshot, or of the member's start.
     last: (i64, i64),
     /// A snapshot that is waiting for the current one to finish.
@@ -51,7 +51,7 @@ pub(super) struct Control {
     /// The admin command in progress for this node alone.
     pub(super) node_order: Option<NodeOrder>,
     /// The cluster-wide admin command that this leader has in progress.
-    pub(super) ordered: Option<Ordered>,
+    pub(super) ordered: Option<PendingCommand>,
 }
 
 impl Control {
@@ -171,7 +171,7 @@ impl Member {
             self.control.next = Some(at);
             return;
         }
-        let taking = Taking::new(at, self.node.now.mono_ns);
+        let taking = PendingSnapshot::new(at, self.node.now.mono_ns);
         self.control.taking = Some(Box::new(taking));
     }
 
@@ -194,20 +194,20 @@ impl Member {
             (&self.control.archive, is_replay),
         );
         let outcome = match took {
-            Ok(Took::Goes { holds }) => {
+            Ok(SnapshotProgress::InProgress { holds }) => {
                 let is_last = self.control.termination.is_some();
                 let may_go_on = !holds && !is_last && self.control.next.is_none();
                 if may_go_on && !is_replay {
-                    self.go_on();
+                    self.resume_log();
                 }
                 return;
             }
-            Ok(Took::Done { took_ns }) => {
+            Ok(SnapshotProgress::Done { took_ns }) => {
                 let member = self.settings.member_id;
                 let took_ms = took_ns / 1_000_000;
                 tracing::info!(member, log_position, took_ms, "took a snapshot");
                 self.counters.on_snapshot(took_ns);
-                self.begin_to_tidy();
+                self.begin_retention();
                 OrderOutcome::Done
             }
             Err(error) => {
@@ -220,11 +220,11 @@ impl Member {
         self.conclude_snapshot_order(log_position, outcome);
         match self.control.next.take() {
             Some(at) => self.begin_snapshot(at),
-            None => self.go_on(),
+            None => self.resume_log(),
         }
     }
 
-    fn go_on(&mut self) {
+    fn resume_log(&mut self) {
         self.node.holds_log = false;
         if self.control.state != ModuleState::Snapshot {
             return;
@@ -249,7 +249,7 @@ impl Member {
     /// Rolls back the actions appended above `log_position` when an election begins, since they may
     /// be lost. A snapshot in progress is abandoned. A member that reads its action from the log
     /// again takes it again.
-    pub(super) fn take_control_back(&mut self, log_position: i64) {
+    pub(super) fn roll_back_control(&mut self, log_position: i64) {
         self.give_up_acks();
         self.control.taking = None;
         self.control.ordered = None;
@@ -261,7 +261,7 @@ impl Member {
         if let Some(log_position) = given_up.and_then(|it| it.awaited_ack()) {
             self.node.services.give_up_snapshot(log_position);
         }
-        self.go_on();
+        self.resume_log();
         if self.control.state == ModuleState::Terminating && self.control.termination.is_none() {
             self.enter_state(ModuleState::Active);
         }

@@ -25,11 +25,11 @@ pub(crate) struct Copy {
     /// archive signals that the copy has caught up with the source.
     to: Option<i64>,
     /// How long the copy may make no progress.
-    patience_ns: i64,
+    timeout_ns: i64,
     order: Order,
     recording: LogRecording,
     /// The query for the position at which an earlier attempt stopped, while it is pending.
-    looking: Option<(Request, RetryBackoff)>,
+    resume_query: Option<(Request, RetryBackoff)>,
     /// The position at which the earlier attempt stopped.
     resumed_at: Option<i64>,
     has_ended: bool,
@@ -40,7 +40,7 @@ pub(crate) struct Copy {
 
 /// The local recording id and stop position of a completed copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Copied {
+pub(crate) struct CompletedCopy {
     pub(crate) id: i64,
     pub(crate) end: i64,
 }
@@ -51,16 +51,16 @@ impl Copy {
         archive_id: i64,
         origin: Origin,
         (recording_id, to): (i64, Option<i64>),
-        patience_ns: i64,
+        timeout_ns: i64,
     ) -> Self {
         Self {
             origin,
             recording_id,
             to,
-            patience_ns,
+            timeout_ns,
             order: Order::new(Kind::Replication),
             recording: LogRecording::stopped(archive_id, None, 0),
-            looking: None,
+            resume_query: None,
             resumed_at: None,
             has_ended: false,
             has_stopped: false,
@@ -70,15 +70,15 @@ impl Copy {
 
     /// Creates a copy into a member's archive, with the timeout derived from its settings.
     pub(super) fn for_member(node: &Node, origin: Origin, wanted: (i64, Option<i64>)) -> Self {
-        let patience_ns = TIMEOUT * node.context.leader_heartbeat_timeout.0;
-        Self::new(node.archive.archive_id(), origin, wanted, patience_ns)
+        let timeout_ns = TIMEOUT * node.context.leader_heartbeat_timeout.0;
+        Self::new(node.archive.archive_id(), origin, wanted, timeout_ns)
     }
 
     /// Resumes an earlier attempt, which copied part of the same recording into the local recording
     /// `own`.
     pub(super) fn resume(&mut self, archive_id: i64, own: i64) {
         self.recording = LogRecording::stopped(archive_id, Some(own), 0);
-        self.looking = Some((Request::Unsent, END_BACKOFF));
+        self.resume_query = Some((Request::Unsent, END_BACKOFF));
     }
 
     /// Returns whether this attempt has copied any data.
@@ -87,9 +87,13 @@ impl Copy {
     }
 
     /// Polls for the stop position of a resumed recording. Returns whether copying can begin.
-    fn look(&mut self, archive: &mut ArchiveLink, now_ns: i64) -> Result<bool, ModuleError> {
+    fn poll_resume_position(
+        &mut self,
+        archive: &mut ArchiveLink,
+        now_ns: i64,
+    ) -> Result<bool, ModuleError> {
         let (Some((request, backoff)), Some(recording_id)) =
-            (&mut self.looking, self.recording.id())
+            (&mut self.resume_query, self.recording.id())
         else {
             return Ok(true);
         };
@@ -106,7 +110,7 @@ impl Copy {
             return Ok(false);
         }
         self.recording.stopped_at(own.stop_position);
-        (self.looking, self.resumed_at) = (None, Some(own.stop_position));
+        (self.resume_query, self.resumed_at) = (None, Some(own.stop_position));
         Ok(true)
     }
 
@@ -121,8 +125,8 @@ impl Copy {
         (archive, signals): (&mut ArchiveLink, &mut Vec<Signal>),
         counters: &CountersReader,
         now_ns: i64,
-    ) -> Result<Option<Copied>, ModuleError> {
-        if !self.look(archive, now_ns)? {
+    ) -> Result<Option<CompletedCopy>, ModuleError> {
+        if !self.poll_resume_position(archive, now_ns)? {
             return self.watch(0, now_ns);
         }
         if let Some(end) = self.to.filter(|to| Some(*to) == self.resumed_at) {
@@ -135,7 +139,7 @@ impl Copy {
         let asked = self.origin.ask(&mut self.order, wanted, own, archive)?;
         if let Some(replication_id) = asked {
             for signal in signals.extract_if(.., |signal| signal.correlation_id == replication_id) {
-                archive.ways.hear(self.origin.member_id, &signal);
+                archive.ways.on_signal(self.origin.member_id, &signal);
                 if signal.recording_id >= 0 {
                     self.recording.attach_to(counters, signal.recording_id);
                 }
@@ -157,18 +161,18 @@ impl Copy {
         self.watch(position, now_ns)
     }
 
-    fn conclude(&self, end: i64) -> Result<Copied, ModuleError> {
+    fn conclude(&self, end: i64) -> Result<CompletedCopy, ModuleError> {
         match self.recording.id() {
-            Some(id) if self.to == Some(end) => Ok(Copied { id, end }),
+            Some(id) if self.to == Some(end) => Ok(CompletedCopy { id, end }),
             _ => Err(self.fault("ended before it was complete")),
         }
     }
 
     /// Fails the copy if it has stalled. The archive itself would wait for the source forever.
-    fn watch(&mut self, position: i64, now_ns: i64) -> Result<Option<Copied>, ModuleError> {
+    fn watch(&mut self, position: i64, now_ns: i64) -> Result<Option<CompletedCopy>, ModuleError> {
         match self.grown {
             (before, Some(at_ns)) if position <= before => {
-                if now_ns > at_ns.saturating_add(self.patience_ns) {
+                if now_ns > at_ns.saturating_add(self.timeout_ns) {
                     return Err(self.fault("has stalled"));
                 }
             }

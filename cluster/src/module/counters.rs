@@ -51,7 +51,7 @@ pub(super) struct ModuleCounters {
 }
 
 #[derive(Clone, Copy)]
-enum Which {
+enum CounterIndex {
     State,
     Role,
     Toggle,
@@ -226,78 +226,78 @@ impl Connecting {
 
 impl ModuleCounters {
     pub(super) fn set_state(&self, state: ModuleState) {
-        self.set(Which::State, state as i64);
+        self.set(CounterIndex::State, state as i64);
     }
 
     /// Returns the value of the cluster control toggle, which carries admin commands.
     pub(super) fn toggle(&self) -> i64 {
-        let counter = self.counters.get(Which::Toggle as usize);
+        let counter = self.counters.get(CounterIndex::Toggle as usize);
         counter.map_or(TOGGLE_INACTIVE, Counter::get)
     }
 
     /// Sets the cluster control toggle if its value is `expected`. Returns whether it was set.
     pub(super) fn swap_toggle(&self, expected: Toggle, toggle: Toggle) -> bool {
-        let counter = self.counters.get(Which::Toggle as usize);
+        let counter = self.counters.get(CounterIndex::Toggle as usize);
         counter.is_some_and(|counter| counter.compare_and_set(expected as i64, toggle as i64))
     }
 
     pub(super) fn set_toggle(&self, toggle: Toggle) {
-        self.set(Which::Toggle, toggle as i64);
+        self.set(CounterIndex::Toggle, toggle as i64);
     }
 
     /// Returns the value of the node control toggle, which carries admin commands for this node.
     pub(super) fn node_toggle(&self) -> i64 {
-        let counter = self.counters.get(Which::NodeToggle as usize);
+        let counter = self.counters.get(CounterIndex::NodeToggle as usize);
         counter.map_or(TOGGLE_INACTIVE, Counter::get)
     }
 
     pub(super) fn set_node_toggle(&self, toggle: NodeToggle) {
-        self.set(Which::NodeToggle, toggle as i64);
+        self.set(CounterIndex::NodeToggle, toggle as i64);
     }
 
     pub(super) fn set_order_outcome(&self, outcome: OrderOutcome) {
-        self.set(Which::OrderOutcome, outcome as i64);
+        self.set(CounterIndex::OrderOutcome, outcome as i64);
     }
 
     pub(super) fn set_validation_outcome(&self, outcome: OrderOutcome) {
-        self.set(Which::ValidationOutcome, outcome as i64);
+        self.set(CounterIndex::ValidationOutcome, outcome as i64);
     }
 
     pub(super) fn on_standby_snapshot(&self) {
-        self.add(Which::StandbySnapshots);
+        self.add(CounterIndex::StandbySnapshots);
     }
 
     pub(super) fn set_role(&self, role: Role) {
-        self.set(Which::Role, role.code().into());
+        self.set(CounterIndex::Role, role.code().into());
     }
 
     pub(super) fn set_election(&self, code: Code) {
-        self.set(Which::Election, code as i64);
+        self.set(CounterIndex::Election, code as i64);
     }
 
     pub(super) fn on_election(&self) {
-        self.add(Which::Elections);
+        self.add(CounterIndex::Elections);
     }
 
     pub(super) fn set_term(&self, leadership_term_id: i64) {
-        self.set(Which::Term, leadership_term_id);
+        self.set(CounterIndex::Term, leadership_term_id);
     }
 
     pub(super) fn on_error(&self) {
-        self.add(Which::Errors);
+        self.add(CounterIndex::Errors);
     }
 
     /// Counts a detected divergence between services.
     pub(super) fn on_difference(&self) {
-        self.add(Which::Differences);
+        self.add(CounterIndex::Differences);
     }
 
     pub(super) fn set_lag(&self, bytes: i64) {
-        self.set(Which::Lag, bytes);
+        self.set(CounterIndex::Lag, bytes);
     }
 
     pub(super) fn set_timed_out(&self, clients: i64) {
-        self.set(Which::TimedOut, clients);
+        self.set(CounterIndex::TimedOut, clients);
     }
 
     /// Notes that the member's clock has excluded `paused_ns`. The duration of a snapshot includes
@@ -315,12 +315,12 @@ impl ModuleCounters {
         let took_ns = took_ns + std::mem::take(&mut self.snapshot_paused_ns);
         if took_ns > self.longest_snapshot_ns {
             self.longest_snapshot_ns = took_ns;
-            self.set(Which::MaxSnapshot, took_ns);
+            self.set(CounterIndex::MaxSnapshot, took_ns);
         }
         if took_ns > self.snapshot_threshold_ns {
-            self.add(Which::SnapshotsExceeded);
+            self.add(CounterIndex::SnapshotsExceeded);
         }
-        self.add(Which::Snapshots);
+        self.add(CounterIndex::Snapshots);
     }
 
     /// Advances the commit position counter, which limits what services read. It never decreases.
@@ -328,7 +328,7 @@ impl ModuleCounters {
         let position = committed.position();
         if position > self.commit {
             self.commit = position;
-            self.set(Which::Commit, position);
+            self.set(CounterIndex::Commit, position);
         }
     }
 
@@ -336,27 +336,27 @@ impl ModuleCounters {
     pub(super) fn on_turn(&mut self, now_ns: i64) {
         let cycled = self.cycle_time.turn(now_ns);
         if let Some(longest_ns) = cycled.longest_ns {
-            self.set(Which::MaxCycle, longest_ns);
+            self.set(CounterIndex::MaxCycle, longest_ns);
         }
         if cycled.exceeds {
-            self.add(Which::Exceeded);
+            self.add(CounterIndex::Exceeded);
         }
     }
 
     /// Marks the module as closed, and deactivates both toggles.
     pub(super) fn close(&self) {
         self.set_state(ModuleState::Closed);
-        self.set(Which::Toggle, TOGGLE_INACTIVE);
-        self.set(Which::NodeToggle, TOGGLE_INACTIVE);
+        self.set(CounterIndex::Toggle, TOGGLE_INACTIVE);
+        self.set(CounterIndex::NodeToggle, TOGGLE_INACTIVE);
     }
 
-    fn set(&self, which: Which, value: i64) {
+    fn set(&self, which: CounterIndex, value: i64) {
         if let Some(counter) = self.counters.get(which as usize) {
             counter.set(value);
         }
     }
 
-    fn add(&self, which: Which) {
+    fn add(&self, which: CounterIndex) {
         if let Some(counter) = self.counters.get(which as usize) {
             counter.increment();
         }

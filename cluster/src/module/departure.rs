@@ -47,7 +47,7 @@ impl Departure {
 
 /// Runs a member's duty cycles, and takes it out of its cluster once its departure is requested.
 #[derive(Debug, Default)]
-pub(super) struct Leaving {
+pub(super) struct DepartureRunner {
     departure: Departure,
     step: Step,
 }
@@ -65,7 +65,7 @@ enum Step {
     Left,
 }
 
-impl Leaving {
+impl DepartureRunner {
     pub(super) const fn new(departure: Departure) -> Self {
         Self {
             departure,
@@ -82,7 +82,7 @@ impl Leaving {
         let now_ns = cycle.now.mono_ns;
         if matches!(self.step, Step::Left) {
             member.read_clock(cycle.now);
-            member.sessions.send_farewells(member.time());
+            member.sessions.retry_handover_notices(member.time());
             // A completion that is not taken in its duty cycle is lost, and its file never closes.
             member.files.work(cycle)?;
             return Ok(0);

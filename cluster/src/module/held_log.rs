@@ -12,9 +12,9 @@ const PART: i64 = 4;
 impl Member {
     /// Starts a leadership transfer once a service has blocked the log for a leader heartbeat
     /// timeout, provided that a transfer is possible.
-    pub(super) fn leave_held_log(&mut self) {
+    pub(super) fn transfer_if_log_blocked(&mut self) {
         let now_ns = self.node.now.mono_ns;
-        let Some((end, service_id, log_position)) = self.holding_service() else {
+        let Some((end, service_id, log_position)) = self.blocking_service() else {
             self.control.held = None;
             return;
         };
@@ -35,7 +35,7 @@ impl Member {
     }
 
     /// Returns the log's position, and the id and position of the service that blocks it, if any.
-    fn holding_service(&mut self) -> Option<(i64, i32, i64)> {
+    fn blocking_service(&mut self) -> Option<(i64, i32, i64)> {
         let publisher = self.node.log.publisher.as_mut()?;
         let position = publisher.position();
         let publication = publisher.publication();

@@ -55,7 +55,7 @@ impl Member {
 
     /// Adds the IPC ingress subscription of an elected leader, if it is enabled. If the driver
     /// refuses it, the error is reported once, and there is no retry in this term.
-    pub(super) fn hear_ipc_clients(&mut self) {
+    pub(super) fn open_ipc_ingress(&mut self) {
         let context = &self.node.context;
         let IngressStream::There(ingress) = &mut self.ingress else {
             return;
@@ -64,8 +64,9 @@ impl Member {
             return;
         }
         let (aeron, stream_id) = (&self.node.aeron, context.ingress_stream_id);
-        let heard = ingress
-            .hear_beside(|| aeron.async_add_subscription(IPC, stream_id, ImageHandlers::default()));
+        let heard = ingress.add_second_subscription(|| {
+            aeron.async_add_subscription(IPC, stream_id, ImageHandlers::default())
+        });
         if let Err(error) = heard {
             self.node.report(error);
         }

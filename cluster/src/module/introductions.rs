@@ -233,7 +233,7 @@ impl Member {
         let random = || cycle.rng.u64(..) ^ now.epoch_ns.cast_unsigned();
         let files = &mut self.files.identity;
         match (self.peers.introductions).work(files, is_settled, now.mono_ns, random) {
-            Some(introduction) => self.peers.tell_bytes(To::All, &introduction),
+            Some(introduction) => self.peers.send_bytes(To::All, &introduction),
             None => Ok(()),
         }
     }

@@ -1,9 +1,9 @@
-//! A copy of the timers and service messages as of a snapshot's log position (`Kept`).
+//! A copy of the timers and service messages as of a snapshot's log position (`SnapshotRequests`).
 //!
 //! The copy lets the log continue while a slow service has not yet reached that position. Requests
 //! that a service makes before it reaches the position are also applied to the copy.
 
-use super::{acks::Acks, asked::Asked};
+use super::{acks::Acks, asked::ServiceRequests};
 use crate::codecs::{
     SessionMessage,
     service::{CancelTimer, ScheduleTimer, asked_at},
@@ -15,14 +15,14 @@ use crate::codecs::{
 /// a snapshot. Requests that it makes before the snapshot's position can therefore be applied here
 /// too.
 #[derive(Debug)]
-pub(super) struct Kept {
+pub(super) struct SnapshotRequests {
     log_position: i64,
-    asked: Asked,
+    asked: ServiceRequests,
 }
 
-impl Kept {
+impl SnapshotRequests {
     /// Copies `asked` at a committed position, before any later log event has been applied to it.
-    pub(super) fn new(log_position: i64, asked: &Asked) -> Self {
+    pub(super) fn new(log_position: i64, asked: &ServiceRequests) -> Self {
         Self {
             log_position,
             asked: asked.clone(),
@@ -51,7 +51,7 @@ impl Kept {
     }
 
     /// Returns the state for the snapshot. Call this once all services have reached its position.
-    pub(super) fn complete(mut self) -> Asked {
+    pub(super) fn complete(mut self) -> ServiceRequests {
         self.asked.sweep(self.log_position);
         self.asked
     }
@@ -72,7 +72,7 @@ mod tests {
 
     const HERE: i64 = 640;
 
-    fn schedule(kept: &mut Kept, correlation_id: i64, at: i64) {
+    fn schedule(kept: &mut SnapshotRequests, correlation_id: i64, at: i64) {
         let timer = ScheduleTimer {
             correlation_id,
             deadline: 9_000,
@@ -81,7 +81,7 @@ mod tests {
         kept.on_schedule(&timer, &message);
     }
 
-    fn send(kept: &mut Kept, service_id: i64, acks: &Acks) {
+    fn send(kept: &mut SnapshotRequests, service_id: i64, acks: &Acks) {
         let header = SessionMessageHeader {
             leadership_term_id: 0,
             cluster_session_id: service_id,
@@ -93,10 +93,10 @@ mod tests {
 
     #[test]
     fn what_a_late_service_asked_for_before_the_place_counts_and_nothing_behind_it() {
-        let mut asked = Asked::of(2);
+        let mut asked = ServiceRequests::of(2);
         // This timer was scheduled before the snapshot's position.
         asked.timers.schedule(1, 5_000, Some(96));
-        let mut kept = Kept::new(HERE, &asked);
+        let mut kept = SnapshotRequests::new(HERE, &asked);
         schedule(&mut kept, 2, HERE);
         schedule(&mut kept, 3, HERE + 32);
         let cancel = CancelTimer { correlation_id: 1 };

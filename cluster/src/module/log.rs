@@ -7,7 +7,7 @@ use taranis_transport::{
 };
 
 use super::{
-    asked::Asked,
+    asked::ServiceRequests,
     channels::Tags,
     destinations::Destinations,
     error::ModuleError,
@@ -212,7 +212,7 @@ impl Log {
         limit: i64,
         fragment_limit: usize,
         convention: LogCompatibility,
-        (sessions, asked): (&mut Sessions, &mut Asked),
+        (sessions, asked): (&mut Sessions, &mut ServiceRequests),
     ) -> Result<Read, ModuleError> {
         let Some(reading) = &mut self.reading else {
             return Ok(Read::default());
@@ -251,7 +251,7 @@ impl Log {
 fn follow(
     event: &Fragment<'_>,
     convention: LogCompatibility,
-    (sessions, asked, time): (&mut Sessions, &mut Asked, &mut i64),
+    (sessions, asked, time): (&mut Sessions, &mut ServiceRequests, &mut i64),
 ) -> Result<Option<Event>, ModuleError> {
     let log_position = event.header.position;
     let decoded = LogEvent::decode(event.payload).map_err(|malformed| ModuleError::Log {

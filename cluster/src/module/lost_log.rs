@@ -21,13 +21,13 @@ const NO_RECORDING: i64 = -1;
 /// The node keeps its votes and discards its terms. Those would let it claim a log that it does not
 /// have in an election, and their recording id will be reused once the archive has a new log.
 #[derive(Debug)]
-pub(super) struct Forget {
+pub(super) struct LogReset {
     entry: NodeStateEntry,
     proposed: Option<TermProposed>,
     timestamp: i64,
 }
 
-impl Forget {
+impl LogReset {
     /// Starts the reset. The `impaired` flag is written first, so that it survives a crash midway.
     pub(super) fn begin(files: &mut ModuleFiles, timestamp: i64) -> Self {
         let before = files.node_state().map(|(_, entry)| entry);
@@ -104,7 +104,7 @@ mod tests {
             parts: (1..).zip([0, NO_SERVICE]).map(part).collect(),
         });
         assert_eq!(files.log.recordings_before(i64::MAX), [1, 2]);
-        Forget::begin(&mut files, 0);
+        LogReset::begin(&mut files, 0);
         assert_eq!(files.log.recordings_before(i64::MAX), []);
         assert_eq!(files.log.snapshots(1), []);
     }

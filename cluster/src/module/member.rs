@@ -91,7 +91,7 @@ pub(super) struct Member {
     faults: VecDeque<String>,
     pub(super) fatal: Option<ModuleError>,
     pub(super) slow_tick_ns: i64,
-    /// The time when `wake_asked` last woke the archive, driver and services on which tasks wait.
+    /// The time when `wake_other_agents` last woke the archive, driver and services on which tasks wait.
     asked_ns: i64,
     /// The number of effects performed in this duty cycle. They count as work, which wakes the
     /// agents that wait for them.
@@ -110,7 +110,7 @@ pub(super) enum IngressStream {
 }
 
 /// The resources and recovered state from which a member is created.
-pub(super) struct Parts {
+pub(super) struct MemberParts {
     pub(super) node: Node,
     pub(super) peers: Peers,
     pub(super) counters: ModuleCounters,
@@ -125,7 +125,7 @@ pub(super) struct Parts {
 }
 
 impl Member {
-    pub(super) fn new(mut parts: Parts) -> Self {
+    pub(super) fn new(mut parts: MemberParts) -> Self {
         let now_ns = parts.node.now.mono_ns;
         let members = parts.settings.members.len();
         let (mut common, state) = Common::start(&parts.settings, parts.recovered, now_ns);
@@ -189,7 +189,7 @@ impl Member {
         work += self.slow_tick(cycle)?;
         work += self.node.archive.poll(&mut self.node.faults)?;
         self.take_signals();
-        work += self.hear_members(cycle)?;
+        work += self.poll_members(cycle)?;
         work += self.run_tasks(cycle);
         if self.has_new_files() {
             return Ok(work);
@@ -206,7 +206,7 @@ impl Member {
         self.has_ended = self.work_on_termination()?;
         work += self.node.services.poll(&mut self.node.faults);
         self.collect_faults();
-        work += std::mem::take(&mut self.performed) + self.wake_asked();
+        work += std::mem::take(&mut self.performed) + self.wake_other_agents();
         match self.fatal.take() {
             Some(fatal) => Err(fatal),
             None => Ok(work),
@@ -225,7 +225,7 @@ impl Member {
 
     /// Returns a work count of 1 at intervals while tasks are waiting. That wakes the agents that
     /// may not have seen their requests yet.
-    fn wake_asked(&mut self) -> usize {
+    fn wake_other_agents(&mut self) -> usize {
         let now_ns = self.node.now.mono_ns;
         let waits = !self.tasks.is_empty() || self.soon_ns() == AT_ONCE_NS;
         let is_due = waits && now_ns >= self.asked_ns.saturating_add(self.soon_ns());
@@ -356,7 +356,7 @@ impl Member {
         self.handle();
         self.handle_node_toggle();
         let time = self.time();
-        self.sessions.send_farewells(time);
+        self.sessions.retry_handover_notices(time);
         let mut work = self.sessions.send_answers(time) + self.answer_backups(time);
         if self.leads()
             && self.control.is_active()
@@ -370,7 +370,7 @@ impl Member {
     }
 
     fn check_services(&mut self, now_ns: i64) -> Result<(), ModuleError> {
-        let patience_ns = SERVICE_TIMEOUT * self.settings.leader_heartbeat_timeout_ns;
+        let timeout_ns = SERVICE_TIMEOUT * self.settings.leader_heartbeat_timeout_ns;
         let Node {
             aeron,
             context,
@@ -381,10 +381,10 @@ impl Member {
         services.check_alive(aeron)?;
         faults.extend(services.check_awaited(now_ns, context));
         services.look(now_ns, (&*aeron, &*context));
-        services.check_joining(now_ns, patience_ns, (&*aeron, &*context))
+        services.check_joining(now_ns, timeout_ns, (&*aeron, &*context))
     }
 
-    fn hear_members(&mut self, cycle: &mut Cycle<'_>) -> Result<usize, ModuleError> {
+    fn poll_members(&mut self, cycle: &mut Cycle<'_>) -> Result<usize, ModuleError> {
         let polled = self.peers.poll(&mut self.node.faults);
         while let Some(FromMember {
             packet,
@@ -406,7 +406,7 @@ impl Member {
             }
             self.step(cycle, packet.input());
         }
-        self.hear_about_snapshots()?;
+        self.poll_snapshot_messages()?;
         while let Some(ending) = self.peers.next_ending() {
             self.on_ending(ending);
         }
@@ -430,7 +430,7 @@ impl Member {
                     at += 1;
                     continue;
                 }
-                Progress::Said(outcome) => {
+                Progress::Intermediate(outcome) => {
                     at += 1;
                     outcome
                 }
@@ -444,9 +444,9 @@ impl Member {
         }
         self.check_term_history(cycle);
         self.catchups.poll(&mut self.node);
-        self.heal(cycle);
-        self.follow_node_order();
-        self.tidy(cycle);
+        self.poll_snapshot_install(cycle);
+        self.poll_node_order();
+        self.poll_retention(cycle);
         self.delete_leftovers();
         // The remaining signals are for recordings that no task is waiting for.
         self.node.signals.clear();
@@ -502,8 +502,8 @@ impl Member {
         let is_active = self.control.is_active();
         let time = self.time();
         while let Some(id) = self.node.services.next_closing() {
-            let post = post(leads && is_active, &mut self.node);
-            self.sessions.on_service_close(id, post, time);
+            let session_role = session_role(leads && is_active, &mut self.node);
+            self.sessions.on_service_close(id, session_role, time);
         }
         if let IngressStream::Adding(pending) = &mut self.ingress {
             match pending.poll() {
@@ -523,8 +523,8 @@ impl Member {
         let is_elected = matches!(self.state, State::Closed(_)) && (is_active || !leads);
         match &mut self.ingress {
             IngressStream::There(ingress) if is_elected => {
-                let post = post(leads, &mut self.node);
-                let work = self.sessions.poll_ingress(ingress, post, time);
+                let session_role = session_role(leads, &mut self.node);
+                let work = self.sessions.poll_ingress(ingress, session_role, time);
                 self.handle_clients();
                 work
             }
@@ -588,7 +588,7 @@ impl Member {
     }
 }
 
-fn post(leads: bool, node: &mut Node) -> SessionRole<'_> {
+fn session_role(leads: bool, node: &mut Node) -> SessionRole<'_> {
     match &mut node.log.publisher {
         Some(publisher) if leads => SessionRole::Leader(publisher),
         Some(_) | None => SessionRole::Follower,

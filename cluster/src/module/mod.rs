@@ -118,6 +118,6 @@ pub(crate) use error::is_loss_of_service;
 pub use files::ModuleFiles;
 pub(crate) use node_control::NodeToggle;
 pub(crate) use order_outcome::{ORDER_OUTCOME, OrderOutcome, VALIDATION_OUTCOME};
-pub(crate) use snapshot_install::{Offer, Told};
+pub(crate) use snapshot_install::{BackupInfo, Offer};
 pub(crate) use tasks::first_of_term;
 pub(crate) use transfer::toggle_of as transfer_toggle;

@@ -3,7 +3,7 @@
 
 use super::{
     archive_link::Request, error::ModuleError, member::Member, order_outcome::OrderOutcome,
-    standby::Fetching,
+    standby::StandbyFetch,
 };
 use crate::{election::State, recording_log::SnapshotSet};
 
@@ -24,7 +24,7 @@ pub(super) enum NodeOrder {
     /// Validates the recording log. Holds the snapshots still to check against the archive, last
     /// first.
     Validate(Vec<SnapshotSet>, Request),
-    Fetch(Box<Fetching>),
+    Fetch(Box<StandbyFetch>),
 }
 
 impl Member {
@@ -52,12 +52,12 @@ impl Member {
             let sets = self.files.log.snapshots(self.node.context.service_count);
             self.control.node_order = Some(NodeOrder::Validate(sets, Request::Unsent));
         } else if toggle == NodeToggle::ReplicateStandbySnapshot as i64 {
-            self.control.node_order = Some(NodeOrder::Fetch(Box::new(self.begin_to_fetch())));
+            self.control.node_order = Some(NodeOrder::Fetch(Box::new(self.begin_standby_fetch())));
         }
     }
 
     /// Advances the command in progress by one duty cycle.
-    pub(super) fn follow_node_order(&mut self) {
+    pub(super) fn poll_node_order(&mut self) {
         let Some(mut order) = self.control.node_order.take() else {
             return;
         };
@@ -74,7 +74,7 @@ impl Member {
 
     /// Abandons the command in progress when an election begins, because the election waits for all
     /// copying to stop. The command stays in the toggle and restarts afterwards.
-    pub(super) fn put_node_order_off(&mut self) {
+    pub(super) fn defer_node_order(&mut self) {
         if let Some(NodeOrder::Fetch(mut fetching)) = self.control.node_order.take() {
             self.delete_copies(fetching.give_up());
         }
@@ -99,7 +99,7 @@ impl Member {
                 self.files.log.invalidate_snapshot(set.at);
                 // A pending purge may rely on this snapshot.
                 self.retention.cancel();
-                self.begin_to_tidy();
+                self.begin_retention();
                 self.node.report(ModuleError::SnapshotLost {
                     log_position: set.at.log_position,
                     recording_id: part.recording_id,

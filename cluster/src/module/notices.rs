@@ -28,7 +28,7 @@ pub(super) struct Notices {
     began_ns: i64,
     next_ns: i64,
     retries: LogLimiter,
-    tell: fn(fmt::Arguments<'_>),
+    emit: fn(fmt::Arguments<'_>),
 }
 
 impl Notices {
@@ -42,7 +42,7 @@ impl Notices {
             began_ns: now_ns,
             next_ns: now_ns.saturating_add(TIMEOUT_NS),
             retries: LogLimiter::default(),
-            tell: |line| tracing::info!(target: NOTICE, "{line}"),
+            emit: |line| tracing::info!(target: NOTICE, "{line}"),
         }
     }
 
@@ -50,9 +50,9 @@ impl Notices {
         let own = self.own;
         self.leads = leader == own;
         if self.leads {
-            (self.tell)(format_args!("member {own} leads in term {term}"));
+            (self.emit)(format_args!("member {own} leads in term {term}"));
         } else {
-            (self.tell)(format_args!(
+            (self.emit)(format_args!(
                 "member {own} follows member {leader} in term {term}"
             ));
         }
@@ -66,7 +66,7 @@ impl Notices {
             self.leads = false;
             self.others.iter_mut().for_each(|other| other.1 = false);
             (self.began_ns, self.next_ns) = (now_ns, now_ns.saturating_add(TIMEOUT_NS));
-            (self.tell)(format_args!(
+            (self.emit)(format_args!(
                 "member {own} begins an election: {}",
                 reason.text()
             ));
@@ -80,7 +80,7 @@ impl Notices {
 
     pub(super) fn on_retry(&mut self, now_ns: i64, what: &str) {
         if let Some(again) = self.retries.admit(what, now_ns) {
-            (self.tell)(format_args!(
+            (self.emit)(format_args!(
                 "member {} tries again: {what}{again}",
                 self.own
             ));
@@ -94,11 +94,11 @@ impl Notices {
         if self.leads {
             for (id, is_missed) in &mut self.others {
                 match (mem::replace(is_missed, !is_there(*id)), *is_missed) {
-                    (false, true) => (self.tell)(format_args!(
+                    (false, true) => (self.emit)(format_args!(
                         "member {own} goes on without member {id}, which is silent"
                     )),
                     (true, false) => {
-                        (self.tell)(format_args!("member {own} hears member {id} again"))
+                        (self.emit)(format_args!("member {own} hears member {id} again"))
                     }
                     _ => {}
                 }
@@ -107,7 +107,7 @@ impl Notices {
             self.next_ns = now_ns.saturating_add(AGAIN_NS);
             let (seconds, state) = ((now_ns - self.began_ns) / SECOND_NS, self.state.name());
             let whom = self.awaited(is_there);
-            (self.tell)(format_args!(
+            (self.emit)(format_args!(
                 "member {own} waits for {whom}: in an election for {seconds} s, now in {state}"
             ));
         }
@@ -150,7 +150,7 @@ mod tests {
     #[test]
     fn each_thing_is_told_in_one_line_however_often_it_is_looked_at() {
         let mut notices = Notices::new(0, &[0, 1, 2], 0);
-        notices.tell = |line| LINES.with_borrow_mut(|lines| lines.push(line.to_string()));
+        notices.emit = |line| LINES.with_borrow_mut(|lines| lines.push(line.to_string()));
         for second in 0..100 {
             let now_ns = second * SECOND_NS;
             match second {

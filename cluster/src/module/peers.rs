@@ -10,8 +10,8 @@ use taranis_transport::{
 
 use super::{
     channels, context::ModuleContext, error::ModuleError, introductions::Introductions,
-    notices::Notices, retry::Retry, snapshot_install::AboutSnapshots, tail_probe::TailProbe,
-    termination::Ending,
+    notices::Notices, retry::Retry, snapshot_install::SnapshotMessage, tail_probe::TailProbe,
+    termination::TerminationMessage,
 };
 use crate::{
     codecs::{ConsensusMessage, consensus, digest::ServiceDigest, transfer::GetReady},
@@ -43,8 +43,8 @@ pub(super) struct Peers {
     subscription: Subscription,
     peers: Vec<Peer>,
     received: VecDeque<FromMember>,
-    endings: VecDeque<Ending>,
-    about_snapshots: VecDeque<AboutSnapshots>,
+    endings: VecDeque<TerminationMessage>,
+    about_snapshots: VecDeque<SnapshotMessage>,
     /// The service digests received from other members.
     digests: VecDeque<ServiceDigest>,
     get_ready: Option<GetReady>,
@@ -217,25 +217,25 @@ impl Peers {
             }
             match decoded {
                 Ok(ConsensusMessage::TerminationPosition(wanted)) => {
-                    endings.push_back(Ending::Wanted(wanted));
+                    endings.push_back(TerminationMessage::Wanted(wanted));
                 }
                 Ok(ConsensusMessage::TerminationAck(ack)) => {
-                    endings.push_back(Ending::Reached(ack));
+                    endings.push_back(TerminationMessage::Reached(ack));
                 }
                 Ok(ConsensusMessage::BackupQuery(query)) => {
-                    about_snapshots.push_back(AboutSnapshots::Asked(query.into()));
+                    about_snapshots.push_back(SnapshotMessage::Asked(query.into()));
                 }
                 Ok(ConsensusMessage::HeartbeatRequest(request)) => {
-                    about_snapshots.push_back(AboutSnapshots::Asked(request.into()));
+                    about_snapshots.push_back(SnapshotMessage::Asked(request.into()));
                 }
                 Ok(ConsensusMessage::StandbySnapshot(taken)) => {
-                    about_snapshots.push_back(AboutSnapshots::Asked(taken.into()));
+                    about_snapshots.push_back(SnapshotMessage::Asked(taken.into()));
                 }
                 Ok(ConsensusMessage::ChallengeResponse(response)) => {
-                    about_snapshots.push_back(AboutSnapshots::proved(&response));
+                    about_snapshots.push_back(SnapshotMessage::proved(&response));
                 }
                 Ok(ConsensusMessage::BackupResponse(response)) => {
-                    about_snapshots.push_back(AboutSnapshots::told(&response));
+                    about_snapshots.push_back(SnapshotMessage::told(&response));
                 }
                 Ok(ConsensusMessage::Unknown(_)) => match ServiceDigest::decode(message.payload) {
                     Ok(digest) => digests.extend((digests.len() < DIGESTS_MAX).then_some(digest)),
@@ -256,7 +256,7 @@ impl Peers {
     }
 
     /// Takes the oldest queued termination message.
-    pub(super) fn next_ending(&mut self) -> Option<Ending> {
+    pub(super) fn next_ending(&mut self) -> Option<TerminationMessage> {
         self.endings.pop_front()
     }
 
@@ -271,17 +271,21 @@ impl Peers {
     }
 
     /// Takes the oldest queued request or response about snapshots.
-    pub(super) fn next_about_snapshots(&mut self) -> Option<AboutSnapshots> {
+    pub(super) fn next_snapshot_message(&mut self) -> Option<SnapshotMessage> {
         self.about_snapshots.pop_front()
     }
 
     /// Sends a message without queueing a retry. The caller repeats it for as long as it matters.
-    pub(super) fn tell(&mut self, to: To, message: &impl Message) -> Result<(), ModuleError> {
-        self.tell_bytes(to, &message.to_vec())
+    pub(super) fn send_message(
+        &mut self,
+        to: To,
+        message: &impl Message,
+    ) -> Result<(), ModuleError> {
+        self.send_bytes(to, &message.to_vec())
     }
 
-    /// Like `tell`, for a message that is already encoded.
-    pub(super) fn tell_bytes(&mut self, to: To, message: &[u8]) -> Result<(), ModuleError> {
+    /// Like `send_message`, for a message that is already encoded.
+    pub(super) fn send_bytes(&mut self, to: To, message: &[u8]) -> Result<(), ModuleError> {
         let bytes = self
             .introductions
             .trailer()

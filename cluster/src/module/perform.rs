@@ -87,7 +87,7 @@ impl Member {
                 committed,
             } => {
                 self.node.archive.ways.identity = self.peers.introductions.identity();
-                self.begin_to_heal(ticket, leader, committed);
+                self.begin_snapshot_install(ticket, leader, committed);
             }
             Effect::SubscribeLog {
                 ticket,
@@ -224,12 +224,12 @@ impl Member {
         self.close_ingress();
         self.sessions.prepare_for_election(log_position);
         self.node.services.asked.take_back(log_position);
-        self.take_control_back(log_position);
+        self.roll_back_control(log_position);
         self.control.transfer = None;
         self.counters.set_toggle(Toggle::Inactive);
         self.catchups.stop_all();
         self.give_up_snapshot_install();
-        self.put_node_order_off();
+        self.defer_node_order();
         self.tasks.clear();
         self.check = None;
         let prepare = Prepare::new(&mut self.node);
@@ -313,7 +313,7 @@ impl Member {
         }
         self.has_settled = true;
         self.show_state();
-        self.begin_to_tidy();
+        self.begin_retention();
         let time = self.time();
         if leader == self.settings.member_id {
             self.sessions.lead(leadership_term_id, time);

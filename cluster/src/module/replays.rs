@@ -17,14 +17,14 @@ const KEPT_MAX: usize = 8;
 /// therefore stays open until the services have joined another log.
 #[derive(Debug, Default)]
 pub(super) struct Replays {
-    kept: Vec<Kept>,
+    kept: Vec<OpenReplay>,
     /// The session id of the latest log announced to services, if it is a replay that they have not
     /// joined.
     awaited: Option<i32>,
 }
 
 #[derive(Debug)]
-struct Kept {
+struct OpenReplay {
     session_id: i32,
     _order: Order,
     is_joined: bool,
@@ -46,7 +46,7 @@ impl Replays {
             // Keep the first replay, which is the one that services are reading.
             self.kept.remove(1);
         }
-        self.kept.push(Kept {
+        self.kept.push(OpenReplay {
             session_id,
             _order: order,
             is_joined: false,
@@ -93,7 +93,7 @@ impl Replays {
             let unread = replay.unread.as_ref();
             let is_awaited = self.awaited == Some(replay.session_id)
                 && unread.is_some_and(|reading| !reading.image.is_closed());
-            is_read && (!is_awaited || readers.len() > services.readers_to_come(&readers))
+            is_read && (!is_awaited || readers.len() > services.remaining_readers(&readers))
         })
     }
 }

@@ -33,20 +33,20 @@ pub(crate) struct Origin {
 /// use that endpoint, so it may be unreachable. After an unanswered attempt, the next one takes the
 /// other route.
 #[derive(Debug, Default)]
-pub(crate) struct Ways {
-    by_member: BTreeMap<i32, Way>,
+pub(crate) struct ArchiveRoutes {
+    by_member: BTreeMap<i32, Route>,
     /// The cluster that those archives must belong to.
     pub(super) identity: Option<Identity>,
 }
 
 #[derive(Debug, Default)]
-struct Way {
+struct Route {
     is_plain: bool,
     /// Whether the last attempt is still unanswered.
     is_in_doubt: bool,
 }
 
-impl Ways {
+impl ArchiveRoutes {
     /// Chooses the route for a new attempt. Returns the response channel if it is to replace
     /// `channel` (09 §13.5).
     pub(crate) fn choose(
@@ -85,7 +85,7 @@ impl Ways {
     }
 
     /// Handles a signal of a replication from a member's archive, which may confirm the route.
-    pub(super) fn hear(&mut self, member_id: i32, signal: &Signal) {
+    pub(super) fn on_signal(&mut self, member_id: i32, signal: &Signal) {
         if matches!(
             signal.signal,
             RecordingSignal::Extend | RecordingSignal::Sync

@@ -136,7 +136,7 @@ impl Retention {
         (log, recording_id): (&mut RecordingLog, Option<i64>),
         now_ns: i64,
     ) -> Result<Option<Purged>, ModuleError> {
-        let polled = self.go_on(archive, (log, recording_id), now_ns);
+        let polled = self.advance(archive, (log, recording_id), now_ns);
         if polled.is_err() {
             self.step = Step::Rest;
         }
@@ -146,7 +146,7 @@ impl Retention {
         polled
     }
 
-    fn go_on(
+    fn advance(
         &mut self,
         archive: &mut ArchiveLink,
         (log, recording_id): (&mut RecordingLog, Option<i64>),
@@ -227,7 +227,7 @@ impl Retention {
 impl Member {
     /// Starts a round of purging. Called after a new snapshot, and after an election, since the
     /// node may have been restarted with a lower retention.
-    pub(super) fn begin_to_tidy(&mut self) {
+    pub(super) fn begin_retention(&mut self) {
         let context = &self.node.context;
         let kept = (context.snapshots_kept, context.service_count);
         let settled = context.settled_before(self.node.timestamp());
@@ -285,7 +285,7 @@ impl Member {
     }
 
     /// Does one duty cycle's work on orphan deletion and retention.
-    pub(super) fn tidy(&mut self, cycle: &mut Cycle<'_>) {
+    pub(super) fn poll_retention(&mut self, cycle: &mut Cycle<'_>) {
         self.delete_orphans();
         if self.waits_for_a_member() {
             return;

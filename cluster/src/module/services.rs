@@ -13,11 +13,11 @@ use taranis_transport::{
 
 use super::{
     acks::Acks,
-    asked::Asked,
-    awaited::{Awaited, Step, patience_ns},
+    asked::ServiceRequests,
+    awaited::{ServiceWait, Step, patience_ns},
     context::{ModuleContext, SERVICES_MAX},
     error::ModuleError,
-    kept::Kept,
+    kept::SnapshotRequests,
     replays::{positions, read_by},
     unjoined::Unjoined,
 };
@@ -54,11 +54,11 @@ pub(super) struct Services {
     subscription: Subscription,
     pub(super) acks: Acks,
     unjoined: Unjoined,
-    awaited: Awaited,
-    pub(super) asked: Asked,
+    awaited: ServiceWait,
+    pub(super) asked: ServiceRequests,
     /// The services' timers and messages as of a snapshot's position, while that snapshot waits for
     /// a late service.
-    kept: Option<Box<Kept>>,
+    kept: Option<Box<SnapshotRequests>>,
     /// The services' log position at the last check, held until everything that they had sent by
     /// then has been received.
     read: Option<i64>,
@@ -107,8 +107,8 @@ impl Connecting {
                     subscription,
                     acks: Acks::of(count),
                     unjoined: Unjoined::default(),
-                    awaited: Awaited::default(),
-                    asked: Asked::of(count),
+                    awaited: ServiceWait::default(),
+                    asked: ServiceRequests::of(count),
                     kept: None,
                     read: None,
                     next_look_ns: 0,
@@ -195,7 +195,7 @@ impl Services {
         });
         if polled == 0
             && let Some(read) = self.read
-            && self.has_heard_all()
+            && self.is_drained()
         {
             self.read = None;
             self.asked.on_read(read, report);
@@ -205,7 +205,7 @@ impl Services {
 
     /// Whether the control stream is drained. An empty poll does not prove that: it also occurs at
     /// the end of a term buffer and at another service's uncommitted claim.
-    fn has_heard_all(&mut self) -> bool {
+    fn is_drained(&mut self) -> bool {
         let mut images = self.subscription.images().iter();
         images.all(|image| image.publisher_position() <= Some(image.position()))
     }
@@ -248,7 +248,7 @@ impl Services {
     ) -> Result<bool, ModuleError> {
         let recording = recording_id.map(i64::to_le_bytes);
         let behind = recording.as_ref().map_or(&[][..], |id| id);
-        let is_sent = self.tell_with(join, behind)?;
+        let is_sent = self.send_with_trailer(join, behind)?;
         if is_sent {
             self.acks.on_join(join.log_position, join.log_channel);
             self.unjoined.on_told();
@@ -263,7 +263,7 @@ impl Services {
             log_position,
             ack_required: false,
         };
-        let _ = self.tell(&ending);
+        let _ = self.send_message(&ending);
     }
 
     /// Returns whether all services have acked a position with the next ack id, and consumes the
@@ -291,11 +291,11 @@ impl Services {
     /// Proceeds without the services that have not joined a log. They read what they missed from
     /// the archive later. Returns their ids, or `None` if that is not possible. A leader
     /// (`needs_one`) needs at least one service.
-    pub(super) fn go_on_without_late(&mut self, needs_one: bool) -> Option<Vec<i32>> {
+    pub(super) fn skip_late_services(&mut self, needs_one: bool) -> Option<Vec<i32>> {
         if needs_one && self.acks.silent().count() == self.acks.count() {
             return None;
         }
-        let late = self.acks.take_but_late()?;
+        let late = self.acks.take_except_late()?;
         self.unjoined.on_joined();
         Some(late)
     }
@@ -330,14 +330,14 @@ impl Services {
     pub(super) fn keep(&mut self, log_position: i64) -> bool {
         let is_kept = self.acks.are_ours();
         if is_kept {
-            self.kept = Some(Box::new(Kept::new(log_position, &self.asked)));
+            self.kept = Some(Box::new(SnapshotRequests::new(log_position, &self.asked)));
         }
         is_kept
     }
 
     /// Takes the timers and messages preserved by `keep`, if any, once all services have reached
     /// the snapshot's position.
-    pub(super) fn take_kept(&mut self) -> Option<Asked> {
+    pub(super) fn take_kept(&mut self) -> Option<ServiceRequests> {
         self.kept.take().map(|kept| kept.complete())
     }
 
@@ -367,7 +367,7 @@ impl Services {
         log_position: i64,
         counters: &CountersReader,
     ) -> bool {
-        self.acks.tell_apart(log_position, |client_id| {
+        self.acks.is_unambiguous(log_position, |client_id| {
             positions(counters).any(|(of, reader, _)| (of, reader) == (stream, client_id))
         })
     }
@@ -403,9 +403,9 @@ impl Services {
 
     /// Returns how many subscribers the latest announced log must have for all services to have
     /// reached it. Services that have read it to its end have already unsubscribed.
-    pub(super) fn readers_to_come(&self, readers: &[i64]) -> usize {
+    pub(super) fn remaining_readers(&self, readers: &[i64]) -> usize {
         self.acks
-            .readers_to_come(|client_id| readers.contains(&client_id))
+            .remaining_readers(|client_id| readers.contains(&client_id))
     }
 
     /// Fails if a service that had started is gone.
@@ -413,7 +413,7 @@ impl Services {
         self.acks.check_alive(aeron.counters()).map_err(|gone| {
             // The node stops now, so other errors on the stream no longer matter.
             for _ in 0..LAST_POLLS {
-                if self.poll(&mut Vec::new()) == 0 && self.has_heard_all() {
+                if self.poll(&mut Vec::new()) == 0 && self.is_drained() {
                     break;
                 }
             }
@@ -472,12 +472,16 @@ impl Services {
     }
 
     /// Sends a message to services and tools, and returns whether the offer succeeded.
-    pub(super) fn tell(&mut self, message: &impl Message) -> Result<bool, ModuleError> {
-        self.tell_with(message, &[])
+    pub(super) fn send_message(&mut self, message: &impl Message) -> Result<bool, ModuleError> {
+        self.send_with_trailer(message, &[])
     }
 
     /// Sends a message followed by the trailer `behind`, which only Taranis services read.
-    fn tell_with(&mut self, message: &impl Message, behind: &[u8]) -> Result<bool, ModuleError> {
+    fn send_with_trailer(
+        &mut self,
+        message: &impl Message,
+        behind: &[u8],
+    ) -> Result<bool, ModuleError> {
         let Ok(length) = message.encode(&mut self.buffer) else {
             return Ok(true);
         };

@@ -14,7 +14,7 @@ use crate::{
 
 /// A standby snapshot that is being copied to the local archive.
 #[derive(Debug)]
-pub(super) struct Fetching {
+pub(super) struct StandbyFetch {
     /// The candidate snapshots, each with its archive's endpoint. The first is being copied, and
     /// the next is tried if that fails.
     sources: VecDeque<(String, SnapshotSet)>,
@@ -26,7 +26,7 @@ pub(super) struct Fetching {
     is_named: bool,
 }
 
-impl Fetching {
+impl StandbyFetch {
     /// Moves on to the next source, and returns the recordings of the abandoned copy.
     pub(super) fn give_up(&mut self) -> Vec<i64> {
         self.sources.pop_front();
@@ -89,13 +89,13 @@ impl Member {
         }
     }
 
-    pub(super) fn begin_to_fetch(&self) -> Fetching {
+    pub(super) fn begin_standby_fetch(&self) -> StandbyFetch {
         let mut sources = self
             .files
             .log
             .standby_snapshots(self.node.context.service_count);
         sources.retain(|(_, set)| self.has_applied(set.at));
-        Fetching {
+        StandbyFetch {
             sources: sources.into(),
             parts: Vec::new(),
             copy: None,
@@ -115,12 +115,12 @@ impl Member {
     }
 
     /// Does one duty cycle's work on the copy, and returns whether it is finished.
-    pub(super) fn fetch(&mut self, fetching: &mut Fetching) -> bool {
+    pub(super) fn fetch(&mut self, fetching: &mut StandbyFetch) -> bool {
         if fetching.is_named {
             let counts = self.files.log.has_written_snapshots();
             if counts {
                 self.counters.on_snapshot(0);
-                self.begin_to_tidy();
+                self.begin_retention();
             }
             return counts;
         }

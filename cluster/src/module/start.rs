@@ -16,22 +16,22 @@ use taranis_transport::{
 };
 
 use super::{
-    archive_link::{ArchiveLink, Described, END_BACKOFF, Request},
+    archive_link::{ArchiveLink, END_BACKOFF, RecordingInfo, Request},
     channels::archive_control,
     context::ModuleContext,
     counters::{self, ModuleCounters},
     error::ModuleError,
     files::ModuleFiles,
     log::Log,
-    lost_log::Forget,
-    member::{Member, Parts},
+    lost_log::LogReset,
+    member::{Member, MemberParts},
     node::Node,
     peers::{self, Peers},
     recording::LogRecording,
     replays::Replays,
     services::{self, Services},
     sessions::{SessionSettings, Sessions},
-    snapshot::{self, Restored, Restoring},
+    snapshot::{self, LoadedSnapshot, SnapshotLoader},
 };
 use crate::{
     election::{NodeStateEntry, Recovered},
@@ -101,10 +101,10 @@ struct Recovering {
     backoff: RetryBackoff,
     recovery: Option<Pending<Counter>>,
     recovery_counter: Option<Counter>,
-    log: Option<Described>,
+    log: Option<RecordingInfo>,
     /// The node state that was written because the archive has lost the log.
     node_state: Option<(TermProposed, NodeStateEntry)>,
-    restored: Option<Restored>,
+    restored: Option<LoadedSnapshot>,
 }
 
 enum Step {
@@ -112,11 +112,11 @@ enum Step {
     Stop(Request),
     Describe(Request),
     /// Forgets the log, because the archive does not have its recording.
-    Forget(Forget),
+    LogReset(LogReset),
     /// The recording log names no recording, so this checks whether the archive has one anyway.
     Find(Request),
     /// Loads the newest snapshot that the log reaches.
-    Restore(Box<Restoring>),
+    Restore(Box<SnapshotLoader>),
     Services,
 }
 
@@ -275,7 +275,7 @@ impl Starting {
             Step::Services => self.await_services(recovering),
             Step::Stop(_)
             | Step::Describe(_)
-            | Step::Forget(_)
+            | Step::LogReset(_)
             | Step::Find(_)
             | Step::Restore(_) => Ok(false),
         }
@@ -309,8 +309,8 @@ impl Starting {
                             archive: self.archive_dir.clone(),
                             recording_id: id,
                         });
-                        let forget = Forget::begin(files, now.epoch_ms());
-                        recovering.step = Step::Forget(forget);
+                        let forget = LogReset::begin(files, now.epoch_ms());
+                        recovering.step = Step::LogReset(forget);
                     }
                     Err(error) => return Err(error),
                 }
@@ -332,7 +332,7 @@ impl Starting {
                     None => {}
                 }
             }
-            (Step::Forget(forget), _) => {
+            (Step::LogReset(forget), _) => {
                 if let Some(written) = forget.poll(files) {
                     recovering.node_state = Some(written);
                     recovering.step = restore(files, &self.context, snapshots, None, faults);
@@ -454,7 +454,7 @@ impl Starting {
             sessions.accept_standby_snapshots();
         }
         let (mut applied, mut log) = (0, Log::default());
-        if let Some(Restored { set, pieces }) = recovering.restored {
+        if let Some(LoadedSnapshot { set, pieces }) = recovering.restored {
             snapshot::load(
                 &pieces,
                 set.at,
@@ -486,7 +486,7 @@ impl Starting {
             faults: Vec::new(),
             now,
         };
-        Ok(Box::new(Member::new(Parts {
+        Ok(Box::new(Member::new(MemberParts {
             node,
             peers: recovering.peers,
             counters: recovering.counters,
@@ -526,7 +526,7 @@ fn restore(
     files: &ModuleFiles,
     context: &ModuleContext,
     mut archive: ArchiveLogin,
-    log: Option<Described>,
+    log: Option<RecordingInfo>,
     faults: &mut Vec<ModuleError>,
 ) -> Step {
     let end = log.map_or(0, |log| log.stop_position);
@@ -553,7 +553,7 @@ fn restore(
         });
     }
     archive.context.message_timeout = SNAPSHOT_TIMEOUT;
-    Step::Restore(Box::new(Restoring::new(
+    Step::Restore(Box::new(SnapshotLoader::new(
         sets,
         archive,
         context.convention(),
@@ -565,8 +565,8 @@ fn restore(
 /// members.
 fn check_beginning(
     files: &ModuleFiles,
-    log: Option<Described>,
-    restored: Option<&Restored>,
+    log: Option<RecordingInfo>,
+    restored: Option<&LoadedSnapshot>,
 ) -> Result<(), ModuleError> {
     let position = log.map_or(0, |log| log.start_position);
     if files.log.is_enough(restored.map(|it| &it.set), position) {

@@ -27,7 +27,7 @@ const AGAIN_NS: i64 = 100_000_000;
 
 /// A termination message between members.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Ending {
+pub(super) enum TerminationMessage {
     Wanted(TerminationPosition),
     Reached(TerminationAck),
 }
@@ -107,9 +107,9 @@ impl Member {
     }
 
     /// Handles a termination message from another member.
-    pub(super) fn on_ending(&mut self, ending: Ending) {
+    pub(super) fn on_ending(&mut self, ending: TerminationMessage) {
         match (ending, &mut self.control.termination) {
-            (Ending::Wanted(wanted), None) => {
+            (TerminationMessage::Wanted(wanted), None) => {
                 let State::Closed(Closed::Follower(following)) = &self.state else {
                     return;
                 };
@@ -120,13 +120,13 @@ impl Member {
                 }
             }
             // The leader has not received the ack, so send it again.
-            (Ending::Wanted(_), Some(termination)) => termination.told_ns = None,
-            (Ending::Reached(ack), Some(termination)) => {
+            (TerminationMessage::Wanted(_), Some(termination)) => termination.told_ns = None,
+            (TerminationMessage::Reached(ack), Some(termination)) => {
                 if ack.leadership_term_id == termination.leadership_term_id {
                     termination.missing.retain(|id| *id != ack.member_id);
                 }
             }
-            (Ending::Reached(_), None) => {}
+            (TerminationMessage::Reached(_), None) => {}
         }
     }
 
@@ -161,7 +161,7 @@ impl Member {
                 log_position: place,
             };
             for id in &termination.missing {
-                self.peers.tell(To::Member(*id), &wanted)?;
+                self.peers.send_message(To::Member(*id), &wanted)?;
             }
             termination.told_ns = Some(now_ns);
         }
@@ -172,7 +172,7 @@ impl Member {
                     let ask = RequestServiceAck {
                         log_position: place,
                     };
-                    if self.node.services.tell(&ask)? {
+                    if self.node.services.send_message(&ask)? {
                         self.set_step(Step::Services);
                         self.enter_state(ModuleState::Terminating);
                     }
@@ -196,7 +196,7 @@ impl Member {
                         log_position: place,
                         member_id: self.settings.member_id,
                     };
-                    self.peers.tell(To::Member(leader), &ack)?;
+                    self.peers.send_message(To::Member(leader), &ack)?;
                 }
                 return Ok(is_over || self.node.log.is_ending() || leader == NOBODY);
             }

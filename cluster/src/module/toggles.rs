@@ -6,7 +6,7 @@ use super::{
     counters::ModuleState,
     error::ModuleError,
     member::Member,
-    order_outcome::{OrderOutcome, Ordered},
+    order_outcome::{OrderOutcome, PendingCommand},
     sessions::{LogPublisher, NotAppended},
 };
 use crate::{codecs::ClusterAction, snapshot::At};
@@ -46,15 +46,16 @@ impl Member {
     /// Acts on the toggle if this member leads. An action that cannot be appended to the log now is
     /// retried on the next call.
     pub(super) fn handle(&mut self) {
-        if matches!(self.control.ordered, Some(Ordered::Action(at)) if at <= self.node.applied) {
+        if matches!(self.control.ordered, Some(PendingCommand::Action(at)) if at <= self.node.applied)
+        {
             self.control.ordered = None;
             self.counters.set_order_outcome(OrderOutcome::Done);
         }
         if !self.leads() || self.handle_transfer() {
             return;
         }
-        self.leave_held_log();
-        self.hear_ipc_clients();
+        self.transfer_if_log_blocked();
+        self.open_ipc_ingress();
         let done = match (self.control.state(), Toggle::of(self.counters.toggle())) {
             (ModuleState::Active, Some(Toggle::Suspend)) => self
                 .append_order(ClusterAction::Suspend, 0)
@@ -123,9 +124,9 @@ impl Member {
         self.counters.set_order_outcome(OrderOutcome::Pending);
         self.control.ordered = Some(match action {
             ClusterAction::Snapshot if flags & ON_STANDBY == 0 => {
-                Ordered::Snapshot(at.log_position)
+                PendingCommand::Snapshot(at.log_position)
             }
-            _ => Ordered::Action(at.log_position),
+            _ => PendingCommand::Action(at.log_position),
         });
         Ok(at)
     }
@@ -133,7 +134,7 @@ impl Member {
     /// Publishes the outcome of a finished snapshot. A snapshot that began before a command does
     /// not fulfil that command.
     pub(super) fn conclude_snapshot_order(&mut self, log_position: i64, outcome: OrderOutcome) {
-        if self.control.ordered != Some(Ordered::Snapshot(log_position)) {
+        if self.control.ordered != Some(PendingCommand::Snapshot(log_position)) {
             return;
         }
         self.control.ordered = None;

@@ -25,7 +25,7 @@ impl Member {
                 let entry = |member| self.entry(member, recorded);
                 let entries: Vec<_> = members.iter().map(entry).collect();
                 let answer = self.extended(&query, &entries);
-                self.node.services.tell(&answer)
+                self.node.services.send_message(&answer)
             } else {
                 let answer = ClusterMembersResponse {
                     correlation_id: query.correlation_id,
@@ -33,7 +33,7 @@ impl Member {
                     active_members: &members.to_string(),
                     passive_followers: "",
                 };
-                self.node.services.tell(&answer)
+                self.node.services.send_message(&answer)
             };
             if let Err(error) = told {
                 self.node.report(error);

@@ -133,7 +133,7 @@ impl Member {
                 leadership_term_id: leading.term,
                 leader_member_id: self.settings.member_id,
             };
-            if let Err(error) = self.peers.tell(To::Member(id), &word) {
+            if let Err(error) = self.peers.send_message(To::Member(id), &word) {
                 self.node.report(error);
             }
         }

@@ -13,12 +13,12 @@ const LOOK_MAX_NS: i64 = 100_000_000;
 #[derive(Debug, Default)]
 pub(super) struct Unjoined {
     logs: usize,
-    seen: Option<Seen>,
+    seen: Option<ProgressSample>,
 }
 
 /// The services' progress at the last check.
 #[derive(Clone, Copy, Debug)]
-struct Seen {
+struct ProgressSample {
     at_ns: i64,
     positions: i64,
     /// How long the positions had been unchanged.
@@ -49,7 +49,7 @@ impl Unjoined {
             }
             _ => 0,
         };
-        self.seen = Some(Seen {
+        self.seen = Some(ProgressSample {
             at_ns,
             positions,
             still_ns,

@@ -7,7 +7,7 @@ use crate::election::{Closed, State};
 
 impl Member {
     /// Sets the latest time for the member's next duty cycle, if nothing wakes it earlier.
-    pub(super) fn ask_for_turn(&self, cycle: &mut Cycle<'_>) {
+    pub(super) fn schedule_wake(&self, cycle: &mut Cycle<'_>) {
         let is_quiet = match &self.state {
             State::Closed(Closed::Leader(leading)) => leading.told >= self.common.commit(),
             State::Closed(_) => true,

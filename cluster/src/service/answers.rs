@@ -11,14 +11,14 @@ use crate::codecs::ClusterTimeUnit;
 const FACTOR: u128 = 0x9E37_79B9_7F4A_7C15;
 /// The length of a digest interval. Members compare only intervals with the same start and end
 /// positions, so they need not agree on this value.
-const STRETCH_NS: i64 = 1_000_000_000;
+const INTERVAL_NS: i64 = 1_000_000_000;
 
 /// A running digest of the service's output.
 #[derive(Debug, Default)]
-pub(super) struct Answers {
+pub(super) struct OutputDigest {
     /// Whether the consensus module compares digests. If not, none are computed.
-    pub(super) is_wanted: bool,
-    stretch: Stretch,
+    pub(super) is_enabled: bool,
+    stretch: DigestInterval,
     /// The cluster time at which the next interval begins.
     next: i64,
     /// The hashes of the offers that were refused at log position `refused_at`. Only this member's
@@ -29,7 +29,7 @@ pub(super) struct Answers {
 
 /// The digest of the output during one interval of the log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Stretch {
+pub(super) struct DigestInterval {
     /// The log position after the interval's first event, or `None` if the service did not see the
     /// whole interval.
     pub(super) from: Option<i64>,
@@ -39,7 +39,7 @@ pub(super) struct Stretch {
 
 /// The destination of a service's output.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum For {
+pub(super) enum Destination {
     Session(i64),
     Cluster,
     Timers,
@@ -47,22 +47,27 @@ pub(super) enum For {
     Nobody,
 }
 
-impl Answers {
+impl OutputDigest {
     /// Returns whether an event at cluster time `time` belongs to the next interval.
     #[inline]
-    pub(super) const fn are_over(&self, time: i64) -> bool {
-        self.is_wanted && time >= self.next
+    pub(super) const fn is_interval_over(&self, time: i64) -> bool {
+        self.is_enabled && time >= self.next
     }
 
     /// Starts a new interval at a log event, and returns the previous interval.
-    pub(super) fn next(&mut self, position: i64, time: i64, unit: ClusterTimeUnit) -> Stretch {
-        let length = unit.of_nanos(STRETCH_NS);
+    pub(super) fn next(
+        &mut self,
+        position: i64,
+        time: i64,
+        unit: ClusterTimeUnit,
+    ) -> DigestInterval {
+        let length = unit.of_nanos(INTERVAL_NS);
         self.next = time
             .saturating_sub(time.rem_euclid(length))
             .saturating_add(length);
-        let begun = Stretch {
+        let begun = DigestInterval {
             from: Some(position),
-            ..Stretch::default()
+            ..DigestInterval::default()
         };
         std::mem::replace(&mut self.stretch, begun)
     }
@@ -70,19 +75,19 @@ impl Answers {
     /// Adds a message that the service offers at `log_position` to the digest. Returns the
     /// message's hash, for [`Self::on_refused`].
     #[inline]
-    pub(super) fn on_offer(&mut self, log_position: i64, to: For, message: &[u8]) -> u64 {
-        if !self.is_wanted {
+    pub(super) fn on_offer(&mut self, log_position: i64, to: Destination, message: &[u8]) -> u64 {
+        if !self.is_enabled {
             return 0;
         }
         let (kind, id) = match to {
-            For::Session(id) => (1, id),
-            For::Cluster => (2, 0),
-            For::Timers => (3, 0),
-            For::Nobody => (4, 0),
+            Destination::Session(id) => (1, id),
+            Destination::Cluster => (2, 0),
+            Destination::Timers => (3, 0),
+            Destination::Nobody => (4, 0),
         };
         let begun = mix(mix(kind, id.cast_unsigned()), log_position.cast_unsigned());
         let name = digest(begun, message);
-        if self.is_tried_again(log_position, name) {
+        if self.is_retry(log_position, name) {
             return name;
         }
         self.stretch.sent = self.stretch.sent.wrapping_add(1);
@@ -90,7 +95,7 @@ impl Answers {
         name
     }
 
-    fn is_tried_again(&mut self, log_position: i64, name: u64) -> bool {
+    fn is_retry(&mut self, log_position: i64, name: u64) -> bool {
         if self.refused_at != log_position {
             self.refused.clear();
         }
@@ -101,7 +106,7 @@ impl Answers {
     /// Records that the offer with this hash was refused and may be retried.
     #[cold]
     pub(super) fn on_refused(&mut self, log_position: i64, name: u64) {
-        if self.is_wanted {
+        if self.is_enabled {
             self.refused_at = log_position;
             self.refused.push(name);
         }
@@ -131,16 +136,16 @@ const fn mix(digest: u64, word: u64) -> u64 {
 mod tests {
     use super::{ClusterTimeUnit::*, *};
 
-    fn wanted() -> Answers {
-        let mut answers = Answers {
-            is_wanted: true,
-            ..Answers::default()
+    fn wanted() -> OutputDigest {
+        let mut answers = OutputDigest {
+            is_enabled: true,
+            ..OutputDigest::default()
         };
         answers.next(96, 10_000, Millis);
         answers
     }
 
-    fn sent(offers: &[(i64, For, &[u8])]) -> Stretch {
+    fn sent(offers: &[(i64, Destination, &[u8])]) -> DigestInterval {
         let mut answers = wanted();
         for (at, to, message) in offers {
             answers.on_offer(*at, *to, message);
@@ -150,16 +155,22 @@ mod tests {
 
     #[test]
     fn whatever_differs_makes_another_digest() {
-        let all: [&[(i64, For, &[u8])]; 9] = [
+        let all: [&[(i64, Destination, &[u8])]; 9] = [
             &[],
-            &[(128, For::Session(1), b"bid")],
-            &[(160, For::Session(1), b"bid")],
-            &[(128, For::Session(2), b"bid")],
-            &[(128, For::Cluster, b"bid")],
-            &[(128, For::Session(1), b"bie")],
-            &[(128, For::Session(1), b"bid\0")],
-            &[(128, For::Session(1), b"bid"), (128, For::Session(1), b"")],
-            &[(128, For::Session(1), b""), (128, For::Session(1), b"bid")],
+            &[(128, Destination::Session(1), b"bid")],
+            &[(160, Destination::Session(1), b"bid")],
+            &[(128, Destination::Session(2), b"bid")],
+            &[(128, Destination::Cluster, b"bid")],
+            &[(128, Destination::Session(1), b"bie")],
+            &[(128, Destination::Session(1), b"bid\0")],
+            &[
+                (128, Destination::Session(1), b"bid"),
+                (128, Destination::Session(1), b""),
+            ],
+            &[
+                (128, Destination::Session(1), b""),
+                (128, Destination::Session(1), b"bid"),
+            ],
         ];
         for (at, one) in all.iter().enumerate() {
             assert_eq!(sent(one), sent(one));
@@ -173,7 +184,10 @@ mod tests {
     /// client or to several in turn.
     #[test]
     fn what_is_offered_again_counts_once() {
-        let (first, second) = ((128, For::Session(1), b"a"), (128, For::Session(2), b"b"));
+        let (first, second) = (
+            (128, Destination::Session(1), b"a"),
+            (128, Destination::Session(2), b"b"),
+        );
         let mut leader = wanted();
         for (at, to, message) in [first, second] {
             let name = leader.on_offer(at, to, message);
@@ -195,17 +209,17 @@ mod tests {
     #[test]
     fn stretches_begin_at_the_same_events_whenever_a_service_has_come() {
         let mut early = wanted();
-        let mut late = Answers {
-            is_wanted: true,
-            ..Answers::default()
+        let mut late = OutputDigest {
+            is_enabled: true,
+            ..OutputDigest::default()
         };
-        assert!(!early.are_over(10_999) && late.are_over(10_400));
+        assert!(!early.is_interval_over(10_999) && late.is_interval_over(10_400));
         assert_eq!(
             late.next(480, 10_400, Millis).from,
             None,
             "it has not seen all"
         );
-        assert!(early.are_over(11_005) && late.are_over(11_005));
+        assert!(early.is_interval_over(11_005) && late.is_interval_over(11_005));
         assert_eq!(early.next(512, 11_005, Millis).from, Some(96));
         assert_eq!(
             late.next(512, 11_005, Millis).from,
@@ -227,8 +241,11 @@ mod tests {
         ] {
             let mut answers = wanted();
             answers.next(96, 0, unit);
-            assert!(!answers.are_over(second.saturating_sub(1)), "{unit:?}");
-            assert!(answers.are_over(second), "{unit:?}");
+            assert!(
+                !answers.is_interval_over(second.saturating_sub(1)),
+                "{unit:?}"
+            );
+            assert!(answers.is_interval_over(second), "{unit:?}");
         }
     }
 }

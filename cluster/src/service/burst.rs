@@ -4,9 +4,9 @@
 //! on the same thread have to wait for them.
 
 /// The lowest value to which the fragment limit adapts, however slow the last duty cycle was.
-const LEAST: usize = 50;
+const MIN_FRAGMENTS: usize = 50;
 /// The target duration of a duty cycle. A longer cycle lowers the limit for the next one.
-const TURN_NS: i64 = 1_000_000;
+const TARGET_CYCLE_NS: i64 = 1_000_000;
 
 /// The fragment limit per duty cycle, adapted to the duration of earlier cycles.
 #[derive(Debug)]
@@ -21,7 +21,7 @@ impl Burst {
     pub(super) const fn of(most: usize) -> Self {
         Self {
             most,
-            share: LEAST,
+            share: MIN_FRAGMENTS,
             last: None,
         }
     }
@@ -30,15 +30,15 @@ impl Burst {
     pub(super) fn begin(&mut self, now_ns: i64) -> usize {
         if let Some((began_ns, taken)) = self.last.take() {
             let took_ns = now_ns.saturating_sub(began_ns);
-            if took_ns > TURN_NS {
+            if took_ns > TARGET_CYCLE_NS {
                 let taken = i64::try_from(taken).unwrap_or(i64::MAX);
-                let in_time = taken.saturating_mul(TURN_NS).checked_div(took_ns);
-                self.share =
-                    usize::try_from(in_time.unwrap_or(0)).map_or(LEAST, |it| it.max(LEAST));
+                let in_time = taken.saturating_mul(TARGET_CYCLE_NS).checked_div(took_ns);
+                self.share = usize::try_from(in_time.unwrap_or(0))
+                    .map_or(MIN_FRAGMENTS, |it| it.max(MIN_FRAGMENTS));
             } else if taken >= self.share {
                 self.share = self.share.saturating_mul(2);
             }
-            self.share = self.share.min(self.most.max(LEAST));
+            self.share = self.share.min(self.most.max(MIN_FRAGMENTS));
         }
         self.share.min(self.most)
     }

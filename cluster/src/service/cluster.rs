@@ -23,16 +23,16 @@ use crate::codecs::{
 /// it to schedule timers, to append messages to the log, and to idle while it waits.
 pub struct Cluster<'a> {
     pub(super) node: &'a mut Node,
-    turns: &'a mut dyn Turns,
+    peers: &'a mut dyn PeerRunner,
 }
 
 /// Runs the thread's other agents while a callback idles.
-pub(super) trait Turns {
+pub(super) trait PeerRunner {
     fn run_peers(&mut self) -> Result<usize, Stopping>;
     fn now(&self) -> Now;
 }
 
-impl Turns for Cycle<'_> {
+impl PeerRunner for Cycle<'_> {
     fn run_peers(&mut self) -> Result<usize, Stopping> {
         Cycle::run_peers(self)
     }
@@ -43,8 +43,8 @@ impl Turns for Cycle<'_> {
 }
 
 impl<'a> Cluster<'a> {
-    pub(super) fn new(node: &'a mut Node, turns: &'a mut dyn Turns) -> Self {
-        Self { node, turns }
+    pub(super) fn new(node: &'a mut Node, peers: &'a mut dyn PeerRunner) -> Self {
+        Self { node, peers }
     }
 
     /// Returns this member's id, or `None` before the service has joined a log.
@@ -158,12 +158,12 @@ impl<'a> Cluster<'a> {
     /// # Errors
     /// Returns [`Stopping`] if the node is stopping. The callback must then return that error.
     pub fn idle(&mut self) -> Result<(), Stopping> {
-        let turned = self.turns.run_peers();
+        let turned = self.peers.run_peers();
         if turned.is_err() || self.node.aeron.is_closed() {
             self.node.was_stopped = true;
             return Err(Stopping);
         }
-        self.node.beat(self.turns.now());
+        self.node.beat(self.peers.now());
         Ok(())
     }
 
@@ -190,7 +190,7 @@ impl<'a> Cluster<'a> {
 
     /// Returns the local time, for timeouts only. The replicated state must not depend on it.
     pub(super) fn now(&self) -> Now {
-        self.turns.now()
+        self.peers.now()
     }
 
     pub(super) fn mono_ns(&self) -> i64 {
@@ -198,7 +198,7 @@ impl<'a> Cluster<'a> {
     }
 
     pub(super) fn ensure_may_send(&self) -> Result<(), NotSent> {
-        match self.node.silent_in {
+        match self.node.no_send_callback {
             Some(callback) => Err(NotSent::NotAllowed { callback }),
             None => Ok(()),
         }

@@ -16,7 +16,7 @@ use super::{
     counters::ServiceCounters,
     error::ContainerError,
     module::{Connecting, ControlAdapter, ModuleProxy},
-    node::{Broken, Node},
+    node::{CallbackFailure, Node},
     recovery::RecoveryState,
     running::{End, Running},
     snapshot::Loading,
@@ -34,7 +34,7 @@ const RESPONSE_STREAM: i32 = 121;
 const FAILED_ACK_NS: i64 = 5_000_000_000;
 /// The polling interval for events that do not wake the agent, such as the arrival of a log image
 /// or the end of the consensus module.
-const LOOK_NS: i64 = 1_000_000;
+const POLL_INTERVAL_NS: i64 = 1_000_000;
 
 /// The agent that hosts a clustered service. It joins the logs that the node's consensus module
 /// announces, and invokes the service's callbacks for the committed events.
@@ -294,7 +294,7 @@ impl ServiceContainer {
                 leadership_term_id: recovery.leadership_term_id,
                 log_position: recovery.log_position,
             };
-            return self.start(running, Err(Broken::Failed(unnamed)), cycle);
+            return self.start(running, Err(CallbackFailure::Failed(unnamed)), cycle);
         };
         let recording = (recording, None);
         match SnapshotReplay::begin(&self.aeron, &archive, recording, cycle.now) {
@@ -302,7 +302,7 @@ impl ServiceContainer {
                 let loading = Loading::new(running, replay);
                 Ok((Stage::Loading(Box::new(loading)), 1))
             }
-            Err(error) => self.start(running, Err(Broken::Failed(error.into())), cycle),
+            Err(error) => self.start(running, Err(CallbackFailure::Failed(error.into())), cycle),
         }
     }
 
@@ -318,7 +318,7 @@ impl ServiceContainer {
             Ok(true) => self
                 .call_on_start(&mut loading.running, cycle)
                 .and_then(|()| loading.load(&mut *self.service, cycle)),
-            Err(error) => Err(Broken::Failed(error.into())),
+            Err(error) => Err(CallbackFailure::Failed(error.into())),
         };
         self.finish_start(loading.running, loaded, cycle)
     }
@@ -326,7 +326,7 @@ impl ServiceContainer {
     fn start(
         &mut self,
         mut running: Running,
-        before: Result<(), Broken>,
+        before: Result<(), CallbackFailure>,
         cycle: &mut Cycle<'_>,
     ) -> Result<(Stage, usize), End> {
         let started = before.and_then(|()| self.call_on_start(&mut running, cycle));
@@ -337,18 +337,18 @@ impl ServiceContainer {
         &mut self,
         running: &mut Running,
         cycle: &mut Cycle<'_>,
-    ) -> Result<(), Broken> {
+    ) -> Result<(), CallbackFailure> {
         let service = &mut *self.service;
         running
             .node
-            .call_silently(cycle, "on_start", |cluster| service.on_start(cluster))
+            .call_without_sending(cycle, "on_start", |cluster| service.on_start(cluster))
     }
 
     /// Queues the ack that tells the consensus module whether the service has started.
     fn finish_start(
         &mut self,
         mut running: Running,
-        started: Result<(), Broken>,
+        started: Result<(), CallbackFailure>,
         cycle: &Cycle<'_>,
     ) -> Result<(Stage, usize), End> {
         if let Err(broken) = started {
@@ -444,7 +444,7 @@ impl ServiceContainer {
             }
             End::Failed(error) => {
                 if let Stage::Running(running) = &self.stage {
-                    running.node.module.say_failure(&error.to_string());
+                    running.node.module.send_failure(&error.to_string());
                 }
                 self.record(cycle, &error);
                 Err(Fault::stop(error))
@@ -472,14 +472,16 @@ impl Agent for ServiceContainer {
 
     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         if let Some(counters) = &mut self.counters {
-            counters.on_turn(cycle.now.mono_ns);
+            counters.on_duty_cycle(cycle.now.mono_ns);
         }
         self.next_fault(cycle)?;
         let is_reading = matches!(&self.stage, Stage::Running(running) if running.only_reads());
         if is_reading {
             cycle.wake.tick(cycle.now);
         } else {
-            cycle.wake.at(cycle.now.mono_ns.saturating_add(LOOK_NS));
+            cycle
+                .wake
+                .at(cycle.now.mono_ns.saturating_add(POLL_INTERVAL_NS));
         }
         match self.work(cycle) {
             Ok(work) => {
@@ -513,7 +515,7 @@ impl Agent for ServiceContainer {
 /// Marks the start as failed, and queues the ack that reports the failure.
 fn fail_start(
     mut node: Node,
-    broken: Broken,
+    broken: CallbackFailure,
     now: Now,
     mark: &mut Option<ClusterMark>,
 ) -> Result<FailedStart, End> {
@@ -521,7 +523,7 @@ fn fail_start(
     if let Some(mark) = mark {
         mark.signal_failed_start();
     }
-    let Broken::Failed(error) = broken else {
+    let CallbackFailure::Failed(error) = broken else {
         return Err(End::Stopped);
     };
     node.module.explain_ack(&error.to_string());

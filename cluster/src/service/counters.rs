@@ -26,7 +26,7 @@ pub(super) struct ServiceCounters {
 #[derive(Debug)]
 enum Slot {
     Adding(Pending<Counter>),
-    There(Counter),
+    Ready(Counter),
     None,
 }
 
@@ -78,7 +78,7 @@ impl ServiceCounters {
     }
 
     /// Records the time since the start of the previous duty cycle. Call it when a cycle begins.
-    pub(super) fn on_turn(&mut self, now_ns: i64) {
+    pub(super) fn on_duty_cycle(&mut self, now_ns: i64) {
         let cycled = self.cycle_time.turn(now_ns);
         if let Some(longest_ns) = cycled.longest_ns {
             self.max_cycle.with(|counter| counter.set(longest_ns));
@@ -115,12 +115,12 @@ impl Slot {
     fn with(&mut self, act: impl FnOnce(&Counter)) {
         if let Self::Adding(pending) = self {
             match pending.poll() {
-                Ok(Some(counter)) => *self = Self::There(counter),
+                Ok(Some(counter)) => *self = Self::Ready(counter),
                 Ok(None) => {}
                 Err(_) => *self = Self::None,
             }
         }
-        if let Self::There(counter) = self {
+        if let Self::Ready(counter) = self {
             act(counter);
         }
     }

@@ -4,10 +4,10 @@
 use taranis_transport::log::Fragment;
 
 use super::{
-    cluster::Turns,
+    cluster::PeerRunner,
     clustered_service::{ClusteredService, Role},
     error::ContainerError,
-    node::{Broken, Node},
+    node::{CallbackFailure, Node},
     session::ClientSession,
 };
 use crate::codecs::{
@@ -27,7 +27,7 @@ const ACTION_ON_STANDBY: i32 = 1;
 pub(super) struct Dispatch<'a> {
     pub(super) node: &'a mut Node,
     pub(super) service: &'a mut dyn ClusteredService,
-    pub(super) turns: &'a mut dyn Turns,
+    pub(super) peers: &'a mut dyn PeerRunner,
 }
 
 /// Whether to keep polling the log after an event.
@@ -42,12 +42,12 @@ impl Dispatch<'_> {
     /// Applies one log event. A malformed event stops the node, because skipping it would let the
     /// state diverge silently.
     #[inline]
-    pub(super) fn on_event(&mut self, event: &Fragment<'_>) -> Result<Flow, Broken> {
+    pub(super) fn on_event(&mut self, event: &Fragment<'_>) -> Result<Flow, CallbackFailure> {
         let position = event.header.position;
         match LogEvent::decode(event.payload) {
             Ok(LogEvent::SessionMessage(message)) => self.on_message(&message, position),
             Ok(event) => self.on_other(&event, position),
-            Err(malformed) => Err(Broken::Failed(ContainerError::Log {
+            Err(malformed) => Err(CallbackFailure::Failed(ContainerError::Log {
                 log_position: position,
                 malformed,
             })),
@@ -55,24 +55,28 @@ impl Dispatch<'_> {
     }
 
     #[inline]
-    fn on_message(&mut self, message: &SessionMessage<'_>, position: i64) -> Result<Flow, Broken> {
+    fn on_message(
+        &mut self,
+        message: &SessionMessage<'_>,
+        position: i64,
+    ) -> Result<Flow, CallbackFailure> {
         let Self {
             node,
             service,
-            turns,
+            peers,
         } = self;
         let timestamp = message.header.timestamp;
         node.enter(position, timestamp, &**service);
         let id = message.header.cluster_session_id;
         let session = node.sessions.get(id).map(|_| ClientSession::of(id));
-        node.apply(*turns, ("on_session_message", session), |cluster| {
+        node.apply(*peers, ("on_session_message", session), |cluster| {
             service.on_session_message(cluster, session, timestamp, message.payload)
         })?;
         Ok(node.flow())
     }
 
     #[cold]
-    fn on_other(&mut self, event: &LogEvent<'_>, position: i64) -> Result<Flow, Broken> {
+    fn on_other(&mut self, event: &LogEvent<'_>, position: i64) -> Result<Flow, CallbackFailure> {
         match event {
             LogEvent::SessionOpenEvent(open) => self.on_open(open, position)?,
             LogEvent::SessionCloseEvent(close) => self.on_close(close, position)?,
@@ -86,11 +90,15 @@ impl Dispatch<'_> {
         Ok(self.node.flow())
     }
 
-    fn on_open(&mut self, event: &SessionOpenEvent<'_>, position: i64) -> Result<(), Broken> {
+    fn on_open(
+        &mut self,
+        event: &SessionOpenEvent<'_>,
+        position: i64,
+    ) -> Result<(), CallbackFailure> {
         let Self {
             node,
             service,
-            turns,
+            peers,
         } = self;
         node.enter(position, event.timestamp, &**service);
         let id = event.cluster_session_id;
@@ -104,16 +112,20 @@ impl Dispatch<'_> {
         {
             node.faults.push(error);
         }
-        node.apply(*turns, ("on_session_open", None), |cluster| {
+        node.apply(*peers, ("on_session_open", None), |cluster| {
             service.on_session_open(cluster, ClientSession::of(id), event.timestamp)
         })
     }
 
-    fn on_close(&mut self, event: &SessionCloseEvent, position: i64) -> Result<(), Broken> {
+    fn on_close(
+        &mut self,
+        event: &SessionCloseEvent,
+        position: i64,
+    ) -> Result<(), CallbackFailure> {
         let Self {
             node,
             service,
-            turns,
+            peers,
         } = self;
         node.enter(position, event.timestamp, &**service);
         let (id, reason) = (event.cluster_session_id, event.close_reason);
@@ -122,37 +134,40 @@ impl Dispatch<'_> {
                 .push(ContainerError::UnknownSession { id, reason });
             return Ok(());
         }
-        node.apply(*turns, ("on_session_close", None), |cluster| {
+        node.apply(*peers, ("on_session_close", None), |cluster| {
             service.on_session_close(cluster, ClientSession::of(id), event.timestamp, reason)
         })
     }
 
-    fn on_timer(&mut self, event: &TimerEvent, position: i64) -> Result<(), Broken> {
+    fn on_timer(&mut self, event: &TimerEvent, position: i64) -> Result<(), CallbackFailure> {
         let Self {
             node,
             service,
-            turns,
+            peers,
         } = self;
         node.enter(position, event.timestamp, &**service);
-        node.apply(*turns, ("on_timer_event", None), |cluster| {
+        node.apply(*peers, ("on_timer_event", None), |cluster| {
             service.on_timer_event(cluster, event.correlation_id, event.timestamp)
         })
     }
 
-    fn on_term(&mut self, event: &NewLeadershipTermEvent) -> Result<(), Broken> {
+    fn on_term(&mut self, event: &NewLeadershipTermEvent) -> Result<(), CallbackFailure> {
         let Self {
             node,
             service,
-            turns,
+            peers,
         } = self;
         let (actual, own) = (event.app_version, node.app_version);
         if major(actual) != major(own) {
-            return Err(Broken::Failed(ContainerError::AppVersion { actual, own }));
+            return Err(CallbackFailure::Failed(ContainerError::AppVersion {
+                actual,
+                own,
+            }));
         }
         node.leadership_term_id = event.leadership_term_id;
         node.time_unit = Some(event.time_unit);
         node.enter(event.log_position, event.timestamp, &**service);
-        node.apply(*turns, ("on_new_leadership_term_event", None), |cluster| {
+        node.apply(*peers, ("on_new_leadership_term_event", None), |cluster| {
             service.on_new_leadership_term_event(cluster, event)
         })
     }
@@ -164,7 +179,7 @@ impl Dispatch<'_> {
         if request.action != ClusterAction::Snapshot || !is_for_us {
             return node.flow();
         }
-        node.snapshot_asked = Some(At {
+        node.snapshot_request = Some(At {
             leadership_term_id: request.leadership_term_id,
             log_position: request.log_position,
             timestamp: request.timestamp,
@@ -177,8 +192,8 @@ impl Node {
     /// Advances the log position and cluster time to an event. `log_position` is the event's end.
     #[inline]
     fn enter(&mut self, log_position: i64, time: i64, service: &dyn ClusteredService) {
-        if self.answers.are_over(time) {
-            self.tell_digest(log_position, time, service);
+        if self.answers.is_interval_over(time) {
+            self.publish_digest(log_position, time, service);
         }
         self.log_position = log_position;
         self.time = time;
@@ -187,7 +202,7 @@ impl Node {
     /// Sends the digests of the finished interval to the consensus module, for comparison with the
     /// other members.
     #[cold]
-    fn tell_digest(&mut self, log_position: i64, time: i64, service: &dyn ClusteredService) {
+    fn publish_digest(&mut self, log_position: i64, time: i64, service: &dyn ClusteredService) {
         let stretch = self
             .answers
             .next(log_position, time, self.convention().time_unit);
@@ -195,7 +210,7 @@ impl Node {
             return;
         };
         let state = self.state_digest(service);
-        self.module.say_digest(&ServiceDigest {
+        self.module.send_digest(&ServiceDigest {
             from_position,
             to_position: log_position,
             sent: stretch.sent,
@@ -207,7 +222,7 @@ impl Node {
     }
 
     fn state_digest(&self, service: &dyn ClusteredService) -> Option<u64> {
-        if self.panics.rule_out_digest() {
+        if self.panics.should_skip_digest() {
             return None;
         }
         let _guard = self.panics.guard_digest();

@@ -8,7 +8,7 @@ use taranis_transport::{
     uri::{ChannelUri, keys},
 };
 
-use super::{error::ContainerError, missed::Missed, module::Join, node::Node};
+use super::{error::ContainerError, missed::MissedReplay, module::Join, node::Node};
 use crate::{
     login::ArchiveLogin,
     quorum::Committed,
@@ -20,7 +20,7 @@ const FIRST_PAUSE_NS: i64 = 100_000_000;
 const LONGEST_PAUSE_NS: i64 = 5_000_000_000;
 /// The live log stays subscribed during a catch-up replay only if the missed range is at most the
 /// term length divided by this value. Publishers stall at half a term.
-const HELD_PART: i64 = 8;
+const CATCH_UP_TERM_DIVISOR: i64 = 8;
 
 /// The state of joining a log. The join request is kept until it completes, because the consensus
 /// module may be waiting for the ack.
@@ -40,11 +40,11 @@ enum Step {
     AwaitImage(Box<Subscription>),
     /// The log has advanced without the service, which replays the missed range. If that range is
     /// short, the live log is kept to be read next.
-    Missed(Box<Missed>, Option<Box<JoinedLog>>),
+    MissedReplay(Box<MissedReplay>, Option<Box<JoinedLog>>),
     /// The missed range has been read, and the live log is next.
     Ahead(Box<JoinedLog>),
     /// A placeholder during a state transition, and the final state once the live log is joined.
-    Taken,
+    Vacant,
 }
 
 /// A log that the service is reading, either live or replayed from the archive.
@@ -85,7 +85,7 @@ impl Joining {
         now: Now,
     ) -> Result<Option<JoinedLog>, ContainerError> {
         let (aeron, here) = (&node.aeron, node.log_position);
-        match std::mem::replace(&mut self.step, Step::Taken) {
+        match std::mem::replace(&mut self.step, Step::Vacant) {
             Step::Add if !self.backoff.is_due(now.mono_ns) => self.step = Step::Add,
             Step::Add if self.join.recording_id.is_some() && here < self.join.log_position => {
                 // An earlier log ended before the service had joined it.
@@ -113,19 +113,19 @@ impl Joining {
                             return Ok(Some(log));
                         }
                         // An image that is left unread for long back-pressures the log.
-                        let is_near = begin.saturating_sub(here) <= log.held_at_most();
+                        let is_near = begin.saturating_sub(here) <= log.max_catch_up_length();
                         let ahead = is_near.then(|| Box::new(log));
                         self.step = self.miss(begin, ahead, (node, archive), now)?;
                     }
                     None => self.step = Step::AwaitImage(subscription),
                 }
             }
-            Step::Missed(mut missed, ahead) => match missed.poll(aeron, now) {
+            Step::MissedReplay(mut missed, ahead) => match missed.poll(aeron, now) {
                 Ok(Some(stretch)) => {
                     self.step = ahead.map_or(Step::Add, Step::Ahead);
                     return Ok(Some(stretch));
                 }
-                Ok(None) => self.step = Step::Missed(missed, ahead),
+                Ok(None) => self.step = Step::MissedReplay(missed, ahead),
                 Err(source) => {
                     self.fail(now);
                     return Err(ContainerError::MissedLog(source));
@@ -134,14 +134,14 @@ impl Joining {
             Step::Ahead(log) if log.join_position() == here => return Ok(Some(*log)),
             // The replay ended before the join position of the live log.
             Step::Ahead(_) => self.fail(now),
-            Step::Taken => {}
+            Step::Vacant => {}
         }
         Ok(None)
     }
 
     /// Returns whether more of the log follows the part that `poll` returned last.
     pub(super) const fn has_more(&self) -> bool {
-        !matches!(self.step, Step::Taken)
+        !matches!(self.step, Step::Vacant)
     }
 
     /// Starts a replay from the service's position up to `to`.
@@ -154,8 +154,8 @@ impl Joining {
     ) -> Result<Step, ContainerError> {
         let recording_id = self.join.recording_id.unwrap_or(-1);
         let stretch = (recording_id, node.log_position..to);
-        match Missed::begin((&node.aeron, archive), stretch, now) {
-            Ok(missed) => Ok(Step::Missed(Box::new(missed), ahead)),
+        match MissedReplay::begin((&node.aeron, archive), stretch, now) {
+            Ok(missed) => Ok(Step::MissedReplay(Box::new(missed), ahead)),
             Err(source) => {
                 self.fail(now);
                 Err(ContainerError::MissedLog(source))
@@ -219,8 +219,8 @@ impl JoinedLog {
     }
 
     /// Returns the longest missed range, in bytes, for which this image may be left unread.
-    fn held_at_most(&self) -> i64 {
-        i64::from(self.image.info().shape().term_length()) / HELD_PART
+    fn max_catch_up_length(&self) -> i64 {
+        i64::from(self.image.info().shape().term_length()) / CATCH_UP_TERM_DIVISOR
     }
 
     /// Returns the join position of the image.

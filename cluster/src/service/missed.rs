@@ -21,7 +21,7 @@ use crate::{
 
 /// A pending archive replay of a missed range of the log.
 #[derive(Debug)]
-pub(super) struct Missed {
+pub(super) struct MissedReplay {
     recording_id: i64,
     stretch: Range<i64>,
     began_ns: i64,
@@ -33,10 +33,10 @@ enum Step {
     Connect(Box<Connect>),
     Replaying(Box<Replaying>),
     /// A placeholder during a state transition.
-    Taken,
+    Vacant,
 }
 
-impl Missed {
+impl MissedReplay {
     /// Starts to replay a range of the log's recording.
     pub(super) fn begin(
         (aeron, archive): (&Aeron, &ArchiveLogin),
@@ -57,7 +57,7 @@ impl Missed {
         aeron: &Aeron,
         now: Now,
     ) -> Result<Option<JoinedLog>, SnapshotError> {
-        self.step = match std::mem::replace(&mut self.step, Step::Taken) {
+        self.step = match std::mem::replace(&mut self.step, Step::Vacant) {
             Step::Connect(mut connect) => match connect.poll(aeron, now)? {
                 Some(session) => {
                     let stretch = (self.recording_id, self.stretch.clone());
@@ -71,7 +71,7 @@ impl Missed {
                 }
                 None => Step::Replaying(replaying),
             },
-            Step::Taken => Step::Taken,
+            Step::Vacant => Step::Vacant,
         };
         wait(self.began_ns, now, "a replay of the log")?;
         Ok(None)

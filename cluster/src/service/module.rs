@@ -63,7 +63,7 @@ impl Connecting {
                     service_id,
                     next_ack_id: 0,
                     unsent: VecDeque::new(),
-                    behind_ack: Vec::new(),
+                    ack_trailer: Vec::new(),
                 },
             )),
             (control, module) => Err(Self { control, module }),
@@ -81,7 +81,7 @@ pub(super) struct ModuleProxy {
     /// another ack starts while one is queued, so the queue holds only those of one duty cycle.
     unsent: VecDeque<ServiceAck>,
     /// The [`ServiceFailure`] that follows the ack of a failed start, in the same message.
-    behind_ack: Vec<u8>,
+    ack_trailer: Vec<u8>,
 }
 
 impl ModuleProxy {
@@ -100,7 +100,7 @@ impl ModuleProxy {
     /// Sends as many queued acks as the publication accepts. Returns whether the queue is empty.
     pub(super) fn flush(&mut self) -> Result<bool, ContainerError> {
         while let Some(ack) = self.unsent.front() {
-            match self.send_with(ack, &self.behind_ack) {
+            match self.send_with(ack, &self.ack_trailer) {
                 Ok(_) => {
                     self.unsent.pop_front();
                 }
@@ -114,19 +114,19 @@ impl ModuleProxy {
     /// Reports that the service has captured its state for a snapshot, so that the log may advance
     /// while the snapshot is written. If this message is lost, the log resumes at the ack. Aeron's
     /// consensus modules ignore it.
-    pub(super) fn say_begun(&self, marker: &SnapshotMarker) {
+    pub(super) fn send_snapshot_begun(&self, marker: &SnapshotMarker) {
         let _ = self.send(marker);
     }
 
     /// Sends the digests of the service's output and state. If this message is lost, members
     /// compare the next one.
-    pub(super) fn say_digest(&self, digest: &ServiceDigest) {
+    pub(super) fn send_digest(&self, digest: &ServiceDigest) {
         let _ = self.send(digest);
     }
 
     /// Reports why the service stops. If this message is lost, the cause appears only in the
     /// service's own error log.
-    pub(super) fn say_failure(&self, cause: &str) {
+    pub(super) fn send_failure(&self, cause: &str) {
         let message = self.failure(cause);
         if self.publication.offer(&message) == Err(Refused::AdminAction) {
             let _ = self.publication.offer(&message);
@@ -136,7 +136,7 @@ impl ModuleProxy {
     /// Attaches the reason for a failed start to the next ack. The consensus module stops at that
     /// ack, and reads no later message.
     pub(super) fn explain_ack(&mut self, cause: &str) {
-        self.behind_ack = self.failure(cause);
+        self.ack_trailer = self.failure(cause);
     }
 
     fn failure(&self, cause: &str) -> Vec<u8> {
@@ -155,7 +155,11 @@ impl ModuleProxy {
 
     /// Sends a request followed by the service's log position, on which the request depends
     /// ([`asked_at`](crate::codecs::service::asked_at)).
-    pub(super) fn ask_at(&self, log_position: i64, request: &impl Message) -> Result<i64, Refused> {
+    pub(super) fn send_at_position(
+        &self,
+        log_position: i64,
+        request: &impl Message,
+    ) -> Result<i64, Refused> {
         self.send_with(request, &log_position.to_le_bytes())
     }
 
@@ -185,14 +189,14 @@ impl ModuleProxy {
 impl Drop for ModuleProxy {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            self.say_failure("its thread panicked; the output of its process has the message");
+            self.send_failure("its thread panicked; the output of its process has the message");
         }
     }
 }
 
 /// A command from the consensus module to a service.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Order {
+pub(super) enum ControlCommand {
     Join(Join),
     Terminate {
         log_position: i64,
@@ -226,26 +230,31 @@ pub(super) struct ControlAdapter(Subscription);
 impl ControlAdapter {
     /// Returns the fragment count and the next command, if any. It reads at most one message, so
     /// that each command is handled before the next is decoded.
-    pub(super) fn poll(&mut self) -> Result<(usize, Option<Order>), ContainerError> {
+    pub(super) fn poll(&mut self) -> Result<(usize, Option<ControlCommand>), ContainerError> {
         let mut order = Ok(None);
         let polled = self.0.controlled_poll(1, |message| {
             order = ServiceControl::decode(message.payload)
                 .map_err(ContainerError::Control)
-                .and_then(|control| to_order(&control, message.payload));
+                .and_then(|control| to_command(&control, message.payload));
             Action::Continue
         });
         Ok((polled, order?))
     }
 }
 
-fn to_order(control: &ServiceControl<'_>, message: &[u8]) -> Result<Option<Order>, ContainerError> {
+fn to_command(
+    control: &ServiceControl<'_>,
+    message: &[u8],
+) -> Result<Option<ControlCommand>, ContainerError> {
     Ok(match control {
-        ServiceControl::JoinLog(join) => Some(Order::Join(to_join(join, message)?)),
-        ServiceControl::ServiceTerminationPosition(termination) => Some(Order::Terminate {
-            log_position: termination.log_position,
-            ack_required: termination.ack_required,
-        }),
-        ServiceControl::RequestServiceAck(request) => Some(Order::Ack {
+        ServiceControl::JoinLog(join) => Some(ControlCommand::Join(to_join(join, message)?)),
+        ServiceControl::ServiceTerminationPosition(termination) => {
+            Some(ControlCommand::Terminate {
+                log_position: termination.log_position,
+                ack_required: termination.ack_required,
+            })
+        }
+        ServiceControl::RequestServiceAck(request) => Some(ControlCommand::Ack {
             log_position: request.log_position,
         }),
         // Ignore responses to tools, and messages from a newer consensus module.

@@ -5,8 +5,8 @@ use taranis_runtime::{clock::Now, sbe::Message};
 use taranis_transport::client::{Aeron, Refused};
 
 use super::{
-    answers::{Answers, For},
-    cluster::{Cluster, Turns},
+    answers::{Destination, OutputDigest},
+    cluster::{Cluster, PeerRunner},
     clustered_service::{Role, ServiceError},
     context::ServiceContext,
     error::{ContainerError, NotSent},
@@ -36,9 +36,9 @@ pub(super) struct Node {
     pub(super) sessions: Sessions,
     pub(super) module: ModuleProxy,
     /// The digest of the service's output.
-    pub(super) answers: Answers,
+    pub(super) answers: OutputDigest,
     /// The snapshot request read from the log, until that snapshot is started.
-    pub(super) snapshot_asked: Option<At>,
+    pub(super) snapshot_request: Option<At>,
     pub(super) snapshot_channel: String,
     pub(super) snapshot_stream_id: i32,
     /// The snapshot rate limit in bytes per second, which applies while the log advances.
@@ -46,7 +46,7 @@ pub(super) struct Node {
     /// The duration of the last snapshot, until it is written to the counters.
     pub(super) snapshot_took_ns: Option<i64>,
     /// The name of the running callback, if that callback may not send.
-    pub(super) silent_in: Option<&'static str>,
+    pub(super) no_send_callback: Option<&'static str>,
     /// Whether a callback has been told that the node is stopping.
     pub(super) was_stopped: bool,
     /// The monotonic time from which the next rejection is recorded.
@@ -59,7 +59,7 @@ pub(super) struct Node {
 
 /// The reason why a callback did not complete.
 #[derive(Debug)]
-pub(super) enum Broken {
+pub(super) enum CallbackFailure {
     /// The node is stopping.
     Stopped,
     /// The service failed.
@@ -75,7 +75,7 @@ impl Node {
     ) -> Self {
         let panics = Panics::noted_in(mark.as_ref().and_then(ClusterMark::note));
         let digest_fault = panics
-            .rule_out_digest()
+            .should_skip_digest()
             .then_some(ContainerError::DigestPanicked);
         Self {
             aeron,
@@ -91,13 +91,13 @@ impl Node {
             time_unit: None,
             sessions: Sessions::default(),
             module,
-            answers: Answers::default(),
-            snapshot_asked: None,
+            answers: OutputDigest::default(),
+            snapshot_request: None,
             snapshot_channel: context.snapshot_channel.clone(),
             snapshot_stream_id: context.snapshot_stream_id.unwrap_or(SERVICE_STREAM),
             snapshot_rate: context.snapshot_rate.0,
             snapshot_took_ns: None,
-            silent_in: None,
+            no_send_callback: None,
             was_stopped: false,
             records_rejection_from_ns: i64::MIN,
             panics,
@@ -119,26 +119,26 @@ impl Node {
     #[inline]
     pub(super) fn call(
         &mut self,
-        turns: &mut dyn Turns,
+        peers: &mut dyn PeerRunner,
         callback: &'static str,
         run: impl FnOnce(&mut Cluster<'_>) -> Result<(), ServiceError>,
-    ) -> Result<(), Broken> {
-        match run(&mut Cluster::new(self, turns)) {
+    ) -> Result<(), CallbackFailure> {
+        match run(&mut Cluster::new(self, peers)) {
             Ok(()) => Ok(()),
             Err(source) => Err(self.broken(callback, source)),
         }
     }
 
     /// Runs a callback that may not send messages or schedule timers.
-    pub(super) fn call_silently(
+    pub(super) fn call_without_sending(
         &mut self,
-        turns: &mut dyn Turns,
+        peers: &mut dyn PeerRunner,
         callback: &'static str,
         run: impl FnOnce(&mut Cluster<'_>) -> Result<(), ServiceError>,
-    ) -> Result<(), Broken> {
-        self.silent_in = Some(callback);
-        let result = self.call(turns, callback, run);
-        self.silent_in = None;
+    ) -> Result<(), CallbackFailure> {
+        self.no_send_callback = Some(callback);
+        let result = self.call(peers, callback, run);
+        self.no_send_callback = None;
         result
     }
 
@@ -156,7 +156,7 @@ impl Node {
 
     #[inline]
     pub(super) fn send_to(&mut self, session_id: i64, message: &[u8]) -> Result<i64, NotSent> {
-        let to = For::Session(session_id);
+        let to = Destination::Session(session_id);
         let name = self.answers.on_offer(self.log_position, to, message);
         if self.role != Role::Leader {
             return Ok(MOCKED_OFFER);
@@ -204,7 +204,7 @@ impl Node {
     }
 
     pub(super) fn send_to_cluster(&mut self, message: &[u8]) -> Result<i64, NotSent> {
-        let name = (self.answers).on_offer(self.log_position, For::Cluster, message);
+        let name = (self.answers).on_offer(self.log_position, Destination::Cluster, message);
         let header = SessionMessageHeader {
             leadership_term_id: self.leadership_term_id,
             cluster_session_id: i64::from(self.service_id),
@@ -222,8 +222,10 @@ impl Node {
     ) -> Result<i64, NotSent> {
         let words = [correlation_id, deadline.unwrap_or(i64::MAX)].map(i64::to_le_bytes);
         let (log_position, timer) = (self.log_position, words.as_flattened());
-        let name = self.answers.on_offer(log_position, For::Timers, timer);
-        let sent = self.module.ask_at(log_position, request);
+        let name = self
+            .answers
+            .on_offer(log_position, Destination::Timers, timer);
+        let sent = self.module.send_at_position(log_position, request);
         self.offered(name, sent)
     }
 
@@ -239,12 +241,12 @@ impl Node {
     }
 
     #[cold]
-    fn broken(&mut self, callback: &'static str, source: ServiceError) -> Broken {
+    fn broken(&mut self, callback: &'static str, source: ServiceError) -> CallbackFailure {
         if self.was_stopped {
-            return Broken::Stopped;
+            return CallbackFailure::Stopped;
         }
         let log_position = self.log_position;
-        Broken::Failed(ContainerError::Callback {
+        CallbackFailure::Failed(ContainerError::Callback {
             callback,
             log_position,
             source,

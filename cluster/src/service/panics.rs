@@ -52,12 +52,12 @@ impl Panics {
 
     /// Whether the snapshot of this cluster time, or a later one, has panicked. Times are compared
     /// because positions start again at zero in a seeded log.
-    pub(super) const fn rule_out_snapshot(&self, timestamp: i64) -> bool {
+    pub(super) const fn should_skip_snapshot(&self, timestamp: i64) -> bool {
         self.snapshot_timestamp != 0 && timestamp <= self.snapshot_timestamp
     }
 
     /// Whether the state digest has panicked in the previous process.
-    pub(super) const fn rule_out_digest(&self) -> bool {
+    pub(super) const fn should_skip_digest(&self) -> bool {
         self.has_digest_panicked
     }
 

@@ -5,11 +5,11 @@ use std::time::Duration;
 use taranis_runtime::cycle::Stopping;
 
 use super::{
-    answers::For,
-    cluster::{Cluster, Turns},
+    answers::Destination,
+    cluster::{Cluster, PeerRunner},
     clustered_service::ServiceError,
     error::ContainerError,
-    node::{Broken, Node},
+    node::{CallbackFailure, Node},
     session::ClientSession,
 };
 
@@ -63,22 +63,22 @@ impl Node {
     #[inline]
     pub(super) fn apply(
         &mut self,
-        turns: &mut dyn Turns,
+        peers: &mut dyn PeerRunner,
         (callback, sender): (&'static str, Option<ClientSession>),
         run: impl FnOnce(&mut Cluster<'_>) -> Result<(), ServiceError>,
-    ) -> Result<(), Broken> {
-        self.call(turns, callback, run)
-            .or_else(|broken| self.pass_over_rejection(broken, sender, turns))
+    ) -> Result<(), CallbackFailure> {
+        self.call(peers, callback, run)
+            .or_else(|broken| self.handle_rejection(broken, sender, peers))
     }
 
     #[cold]
-    fn pass_over_rejection(
+    fn handle_rejection(
         &mut self,
-        broken: Broken,
+        broken: CallbackFailure,
         sender: Option<ClientSession>,
-        turns: &mut dyn Turns,
-    ) -> Result<(), Broken> {
-        let Broken::Failed(error) = broken else {
+        peers: &mut dyn PeerRunner,
+    ) -> Result<(), CallbackFailure> {
+        let CallbackFailure::Failed(error) = broken else {
             return Err(broken);
         };
         let reason: String = match &error {
@@ -87,10 +87,11 @@ impl Node {
                 let ascii = text.chars().map(|it| if it.is_ascii() { it } else { '?' });
                 ascii.take(REASON_MAX).collect()
             }
-            _ => return Err(Broken::Failed(error)),
+            _ => return Err(CallbackFailure::Failed(error)),
         };
-        self.answers.on_offer(self.log_position, For::Nobody, &[]);
-        let now_ns = turns.now().mono_ns;
+        self.answers
+            .on_offer(self.log_position, Destination::Nobody, &[]);
+        let now_ns = peers.now().mono_ns;
         if now_ns >= self.records_rejection_from_ns {
             self.records_rejection_from_ns = now_ns.saturating_add(RECORD_INTERVAL_NS);
             self.faults.push(error);
@@ -99,7 +100,7 @@ impl Node {
             return Ok(());
         };
         sender
-            .send_error(&mut Cluster::new(self, turns), TIMEOUT, &reason)
-            .map_err(|Stopping| Broken::Stopped)
+            .send_error(&mut Cluster::new(self, peers), TIMEOUT, &reason)
+            .map_err(|Stopping| CallbackFailure::Stopped)
     }
 }

@@ -11,8 +11,8 @@ use super::{
     dispatch::{Dispatch, Flow},
     error::ContainerError,
     log::{JoinedLog, Joining},
-    module::{ControlAdapter, Join, Order, joined_log},
-    node::{Broken, Node},
+    module::{ControlAdapter, ControlCommand, Join, joined_log},
+    node::{CallbackFailure, Node},
     snapshot::Snapshots,
 };
 use crate::{login::ArchiveLogin, quorum::Committed};
@@ -63,11 +63,11 @@ pub(super) enum End {
     Failed(ContainerError),
 }
 
-impl From<Broken> for End {
-    fn from(broken: Broken) -> Self {
+impl From<CallbackFailure> for End {
+    fn from(broken: CallbackFailure) -> Self {
         match broken {
-            Broken::Stopped => Self::Stopped,
-            Broken::Failed(error) => Self::Failed(error),
+            CallbackFailure::Stopped => Self::Stopped,
+            CallbackFailure::Failed(error) => Self::Failed(error),
         }
     }
 }
@@ -131,7 +131,7 @@ impl Running {
         if !self.node.module.flush()? {
             return Ok(0);
         }
-        let mut work = self.take_orders();
+        let mut work = self.poll_commands();
         let is_overtaken = self.next_join.is_some();
         let taken = (self.snapshots).work(&mut self.node, service, cycle, is_overtaken)?;
         work = work.saturating_add(taken);
@@ -154,10 +154,12 @@ impl Running {
         service: &mut dyn ClusteredService,
         cycle: &mut Cycle<'_>,
     ) -> End {
-        let ended = self.node.call_silently(cycle, "on_terminate", |cluster| {
-            service.on_terminate(cluster)
-        });
-        if let Err(Broken::Failed(error)) = ended {
+        let ended = self
+            .node
+            .call_without_sending(cycle, "on_terminate", |cluster| {
+                service.on_terminate(cluster)
+            });
+        if let Err(CallbackFailure::Failed(error)) = ended {
             self.node.faults.push(error);
         }
         End::Terminated
@@ -192,14 +194,14 @@ impl Running {
     /// Handles all pending commands. None may be left when the log is next read: the commit
     /// position may have advanced past a join request, and beyond that point the old log does not
     /// hold the committed data.
-    fn take_orders(&mut self) -> usize {
+    fn poll_commands(&mut self) -> usize {
         let mut taken = 0_usize;
         loop {
             match self.control.poll() {
                 Ok((0, _)) => return taken,
                 Ok((_, order)) => {
                     if let Some(order) = order {
-                        self.on_order(order);
+                        self.on_command(order);
                     }
                 }
                 Err(error) => self.node.faults.push(error),
@@ -208,15 +210,15 @@ impl Running {
         }
     }
 
-    fn on_order(&mut self, order: Order) {
+    fn on_command(&mut self, order: ControlCommand) {
         match order {
-            Order::Join(join) => {
+            ControlCommand::Join(join) => {
                 if let Log::Joined(log) = &mut self.log {
                     log.end_for(&join);
                 }
                 self.next_join = Some(join);
             }
-            Order::Terminate {
+            ControlCommand::Terminate {
                 log_position,
                 ack_required,
             } => {
@@ -225,7 +227,7 @@ impl Running {
                     ack_required,
                 });
             }
-            Order::Ack { log_position } => self.requested_ack = Some(log_position),
+            ControlCommand::Ack { log_position } => self.requested_ack = Some(log_position),
         }
     }
 
@@ -329,7 +331,7 @@ impl Running {
     ) -> Result<(), End> {
         let node = &mut self.node;
         node.member_id = Some(join.member_id);
-        node.answers.is_wanted = join.recording_id.is_some();
+        node.answers.is_enabled = join.recording_id.is_some();
         if let Some(mark) = &node.mark {
             mark.set_member_id(join.member_id);
         }
@@ -357,7 +359,7 @@ impl Running {
         let mut dispatch = Dispatch {
             node: &mut self.node,
             service,
-            turns: cycle,
+            peers: cycle,
         };
         let polled = log.poll(
             committed,
@@ -410,14 +412,16 @@ impl Running {
             return Ok(());
         }
         self.node.role = role;
-        let changed = self.node.call_silently(cycle, "on_role_change", |cluster| {
-            service.on_role_change(cluster, role)
-        });
+        let changed = self
+            .node
+            .call_without_sending(cycle, "on_role_change", |cluster| {
+                service.on_role_change(cluster, role)
+            });
         match changed {
             // The replicated state does not depend on the role, so nothing has diverged. If the
             // node stopped, each member would stop in turn as it takes that role.
-            Err(Broken::Failed(error)) => self.node.faults.push(error),
-            Err(Broken::Stopped) => return Err(End::Stopped),
+            Err(CallbackFailure::Failed(error)) => self.node.faults.push(error),
+            Err(CallbackFailure::Stopped) => return Err(End::Stopped),
             Ok(()) => {}
         }
         Ok(())

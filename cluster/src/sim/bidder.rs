@@ -26,7 +26,7 @@ const WAKE_NS: i64 = 500_000;
 const KEEP_ALIVE_NS: i64 = 1_000_000_000;
 
 /// An event that the client reports to the scenario.
-pub(super) enum Heard {
+pub(super) enum ClientEvent {
     /// A session has opened, or has a new leader.
     Leader,
     /// The total number of answered bids has changed to this value.
@@ -38,13 +38,13 @@ pub(super) enum Heard {
     /// The session has failed with this error. The client opens a new one.
     Lost(String),
     /// The client has resumed reading answers after a pause.
-    Listens,
+    ResumedReading,
     /// All bids are answered.
     Done(Box<Bids>),
 }
 
 /// A command from the scenario to the client.
-pub(super) enum Order {
+pub(super) enum ClientCommand {
     /// The client may send bids up to this total.
     Send(usize),
     /// The cluster may have lost the session and all but this many bids. The client reconnects and
@@ -60,7 +60,7 @@ pub(super) struct Bidder {
     workload: Workload,
     count: usize,
     plan: Plan,
-    orders: Receiver<Order>,
+    orders: Receiver<ClientCommand>,
     /// The client reads no answers until this time.
     deaf_until_ns: Option<i64>,
     link: Link,
@@ -70,8 +70,8 @@ pub(super) struct Bidder {
     has_begun: bool,
     /// The index of the first unanswered bid, and the time from which its resend timeout counts.
     settled: (usize, i64),
-    last_word_ns: i64,
-    told: Sender<Heard>,
+    last_send_ns: i64,
+    events: Sender<ClientEvent>,
 }
 
 enum Link {
@@ -86,7 +86,7 @@ impl Bidder {
         context: ClusterContext,
         (application, workload, count): (Application, Workload, usize),
         plan: Plan,
-        (told, orders): (Sender<Heard>, Receiver<Order>),
+        (events, orders): (Sender<ClientEvent>, Receiver<ClientCommand>),
     ) -> Self {
         Self {
             aeron,
@@ -102,35 +102,35 @@ impl Bidder {
             order: RealTimeOrder::default(),
             has_begun: false,
             settled: (0, 0),
-            last_word_ns: 0,
-            told,
+            last_send_ns: 0,
+            events,
         }
     }
 
-    fn tell(&self, heard: Heard) {
+    fn report(&self, heard: ClientEvent) {
         // The scenario may already have ended and dropped the receiver.
-        let _ = self.told.send(heard);
+        let _ = self.events.send(heard);
     }
 
-    fn follow_orders(&mut self) {
+    fn apply_commands(&mut self) {
         while let Some(bids) = &mut self.bids
             && let Ok(order) = self.orders.try_recv()
         {
             match order {
-                Order::Send(count) => bids.hold_from(count),
-                Order::KeepOnly(count) => {
+                ClientCommand::Send(count) => bids.hold_from(count),
+                ClientCommand::KeepOnly(count) => {
                     bids.forget_above(count);
                     self.order.forget_above(count);
                     let answered = bids.acknowledged();
                     self.link = Link::Idle;
-                    self.tell(Heard::Answered(answered));
+                    self.report(ClientEvent::Answered(answered));
                 }
             }
         }
     }
 
     fn work(&mut self, now: Now) -> Result<usize, ClusterError> {
-        self.follow_orders();
+        self.apply_commands();
         match std::mem::replace(&mut self.link, Link::Idle) {
             Link::Idle => {
                 let connect = Connect::new(self.context.clone(), now)?;
@@ -146,7 +146,7 @@ impl Bidder {
                 Ok(0)
             }
             Link::Open(mut session) => {
-                let worked = self.attend(&mut session, now);
+                let worked = self.poll_session(&mut session, now);
                 if worked.is_ok() {
                     self.link = Link::Open(session);
                 }
@@ -156,7 +156,7 @@ impl Bidder {
     }
 
     fn on_open(&mut self, session: ClusterSession, now: Now) {
-        self.tell(Heard::Leader);
+        self.report(ClientEvent::Leader);
         self.link = Link::Open(Box::new(session));
         self.settled.1 = now.mono_ns;
         if let Some(bids) = &mut self.bids {
@@ -175,7 +175,7 @@ impl Bidder {
                 return true;
             }
             self.deaf_until_ns = None;
-            self.tell(Heard::Listens);
+            self.report(ClientEvent::ResumedReading);
         }
         let answered = self.bids.as_ref().map_or(0, |bids| bids.acknowledged());
         let Some((_, for_ns)) = self.plan.deaf.take_if(|(from, _)| answered > *from) else {
@@ -185,7 +185,11 @@ impl Bidder {
         true
     }
 
-    fn attend(&mut self, session: &mut ClusterSession, now: Now) -> Result<usize, ClusterError> {
+    fn poll_session(
+        &mut self,
+        session: &mut ClusterSession,
+        now: Now,
+    ) -> Result<usize, ClusterError> {
         if self.is_deaf(now) {
             return Ok(self.send(session, now));
         }
@@ -221,16 +225,16 @@ impl Bidder {
             self.settled.1 = now.mono_ns;
         }
         if has_new_leader {
-            self.tell(Heard::Leader);
+            self.report(ClientEvent::Leader);
         }
         for violation in violations {
-            self.tell(Heard::Violation(violation));
+            self.report(ClientEvent::Violation(violation));
         }
         if let Some(bid) = latest {
-            self.tell(Heard::Answer { bid, leader });
+            self.report(ClientEvent::Answer { bid, leader });
         }
         if answered > before {
-            self.tell(Heard::Answered(answered));
+            self.report(ClientEvent::Answered(answered));
         }
         Ok(polled + self.send(session, now))
     }
@@ -248,13 +252,13 @@ impl Bidder {
             self.order.on_sent(index);
             sent += 1;
         }
-        let is_silent = now.mono_ns - self.last_word_ns > KEEP_ALIVE_NS;
+        let is_silent = now.mono_ns - self.last_send_ns > KEEP_ALIVE_NS;
         // A keep-alive that is refused is retried in the next duty cycle.
         if sent > 0 || is_silent && session.keep_alive(now).is_ok() {
-            self.last_word_ns = now.mono_ns;
+            self.last_send_ns = now.mono_ns;
         }
         if let Some(done) = self.bids.take_if(|bids| bids.is_done()) {
-            self.tell(Heard::Done(done));
+            self.report(ClientEvent::Done(done));
         }
         sent
     }
@@ -276,7 +280,7 @@ impl Agent for Bidder {
             Ok(work) => Ok(WorkStatus::Worked(work)),
             Err(error) => {
                 // The link is idle again, so the next duty cycle opens a new session.
-                self.tell(Heard::Lost(error.to_string()));
+                self.report(ClientEvent::Lost(error.to_string()));
                 Ok(WorkStatus::Worked(1))
             }
         }

@@ -44,7 +44,7 @@ const FOLLOWER_AT: usize = 16;
 /// The offset of the type id in a counter's metadata record.
 const TYPE_AT: usize = 4;
 /// The number of `AppendPosition` messages that reach the second leader intact.
-const HEARD_REPORTS: usize = 14;
+const INTACT_REPORTS: usize = 14;
 
 /// A deliberate defect in the simulated environment that the cluster is not designed to tolerate.
 /// There is one for each check of a run, to show that the check can fail.
@@ -194,7 +194,7 @@ fn mute() -> Wire {
         let first = *first.get_or_insert(term);
         if term > first && term == *second.get_or_insert(term) {
             heard += 1;
-            if heard > HEARD_REPORTS {
+            if heard > INTACT_REPORTS {
                 report[FOLLOWER_AT] = u8::MAX;
             }
         }

@@ -37,12 +37,12 @@ pub(super) const WATCHED: usize = 512;
 /// Reads the counters of all members.
 pub(super) struct Observer {
     types: CounterTypes,
-    members: Vec<Option<Seen>>,
+    members: Vec<Option<MemberCounters>>,
     pub(super) rules: Rules,
 }
 
 /// The counters of a member's current process.
-struct Seen {
+struct MemberCounters {
     counters: CountersReader,
     handles: Option<Handles>,
 }
@@ -62,7 +62,7 @@ struct Handles {
 
 /// The values of a member's counters at one moment.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Shown {
+pub(super) struct MemberState {
     role: i64,
     election: i64,
     pub(super) commit_position: i64,
@@ -92,7 +92,7 @@ impl Observer {
             }
             _ => None,
         };
-        self.members[member] = found.map(|counters| Seen {
+        self.members[member] = found.map(|counters| MemberCounters {
             counters,
             handles: None,
         });
@@ -114,14 +114,14 @@ impl Observer {
 
     /// Returns a member's counter values, or `None` if the member is down or its consensus module
     /// and service have not allocated their counters yet.
-    pub(super) fn shown(&mut self, member: usize) -> Option<Shown> {
+    pub(super) fn shown(&mut self, member: usize) -> Option<MemberState> {
         let types = self.types;
         let seen = self.members[member].as_mut()?;
         if seen.handles.is_none() {
             seen.handles = handles(&seen.counters, types);
         }
         let handles = seen.handles.as_ref()?;
-        Some(Shown {
+        Some(MemberState {
             role: handles.role.get(),
             election: handles.election.get(),
             commit_position: handles.commit_position.get(),
@@ -138,7 +138,7 @@ impl Observer {
     }
 
     /// Returns the number of sender back-pressure events on the members' egress streams.
-    pub(super) fn held_up_answers(&self) -> i64 {
+    pub(super) fn egress_back_pressure_events(&self) -> i64 {
         let egress = ClusterContext::default().egress_stream_id;
         let lives = self.members.iter().flatten();
         let counters = lives.flat_map(|seen| seen.counters.iter());
@@ -184,7 +184,7 @@ impl Observer {
     }
 }
 
-impl Shown {
+impl MemberState {
     /// Creates the counter values for a history that a test makes up.
     #[cfg(test)]
     pub(super) fn new(

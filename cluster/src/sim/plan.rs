@@ -4,8 +4,8 @@
 use taranis_runtime::cycle::Rng;
 
 use super::{
-    burden::{Burden, Flood},
-    scenario::{Blackout, Cut, SlowInstall, Trouble},
+    extra_load::{ExtraLoad, Flood},
+    scenario::{Blackout, Cut, DiskFaultKind, SlowInstall},
 };
 use crate::node::ThreadingMode;
 
@@ -68,13 +68,13 @@ pub(super) struct Plan {
     /// After this many bids, a follower's election ends during its first purge.
     pub(super) slow_purge_at: Option<usize>,
     /// What the services do in addition to the bids.
-    pub(super) burden: Burden,
+    pub(super) extra_load: ExtraLoad,
     /// The numbers of answered bids at which the leader, and later a follower, is killed.
     pub(super) kills_at: [usize; 2],
     /// The temporary network partition that follows the kills, in every other seed.
     pub(super) cut: Option<Cut>,
     /// The fault of one member's disk that precedes the partition, in six of seven seeds.
-    pub(super) trouble: Option<Trouble>,
+    pub(super) trouble: Option<DiskFaultKind>,
     /// The simultaneous power failure of several machines that ends the faults, if any.
     pub(super) blackout: Option<Blackout>,
     /// The maximum numbers of bids sent before the first and the second kill, so that some bids
@@ -103,7 +103,7 @@ impl Plan {
         Self {
             slow_install,
             slow_purge_at: (seed % 15 == 2 && bids >= SEGMENT_BIDS * 6).then_some(SEGMENT_BIDS),
-            burden: Burden {
+            extra_load: ExtraLoad {
                 padding: slow_install.map_or(0, |_| PADDING),
                 flood,
             },
@@ -122,7 +122,7 @@ impl Plan {
             ],
             sent_before: [bids / 2, bids * 5 / 6],
             cut: (seed % 2 == 1).then(|| Cut::choose(&mut rng)),
-            trouble: (!seed.is_multiple_of(7)).then(|| Trouble::choose(&mut rng)),
+            trouble: (!seed.is_multiple_of(7)).then(|| DiskFaultKind::choose(&mut rng)),
             blackout: has_blackout.then_some(BLACKOUTS[((seed / 2 + seed / 48) % 2) as usize]),
         }
     }
@@ -150,9 +150,9 @@ mod tests {
             assert!(has(&is_so), "{install:?}");
         }
         assert!(has(&|plan| plan.has_purges && plan.slow_purge_at.is_some()));
-        assert!(has(&|plan| plan.burden.flood.is_some()));
+        assert!(has(&|plan| plan.extra_load.flood.is_some()));
         for level in [0, 1] {
-            for trouble in Trouble::ALL {
+            for trouble in DiskFaultKind::ALL {
                 let is_so =
                     |plan: Plan| (plan.trouble, plan.sync_level()) == (Some(trouble), level);
                 assert!(has(&is_so), "{trouble:?} at {level}");

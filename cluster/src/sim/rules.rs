@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{observer::Shown, timer_workload::TimerWorkloadState};
+use super::{observer::MemberState, timer_workload::TimerWorkloadState};
 use crate::demo::ServiceState;
 
 /// The invariants, and the history of observations that is needed to check them.
@@ -19,7 +19,7 @@ use crate::demo::ServiceState;
 /// | a healthy leader is not deposed | from [`Self::keep_leader`] to [`Self::release_leader`] |
 /// | an isolated leader answers no new bids | the client, see [`Self::depose`] |
 pub(super) struct Rules {
-    members: Vec<Committed>,
+    members: Vec<CommitPositions>,
     /// The leader of each term.
     leaders: BTreeMap<i64, usize>,
     /// The greatest commit position observed on any member.
@@ -37,7 +37,7 @@ pub(super) struct Rules {
 
 /// The greatest commit position observed on a member, since its last start and overall.
 #[derive(Clone, Copy, Default)]
-struct Committed {
+struct CommitPositions {
     in_this_life: i64,
     ever: i64,
 }
@@ -45,7 +45,7 @@ struct Committed {
 impl Rules {
     pub(super) fn new(members: usize) -> Self {
         Self {
-            members: vec![Committed::default(); members],
+            members: vec![CommitPositions::default(); members],
             leaders: BTreeMap::new(),
             committed: 0,
             applied: BTreeMap::new(),
@@ -97,8 +97,8 @@ impl Rules {
 
     /// Forgets the history after `kept`, because a majority has lost its unsynced data. The state
     /// in `kept` must survive, but everything after it may be replaced.
-    pub(super) fn forget_behind(&mut self, kept: Option<Shown>) {
-        let of = |part: fn(Shown) -> i64| kept.map_or(0, part);
+    pub(super) fn forget_after(&mut self, kept: Option<MemberState>) {
+        let of = |part: fn(MemberState) -> i64| kept.map_or(0, part);
         self.committed = of(|kept| kept.commit_position);
         for member in &mut self.members {
             member.ever = member.ever.min(self.committed);
@@ -110,7 +110,7 @@ impl Rules {
     }
 
     /// Checks one simultaneous observation of all members. A member that is down is `None`.
-    pub(super) fn look(&mut self, all: &[Option<Shown>]) {
+    pub(super) fn look(&mut self, all: &[Option<MemberState>]) {
         let shown = || {
             let all = all.iter().enumerate();
             all.filter_map(|(member, shown)| Some((member, (*shown)?)))
@@ -137,9 +137,9 @@ impl Rules {
         &self.broken
     }
 
-    fn check_commit(&mut self, member: usize, shown: Shown) {
+    fn check_commit(&mut self, member: usize, shown: MemberState) {
         let position = shown.commit_position;
-        let Committed { in_this_life, ever } = self.members[member];
+        let CommitPositions { in_this_life, ever } = self.members[member];
         if position < in_this_life {
             self.broken.push(format!(
                 "member {member}: the commit position went back from {in_this_life} to {position}"
@@ -149,13 +149,13 @@ impl Rules {
                 "member {member}: its election ended at commit position {position}, and it had {ever} before a restart"
             ));
         }
-        self.members[member] = Committed {
+        self.members[member] = CommitPositions {
             in_this_life: position,
             ever: ever.max(position),
         };
     }
 
-    fn check_leader(&mut self, member: usize, shown: Shown) {
+    fn check_leader(&mut self, member: usize, shown: MemberState) {
         let (term, position, committed) = (shown.term, shown.commit_position, self.committed);
         let is_new = !self.leaders.contains_key(&term);
         let leader = *self.leaders.entry(term).or_insert(member);
@@ -186,7 +186,7 @@ impl Rules {
         }
     }
 
-    fn check_service(&mut self, member: usize, shown: Shown) {
+    fn check_service(&mut self, member: usize, shown: MemberState) {
         let ServiceState {
             count,
             digest,
@@ -215,16 +215,16 @@ mod tests {
     use super::*;
 
     /// Returns a follower that has finished its election and whose service has applied nothing.
-    fn follower(commit_position: i64) -> Shown {
-        Shown::new((0, 17), 4, commit_position, state(0, 0, 0))
+    fn follower(commit_position: i64) -> MemberState {
+        MemberState::new((0, 17), 4, commit_position, state(0, 0, 0))
     }
 
-    fn leader(term: i64, commit_position: i64) -> Shown {
-        Shown::new((2, 17), term, commit_position, state(0, 0, 0))
+    fn leader(term: i64, commit_position: i64) -> MemberState {
+        MemberState::new((2, 17), term, commit_position, state(0, 0, 0))
     }
 
-    fn in_election(commit_position: i64) -> Shown {
-        Shown::new((0, 1), 4, commit_position, state(0, 0, 0))
+    fn in_election(commit_position: i64) -> MemberState {
+        MemberState::new((0, 1), 4, commit_position, state(0, 0, 0))
     }
 
     fn state(count: i64, digest: u64, position: i64) -> ServiceState {
@@ -235,13 +235,13 @@ mod tests {
         }
     }
 
-    fn applied(commit_position: i64, service: ServiceState) -> Shown {
-        Shown::new((0, 17), 4, commit_position, service)
+    fn applied(commit_position: i64, service: ServiceState) -> MemberState {
+        MemberState::new((0, 17), 4, commit_position, service)
     }
 
     /// Asserts that only the last observation in `history` violates invariants, and that the
     /// messages begin with the texts in `expected`.
-    fn breaks(rules: &mut Rules, history: &[&[Option<Shown>]], expected: &[&str]) {
+    fn breaks(rules: &mut Rules, history: &[&[Option<MemberState>]], expected: &[&str]) {
         let (last, before) = history.split_last().unwrap();
         for look in before {
             rules.look(look);
@@ -315,7 +315,7 @@ mod tests {
         // whatever its log contains.
         rules.on_start(1);
         let restarted = |commit_position, position| {
-            let shown = Shown::new((0, 1), 4, commit_position, state(0, 0, position));
+            let shown = MemberState::new((0, 1), 4, commit_position, state(0, 0, position));
             [Some(leader(4, 96)), Some(shown)]
         };
         let history: [&[_]; 3] = [&restarted(0, 0), &restarted(64, 64), &restarted(64, 96)];

@@ -31,16 +31,16 @@ const IDS: i64 = 16;
 /// A service's progress: the number of the last message from each service, and a digest of all
 /// events in order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Seen {
+struct Progress {
     numbers: [i64; SERVICES],
     digest: i64,
 }
 
 /// A progress report from a service to the test.
-struct Told {
+struct ProgressReport {
     member: usize,
     service: usize,
-    seen: Seen,
+    seen: Progress,
     /// Whether the service has just loaded a snapshot.
     is_loaded: bool,
 }
@@ -48,18 +48,18 @@ struct Told {
 /// Sends a burst of messages whenever its timer fires, and schedules the next timer when the last
 /// of them has arrived.
 struct Chain {
-    seen: Seen,
+    seen: Progress,
     awaits_timer: bool,
     /// The member index and the service id.
     who: (usize, usize),
-    tells: Sender<Told>,
+    report_sender: Sender<ProgressReport>,
 }
 
 impl Chain {
-    fn tell(&self, is_loaded: bool) -> Result<(), ServiceError> {
+    fn report(&self, is_loaded: bool) -> Result<(), ServiceError> {
         let (member, service) = self.who;
         let seen = self.seen;
-        Ok(self.tells.send(Told {
+        Ok(self.report_sender.send(ProgressReport {
             member,
             service,
             seen,
@@ -73,7 +73,7 @@ impl Chain {
         for word in [event, cluster.log_position()] {
             self.seen.digest = (self.seen.digest ^ word).wrapping_mul(0x100_0000_01b3);
         }
-        self.tell(false)?;
+        self.report(false)?;
         for _ in 0..self.who.1 * 20 {
             cluster.idle()?;
         }
@@ -166,9 +166,9 @@ impl ClusteredService for Chain {
         let piece = snapshot.read(cluster)?.ok_or("an empty snapshot")?;
         let [first, second, third, digest, awaits_timer] = words(piece);
         let numbers = [first, second, third];
-        self.seen = Seen { numbers, digest };
+        self.seen = Progress { numbers, digest };
         self.awaits_timer = awaits_timer == 1;
-        self.tell(true)
+        self.report(true)
     }
 }
 
@@ -183,11 +183,11 @@ struct World {
     members: Members,
     observer: Observer,
     mode: ThreadingMode,
-    tells: Sender<Told>,
-    told: Receiver<Told>,
+    report_sender: Sender<ProgressReport>,
+    told: Receiver<ProgressReport>,
     /// The number of times a service has started from a snapshot.
     loaded: usize,
-    seen: [[Seen; SERVICES]; MEMBERS],
+    seen: [[Progress; SERVICES]; MEMBERS],
 }
 
 impl World {
@@ -198,14 +198,14 @@ impl World {
             Machine::new(&mut simulation, &name, machine_of(member))
         });
         let machines = machines.collect();
-        let (tells, told) = channel();
+        let (report_sender, told) = channel();
         let mut world = Self {
             simulation,
             machines,
             members: configs::members(MEMBERS),
             observer: Observer::new(MEMBERS, TYPES),
             mode,
-            tells,
+            report_sender,
             told,
             loaded: 0,
             seen: Default::default(),
@@ -220,10 +220,10 @@ impl World {
         settings.cluster.context.snapshot_interval = Nanos(2_000_000_000);
         let chain = |id| {
             Box::new(Chain {
-                seen: Seen::default(),
+                seen: Progress::default(),
                 awaits_timer: false,
                 who: (member, id),
-                tells: self.tells.clone(),
+                report_sender: self.report_sender.clone(),
             })
         };
         let started = self.machines[member].start(&mut self.simulation, &settings, |parts| {

@@ -11,7 +11,7 @@ use taranis_runtime::{
 };
 use taranis_transport::client::Counter;
 
-use super::burden::Burden;
+use super::extra_load::ExtraLoad;
 use crate::service::{
     ClientSession, Cluster, ClusteredService, ServiceError, Snapshot, SnapshotReader,
     SnapshotWriter,
@@ -48,7 +48,7 @@ pub struct TimerWorkload {
     service: Box<dyn ClusteredService>,
     ledger: Ledger,
     counters: Vec<Counter>,
-    burden: Burden,
+    extra_load: ExtraLoad,
 }
 
 /// Read-only handles to the counters of a member's timer workload.
@@ -77,7 +77,7 @@ impl TimerWorkload {
             service,
             ledger: Ledger::default(),
             counters: Vec::new(),
-            burden: Burden::default(),
+            extra_load: ExtraLoad::default(),
         }
     }
 
@@ -89,8 +89,8 @@ impl TimerWorkload {
         self
     }
 
-    pub(super) const fn with_burden(mut self, burden: Burden) -> Self {
-        self.burden = burden;
+    pub(super) const fn with_extra_load(mut self, extra_load: ExtraLoad) -> Self {
+        self.extra_load = extra_load;
         self
     }
 
@@ -109,7 +109,7 @@ impl TimerWorkload {
 
     fn pieces(&self) -> impl Iterator<Item = Vec<u8>> + Send + use<> {
         let ledger = self.ledger.to_pieces();
-        ledger.into_iter().chain(self.burden.padding())
+        ledger.into_iter().chain(self.extra_load.padding())
     }
 
     fn show(&self) {
@@ -188,7 +188,7 @@ impl ClusteredService for TimerWorkload {
             moves_none: self.ledger.moves_none,
             ..Ledger::read(cluster, snapshot)?
         };
-        self.burden.read_padding(cluster, snapshot)?;
+        self.extra_load.read_padding(cluster, snapshot)?;
         self.show();
         self.service.on_load_snapshot(cluster, snapshot)
     }
@@ -211,7 +211,7 @@ impl ClusteredService for TimerWorkload {
             .on_session_message(cluster, session, timestamp, message)?;
         if session.is_some() {
             self.begin(cluster, timestamp)?;
-            for _ in 0..self.burden.timers_after(self.ledger.begun, cluster)? {
+            for _ in 0..self.extra_load.timers_after(self.ledger.begun, cluster)? {
                 self.begin(cluster, timestamp)?;
             }
         }

@@ -112,7 +112,7 @@ pub enum SnapshotError {
 impl SnapshotError {
     /// Returns whether the snapshot itself is missing or corrupt, so that an older one must be
     /// used. Other errors are transient or need an operator.
-    pub(crate) const fn is_of_content(&self) -> bool {
+    pub(crate) const fn is_corrupt_or_missing(&self) -> bool {
         matches!(
             self,
             Self::Unknown { .. }

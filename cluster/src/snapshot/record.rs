@@ -24,24 +24,24 @@ pub(crate) struct SnapshotRecording {
     owner: Option<Owner>,
     archive: Archive,
     /// The time of the last progress. `position` is the recorded position at that time.
-    moved_ns: i64,
+    last_progress_ns: i64,
     position: i64,
 }
 
 #[derive(Debug)]
 enum Archive {
     Connecting(Box<Connect>),
-    There(Box<Session>),
+    Ready(Box<Session>),
     /// The request to start recording has been sent, with this correlation id.
-    Asked(Box<Session>, i64),
+    Requested(Box<Session>, i64),
     /// The archive is recording. The session is kept because the recording ends with it.
     Records(
-        #[expect(dead_code, reason = "held for its drop")] Visit,
+        #[expect(dead_code, reason = "held for its drop")] SessionGuard,
         i64,
         Box<RecPos>,
     ),
     /// A placeholder during a state transition.
-    Taken,
+    Vacant,
 }
 
 impl SnapshotRecording {
@@ -64,7 +64,7 @@ impl SnapshotRecording {
             publication: Adding::Pending(publication),
             owner,
             archive: Archive::Connecting(Box::new(connect)),
-            moved_ns: now.mono_ns,
+            last_progress_ns: now.mono_ns,
             position: 0,
         })
     }
@@ -80,12 +80,12 @@ impl SnapshotRecording {
         let Adding::Added(publication) = &self.publication else {
             return Ok(false);
         };
-        self.archive = match std::mem::replace(&mut self.archive, Archive::Taken) {
+        self.archive = match std::mem::replace(&mut self.archive, Archive::Vacant) {
             Archive::Connecting(mut connect) => match connect.poll(aeron, now)? {
-                Some(session) => Archive::There(Box::new(session)),
+                Some(session) => Archive::Ready(Box::new(session)),
                 None => Archive::Connecting(connect),
             },
-            Archive::There(mut session) => {
+            Archive::Ready(mut session) => {
                 let mut channel = ChannelUri::parse(publication.channel())?;
                 channel.set_session_id(publication.session_id())?;
                 if let Some(owner) = self.owner {
@@ -95,19 +95,19 @@ impl SnapshotRecording {
                 let asked =
                     session.start_recording(&channel, stream_id, SourceLocation::Local, true);
                 match asked {
-                    Ok(correlation_id) => Archive::Asked(session, correlation_id),
-                    Err(error) if is_temporary(&error) => Archive::There(session),
+                    Ok(correlation_id) => Archive::Requested(session, correlation_id),
+                    Err(error) if is_temporary(&error) => Archive::Ready(session),
                     Err(error) => return Err(error.into()),
                 }
             }
-            Archive::Asked(mut session, correlation_id) => {
-                hear(&mut session, correlation_id)?;
+            Archive::Requested(mut session, correlation_id) => {
+                poll_response(&mut session, correlation_id)?;
                 let (counters, id) = (aeron.counters(), session.archive_id());
                 match RecPos::find_by_session(counters, id, publication.session_id()) {
                     Some((recording_id, counter)) => {
-                        Archive::Records(Visit::of(session), recording_id, Box::new(counter))
+                        Archive::Records(SessionGuard::of(session), recording_id, Box::new(counter))
                     }
-                    None => Archive::Asked(session, correlation_id),
+                    None => Archive::Requested(session, correlation_id),
                 }
             }
             archive => archive,
@@ -149,22 +149,22 @@ impl SnapshotRecording {
             return Ok(Some(recording_id));
         }
         if recorded.position() > self.position {
-            (self.position, self.moved_ns) = (recorded.position(), now.mono_ns);
+            (self.position, self.last_progress_ns) = (recorded.position(), now.mono_ns);
         }
         self.wait(now, "the archive to finish recording the snapshot")?;
         Ok(None)
     }
 
     fn wait(&self, now: Now, what: &'static str) -> Result<bool, SnapshotError> {
-        wait(self.moved_ns, now, what).map(|()| false)
+        wait(self.last_progress_ns, now, what).map(|()| false)
     }
 }
 
 /// An archive session that is closed when it is dropped.
 #[derive(Debug)]
-pub(crate) struct Visit(Option<Box<Session>>);
+pub(crate) struct SessionGuard(Option<Box<Session>>);
 
-impl Visit {
+impl SessionGuard {
     pub(super) const fn of(session: Box<Session>) -> Self {
         Self(Some(session))
     }
@@ -174,7 +174,7 @@ impl Visit {
     }
 }
 
-impl Drop for Visit {
+impl Drop for SessionGuard {
     fn drop(&mut self) {
         if let Some(session) = self.0.take() {
             session.close();
@@ -182,9 +182,13 @@ impl Drop for Visit {
     }
 }
 
-/// Returns a timeout error if there has been no progress for too long since `moved_ns`.
-pub(crate) fn wait(moved_ns: i64, now: Now, what: &'static str) -> Result<(), SnapshotError> {
-    let waited_ns = now.mono_ns.saturating_sub(moved_ns);
+/// Returns a timeout error if there has been no progress for too long since `last_progress_ns`.
+pub(crate) fn wait(
+    last_progress_ns: i64,
+    now: Now,
+    what: &'static str,
+) -> Result<(), SnapshotError> {
+    let waited_ns = now.mono_ns.saturating_sub(last_progress_ns);
     if waited_ns <= TIMEOUT_NS {
         return Ok(());
     }
@@ -201,7 +205,7 @@ pub(super) fn is_temporary(error: &taranis_archive::client::ArchiveError) -> boo
 ///
 /// # Errors
 /// Fails if the archive responds with an error or the session fails.
-pub(super) fn hear(
+pub(super) fn poll_response(
     session: &mut Session,
     correlation_id: i64,
 ) -> Result<Option<i64>, SnapshotError> {

@@ -29,7 +29,7 @@ pub(crate) struct SnapshotReplay {
     end: Option<i64>,
     step: Step,
     backoff: RetryBackoff,
-    moved_ns: i64,
+    last_progress_ns: i64,
     /// The last piece that was read.
     piece: Vec<u8>,
 }
@@ -41,7 +41,7 @@ enum Step {
     Replaying(Extent, Box<Replaying>),
     Open(Box<Open>),
     /// A placeholder during a state transition.
-    Taken,
+    Vacant,
 }
 
 /// The start and stop positions of a recording.
@@ -82,7 +82,7 @@ impl SnapshotReplay {
             end,
             step: Step::Connect(Box::new(archive.connect(aeron, now)?)),
             backoff: END_BACKOFF,
-            moved_ns: now.mono_ns,
+            last_progress_ns: now.mono_ns,
             piece: Vec::new(),
         })
     }
@@ -94,13 +94,13 @@ impl SnapshotReplay {
 
     /// Advances the set-up, and returns whether pieces can be read.
     pub(crate) fn poll(&mut self, aeron: &Aeron, now: Now) -> Result<bool, SnapshotError> {
-        let step = std::mem::replace(&mut self.step, Step::Taken);
+        let step = std::mem::replace(&mut self.step, Step::Vacant);
         self.step = self.advance(step, aeron, now)?;
         if matches!(self.step, Step::Open(_)) {
-            self.moved_ns = now.mono_ns;
+            self.last_progress_ns = now.mono_ns;
             return Ok(true);
         }
-        wait(self.moved_ns, now, "the snapshot replay to start")?;
+        wait(self.last_progress_ns, now, "the snapshot replay to start")?;
         Ok(false)
     }
 
@@ -146,7 +146,7 @@ impl SnapshotReplay {
                 })),
                 None => Step::Replaying(extent, replaying),
             },
-            step @ (Step::Open(_) | Step::Taken) => step,
+            step @ (Step::Open(_) | Step::Vacant) => step,
         })
     }
 
@@ -209,7 +209,7 @@ impl SnapshotReplay {
                 })
             });
             if polled > 0 {
-                self.moved_ns = now.mono_ns;
+                self.last_progress_ns = now.mono_ns;
             }
             if is_there {
                 return Ok(Next::Piece);
@@ -224,7 +224,11 @@ impl SnapshotReplay {
                 let recording_id = self.recording_id;
                 return Err(SnapshotError::Ended { recording_id });
             }
-            wait(self.moved_ns, now, "the rest of the snapshot replay")?;
+            wait(
+                self.last_progress_ns,
+                now,
+                "the rest of the snapshot replay",
+            )?;
             return Ok(Next::Nothing);
         }
     }

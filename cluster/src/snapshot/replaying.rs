@@ -12,7 +12,7 @@ use taranis_transport::{
 use super::{
     REPLAY_CHANNEL, REPLAY_STREAM,
     error::SnapshotError,
-    record::{Visit, hear, is_temporary},
+    record::{SessionGuard, is_temporary, poll_response},
 };
 
 /// A pending replay. Poll it until it returns the image.
@@ -25,12 +25,12 @@ pub(crate) struct Replaying {
 
 #[derive(Debug)]
 enum Step {
-    Ask(Visit),
-    Asked(Visit, i64),
-    Subscribe(Visit, i32, Pending<Subscription>),
-    Image(Visit, i32, Box<Subscription>),
+    Request(SessionGuard),
+    Requested(SessionGuard, i64),
+    Subscribe(SessionGuard, i32, Pending<Subscription>),
+    Image(SessionGuard, i32, Box<Subscription>),
     /// A placeholder during a state transition.
-    Taken,
+    Vacant,
 }
 
 /// A replay whose image is ready to be read.
@@ -44,7 +44,7 @@ pub(crate) struct Replayed {
 #[derive(Debug)]
 pub(crate) struct ReplaySource {
     _subscription: Box<Subscription>,
-    _visit: Visit,
+    _guard: SessionGuard,
 }
 
 impl Replaying {
@@ -57,14 +57,14 @@ impl Replaying {
         Self {
             recording_id,
             stretch,
-            step: Step::Ask(Visit::of(session)),
+            step: Step::Request(SessionGuard::of(session)),
         }
     }
 
     /// Advances the request, and returns the replay once its image is available.
     pub(crate) fn poll(&mut self, aeron: &Aeron) -> Result<Option<Replayed>, SnapshotError> {
-        self.step = match std::mem::replace(&mut self.step, Step::Taken) {
-            Step::Ask(mut visit) => {
+        self.step = match std::mem::replace(&mut self.step, Step::Vacant) {
+            Step::Request(mut guard) => {
                 let replay = Replay {
                     recording_id: self.recording_id,
                     position: self.stretch.start,
@@ -73,13 +73,13 @@ impl Replaying {
                     stream_id: REPLAY_STREAM,
                     limit_counter_id: None,
                 };
-                match unless_busy(visit.session().replay(&replay))? {
-                    Some(correlation_id) => Step::Asked(visit, correlation_id),
-                    None => Step::Ask(visit),
+                match unless_busy(guard.session().replay(&replay))? {
+                    Some(correlation_id) => Step::Requested(guard, correlation_id),
+                    None => Step::Request(guard),
                 }
             }
-            Step::Asked(mut visit, correlation_id) => {
-                match hear(visit.session(), correlation_id)? {
+            Step::Requested(mut guard, correlation_id) => {
+                match poll_response(guard.session(), correlation_id)? {
                     Some(replay_id) => {
                         // The low 32 bits of a replay session id are the Aeron session id of its
                         // image.
@@ -89,28 +89,28 @@ impl Replaying {
                         let (channel, handlers) = (channel.to_string(), ImageHandlers::default());
                         let pending =
                             aeron.async_add_subscription(&channel, REPLAY_STREAM, handlers)?;
-                        Step::Subscribe(visit, session_id, pending)
+                        Step::Subscribe(guard, session_id, pending)
                     }
-                    None => Step::Asked(visit, correlation_id),
+                    None => Step::Requested(guard, correlation_id),
                 }
             }
-            Step::Subscribe(visit, session_id, mut pending) => match pending.poll()? {
-                Some(subscription) => Step::Image(visit, session_id, Box::new(subscription)),
-                None => Step::Subscribe(visit, session_id, pending),
+            Step::Subscribe(guard, session_id, mut pending) => match pending.poll()? {
+                Some(subscription) => Step::Image(guard, session_id, Box::new(subscription)),
+                None => Step::Subscribe(guard, session_id, pending),
             },
-            Step::Image(visit, session_id, mut subscription) => {
+            Step::Image(guard, session_id, mut subscription) => {
                 match subscription.take_image_by_session_id(session_id) {
                     Some(image) => {
                         let source = ReplaySource {
                             _subscription: subscription,
-                            _visit: visit,
+                            _guard: guard,
                         };
                         return Ok(Some(Replayed { image, source }));
                     }
-                    None => Step::Image(visit, session_id, subscription),
+                    None => Step::Image(guard, session_id, subscription),
                 }
             }
-            Step::Taken => Step::Taken,
+            Step::Vacant => Step::Vacant,
         };
         Ok(None)
     }

@@ -2,9 +2,9 @@
 //! messages that a member keeps for its services.
 #![expect(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
-mod errand_walks;
 mod pending;
 mod scripts;
+mod timer_walks;
 mod walks;
 
 use taranis_runtime::testing::CountingAllocator;

@@ -49,7 +49,7 @@ fn walk(plan: &Plan) -> Report {
     report
 }
 
-fn assert_kept(plan: &Plan) {
+fn assert_no_violation(plan: &Plan) {
     let report = walk(plan);
     if let Some((seed, violation)) = report.broken.first() {
         let (_, trace) = replay(plan, *seed);
@@ -68,17 +68,17 @@ fn assert_kept(plan: &Plan) {
 
 #[test]
 fn three_members_lose_nothing_and_come_to_rest_09_19_4() {
-    assert_kept(&Plan::new(3, Rules::Strict));
+    assert_no_violation(&Plan::new(3, Rules::Strict));
 }
 
 #[test]
 fn five_members_lose_nothing_and_come_to_rest_09_19_4() {
-    assert_kept(&Plan::new(5, Rules::Strict));
+    assert_no_violation(&Plan::new(5, Rules::Strict));
 }
 
 #[test]
 fn three_members_survive_the_loss_of_one_disk_at_a_time_09_19_4_d() {
-    assert_kept(&Plan {
+    assert_no_violation(&Plan {
         wipes: true,
         ..Plan::new(3, Rules::Strict)
     });
@@ -86,7 +86,7 @@ fn three_members_survive_the_loss_of_one_disk_at_a_time_09_19_4_d() {
 
 #[test]
 fn five_members_survive_the_loss_of_one_disk_at_a_time_09_19_4_d() {
-    assert_kept(&Plan {
+    assert_no_violation(&Plan {
         wipes: true,
         ..Plan::new(5, Rules::Strict)
     });
@@ -177,7 +177,7 @@ fn a_loss_from_a_broken_promise_is_not_traced_to_a_miscount_09_19_3() {
 
 #[test]
 fn mixed_rules_lose_nothing_once_no_member_runs_java_09_19_4() {
-    assert_kept(&Plan::new(3, Rules::Mixed));
+    assert_no_violation(&Plan::new(3, Rules::Mixed));
 }
 
 /// The executor must stop all archive writes before an election reads the log's end, and snapshots

@@ -25,7 +25,7 @@ fn taranis_sim(arguments: &str) -> Output {
 }
 
 /// Runs `taranis sim`, asserts that it succeeds, and returns its standard output.
-fn told(arguments: &str) -> String {
+fn sim_output(arguments: &str) -> String {
     let output = taranis_sim(arguments);
     let complaint = String::from_utf8(output.stderr).unwrap();
     assert!(output.status.success(), "{arguments}: {complaint}");
@@ -33,8 +33,8 @@ fn told(arguments: &str) -> String {
 }
 
 /// Extracts the hash of each run from the output, in order.
-fn hashes(told: &str) -> Vec<&str> {
-    let lines = told.lines();
+fn hashes(sim_output: &str) -> Vec<&str> {
+    let lines = sim_output.lines();
     lines
         .filter_map(|line| line.strip_prefix("hash "))
         .collect()
@@ -43,18 +43,18 @@ fn hashes(told: &str) -> Vec<&str> {
 #[test]
 fn a_seed_has_one_hash_in_all_processes_and_other_seeds_or_bytes_another() {
     let run = "--members 1 --bids 60 --seeds 1..4";
-    let (first, second) = (told(run), told(run));
+    let (first, second) = (sim_output(run), sim_output(run));
     assert_eq!(first, second);
     let mut seen: BTreeSet<_> = hashes(&first).into_iter().collect();
     assert_eq!(seen.len(), 4);
-    let flipped = told("--members 1 --bids 60 --seed 1 --flip 30 --quiet");
+    let flipped = sim_output("--members 1 --bids 60 --seed 1 --flip 30 --quiet");
     assert!(seen.insert(hashes(&flipped)[0]), "one bit changes nothing");
 }
 
 #[test]
 fn the_trace_has_columns_and_ends_with_the_hash_which_it_does_not_change() {
     let run = "--members 1 --bids 30 --seed 5";
-    let (plain, traced) = (told(&format!("{run} --quiet")), told(run));
+    let (plain, traced) = (sim_output(&format!("{run} --quiet")), sim_output(run));
     assert!(traced.ends_with(&plain), "{plain}");
     let events = traced.lines().count() - plain.lines().count();
     assert!(plain.contains(&format!(" {events} events\n")), "{events}");
@@ -70,18 +70,21 @@ fn the_trace_has_columns_and_ends_with_the_hash_which_it_does_not_change() {
 /// One seed with all agents of a member on one thread, one with Aeron's dedicated threads.
 #[test]
 fn three_members_elect_lose_their_leader_and_a_follower_and_agree() {
-    let told = told("--bids 240 --seeds 0..1");
-    assert_eq!(hashes(&told).len(), 2);
-    assert!(told.matches("240 bids answered").count() == 2, "{told}");
+    let sim_output = sim_output("--bids 240 --seeds 0..1");
+    assert_eq!(hashes(&sim_output).len(), 2);
+    assert!(
+        sim_output.matches("240 bids answered").count() == 2,
+        "{sim_output}"
+    );
 }
 
 /// Members purge their logs and a follower loses its disk, so the log that it needs no longer
 /// exists (09 §19.4 S).
 #[test]
 fn a_member_that_is_wiped_after_a_purge_takes_the_leaders_snapshot() {
-    let told = told("--bids 1600 --seed 2");
-    assert!(told.contains("1600 bids answered"));
-    let lines = told.lines();
+    let sim_output = sim_output("--bids 1600 --seed 2");
+    assert!(sim_output.contains("1600 bids answered"));
+    let lines = sim_output.lines();
     let starts = lines.filter(|line| line.get(39..50).map(str::trim) == Some("start"));
     let of_members = starts.filter(|line| line.contains("node")).count();
     // There are three initial starts and three restarts after kills. The member that installs the
@@ -95,10 +98,10 @@ fn a_member_that_is_wiped_after_a_purge_takes_the_leaders_snapshot() {
 /// The client pauses reading answers. The service is back pressured, and the run then continues.
 #[test]
 fn a_seed_with_dedicated_threads_and_a_deaf_client_finishes() {
-    let told = told("--members 1 --bids 700 --seed 5 --quiet");
-    let held_up = told.split_once(" sent again, ").unwrap().1;
+    let sim_output = sim_output("--members 1 --bids 700 --seed 5 --quiet");
+    let held_up = sim_output.split_once(" sent again, ").unwrap().1;
     let held_up = held_up.split_once(" answers held up").unwrap().0;
-    assert_ne!(held_up, "0", "{told}");
+    assert_ne!(held_up, "0", "{sim_output}");
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Sends the digests of this member's services to the other members, and compares the digests that
 //! they send.
 
-use super::{Difference, What};
+use super::{Difference, DigestKind};
 use crate::{
     codecs::digest::ServiceDigest,
     diverged::StopDiverged,
@@ -19,7 +19,7 @@ impl Member {
             };
             if self.settings.rules.ours() {
                 // Under Aeron's rules the other members may run Aeron, which would drop the digest.
-                self.peers.tell(To::All, &said)?;
+                self.peers.send_message(To::All, &said)?;
             }
             self.compare(said);
         }
@@ -39,7 +39,7 @@ impl Member {
             self.counters.on_difference();
             let ends = match self.node.context.stop_diverged {
                 StopDiverged::Never => false,
-                StopDiverged::State => difference.what == What::State,
+                StopDiverged::State => difference.what == DigestKind::State,
                 StopDiverged::Always => true,
             };
             let stops = ends && difference.member_id == Some(self.settings.member_id);

@@ -29,12 +29,12 @@ const TIMEOUT: usize = 8;
 pub(super) struct Digests {
     rounds: VecDeque<Vec<ServiceDigest>>,
     /// The differences already reported, as member id, service id and kind.
-    told: Vec<(Option<i32>, i32, What)>,
+    told: Vec<(Option<i32>, i32, DigestKind)>,
 }
 
 /// The kind of digest that is compared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum What {
+pub(super) enum DigestKind {
     Answers,
     State,
 }
@@ -47,12 +47,12 @@ pub(super) struct Difference {
     pub(super) service_id: i32,
     /// The start and end of the log range in which the difference was found.
     pub(super) log: (i64, i64),
-    pub(super) what: What,
+    pub(super) what: DigestKind,
     /// The member's digest and the majority's or, without a majority, those of two members.
     pub(super) digests: (i64, i64),
 }
 
-impl What {
+impl DigestKind {
     pub(super) const fn text(self) -> &'static str {
         match self {
             Self::Answers => "answers",
@@ -123,11 +123,12 @@ impl Digests {
 }
 
 fn differences(round: &[ServiceDigest], members: usize) -> Vec<Difference> {
-    let both = [What::Answers, What::State].map(|what| differences_in(round, what, members));
+    let both =
+        [DigestKind::Answers, DigestKind::State].map(|what| differences_in(round, what, members));
     both.concat()
 }
 
-fn differences_in(round: &[ServiceDigest], what: What, members: usize) -> Vec<Difference> {
+fn differences_in(round: &[ServiceDigest], what: DigestKind, members: usize) -> Vec<Difference> {
     let values = what.of(round);
     let (Some(first), Some((_, one))) = (round.first(), values.first()) else {
         return Vec::new();

@@ -29,7 +29,7 @@ fn who_differs_from_a_majority_is_named_once() {
             member_id: Some(1),
             service_id: 1,
             log: (96, 4_096),
-            what: What::Answers,
+            what: DigestKind::Answers,
             digests: (9, 5),
         };
         assert_eq!(take(&mut digests, &all), [expected]);
@@ -87,7 +87,10 @@ fn a_state_that_differs_behind_equal_answers_is_found() {
     });
     let found = take(&mut digests, &all);
     assert_eq!(found.len(), 1);
-    assert_eq!((found[0].member_id, found[0].what), (Some(2), What::State));
+    assert_eq!(
+        (found[0].member_id, found[0].what),
+        (Some(2), DigestKind::State)
+    );
 }
 
 /// A service that checks `cluster.role() == Role::Leader` before responding has not diverged.

@@ -21,7 +21,7 @@ use taranis_runtime::{
 
 use self::file::{FILE_NAME, Fingerprint, Witnesses};
 use super::{
-    archive_link::{ArchiveLink, Described, Request},
+    archive_link::{ArchiveLink, RecordingInfo, Request},
     error::ModuleError,
     purging::is,
 };
@@ -246,7 +246,7 @@ impl Garbage {
         let answer = match operation {
             Operation::Describe => archive.describe(&mut request, id).map(|answer| {
                 let fingerprint =
-                    |it: Described| [it.start_timestamp, it.shape.initial_term_id.into()];
+                    |it: RecordingInfo| [it.start_timestamp, it.shape.initial_term_id.into()];
                 answer.map(|recording| recording.map(fingerprint))
             }),
             Operation::Purge => archive

@@ -12,9 +12,9 @@ use crate::codecs::{EventCode, egress::Challenge, ingress::ChallengeResponse};
 
 /// The authentication state of a connecting client.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Standing {
+pub(super) enum AuthState {
     /// The authenticator has received the client's credentials.
-    Asked,
+    CredentialsReceived,
     /// This challenge has yet to be sent to the client.
     ToChallenge(Vec<u8>),
     Challenged,
@@ -23,12 +23,15 @@ pub(super) enum Standing {
     Rejected,
 }
 
-impl Standing {
+impl AuthState {
     /// Returns the encoded principal, which is empty unless the client is authenticated.
     pub(super) fn principal(&self) -> &[u8] {
         match self {
             Self::Authenticated(principal) => principal,
-            Self::Asked | Self::ToChallenge(_) | Self::Challenged | Self::Rejected => &[],
+            Self::CredentialsReceived
+            | Self::ToChallenge(_)
+            | Self::Challenged
+            | Self::Rejected => &[],
         }
     }
 }
@@ -41,21 +44,21 @@ impl Sessions {
 
     /// Passes a client's credentials to the authenticator, and returns the initial authentication
     /// state.
-    pub(super) fn introduce(
+    pub(super) fn begin_authentication(
         &mut self,
         id: i64,
         encoded_credentials: &[u8],
         time: Time,
-    ) -> Standing {
+    ) -> AuthState {
         match &mut self.guards.authenticator {
-            None => Standing::Authenticated(Box::default()),
+            None => AuthState::Authenticated(Box::default()),
             Some(authenticator) => {
                 authenticator.on_connect_request(
                     id,
                     encoded_credentials,
                     self.time_unit.to_millis(time.timestamp),
                 );
-                Standing::Asked
+                AuthState::CredentialsReceived
             }
         }
     }
@@ -84,7 +87,7 @@ impl Sessions {
         let mut connecting = connecting.chain(backups.map(|backup| &mut backup.request));
         let challenged = connecting.find(|request| {
             (request.id, request.ingress_image) == (id, ingress_image)
-                && request.standing == Standing::Challenged
+                && request.auth_state == AuthState::Challenged
         });
         if let (Some(request), Some(authenticator)) = (challenged, &mut self.guards.authenticator) {
             request.correlation_id = response.correlation_id;
@@ -99,39 +102,41 @@ impl Sessions {
     }
 
     /// Advances the authentication of a client whose response publication is connected.
-    pub(super) fn judge(&mut self, request: &mut Connecting, time: Time) {
+    pub(super) fn poll_authentication(&mut self, request: &mut Connecting, time: Time) {
         let Some(authenticator) = &mut self.guards.authenticator else {
             return;
         };
         let now_ms = self.time_unit.to_millis(time.timestamp);
-        let verdict = match &request.standing {
-            Standing::Asked => authenticator.on_connected_session(request.id, now_ms),
-            Standing::Challenged => authenticator.on_challenged_session(request.id, now_ms),
-            Standing::ToChallenge(_) | Standing::Authenticated(_) | Standing::Rejected => {
+        let verdict = match &request.auth_state {
+            AuthState::CredentialsReceived => {
+                authenticator.on_connected_session(request.id, now_ms)
+            }
+            AuthState::Challenged => authenticator.on_challenged_session(request.id, now_ms),
+            AuthState::ToChallenge(_) | AuthState::Authenticated(_) | AuthState::Rejected => {
                 Verdict::Undecided
             }
         };
         match verdict {
             Verdict::Undecided => {}
-            Verdict::Challenge(challenge) => request.standing = Standing::ToChallenge(challenge),
+            Verdict::Challenge(challenge) => request.auth_state = AuthState::ToChallenge(challenge),
             Verdict::Authenticated(principal) if principal.len() > PRINCIPAL_MAX => {
                 let (id, length) = (request.id, principal.len());
                 self.report(SessionFault::Principal { id, length });
-                request.standing = Standing::Rejected;
+                request.auth_state = AuthState::Rejected;
             }
             Verdict::Authenticated(principal) => {
-                request.standing = Standing::Authenticated(principal.into());
+                request.auth_state = AuthState::Authenticated(principal.into());
             }
-            Verdict::Rejected => request.standing = Standing::Rejected,
+            Verdict::Rejected => request.auth_state = AuthState::Rejected,
         }
-        if let Standing::ToChallenge(challenge) = &request.standing
+        if let AuthState::ToChallenge(challenge) = &request.auth_state
             && request.egress.send(&Challenge {
                 correlation_id: request.correlation_id,
                 cluster_session_id: request.id,
                 encoded_challenge: challenge,
             })
         {
-            request.standing = Standing::Challenged;
+            request.auth_state = AuthState::Challenged;
         }
     }
 

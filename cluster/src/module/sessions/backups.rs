@@ -2,11 +2,11 @@
 //! single response (09 §6.6).
 
 use super::{
-    admission::Standing,
+    admission::AuthState,
     egress::{Egress, Progress, Response},
     fault::SessionFault,
     pending::{Connecting, is_over},
-    question::{Question, Wish},
+    question::{NodeRequest, RequestKind},
     requests::fault_of_version,
     table::{Sessions, Time},
 };
@@ -23,9 +23,9 @@ const NOTIFICATIONS_MAX: usize = 64;
 
 /// A request from a backup or standby node that is being served.
 #[derive(Debug)]
-pub(super) struct AskingBackup {
+pub(super) struct BackupSession {
     pub(super) request: Connecting,
-    wish: Wish,
+    request_kind: RequestKind,
     /// The rejection to send, if it was decided before the response publication connected.
     refusal: Option<(EventCode, String)>,
 }
@@ -62,7 +62,7 @@ impl Sessions {
 
     /// Handles a request from a backup or standby node. A backup query replaces an earlier one with
     /// the same response channel and stream.
-    pub(in crate::module) fn on_question(&mut self, question: Question, time: Time) {
+    pub(in crate::module) fn on_node_request(&mut self, question: NodeRequest, time: Time) {
         let response = match self.settings.refine(&question.response_channel) {
             Ok(channel) => Response {
                 channel: channel.into(),
@@ -70,10 +70,13 @@ impl Sessions {
             },
             Err(error) => return self.report(SessionFault::ResponseChannel(error)),
         };
-        let is_given_up = |one: &AskingBackup| {
-            let wishes = (&one.wish, &question.wish);
+        let is_given_up = |one: &BackupSession| {
+            let wishes = (&one.request_kind, &question.request_kind);
             one.request.response == response
-                && matches!(wishes, (Wish::Backup { .. }, Wish::Backup { .. }))
+                && matches!(
+                    wishes,
+                    (RequestKind::Backup { .. }, RequestKind::Backup { .. })
+                )
         };
         if let Some(before) = self.backups.iter().position(is_given_up) {
             let id = self.backups.remove(before).request.id;
@@ -85,22 +88,22 @@ impl Sessions {
         self.last_backup_id = self.last_backup_id.saturating_sub(1);
         let id = self.last_backup_id;
         let refusal = fault_of_version(question.version).map(|why| (EventCode::Error, why));
-        let standing = match refusal {
-            Some(_) => Standing::Rejected,
-            None => self.introduce(id, &question.encoded_credentials, time),
+        let auth_state = match refusal {
+            Some(_) => AuthState::Rejected,
+            None => self.begin_authentication(id, &question.encoded_credentials, time),
         };
-        self.backups.push(AskingBackup {
+        self.backups.push(BackupSession {
             request: Connecting {
                 id,
                 correlation_id: question.correlation_id,
                 response,
                 egress: Egress::for_one_answer(),
                 ingress_image: None,
-                standing,
-                has_listened: false,
+                auth_state,
+                was_connected: false,
                 since_ns: None,
             },
-            wish: question.wish,
+            request_kind: question.request_kind,
             refusal,
         });
     }
@@ -132,7 +135,7 @@ impl Sessions {
     /// Advances one request, and returns whether it is still pending.
     fn check_backup(
         &mut self,
-        backup: &mut AskingBackup,
+        backup: &mut BackupSession,
         time: Time,
         answer: &impl Fn(i64, i64) -> Vec<u8>,
     ) -> bool {
@@ -142,8 +145,8 @@ impl Sessions {
             return false;
         }
         match (request.egress).poll(&self.aeron, &request.response, request.id) {
-            Ok(Progress::Connected) => request.has_listened = true,
-            Ok(Progress::NotConnected) if request.has_listened => return false,
+            Ok(Progress::Connected) => request.was_connected = true,
+            Ok(Progress::NotConnected) if request.was_connected => return false,
             Ok(Progress::Added) => {
                 request.since_ns = Some(time.mono_ns);
                 return true;
@@ -156,16 +159,18 @@ impl Sessions {
                 return false;
             }
         }
-        self.judge(request, time);
+        self.poll_authentication(request, time);
         let rejected = |why| (EventCode::AuthenticationRejected, why);
-        let (template, name) = backup.wish.action();
-        let served = match &request.standing {
-            Standing::Asked | Standing::ToChallenge(_) | Standing::Challenged => return true,
-            Standing::Authenticated(principal) if self.is_allowed(template, principal) => self
-                .serve(request, &backup.wish, answer)
+        let (template, name) = backup.request_kind.action();
+        let served = match &request.auth_state {
+            AuthState::CredentialsReceived | AuthState::ToChallenge(_) | AuthState::Challenged => {
+                return true;
+            }
+            AuthState::Authenticated(principal) if self.is_allowed(template, principal) => self
+                .serve(request, &backup.request_kind, answer)
                 .map_err(|why| (EventCode::Error, why)),
-            Standing::Authenticated(_) => Err(rejected(format!("Not authorised for {name}"))),
-            Standing::Rejected => {
+            AuthState::Authenticated(_) => Err(rejected(format!("Not authorised for {name}"))),
+            AuthState::Rejected => {
                 let refusal = backup.refusal.clone();
                 Err(refusal.unwrap_or_else(|| rejected("session failed authentication".to_owned())))
             }
@@ -178,14 +183,14 @@ impl Sessions {
     fn serve(
         &mut self,
         request: &Connecting,
-        wish: &Wish,
+        request_kind: &RequestKind,
         answer: &impl Fn(i64, i64) -> Vec<u8>,
     ) -> Result<bool, String> {
         let (egress, correlation_id) = (&request.egress, request.correlation_id);
-        match wish {
-            Wish::Backup { up_to } => Ok(egress.send_bytes(&answer(correlation_id, *up_to))),
-            Wish::Heartbeat => Ok(egress.send(&HeartbeatResponse { correlation_id })),
-            Wish::StandbySnapshot(parts) => {
+        match request_kind {
+            RequestKind::Backup { up_to } => Ok(egress.send_bytes(&answer(correlation_id, *up_to))),
+            RequestKind::Heartbeat => Ok(egress.send(&HeartbeatResponse { correlation_id })),
+            RequestKind::StandbySnapshot(parts) => {
                 let waiting = self.notifications.as_mut();
                 let waiting = waiting.ok_or("Not configured to accept StandbySnapshot")?;
                 waiting.push(Notification {

@@ -2,12 +2,12 @@
 //! clients (09 §6.3, §6.4).
 
 use super::{
-    admission::Standing,
+    admission::AuthState,
     egress::Progress,
     fault::SessionFault,
     log_publisher::LogPublisher,
     pending::{Connecting, is_over},
-    session::{ClusterSession, SessionState, Untold},
+    session::{ClusterSession, SessionState, UnsentEvents},
     table::{SessionRole, Sessions, Time},
 };
 use crate::codecs::{CloseReason, EventCode, egress::NewLeaderEvent};
@@ -104,17 +104,19 @@ impl Sessions {
         }
         match (request.egress).poll(&self.aeron, &request.response, request.id) {
             Ok(Progress::Added) => request.since_ns = Some(time.mono_ns),
-            Ok(Progress::NotConnected) if request.has_listened => return false,
+            Ok(Progress::NotConnected) if request.was_connected => return false,
             Ok(Progress::Connected) => {
-                request.has_listened = true;
-                self.judge(request, time);
-                match request.standing {
-                    Standing::Authenticated(_) => return !self.open(request, log, time),
-                    Standing::Rejected => {
+                request.was_connected = true;
+                self.poll_authentication(request, time);
+                match request.auth_state {
+                    AuthState::Authenticated(_) => return !self.open(request, log, time),
+                    AuthState::Rejected => {
                         self.reject(request);
                         return false;
                     }
-                    Standing::Asked | Standing::ToChallenge(_) | Standing::Challenged => {}
+                    AuthState::CredentialsReceived
+                    | AuthState::ToChallenge(_)
+                    | AuthState::Challenged => {}
                 }
             }
             Ok(Progress::Awaited | Progress::NotConnected) => {}
@@ -181,28 +183,28 @@ impl Sessions {
         for end in ending {
             work += usize::from(self.append_close(end, log, time));
         }
-        work + self.tell_sessions()
+        work + self.send_pending_events()
     }
 
     /// Sends pending events to the clients of open sessions. Nothing is sent until the open event
     /// is committed, or a client could wait for a new leader that does not know its session.
-    pub(super) fn tell_sessions(&mut self) -> usize {
+    pub(super) fn send_pending_events(&mut self) -> usize {
         let committed = self.committed;
-        let mut untold = Vec::new();
+        let mut unsent = Vec::new();
         self.by_id.for_each_mut(|id, session| {
-            let knows_all = !session.untold.open && !session.untold.new_leader;
+            let knows_all = !session.unsent.open && !session.unsent.new_leader;
             if session.is_open() && !knows_all && session.opened_log_position <= committed {
-                untold.push(id);
+                unsent.push(id);
             }
         });
         // Up to two events each: the open event, then the new-leader event that clients wait for.
-        let twice = untold.into_iter().flat_map(|id| [id, id]);
-        twice.filter(|id| self.tell(*id)).count()
+        let twice = unsent.into_iter().flat_map(|id| [id, id]);
+        twice.filter(|id| self.send_pending_event(*id)).count()
     }
 
     /// Sends the next pending event of a session, and returns whether one was sent.
-    fn tell(&mut self, id: i64) -> bool {
-        let is_untold = |session: &&mut ClusterSession| session.untold != Untold::default();
+    fn send_pending_event(&mut self, id: i64) -> bool {
+        let is_untold = |session: &&mut ClusterSession| session.unsent != UnsentEvents::default();
         let Some(session) = self.by_id.get_mut(id).filter(is_untold) else {
             return false;
         };
@@ -214,16 +216,16 @@ impl Sessions {
                 return false;
             }
         }
-        let mut untold = session.untold;
+        let mut unsent = session.unsent;
         let Some(session) = self.by_id.get(id) else {
             return false;
         };
-        let went = if untold.open {
-            untold.open = false;
+        let went = if unsent.open {
+            unsent.open = false;
             let ids = (id, session.correlation_id);
             self.send_event(&session.egress, ids, EventCode::Ok, "")
         } else {
-            untold.new_leader = false;
+            unsent.new_leader = false;
             self.confirm_invitation(session);
             session.send_token(self.leadership_term_id)
                 && session.egress.send(&NewLeaderEvent {
@@ -234,7 +236,7 @@ impl Sessions {
                 })
         };
         if went && let Some(session) = self.by_id.get_mut(id) {
-            session.untold = untold;
+            session.unsent = unsent;
         }
         went
     }

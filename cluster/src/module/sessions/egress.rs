@@ -13,12 +13,12 @@ const ATTEMPTS: usize = 3;
 /// with something to send polls once per duty cycle.
 #[derive(Debug, Default)]
 pub(super) struct Egress {
-    way: Way,
+    state: PublicationState,
     counter: SessionCounter,
 }
 
 #[derive(Debug, Default)]
-enum Way {
+enum PublicationState {
     /// The publication was never requested, or was closed or refused.
     #[default]
     None,
@@ -74,7 +74,7 @@ impl Egress {
             Err(_) => SessionCounter::None,
         };
         Self {
-            way: Way::Ask,
+            state: PublicationState::Ask,
             counter,
         }
     }
@@ -82,7 +82,7 @@ impl Egress {
     /// Creates an egress without a counter, for a single response to a client that gets no session.
     pub(super) fn for_one_answer() -> Self {
         Self {
-            way: Way::Ask,
+            state: PublicationState::Ask,
             counter: SessionCounter::None,
         }
     }
@@ -98,44 +98,46 @@ impl Egress {
         id: i64,
     ) -> Result<Progress, ClientError> {
         self.poll_counter(id);
-        if matches!(self.way, Way::Ask) {
-            self.way = match aeron.async_add_publication(&response.channel, response.stream_id) {
-                Ok(pending) => Way::Adding(pending),
-                Err(ClientError::Busy { .. }) => Way::Ask,
+        if matches!(self.state, PublicationState::Ask) {
+            self.state = match aeron.async_add_publication(&response.channel, response.stream_id) {
+                Ok(pending) => PublicationState::Adding(pending),
+                Err(ClientError::Busy { .. }) => PublicationState::Ask,
                 Err(error) => return self.give_up(error),
             };
         }
-        if let Way::Adding(pending) = &mut self.way {
+        if let PublicationState::Adding(pending) = &mut self.state {
             match pending.poll() {
                 Ok(Some(publication)) => {
-                    self.way = Way::Open(Box::new(publication));
+                    self.state = PublicationState::Open(Box::new(publication));
                     return Ok(Progress::Added);
                 }
                 Ok(None) => {}
-                Err(error) if error.is_temporary() => self.way = Way::Ask,
+                Err(error) if error.is_temporary() => self.state = PublicationState::Ask,
                 Err(error) => return self.give_up(error),
             }
         }
-        Ok(match &self.way {
-            Way::None => Progress::Absent,
-            Way::Ask | Way::Adding(_) => Progress::Awaited,
-            Way::Open(publication) if publication.is_connected() => Progress::Connected,
-            Way::Open(_) => Progress::NotConnected,
+        Ok(match &self.state {
+            PublicationState::None => Progress::Absent,
+            PublicationState::Ask | PublicationState::Adding(_) => Progress::Awaited,
+            PublicationState::Open(publication) if publication.is_connected() => {
+                Progress::Connected
+            }
+            PublicationState::Open(_) => Progress::NotConnected,
         })
     }
 
     /// Returns whether there is no publication and none is being added.
     pub(super) fn is_absent(&self) -> bool {
-        matches!(self.way, Way::None)
+        matches!(self.state, PublicationState::None)
     }
 
     /// Returns whether the publication's flow control window is open.
     pub(super) fn has_window(&self) -> bool {
-        match &self.way {
-            Way::Open(publication) => publication
+        match &self.state {
+            PublicationState::Open(publication) => publication
                 .available_window()
                 .is_some_and(|window| window > 0),
-            Way::None | Way::Ask | Way::Adding(_) => false,
+            PublicationState::None | PublicationState::Ask | PublicationState::Adding(_) => false,
         }
     }
 
@@ -146,7 +148,7 @@ impl Egress {
 
     /// Sends an encoded message, and returns whether the publication accepted it.
     pub(super) fn send_bytes(&self, message: &[u8]) -> bool {
-        let Way::Open(publication) = &self.way else {
+        let PublicationState::Open(publication) = &self.state else {
             return false;
         };
         if !publication.is_connected() {

@@ -14,14 +14,14 @@ const SHARE: usize = 64;
 #[derive(Debug)]
 pub struct Ingress {
     subscription: Subscription,
-    beside: Beside,
+    beside: SecondSubscription,
     sources: Vec<Source>,
     first: usize,
 }
 
 /// The state of the optional second ingress subscription.
 #[derive(Debug)]
-enum Beside {
+enum SecondSubscription {
     None,
     Adding(Pending<Subscription>),
     There(Box<Subscription>),
@@ -40,7 +40,7 @@ impl Ingress {
         subscription.track_images();
         Self {
             subscription,
-            beside: Beside::None,
+            beside: SecondSubscription::None,
             sources: Vec::new(),
             first: 0,
         }
@@ -55,20 +55,20 @@ impl Ingress {
     ///
     /// # Errors
     /// Fails if the driver refuses the subscription, which is then not requested again.
-    pub(in crate::module) fn hear_beside(
+    pub(in crate::module) fn add_second_subscription(
         &mut self,
         add: impl FnOnce() -> Result<Pending<Subscription>, ClientError>,
     ) -> Result<(), ClientError> {
-        self.beside = match std::mem::replace(&mut self.beside, Beside::Refused) {
-            Beside::None => Beside::Adding(add()?),
-            Beside::Adding(mut pending) => match pending.poll()? {
+        self.beside = match std::mem::replace(&mut self.beside, SecondSubscription::Refused) {
+            SecondSubscription::None => SecondSubscription::Adding(add()?),
+            SecondSubscription::Adding(mut pending) => match pending.poll()? {
                 Some(mut subscription) => {
                     subscription.track_images();
-                    Beside::There(Box::new(subscription))
+                    SecondSubscription::There(Box::new(subscription))
                 }
-                None => Beside::Adding(pending),
+                None => SecondSubscription::Adding(pending),
             },
-            beside @ (Beside::There(_) | Beside::Refused) => beside,
+            beside @ (SecondSubscription::There(_) | SecondSubscription::Refused) => beside,
         };
         Ok(())
     }
@@ -77,7 +77,7 @@ impl Ingress {
     /// any later image is read.
     pub(super) fn track(&mut self, mut gone: impl FnMut(i64)) {
         track(&mut self.subscription, &mut self.sources, &mut gone);
-        if let Beside::There(subscription) = &mut self.beside {
+        if let SecondSubscription::There(subscription) = &mut self.beside {
             track(subscription, &mut self.sources, &mut gone);
         }
     }

@@ -36,7 +36,7 @@ pub use fault::SessionFault;
 pub(super) use ids::Entropy;
 pub use ingress::Ingress;
 pub use log_publisher::{LogPublisher, NotAppended, TermBeginning};
-pub(super) use question::{Question, Wish};
+pub(super) use question::{NodeRequest, RequestKind};
 pub use session::{ClusterSession, SessionState};
 pub use settings::SessionSettings;
 pub use table::{SessionRole, Sessions, Time};

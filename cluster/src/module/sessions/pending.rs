@@ -2,7 +2,7 @@
 //! redirect or a rejection to be sent (09 §6.3).
 
 use super::{
-    admission::Standing,
+    admission::AuthState,
     egress::{Egress, Response},
 };
 use crate::codecs::EventCode;
@@ -15,9 +15,9 @@ pub(super) struct Connecting {
     pub(super) response: Response,
     pub(super) egress: Egress,
     pub(super) ingress_image: Option<i64>,
-    pub(super) standing: Standing,
+    pub(super) auth_state: AuthState,
     /// Whether the egress has ever been connected. If it disconnects, the client has given up.
-    pub(super) has_listened: bool,
+    pub(super) was_connected: bool,
     /// The monotonic time from which the client's timeout runs. `None` until the response
     /// publication is added, since that delay is not the client's.
     pub(super) since_ns: Option<i64>,

@@ -1,4 +1,4 @@
-//! The requests (`Question`) that backup and standby nodes send to a member on its consensus stream
+//! The requests (`NodeRequest`) that backup and standby nodes send to a member on its consensus stream
 //! (08 §1.8, 09 §6.6).
 
 use taranis_runtime::sbe::Message as _;
@@ -13,11 +13,11 @@ use crate::{
 
 /// A request from a backup or standby node.
 #[derive(Clone, Debug)]
-pub(in crate::module) struct Question {
+pub(in crate::module) struct NodeRequest {
     pub(in crate::module) correlation_id: i64,
     /// The sender's protocol version.
     pub(super) version: i32,
-    pub(in crate::module) wish: Wish,
+    pub(in crate::module) request_kind: RequestKind,
     pub(in crate::module) response_channel: String,
     pub(super) response_stream_id: i32,
     pub(super) encoded_credentials: Vec<u8>,
@@ -25,7 +25,7 @@ pub(in crate::module) struct Question {
 
 /// The kind of request that a backup or standby node has sent.
 #[derive(Clone, Debug)]
-pub(in crate::module) enum Wish {
+pub(in crate::module) enum RequestKind {
     /// A query for the log and snapshot to copy, ignoring snapshots after position `up_to`.
     Backup { up_to: i64 },
     /// A heartbeat request.
@@ -34,7 +34,7 @@ pub(in crate::module) enum Wish {
     StandbySnapshot(Result<Vec<Entry>, String>),
 }
 
-impl Wish {
+impl RequestKind {
     /// Returns the SBE template id used to authorise the request, and Aeron's name for it.
     pub(super) const fn action(&self) -> (u16, &'static str) {
         match self {
@@ -45,12 +45,12 @@ impl Wish {
     }
 }
 
-impl From<BackupQuery<'_>> for Question {
+impl From<BackupQuery<'_>> for NodeRequest {
     fn from(query: BackupQuery<'_>) -> Self {
         Self {
             correlation_id: query.correlation_id,
             version: query.version,
-            wish: Wish::Backup {
+            request_kind: RequestKind::Backup {
                 up_to: query.log_position.unwrap_or(i64::MAX),
             },
             response_channel: query.response_channel.to_owned(),
@@ -60,12 +60,12 @@ impl From<BackupQuery<'_>> for Question {
     }
 }
 
-impl From<HeartbeatRequest<'_>> for Question {
+impl From<HeartbeatRequest<'_>> for NodeRequest {
     fn from(request: HeartbeatRequest<'_>) -> Self {
         Self {
             correlation_id: request.correlation_id,
             version: PROTOCOL_VERSION,
-            wish: Wish::Heartbeat,
+            request_kind: RequestKind::Heartbeat,
             response_channel: request.response_channel.to_owned(),
             response_stream_id: request.response_stream_id,
             encoded_credentials: request.encoded_credentials.to_vec(),
@@ -73,7 +73,7 @@ impl From<HeartbeatRequest<'_>> for Question {
     }
 }
 
-impl From<StandbySnapshot<'_>> for Question {
+impl From<StandbySnapshot<'_>> for NodeRequest {
     fn from(taken: StandbySnapshot<'_>) -> Self {
         let (count, most) = (taken.snapshots.iter().count(), SERVICES_MAX + 1);
         let parts = if (1..=most).contains(&count) {
@@ -86,7 +86,7 @@ impl From<StandbySnapshot<'_>> for Question {
         Self {
             correlation_id: taken.correlation_id,
             version: taken.version,
-            wish: Wish::StandbySnapshot(parts),
+            request_kind: RequestKind::StandbySnapshot(parts),
             response_channel: taken.response_channel.to_owned(),
             response_stream_id: taken.response_stream_id,
             encoded_credentials: taken.encoded_credentials.to_vec(),

@@ -12,7 +12,7 @@ use super::{
     ingress::Ingress,
     log_publisher::{LogPublisher, NotAppended},
     pending::{Answer, Connecting},
-    session::Taken,
+    session::IngressPosition,
     table::{PROTOCOL_VERSION, SessionRole, Sessions, Time},
 };
 use crate::codecs::{
@@ -81,7 +81,7 @@ impl Sessions {
         post: &mut SessionRole<'_>,
         time: Time,
     ) -> Action {
-        let taken = Taken::from(&fragment.header);
+        let taken = IngressPosition::from(&fragment.header);
         let message = match IngressMessage::decode(fragment.payload) {
             Ok(message) => message,
             Err(malformed) => {
@@ -154,7 +154,7 @@ impl Sessions {
     fn on_message(
         &mut self,
         message: &SessionMessage<'_>,
-        (image, taken): (&ImageInfo, Taken),
+        (image, taken): (&ImageInfo, IngressPosition),
         (log, time): (&mut LogPublisher, Time),
     ) -> Action {
         let id = message.header.cluster_session_id;
@@ -174,7 +174,7 @@ impl Sessions {
             // The message can never fit, so it is dropped, but only once the client has been
             // notified. If the client is not connected, its session times out meanwhile.
             Err(NotAppended::Refused(refused @ Refused::MessageTooLong { max, .. })) => {
-                if !self.tell_too_long(id, message.payload.len(), max) {
+                if !self.notify_too_long(id, message.payload.len(), max) {
                     return Action::Abort;
                 }
                 if let Some(session) = self.session_of(id, image) {
@@ -194,7 +194,7 @@ impl Sessions {
     /// Notifies a client that its message is dropped, and returns whether the event was sent. `max`
     /// is the log's limit, which includes the session header.
     #[cold]
-    fn tell_too_long(&self, id: i64, length: usize, max: usize) -> bool {
+    fn notify_too_long(&self, id: i64, length: usize, max: usize) -> bool {
         let max = max.saturating_sub(SessionMessageHeader::LENGTH);
         let detail = dropped::detail(id, length, max);
         let session = self.by_id.get(id);
@@ -229,15 +229,15 @@ impl Sessions {
         let (correlation_id, stream_id) = (request.correlation_id, request.response_stream_id);
         let response = Response { channel, stream_id };
         let Some((code, detail)) = refusal else {
-            let standing = self.introduce(id, request.encoded_credentials, time);
+            let auth_state = self.begin_authentication(id, request.encoded_credentials, time);
             self.connecting.push(Connecting {
                 id,
                 correlation_id,
                 response,
                 egress: self.connect(id, &session_info(request.client_info, image)),
                 ingress_image: Some(ingress_image),
-                standing,
-                has_listened: false,
+                auth_state,
+                was_connected: false,
                 since_ns: None,
             });
             return;

@@ -11,7 +11,7 @@ use crate::codecs::resumption::ResumeToken;
 impl ClusterSession {
     /// Returns whether the first publication to use this session's id becomes its owner.
     pub(super) const fn is_claimable(&self) -> bool {
-        self.ingress_image.is_none() && self.resume_token.is_none() && !self.untold.new_leader
+        self.ingress_image.is_none() && self.resume_token.is_none() && !self.unsent.new_leader
     }
 
     /// Sends the token if the session has one, and returns whether nothing remains to be sent.

@@ -20,7 +20,7 @@ pub struct ClusterSession {
     /// The monotonic time at which a message was last received from the client.
     pub(super) heard_ns: i64,
     pub(super) state: SessionState,
-    pub(super) untold: Untold,
+    pub(super) unsent: UnsentEvents,
     pub(super) egress: Egress,
     /// The correlation id of the ingress image that the session is bound to.
     pub(super) ingress_image: Option<i64>,
@@ -28,18 +28,18 @@ pub struct ClusterSession {
     pub(super) resume_token: Option<i64>,
     /// Whether use of this session's id by another image has been reported.
     pub(super) has_foreign_sender: bool,
-    pub(super) taken: Taken,
+    pub(super) taken: IngressPosition,
 }
 
 /// The position in a client's ingress stream after the last message that this leader accepted, or 0
 /// if it has accepted none.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Taken {
+pub(super) struct IngressPosition {
     pub(super) session_id: i32,
     pub(super) position: i64,
 }
 
-impl From<&Header> for Taken {
+impl From<&Header> for IngressPosition {
     #[inline]
     fn from(header: &Header) -> Self {
         Self {
@@ -60,7 +60,7 @@ pub enum SessionState {
 
 /// The events that have yet to be sent to the client of an open session.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Untold {
+pub(super) struct UnsentEvents {
     /// The `OK` event, which confirms that the session is open.
     pub(super) open: bool,
     /// The `NewLeaderEvent`, which is sent after the `OK` event.
@@ -82,7 +82,7 @@ impl ClusterSession {
             time_of_last_activity: event.timestamp,
             heard_ns: 0,
             state: SessionState::Open,
-            untold: Untold {
+            unsent: UnsentEvents {
                 open: true,
                 new_leader: false,
             },
@@ -90,7 +90,7 @@ impl ClusterSession {
             ingress_image: None,
             resume_token: None,
             has_foreign_sender: false,
-            taken: Taken::default(),
+            taken: IngressPosition::default(),
         }
     }
 
@@ -150,7 +150,7 @@ impl ClusterSession {
     /// Marks the session as closing, and discards its unsent events.
     pub(super) fn close(&mut self, reason: CloseReason) {
         self.state = SessionState::Closing(reason);
-        self.untold = Untold::default();
+        self.unsent = UnsentEvents::default();
     }
 
     /// Reopens a session that is closing because of a timeout. This member may have been the one

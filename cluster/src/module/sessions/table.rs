@@ -9,15 +9,15 @@ use taranis_transport::{
 
 use super::{
     admin::SnapshotRequest,
-    backups::{AskingBackup, Notification},
+    backups::{BackupSession, Notification},
     egress::{Egress, Response},
     fault::SessionFault,
     ids::SecretIds,
     log_publisher::LogPublisher,
     pending::{Answer, Connecting},
-    session::{ClusterSession, SessionState, Taken, Untold},
+    session::{ClusterSession, IngressPosition, SessionState, UnsentEvents},
     settings::SessionSettings,
-    transfer::{Ahead, Farewell},
+    transfer::{HandoverNotice, LeaderPreparation},
     uncommitted::Uncommitted,
 };
 pub(super) use crate::client::PROTOCOL_VERSION;
@@ -83,11 +83,11 @@ pub struct Sessions {
     pub(super) by_id: IdMap<ClusterSession>,
     pub(super) connecting: Vec<Connecting>,
     pub(super) answers: Vec<Answer>,
-    pub(super) farewells: Vec<Farewell>,
+    pub(super) handover_notices: Vec<HandoverNotice>,
     /// Set while this member expects to become leader through a leadership transfer.
-    pub(super) ahead: Option<Ahead>,
+    pub(super) ahead: Option<LeaderPreparation>,
     /// The pending requests from backup and standby nodes.
-    pub(super) backups: Vec<AskingBackup>,
+    pub(super) backups: Vec<BackupSession>,
     /// The id given to the latest such request for the authenticator. These ids are negative, so
     /// they never clash with session ids.
     pub(super) last_backup_id: i64,
@@ -121,7 +121,7 @@ impl Sessions {
             by_id: IdMap::new(),
             connecting: Vec::new(),
             answers: Vec::new(),
-            farewells: Vec::new(),
+            handover_notices: Vec::new(),
             ahead: None,
             backups: Vec::new(),
             last_backup_id: -1,
@@ -264,7 +264,7 @@ impl Sessions {
         let next = self.uncommitted.sweep(committed.position());
         self.raise_committed(next);
         if next.is_some() {
-            self.tell_sessions();
+            self.send_pending_events();
         }
     }
 
@@ -321,12 +321,12 @@ impl Sessions {
             session.resume_token = secrets
                 .filter(|_| resumption::is_marked(session.correlation_id))
                 .map(SecretIds::draw_token);
-            session.taken = Taken::default();
+            session.taken = IngressPosition::default();
             session.heard_ns = time.mono_ns;
             // As in Aeron, `OK` is sent first unless this member knows that the client has had it.
-            session.untold = Untold {
+            session.unsent = UnsentEvents {
                 new_leader: true,
-                ..session.untold
+                ..session.unsent
             };
         });
     }
@@ -416,7 +416,7 @@ impl Sessions {
             timestamp,
             response_stream_id: *stream_id,
             response_channel: channel,
-            encoded_principal: request.standing.principal(),
+            encoded_principal: request.auth_state.principal(),
         }
     }
 }

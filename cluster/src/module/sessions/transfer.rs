@@ -16,7 +16,7 @@ use crate::codecs::{
 
 /// A final `HandingOver` message that could not be sent to a client, and is being retried.
 #[derive(Debug)]
-pub(super) struct Farewell {
+pub(super) struct HandoverNotice {
     egress: Egress,
     response: Response,
     /// An optional message to send before the `HandingOver` message.
@@ -27,7 +27,7 @@ pub(super) struct Farewell {
 
 /// The preparations of a member that expects to become leader.
 #[derive(Debug)]
-pub(super) struct Ahead {
+pub(super) struct LeaderPreparation {
     /// The registration id of the ingress subscription kept through the election, if there is one.
     registration_id: Option<i64>,
     /// Sessions whose egress is not connected yet.
@@ -41,7 +41,7 @@ impl Sessions {
         for session in self.by_id.values().filter(|session| session.is_open()) {
             session.egress.send(&HandingOver {
                 ingress_position: None,
-                ..last_word(session, self.leadership_term_id)
+                ..handover_message(session, self.leadership_term_id)
             });
         }
     }
@@ -50,14 +50,14 @@ impl Sessions {
     /// committed. With `are_answers_pending`, clients are told not to resend unanswered requests.
     pub(in crate::module) fn take_leave(&mut self, time: Time, are_answers_pending: bool) {
         self.by_id.for_each_mut(|_, session| {
-            let word = last_word(session, self.leadership_term_id);
+            let word = handover_message(session, self.leadership_term_id);
             let pending = are_answers_pending.then_some(AnswersPending {
                 cluster_session_id: session.id,
                 leadership_term_id: self.leadership_term_id,
                 ingress_position: session.taken.position,
             });
             if session.is_open() && !send_last(&session.egress, pending.as_ref(), &word) {
-                self.farewells.push(Farewell {
+                self.handover_notices.push(HandoverNotice {
                     egress: std::mem::take(&mut session.egress),
                     response: session.response.clone(),
                     pending,
@@ -69,10 +69,10 @@ impl Sessions {
     }
 
     /// Retries unsent final messages until the leader heartbeat timeout, when clients stop waiting.
-    pub(in crate::module) fn send_farewells(&mut self, time: Time) {
-        let (aeron, patience_ns) = (&self.aeron, self.settings.leader_heartbeat_timeout_ns);
-        self.farewells.retain_mut(|farewell| {
-            let Farewell {
+    pub(in crate::module) fn retry_handover_notices(&mut self, time: Time) {
+        let (aeron, timeout_ns) = (&self.aeron, self.settings.leader_heartbeat_timeout_ns);
+        self.handover_notices.retain_mut(|farewell| {
+            let HandoverNotice {
                 egress,
                 pending,
                 word,
@@ -82,7 +82,7 @@ impl Sessions {
                 Ok(Progress::Absent) | Err(_) => true,
                 Ok(_) => send_last(egress, pending.as_ref(), word),
             };
-            !is_done && !is_over(Some(farewell.since_ns), time.mono_ns, patience_ns)
+            !is_done && !is_over(Some(farewell.since_ns), time.mono_ns, timeout_ns)
         });
     }
 
@@ -97,7 +97,7 @@ impl Sessions {
                 uninvited.push(id);
             }
         });
-        self.ahead = Some(Ahead {
+        self.ahead = Some(LeaderPreparation {
             registration_id,
             uninvited,
         });
@@ -153,7 +153,7 @@ fn send_last(egress: &Egress, pending: Option<&AnswersPending>, word: &HandingOv
     pending.is_none_or(|pending| egress.send(pending)) && egress.send(word)
 }
 
-fn last_word(session: &ClusterSession, leadership_term_id: i64) -> HandingOver {
+fn handover_message(session: &ClusterSession, leadership_term_id: i64) -> HandingOver {
     HandingOver {
         cluster_session_id: session.id,
         leadership_term_id,

@@ -10,7 +10,7 @@ use crate::{
         SnapshotMark, SnapshotRecord,
         snapshot::{ConsensusModule, Timer},
     },
-    module::{asked::Asked, error::ModuleError, sessions::Sessions},
+    module::{asked::ServiceRequests, error::ModuleError, sessions::Sessions},
     snapshot::{At, MODULE_TYPE},
     time_unit::LogCompatibility,
 };
@@ -65,7 +65,11 @@ impl Content {
     ///
     /// Services must have acked the position or reported that they captured their state there.
     /// `asked` holds their timers and messages up to that position.
-    pub(super) fn encode(self, asked: &mut Asked, report: &mut Vec<ModuleError>) -> Pieces {
+    pub(super) fn encode(
+        self,
+        asked: &mut ServiceRequests,
+        report: &mut Vec<ModuleError>,
+    ) -> Pieces {
         for messages in &mut asked.messages {
             report.extend(messages.check_missed(i64::MAX).err());
         }
@@ -107,7 +111,7 @@ pub(in crate::module) fn load(
     pieces: &[Vec<u8>],
     at: At,
     sessions: &mut Sessions,
-    asked: &mut Asked,
+    asked: &mut ServiceRequests,
 ) -> Result<(), ModuleError> {
     let mut service = 0;
     let mut next_session_id = 1;

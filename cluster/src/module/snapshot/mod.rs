@@ -13,6 +13,6 @@ mod service_recordings;
 mod taking;
 
 pub(super) use content::load;
-pub(super) use restoring::{Restored, Restoring};
+pub(super) use restoring::{LoadedSnapshot, SnapshotLoader};
 pub(super) use service_recordings::ServiceRecordings;
-pub(super) use taking::{Taking, Took};
+pub(super) use taking::{PendingSnapshot, SnapshotProgress};

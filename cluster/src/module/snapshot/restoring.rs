@@ -17,7 +17,7 @@ use crate::{
 
 /// The snapshot to start from, with the consensus module's records.
 #[derive(Debug)]
-pub(in crate::module) struct Restored {
+pub(in crate::module) struct LoadedSnapshot {
     pub(in crate::module) set: SnapshotSet,
     pub(in crate::module) pieces: Vec<Vec<u8>>,
 }
@@ -25,7 +25,7 @@ pub(in crate::module) struct Restored {
 /// Tries snapshots one by one, newest first. Each is read completely, including the services'
 /// parts, because a power failure can lose data while keeping its entries and file lengths.
 #[derive(Debug)]
-pub(in crate::module) struct Restoring {
+pub(in crate::module) struct SnapshotLoader {
     sets: VecDeque<SnapshotSet>,
     archive: ArchiveLogin,
     convention: LogCompatibility,
@@ -36,7 +36,7 @@ pub(in crate::module) struct Restoring {
     pieces: Vec<Vec<u8>>,
 }
 
-impl Restoring {
+impl SnapshotLoader {
     /// `sets` are the snapshots that the recording log lists and the log reaches, newest first.
     pub(in crate::module) fn new(
         sets: Vec<SnapshotSet>,
@@ -60,7 +60,7 @@ impl Restoring {
         (aeron, now): (&Aeron, Now),
         files: &mut ModuleFiles,
         report: &mut Vec<ModuleError>,
-    ) -> Result<Option<Option<Restored>>, ModuleError> {
+    ) -> Result<Option<Option<LoadedSnapshot>>, ModuleError> {
         let Some(set) = self.sets.front() else {
             return Ok(Some(None));
         };
@@ -68,7 +68,7 @@ impl Restoring {
         let Some(part) = part else {
             let pieces = std::mem::take(&mut self.pieces);
             let set = self.sets.pop_front();
-            return Ok(Some(set.map(|set| Restored { set, pieces })));
+            return Ok(Some(set.map(|set| LoadedSnapshot { set, pieces })));
         };
         match self.read(part, at.log_position, (aeron, now)) {
             Ok(false) => {}
@@ -76,7 +76,7 @@ impl Restoring {
                 self.part += 1;
                 self.replay = None;
             }
-            Err(source) if source.is_of_content() => {
+            Err(source) if source.is_corrupt_or_missing() => {
                 report.push(ModuleError::SnapshotPassedOver {
                     log_position: at.log_position,
                     source,

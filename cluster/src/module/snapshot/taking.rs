@@ -28,7 +28,7 @@ const REPLAY_NS: i64 = 10_000_000_000;
 
 /// A snapshot that is being taken.
 #[derive(Debug)]
-pub(in crate::module) struct Taking {
+pub(in crate::module) struct PendingSnapshot {
     at: At,
     began_ns: i64,
     step: Step,
@@ -51,14 +51,14 @@ enum Step {
 
 /// The progress of a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::module) enum Took {
+pub(in crate::module) enum SnapshotProgress {
     /// The snapshot is in progress. `holds` says whether the module's state must stay unchanged.
-    Goes { holds: bool },
+    InProgress { holds: bool },
     /// The snapshot is complete and valid.
     Done { took_ns: i64 },
 }
 
-impl Taking {
+impl PendingSnapshot {
     pub(in crate::module) const fn new(at: At, now_ns: i64) -> Self {
         Self {
             at,
@@ -103,20 +103,20 @@ impl Taking {
         sessions: &Sessions,
         files: &mut ModuleFiles,
         (archive, is_replay): (&ArchiveLogin, bool),
-    ) -> Result<Took, ModuleError> {
+    ) -> Result<SnapshotProgress, ModuleError> {
         if self.awaits_acks() && self.is_over(node, is_replay) {
             return Err(self.given_up(node));
         }
         if matches!(self.step, Step::Reach | Step::Late(_)) {
             if !node.services.have_reached(self.at.log_position) {
                 let holds = !self.is_late() && (is_replay || !self.leave_late(node, sessions));
-                return Ok(Took::Goes { holds });
+                return Ok(SnapshotProgress::InProgress { holds });
             }
             self.step = Step::Services(self.encode(node, sessions));
         }
         if let Step::Services(pieces) = &mut self.step {
             let Some(acks) = node.services.take_snapshot_acks(self.at.log_position)? else {
-                return Ok(Took::Goes { holds: false });
+                return Ok(SnapshotProgress::InProgress { holds: false });
             };
             let set = set_of(self.at, &acks)?;
             let (aeron, now) = (&node.aeron, node.now);
@@ -128,7 +128,7 @@ impl Taking {
         }
         if let Step::Own(recording, pieces, set) = &mut self.step {
             let Some(recording_id) = write(recording, pieces, node)? else {
-                return Ok(Took::Goes { holds: false });
+                return Ok(SnapshotProgress::InProgress { holds: false });
             };
             set.parts.push(Part {
                 service_id: NO_SERVICE,
@@ -141,20 +141,20 @@ impl Taking {
         }
         if let Step::Ends(set, index, request, backoff) = &mut self.step {
             if !look_up_ends(set, index, (request, backoff), node)? {
-                return Ok(Took::Goes { holds: false });
+                return Ok(SnapshotProgress::InProgress { holds: false });
             }
             files.log.write_snapshot(set);
             self.step = Step::Entries;
         }
         if files.log.has_written_snapshots() {
             let took_ns = node.now.mono_ns.saturating_sub(self.began_ns);
-            return Ok(Took::Done { took_ns });
+            return Ok(SnapshotProgress::Done { took_ns });
         }
-        Ok(Took::Goes { holds: false })
+        Ok(SnapshotProgress::InProgress { holds: false })
     }
 }
 
-impl Taking {
+impl PendingSnapshot {
     /// Whether the wait for services has timed out.
     fn is_over(&self, node: &Node, is_replay: bool) -> bool {
         let waited_ns = node.now.mono_ns.saturating_sub(self.began_ns);

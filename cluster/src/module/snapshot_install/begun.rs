@@ -18,7 +18,7 @@ const REFUSALS_MAX: u32 = 3;
 
 /// A partly copied snapshot.
 #[derive(Debug, Default)]
-pub(super) struct Begun {
+pub(super) struct PartialCopy {
     note: Note,
     /// The number of its recordings that this process has looked up in the local archive.
     seen: usize,
@@ -26,7 +26,7 @@ pub(super) struct Begun {
     refusals: u32,
 }
 
-impl Begun {
+impl PartialCopy {
     /// Takes the partial copy that the previous process left.
     pub(super) fn found_in(file: &mut NoteFile) -> Self {
         Self {

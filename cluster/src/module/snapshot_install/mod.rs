@@ -20,12 +20,12 @@ use std::mem;
 
 use taranis_runtime::cycle::Cycle;
 
-use begun::Begun;
+use begun::PartialCopy;
 pub(super) use note::NoteFile;
 use note::Source;
-pub(super) use offer::AboutSnapshots;
+pub(super) use offer::SnapshotMessage;
 
-pub(crate) use offer::{Offer, Told};
+pub(crate) use offer::{BackupInfo, Offer};
 
 use super::{copying::Copy, error::ModuleError, member::Member, replication::Origin};
 use crate::{
@@ -47,9 +47,9 @@ const PURGING_NS: i64 = 5_000_000_000;
 pub(super) struct SnapshotInstaller {
     /// The install in progress, if any.
     under_way: Option<SnapshotInstall>,
-    begun: Begun,
+    begun: PartialCopy,
     /// The latest backup response from a leader.
-    told: Option<Told>,
+    told: Option<BackupInfo>,
 }
 
 /// One attempt to replace this member's log with the leader's snapshot.
@@ -85,7 +85,7 @@ impl SnapshotInstaller {
     pub(super) fn new(file: &mut NoteFile) -> Self {
         Self {
             under_way: None,
-            begun: Begun::found_in(file),
+            begun: PartialCopy::found_in(file),
             told: None,
         }
     }
@@ -119,7 +119,7 @@ impl SnapshotInstall {
 impl Member {
     /// Starts replacing this member's log with the leader's newest snapshot, which must be at or
     /// after `committed`.
-    pub(super) fn begin_to_heal(&mut self, ticket: Ticket, leader: i32, committed: i64) {
+    pub(super) fn begin_snapshot_install(&mut self, ticket: Ticket, leader: i32, committed: i64) {
         self.snapshot_install.under_way = Some(SnapshotInstall {
             ticket,
             leader,
@@ -152,25 +152,25 @@ impl Member {
         self.files.work(cycle)?;
         while self.files.next_done().is_some() {}
         let work = self.node.archive.poll(&mut self.node.faults)?;
-        self.heal(cycle);
+        self.poll_snapshot_install(cycle);
         self.poll_garbage(true);
         self.has_ended = self.needs_restart();
         Ok(work)
     }
 
     /// Does one duty cycle's work on the snapshot install.
-    pub(super) fn heal(&mut self, cycle: &mut Cycle<'_>) {
+    pub(super) fn poll_snapshot_install(&mut self, cycle: &mut Cycle<'_>) {
         let begun = &mut self.snapshot_install.begun;
         begun.check(&mut self.node.archive, &mut self.files.snapshot_install);
         let Some(mut snapshot_install) = self.snapshot_install.under_way.take() else {
             if !begun.is_empty() && begun.is_checked() && matches!(self.state, State::Closed(_)) {
                 // The member has joined its cluster without the partial copy.
-                self.discard_begun();
+                self.discard_partial_copy();
             }
             return;
         };
         let step = mem::replace(&mut snapshot_install.step, Step::Taken);
-        match self.heal_on(&snapshot_install, step) {
+        match self.advance_install(&snapshot_install, step) {
             Ok(step) => {
                 snapshot_install.step = step;
                 self.snapshot_install.under_way = Some(snapshot_install);
@@ -189,7 +189,7 @@ impl Member {
         self.snapshot_install.under_way = None;
     }
 
-    fn discard_begun(&mut self) {
+    fn discard_partial_copy(&mut self) {
         let recordings = self
             .snapshot_install
             .begun
@@ -216,7 +216,7 @@ impl Member {
         }
     }
 
-    fn heal_on(
+    fn advance_install(
         &mut self,
         snapshot_install: &SnapshotInstall,
         step: Step,
@@ -238,7 +238,7 @@ impl Member {
                     }
                     // The leader has deleted the snapshot that was partly copied.
                     Some(_) => {
-                        self.discard_begun();
+                        self.discard_partial_copy();
                         Step::Ask(0, None)
                     }
                     None if correlation_id.is_some() && now_ns < asked_ns + AGAIN_NS => {
@@ -247,7 +247,9 @@ impl Member {
                     None => Step::Ask(now_ns, Some(self.ask_for_snapshots(snapshot_install)?)),
                 }
             }
-            Step::Copy(offer, parts, copy) => self.copy_on(snapshot_install, offer, parts, copy)?,
+            Step::Copy(offer, parts, copy) => {
+                self.advance_copy(snapshot_install, offer, parts, copy)?
+            }
             Step::Note(offer, parts, log) => self.name(offer, parts, log),
             Step::Write(before) if self.files.log.has_written_snapshots() => {
                 self.snapshot_install
@@ -275,7 +277,7 @@ impl Member {
         let begun = self.snapshot_install.begun.source();
         let begun = begun.filter(|it| it.leader == snapshot_install.leader_in_term());
         if begun.is_none() {
-            self.discard_begun();
+            self.discard_partial_copy();
         }
         let correlation_id = self.node.aeron.next_correlation_id();
         let channel = format!("aeron:udp?endpoint={}", self.node.own.consensus);
@@ -288,7 +290,7 @@ impl Member {
             encoded_credentials: &[],
         };
         self.peers
-            .tell(To::Member(snapshot_install.leader), &query)?;
+            .send_message(To::Member(snapshot_install.leader), &query)?;
         Ok(correlation_id)
     }
 
@@ -317,7 +319,7 @@ impl Member {
         Ok(Step::Copy(offer, parts, Box::new(copy)))
     }
 
-    fn copy_on(
+    fn advance_copy(
         &mut self,
         snapshot_install: &SnapshotInstall,
         offer: Offer,

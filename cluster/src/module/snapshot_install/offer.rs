@@ -14,7 +14,7 @@ use crate::{
     module::{
         error::ModuleError,
         member::Member,
-        sessions::{Question, Wish},
+        sessions::{NodeRequest, RequestKind},
     },
     recording_log::{Part, layout::NO_SERVICE},
     snapshot::At,
@@ -25,11 +25,11 @@ const SNAPSHOTS_MAX: usize = 64;
 
 /// A received request or response about snapshots.
 #[derive(Clone, Debug)]
-pub(in crate::module) enum AboutSnapshots {
-    Asked(Question),
+pub(in crate::module) enum SnapshotMessage {
+    Asked(NodeRequest),
     /// A requester's response to an authentication challenge.
     Proved(Proof),
-    Told(Told),
+    BackupInfo(BackupInfo),
 }
 
 /// A response to an authentication challenge.
@@ -42,7 +42,7 @@ pub(in crate::module) struct Proof {
 
 /// An owned copy of a `BackupResponse`, which describes a member's log and snapshots.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Told {
+pub(crate) struct BackupInfo {
     pub(crate) correlation_id: i64,
     pub(crate) log_recording_id: i64,
     /// The id and base position of the member's last term.
@@ -66,7 +66,7 @@ pub(crate) struct Offer {
     pub(crate) log_recording_id: i64,
 }
 
-impl AboutSnapshots {
+impl SnapshotMessage {
     pub(in crate::module) fn proved(response: &ChallengeResponse<'_>) -> Self {
         Self::Proved(Proof {
             correlation_id: response.correlation_id,
@@ -76,7 +76,7 @@ impl AboutSnapshots {
     }
 
     pub(in crate::module) fn told(response: &BackupResponse<'_>) -> Self {
-        Self::Told(Told::of(response))
+        Self::BackupInfo(BackupInfo::of(response))
     }
 }
 
@@ -106,7 +106,7 @@ impl Proof {
     }
 }
 
-impl Told {
+impl BackupInfo {
     pub(crate) fn of(response: &BackupResponse<'_>) -> Self {
         Self {
             correlation_id: response.correlation_id,
@@ -195,13 +195,13 @@ impl Member {
 
     /// Answers queries and stores responses about snapshots. Members are answered on their existing
     /// consensus streams. Any other requester is a backup or standby node.
-    pub(in crate::module) fn hear_about_snapshots(&mut self) -> Result<(), ModuleError> {
-        while let Some(heard) = self.peers.next_about_snapshots() {
+    pub(in crate::module) fn poll_snapshot_messages(&mut self) -> Result<(), ModuleError> {
+        while let Some(heard) = self.peers.next_snapshot_message() {
             match heard {
-                AboutSnapshots::Told(told) => self.snapshot_install.told = Some(told),
-                AboutSnapshots::Asked(question) => {
-                    match (self.member_at(&question), &question.wish) {
-                        (Some(id), Wish::Backup { up_to }) => {
+                SnapshotMessage::BackupInfo(told) => self.snapshot_install.told = Some(told),
+                SnapshotMessage::Asked(question) => {
+                    match (self.member_at(&question), &question.request_kind) {
+                        (Some(id), RequestKind::Backup { up_to }) => {
                             // A member that gets the start of a seeded log also needs its seed
                             // snapshot.
                             let is_seed = self.files.log.is_seeded() && self.common.log_start == 0;
@@ -212,14 +212,14 @@ impl Member {
                                 self.purge_holds
                                     .on_snapshot_request(id, Rank { term, position });
                             }
-                            let log = self.what_is_here();
+                            let log = self.backup_view();
                             let answer = log.answer(question.correlation_id, up_to);
-                            self.peers.tell_bytes(To::Member(id), &answer)?;
+                            self.peers.send_bytes(To::Member(id), &answer)?;
                         }
-                        _ => self.sessions.on_question(question, self.time()),
+                        _ => self.sessions.on_node_request(question, self.time()),
                     }
                 }
-                AboutSnapshots::Proved(response) => {
+                SnapshotMessage::Proved(response) => {
                     let time = self.time();
                     let response = response.message();
                     self.sessions.on_challenge_response(&response, time);
@@ -229,7 +229,7 @@ impl Member {
         Ok(())
     }
 
-    fn member_at(&self, question: &Question) -> Option<i32> {
+    fn member_at(&self, question: &NodeRequest) -> Option<i32> {
         let channel = ChannelUri::parse(&question.response_channel).ok()?;
         let endpoint = channel.get(keys::ENDPOINT)?;
         let mut others = self.node.members.others(self.node.own.id);
@@ -242,7 +242,7 @@ impl Member {
 mod tests {
     use super::*;
 
-    fn told(parts: &[(i32, i64, i64)], base: i64) -> Told {
+    fn told(parts: &[(i32, i64, i64)], base: i64) -> BackupInfo {
         let snapshot = |&(service_id, recording_id, log_position): &(i32, i64, i64)| Snapshot {
             recording_id,
             leadership_term_id: 2,
@@ -251,10 +251,10 @@ mod tests {
             timestamp: 7,
             service_id,
         };
-        Told {
+        BackupInfo {
             correlation_id: 1,
             snapshots: parts.iter().map(snapshot).collect(),
-            ..Told::default()
+            ..BackupInfo::default()
         }
     }
 

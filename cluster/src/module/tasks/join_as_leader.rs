@@ -62,7 +62,7 @@ impl JoinAsLeader {
                         role: Role::Leader,
                         channel: channels::leader_services(channel),
                         replay: None,
-                        told_ns: None,
+                        requested_ns: None,
                     };
                     self.step = Step::Services(id, join);
                 }
@@ -72,7 +72,7 @@ impl JoinAsLeader {
                     let recording_id = *recording_id;
                     return Ok(Progress::Done(Outcome::Joined { recording_id }));
                 }
-                if join.is_in_vain(node) {
+                if join.has_timed_out(node) {
                     return Err(ModuleError::LeadsWithoutServices);
                 }
             }

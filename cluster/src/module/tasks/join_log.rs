@@ -88,7 +88,7 @@ impl JoinLog {
                 subscription.channel().to_owned()
             }),
             replay: None,
-            told_ns: None,
+            requested_ns: None,
         }
     }
 }

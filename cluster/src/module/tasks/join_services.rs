@@ -25,7 +25,7 @@ pub(super) struct JoinServices {
     /// The archive replay that feeds the stream, if any. It is kept running for late services.
     pub(super) replay: Option<Order>,
     /// When the request was sent to the services.
-    pub(super) told_ns: Option<i64>,
+    pub(super) requested_ns: Option<i64>,
 }
 
 impl JoinServices {
@@ -33,7 +33,7 @@ impl JoinServices {
     /// what they miss from the archive.
     pub(super) fn poll(&mut self, node: &mut Node) -> Result<bool, ModuleError> {
         let now_ns = node.now.mono_ns;
-        let Some(told_ns) = self.told_ns else {
+        let Some(requested_ns) = self.requested_ns else {
             let join = JoinLog {
                 log_position: self.log_position,
                 max_log_position: self.max_log_position,
@@ -46,7 +46,7 @@ impl JoinServices {
                 log_channel: &self.channel,
             };
             if node.services.join(&join, node.recording.id())? {
-                self.told_ns = Some(now_ns);
+                self.requested_ns = Some(now_ns);
                 node.replays.on_told(self.session_id, self.replay.take());
             }
             return Ok(false);
@@ -59,7 +59,7 @@ impl JoinServices {
             .have_come_to(stream, self.log_position, counters)
             && node.services.take_acks(self.log_position, channel)?;
         let may_go_on =
-            have_joined || now_ns >= told_ns.saturating_add(LATE_NS) && self.leave_late(node);
+            have_joined || now_ns >= requested_ns.saturating_add(LATE_NS) && self.leave_late(node);
         if may_go_on {
             node.replays.on_joined(self.session_id);
         }
@@ -67,7 +67,7 @@ impl JoinServices {
     }
 
     fn leave_late(&self, node: &mut Node) -> bool {
-        let late = node.services.go_on_without_late(self.role == Role::Leader);
+        let late = node.services.skip_late_services(self.role == Role::Leader);
         let Some(services) = late else {
             return false;
         };
@@ -79,9 +79,9 @@ impl JoinServices {
     }
 
     /// Returns whether a leader should stop waiting for its services and let another member lead.
-    pub(super) fn is_in_vain(&self, node: &Node) -> bool {
+    pub(super) fn has_timed_out(&self, node: &Node) -> bool {
         let timeouts_ns = node.context.leader_heartbeat_timeout.0 * ALONE_TIMEOUTS;
-        let waited_ns = self.told_ns.map_or(0, |at| node.now.mono_ns - at);
+        let waited_ns = self.requested_ns.map_or(0, |at| node.now.mono_ns - at);
         let has_others = node.members.iter().count() > 1;
         has_others && node.services.read_from_archive() && waited_ns > timeouts_ns
     }

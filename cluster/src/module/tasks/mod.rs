@@ -37,7 +37,7 @@ pub(super) enum Progress {
     /// The task is still running.
     Pending,
     /// The task has an intermediate outcome and is still running.
-    Said(Outcome),
+    Intermediate(Outcome),
     /// The task has finished or failed.
     Done(Outcome),
 }

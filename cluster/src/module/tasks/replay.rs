@@ -32,7 +32,7 @@ enum Step {
     Services(JoinServices),
     Read,
     /// A placeholder while the step is moved out to be advanced.
-    Taken,
+    Transition,
 }
 
 impl Replay {
@@ -50,7 +50,7 @@ impl Replay {
         if !matches!(self.step, Step::Start) {
             node.archive.check(&self.order)?;
         }
-        self.step = match std::mem::replace(&mut self.step, Step::Taken) {
+        self.step = match std::mem::replace(&mut self.step, Step::Transition) {
             Step::Start => match start(node, &mut self.order, self.from, self.to)? {
                 Some(replay_id) => {
                     self.session_id = session_of(replay_id);
@@ -80,7 +80,7 @@ impl Replay {
                 }
                 Step::Read
             }
-            Step::Taken => Step::Taken,
+            Step::Transition => Step::Transition,
         };
         Ok(Progress::Pending)
     }
@@ -115,7 +115,7 @@ impl Replay {
             role: Role::Follower,
             channel,
             replay: Some(self.order.clone()),
-            told_ns: None,
+            requested_ns: None,
         }))
     }
 

@@ -49,7 +49,7 @@ impl Replicate {
             .collect();
         let had_none = node.recording.id().is_none();
         for signal in signals {
-            node.archive.ways.hear(self.leader, &signal);
+            node.archive.ways.on_signal(self.leader, &signal);
             if signal.recording_id >= 0 {
                 node.recording
                     .attach_to(node.aeron.counters(), signal.recording_id);
@@ -64,7 +64,7 @@ impl Replicate {
             }
         }
         if let Some(recording_id) = node.recording.id().filter(|_| had_none) {
-            return Ok(Progress::Said(Outcome::Joined { recording_id }));
+            return Ok(Progress::Intermediate(Outcome::Joined { recording_id }));
         }
         if self.has_ended && self.has_stopped {
             return Ok(Progress::Done(Outcome::Replicated));

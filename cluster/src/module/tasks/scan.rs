@@ -41,7 +41,7 @@ enum Step {
     /// Reading the image. The subscription is held to keep the image open.
     Read(Box<Image>, Box<Subscription>),
     /// A placeholder while the step is moved out to be advanced.
-    Taken,
+    Transition,
 }
 
 impl Scan {
@@ -70,7 +70,7 @@ impl Scan {
         if !matches!(self.step, Step::Start) {
             node.archive.check(&self.order)?;
         }
-        self.step = match std::mem::replace(&mut self.step, Step::Taken) {
+        self.step = match std::mem::replace(&mut self.step, Step::Transition) {
             Step::Start if self.from >= self.to => return Ok(Some(Vec::new())),
             Step::Start => match start(node, &mut self.order, self.from, self.to)? {
                 Some(replay_id) => {
@@ -95,7 +95,7 @@ impl Scan {
                 }
                 Step::Read(image, subscription)
             }
-            Step::Taken => Step::Taken,
+            Step::Transition => Step::Transition,
         };
         Ok(None)
     }

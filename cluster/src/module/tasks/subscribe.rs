@@ -28,7 +28,7 @@ enum Step {
     Destination(Box<Subscription>, String, Pending<()>),
     Resolve(Box<Subscription>, String),
     /// A placeholder while the step is moved out to be advanced.
-    Taken,
+    Transition,
 }
 
 impl SubscribeLog {
@@ -41,7 +41,7 @@ impl SubscribeLog {
     }
 
     pub(super) fn poll(&mut self, node: &mut Node) -> Polled {
-        self.step = match std::mem::replace(&mut self.step, Step::Taken) {
+        self.step = match std::mem::replace(&mut self.step, Step::Transition) {
             Step::Begin => Step::Add(self.subscribe(node)?),
             Step::Add(mut pending) => match pending.poll()? {
                 Some(subscription) => {
@@ -69,7 +69,7 @@ impl SubscribeLog {
                 node.log.destinations = vec![destination];
                 return Ok(Progress::Done(Outcome::Done));
             }
-            Step::Taken => Step::Taken,
+            Step::Transition => Step::Transition,
         };
         Ok(Progress::Pending)
     }

@@ -16,7 +16,7 @@ const END: i64 = 1_024;
 const FOREIGN_END: i64 = 1_536;
 
 /// Restarts the election, which abandons work in progress and looks up the end of the log.
-fn begin_anew(world: &mut World) -> Task {
+fn restart_election(world: &mut World) -> Task {
     Task::Prepare(Prepare::new(&mut world.node))
 }
 
@@ -52,7 +52,7 @@ fn a_copy_that_the_archive_has_not_granted_yet_does_not_outlive_its_election() {
     let mut copy = replicate();
     world.many_turns(&mut copy);
     drop(copy);
-    let mut prepare = begin_anew(&mut world);
+    let mut prepare = restart_election(&mut world);
     world.many_turns(&mut prepare);
     world.archive.is_stalled = false;
     assert_eq!(world.finish(&mut prepare), Outcome::Done);
@@ -66,7 +66,7 @@ fn a_recording_that_the_archive_has_not_granted_yet_does_not_outlive_its_electio
     let mut join = lead(&mut world);
     world.many_turns(&mut join);
     drop(join);
-    let mut prepare = begin_anew(&mut world);
+    let mut prepare = restart_election(&mut world);
     world.many_turns(&mut prepare);
     world.archive.is_stalled = false;
     assert_eq!(world.finish(&mut prepare), Outcome::Done);

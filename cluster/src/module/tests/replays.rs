@@ -31,14 +31,14 @@ struct Joined {
 }
 
 /// A replay that the service has been asked to join.
-struct Told {
+struct AnnouncedReplay {
     task: Task,
     stream: ExclusivePublication,
     channel: String,
     session_id: i32,
 }
 
-fn tell(world: &mut World, from: i64) -> Told {
+fn announce_replay(world: &mut World, from: i64) -> AnnouncedReplay {
     let mut task = Task::Replay(Replay::new(from, END));
     let before = world.archive.replays.len();
     world.until(&mut task, |world| world.archive.replays.len() > before);
@@ -48,8 +48,8 @@ fn tell(world: &mut World, from: i64) -> Told {
     let at = format!("{channel}|term-length=64k|init-term-id=0|term-id=0|term-offset={from}");
     let stream = world.aeron.async_add_exclusive_publication(&at, stream_id);
     let stream = world.turns.wait(stream.unwrap());
-    world.until(&mut task, World::hears_an_order);
-    Told {
+    world.until(&mut task, World::poll_service_message);
+    AnnouncedReplay {
         task,
         stream,
         channel,
@@ -58,7 +58,7 @@ fn tell(world: &mut World, from: i64) -> Told {
 }
 
 /// Subscribes to the replay as the service would, and waits for its image.
-fn find(world: &mut World, told: &Told) -> (Subscription, Image) {
+fn find(world: &mut World, told: &AnnouncedReplay) -> (Subscription, Image) {
     let stream_id = world.node.context.replay_stream_id;
     let handlers = ImageHandlers::default();
     let subscription = (world.aeron).async_add_subscription(&told.channel, stream_id, handlers);
@@ -73,7 +73,7 @@ fn find(world: &mut World, told: &Told) -> (Subscription, Image) {
 }
 
 fn join(world: &mut World, from: i64) -> Joined {
-    let mut told = tell(world, from);
+    let mut told = announce_replay(world, from);
     let (subscription, image) = find(world, &told);
     world.ack(from, &told.channel);
     world.until(&mut told.task, |world| {
@@ -139,7 +139,7 @@ fn a_replay_goes_on_for_services_until_they_have_joined_the_next_log() {
 #[test]
 fn a_replay_that_was_given_up_waits_for_services_that_were_told_of_it() {
     let mut world = World::new("replay-late", END);
-    let mut left = tell(&mut world, 0);
+    let mut left = announce_replay(&mut world, 0);
     give_up(&mut world, &mut left.task);
     let replays = world.archive.replays.clone();
     assert_eq!(replays.len(), 1, "the service may come yet");
@@ -171,7 +171,7 @@ fn a_log_is_cut_only_when_services_have_read_what_this_member_has() {
 #[test]
 fn a_log_is_cut_only_when_services_have_come_to_the_replay_that_they_were_told_of() {
     let mut world = World::new("replay-cut-late", END);
-    let mut told = tell(&mut world, 0);
+    let mut told = announce_replay(&mut world, 0);
     give_up(&mut world, &mut told.task);
     let mut truncate = Task::Truncate(TruncateLog::new(READ));
     world.many_turns(&mut truncate);

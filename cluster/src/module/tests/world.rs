@@ -129,7 +129,7 @@ impl World {
     }
 
     /// Polls the service's subscription, and returns whether a message arrived.
-    pub(super) fn hears_an_order(&mut self) -> bool {
+    pub(super) fn poll_service_message(&mut self) -> bool {
         self.orders.poll(1, |_| {}) > 0
     }
 

@@ -7,7 +7,7 @@ use crate::{
     codecs::{SnapshotMark, SnapshotRecord, log::SessionOpenEvent},
     service::{
         clustered_service::ClusteredService,
-        node::{Broken, Node},
+        node::{CallbackFailure, Node},
         running::Running,
     },
     snapshot::{Expected, Next, SERVICE_TYPE, SnapshotError, SnapshotReplay},
@@ -104,10 +104,10 @@ impl Loading {
         &mut self,
         service: &mut dyn ClusteredService,
         cycle: &mut Cycle<'_>,
-    ) -> Result<(), Broken> {
+    ) -> Result<(), CallbackFailure> {
         let replay = &mut self.replay;
         let node: &mut Node = &mut self.running.node;
-        node.call_silently(cycle, "on_load_snapshot", |cluster| {
+        node.call_without_sending(cycle, "on_load_snapshot", |cluster| {
             service.on_load_snapshot(cluster, &mut SnapshotReader { replay })
         })
     }

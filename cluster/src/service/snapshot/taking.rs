@@ -12,7 +12,7 @@ use crate::{
     service::{
         clustered_service::{ClusteredService, ServiceError},
         error::ContainerError,
-        node::{Broken, Node},
+        node::{CallbackFailure, Node},
     },
     snapshot::{At, Owner, SERVICE_TYPE, SnapshotRecording},
 };
@@ -25,10 +25,10 @@ const PANICKED: &str = "the service panicked in this snapshot or a later one bef
 /// Takes the service's snapshots, one at a time.
 pub(in crate::service) struct Snapshots {
     archive: ArchiveLogin,
-    taking: Option<Box<Taking>>,
+    taking: Option<Box<ActiveSnapshot>>,
 }
 
-struct Taking {
+struct ActiveSnapshot {
     at: At,
     recording: SnapshotRecording,
     /// The pieces still to write: the container's section, then the service's state.
@@ -42,7 +42,7 @@ struct Taking {
 /// The result of one step of taking a snapshot.
 enum Step {
     /// The snapshot is in progress, and this many pieces were written in the step.
-    Goes(usize),
+    InProgress(usize),
     Recorded(i64),
 }
 
@@ -56,7 +56,7 @@ impl Snapshots {
 
     /// Returns whether reading the log must pause, because a snapshot needs the current state.
     pub(in crate::service) fn hold_log(&self, node: &Node) -> bool {
-        node.snapshot_asked.is_some() || self.taking.as_ref().is_some_and(|it| it.is_at_once)
+        node.snapshot_request.is_some() || self.taking.as_ref().is_some_and(|it| it.is_at_once)
     }
 
     /// Returns whether a snapshot is in progress.
@@ -72,12 +72,12 @@ impl Snapshots {
         service: &mut dyn ClusteredService,
         cycle: &mut Cycle<'_>,
         is_overtaken: bool,
-    ) -> Result<usize, Broken> {
+    ) -> Result<usize, CallbackFailure> {
         if self.taking.is_none() {
-            let Some(at) = node.snapshot_asked.take() else {
+            let Some(at) = node.snapshot_request.take() else {
                 return Ok(0);
             };
-            if node.panics.rule_out_snapshot(at.timestamp) {
+            if node.panics.should_skip_snapshot(at.timestamp) {
                 fail(node, at, PANICKED.into());
                 return Ok(1);
             }
@@ -96,13 +96,13 @@ impl Snapshots {
             taking.step(node, service, cycle)
         };
         match step {
-            Ok(Step::Goes(pieces)) => return Ok(pieces),
+            Ok(Step::InProgress(pieces)) => return Ok(pieces),
             Ok(Step::Recorded(recording_id)) => {
                 let took_ns = cycle.now.mono_ns.saturating_sub(taking.began_ns);
                 node.snapshot_took_ns = Some(took_ns);
                 node.module.ack(at.log_position, at.timestamp, recording_id);
             }
-            Err(Stop::Node) => return Err(Broken::Stopped),
+            Err(Stop::Node) => return Err(CallbackFailure::Stopped),
             Err(Stop::Snapshot(source)) => fail(node, at, source),
         }
         self.taking = None;
@@ -117,7 +117,7 @@ impl Snapshots {
         node: &mut Node,
         service: &mut dyn ClusteredService,
         cycle: &mut Cycle<'_>,
-    ) -> Result<(), Broken> {
+    ) -> Result<(), CallbackFailure> {
         let mut given = Snapshot::NotSupported;
         let called = node.call(cycle, "on_take_snapshot", |cluster| {
             given = service.on_take_snapshot(cluster)?;
@@ -125,11 +125,11 @@ impl Snapshots {
         });
         match called {
             Ok(()) => {}
-            Err(Broken::Failed(error)) => {
+            Err(CallbackFailure::Failed(error)) => {
                 fail(node, at, error.into());
                 return Ok(());
             }
-            Err(Broken::Stopped) => return Err(Broken::Stopped),
+            Err(CallbackFailure::Stopped) => return Err(CallbackFailure::Stopped),
         }
         let (pieces, is_at_once): (Box<dyn Iterator<Item = Vec<u8>> + Send>, _) = match given {
             Snapshot::NotSupported => {
@@ -152,7 +152,7 @@ impl Snapshots {
             Ok(recording) => {
                 let own = section(node, at).into_iter();
                 let pieces: Box<dyn Iterator<Item = Vec<u8>> + Send> = Box::new(own.chain(pieces));
-                self.taking = Some(Box::new(Taking {
+                self.taking = Some(Box::new(ActiveSnapshot {
                     at,
                     recording,
                     pieces: pieces.peekable(),
@@ -167,7 +167,7 @@ impl Snapshots {
             }
         }
         if !is_at_once {
-            node.module.say_begun(&SnapshotMarker {
+            node.module.send_snapshot_begun(&SnapshotMarker {
                 type_id: SERVICE_TYPE,
                 log_position: at.log_position,
                 leadership_term_id: at.leadership_term_id,
@@ -193,7 +193,7 @@ impl<E: Into<ServiceError>> From<E> for Stop {
     }
 }
 
-impl Taking {
+impl ActiveSnapshot {
     fn step(
         &mut self,
         node: &mut Node,
@@ -201,13 +201,13 @@ impl Taking {
         cycle: &mut Cycle<'_>,
     ) -> Result<Step, Stop> {
         if !self.recording.poll(&node.aeron, cycle.now)? {
-            return Ok(Step::Goes(0));
+            return Ok(Step::InProgress(0));
         }
         let mut written = 0_usize;
         while let Some(piece) = self.pieces.peek() {
             let is_due = self.pace.is_due(node.log_position, cycle.now.mono_ns);
             if !is_due || written == PIECES_MAX || !self.recording.offer(piece)? {
-                return Ok(Step::Goes(written));
+                return Ok(Step::InProgress(written));
             }
             self.pace.on_written(piece.len(), cycle.now.mono_ns);
             self.pieces.next();
@@ -220,12 +220,12 @@ impl Taking {
             });
             match called {
                 Ok(()) => self.is_at_once = false,
-                Err(Broken::Failed(error)) => return Err(error.into()),
-                Err(Broken::Stopped) => return Err(Stop::Node),
+                Err(CallbackFailure::Failed(error)) => return Err(error.into()),
+                Err(CallbackFailure::Stopped) => return Err(Stop::Node),
             }
         }
         let recorded = self.recording.recorded(cycle.now)?;
-        Ok(recorded.map_or(Step::Goes(written), Step::Recorded))
+        Ok(recorded.map_or(Step::InProgress(written), Step::Recorded))
     }
 }
 

@@ -5,9 +5,9 @@ use std::collections::VecDeque;
 
 use super::{POWER_WITHIN_NS, Scenario, disks::faults_of};
 use crate::sim::{
-    bidder::Order,
+    bidder::ClientCommand,
     error::SimError,
-    observer::{Observer, Shown},
+    observer::{MemberState, Observer},
     options::Options,
 };
 
@@ -28,19 +28,19 @@ pub(in crate::sim) enum Blackout {
 /// Samples of each member's counters since its last start, going back to the latest state that its
 /// kernel must have written to disk without an fsync.
 pub(super) struct History {
-    members: Vec<Notes>,
+    members: Vec<MemberSamples>,
     next_ns: u64,
 }
 
-struct Notes {
+struct MemberSamples {
     writeback_ns: u64,
-    unwritten: VecDeque<(u64, Shown)>,
-    written: Option<Shown>,
+    unwritten: VecDeque<(u64, MemberState)>,
+    written: Option<MemberState>,
 }
 
 impl History {
     pub(super) fn of(options: &Options) -> Self {
-        let members = (0..options.members).map(|member| Notes {
+        let members = (0..options.members).map(|member| MemberSamples {
             writeback_ns: faults_of(options.seed, member).writeback_ns,
             unwritten: VecDeque::new(),
             written: None,
@@ -57,7 +57,7 @@ impl History {
         }
         self.next_ns = now_ns + NOTE_NS;
         for (member, notes) in self.members.iter_mut().enumerate() {
-            match observer.shown(member).filter(Shown::is_settled) {
+            match observer.shown(member).filter(MemberState::is_settled) {
                 Some(shown) => notes.add(now_ns, shown),
                 // A member that is down or in an election may truncate its log and copy it again.
                 None => (notes.unwritten, notes.written) = (VecDeque::new(), None),
@@ -66,8 +66,8 @@ impl History {
     }
 }
 
-impl Notes {
-    fn add(&mut self, now_ns: u64, shown: Shown) {
+impl MemberSamples {
+    fn add(&mut self, now_ns: u64, shown: MemberState) {
         self.unwritten.push_back((now_ns, shown));
         while let Some(&(at_ns, shown)) = self.unwritten.front()
             && at_ns + self.writeback_ns < now_ns
@@ -130,7 +130,9 @@ impl Scenario<'_> {
         let kept = written
             .chain(spared)
             .max_by_key(|shown| shown.commit_position);
-        self.observer.rules.forget_behind(kept);
-        self.order(Order::KeepOnly(kept.map_or(0, |kept| kept.service.count)));
+        self.observer.rules.forget_after(kept);
+        self.order(ClientCommand::KeepOnly(
+            kept.map_or(0, |kept| kept.service.count),
+        ));
     }
 }

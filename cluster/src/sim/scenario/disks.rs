@@ -18,7 +18,7 @@ const RESTART_NS: u64 = 3_000_000_000;
 
 /// The kind of disk fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::sim) enum Trouble {
+pub(in crate::sim) enum DiskFaultKind {
     /// Reads, writes and syncs take seconds.
     Slow,
     /// Like `Slow`, but stores to mapped files block too, so the whole process stalls.
@@ -29,7 +29,7 @@ pub(in crate::sim) enum Trouble {
     FailedSyncs,
 }
 
-impl Trouble {
+impl DiskFaultKind {
     pub(in crate::sim) const ALL: [Self; 4] =
         [Self::Slow, Self::Frozen, Self::Full, Self::FailedSyncs];
 
@@ -40,7 +40,7 @@ impl Trouble {
 
 /// The member with the faulty disk. It may exit, and is then restarted as by a supervisor.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Ailing {
+pub(super) struct SupervisedMember {
     member: usize,
     /// The time of the restart, if the process has exited.
     restart_ns: Option<u64>,
@@ -55,17 +55,21 @@ impl Scenario<'_> {
     /// Injects a fault into the disk of the leader or a follower, requests a snapshot, and sends
     /// bids up to a total of `bids`. A stall ends by itself. Other faults are cleared only after
     /// all those bids are answered.
-    pub(super) fn trouble_disk(&mut self, trouble: Trouble, bids: usize) -> Result<(), SimError> {
+    pub(super) fn inject_disk_fault(
+        &mut self,
+        trouble: DiskFaultKind,
+        bids: usize,
+    ) -> Result<(), SimError> {
         let (leader, follower) = self.leader_and_follower()?;
         let member = if self.rng.bool() { leader } else { follower };
         let (host, lasts_ns) = (self.machines[member].host, self.rng.u64(LASTS_NS));
         let until_ns = self.simulation.now_ns() + lasts_ns;
-        self.ailing = Some(Ailing {
+        self.supervised = Some(SupervisedMember {
             member,
             restart_ns: None,
         });
         self.observer.rules.release_leader();
-        self.begin_trouble(trouble, member, lasts_ns);
+        self.begin_disk_fault(trouble, member, lasts_ns);
         self.let_send(bids);
         self.observer.order_snapshot();
         self.wait_for_bids("bids answered while a disk is in trouble", bids)?;
@@ -76,21 +80,22 @@ impl Scenario<'_> {
         // Operations that were in flight may still fail.
         self.pass_until(self.simulation.now_ns() + RESTART_NS)?;
         self.wait_for_all("all members to be back after a disk was in trouble")?;
-        self.ailing = None;
+        self.supervised = None;
         Ok(())
     }
 
-    fn begin_trouble(&mut self, trouble: Trouble, member: usize, lasts_ns: u64) {
+    fn begin_disk_fault(&mut self, trouble: DiskFaultKind, member: usize, lasts_ns: u64) {
         let machine = &self.machines[member];
         match trouble {
-            Trouble::Slow | Trouble::Frozen => {
+            DiskFaultKind::Slow | DiskFaultKind::Frozen => {
                 self.simulation.stall_disk(machine.host, lasts_ns);
-                if let Some(process) = machine.process.filter(|_| trouble == Trouble::Frozen) {
+                if let Some(process) = machine.process.filter(|_| trouble == DiskFaultKind::Frozen)
+                {
                     self.simulation.act(Act::Stall(process, lasts_ns));
                 }
             }
-            Trouble::Full => self.simulation.set_disk_full(machine.host, true),
-            Trouble::FailedSyncs => {
+            DiskFaultKind::Full => self.simulation.set_disk_full(machine.host, true),
+            DiskFaultKind::FailedSyncs => {
                 let faults = DiskFaults {
                     failed_syncs_ppm: self.rng.u32(FAILED_SYNCS_PPM),
                     ..faults_of(self.options.seed, member)
@@ -102,7 +107,7 @@ impl Scenario<'_> {
 
     /// Restarts the member with the faulty disk some time after it has exited or failed to start.
     pub(super) fn supervise(&mut self) -> Result<(), SimError> {
-        let Some(Ailing { member, restart_ns }) = self.ailing else {
+        let Some(SupervisedMember { member, restart_ns }) = self.supervised else {
             return Ok(());
         };
         let now_ns = self.simulation.now_ns();
@@ -119,7 +124,7 @@ impl Scenario<'_> {
             self.observer.on_kill(member);
         }
         let restart_ns = is_down.then_some(now_ns + RESTART_NS);
-        self.ailing = Some(Ailing { member, restart_ns });
+        self.supervised = Some(SupervisedMember { member, restart_ns });
         Ok(())
     }
 }

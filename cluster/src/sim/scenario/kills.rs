@@ -42,14 +42,14 @@ impl Scenario<'_> {
     /// Transfers leadership, and waits until the client knows the new leader and all members follow
     /// it.
     fn transfer(&mut self) -> Result<(), SimError> {
-        let (before, heard) = (self.observer.leader(), self.leaders_heard);
+        let (before, heard) = (self.observer.leader(), self.leader_events);
         self.wait("a leader that hands over", |scenario| {
             let leader = scenario.observer.leader();
             if leader == before {
                 // A leader whose transfer fails remains leader, so the request can be repeated.
                 scenario.observer.order_transfer(None);
             }
-            leader.is_some() && leader != before && scenario.leaders_heard > heard
+            leader.is_some() && leader != before && scenario.leader_events > heard
         })?;
         self.wait("all members to follow the next leader", |scenario| {
             scenario.all(|shown| shown.is_settled())
@@ -66,11 +66,11 @@ impl Scenario<'_> {
         let Some(leader) = self.observer.leader() else {
             return Ok(0);
         };
-        let leaders = self.leaders_heard;
+        let leaders = self.leader_events;
         self.kill(leader)?;
         self.let_send(sent_before_next);
         let killed_ns = self.simulation.now_ns();
-        self.wait("a new leader", |scenario| scenario.leaders_heard > leaders)?;
+        self.wait("a new leader", |scenario| scenario.leader_events > leaders)?;
         let answered = self.answered;
         self.wait("a bid answered by the new leader", |scenario| {
             scenario.answered > answered

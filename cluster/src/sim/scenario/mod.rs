@@ -29,10 +29,12 @@ use taranis_transport::cnc::{
     layout::{COUNTER_VALUE_LENGTH, Section},
 };
 
-pub(super) use self::{blackouts::Blackout, cuts::Cut, disks::Trouble, installs::SlowInstall};
-use self::{blackouts::History, disks::Ailing};
+pub(super) use self::{
+    blackouts::Blackout, cuts::Cut, disks::DiskFaultKind, installs::SlowInstall,
+};
+use self::{blackouts::History, disks::SupervisedMember};
 use super::{
-    bidder::{Bidder, Heard, Order},
+    bidder::{Bidder, ClientCommand, ClientEvent},
     bug::Bug,
     configs::{self, CLIENT, machine_of},
     error::SimError,
@@ -111,12 +113,12 @@ pub fn run_planted(
 ) -> Result<Outcome, SimError> {
     // Unwinding is safe: all state of the run is dropped, except the caller's trace.
     let told = catch_unwind(AssertUnwindSafe(|| {
-        tell(Scenario::begin(options, bug, trace)?)
+        run_scenario(Scenario::begin(options, bug, trace)?)
     }));
     told.unwrap_or_else(|panic| Err(SimError::Panicked(text_of(&*panic))))
 }
 
-fn tell(mut scenario: Scenario<'_>) -> Result<Outcome, SimError> {
+fn run_scenario(mut scenario: Scenario<'_>) -> Result<Outcome, SimError> {
     let (Options { bids, members, .. }, plan) = (*scenario.options, scenario.plan);
     scenario.wait("a leader", |scenario| scenario.observer.leader().is_some())?;
     let election_ns = scenario.simulation.now_ns();
@@ -131,7 +133,7 @@ fn tell(mut scenario: Scenario<'_>) -> Result<Outcome, SimError> {
     // disk fault's share is large enough to fill a segment.
     let shares = |eighths: usize| sent + (bids - sent) * eighths / 8;
     if let Some(trouble) = plan.trouble.filter(|_| members > 2) {
-        scenario.trouble_disk(trouble, shares(5))?;
+        scenario.inject_disk_fault(trouble, shares(5))?;
     }
     if let Some(cut) = plan.cut.filter(|_| members > 2) {
         scenario.cut_links(cut, shares(6))?;
@@ -169,17 +171,17 @@ struct Scenario<'o> {
     /// The members' machines, followed by the client's.
     machines: Vec<Machine>,
     observer: Observer,
-    heard: Receiver<Heard>,
-    orders: Sender<Order>,
+    heard: Receiver<ClientEvent>,
+    orders: Sender<ClientCommand>,
     /// The total number of bids that the client may send so far.
     allowed: usize,
-    ailing: Option<Ailing>,
+    supervised: Option<SupervisedMember>,
     history: History,
     workload: Workload,
     answered: usize,
     /// How often a member has restarted from a snapshot that it copied.
     installs: usize,
-    leaders_heard: usize,
+    leader_events: usize,
     held_up: i64,
     done: Option<Box<Bids>>,
     sessions_lost: Vec<String>,
@@ -223,12 +225,12 @@ impl<'o> Scenario<'o> {
             heard,
             orders,
             allowed: 0,
-            ailing: None,
+            supervised: None,
             history: History::of(options),
             workload,
             answered: 0,
             installs: 0,
-            leaders_heard: 0,
+            leader_events: 0,
             held_up: 0,
             done: None,
             sessions_lost: Vec::new(),
@@ -264,13 +266,13 @@ impl<'o> Scenario<'o> {
         }
         let fails = matches!(
             self.plan.trouble,
-            Some(Trouble::Full | Trouble::FailedSyncs)
+            Some(DiskFaultKind::Full | DiskFaultKind::FailedSyncs)
         );
         if self.plan.has_purges || fails {
             purges::shorten_segments(&mut settings);
         }
         let timer_workload = TimerWorkload::around((self.options.service)());
-        let service = Box::new(timer_workload.with_burden(self.plan.burden));
+        let service = Box::new(timer_workload.with_extra_load(self.plan.extra_load));
         let machine = &mut self.machines[member];
         machine.start(&mut self.simulation, &settings, |parts| {
             machine::add_member(parts, &settings, service)?;
@@ -294,10 +296,10 @@ impl<'o> Scenario<'o> {
 
     fn let_send(&mut self, count: usize) {
         self.allowed = count;
-        self.order(Order::Send(count));
+        self.order(ClientCommand::Send(count));
     }
 
-    fn order(&self, order: Order) {
+    fn order(&self, order: ClientCommand) {
         // Sending fails only if the client is gone, which then needs no more commands.
         let _ = self.orders.send(order);
     }
@@ -368,7 +370,7 @@ impl<'o> Scenario<'o> {
     ) -> Result<(), SimError> {
         let deadline_ns = self.simulation.now_ns() + TIMEOUT_NS;
         loop {
-            self.listen();
+            self.poll_client_events();
             self.observer.look();
             let broken = self.observer.rules.broken();
             if !broken.is_empty() {
@@ -376,7 +378,7 @@ impl<'o> Scenario<'o> {
             }
             self.history
                 .note(self.simulation.now_ns(), &mut self.observer);
-            self.check_lives()?;
+            self.check_processes()?;
             if is_there(self) {
                 return Ok(());
             }
@@ -398,22 +400,24 @@ impl<'o> Scenario<'o> {
         }
     }
 
-    fn listen(&mut self) {
+    fn poll_client_events(&mut self) {
         for heard in self.heard.try_iter() {
             match heard {
-                Heard::Leader => self.leaders_heard += 1,
-                Heard::Answered(count) => self.answered = count,
-                Heard::Answer { bid, leader } => self.observer.rules.on_answer(bid, leader),
-                Heard::Violation(violation) => self.observer.rules.on_violation(violation),
-                Heard::Listens => self.held_up = self.observer.held_up_answers(),
-                Heard::Lost(why) => self.sessions_lost.push(why),
-                Heard::Done(bids) => self.done = Some(bids),
+                ClientEvent::Leader => self.leader_events += 1,
+                ClientEvent::Answered(count) => self.answered = count,
+                ClientEvent::Answer { bid, leader } => self.observer.rules.on_answer(bid, leader),
+                ClientEvent::Violation(violation) => self.observer.rules.on_violation(violation),
+                ClientEvent::ResumedReading => {
+                    self.held_up = self.observer.egress_back_pressure_events()
+                }
+                ClientEvent::Lost(why) => self.sessions_lost.push(why),
+                ClientEvent::Done(bids) => self.done = Some(bids),
             }
         }
     }
 
-    fn check_lives(&mut self) -> Result<(), SimError> {
-        self.start_anew()?;
+    fn check_processes(&mut self) -> Result<(), SimError> {
+        self.restart_after_install()?;
         self.supervise()?;
         let ended = self
             .machines
@@ -428,7 +432,7 @@ impl<'o> Scenario<'o> {
         }
     }
 
-    fn all(&mut self, is_so: impl Fn(super::observer::Shown) -> bool) -> bool {
+    fn all(&mut self, is_so: impl Fn(super::observer::MemberState) -> bool) -> bool {
         (0..self.options.members).all(|member| self.observer.shown(member).is_some_and(&is_so))
     }
 

@@ -80,7 +80,7 @@ impl Scenario<'_> {
     }
 
     /// Restarts the members that have exited in order to start from an installed snapshot.
-    pub(super) fn start_anew(&mut self) -> Result<(), SimError> {
+    pub(super) fn restart_after_install(&mut self) -> Result<(), SimError> {
         for member in 0..self.options.members {
             let machine = &mut self.machines[member];
             let has_ended = machine.process.is_some() && !machine.is_alive(&self.simulation);

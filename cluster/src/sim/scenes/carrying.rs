@@ -121,13 +121,13 @@ impl Stream {
             due_ns: 0,
             deaf_until_ns: 0,
         });
-        stream.goes_on(stage, 0);
+        stream.await_progress(stage, 0);
         stream
     }
 
     /// Waits until the client has seen this many leader changes, and then for more answers.
     #[track_caller]
-    fn goes_on(&self, stage: &mut Stage, leaders: i64) {
+    fn await_progress(&self, stage: &mut Stage, leaders: i64) {
         stage.until("it has its leader", |_| self.leaders.get() >= leaders);
         let enough = self.answered.get() + 100;
         stage.until("it is answered", |_| self.answered.get() >= enough);
@@ -141,7 +141,7 @@ impl Stream {
         });
         let to = to.map(|step| (stage.observer.leader().unwrap() + step) as i32 % 3);
         stage.observer.order_transfer(to).unwrap();
-        self.goes_on(stage, leaders + 1);
+        self.await_progress(stage, leaders + 1);
     }
 
     #[track_caller]
@@ -208,7 +208,7 @@ fn a_leader_that_ends_in_order_loses_nothing() {
     let stream = Stream::start(&mut stage, true);
     let leader = stage.observer.leader().unwrap();
     stage.terminate(leader);
-    stream.goes_on(&mut stage, 1);
+    stream.await_progress(&mut stage, 1);
     stage.start(leader);
     stream.has_lost_nothing(&mut stage);
 }
@@ -226,7 +226,7 @@ fn a_leader_that_is_killed_leaves_doubt() {
             stage.simulation.run_for(15 * MS);
         }
         stage.kill(leader);
-        stream.goes_on(&mut stage, 1);
+        stream.await_progress(&mut stage, 1);
         stage.start(leader);
         assert!(stream.lost(&mut stage) > 0);
         assert_eq!(stream.doubts.get(), 1);

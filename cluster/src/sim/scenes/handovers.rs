@@ -132,7 +132,7 @@ fn a_slow_service_answers_before_its_leader_hands_over() {
         stage.observer.order_transfer(None).unwrap();
     };
     for change_leader in [transfer, stop] {
-        let Stalled {
+        let StalledCluster {
             mut stage,
             answered,
             ..
@@ -150,7 +150,7 @@ fn a_request_is_applied_once_if_a_service_stalls_beyond_a_planned_change_of_lead
         stage.observer.order_transfer(None).unwrap();
     };
     for (change_leader, is_answered) in [(transfer, true), (stop, false)] {
-        let Stalled {
+        let StalledCluster {
             mut stage,
             answered,
             counts,
@@ -166,7 +166,7 @@ fn a_request_is_applied_once_if_a_service_stalls_beyond_a_planned_change_of_lead
 }
 
 /// A cluster that has changed its leader while the old leader's service was stalled.
-struct Stalled {
+struct StalledCluster {
     stage: Stage,
     /// The client's count of answers.
     answered: Shared,
@@ -174,7 +174,7 @@ struct Stalled {
     counts: [Shared; 3],
 }
 
-fn change_leader_in_stall(stall_ns: u64, change_leader: fn(&mut Stage, usize)) -> Stalled {
+fn change_leader_in_stall(stall_ns: u64, change_leader: fn(&mut Stage, usize)) -> StalledCluster {
     let counts: [Shared; 3] = Default::default();
     let mut stage = Stage::new(4);
     stage.log_channel = "aeron:udp?term-length=1m";
@@ -204,7 +204,7 @@ fn change_leader_in_stall(stall_ns: u64, change_leader: fn(&mut Stage, usize)) -
     stage.until("another leads", |stage| {
         stage.observer.leader().is_some_and(|next| next != leader)
     });
-    Stalled {
+    StalledCluster {
         stage,
         answered,
         counts,

@@ -41,9 +41,9 @@ impl CredentialsSupplier for Tokens {
 
 /// An authenticator that decides by a session's id and initial credentials. A session that is
 /// challenged must respond with `ba`.
-struct Door(BTreeMap<i64, Vec<u8>>, fn(i64, &[u8]) -> Verdict);
+struct TestAuthenticator(BTreeMap<i64, Vec<u8>>, fn(i64, &[u8]) -> Verdict);
 
-impl Authenticator for Door {
+impl Authenticator for TestAuthenticator {
     fn on_connect_request(&mut self, id: i64, shown: &[u8], _: i64) {
         self.0.insert(id, shown.to_vec());
     }
@@ -66,7 +66,7 @@ impl Authenticator for Door {
 
 fn door(judge: fn(i64, &[u8]) -> Verdict) -> AccessControl {
     AccessControl {
-        authenticator: Some(Box::new(Door(BTreeMap::new(), judge))),
+        authenticator: Some(Box::new(TestAuthenticator(BTreeMap::new(), judge))),
         ..AccessControl::default()
     }
 }
@@ -80,7 +80,7 @@ fn a_member_heals_and_a_challenged_backup_copies_where_archives_demand_a_token()
             _ => Verdict::Rejected,
         }));
         // The session ids of backups are negative, unlike those of clients.
-        parts.guard_cluster(door(|id, shown| match (id, shown) {
+        parts.set_cluster_access_control(door(|id, shown| match (id, shown) {
             (0.., _) => Verdict::Authenticated(Vec::new()),
             (_, TOKEN) => Verdict::Challenge(b"ab".to_vec()),
             _ => Verdict::Rejected,

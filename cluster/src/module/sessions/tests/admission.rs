@@ -13,18 +13,18 @@ use crate::codecs::{
 /// An authenticator that accepts `ann`, challenges `bob`, never decides on `eve`, gives `max` an
 /// overlong principal, and rejects everyone else.
 #[derive(Default)]
-pub(super) struct Doorman {
+pub(super) struct TestAuthenticator {
     asked: Vec<(i64, Vec<u8>)>,
 }
 
-impl Doorman {
+impl TestAuthenticator {
     fn of(&self, id: i64) -> &[u8] {
         let asked = self.asked.iter().find(|(asked, _)| *asked == id);
         &asked.unwrap().1
     }
 }
 
-impl Authenticator for Doorman {
+impl Authenticator for TestAuthenticator {
     fn on_connect_request(&mut self, session_id: i64, encoded_credentials: &[u8], now_ms: i64) {
         assert!(now_ms >= 7_000);
         self.asked.push((session_id, encoded_credentials.to_vec()));
@@ -78,7 +78,7 @@ impl AuthorisationService for Rights {
 pub(super) fn guarded(test: &str) -> World {
     let mut world = World::leader(test);
     world.sessions.guard(AccessControl {
-        authenticator: Some(Box::<Doorman>::default()),
+        authenticator: Some(Box::<TestAuthenticator>::default()),
         authorisation: Some(Box::new(Rights)),
     });
     world.events();
@@ -86,7 +86,7 @@ pub(super) fn guarded(test: &str) -> World {
 }
 
 pub(super) fn ask(world: &mut World, correlation_id: i64, encoded_credentials: &[u8]) {
-    world.say(&SessionConnectRequest {
+    world.send_message(&SessionConnectRequest {
         encoded_credentials,
         ..connect_request(correlation_id)
     });
@@ -157,7 +157,7 @@ fn a_challenged_client_gets_its_session_by_the_right_answer_alone() {
         );
         world.lead();
         assert_eq!(world.sessions.pending(), 1);
-        world.say(&ChallengeResponse {
+        world.send_message(&ChallengeResponse {
             correlation_id: id * 10 + 1,
             cluster_session_id: id,
             encoded_credentials: right,
@@ -178,7 +178,7 @@ fn an_answer_that_nobody_asked_for_opens_nothing() {
         (world.sessions.pending() == 1).then_some(())
     });
     for cluster_session_id in [1, 2, -1] {
-        world.say(&ChallengeResponse {
+        world.send_message(&ChallengeResponse {
             correlation_id: 8,
             cluster_session_id,
             encoded_credentials: b"bob!",
@@ -203,14 +203,14 @@ fn a_snapshot_is_for_clients_that_may_have_one() {
     answer(&mut world);
     ask(&mut world, 8, b"bob");
     answer(&mut world);
-    world.say(&ChallengeResponse {
+    world.send_message(&ChallengeResponse {
         correlation_id: 9,
         cluster_session_id: 2,
         encoded_credentials: b"bob!",
     });
     answer(&mut world);
     for cluster_session_id in [2, 1] {
-        world.say(&AdminRequest {
+        world.send_message(&AdminRequest {
             leadership_term_id: TERM,
             cluster_session_id,
             correlation_id: 70 + cluster_session_id,
@@ -256,7 +256,7 @@ fn a_request_ends_when_its_client_stops_listening() {
     let mut world = guarded("sessions-left-egress");
     ask(&mut world, 7, b"bob");
     assert!(answer(&mut world).starts_with("Challenge"));
-    world.deafen();
+    world.close_egress();
     world.until("the request has ended", |world| {
         world.lead();
         (world.sessions.pending() == 0).then_some(())

@@ -70,8 +70,8 @@ fn a_new_leader_reaches_all_open_sessions_and_tells_them() {
     let heard = world.until("both events", |world| {
         world.lead();
         world.turn();
-        let untold = world.sessions.get(1).unwrap().untold;
-        (!untold.open && !untold.new_leader).then(|| world.heard())
+        let unsent = world.sessions.get(1).unwrap().unsent;
+        (!unsent.open && !unsent.new_leader).then(|| world.heard())
     });
     assert_eq!(heard.len(), 2, "{heard:?}");
     assert!(heard[0].contains("code: Ok") && heard[0].contains("correlation_id: 71"));
@@ -97,7 +97,7 @@ fn after_a_start_of_the_whole_cluster_only_silent_clients_are_given_up() {
     world.commit(512);
     world.until("the client knows the term", |world| {
         world.lead();
-        (!world.sessions.get(2).unwrap().untold.new_leader).then_some(())
+        (!world.sessions.get(2).unwrap().unsent.new_leader).then_some(())
     });
     world.pass(9);
     world.keep_alive(TERM, 2);
@@ -172,7 +172,7 @@ fn a_leader_that_was_cut_off_takes_clients_back_that_it_had_given_up() {
     sessions.lead(TERM + 2, world.time);
     let session = sessions.get(id).unwrap();
     assert_eq!(session.state(), SessionState::Open);
-    assert!(session.untold.new_leader);
+    assert!(session.unsent.new_leader);
 }
 
 /// Aeron restores such a session, although no service knows it (09 §12.2).

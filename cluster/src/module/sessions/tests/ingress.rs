@@ -67,7 +67,7 @@ fn another_major_version_and_one_session_too_many_are_refused_in_aerons_words() 
     world.open(1);
     world.open(2);
     world.request(3);
-    world.say(&SessionConnectRequest {
+    world.send_message(&SessionConnectRequest {
         version: 1 << 16 | 2,
         ..connect_request(4)
     });
@@ -191,7 +191,7 @@ fn messages_of_another_term_or_session_are_dropped_and_others_get_cluster_time()
 fn an_administrator_is_refused_by_default_and_bytes_that_mean_nothing_are_reported() {
     let mut world = World::leader("sessions-admin");
     let id = world.open(1);
-    world.say(&AdminRequest {
+    world.send_message(&AdminRequest {
         leadership_term_id: TERM,
         cluster_session_id: id,
         correlation_id: 55,
@@ -279,7 +279,7 @@ fn a_client_is_told_that_its_message_is_too_long_for_the_log() {
 fn a_session_does_not_go_on_until_its_client_is_told_of_a_dropped_message() {
     let mut world = World::leader("sessions-too-long-untold");
     let id = world.open_with_long_terms();
-    world.deafen();
+    world.close_egress();
     world.send(TERM, id, &[1; 16 << 10]);
     world.send(TERM, id, b"next");
     for _ in 0..10 {
@@ -401,7 +401,7 @@ fn a_client_that_floods_with_requests_gets_a_few_answers_and_others_get_theirs()
     let mut world = World::new("sessions-flood");
     world.sessions.follow(TERM, 0);
     for number in 0..1_000 {
-        world.say(&SessionConnectRequest {
+        world.send_message(&SessionConnectRequest {
             response_stream_id: 999,
             ..connect_request(number)
         });
@@ -417,7 +417,7 @@ fn a_client_that_floods_with_requests_gets_a_few_answers_and_others_get_theirs()
     assert_eq!(faults.len(), 1, "{faults:?}");
     assert!(faults[0].contains("too many requests"), "{faults:?}");
 
-    world.speak_through(IPC);
+    world.switch_publication(IPC);
     world.request(7_777);
     let heard = world.until("a redirect", |world| {
         world.follow();

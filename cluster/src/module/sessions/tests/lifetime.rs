@@ -45,7 +45,7 @@ fn a_sign_of_life_of_another_term_does_not_count() {
 #[test]
 fn a_request_whose_client_never_listens_is_given_up_after_the_session_timeout() {
     let mut world = World::leader("sessions-deaf");
-    world.deafen();
+    world.close_egress();
     world.request(1);
     for _ in 0..50 {
         world.lead();
@@ -65,7 +65,7 @@ fn a_request_whose_client_never_listens_is_given_up_after_the_session_timeout() 
 fn a_client_that_closes_gets_no_event_and_a_service_that_closes_it_does() {
     let mut world = World::leader("sessions-close");
     let (first, second) = (world.open(1), world.open(2));
-    world.say(&SessionCloseRequest {
+    world.send_message(&SessionCloseRequest {
         leadership_term_id: TERM,
         cluster_session_id: first,
     });
@@ -106,7 +106,7 @@ fn a_close_that_the_log_refuses_is_appended_later() {
     let mut world = World::leader("sessions-close-later");
     let id = world.open(1);
     while world.log.append_timer(1, 1).is_ok() {}
-    world.say(&SessionCloseRequest {
+    world.send_message(&SessionCloseRequest {
         leadership_term_id: TERM,
         cluster_session_id: id,
     });

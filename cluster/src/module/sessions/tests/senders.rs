@@ -17,7 +17,7 @@ fn beside_a_rejected_client(test: &str) -> World {
     let mut world = guarded(test);
     ask(&mut world, 7, b"ann");
     assert!(answer(&mut world).contains("code: Ok"));
-    world.speak_through(IPC);
+    world.switch_publication(IPC);
     ask(&mut world, 8, b"mallory");
     assert!(answer(&mut world).contains("AuthenticationRejected"));
     world.events();
@@ -28,14 +28,14 @@ fn beside_a_rejected_client(test: &str) -> World {
 fn another_client_cannot_send_close_or_administrate_in_a_session() {
     let mut world = beside_a_rejected_client("sessions-foreign");
     world.send(TERM, 1, b"foreign");
-    world.say(&AdminRequest {
+    world.send_message(&AdminRequest {
         leadership_term_id: TERM,
         cluster_session_id: 1,
         correlation_id: 9,
         request_type: Some(AdminRequestType::Snapshot),
         payload: &[],
     });
-    world.say(&SessionCloseRequest {
+    world.send_message(&SessionCloseRequest {
         leadership_term_id: TERM,
         cluster_session_id: 1,
     });
@@ -69,13 +69,13 @@ fn another_client_cannot_answer_a_challenge() {
     ask(&mut world, 7, b"bob");
     assert!(answer(&mut world).starts_with("Challenge"));
     let respond = |world: &mut World, encoded_credentials| {
-        world.say(&ChallengeResponse {
+        world.send_message(&ChallengeResponse {
             correlation_id: 8,
             cluster_session_id: 1,
             encoded_credentials,
         });
     };
-    world.speak_through(IPC);
+    world.switch_publication(IPC);
     respond(&mut world, b"wrong");
     world.lead();
     assert_eq!(world.sessions.pending(), 1);
@@ -92,7 +92,7 @@ fn after_an_election_a_session_belongs_to_the_first_publication_of_the_new_term(
     elect_again(&mut world);
     world.send(TERM - 1, id, b"late");
     world.lead();
-    world.speak_through(IPC);
+    world.switch_publication(IPC);
     world.send(TERM, id, b"own");
     world.lead();
     assert_eq!(world.events().len(), 1);
@@ -106,10 +106,10 @@ fn after_an_election_a_session_belongs_to_the_first_publication_of_the_new_term(
 fn nobody_gets_a_session_whose_client_has_not_been_told_of_the_new_leader() {
     let mut world = World::leader("sessions-untold");
     let id = world.open(1);
-    world.deafen();
+    world.close_egress();
     world.sessions.prepare_for_election(world.log.position());
     world.sessions.lead(TERM, world.time);
-    world.speak_through(IPC);
+    world.switch_publication(IPC);
     world.send(TERM, id, b"foreign");
     world.lead();
     assert_eq!(world.events(), []);
@@ -123,8 +123,8 @@ fn a_wrong_or_missing_token_gets_no_session_of_a_taranis_client() {
     elect_again(&mut world);
     let right = world.sessions.get(id).unwrap().resume_token;
     for (token, messages) in [(None, 0), (right.map(|it| it ^ 1), 0), (right, 1)] {
-        world.speak_through(IPC);
-        world.say(&ResumeToken {
+        world.switch_publication(IPC);
+        world.send_message(&ResumeToken {
             cluster_session_id: id,
             leadership_term_id: TERM,
             token,

@@ -3,12 +3,12 @@
 use taranis_transport::security::{AccessControl, AuthorisationService};
 
 use super::{
-    admission::Doorman,
+    admission::TestAuthenticator,
     world::{IPC, SECOND, World},
 };
 use crate::{
     codecs::backup::{HeartbeatRequest, StandbySnapshot, StandbySnapshotEntry},
-    module::sessions::Question,
+    module::sessions::NodeRequest,
 };
 
 const PART: StandbySnapshotEntry<'static> = StandbySnapshotEntry {
@@ -21,8 +21,8 @@ const PART: StandbySnapshotEntry<'static> = StandbySnapshotEntry {
     archive_endpoint: "standby:8010",
 };
 
-fn taken(parts: &[StandbySnapshotEntry<'_>], encoded_credentials: &[u8]) -> Question {
-    Question::from(StandbySnapshot {
+fn taken(parts: &[StandbySnapshotEntry<'_>], encoded_credentials: &[u8]) -> NodeRequest {
+    NodeRequest::from(StandbySnapshot {
         correlation_id: 1,
         version: 3 << 8,
         response_stream_id: 102,
@@ -32,14 +32,14 @@ fn taken(parts: &[StandbySnapshotEntry<'_>], encoded_credentials: &[u8]) -> Ques
     })
 }
 
-fn ask(world: &mut World, question: Question) {
-    world.sessions.on_question(question, world.time);
+fn ask(world: &mut World, question: NodeRequest) {
+    world.sessions.on_node_request(question, world.time);
     world.until("it is served", |world| {
         (world.sessions.answer_backups(world.time, |_, _| Vec::new()) == 1).then_some(())
     });
 }
 
-fn is_refused(world: &mut World, question: Question, why: &str) {
+fn is_refused(world: &mut World, question: NodeRequest, why: &str) {
     ask(world, question);
     let heard = world.until("it is told", |world| world.heard().pop());
     assert!(heard.contains(why), "{heard}");
@@ -104,7 +104,7 @@ fn a_standby_node_has_to_be_known_and_allowed() {
     let mut world = World::leader("standby-guarded");
     world.sessions.accept_standby_snapshots();
     world.sessions.guard(AccessControl {
-        authenticator: Some(Box::<Doorman>::default()),
+        authenticator: Some(Box::<TestAuthenticator>::default()),
         authorisation: Some(Box::new(OnlyBackups)),
     });
     let heartbeat = HeartbeatRequest {

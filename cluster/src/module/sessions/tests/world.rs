@@ -104,7 +104,7 @@ impl World {
         panic!("timed out waiting for: {what}");
     }
 
-    pub(super) fn say(&mut self, message: &impl Message) {
+    pub(super) fn send_message(&mut self, message: &impl Message) {
         self.offer(&message.to_vec());
     }
 
@@ -129,31 +129,31 @@ impl World {
 
     /// Opens a session over an ingress stream with a larger term length than the log's.
     pub(super) fn open_with_long_terms(&mut self) -> i64 {
-        self.speak_through("aeron:ipc?term-length=1m");
+        self.switch_publication("aeron:ipc?term-length=1m");
         self.open(1)
     }
 
     /// Switches the client to a new ingress publication. The previous one stays open.
-    pub(super) fn speak_through(&mut self, channel: &str) {
+    pub(super) fn switch_publication(&mut self, channel: &str) {
         let pending = self.aeron.async_add_exclusive_publication(channel, 101);
         self.kept = self.client.replace(self.turns.wait(pending.unwrap()));
         self.turn();
     }
 
-    /// Goes back to the stream before the last [`Self::speak_through`]. Both streams stay open.
+    /// Goes back to the stream before the last [`Self::switch_publication`]. Both streams stay open.
     pub(super) fn swap_streams(&mut self) {
         std::mem::swap(&mut self.client, &mut self.kept);
     }
 
     pub(super) fn keep_alive(&mut self, term: i64, id: i64) {
-        self.say(&SessionKeepAlive {
+        self.send_message(&SessionKeepAlive {
             leadership_term_id: term,
             cluster_session_id: id,
         });
     }
 
     pub(super) fn request(&mut self, correlation_id: i64) {
-        self.say(&connect_request(correlation_id));
+        self.send_message(&connect_request(correlation_id));
     }
 
     /// Runs one duty cycle of the leader: the ingress poll and the slow tick.
@@ -238,7 +238,7 @@ impl World {
     }
 
     /// Closes the client's egress subscription.
-    pub(super) fn deafen(&mut self) {
+    pub(super) fn close_egress(&mut self) {
         let other = self.turns.wait(subscribe(&self.aeron, IPC, 999));
         self.egress = other;
         self.turn();

@@ -14,7 +14,7 @@ const LATE_ROUNDS: usize = 2_000;
 
 /// What a service does in addition to its own work. The default is nothing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Burden {
+pub(super) struct ExtraLoad {
     /// Each snapshot contains this many pieces of padding.
     pub(super) padding: usize,
     pub(super) flood: Option<Flood>,
@@ -29,7 +29,7 @@ pub(super) struct Flood {
     pub(super) late_member: i32,
 }
 
-impl Burden {
+impl ExtraLoad {
     pub(super) fn padding(self) -> impl Iterator<Item = Vec<u8>> + Send {
         iter::repeat_n(vec![0xA5; PIECE_LENGTH], self.padding)
     }

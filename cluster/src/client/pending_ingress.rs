@@ -1,4 +1,4 @@
-//! The ingress publication to one member (`Way`), both while the driver is adding it and once it is
+//! The ingress publication to one member (`PendingIngress`), both while the driver is adding it and once it is
 //! ready.
 
 use taranis_transport::client::{Aeron, ExclusivePublication, Pending};
@@ -7,7 +7,7 @@ use super::{context::ClusterContext, endpoints::Endpoints, error::ClusterError};
 
 /// An ingress publication to one member. Adding it is retried after temporary errors.
 #[derive(Debug)]
-pub(super) struct Way {
+pub(super) struct PendingIngress {
     pub(super) member_id: i32,
     adding: Adding,
 }
@@ -19,10 +19,10 @@ enum Adding {
     Added(Box<ExclusivePublication>),
     /// The driver permanently refused to add the publication.
     Refused,
-    Taken,
+    Vacant,
 }
 
-impl Way {
+impl PendingIngress {
     pub(super) const fn to(member_id: i32) -> Self {
         Self {
             member_id,
@@ -51,7 +51,7 @@ impl Way {
                 Some(answer) => answer.map(|added| Adding::Added(Box::new(added))),
                 None => return Ok(()),
             },
-            Adding::Added(_) | Adding::Refused | Adding::Taken => return Ok(()),
+            Adding::Added(_) | Adding::Refused | Adding::Vacant => return Ok(()),
         };
         self.adding = match next {
             Ok(next) => next,
@@ -72,7 +72,7 @@ impl Way {
 
     /// Takes the publication if it has been added. Later calls return `None`.
     pub(super) fn take(&mut self) -> Option<ExclusivePublication> {
-        match std::mem::replace(&mut self.adding, Adding::Taken) {
+        match std::mem::replace(&mut self.adding, Adding::Vacant) {
             Adding::Added(publication) => Some(*publication),
             adding => {
                 self.adding = adding;

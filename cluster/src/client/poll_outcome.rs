@@ -4,7 +4,7 @@
 use taranis_runtime::sbe::{Decode as _, Malformed};
 use taranis_transport::log::{Action, Fragment};
 
-use super::{admin::AdminResponse, egress::Egress, resumption::Resumption, session::Opened};
+use super::{admin::AdminResponse, egress::Egress, resumption::Resumption, session::SessionInfo};
 use crate::codecs::{
     EgressMessage, EventCode,
     egress::NewLeaderEvent,
@@ -15,13 +15,13 @@ use crate::codecs::{
 
 /// The results of one egress poll, other than the messages passed to the application.
 #[derive(Default)]
-pub(super) struct News {
+pub(super) struct PollOutcome {
     pub(super) change: Option<Change>,
     pub(super) malformed: Option<Malformed>,
     /// Whether to leave a `NewLeaderEvent` unread if it is not on the current leader's image.
-    pub(super) holds_new_leader: bool,
+    pub(super) defers_new_leader: bool,
     /// Whether such an event was left unread.
-    pub(super) has_held: bool,
+    pub(super) has_deferred: bool,
 }
 
 pub(super) enum Change {
@@ -40,11 +40,11 @@ pub(super) struct NewLeader {
     pub(super) ingress_endpoints: String,
 }
 
-impl News {
+impl PollOutcome {
     pub(super) fn on_message(
         &mut self,
         message: &Fragment<'_>,
-        known: &Opened,
+        known: &SessionInfo,
         resumption: &mut Resumption,
         handler: &mut impl FnMut(i64, Egress<'_>),
     ) -> Action {
@@ -55,16 +55,16 @@ impl News {
         let image_id = message.header.session_id;
         match EgressMessage::decode(message.payload) {
             Ok(EgressMessage::NewLeaderEvent(_))
-                if self.holds_new_leader && image_id != known.image_id =>
+                if self.defers_new_leader && image_id != known.image_id =>
             {
-                self.has_held = true;
+                self.has_deferred = true;
                 return Action::Abort;
             }
             Ok(EgressMessage::Unknown(_)) => match ResumeToken::decode(message.payload) {
                 Ok(token) if token.cluster_session_id == known.cluster_session_id => {
                     resumption.on_message(token)
                 }
-                Ok(_) | Err(_) => self.change = of_a_transfer(message.payload, known),
+                Ok(_) | Err(_) => self.change = decode_transfer_event(message.payload, known),
             },
             Ok(egress) => dispatch(&egress, (known, image_id), self, handler),
             Err(error) => self.malformed = Some(error),
@@ -73,7 +73,7 @@ impl News {
     }
 }
 
-fn of_a_transfer(message: &[u8], known: &Opened) -> Option<Change> {
+fn decode_transfer_event(message: &[u8], known: &SessionInfo) -> Option<Change> {
     let mine = known.cluster_session_id;
     if let Ok(word) = HandingOver::decode(message) {
         let is_of_its_leader = word.leadership_term_id == known.leadership_term_id;
@@ -92,8 +92,8 @@ fn of_a_transfer(message: &[u8], known: &Opened) -> Option<Change> {
 /// earlier term, because the images of different leaders are read in any order.
 fn dispatch(
     egress: &EgressMessage<'_>,
-    (known, image_id): (&Opened, i32),
-    news: &mut News,
+    (known, image_id): (&SessionInfo, i32),
+    poll_outcome: &mut PollOutcome,
     handler: &mut impl FnMut(i64, Egress<'_>),
 ) {
     let (mine, term) = (known.cluster_session_id, known.leadership_term_id);
@@ -112,7 +112,7 @@ fn dispatch(
                 if event.leadership_term_id < term {
                     return;
                 }
-                news.change = Some(Change::Closed);
+                poll_outcome.change = Some(Change::Closed);
             }
             let (correlation_id, code, detail) = (event.correlation_id, event.code, event.detail);
             handler(
@@ -127,7 +127,7 @@ fn dispatch(
         EgressMessage::NewLeaderEvent(event)
             if event.cluster_session_id == mine && event.leadership_term_id >= term =>
         {
-            news.change = Some(Change::NewLeader(new_leader(event, image_id)));
+            poll_outcome.change = Some(Change::NewLeader(new_leader(event, image_id)));
             let (leadership_term_id, leader_member_id) =
                 (event.leadership_term_id, event.leader_member_id);
             handler(
@@ -139,7 +139,7 @@ fn dispatch(
             );
         }
         EgressMessage::AdminResponse(response) if response.cluster_session_id == mine => {
-            news.change = Some(Change::Admin(AdminResponse::of(response)));
+            poll_outcome.change = Some(Change::Admin(AdminResponse::of(response)));
         }
         EgressMessage::SessionMessage(_)
         | EgressMessage::SessionEvent(_)
