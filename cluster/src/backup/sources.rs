@@ -20,8 +20,6 @@ use crate::{
     module::BackupInfo,
 };
 
-/// The client protocol version, 0.3.0, which backup nodes also send.
-const PROTOCOL_VERSION: i32 = 3 << 8;
 /// The maximum number of fragments read per poll.
 const FRAGMENT_LIMIT: usize = 10;
 

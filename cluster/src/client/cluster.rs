@@ -59,7 +59,10 @@ impl<'c> AeronCluster<'c> {
     ///
     /// # Errors
     /// Fails if the context is invalid, and otherwise like [`Connect::poll`].
-    pub fn over(client: impl Into<Client>, context: ClusterContext) -> Result<Self, ClusterError> {
+    pub fn with_client(
+        client: impl Into<Client>,
+        context: ClusterContext,
+    ) -> Result<Self, ClusterError> {
         let client = HeldClient::owned(client.into(), context.idle_strategy);
         Self::open(client, Connect::new(context, Now::read())?)
     }

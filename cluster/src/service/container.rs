@@ -119,7 +119,7 @@ struct FailedStart {
 impl ServiceContainer {
     /// Creates a container, which starts when it is run as an agent.
     ///
-    /// Create `mark` beforehand with [`ClusterMark::create`](crate::mark::ClusterMark::create).
+    /// Create `mark` beforehand with `ClusterMark::create`.
     /// Without a mark file, tools can show less about the service.
     ///
     /// # Errors

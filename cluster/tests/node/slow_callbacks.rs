@@ -164,7 +164,10 @@ fn a_node_ends_though_a_callback_never_returns_and_says_which_thread_it_left() {
             waiting.join().unwrap()
         });
         let ended = ended.unwrap_err().to_string();
-        assert!(ended.contains(thread) && ended.contains("left"), "{ended}");
+        assert!(
+            ended.contains(thread) && ended.contains("was abandoned"),
+            "{ended}"
+        );
         held.release_sender.send(()).unwrap();
         until("the callback returns", || {
             held.event_receiver.try_recv().ok()

@@ -31,8 +31,6 @@ use crate::{
     quorum::Committed,
 };
 
-/// The version of the client protocol, 0.3.0 (08 §1.3).
-pub(super) const PROTOCOL_VERSION: i32 = 3 << 8;
 /// The maximum number of errors queued for reporting. Further errors are dropped.
 const FAULTS_MAX: usize = 64;
 

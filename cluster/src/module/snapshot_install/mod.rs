@@ -35,8 +35,6 @@ use crate::{
     recording_log::{Part, SnapshotSet, Stamp},
 };
 
-/// The client protocol version, 0.3.0, which backup nodes also send.
-const PROTOCOL_VERSION: i32 = 3 << 8;
 /// The interval between queries for the leader's snapshots.
 const AGAIN_NS: i64 = 500_000_000;
 /// The maximum wait for the archive to delete the replaced recordings.
