@@ -39,6 +39,12 @@ fn filter() -> Vec<libc::sock_filter> {
 /// # Panics
 /// If the kernel rejects either restriction.
 pub fn seal() {
+    // The first time that glibc shrinks a thread's heap, it reads a file in `/proc`.
+    #[cfg(target_env = "gnu")]
+    // SAFETY: the call only sets a parameter of the allocator.
+    unsafe {
+        libc::mallopt(libc::M_TRIM_THRESHOLD, libc::c_int::MAX);
+    }
     // SAFETY: this system call accesses no memory.
     let without_counter = unsafe { libc::prctl(libc::PR_SET_TSC, libc::PR_TSC_SIGSEGV) };
     assert_eq!(without_counter, 0);
