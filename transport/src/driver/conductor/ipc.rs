@@ -115,6 +115,15 @@ impl IpcPublication {
         Some(removed)
     }
 
+    /// Marks the publication as connected. Its limit is raised first, so that a publisher that sees
+    /// the connection can offer.
+    pub(super) fn connect(&mut self) {
+        if self.state == State::Active {
+            self.update();
+        }
+        self.log.status.set_connected(true);
+    }
+
     /// Updates an active publication, and watches its publishers and readers.
     pub(super) fn visit(&mut self, watches: &mut Watches) -> Visited {
         if self.state != State::Active {

@@ -331,11 +331,11 @@ impl ConductorTables {
     /// Marks an IPC publication as connected as soon as it has a subscriber, without waiting for
     /// the next timer check.
     fn mark_connected(&mut self, source: Source) {
-        if let Source::Ipc(id) = source
-            && let Some(publication) = self.ipc.get_mut(id)
-        {
-            publication.log.status.set_connected(true);
+        if let Source::Ipc(id) = source {
             self.fit_ipc_windows();
+            if let Some(publication) = self.ipc.get_mut(id) {
+                publication.connect();
+            }
         }
     }
 

@@ -134,12 +134,16 @@ impl NetworkPublication {
         let window = window(&self.params);
         let position = self.log.publish_position();
         let sent = self.shared.sent_position();
-        let is_connected = self.refresh_connected();
+        let is_connected = self.is_connected();
         self.publish_spy_position(position);
         let (slowest, is_raised) = if is_connected {
             let slowest = self.spies.min_working(sent).unwrap_or(sent);
-            (slowest, self.log.raise_limit(slowest + window, window))
+            let is_raised = self.log.raise_limit(slowest + window, window);
+            // This comes second, so that a publisher that sees the connection can offer.
+            self.log.status.set_connected(true);
+            (slowest, is_raised)
         } else {
+            self.log.status.set_connected(false);
             if self.log.current_limit() > sent {
                 self.log.set_limit(sent);
             }
@@ -150,13 +154,10 @@ impl NetworkPublication {
         usize::from(is_raised) + usize::from(self.log.clean(spent, window))
     }
 
-    /// Returns whether the publication has enough receivers, or spies that simulate a connection,
-    /// and writes the result to the log's metadata.
-    fn refresh_connected(&self) -> bool {
+    /// Returns whether the publication has enough receivers, or spies that simulate a connection.
+    fn is_connected(&self) -> bool {
         let spied = self.params.spies_simulate_connection && self.spies.has_working();
-        let is_connected = self.shared.has_enough_receivers() || spied;
-        self.log.status.set_connected(is_connected);
-        is_connected
+        self.shared.has_enough_receivers() || spied
     }
 
     fn publish_spy_position(&mut self, position: i64) {
