@@ -20,8 +20,9 @@ const FLOOR_TRIPS_MAX: u64 = 100_000;
 /// The maximum number of datagrams in a throughput baseline, which take about half a second.
 const FLOOR_DATAGRAMS_MAX: u64 = 100_000;
 
-/// Runs the benchmark that `settings` describes, and reports progress through `on_progress`. The process's
-/// global allocator must be a [`CountingAllocator`](taranis_runtime::testing::CountingAllocator).
+/// Runs the benchmark that `settings` describes, and reports progress through `on_progress`. The
+/// process's global allocator must be a
+/// [`CountingAllocator`](taranis_runtime::testing::CountingAllocator).
 ///
 /// # Errors
 /// Returns [`BenchError`] if the settings are invalid or a measurement fails.

@@ -213,7 +213,7 @@ impl ClusterMark {
     }
 }
 
-/// Makes sure that nobody lives in a file that is there, and returns its note.
+/// Checks that no live process owns an existing mark file, and returns its note.
 fn take_over(
     names: &dyn RegionSource,
     path: &Path,

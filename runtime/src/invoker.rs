@@ -95,7 +95,8 @@ impl Invoker {
         }
     }
 
-    /// Replaces the default [scheduler](crate::scheduler). This has no effect after the first cycle.
+    /// Replaces the default [scheduler](crate::scheduler). This has no effect after the first
+    /// cycle.
     #[must_use]
     pub fn with_scheduler(mut self, scheduler: Box<dyn Scheduler>) -> Self {
         if let State::Unbound(unbound) = &mut self.state {

@@ -4,7 +4,8 @@
 //!
 //! - datagrams and I/O completions, which the thread's backend delivers;
 //! - the deadline that it requested in its last duty cycle, with [`Wake::at`](crate::io::Wake::at);
-//! - queues and shared memory, which it checks in [`Agent::has_work`](crate::agent::Agent::has_work).
+//! - queues and shared memory, which it checks in
+//!   [`Agent::has_work`](crate::agent::Agent::has_work).
 //!
 //! [`ReadyDriven`], the default, runs only the agents for which one of these has something.
 //! [`RoundRobin`] runs all of them. To use another scheduler, pass it to

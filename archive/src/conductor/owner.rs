@@ -11,7 +11,7 @@ use taranis_transport::uri::{ChannelUri, UriError, keys};
 const ALIAS_PREFIX: &str = "archive-owner-";
 
 /// Makes a replication from this control channel fail if the source archive is
-/// [owned](super::ArchiveSetup::owned_by) by somebody else. An archive without an owner admits it.
+/// [owned](super::ArchiveSetup::owned_by) by another owner. An archive without an owner admits it.
 ///
 /// # Errors
 /// [`UriError`] if `owner` cannot be part of a channel.

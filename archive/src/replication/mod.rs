@@ -11,9 +11,9 @@
 //! ```
 //!
 //! A [`ReplicationSession`] asks the source archive for the recording's descriptor and for a
-//! replay, and then monitors the local recorder's progress (`LocalRecording`). It returns the actions that it
-//! needs from the local archive (`Replicating`) to the conductor. Start reading at `session.rs`,
-//! then `steps.rs`.
+//! replay, and then monitors the local recorder's progress (`LocalRecording`). It returns the
+//! actions that it needs from the local archive (`Replicating`) to the conductor. Start reading at
+//! `session.rs`, then `steps.rs`.
 
 mod live;
 mod order;

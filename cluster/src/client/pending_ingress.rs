@@ -1,5 +1,5 @@
-//! The ingress publication to one member (`PendingIngress`), both while the driver is adding it and once it is
-//! ready.
+//! The ingress publication to one member (`PendingIngress`), both while the driver is adding it and
+//! once it is ready.
 
 use taranis_transport::client::{Aeron, ExclusivePublication, Pending};
 

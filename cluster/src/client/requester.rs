@@ -280,8 +280,8 @@ mod tests {
 
     const TERM: i64 = 3;
 
-    /// Returns the state after the leader drops a message of `length` bytes, while `unanswered` requests
-    /// are unanswered and the last of them has 9,000 bytes.
+    /// Returns the state after the leader drops a message of `length` bytes, while `unanswered`
+    /// requests are unanswered and the last of them has 9,000 bytes.
     fn after_drop(unanswered: usize, length: usize) -> ResponseTracker {
         let mut answers = ResponseTracker {
             stage: Stage::Sent,

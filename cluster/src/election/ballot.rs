@@ -236,8 +236,8 @@ fn breaks_tie(ballot: &CandidateBallot, turn: &StepContext<'_>) -> bool {
         && common.others().all(is_no_obstacle)
 }
 
-/// The vote is split, so nobody can win this term. The ballot has shown where the others' logs
-/// end, so the next candidacy needs neither the timeout nor another canvass.
+/// The vote is split, so no candidate can win this term. The ballot has shown where the others'
+/// logs end, so the next candidacy needs neither the timeout nor another canvass.
 fn renominate(turn: &mut StepContext<'_>) -> State {
     turn.enter_canvass(Code::CandidateBallot, Reason::Refused);
     let nominate = Nominate {

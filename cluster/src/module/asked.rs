@@ -1,6 +1,7 @@
 //! The log entries that services request: timers, and messages to their own cluster (09 §8, §9).
 //!
-//! Every member holds the pending requests (`ServiceRequests`), and the leader appends those that are due.
+//! Every member holds the pending requests (`ServiceRequests`), and the leader appends those that
+//! are due.
 
 use taranis_transport::client::Refused;
 

@@ -91,7 +91,8 @@ pub(super) struct Member {
     faults: VecDeque<String>,
     pub(super) fatal: Option<ModuleError>,
     pub(super) slow_tick_ns: i64,
-    /// The time when `wake_other_agents` last woke the archive, driver and services on which tasks wait.
+    /// The time when `wake_other_agents` last woke the archive, driver and services on which tasks
+    /// wait.
     asked_ns: i64,
     /// The number of effects performed in this duty cycle. They count as work, which wakes the
     /// agents that wait for them.

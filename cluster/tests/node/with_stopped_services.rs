@@ -63,7 +63,7 @@ fn await_all(nodes: &Nodes, bidder: &Bidder) {
 }
 
 #[test]
-fn a_new_leader_serves_without_a_service_that_stands_still_c042() {
+fn a_new_leader_serves_without_a_service_that_stands_still() {
     let test = "node-stopped-service";
     let (mut nodes, mut second) = start(test, &[]);
     let bidder = Bidder::start(test, &nodes, (32, 288));

@@ -185,7 +185,7 @@ fn a_message_whose_fragments_lie_in_two_logs_comes_whole_09_13_4() {
 }
 
 #[test]
-fn greetings_sent_in_the_open_callback_precede_all_answers_c054() {
+fn greetings_sent_in_the_open_callback_precede_all_answers() {
     const SESSIONS: i64 = 200;
     let mut module = ScriptedModule::start("service-greetings");
     let (container, events) = module.started(Behaviour {

@@ -236,7 +236,7 @@ impl FileOps {
 
     /// Syncs a file, and then deallocates the pages that lie entirely outside `keep`. They read as
     /// zeros afterwards, and the file keeps its length. The outcome is that of the sync, because
-    /// not every file system can deallocate. Nobody may write to the file until the completion.
+    /// not every file system can deallocate. The file must not be written until the completion.
     ///
     /// # Errors
     /// As [`Self::read`].

@@ -9,8 +9,8 @@
 //! ```
 //!
 //! Each agent has its own queues ([`IoQueues`]), and each thread has one [`Backend`] that executes
-//! the queued operations. There are three backends: `io_uring`, plain system calls and the simulator.
-//! Read `queues` first.
+//! the queued operations. There are three backends: `io_uring`, plain system calls and the
+//! simulator. Read `queues` first.
 
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod backend;

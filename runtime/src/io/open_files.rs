@@ -23,7 +23,7 @@ pub(crate) fn make_room_after(newest: RawFd) {
     if is_half_used && limits.rlim_cur < limits.rlim_max {
         limits.rlim_cur = limits.rlim_max;
         // SAFETY: the structure outlives the call. If the call fails, the old limit stays, and
-        // whoever reaches it gets EMFILE.
+        // the call that reaches it gets EMFILE.
         unsafe { libc::setrlimit(libc::RLIMIT_NOFILE, &raw const limits) };
     }
 }

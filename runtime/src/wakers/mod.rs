@@ -1,4 +1,4 @@
-//! Wakers ("bells"), with which the threads of a node wake each other.
+//! Wakers, with which the threads of a node wake each other.
 //!
 //! A write to shared memory does not interrupt a system call, so an idle thread would have to
 //! either spin on a core that others need, or sleep through new messages. Instead, it announces
@@ -124,7 +124,7 @@ impl Wakers {
     pub fn register(&self, listener: Listener) -> Option<Waker> {
         let shared = self.shared.as_ref()?;
         let free = |taken: u64| (taken != u64::MAX).then(|| taken | (taken + 1));
-        // SYNC bell-slot: sees the cleanup by the slot's previous owner; pairs with `Waker::drop`.
+        // SYNC waker-slot: sees the cleanup by the slot's previous owner; pairs with `Waker::drop`.
         let taken = shared
             .taken
             .fetch_update(Ordering::Acquire, Ordering::Relaxed, free);
@@ -306,7 +306,7 @@ impl Drop for Waker {
         self.shared.only_helping.fetch_and(!bit, Ordering::Relaxed);
         let readers = &self.shared.clients.threads;
         readers.fetch_and(!bit, Ordering::Relaxed);
-        // SYNC bell-slot: pairs with `Wakers::register`.
+        // SYNC waker-slot: pairs with `Wakers::register`.
         self.shared.taken.fetch_and(!bit, Ordering::Release);
     }
 }

@@ -28,7 +28,7 @@ impl Waiting {
     pub fn announce(&self, who: u64) {
         // Relaxed: the fence below provides the ordering.
         self.threads.fetch_or(who, Ordering::Relaxed);
-        // SYNC bell: precedes the final check for work; pairs with `Self::take`.
+        // SYNC waker: precedes the final check for work; pairs with `Self::take`.
         fence(Ordering::SeqCst);
     }
 
@@ -47,7 +47,7 @@ impl Waiting {
     /// Clears and returns the bits of the parked threads in `whom`, which the caller must then
     /// wake. Call this after producing work.
     pub fn take(&self, whom: u64) -> u64 {
-        // SYNC bell: follows the stores that produced the work; pairs with `Self::announce`.
+        // SYNC waker: follows the stores that produced the work; pairs with `Self::announce`.
         fence(Ordering::SeqCst);
         // Relaxed: the fence above provides the ordering.
         let waiting = self.threads.load(Ordering::Relaxed) & whom;

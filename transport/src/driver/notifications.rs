@@ -7,8 +7,8 @@ use taranis_runtime::mem::Word64;
 
 const WORD_BITS: usize = u64::BITS as usize;
 
-/// One agent's pending notifications, as a bitmap with two levels. Any thread may set a bit, and the
-/// agent takes them. Streams whose ids have the same [`bit_of`] are notified together.
+/// One agent's pending notifications, as a bitmap with two levels. Any thread may set a bit, and
+/// the agent takes them. Streams whose ids have the same [`bit_of`] are notified together.
 #[derive(Clone, Debug)]
 pub(crate) struct Notifications(Arc<Bitmap>);
 
@@ -19,7 +19,7 @@ struct Bitmap {
     words: [Word64; WORD_BITS],
 }
 
-/// Notifies one agent about one stream. The default notifies nobody.
+/// Notifies one agent about one stream. The default does nothing.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Notifier(Option<(Notifications, usize)>);
 

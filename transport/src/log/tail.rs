@@ -39,7 +39,8 @@ impl Tails {
     }
 
     /// Returns the producer position, which `read` loads from the word that the next claim will
-    /// change. Returns `None` if the active term is full, because the next claim then rotates the log.
+    /// change. Returns `None` if the active term is full, because the next claim then rotates the
+    /// log.
     #[inline]
     pub(crate) fn watch(&self, read: impl FnOnce(&Word64) -> i64) -> Option<i64> {
         let raw = RawTail(read(self.word(Partition::of(self.active_term_count()))));

@@ -1,5 +1,5 @@
-//! Interoperability runs (`InteropRun`) between Taranis and Aeron, in which the receiving end verifies
-//! every byte. CI counts the `peer-row` lines that they print.
+//! Interoperability runs (`InteropRun`) between Taranis and Aeron, in which the receiving end
+//! verifies every byte. CI counts the `peer-row` lines that they print.
 
 #![expect(
     clippy::print_stdout,

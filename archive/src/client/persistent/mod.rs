@@ -7,8 +7,8 @@
 //!   BackingOff       └───────────────────── an image is lost ◄──────────────────┘
 //! ```
 //!
-//! `BackingOff` is the delay before a retry. This file polls for messages, and `steps.rs` implements
-//! the state transitions.
+//! `BackingOff` is the delay before a retry. This file polls for messages, and `steps.rs`
+//! implements the state transitions.
 
 mod context;
 mod feeds;

@@ -283,7 +283,7 @@ impl Garbage {
         };
         entry.is_checked = true;
         if *entry.fingerprint.get_or_insert(fingerprint) != fingerprint {
-            // The archive was replaced, and this recording belongs to somebody else.
+            // The archive was replaced, and this is a different recording.
             self.remove(recording_id);
         }
     }

@@ -1,5 +1,5 @@
-//! The requests (`NodeRequest`) that backup and standby nodes send to a member on its consensus stream
-//! (08 §1.8, 09 §6.6).
+//! The requests (`NodeRequest`) that backup and standby nodes send to a member on its consensus
+//! stream (08 §1.8, 09 §6.6).
 
 use taranis_runtime::sbe::Message as _;
 use taranis_transport::uri::{HostPort, keys};

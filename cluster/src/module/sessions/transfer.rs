@@ -120,7 +120,8 @@ impl Sessions {
                     !session.egress.send(&word)
                 }),
                 Ok(Progress::Awaited | Progress::Added | Progress::NotConnected) => true,
-                // The egress is retried, and any error reported, once this member leads.
+                // Give up for now. Once this member leads, it adds the publication again and
+                // reports any error.
                 Ok(Progress::Absent) | Err(_) => false,
             }
         });

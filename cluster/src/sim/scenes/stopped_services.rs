@@ -175,7 +175,7 @@ fn a_leader_whose_service_blocks_its_log_hands_over() {
 }
 
 #[test]
-fn clients_are_served_while_a_snapshot_waits_for_a_service_c058() {
+fn clients_are_served_while_a_snapshot_waits_for_a_service() {
     let mut stage = Stage::new(1);
     // This log does not fill up while the service is stopped.
     stage.log_channel = "aeron:udp?term-length=4m";

@@ -1,5 +1,5 @@
-//! The driver conductor's state (`ConductorTables`): its tables of resources, and the helpers that all of its
-//! operations share.
+//! The driver conductor's state (`ConductorTables`): its tables of resources, and the helpers that
+//! all of its operations share.
 
 use std::{
     collections::VecDeque,

@@ -1,8 +1,8 @@
 //! The driver conductor, the agent that executes client commands, announces images, updates
 //! publisher limits and manages the lifecycle of streams and clients (spec 04 §2).
 //!
-//! [`ConductorTables`](core::ConductorTables) owns the tables, and each kind of resource has a file with its operations.
-//! [`DriverConductor::do_work`] is the complete duty cycle.
+//! [`ConductorTables`](core::ConductorTables) owns the tables, and each kind of resource has a file
+//! with its operations. [`DriverConductor::do_work`] is the complete duty cycle.
 
 mod add_image;
 mod add_publication;

@@ -140,7 +140,8 @@ impl World {
         self.turn();
     }
 
-    /// Goes back to the stream before the last [`Self::switch_publication`]. Both streams stay open.
+    /// Goes back to the stream before the last [`Self::switch_publication`]. Both streams stay
+    /// open.
     pub(super) fn swap_streams(&mut self) {
         std::mem::swap(&mut self.client, &mut self.kept);
     }

@@ -39,8 +39,8 @@ impl Stream {
         }
     }
 
-    /// Returns whether a frame that may be sent is committed or claimed. Otherwise, this watches for
-    /// the next claim, unless only a status message or a completion can let the stream go on.
+    /// Returns whether a frame that may be sent is committed or claimed. Otherwise, this watches
+    /// for the next claim, unless only a status message or a completion can let the stream go on.
     fn may_send_soon(&self, watches: &mut Watches) -> bool {
         let window = self.limit - self.next;
         if window <= 0 || !self.flights.has_room() {
