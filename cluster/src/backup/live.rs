@@ -16,7 +16,7 @@ use taranis_transport::{
     uri::{ChannelUri, keys},
 };
 
-use super::{counters::BackupState, error::BackupError, start::Contexts, told::Source};
+use super::{counters::BackupState, error::BackupError, response::Source, start::Contexts};
 use crate::{
     module::{
         archive_link::{ArchiveLink, END_BACKOFF, RecordingInfo, Request},

@@ -17,7 +17,7 @@
 //! |---|---|
 //! | `agent`, `start` | The agent, and its startup sequence |
 //! | `running` | The main state machine: query, copy a snapshot, follow the log, update the recording log |
-//! | `sources`, `told` | Backup queries to members, and validation of their responses |
+//! | `sources`, `response` | Backup queries to members, and validation of their responses |
 //! | `live` | The live copy of the log |
 //! | `identity` | The check that responses come from the same cluster |
 //! | `context`, `counters`, `error` | Settings, counters and errors |
@@ -28,10 +28,10 @@ mod counters;
 mod error;
 mod identity;
 mod live;
+mod response;
 mod running;
 mod sources;
 mod start;
-mod told;
 
 pub use agent::ClusterBackup;
 pub use context::{BackupContext, ReplayStart, SourceType};

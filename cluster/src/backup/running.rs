@@ -12,9 +12,9 @@ use super::{
     error::BackupError,
     identity::BackupIdentity,
     live::{Live, LiveContext, LocalState},
+    response::{Source, read},
     sources::Sources,
     start::Contexts,
-    told::{Source, read},
 };
 use crate::{
     election::Ticket,

@@ -7,11 +7,11 @@ use taranis_transport::{
 };
 
 use super::{
-    asked::ServiceRequests,
     channels::Tags,
     destinations::Destinations,
     error::ModuleError,
     lag::{Lag, Positions},
+    service_requests::ServiceRequests,
     sessions::{LogPublisher, Sessions},
 };
 use crate::{

@@ -32,12 +32,12 @@
 //! | `garbage/` | The durable list of recordings that are to be deleted |
 //! | `replication`, `copying`, `purging` | Copying recordings from another archive, and deleting recordings |
 //! | `termination`, `transfer`, `held_log` | Cluster shutdown; leadership transfer; transfer because a service blocks the log |
-//! | `asked`, `timers/`, `service_messages/` | Timers and messages that services add to the log |
+//! | `service_requests`, `timers/`, `service_messages/` | Timers and messages that services add to the log |
 //! | `digests/` | Detection of services that diverge between members |
 //! | `peers`, `services`, `acks`, `tools` | Communication with other members, services and Aeron's tools |
 //! | `introductions` | The cluster identity, and filtering of messages from other clusters |
 //! | `replays`, `unjoined`, `awaited` | Replays kept for late services; services that wait for a closed log; reports of long waits |
-//! | `kept` | Timers and service messages as of a snapshot position that a service has not reached |
+//! | `snapshot_requests` | Timers and service messages as of a snapshot position that a service has not reached |
 //! | `archive_link`, `orders` | The archive control session; archive operations that must be stopped again |
 //! | `channels`, `counters`, `recording`, `files` | Channel URIs; counters; the recorded log position; the module's files |
 #![cfg_attr(not(test), deny(clippy::indexing_slicing))]
@@ -45,7 +45,6 @@
 mod acks;
 mod agent;
 pub(crate) mod archive_link;
-mod asked;
 mod awaited;
 mod backups;
 mod category;
@@ -63,7 +62,6 @@ pub(crate) mod garbage;
 mod held_log;
 mod ingress;
 mod introductions;
-mod kept;
 mod lag;
 mod log;
 mod lost_log;
@@ -86,11 +84,13 @@ mod retry;
 mod running_clock;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod service_messages;
+mod service_requests;
 mod services;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod sessions;
 mod snapshot;
 mod snapshot_install;
+mod snapshot_requests;
 mod standby;
 mod start;
 mod tail_probe;

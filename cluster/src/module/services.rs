@@ -13,12 +13,12 @@ use taranis_transport::{
 
 use super::{
     acks::Acks,
-    asked::ServiceRequests,
     awaited::{ServiceWait, Step, patience_ns},
     context::{ModuleContext, SERVICES_MAX},
     error::ModuleError,
-    kept::SnapshotRequests,
     replays::{positions, read_by},
+    service_requests::ServiceRequests,
+    snapshot_requests::SnapshotRequests,
     unjoined::Unjoined,
 };
 use crate::{

@@ -5,8 +5,8 @@ use super::{
     admission::AuthState,
     egress::{Egress, Progress, Response},
     fault::SessionFault,
+    node_request::{NodeRequest, RequestKind},
     pending::{Connecting, is_over},
-    question::{NodeRequest, RequestKind},
     requests::fault_of_version,
     table::{Sessions, Time},
 };

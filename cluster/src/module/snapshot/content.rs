@@ -10,7 +10,7 @@ use crate::{
         SnapshotMark, SnapshotRecord,
         snapshot::{ConsensusModule, Timer},
     },
-    module::{asked::ServiceRequests, error::ModuleError, sessions::Sessions},
+    module::{error::ModuleError, service_requests::ServiceRequests, sessions::Sessions},
     snapshot::{At, MODULE_TYPE},
     time_unit::LogCompatibility,
 };

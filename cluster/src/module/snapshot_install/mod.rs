@@ -12,18 +12,18 @@
 //! data that was copied is kept, and the next attempt resumes after it if that attempt is for the
 //! same snapshot from the same leader in the same term.
 
-mod begun;
 mod note;
 mod offer;
+mod partial_copy;
 
 use std::mem;
 
 use taranis_runtime::cycle::Cycle;
 
-use begun::PartialCopy;
 pub(super) use note::NoteFile;
 use note::Source;
 pub(super) use offer::SnapshotMessage;
+use partial_copy::PartialCopy;
 
 pub(crate) use offer::{BackupInfo, Offer};
 

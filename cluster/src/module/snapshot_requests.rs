@@ -3,7 +3,7 @@
 //! The copy lets the log continue while a slow service has not yet reached that position. Requests
 //! that a service makes before it reaches the position are also applied to the copy.
 
-use super::{acks::Acks, asked::ServiceRequests};
+use super::{acks::Acks, service_requests::ServiceRequests};
 use crate::codecs::{
     SessionMessage,
     service::{CancelTimer, ScheduleTimer, asked_at},
