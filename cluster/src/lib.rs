@@ -70,7 +70,6 @@
 
 // Internal modules are hidden from the documentation. They stay visible to Clippy, because the lint
 // `missing_docs` skips hidden items.
-mod adding;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod auction;
 pub mod backup;

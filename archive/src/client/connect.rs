@@ -2,7 +2,10 @@
 
 use taranis_runtime::{clock::Now, cycle::Rng};
 use taranis_transport::{
-    client::{Aeron, ClientError, ExclusivePublication, ImageHandlers, Pending, Subscription},
+    client::{
+        Aeron, ClientError, ExclusivePublication, ImageHandlers, Pending, RetriedRequest,
+        Subscription,
+    },
     security::CredentialsSupplier,
     uri::{ChannelUri, keys},
 };
@@ -33,19 +36,14 @@ pub struct Connect {
 #[derive(Debug)]
 enum Step {
     SessionId(Pending<i32>),
-    AddSubscription(Channels),
     Subscription {
         channels: Channels,
-        pending: Pending<Subscription>,
-    },
-    AddPublication {
-        channels: Channels,
-        subscription: Subscription,
+        request: RetriedRequest<Subscription>,
     },
     Publication {
         channels: Channels,
-        subscription: Subscription,
-        pending: Pending<ExclusivePublication>,
+        subscription: Box<Subscription>,
+        request: RetriedRequest<ExclusivePublication>,
     },
     Request(Box<Session>),
     Response {
@@ -136,7 +134,7 @@ impl Connect {
             Err(ClientError::DriverTooOld { .. }) => {
                 let seed = now.epoch_ns ^ aeron.next_correlation_id().rotate_left(32);
                 let session_id = Rng::with_seed(seed.cast_unsigned()).i32(..);
-                Step::AddSubscription(Channels::new(&context, session_id)?)
+                Step::add_subscription(Channels::new(&context, session_id)?)
             }
             Err(error) => return Err(error.into()),
         };
@@ -199,65 +197,53 @@ impl Connect {
         Ok(match step {
             Step::SessionId(mut pending) => match pending.poll()? {
                 Some(session_id) => {
-                    Step::AddSubscription(Channels::new(&self.context, session_id)?)
+                    Step::add_subscription(Channels::new(&self.context, session_id)?)
                 }
                 None => Step::SessionId(pending),
             },
-            Step::AddSubscription(channels) => {
-                let stream_id = self.context.control_response_stream_id;
-                let pending = aeron.async_add_subscription(
-                    &channels.response,
-                    stream_id,
-                    ImageHandlers::default(),
-                )?;
-                Step::Subscription { channels, pending }
-            }
             Step::Subscription {
                 channels,
-                mut pending,
-            } => match pending.poll() {
-                Ok(Some(subscription)) => Step::AddPublication {
-                    channels,
-                    subscription,
-                },
-                Ok(None) => Step::Subscription { channels, pending },
-                Err(error) if error.is_temporary() => Step::AddSubscription(channels),
-                Err(error) => return Err(error.into()),
-            },
-            Step::AddPublication {
-                channels,
-                subscription,
+                mut request,
             } => {
-                let stream_id = self.context.control_stream_id;
-                let channel = channels.request_answered_on(&subscription)?;
-                let pending = aeron.async_add_exclusive_publication(&channel, stream_id)?;
-                Step::Publication {
-                    channels,
-                    subscription,
-                    pending,
+                let stream_id = self.context.control_response_stream_id;
+                let add = || {
+                    aeron.async_add_subscription(
+                        &channels.response,
+                        stream_id,
+                        ImageHandlers::default(),
+                    )
+                };
+                match request.poll(add)? {
+                    Some(subscription) => Step::Publication {
+                        channels,
+                        subscription: Box::new(subscription),
+                        request: RetriedRequest::unsent(),
+                    },
+                    None => Step::Subscription { channels, request },
                 }
             }
             Step::Publication {
                 channels,
                 subscription,
-                mut pending,
-            } => match pending.poll() {
-                Ok(Some(publication)) => Step::Request(Box::new(Session::new(
-                    publication,
-                    subscription,
-                    aeron.clone(),
-                ))),
-                Ok(None) => Step::Publication {
-                    channels,
-                    subscription,
-                    pending,
-                },
-                Err(error) if error.is_temporary() => Step::AddPublication {
-                    channels,
-                    subscription,
-                },
-                Err(error) => return Err(error.into()),
-            },
+                mut request,
+            } => {
+                let stream_id = self.context.control_stream_id;
+                let add = || -> Result<_, ArchiveError> {
+                    let channel = channels.request_answered_on(&subscription)?;
+                    Ok(aeron.async_add_exclusive_publication(&channel, stream_id)?)
+                };
+                match request.poll(add)? {
+                    Some(publication) => {
+                        let session = Session::new(publication, *subscription, aeron.clone());
+                        Step::Request(Box::new(session))
+                    }
+                    None => Step::Publication {
+                        channels,
+                        subscription,
+                        request,
+                    },
+                }
+            }
             Step::Request(session) => self.request(session)?,
             Step::Response {
                 session,
@@ -346,15 +332,18 @@ impl Connect {
 }
 
 impl Step {
+    const fn add_subscription(channels: Channels) -> Self {
+        Self::Subscription {
+            channels,
+            request: RetriedRequest::unsent(),
+        }
+    }
+
     fn waiting_for(&self) -> &'static str {
         match self {
             Self::SessionId(_) => "asking the driver for a session id",
-            Self::AddSubscription(_) | Self::Subscription { .. } => {
-                "adding the response subscription"
-            }
-            Self::AddPublication { .. } | Self::Publication { .. } => {
-                "adding the request publication"
-            }
+            Self::Subscription { .. } => "adding the response subscription",
+            Self::Publication { .. } => "adding the request publication",
             Self::Request(_) => "waiting for the archive to listen",
             Self::Response { .. } | Self::AnswerChallenge { .. } => {
                 "waiting for the connect response"

@@ -8,7 +8,8 @@ use taranis_runtime::{
     io::{BlockingOp, FileAccess, Opening, Outcome, Ticket},
 };
 use taranis_transport::client::{
-    Aeron, ClientConductor, ClientError, Connect, Handlers, ImageHandlers, Pending, Subscription,
+    Aeron, ClientConductor, ClientError, Connect, Handlers, ImageHandlers, RetriedRequest,
+    Subscription,
 };
 
 use super::{core::ConductorState, events::Events, setup::ArchiveSetup};
@@ -66,8 +67,8 @@ struct Subscribe {
     events: Option<Events>,
 }
 
-/// The channel and stream id of a control stream, and its subscription once it is requested.
-type PendingControlStream = ((String, i32), Option<Pending<Subscription>>);
+/// The channel and stream id of a control stream, and the request for its subscription.
+type PendingControlStream = ((String, i32), RetriedRequest<Subscription>);
 
 impl Starting {
     pub(super) fn new(setup: ArchiveSetup) -> Self {
@@ -241,7 +242,9 @@ impl Starting {
             .into_iter()
             .chain([local])
             .filter(|(channel, _)| !channel.is_empty());
-        let pending = wanted.map(|stream| (stream, None)).collect();
+        let pending = wanted
+            .map(|stream| (stream, RetriedRequest::unsent()))
+            .collect();
         let pending_events = settings.recording_events_enabled.then(|| {
             let channel = settings.recording_events_channel.clone();
             PendingPublication::ask(&aeron, channel, settings.recording_events_stream_id)
@@ -278,21 +281,12 @@ impl Starting {
 impl Subscribe {
     /// Returns whether all control subscriptions and the events publication have been added.
     fn poll(&mut self) -> Result<bool, StartFailed> {
-        for ((channel, stream_id), pending) in &mut self.pending {
-            match pending {
-                None => {
-                    let handlers = ImageHandlers::default();
-                    *pending = Some(
-                        self.aeron
-                            .async_add_subscription(channel, *stream_id, handlers)?,
-                    );
-                }
-                Some(waiting) => match waiting.poll() {
-                    Ok(Some(subscription)) => self.done.push(subscription),
-                    Ok(None) => {}
-                    Err(error) if error.is_temporary() => *pending = None,
-                    Err(error) => return Err(error.into()),
-                },
+        for ((channel, stream_id), request) in &mut self.pending {
+            let aeron = &self.aeron;
+            let add =
+                || aeron.async_add_subscription(channel, *stream_id, ImageHandlers::default());
+            if let Some(subscription) = request.poll(add)? {
+                self.done.push(subscription);
             }
         }
         let done = &self.done;

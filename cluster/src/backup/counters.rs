@@ -1,11 +1,9 @@
 //! The counters in which a backup node publishes its state and progress (08 §6, 09 §18).
 
 use taranis_transport::{
-    client::{Aeron, ClientError, Counter},
+    client::{Adding, Aeron, ClientError, Counter},
     counters::type_id,
 };
-
-use crate::adding::Adding;
 
 /// The values of the backup state counter (type id 208).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

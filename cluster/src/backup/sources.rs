@@ -2,7 +2,7 @@
 
 use taranis_runtime::{cycle::Rng, sbe::Message as _};
 use taranis_transport::{
-    client::{Aeron, ExclusivePublication, Pending, Subscription},
+    client::{Adding, Aeron, ExclusivePublication, Subscription},
     security::CredentialsSupplier,
 };
 
@@ -45,18 +45,12 @@ pub(super) struct Sources {
 #[derive(Debug)]
 struct PendingQuery {
     since_ns: i64,
-    link: Link,
+    publication: Adding<ExclusivePublication>,
     /// The correlation id of the query, or of the latest challenge response.
     correlation_id: i64,
     /// The encoded query or challenge response, until it has been sent.
     unsent: Option<Vec<u8>>,
     supplier: Option<Box<dyn CredentialsSupplier>>,
-}
-
-#[derive(Debug)]
-enum Link {
-    Adding(Pending<ExclusivePublication>),
-    There(Box<ExclusivePublication>),
 }
 
 impl Sources {
@@ -100,12 +94,7 @@ impl Sources {
             self.pending_query = Some(self.begin(aeron, contexts, now_ns)?);
             return Ok(None);
         };
-        if let Link::Adding(pending) = &mut pending_query.link
-            && let Some(publication) = pending.poll()?
-        {
-            pending_query.link = Link::There(Box::new(publication));
-        }
-        if let Link::There(publication) = &mut pending_query.link {
+        if let Some(publication) = pending_query.publication.poll_mut()? {
             (pending_query.unsent).take_if(|message| publication.offer(message).is_ok());
         }
         let waited_ns = now_ns.saturating_sub(pending_query.since_ns);
@@ -143,7 +132,9 @@ impl Sources {
         };
         Ok(PendingQuery {
             since_ns: now_ns,
-            link: Link::Adding(aeron.async_add_exclusive_publication(&channel, stream_id)?),
+            publication: Adding::Pending(
+                aeron.async_add_exclusive_publication(&channel, stream_id)?,
+            ),
             correlation_id: query.correlation_id,
             unsent: Some(query.to_vec()),
             supplier,

@@ -2,7 +2,10 @@
 
 use taranis_runtime::{clock::Now, sbe::Message};
 use taranis_transport::{
-    client::{Aeron, ClientError, ExclusivePublication, ImageHandlers, Pending, Subscription},
+    client::{
+        Aeron, ClientError, ExclusivePublication, ImageHandlers, Pending, RetriedRequest,
+        Subscription,
+    },
     log::{Action, Refused},
     security::CredentialsSupplier,
     uri::{ChannelUri, Media, keys},
@@ -41,8 +44,7 @@ pub struct Connect {
 
 #[derive(Debug)]
 enum Step {
-    AddEgress,
-    Egress(Pending<Subscription>),
+    Egress(RetriedRequest<Subscription>),
     /// Adding publications to the members. The request goes to the first one that connects.
     Ingress {
         egress: Subscription,
@@ -101,7 +103,7 @@ impl Connect {
             endpoints,
             credentials: None,
             deadline_ns,
-            step: Step::AddEgress,
+            step: Step::Egress(RetriedRequest::unsent()),
         })
     }
 
@@ -134,15 +136,12 @@ impl Connect {
         let step = std::mem::replace(&mut self.step, Step::Vacant);
         let waiting_for = step.waiting_for();
         self.step = match step {
-            Step::AddEgress => Step::Egress(self.add_egress(aeron)?),
-            Step::Egress(mut pending) => match pending.poll() {
-                Ok(Some(egress)) => Step::Ingress {
+            Step::Egress(mut request) => match request.poll(|| self.add_egress(aeron))? {
+                Some(egress) => Step::Ingress {
                     egress,
                     members: self.members(),
                 },
-                Ok(None) => Step::Egress(pending),
-                Err(error) if error.is_temporary() => Step::AddEgress,
-                Err(error) => return Err(error.into()),
+                None => Step::Egress(request),
             },
             Step::Ingress { egress, members } => self.await_member(aeron, egress, members)?,
             Step::Request { egress, ingress } => self.request(aeron, egress, ingress)?,
@@ -349,7 +348,7 @@ impl Connect {
 impl Step {
     fn waiting_for(&self) -> &'static str {
         match self {
-            Self::AddEgress | Self::Egress(_) => "adding the egress subscription",
+            Self::Egress(_) => "adding the egress subscription",
             Self::Ingress { members, .. } if members.iter().any(PendingIngress::is_refused) => {
                 "waiting for a member to listen; the media driver refused the publication to \
                  another, and this client's log says why"

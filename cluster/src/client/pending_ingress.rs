@@ -1,7 +1,7 @@
 //! The ingress publication to one member (`PendingIngress`), both while the driver is adding it and
 //! once it is ready.
 
-use taranis_transport::client::{Aeron, ExclusivePublication, Pending};
+use taranis_transport::client::{Aeron, ExclusivePublication, RetriedRequest};
 
 use super::{context::ClusterContext, endpoints::Endpoints, error::ClusterError};
 
@@ -9,13 +9,12 @@ use super::{context::ClusterContext, endpoints::Endpoints, error::ClusterError};
 #[derive(Debug)]
 pub(super) struct PendingIngress {
     pub(super) member_id: i32,
-    adding: Adding,
+    state: State,
 }
 
 #[derive(Debug)]
-enum Adding {
-    Add,
-    Pending(Pending<ExclusivePublication>),
+enum State {
+    Adding(RetriedRequest<ExclusivePublication>),
     Added(Box<ExclusivePublication>),
     /// The driver permanently refused to add the publication.
     Refused,
@@ -26,7 +25,7 @@ impl PendingIngress {
     pub(super) const fn to(member_id: i32) -> Self {
         Self {
             member_id,
-            adding: Adding::Add,
+            state: State::Adding(RetriedRequest::unsent()),
         }
     }
 
@@ -36,46 +35,43 @@ impl PendingIngress {
         aeron: &Aeron,
         (context, endpoints): (&ClusterContext, &Endpoints),
     ) -> Result<(), ClusterError> {
-        let next = match &mut self.adding {
-            Adding::Add => {
-                let channel = endpoints.channel_of(&context.ingress_channel, self.member_id)?;
-                let asked =
-                    aeron.async_add_exclusive_publication(&channel, context.ingress_stream_id);
-                asked.map(Adding::Pending)
+        let State::Adding(request) = &mut self.state else {
+            return Ok(());
+        };
+        if !request.is_sent() {
+            let channel = endpoints.channel_of(&context.ingress_channel, self.member_id)?;
+            let add = || aeron.async_add_exclusive_publication(&channel, context.ingress_stream_id);
+            return match request.send(add) {
+                Err(error) if !error.is_temporary() => Err(error.into()),
+                _ => Ok(()),
+            };
+        }
+        match request.poll_response() {
+            Ok(Some(publication)) => self.state = State::Added(Box::new(publication)),
+            Ok(None) => {}
+            Err(error) => {
+                self.state = State::Refused;
+                return Err(error.into());
             }
-            Adding::Pending(pending) => match pending.poll().transpose() {
-                Some(Err(error)) if !error.is_temporary() => {
-                    self.adding = Adding::Refused;
-                    return Err(error.into());
-                }
-                Some(answer) => answer.map(|added| Adding::Added(Box::new(added))),
-                None => return Ok(()),
-            },
-            Adding::Added(_) | Adding::Refused | Adding::Vacant => return Ok(()),
-        };
-        self.adding = match next {
-            Ok(next) => next,
-            Err(error) if error.is_temporary() => Adding::Add,
-            Err(error) => return Err(error.into()),
-        };
+        }
         Ok(())
     }
 
     /// Returns whether the driver has permanently refused the publication.
     pub(super) const fn is_refused(&self) -> bool {
-        matches!(self.adding, Adding::Refused)
+        matches!(self.state, State::Refused)
     }
 
     pub(super) fn is_connected(&self) -> bool {
-        matches!(&self.adding, Adding::Added(publication) if publication.is_connected())
+        matches!(&self.state, State::Added(publication) if publication.is_connected())
     }
 
     /// Takes the publication if it has been added. Later calls return `None`.
     pub(super) fn take(&mut self) -> Option<ExclusivePublication> {
-        match std::mem::replace(&mut self.adding, Adding::Vacant) {
-            Adding::Added(publication) => Some(*publication),
-            adding => {
-                self.adding = adding;
+        match std::mem::replace(&mut self.state, State::Vacant) {
+            State::Added(publication) => Some(*publication),
+            state => {
+                self.state = state;
                 None
             }
         }

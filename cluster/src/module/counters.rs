@@ -1,7 +1,7 @@
 //! The counters in which the consensus module publishes its state (08 §6).
 
 use taranis_transport::{
-    client::{Aeron, ClientError, Counter},
+    client::{Adding, Aeron, ClientError, Counter},
     counters::type_id,
 };
 
@@ -13,7 +13,6 @@ use super::{
     toggles::Toggle,
 };
 use crate::{
-    adding::Adding,
     cycle_time::CycleTime,
     election::{Code, Role},
     quorum::Committed,

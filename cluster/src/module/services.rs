@@ -7,7 +7,7 @@ use taranis_runtime::{
     sbe::{Decode as _, Message},
 };
 use taranis_transport::{
-    client::{Aeron, ImageHandlers, Publication, Subscription},
+    client::{Adding, Aeron, ImageHandlers, Publication, Subscription},
     log::Action,
 };
 
@@ -22,7 +22,6 @@ use super::{
     unjoined::Unjoined,
 };
 use crate::{
-    adding::Adding,
     codecs::{
         ModuleControl,
         digest::ServiceDigest,

@@ -2,7 +2,7 @@
 //! (08 §6).
 
 use taranis_transport::{
-    client::{Aeron, ClientError, Counter, Pending},
+    client::{Adding, Aeron, ClientError, Counter},
     counters::type_id,
 };
 
@@ -23,12 +23,9 @@ pub(super) struct ServiceCounters {
     snapshot_threshold_ns: i64,
 }
 
+/// One counter, or `None` if the driver has refused it.
 #[derive(Debug)]
-enum Slot {
-    Adding(Pending<Counter>),
-    Ready(Counter),
-    None,
-}
+struct Slot(Option<Adding<Counter>>);
 
 impl ServiceCounters {
     /// Requests the counters from the driver, without waiting.
@@ -44,7 +41,7 @@ impl ServiceCounters {
         let add = |type_id, label: String| {
             aeron
                 .async_add_counter(type_id, &key, &label)
-                .map(Slot::Adding)
+                .map(|pending| Slot(Some(Adding::Pending(pending))))
         };
         Ok(Self {
             errors: add(
@@ -113,15 +110,10 @@ impl ServiceCounters {
 
 impl Slot {
     fn with(&mut self, act: impl FnOnce(&Counter)) {
-        if let Self::Adding(pending) = self {
-            match pending.poll() {
-                Ok(Some(counter)) => *self = Self::Ready(counter),
-                Ok(None) => {}
-                Err(_) => *self = Self::None,
-            }
-        }
-        if let Self::Ready(counter) = self {
-            act(counter);
+        match self.0.as_mut().map_or(Ok(None), Adding::poll_mut) {
+            Ok(Some(counter)) => act(counter),
+            Ok(None) => {}
+            Err(_) => self.0 = None,
         }
     }
 }

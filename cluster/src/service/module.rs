@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use taranis_runtime::sbe::Message;
 use taranis_transport::{
-    client::{Aeron, ImageHandlers, Publication, Refused, Subscription},
+    client::{Adding, Aeron, ImageHandlers, Publication, Refused, Subscription},
     log::Action,
 };
 
@@ -12,7 +12,6 @@ use super::{
     clustered_service::Role, context::ServiceContext, error::ContainerError,
     failure::ServiceFailure, session::encoded,
 };
-use crate::adding::Adding;
 use crate::codecs::{
     ServiceControl, SessionMessageHeader,
     digest::ServiceDigest,

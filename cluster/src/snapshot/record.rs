@@ -8,12 +8,12 @@ use taranis_archive::{
 };
 use taranis_runtime::clock::Now;
 use taranis_transport::{
-    client::{Aeron, ExclusivePublication, Refused},
+    client::{Adding, Aeron, ExclusivePublication, Refused},
     uri::{ChannelUri, keys},
 };
 
 use super::{Owner, TIMEOUT_NS, error::SnapshotError};
-use crate::{adding::Adding, login::ArchiveLogin};
+use crate::login::ArchiveLogin;
 
 /// A snapshot publication that the archive records. Call `poll` until it returns `true`, `offer`
 /// the pieces, and then call `recorded` until it returns the recording id.
@@ -71,14 +71,8 @@ impl SnapshotRecording {
 
     /// Advances the set-up, and returns whether pieces can be offered.
     pub(crate) fn poll(&mut self, aeron: &Aeron, now: Now) -> Result<bool, SnapshotError> {
-        if let Adding::Pending(pending) = &mut self.publication {
-            match pending.poll()? {
-                Some(publication) => self.publication = Adding::Added(publication),
-                None => return self.wait(now, "the snapshot publication"),
-            }
-        }
-        let Adding::Added(publication) = &self.publication else {
-            return Ok(false);
+        let Some(publication) = self.publication.poll_mut()? else {
+            return self.wait(now, "the snapshot publication");
         };
         self.archive = match std::mem::replace(&mut self.archive, Archive::Vacant) {
             Archive::Connecting(mut connect) => match connect.poll(aeron, now)? {

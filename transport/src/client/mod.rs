@@ -20,6 +20,7 @@
 //! running. The memory that a handle refers to stays mapped for as long as the handle exists. A
 //! closed handle reports that it is closed, and never accesses unmapped memory.
 
+mod adding;
 mod aeron;
 mod alarm;
 mod application;
@@ -43,6 +44,8 @@ mod subscription;
 mod waiting;
 
 pub use crate::compat::client::*;
+#[doc(hidden)]
+pub use adding::{Adding, RetriedRequest};
 pub use aeron::{Aeron, Connect};
 pub use application::Client;
 pub use conductor::{

@@ -2,7 +2,7 @@
 
 use taranis_runtime::sbe::Message;
 use taranis_transport::{
-    client::{Aeron, ClientError, Counter, Pending, Publication},
+    client::{Adding, Aeron, ClientError, Counter, Publication, RetriedRequest},
     counters::{LABEL_MAX, type_id},
 };
 
@@ -14,7 +14,9 @@ const ATTEMPTS: usize = 3;
 #[derive(Debug, Default)]
 pub(super) struct Egress {
     state: PublicationState,
-    counter: SessionCounter,
+    /// The session counter (type id 241), which shows operators the connected clients. A session
+    /// works without it if it cannot be added.
+    counter: Option<Adding<Counter>>,
 }
 
 #[derive(Debug, Default)]
@@ -22,21 +24,8 @@ enum PublicationState {
     /// The publication was never requested, or was closed or refused.
     #[default]
     None,
-    /// The publication has yet to be requested, or must be requested again after a temporary error.
-    Ask,
-    Adding(Pending<Publication>),
+    Adding(RetriedRequest<Publication>),
     Open(Box<Publication>),
-}
-
-/// The session counter (type id 241), which shows operators the connected clients. A session works
-/// without it if it cannot be added.
-#[derive(Debug, Default)]
-enum SessionCounter {
-    #[default]
-    None,
-    Adding(Pending<Counter>),
-    /// The counter exists until this handle is dropped.
-    Added(#[expect(dead_code, reason = "held for its drop")] Counter),
 }
 
 /// The channel and stream on which a client receives responses.
@@ -69,21 +58,18 @@ impl Egress {
         first.copy_from_slice(&cluster_id.to_le_bytes());
         second.copy_from_slice(&id.to_le_bytes());
         let label = label(info, cluster_id);
-        let counter = match aeron.async_add_counter(type_id::CLUSTER_SESSION, &key, &label) {
-            Ok(pending) => SessionCounter::Adding(pending),
-            Err(_) => SessionCounter::None,
-        };
+        let counter = aeron.async_add_counter(type_id::CLUSTER_SESSION, &key, &label);
         Self {
-            state: PublicationState::Ask,
-            counter,
+            state: PublicationState::Adding(RetriedRequest::unsent()),
+            counter: counter.ok().map(Adding::Pending),
         }
     }
 
     /// Creates an egress without a counter, for a single response to a client that gets no session.
     pub(super) fn for_one_answer() -> Self {
         Self {
-            state: PublicationState::Ask,
-            counter: SessionCounter::None,
+            state: PublicationState::Adding(RetriedRequest::unsent()),
+            counter: None,
         }
     }
 
@@ -98,27 +84,20 @@ impl Egress {
         id: i64,
     ) -> Result<Progress, ClientError> {
         self.poll_counter(id);
-        if matches!(self.state, PublicationState::Ask) {
-            self.state = match aeron.async_add_publication(&response.channel, response.stream_id) {
-                Ok(pending) => PublicationState::Adding(pending),
-                Err(ClientError::Busy { .. }) => PublicationState::Ask,
-                Err(error) => return self.give_up(error),
-            };
-        }
-        if let PublicationState::Adding(pending) = &mut self.state {
-            match pending.poll() {
+        if let PublicationState::Adding(request) = &mut self.state {
+            let add = || aeron.async_add_publication(&response.channel, response.stream_id);
+            match request.send(add).and_then(|()| request.poll_response()) {
                 Ok(Some(publication)) => {
                     self.state = PublicationState::Open(Box::new(publication));
                     return Ok(Progress::Added);
                 }
-                Ok(None) => {}
-                Err(error) if error.is_temporary() => self.state = PublicationState::Ask,
+                Ok(None) | Err(ClientError::Busy { .. }) => {}
                 Err(error) => return self.give_up(error),
             }
         }
         Ok(match &self.state {
             PublicationState::None => Progress::Absent,
-            PublicationState::Ask | PublicationState::Adding(_) => Progress::Awaited,
+            PublicationState::Adding(_) => Progress::Awaited,
             PublicationState::Open(publication) if publication.is_connected() => {
                 Progress::Connected
             }
@@ -137,7 +116,7 @@ impl Egress {
             PublicationState::Open(publication) => publication
                 .available_window()
                 .is_some_and(|window| window > 0),
-            PublicationState::None | PublicationState::Ask | PublicationState::Adding(_) => false,
+            PublicationState::None | PublicationState::Adding(_) => false,
         }
     }
 
@@ -168,14 +147,11 @@ impl Egress {
     }
 
     fn poll_counter(&mut self, id: i64) {
-        if let SessionCounter::Adding(pending) = &mut self.counter {
-            match pending.poll() {
-                Ok(Some(counter)) => {
-                    counter.set(id);
-                    self.counter = SessionCounter::Added(counter);
-                }
+        if let Some(adding @ Adding::Pending(_)) = &mut self.counter {
+            match adding.poll_mut() {
+                Ok(Some(counter)) => counter.set(id),
                 Ok(None) => {}
-                Err(_) => self.counter = SessionCounter::None,
+                Err(_) => self.counter = None,
             }
         }
     }
