@@ -21,6 +21,7 @@ use taranis_runtime::{
         mark_file::{
             Activation, Kind, MarkFile, MarkFileError, MarkFileReader, MarkRelay, Readiness,
             layout::{self, archive},
+            link,
         },
     },
 };
@@ -30,8 +31,6 @@ use taranis_transport::driver::save_errors;
 use crate::conductor::ArchiveSettings;
 
 const FILE_NAME: &str = "archive-mark.dat";
-/// The link file, which names the mark file's directory if that is not the archive directory.
-const LINK_NAME: &str = "archive-mark.lnk";
 /// The interval between heartbeats.
 const BEAT_NS: i64 = 1_000_000_000;
 /// The age at which an activity timestamp is considered stale.
@@ -96,7 +95,8 @@ impl ArchiveMark {
             let log_length = settings.error_buffer_length.0 as usize;
             let file = take_over((disk, names), &path, activation, log_length)?;
             let mark = Self::describe(file, settings, &texts(settings, aeron_directory))?;
-            link(disk, directory, home).inspect_err(|_| mark.signal_terminated())?;
+            link::write(disk, &directory.join(FILE_NAME), home)
+                .inspect_err(|_| mark.signal_terminated())?;
             Ok(mark)
         };
         activate().map_err(|cause| ArchiveMarkError { path, cause })
@@ -182,9 +182,10 @@ const ENDED_MS: i64 = -1;
 
 /// Returns the path of an archive's mark file, following the link file if there is one.
 pub(crate) fn path_of(disk: &dyn Disk, directory: &Path) -> io::Result<PathBuf> {
-    match disk.read(&directory.join(LINK_NAME)) {
-        Ok(text) => Ok(Path::new(String::from_utf8_lossy(&text).trim()).join(FILE_NAME)),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(directory.join(FILE_NAME)),
+    let mark = directory.join(FILE_NAME);
+    match disk.read(&link::path_of(&mark)) {
+        Ok(text) => Ok(link::target(&mark, &text)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(mark),
         Err(error) => Err(error),
     }
 }
@@ -198,7 +199,7 @@ pub(crate) fn check_not_running(
     (me, previous): (Owner, Predecessors),
 ) -> Result<(), ArchiveMarkError> {
     let path = path_of(disk, directory).map_err(|error| ArchiveMarkError {
-        path: directory.join(LINK_NAME),
+        path: link::path_of(&directory.join(FILE_NAME)),
         cause: error.into(),
     })?;
     let Ok(Ok(mark)) = names
@@ -221,21 +222,6 @@ pub(crate) fn check_not_running(
         return Err(ArchiveMarkError { path, cause });
     }
     Ok(())
-}
-
-/// Writes the link file if the mark file is outside the archive directory, or else deletes it.
-fn link(disk: &mut dyn Disk, directory: &Path, home: &Path) -> io::Result<()> {
-    let (link, home) = (directory.join(LINK_NAME), std::path::absolute(home)?);
-    if home == std::path::absolute(directory)? {
-        return disk.remove(&link);
-    }
-    let text = home.as_os_str().as_encoded_bytes();
-    // Keep a correct link file, since a full disk would have no space for a new one.
-    if disk.read(&link).is_ok_and(|there| there == text) {
-        return Ok(());
-    }
-    disk.remove(&link)?;
-    disk.create(&link, text, text.len() as u64)
 }
 
 fn take_over(

@@ -16,6 +16,7 @@ use taranis_runtime::{
         mark_file::{
             Activation, Kind, MarkFile, MarkFileError, MarkRelay,
             layout::{self, cluster},
+            link,
         },
     },
 };
@@ -260,13 +261,12 @@ fn end_link(
     spec: &MarkSpec,
     activation: Activation,
 ) -> Result<(), Cause> {
-    let link = spec.path.with_extension("lnk");
+    let link = link::path_of(&spec.path);
     match names.open(&link) {
         Ok(region) => {
             let mut text = vec![0; region.len()];
             region.read(0, &mut text)?;
-            let home = PathBuf::from(String::from_utf8_lossy(&text).trim());
-            let linked = home.join(spec.path.file_name().unwrap_or_default());
+            let linked = link::target(&spec.path, &text);
             if linked != spec.path {
                 take_over(names, &linked, spec, activation)?;
             }

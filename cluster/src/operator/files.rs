@@ -5,7 +5,7 @@ use std::{fs, io::ErrorKind, path::Path};
 
 use taranis_runtime::mem::{
     RegionMapper,
-    mark_file::{self, MarkFileReader},
+    mark_file::{self, MarkFileReader, link},
 };
 
 use super::{
@@ -49,9 +49,11 @@ pub(super) fn entries_in(cluster_dir: &Path) -> Result<Vec<Entry>, OperatorError
 /// Opens the named mark file, if it exists. The file is in `dir`, unless an Aeron link file there
 /// points to another directory (08 §2.3).
 pub(super) fn mark_at(dir: &Path, name: &str) -> Result<Option<MarkFileReader>, OperatorError> {
-    let link = fs::read_to_string(dir.join(format!("{name}.lnk")));
-    let dir = link.as_ref().map_or(dir, |link| Path::new(link.trim()));
-    let path = dir.join(format!("{name}.dat"));
+    let mark = dir.join(format!("{name}.dat"));
+    let path = match fs::read_to_string(link::path_of(&mark)) {
+        Ok(text) => link::target(&mark, text.as_bytes()),
+        Err(_) => mark,
+    };
     match RegionMapper::of_files_to_read().open(&path) {
         Ok(region) => Ok(MarkFileReader::open(region, mark_file::Kind::Cluster).ok()),
         // A power failure may leave an empty mark file.

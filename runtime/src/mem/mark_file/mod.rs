@@ -10,6 +10,8 @@
 //! written to the file with the next heartbeat.
 
 pub mod layout;
+#[doc(hidden)]
+pub mod link;
 mod owner;
 mod reader;
 mod relay;
