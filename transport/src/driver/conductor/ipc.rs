@@ -10,7 +10,7 @@ use super::{
     subscribers::Subscribers,
     visits::Visited,
 };
-use crate::{counters::SystemCounter, driver::agenda::Watches, uri::PublicationParams};
+use crate::{driver::agenda::Watches, uri::PublicationParams};
 
 /// The length up to which a term counts as short. A publisher can fill half of such a term before
 /// another thread completes a duty cycle.
@@ -28,7 +28,6 @@ pub(crate) struct IpcPublication {
     pub(crate) log: PublicationLog,
     pub(crate) subscribers: Subscribers,
     state: State,
-    holders: usize,
     /// The number of bytes that publishers may be ahead of the slowest subscriber.
     window: i64,
     /// The furthest position that any subscriber has consumed.
@@ -63,7 +62,6 @@ impl IpcPublication {
             log,
             subscribers: Subscribers::default(),
             state: State::Active,
-            holders: 0,
             consumed: start,
             cool_down_until_ns: None,
         }
@@ -87,10 +85,6 @@ impl IpcPublication {
             State::Linger => false,
         };
         lives && self.cool_down_until_ns.is_none()
-    }
-
-    pub(crate) fn hold(&mut self) {
-        self.holders += 1;
     }
 
     /// Returns the position at which a new subscriber joins.
@@ -151,9 +145,7 @@ impl IpcPublication {
                 (slowest, self.log.raise_limit(slowest + window, window))
             }
             _ => {
-                if self.log.current_limit() > self.consumed {
-                    self.log.set_limit(self.consumed);
-                }
+                self.log.lower_limit(self.consumed);
                 (self.consumed, false)
             }
         };
@@ -168,17 +160,11 @@ impl IpcPublication {
     }
 
     fn release(&mut self, revoke: bool) {
-        if revoke {
-            self.log.status.set_publication_revoked();
-        }
-        self.holders = self.holders.saturating_sub(1);
-        if self.holders > 0 {
+        if !self.log.release(revoke) {
             return;
         }
         let position = self.log.producer_position();
-        if self.log.current_limit() > position {
-            self.log.set_limit(position);
-        }
+        self.log.lower_limit(position);
         self.log.status.set_end_of_stream_position(position);
         if !self.log.is_revoked() {
             self.state = State::Draining;
@@ -186,10 +172,7 @@ impl IpcPublication {
     }
 
     fn revoke(&mut self) {
-        let position = self.log.producer_position();
-        self.log.set_limit(position);
-        self.log.status.set_end_of_stream_position(position);
-        self.log.status.set_connected(false);
+        self.log.revoke();
         self.state = State::Linger;
     }
 }
@@ -242,7 +225,7 @@ impl ConductorTables {
         let Some(publication) = self.ipc.get_mut(id) else {
             return Ok(());
         };
-        publication.hold();
+        publication.log.hold();
         if held.is_err() {
             // If the publication was created for this client, it now ends as if it had been closed.
             self.release_ipc(id, false);
@@ -288,9 +271,7 @@ impl ConductorTables {
                     .set_connected(publication.subscribers.has_working());
                 let consumer = publication.consumer_position();
                 if publication.log.check_blocked(consumer, now_ns, timeout_ns) {
-                    self.counters
-                        .system(SystemCounter::UnblockedPublications)
-                        .increment();
+                    self.count_unblocked();
                 }
                 self.check_ipc_untethered(id);
                 self.end_cool_down(id);
@@ -301,14 +282,12 @@ impl ConductorTables {
                     publication.state = State::Linger;
                     self.unlink_source(Source::Ipc(id));
                 } else if publication.log.unblock(publication.consumer_position()) {
-                    self.counters
-                        .system(SystemCounter::UnblockedPublications)
-                        .increment();
+                    self.count_unblocked();
                 } else {
                     self.check_draining(Source::Ipc(id), position);
                 }
             }
-            State::Linger if publication.holders == 0 => self.delete_ipc(id),
+            State::Linger if !publication.log.is_held() => self.delete_ipc(id),
             State::Linger => {}
         }
     }
@@ -361,7 +340,6 @@ impl ConductorTables {
         let now_ms = self.now_ms();
         self.counters.free(now_ms, publication.log.position.id);
         self.counters.free(now_ms, publication.log.limit_counter.id);
-        let region = publication.log.region().clone();
-        self.free_log(publication.log.path.clone(), region);
+        self.free_publication_log(&publication.log);
     }
 }

@@ -12,7 +12,6 @@ use super::{
     visits::Visited,
 };
 use crate::{
-    counters::SystemCounter,
     driver::{
         agenda::Watches,
         delegates::{SendEndpointId, ToSender},
@@ -35,7 +34,6 @@ pub(crate) struct NetworkPublication {
     pub(crate) counters: NetworkCounters,
     state: State,
     shared: ConductorState,
-    holders: usize,
     last_activity_ns: i64,
     furthest_spy: i64,
 }
@@ -81,7 +79,6 @@ impl NetworkPublication {
             counters,
             state: State::Active,
             shared,
-            holders: 0,
             last_activity_ns: 0,
             furthest_spy,
         }
@@ -94,10 +91,6 @@ impl NetworkPublication {
     /// Returns whether the publication still reserves its session id.
     pub(crate) fn holds_session(&self) -> bool {
         self.state != State::Done
-    }
-
-    pub(crate) fn hold(&mut self) {
-        self.holders += 1;
     }
 
     pub(crate) fn accepts_spy(&self) -> bool {
@@ -144,9 +137,7 @@ impl NetworkPublication {
             (slowest, is_raised)
         } else {
             self.log.status.set_connected(false);
-            if self.log.current_limit() > sent {
-                self.log.set_limit(sent);
-            }
+            self.log.lower_limit(sent);
             (sent, false)
         };
         // Keep the last term length of data, because receivers may still NAK it.
@@ -170,11 +161,7 @@ impl NetworkPublication {
     }
 
     fn release(&mut self, revoke: bool, now_ns: i64) {
-        if revoke {
-            self.log.status.set_publication_revoked();
-        }
-        self.holders = self.holders.saturating_sub(1);
-        if self.holders > 0 {
+        if !self.log.release(revoke) {
             return;
         }
         let position = self.log.producer_position();
@@ -190,10 +177,7 @@ impl NetworkPublication {
     }
 
     fn revoke(&mut self) {
-        let position = self.log.producer_position();
-        self.log.set_limit(position);
-        self.log.status.set_end_of_stream_position(position);
-        self.log.status.set_connected(false);
+        self.log.revoke();
         self.shared.set_end_of_stream();
         self.state = State::Linger;
     }
@@ -253,7 +237,7 @@ impl ConductorTables {
         let Some(publication) = self.network.get_mut(id) else {
             return Ok(());
         };
-        publication.hold();
+        publication.log.hold();
         if held.is_err() {
             // If the publication was created for this client, it now ends as if it had been closed.
             self.release_network(id, false);
@@ -297,9 +281,7 @@ impl ConductorTables {
             State::Active => {
                 let sent = publication.spy_join_position();
                 if publication.log.check_blocked(sent, now_ns, timeout_ns) {
-                    self.counters
-                        .system(SystemCounter::UnblockedPublications)
-                        .increment();
+                    self.count_unblocked();
                 }
                 self.check_spies_untethered(id);
             }
@@ -309,9 +291,7 @@ impl ConductorTables {
                     self.check_draining(Source::Spied(id), end);
                 }
                 DrainStatus::Unblocked => {
-                    self.counters
-                        .system(SystemCounter::UnblockedPublications)
-                        .increment();
+                    self.count_unblocked();
                 }
                 DrainStatus::Yes => {
                     publication.last_activity_ns = now_ns;
@@ -323,7 +303,7 @@ impl ConductorTables {
                 let waited = now_ns - publication.last_activity_ns;
                 let is_over = publication.shared.has_unicast_eos()
                     || waited > publication.params.linger_timeout_ns;
-                if publication.holders == 0 && is_over {
+                if !publication.log.is_held() && is_over {
                     publication.state = State::Done;
                     self.to_sender.send(ToSender::RemovePublication {
                         registration_id: id,
@@ -371,7 +351,6 @@ impl ConductorTables {
             Some(endpoint) if endpoint.is_closing => endpoint.last_counters.extend(ids),
             _ => ids.for_each(|id| self.counters.free(now_ms, id)),
         }
-        let region = publication.log.region().clone();
-        self.free_log(publication.log.path.clone(), region);
+        self.free_publication_log(&publication.log);
     }
 }

@@ -5,9 +5,10 @@ use std::path::PathBuf;
 
 use taranis_runtime::mem::Region;
 
-use super::counters::AllocatedCounter;
+use super::{core::ConductorTables, counters::AllocatedCounter};
 use crate::{
     command::{Event, PublicationReady},
+    counters::SystemCounter,
     driver::agenda::Watches,
     log::{Cleaner, LogBuffer, LogError, Shape, StatusWriter, Tails, Unblocker},
     uri::PublicationParams,
@@ -35,6 +36,8 @@ pub(crate) struct PublicationLog {
     pub(crate) limit_counter: AllocatedCounter,
     blocked_at: i64,
     blocked_since_ns: i64,
+    /// The number of client registrations that hold the publication.
+    holders: usize,
 }
 
 impl PublicationLog {
@@ -60,6 +63,7 @@ impl PublicationLog {
             limit_counter,
             blocked_at: start,
             blocked_since_ns: now_ns,
+            holders: 0,
         })
     }
 
@@ -116,6 +120,31 @@ impl PublicationLog {
         self.log.status().is_publication_revoked()
     }
 
+    pub(super) fn hold(&mut self) {
+        self.holders += 1;
+    }
+
+    pub(super) fn is_held(&self) -> bool {
+        self.holders > 0
+    }
+
+    /// Removes a holder, which may revoke the publication. Returns whether no holder is left.
+    pub(super) fn release(&mut self, revoke: bool) -> bool {
+        if revoke {
+            self.status.set_publication_revoked();
+        }
+        self.holders = self.holders.saturating_sub(1);
+        !self.is_held()
+    }
+
+    /// Ends the stream of a revoked publication at the producer position, and disconnects it.
+    pub(super) fn revoke(&mut self) {
+        let position = self.producer_position();
+        self.set_limit(position);
+        self.status.set_end_of_stream_position(position);
+        self.status.set_connected(false);
+    }
+
     /// Watches for the next claim, and returns whether that is possible.
     pub(super) fn watch(&self, watches: &mut Watches) -> bool {
         self.tails.watch(|tail| watches.add(tail)).is_some()
@@ -136,8 +165,11 @@ impl PublicationLog {
         position
     }
 
-    pub(crate) fn current_limit(&self) -> i64 {
-        self.limit
+    /// Lowers the publisher limit to `limit` if it is higher.
+    pub(super) fn lower_limit(&mut self, limit: i64) {
+        if self.limit > limit {
+            self.set_limit(limit);
+        }
     }
 
     pub(crate) fn set_limit(&mut self, limit: i64) {
@@ -198,6 +230,19 @@ impl PublicationLog {
             return false;
         }
         now_ns - self.blocked_since_ns > timeout_ns && self.unblocker.unblock(position)
+    }
+}
+
+impl ConductorTables {
+    /// Counts an uncommitted claim that was replaced with padding.
+    pub(super) fn count_unblocked(&self) {
+        self.counters
+            .system(SystemCounter::UnblockedPublications)
+            .increment();
+    }
+
+    pub(super) fn free_publication_log(&mut self, log: &PublicationLog) {
+        self.free_log(log.path.clone(), log.region().clone());
     }
 }
 
