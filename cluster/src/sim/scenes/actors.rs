@@ -16,7 +16,7 @@ use taranis_runtime::{
 use taranis_transport::client::Aeron;
 
 use crate::{
-    client::{ClusterSession, Connect, Egress},
+    client::{ClusterSession, Connect, Egress, Requester},
     service::{ClientSession, Cluster, ClusteredService, ServiceError, Snapshot, SnapshotReader},
 };
 
@@ -193,5 +193,59 @@ impl Agent for Streamer {
             return Ok(WorkStatus::Worked(1));
         }
         Ok(WorkStatus::Worked(session.poll(now, |_| {}).unwrap()))
+    }
+}
+
+/// A client that makes one numbered request at a time, and checks that each answer matches its
+/// request.
+pub(super) struct Asker {
+    aeron: Aeron,
+    connect: Connect,
+    requester: Option<Requester>,
+    /// Builds the request with the given number.
+    request: fn(i64) -> Vec<u8>,
+    answered: Shared,
+}
+
+impl Asker {
+    pub(super) fn new(
+        aeron: Aeron,
+        connect: Connect,
+        request: fn(i64) -> Vec<u8>,
+        answered: Shared,
+    ) -> Self {
+        Self {
+            aeron,
+            connect,
+            requester: None,
+            request,
+            answered,
+        }
+    }
+}
+
+impl Agent for Asker {
+    fn name(&self) -> &str {
+        "asker"
+    }
+
+    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
+        let now = cycle.now;
+        cycle.wake.at(now.mono_ns + 100_000);
+        let requester = if let Some(requester) = &mut self.requester {
+            let Some(answer) = requester.poll(now).unwrap() else {
+                return Ok(WorkStatus::Worked(0));
+            };
+            let number = self.answered.get().to_le_bytes();
+            assert_eq!(answer, number.repeat(2), "a request was applied twice");
+            self.answered.add(1);
+            requester
+        } else if let Some(session) = self.connect.poll(&self.aeron, now).unwrap() {
+            self.requester.insert(session.into())
+        } else {
+            return Ok(WorkStatus::Worked(0));
+        };
+        requester.begin(&(self.request)(self.answered.get()), now);
+        Ok(WorkStatus::Worked(1))
     }
 }

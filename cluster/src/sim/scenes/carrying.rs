@@ -8,9 +8,12 @@ use taranis_runtime::{
 };
 use taranis_transport::client::Aeron;
 
-use super::{actors::Shared, stage::Stage};
+use super::{
+    actors::{Asker, Shared},
+    stage::Stage,
+};
 use crate::{
-    client::{ClusterContext, ClusterSession, Connect, Egress, Requester},
+    client::{ClusterContext, ClusterSession, Connect, Egress},
     node::ThreadingMode,
     sim::configs,
 };
@@ -245,39 +248,6 @@ fn nothing_is_carried_over_unasked() {
     assert_eq!(stream.doubts.get(), 1);
 }
 
-/// A client that makes one request at a time, and checks that each answer matches its request.
-struct Asker {
-    aeron: Aeron,
-    connect: Connect,
-    requester: Option<Requester>,
-    answered: Shared,
-}
-
-impl Agent for Asker {
-    fn name(&self) -> &str {
-        "asker"
-    }
-
-    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
-        let now = cycle.now;
-        cycle.wake.at(now.mono_ns + PACE_NS);
-        let requester = if let Some(requester) = &mut self.requester {
-            let Some(answer) = requester.poll(now).unwrap() else {
-                return Ok(WorkStatus::Worked(0));
-            };
-            assert_eq!(answer, self.answered.get().to_le_bytes().repeat(2));
-            self.answered.add(1);
-            requester
-        } else if let Some(session) = self.connect.poll(&self.aeron, now).unwrap() {
-            self.requester.insert(session.into())
-        } else {
-            return Ok(WorkStatus::Worked(0));
-        };
-        requester.begin(&message(self.answered.get()), now);
-        Ok(WorkStatus::Worked(1))
-    }
-}
-
 /// A `Requester` resends by itself.
 #[test]
 fn a_request_is_not_carried_over_as_well() {
@@ -289,11 +259,8 @@ fn a_request_is_not_carried_over_as_well() {
         ..configs::client(&stage.members)
     };
     let answered = Shared::default();
-    stage.start_client(context, |aeron, connect| Asker {
-        aeron,
-        connect,
-        requester: None,
-        answered: answered.clone(),
+    stage.start_client(context, |aeron, connect| {
+        Asker::new(aeron, connect, message, answered.clone())
     });
     for _ in 0..4 {
         let enough = answered.get() + 100;

@@ -1,18 +1,12 @@
 //! Tests of a leadership transfer as a client sees it (09 §19.4 H).
 
-use taranis_runtime::{
-    agent::{Agent, Fault, WorkStatus},
-    cycle::Cycle,
-    sim::Act,
-};
-use taranis_transport::client::Aeron;
+use taranis_runtime::sim::Act;
 
 use super::{
-    actors::{Counting, Shared},
+    actors::{Asker, Counting, Shared},
     stage::{ALL, Stage},
 };
 use crate::{
-    client::{Connect, Requester},
     node::ThreadingMode,
     sim::{configs, slow_names::Idle},
 };
@@ -43,53 +37,15 @@ fn no_answer_takes_four_milliseconds() {
     }
 }
 
-/// Makes one numbered request after the other, and counts the answers.
-struct Asker {
-    aeron: Aeron,
-    connect: Connect,
-    requester: Option<Requester>,
-    answered: Shared,
-}
-
-impl Agent for Asker {
-    fn name(&self) -> &str {
-        "asker"
-    }
-
-    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
-        let now = cycle.now;
-        cycle.wake.at(now.mono_ns + 100_000);
-        let requester = if let Some(requester) = &mut self.requester {
-            let Some(answer) = requester.poll(now).unwrap() else {
-                return Ok(WorkStatus::Worked(0));
-            };
-            let number = self.answered.get().to_le_bytes();
-            assert_eq!(answer, number.repeat(2), "a request was applied twice");
-            self.answered.add(1);
-            requester
-        } else if let Some(session) = self.connect.poll(&self.aeron, now).unwrap() {
-            self.requester.insert(session.into())
-        } else {
-            return Ok(WorkStatus::Worked(0));
-        };
-        requester.begin(&self.answered.get().to_le_bytes(), now);
-        Ok(WorkStatus::Worked(1))
-    }
-}
-
-impl Asker {
-    /// Starts the client, and returns its count of answers.
-    fn start(stage: &mut Stage) -> Shared {
-        let answered = Shared::default();
-        stage.start_client(configs::client(&stage.members), |aeron, connect| Self {
-            aeron,
-            connect,
-            requester: None,
-            answered: answered.clone(),
-        });
-        await_answers(stage, &answered);
-        answered
-    }
+/// Starts a client that makes numbered requests, and returns its count of answers.
+fn start_asker(stage: &mut Stage) -> Shared {
+    let answered = Shared::default();
+    let request = |number: i64| number.to_le_bytes().to_vec();
+    stage.start_client(configs::client(&stage.members), |aeron, connect| {
+        Asker::new(aeron, connect, request, answered.clone())
+    });
+    await_answers(stage, &answered);
+    answered
 }
 
 #[track_caller]
@@ -109,7 +65,7 @@ fn a_planned_restart_of_the_leader_applies_no_request_twice() {
         stage.mode = mode;
         stage.log_channel = "aeron:udp?term-length=1m";
         stage.start_all();
-        let answered = Asker::start(&mut stage);
+        let answered = start_asker(&mut stage);
         for _ in 0..3 {
             let leader = stage.observer.leader().unwrap();
             stage.terminate(leader);
@@ -197,7 +153,7 @@ fn change_leader_in_stall(stall_ns: u64, change_leader: fn(&mut Stage, usize)) -
         process.process.unwrap()
     });
     let leader = stage.settle();
-    let answered = Asker::start(&mut stage);
+    let answered = start_asker(&mut stage);
     let stall = Act::Stall(services[leader], stall_ns);
     stage.simulation.act(stall);
     change_leader(&mut stage, leader);
