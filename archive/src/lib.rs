@@ -37,6 +37,8 @@ pub mod recorder;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod replayer;
 mod replication;
+#[doc(hidden)]
+pub mod secret_rng;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod segment;
 pub mod tool;

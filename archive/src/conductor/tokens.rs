@@ -3,13 +3,9 @@
 //! Such a request arrives on the image that the replay responds to, and not on the image of its
 //! control session. The token identifies the session.
 
-use std::{collections::VecDeque, path::Path};
+use std::collections::VecDeque;
 
-use chacha20::{
-    ChaCha20Rng,
-    rand_core::{Rng as _, SeedableRng},
-};
-use taranis_runtime::{cycle::Rng, io::Disk};
+use taranis_runtime::cycle::Rng;
 use taranis_transport::uri::ChannelUri;
 
 use super::{
@@ -17,27 +13,20 @@ use super::{
     replay::ReplayParams,
     requests::{ClientRequest, Refusal},
 };
-use crate::codecs::ControlRequest;
+pub(super) use crate::secret_rng::{Key, system_key};
+use crate::{
+    codecs::ControlRequest,
+    secret_rng::{SecretRng, seeded_key},
+};
 
 /// The maximum number of replay tokens that are valid at once.
 const TOKENS_MAX: usize = 4096;
-
-/// The secret seed from which an archive generates all tokens and session ids.
-pub(super) type Key = [u8; 32];
-
-/// Reads a random key from `/dev/urandom`, which a simulated machine does not have.
-pub(super) fn system_key(disk: &dyn Disk) -> Option<Key> {
-    let mut key = Key::default();
-    let read = disk.read_at(Path::new("/dev/urandom"), 0, &mut key).ok()?;
-    (read == key.len()).then_some(key)
-}
 
 /// The replay tokens that have been issued, oldest first, and their generator.
 #[derive(Debug)]
 pub(super) struct Tokens {
     given: VecDeque<Token>,
-    /// A cryptographic generator, so that past tokens do not reveal the next one.
-    rng: ChaCha20Rng,
+    rng: SecretRng,
 }
 
 #[derive(Debug)]
@@ -52,22 +41,17 @@ impl Tokens {
     /// Creates the generator. Without a key it uses the agent's seed, so that simulations are
     /// reproducible.
     pub(super) fn new(key: Option<Key>, mut seeded: Rng) -> Self {
-        let key = key.unwrap_or_else(|| std::array::from_fn(|_| seeded.u8(..)));
+        let key = key.unwrap_or_else(|| seeded_key(&mut seeded));
         Self {
             given: VecDeque::new(),
-            rng: ChaCha20Rng::from_seed(key),
+            rng: SecretRng::from_key(key),
         }
-    }
-
-    /// Returns a random non-negative value. It is never -1, which means "no token".
-    fn draw(&mut self) -> i64 {
-        (self.rng.next_u64() >> 1).cast_signed()
     }
 
     /// Returns a random id for a control session or a replication. It is positive, and long enough
     /// that it neither repeats nor can be guessed.
     pub(super) fn draw_id(&mut self) -> i64 {
-        self.draw().max(1)
+        self.rng.draw_token().max(1)
     }
 
     fn expire(&mut self, now_ns: i64) {
@@ -106,7 +90,7 @@ impl ConductorState {
                 "max replay tokens reached {TOKENS_MAX}"
             )));
         }
-        let value = self.tokens.draw();
+        let value = self.tokens.rng.draw_token();
         let deadline_ns = self
             .now
             .mono_ns
@@ -134,14 +118,17 @@ impl ConductorState {
 
 #[cfg(test)]
 mod tests {
-    use taranis_runtime::io::{MemoryDisk, OsDisk};
+    use taranis_runtime::io::{Disk, MemoryDisk, OsDisk};
 
     use super::*;
 
     #[test]
     fn tokens_follow_from_the_seed_only_without_a_kernel() {
-        let first =
-            |disk: &dyn Disk, seed| Tokens::new(system_key(disk), Rng::with_seed(seed)).draw();
+        let first = |disk: &dyn Disk, seed| {
+            Tokens::new(system_key(disk), Rng::with_seed(seed))
+                .rng
+                .draw_token()
+        };
         assert_ne!(first(&OsDisk, 1), first(&OsDisk, 1));
         let simulated = MemoryDisk::default();
         assert_eq!(first(&simulated, 1), first(&simulated, 1));

@@ -4,12 +4,9 @@
 //! clients open a new publication and identify themselves only by the session id. In a cluster that
 //! authenticates its clients, that id is therefore a secret.
 
-use std::{fmt, path::Path};
+use std::fmt;
 
-use chacha20::{
-    ChaCha20Rng,
-    rand_core::{Rng as _, SeedableRng as _},
-};
+use taranis_archive::secret_rng::{Key, SecretRng, seeded_key, system_key};
 use taranis_runtime::{cycle::Rng, io::Disk};
 
 use super::table::Sessions;
@@ -20,13 +17,11 @@ const FIRST: u64 = 1 << 61;
 
 /// A random key from the kernel, or `None` if it is unavailable, as in a simulation.
 #[derive(Clone, Copy)]
-pub(in crate::module) struct Entropy(Option<[u8; 32]>);
+pub(in crate::module) struct Entropy(Option<Key>);
 
 impl Entropy {
     pub(in crate::module) fn read(disk: &dyn Disk) -> Self {
-        let mut key = [0; 32];
-        let read = disk.read_at(Path::new("/dev/urandom"), 0, &mut key);
-        Self(read.is_ok_and(|length| length == key.len()).then_some(key))
+        Self(system_key(disk))
     }
 }
 
@@ -39,16 +34,16 @@ impl fmt::Debug for Entropy {
 /// A cryptographic generator of session ids and tokens, so that the ids a client has seen reveal
 /// nothing about others.
 #[derive(Debug)]
-pub(super) struct SecretIds(Box<ChaCha20Rng>);
+pub(super) struct SecretIds(Box<SecretRng>);
 
 impl SecretIds {
-    pub(super) fn from_key(key: [u8; 32]) -> Self {
-        Self(Box::new(ChaCha20Rng::from_seed(key)))
+    pub(super) fn from_key(key: Key) -> Self {
+        Self(Box::new(SecretRng::from_key(key)))
     }
 
     /// Returns a token, which is never negative and therefore never SBE's null value.
     pub(super) fn draw_token(&mut self) -> i64 {
-        (self.0.next_u64() >> 1).cast_signed()
+        self.0.draw_token()
     }
 }
 
@@ -56,8 +51,7 @@ impl Sessions {
     /// Enables resume tokens, and secret session ids if clients are authenticated. Without a key
     /// from the kernel they are derived from the agent's seed, so simulated runs are reproducible.
     pub(in crate::module) fn use_secret_ids(&mut self, entropy: Entropy, seeded: &mut Rng) {
-        let from_seed = || std::array::from_fn(|_| seeded.u8(..));
-        let key = entropy.0.unwrap_or_else(from_seed);
+        let key = entropy.0.unwrap_or_else(|| seeded_key(seeded));
         self.secret_ids = Some(SecretIds::from_key(key));
     }
 
