@@ -16,6 +16,7 @@ use taranis_transport::{
 
 use super::{
     configs::{self, AERON_DIR, DATA_DIR, machine_of},
+    fixture::add_backup,
     machine::{Machine, add_member},
     observer::Observer,
     slow_names::{SECOND_NS, TYPES},
@@ -166,21 +167,17 @@ impl World {
 
     fn start_member(&mut self, at: usize, settings: NodeSettings) {
         let machine = &mut self.machines[at];
-        let started = machine.start(&mut self.simulation, &settings, |parts| {
+        let observed = (&mut self.observer, at);
+        machine.start_member(&mut self.simulation, observed, &settings, |parts| {
             add_member(parts, &settings, Box::new(Ticking::default()))
         });
-        started.unwrap();
-        let names = self.simulation.names(machine.host);
-        self.observer.on_start(at, &names);
     }
 
     fn start_backup(&mut self) {
         let settings = backup_settings(&self.members);
         let machine = &mut self.machines[BACKUP];
         let started = machine.start(&mut self.simulation, &settings, |parts| {
-            parts.add_driver(&settings)?;
-            parts.add_archive(&settings)?;
-            parts.add_backup(&settings)
+            add_backup(parts, &settings)
         });
         started.unwrap();
     }

@@ -28,6 +28,8 @@ mod bug;
 mod configs;
 mod error;
 mod extra_load;
+#[cfg(test)]
+mod fixture;
 mod leaks;
 mod linearizability;
 mod machine;

@@ -46,8 +46,7 @@ impl Cluster {
                 *endpoint = named(endpoint);
             }
         }
-        let machines = (0..MEMBERS)
-            .map(|member| Machine::new(&mut simulation, &name(member), machine_of(member)));
+        let machines = (0..MEMBERS).map(|member| Machine::node(&mut simulation, member));
         let machines = machines.collect();
         let mut cluster = Self {
             simulation,
@@ -72,20 +71,15 @@ impl Cluster {
 
     fn start_member(&mut self, member: usize) {
         let (settings, machine) = (self.settings(member), &mut self.machines[member]);
-        let started = machine.start(&mut self.simulation, &settings, |parts| {
+        let observed = (&mut self.observer, member);
+        machine.start_member(&mut self.simulation, observed, &settings, |parts| {
             add_member(parts, &settings, Box::new(Idle))
         });
-        started.unwrap();
-        let names = self.simulation.names(machine.host);
-        self.observer.on_start(member, &names);
     }
 
     fn kill(&mut self, member: usize) {
-        self.machines[member].kill_after(&mut self.simulation, 0);
-        while self.machines[member].is_alive(&self.simulation) {
-            self.simulation.run_for(1_000_000);
-        }
-        self.observer.on_kill(member);
+        let observed = (&mut self.observer, member);
+        self.machines[member].kill_member(&mut self.simulation, observed, 0);
     }
 
     /// Waits until these members have finished their election and there is a leader. Returns the
@@ -94,10 +88,8 @@ impl Cluster {
         let began_ns = self.simulation.now_ns();
         for _ in 0..600 {
             self.simulation.run_for(SECOND_NS / 10);
-            let mut all = wanted.iter();
-            let observer = &mut self.observer;
-            let is_settled = all.all(|one| observer.shown(*one).is_some_and(|it| it.is_settled()));
-            if let Some(leader) = observer.leader().filter(|_| is_settled) {
+            let is_settled = self.observer.are_settled(wanted.iter().copied());
+            if let Some(leader) = self.observer.leader().filter(|_| is_settled) {
                 return (leader, self.simulation.now_ns() - began_ns);
             }
         }

@@ -9,7 +9,7 @@ use std::{
 use taranis_runtime::{config::Nanos, cycle::Rng, sim::Simulation};
 
 use super::{
-    configs::{self, machine_of},
+    configs,
     machine::{Machine, add_member},
     observer::Observer,
     slow_names::{SECOND_NS, TYPES},
@@ -193,10 +193,7 @@ struct World {
 impl World {
     fn start(seed: u64, mode: ThreadingMode) -> Self {
         let mut simulation = Simulation::new(configs::world(seed));
-        let machines = (0..MEMBERS).map(|member| {
-            let name = format!("node{member}");
-            Machine::new(&mut simulation, &name, machine_of(member))
-        });
+        let machines = (0..MEMBERS).map(|member| Machine::node(&mut simulation, member));
         let machines = machines.collect();
         let (report_sender, told) = channel();
         let mut world = Self {
@@ -226,22 +223,17 @@ impl World {
                 report_sender: self.report_sender.clone(),
             })
         };
-        let started = self.machines[member].start(&mut self.simulation, &settings, |parts| {
+        let observed = (&mut self.observer, member);
+        self.machines[member].start_member(&mut self.simulation, observed, &settings, |parts| {
             add_member(parts, &settings, chain(0))?;
             parts.add_service_as(&settings, 2, chain(2))?;
             parts.add_service_as(&settings, 1, chain(1))
         });
-        started.unwrap();
-        let names = self.simulation.names(self.machines[member].host);
-        self.observer.on_start(member, &names);
     }
 
     fn kill(&mut self, member: usize, steps: u64) {
-        self.machines[member].kill_after(&mut self.simulation, steps);
-        while self.machines[member].is_alive(&self.simulation) {
-            self.simulation.run_for(1_000_000);
-        }
-        self.observer.on_kill(member);
+        let observed = (&mut self.observer, member);
+        self.machines[member].kill_member(&mut self.simulation, observed, steps);
         self.seen[member] = Default::default();
     }
 
@@ -269,11 +261,7 @@ impl World {
     }
 
     fn has_settled(&mut self) -> bool {
-        let settled = |member| {
-            let shown = self.observer.shown(member);
-            shown.is_some_and(|shown| shown.is_settled())
-        };
-        (0..MEMBERS).all(settled)
+        self.observer.are_settled(0..MEMBERS)
     }
 }
 

@@ -4,7 +4,7 @@
 use taranis_runtime::sim::{Settings, Simulation};
 
 use super::{
-    configs::{self, machine_of},
+    configs,
     machine::{Machine, add_member},
     observer::Observer,
     slow_names::{Idle, SECOND_NS, TYPES},
@@ -30,14 +30,11 @@ impl Cluster {
         let all = configs::members(members);
         for member in 0..members {
             let settings = configs::node(&all, member, mode);
-            let name = format!("node{member}");
-            let mut machine = Machine::new(&mut cluster.simulation, &name, machine_of(member));
-            let started = machine.start(&mut cluster.simulation, &settings, |parts| {
+            let mut machine = Machine::node(&mut cluster.simulation, member);
+            let observed = (&mut cluster.observer, member);
+            machine.start_member(&mut cluster.simulation, observed, &settings, |parts| {
                 add_member(parts, &settings, Box::new(Idle))
             });
-            started.unwrap();
-            let names = cluster.simulation.names(machine.host);
-            cluster.observer.on_start(member, &names);
             cluster.machines.push(machine);
         }
         cluster.settle(members);
@@ -46,11 +43,7 @@ impl Cluster {
 
     fn settle(&mut self, members: usize) {
         let until_ns = self.simulation.now_ns() + 30 * SECOND_NS;
-        let is_settled = |observer: &mut Observer, member| {
-            let shown = observer.shown(member);
-            shown.is_some_and(|shown| shown.is_settled())
-        };
-        while !(0..members).all(|member| is_settled(&mut self.observer, member)) {
+        while !self.observer.are_settled(0..members) {
             self.simulation.run_for(SECOND_NS / 10);
             let faults = self.simulation.take_faults();
             assert!(self.simulation.now_ns() < until_ns, "{faults:?}");

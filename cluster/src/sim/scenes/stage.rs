@@ -22,6 +22,7 @@ use crate::{
     service::ClusteredService,
     sim::{
         configs::{self, AERON_DIR, CLIENT, DATA_DIR, machine_of},
+        fixture::add_backup,
         machine::{Machine, add_member},
         observer::Observer,
         slow_names::{SECOND_NS, TYPES},
@@ -70,7 +71,7 @@ impl Stage {
     /// Creates a fixture with these simulator settings. No process is started yet.
     pub(super) fn in_world(world: Settings) -> Self {
         let mut simulation = Simulation::new(world);
-        let machine = |at| Machine::new(&mut simulation, &format!("node{at}"), machine_of(at));
+        let machine = |at| Machine::node(&mut simulation, at);
         Self {
             machines: (0..=BACKUP).map(machine).collect(),
             client: Machine::new(&mut simulation, "client", CLIENT),
@@ -116,13 +117,11 @@ impl Stage {
             pieces: self.pieces,
         };
         let machine = &mut self.machines[member];
-        let started = machine.start(&mut self.simulation, &settings, |parts| {
+        let observed = (&mut self.observer, member);
+        machine.start_member(&mut self.simulation, observed, &settings, |parts| {
             (self.prepare)(parts);
             add_member(parts, &settings, (self.service)(service))
         });
-        started.unwrap();
-        let names = self.simulation.names(machine.host);
-        self.observer.on_start(member, &names);
     }
 
     /// Starts all members, and returns the leader.
@@ -139,9 +138,7 @@ impl Stage {
         settings.fill_for_backup();
         let started = self.machines[BACKUP].start(&mut self.simulation, &settings, |parts| {
             (self.prepare)(parts);
-            parts.add_driver(&settings)?;
-            parts.add_archive(&settings)?;
-            parts.add_backup(&settings)
+            add_backup(parts, &settings)
         });
         started.unwrap();
     }
