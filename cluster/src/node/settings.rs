@@ -441,7 +441,7 @@ mod tests {
         );
         assert!(
             text.contains(
-                "# How long a ballot may take. Allowed: a duration from 1ms. Environment:"
+                "# How long a ballot in an election may take. Allowed: a duration from 1ms. Environment:"
             )
         );
     }

@@ -107,8 +107,8 @@ fn a_member_that_is_killed_just_before_that_keeps_its_old_log_until_it_is_replac
 fn a_backup_that_is_killed_deletes_its_unfinished_copies() {
     // The kill happens while the backup copies the first part of the snapshot, the second part, or
     // the log.
-    for copies in 1..=3 {
-        let mut stage = Stage::new(1);
+    let leaves_unfinished = |copies, seed| {
+        let mut stage = Stage::new(seed);
         stage.pieces = 100;
         stage.start_all();
         stage.purge(&ALL);
@@ -117,9 +117,16 @@ fn a_backup_that_is_killed_deletes_its_unfinished_copies() {
             listed(stage, BACKUP) >= copies
         });
         kill_now(&mut stage, BACKUP);
-        assert!(leaks(&stage, BACKUP).len() >= copies);
+        let unfinished = leaks(&stage, BACKUP);
+        println!("seed {seed}, {copies} copies listed: {unfinished:?}");
         stage.back_up();
         await_no_leaks(&mut stage, BACKUP);
+        unfinished.len() >= copies
+    };
+    // The list can reach the disk before the catalog entry does, or after the recording log's. Such
+    // a kill leaves fewer unfinished copies, so another seed must produce the scenario.
+    for copies in 1..=3 {
+        assert!((1..=8).any(|seed| leaves_unfinished(copies, seed)));
     }
 }
 

@@ -55,7 +55,10 @@ fn a_member_with_another_unit_ends_and_names_the_setting() {
         stage.start(other);
         stage.until("it ends", |stage| !stage.is_alive(other));
         let faults = format!("{:?}", stage.simulation.take_faults());
-        assert!(faults.contains("Nanos, and cluster.time_unit"), "{faults}");
+        assert!(
+            faults.contains("Nanos, which differs from this node's cluster.time_unit"),
+            "{faults}"
+        );
     }
 }
 
