@@ -30,8 +30,8 @@ impl Gauge {
         }
     }
 
-    /// Sets the value. Call this regularly even if the value is unchanged, because it also polls
-    /// for the counter.
+    /// Sets the value. Call this regularly even if the value is unchanged, because it also checks
+    /// whether the driver has added the counter.
     #[inline]
     pub(crate) fn show(&mut self, value: i64) {
         if self.pending.is_some() {

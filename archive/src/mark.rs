@@ -139,8 +139,8 @@ impl ArchiveMark {
         self.file.relay()
     }
 
-    /// Has the heartbeat thread continue the heartbeat while the archive's thread is stalled. This
-    /// only works if heartbeats are relayed through memory.
+    /// Registers with the heartbeat thread, which keeps the heartbeat going while the archive's own
+    /// thread is stalled. This only works if heartbeats are relayed through memory.
     pub(crate) fn register_heartbeat(&self, heartbeats: &Heartbeats) {
         if let Some(sign) = self.file.heartbeat_writer() {
             heartbeats.keep(sign);
@@ -149,7 +149,8 @@ impl ArchiveMark {
 
     /// Marks the archive as running, and stores its id.
     pub(crate) fn signal_ready(&self, archive_id: i64, now: Now) {
-        // This cannot fail, because every file that can be taken over has this field.
+        // This cannot fail, because every mark file that the archive accepts has an archive id
+        // field.
         let _ = self.file.set64(archive::ARCHIVE_ID, archive_id);
         self.file.signal_ready(now.epoch_ms());
     }

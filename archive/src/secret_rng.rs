@@ -18,7 +18,7 @@ pub fn system_key(disk: &dyn Disk) -> Option<Key> {
     (read == key.len()).then_some(key)
 }
 
-/// Returns a key that follows from an agent's seed. It replaces a missing system key, so that
+/// Returns a key derived from an agent's seed. It replaces a missing system key, so that
 /// simulations are reproducible.
 pub fn seeded_key(seeded: &mut Rng) -> Key {
     std::array::from_fn(|_| seeded.u8(..))

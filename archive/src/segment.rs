@@ -291,7 +291,8 @@ mod tests {
         Geometry::new(Shape::new(term_length, 7).unwrap(), segment_length).unwrap()
     }
 
-    /// A reference implementation of the three steps in 06 §3.2, using division instead of masks.
+    /// A reference implementation of the mapping from a position to a segment base and offset,
+    /// using division instead of masks (06 §3.2).
     fn slow_place(start: i64, position: i64, term: i64, segment: i64) -> (i64, i64) {
         let start_term_base = start / term * term;
         let n = position - start_term_base;

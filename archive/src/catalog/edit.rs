@@ -48,7 +48,7 @@ pub struct NewRecording {
     pub source_identity: String,
 }
 
-/// The origin of a recording's extension.
+/// The request and the publication that extend a recording.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Extension {
     /// The id of the control session that requested the extension.
@@ -392,8 +392,9 @@ impl Catalog {
                 changes.write(slot.at + ENTRY_BLOCK_AT, block);
             }
             Some(checksum) => {
-                // One write covers the checksum and the block, since only zeros and the seal lie
-                // between them.
+                // One write covers both the checksum and the descriptor's fixed-length block. The
+                // header bytes between them are zeros and the seal, which marks a recording as
+                // completely on disk.
                 slot.checksum = checksum.of(&body);
                 let from = ENTRY_CHECKSUM_AT as usize;
                 let frame = [slot.header(), body].concat();
@@ -480,7 +481,8 @@ impl Catalog {
             });
         }
         while capacity < target {
-            // The capacity always increases, because the header makes it more than one byte.
+            // The loop ends, because the capacity is at least the header's length and so grows in
+            // each step.
             capacity = (capacity + capacity / 2).min(CAPACITY_MAX);
         }
         Ok(capacity)

@@ -154,7 +154,8 @@ pub struct CatalogFile {
     /// The offset up to which the file's blocks are known to be allocated. A catalog created by
     /// Aeron's archive is sparse.
     reserved: u64,
-    /// The space that has been requested. `refused` holds a request that failed.
+    /// The disk space that an edit has asked to reserve. If a reservation fails, `refused` holds
+    /// it.
     wanted: Option<Room>,
     refused: Option<(Room, IoFailure)>,
     /// A fully allocated new file for a rewrite, and its length.
@@ -261,7 +262,8 @@ impl CatalogFile {
         Ok(is_there)
     }
 
-    /// Returns whether `reserved` still describes a file that is about to be replaced.
+    /// Returns whether the file is about to be replaced, so that `reserved` still describes the old
+    /// file.
     fn is_rewriting(&self) -> bool {
         self.rewritten.is_some() || matches!(self.state, State::Filling(_))
     }

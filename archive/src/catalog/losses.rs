@@ -41,7 +41,8 @@ pub(super) struct UnwrittenRanges {
     ranges: Vec<Range<u64>>,
     /// Whether the file system reports unwritten ranges.
     is_known: bool,
-    /// Whether the file has holes. The ranges may then stand for zeros that were written.
+    /// Whether the file has holes. If so, a range that is reported as unwritten may hold zeros that
+    /// were in fact written.
     is_sparse: bool,
     /// The length of a file that is shorter than it should be.
     short_length: Option<u64>,
@@ -120,7 +121,8 @@ pub(super) fn end_before(
     (before, checksum): (i64, Option<Checksum>),
 ) -> io::Result<Option<i64>> {
     let (geometry, start) = (&recording.geometry, recording.start_position);
-    // The segment that starts at `before` counts as one of the unsynced segments.
+    // Only the last `UNSYNCED_SEGMENTS` segments can be unsynced, and the one that starts at
+    // `before` is among them.
     let synced = before.saturating_sub(length_of(geometry, UNSYNCED_SEGMENTS - 1));
     for base in geometry.bases(start, start, before) {
         let from = first_frame(geometry, start, base);
@@ -184,8 +186,8 @@ pub(super) fn end_of_stopped(
     Ok(None)
 }
 
-/// Returns a time such that recordings that stopped earlier were on disk before the power failed.
-/// The failure happened after the latest timestamp in the catalog.
+/// Returns a cutoff time: recordings that stopped before it were on disk when the power failed. It
+/// is derived from the latest timestamp in the catalog, which precedes the power failure.
 pub(super) fn written_until_ms(catalog: &Catalog) -> i64 {
     let latest = catalog.from(i64::MIN).map(|it| {
         it.stop

@@ -68,8 +68,8 @@ impl Move {
         )
     }
 
-    /// Returns the files to delete: the empty one that follows a source whose last segment is full,
-    /// and those of both recordings that were renamed for deletion.
+    /// Returns the files that the migration deletes: the source's empty segment file at its stop
+    /// position, and any segment file of either recording that was already renamed for deletion.
     pub(crate) fn leftovers(self, directory: &Path, entries: &[Entry]) -> Vec<PathBuf> {
         let renamed = entries.iter().filter(|entry| {
             SegmentName::parse_deleted(&entry.name)

@@ -95,8 +95,8 @@ impl Recording {
         })
     }
 
-    /// Returns the descriptor as stored in the catalog. In a message to a client, the first two
-    /// fields are replaced with the ids of the client's session and request.
+    /// Returns the descriptor as stored in the catalog. In a message to a client, its control
+    /// session id and correlation id are replaced with those of the client's request.
     pub fn descriptor(&self) -> RecordingDescriptor<'_> {
         RecordingDescriptor {
             control_session_id: self.control_session_id,

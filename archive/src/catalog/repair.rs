@@ -135,8 +135,9 @@ pub fn repair(
     let changes = catalog.id_taken(highest.unwrap_or(-1));
     let is_changed = !repairs.is_empty() || !changes.is_empty();
     setup::write(disk, &path, changes).map_err(failed(&path))?;
-    // A new stop timestamp would make the stopped recordings look old to the next recovery, if this
-    // one were interrupted. So these are cut first, and keep their timestamps.
+    // Cut the already stopped recordings first, and keep their stop timestamps. Recovery checks
+    // only recordings that stopped shortly before the catalog's latest timestamp. If it wrote a new
+    // timestamp first and then crashed, the next recovery would skip them.
     for repair in &repairs {
         let id = repair.recording_id;
         let Some(recording) = catalog.get(id).filter(|it| it.stop.is_some()) else {
@@ -326,8 +327,8 @@ pub(crate) fn repair_files(
     files: &SegmentFiles,
     repair: &Repair,
 ) -> io::Result<()> {
-    // The recorder's own position shows that no later byte was acknowledged. Such bytes are no
-    // reason to keep an archive from starting on a full disk.
+    // If the recording is cut at the position that the recorder saved, no later byte was
+    // acknowledged. A disk too full to hold a copy of such bytes must not prevent startup.
     let is_unacknowledged = repair.cut.is_some() && !repair.torn;
     match remnants::keep(disk, directory, recording, files, repair.stop) {
         Err(error) if is_unacknowledged && is_full(error.kind()) => {

@@ -1,7 +1,8 @@
 //! Seals: marks on catalog entries which say that a stopped recording is completely on disk.
 //!
-//! Recovery never examines or cuts a sealed recording. A seal is a hash of the recording's stop and
-//! of its last run, so a truncation or an extension voids it, even if Aeron's archive makes it.
+//! Recovery never examines or cuts a sealed recording. A seal is a hash that covers where the
+//! recording stopped and its latest start or extension. A truncation or an extension therefore
+//! voids the seal, even if Aeron's archive makes the change.
 
 use super::{
     Catalog, Changes, Recording,
@@ -23,7 +24,8 @@ impl Seal {
         Self(bytes.copied().unwrap_or_default())
     }
 
-    /// Returns the seal that fits a stopped recording. It is neither zero nor [`Self::FORBIDDEN`].
+    /// Computes the seal that is valid for a stopped recording in its current state. It is neither
+    /// zero nor [`Self::FORBIDDEN`].
     fn fitting(recording: &Recording) -> Option<Self> {
         let stop = recording.stop?;
         let parts = [stop.position, stop.timestamp_ms, run_tag(recording)];

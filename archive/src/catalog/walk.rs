@@ -66,12 +66,13 @@ pub fn walk(
 /// What a scan expects in the session id field of a recording's frames.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct FrameExpectations {
-    /// The currently configured checksum. No file stores the one that a frame was recorded with.
+    /// The checksum algorithm that is configured now. Frames may have been recorded with another,
+    /// because no file stores that setting.
     checksum: Option<Checksum>,
-    /// The session id of the recording's last run.
+    /// The session id of the publication that was recorded last.
     session_id: Option<i32>,
-    /// Whether a doubtful last frame would be cut off. Then any correct checksum keeps it, and not
-    /// only the configured one as in Aeron's rule.
+    /// Whether a last frame that may be torn would be cut off. If so, a match with either checksum
+    /// algorithm keeps the frame. Aeron's rule accepts only the configured algorithm.
     pub(super) cuts_torn_tail: bool,
 }
 
@@ -298,9 +299,11 @@ impl<'a> Window<'a> {
         Ok(has_checksum || !self.has_empty_part(frame, PAGE_LENGTH)?)
     }
 
-    /// Returns whether a frame is torn, given that it lacks the expected checksum and the previous
-    /// frame had the checksum `before`. It may instead start an extension recorded with another
-    /// setting, or have bit rot. Neither is a reason to discard the later frames.
+    /// Returns whether a frame that lacks the expected checksum is torn. `before` is the previous
+    /// frame's checksum.
+    ///
+    /// The mismatch has two other possible causes: the frame starts an extension that was recorded
+    /// with another checksum setting, or it has bit rot. Neither justifies discarding later frames.
     fn is_torn(
         &mut self,
         frame: &FrameAt,
@@ -320,8 +323,8 @@ impl<'a> Window<'a> {
         }
     }
 
-    /// Returns whether two frames carry the same session id. Identical messages also have equal
-    /// fields, but those are checksums.
+    /// Returns whether the session id fields of two frames hold the same session id. The fields are
+    /// also equal if they hold the checksums of identical messages, which does not count.
     fn share_a_session(&mut self, frame: &FrameAt, next: &FrameAt) -> io::Result<bool> {
         Ok(next.session_id == frame.session_id
             && (next.is_padding || !self.has_any_checksum(next)?))

@@ -60,7 +60,8 @@ enum Step {
         session: Box<Session>,
         correlation_id: i64,
     },
-    /// A placeholder while `poll` has moved the step out. It remains after success or an error.
+    /// A placeholder while `poll` has moved the current step out. It stays in place once connecting
+    /// has succeeded or failed.
     Taken,
 }
 

@@ -96,8 +96,8 @@ impl Response {
     pub fn into_result(self) -> Result<i64, ArchiveError> {
         match self.code {
             ControlResponseCode::Ok => Ok(self.relevant_id),
-            // This response has no message, and its relevant id is the recording id rather than an
-            // error code.
+            // A `RecordingUnknown` response has no error message, and its relevant id is the
+            // recording id rather than an error code.
             ControlResponseCode::RecordingUnknown => Err(ArchiveError::Refused {
                 correlation_id: self.correlation_id,
                 code: ErrorCode::UnknownRecording as i64,

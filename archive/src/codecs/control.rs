@@ -150,7 +150,8 @@ sbe::messages! {
         encoded_credentials: &'a [u8],
     }
 
-    /// Activates a control session. The archive does not respond.
+    /// A keep-alive. Like any request, it activates a newly connected control session. The archive
+    /// does not respond.
     KeepAliveRequest = 61, block 16 {
         control_session_id: i64,
         correlation_id: i64,

@@ -56,8 +56,8 @@ sbe::messages! {
         control_session_id: i64,
     }
 
-    /// A recording has started or was extended. `start_position` is where this run started, which
-    /// may be after the start of the recording.
+    /// A recording has started or was extended. For an extension, `start_position` is where the
+    /// extension begins.
     RecordingStarted<'a> = 101, block 24 {
         recording_id: i64,
         start_position: i64,

@@ -62,7 +62,8 @@ pub(super) struct ConductorState {
     pub(super) file: CatalogFile,
     /// The queue of catalog edits that need disk space.
     pub(super) edits: VecDeque<Edit>,
-    /// Responses, with their relevant ids, that are held until the catalog file reaches a mark.
+    /// Responses that are held back until the catalog writes that they depend on have completed.
+    /// Each has the last such write, the request and the response's relevant id.
     pub(super) unanswered: VecDeque<(Mark, ClientRequest, i64)>,
     pub(super) progress: Progress,
     pub(super) mark: ArchiveMark,
@@ -74,8 +75,8 @@ pub(super) struct ConductorState {
     pub(super) subscriptions: IdMap<RecordingSubscription>,
     pub(super) recorders: Vec<Recorder>,
     pub(super) recorder: Link<RecordingSession>,
-    /// The progress slots of stopped recordings. Recovery needs each one until the catalog file has
-    /// the stop position.
+    /// The slots in which stopped recordings saved their positions for crash recovery. Each is kept
+    /// until the catalog write of the stop position, given by the `Mark`, has completed.
     pub(super) slots_to_free: Vec<(Mark, ProgressSlot)>,
     pub(super) replays: Vec<Replay>,
     pub(super) replayer: Link<ReplaySession>,
@@ -184,8 +185,8 @@ impl ConductorState {
         work += self.turn_answers();
         // Update the counters first, so that a client that receives a response sees them current.
         self.show_counters();
-        // Send responses after the recorders have run, so that every reported position has been
-        // saved for recovery.
+        // Send responses after the recorders have run, so that any position in a response has
+        // already been saved for crash recovery.
         work += self.turn_sessions();
         work += self.file.work(cycle.files, cycle.chores)?;
         self.free_progress();
@@ -263,7 +264,9 @@ impl ConductorState {
             left = left.and_then(|completion| sealer.ended(completion, files));
             has_late_failure |= left.is_some_and(|it| may_be_lost_write(&it.outcome));
         }
-        // A recording ends without waiting for its last syncs, so any recent one may be affected.
+        // A sync failed after its recording had ended, and it is unknown which recording that was.
+        // So none of the recently stopped ones may be sealed, that is, marked as completely on
+        // disk.
         if has_late_failure {
             for id in self.sealer.pending() {
                 self.forbid_seal(id);

@@ -33,7 +33,7 @@ pub(super) struct Counters {
     gauges: [Gauge; 4],
 }
 
-/// Adds the counters of one archive.
+/// A helper that adds counters to the media driver for one archive id.
 struct Adder<'a> {
     aeron: &'a Aeron,
     archive_id: i64,

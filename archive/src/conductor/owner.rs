@@ -11,7 +11,8 @@ use taranis_transport::uri::{ChannelUri, UriError, keys};
 const ALIAS_PREFIX: &str = "archive-owner-";
 
 /// Makes a replication from this control channel fail if the source archive is
-/// [owned](super::ArchiveSetup::owned_by) by another owner. An archive without an owner admits it.
+/// [owned](super::ArchiveSetup::owned_by) by anyone other than `owner`. A source archive without an
+/// owner accepts the replication.
 ///
 /// # Errors
 /// [`UriError`] if `owner` cannot be part of a channel.
@@ -24,7 +25,8 @@ fn expected_by(channel: &ChannelUri) -> Option<&str> {
     channel.get(keys::ALIAS)?.strip_prefix(ALIAS_PREFIX)
 }
 
-/// Returns the response channel with the owner that the control channel expects, if there is one.
+/// Copies the expected owner's name, if there is one, from the control channel to the response
+/// channel, and returns the response channel.
 pub(super) fn pass_on(control_channel: &str, response_channel: String) -> Result<String, UriError> {
     let control = ChannelUri::parse(control_channel).ok();
     let Some(owner) = control.as_ref().and_then(expected_by) else {
@@ -35,7 +37,8 @@ pub(super) fn pass_on(control_channel: &str, response_channel: String) -> Result
     Ok(response.to_string())
 }
 
-/// Returns why an archive of `owner` refuses a connect request with this response channel.
+/// Returns the reason for refusing a connect request whose response channel names an owner other
+/// than this archive's `owner`, or `None` if the request may proceed.
 pub(super) fn objection(owner: Option<&str>, response_channel: &str) -> Option<String> {
     let owner = owner?;
     let channel = ChannelUri::parse(response_channel).ok()?;

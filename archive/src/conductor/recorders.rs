@@ -41,7 +41,8 @@ pub(super) struct Recorder {
     counter: CounterState,
     /// The recording session, until it is handed to the recorder.
     session: Option<Box<RecordingSession>>,
-    /// The mark at which the catalog file contains this recording. Nothing is acknowledged earlier.
+    /// The catalog write that adds this recording to the file. No position is acknowledged until
+    /// that write has completed.
     known: Mark,
     signal: RecordingSignal,
     join_position: i64,
@@ -54,12 +55,13 @@ pub(super) struct Recorder {
 enum CounterState {
     Adding(Pending<Counter>),
     Added,
-    /// The counter could not be added, so the recording ends without a start signal.
+    /// The recording position counter could not be added, so the recording ends without a start
+    /// signal.
     Refused(Refusal),
 }
 
-/// A recording that has begun: its catalog entry, the signal for its client, and the mark at which
-/// the entry is in the catalog file.
+/// A recording that has begun: its catalog entry, the signal for its client, and the catalog write
+/// that stores the entry.
 type RecordingStart = (Recording, RecordingSignal, Mark);
 
 impl Recorder {
@@ -95,7 +97,8 @@ impl Recorder {
         });
     }
 
-    /// Takes the session if it will never be handed to the recorder, because its counter failed.
+    /// Takes the recording session if the driver refused its position counter. Such a session is
+    /// never handed to the recorder.
     fn take_refused(&mut self) -> Option<Box<RecordingSession>> {
         let is_refused = matches!(self.counter, CounterState::Refused(_));
         self.session.take_if(|_| is_refused)
@@ -222,8 +225,9 @@ impl ConductorState {
         Ok((recording, RecordingSignal::Start, known))
     }
 
-    /// Removes data after the stop position before an extension. An interrupted truncation may have
-    /// left some. Recovery would mistake it for the extension's, and its files would conflict.
+    /// Removes any data after the stop position before an extension starts. An interrupted
+    /// truncation may have left such data. Recovery would mistake it for part of the extension, and
+    /// the old segment files would collide with the new ones.
     fn remove_stale_tail(&mut self, subscription_id: i64, recording: &Recording, image: Image) {
         let stop = image.info().join_position();
         let then = RemovalWaiter::Extend {
@@ -420,7 +424,8 @@ impl ConductorState {
                 self.report_error(&format!("recording {id}: {error}"));
             }
         }
-        // A failure to create a segment file loses no recorded data, so sealing is still allowed.
+        // After a failed write or sync, the recording must never be sealed (marked as completely on
+        // disk). A failure to open a segment file is exempt, because it loses no recorded data.
         if session
             .writer
             .failed()
@@ -456,7 +461,8 @@ impl ConductorState {
         }
     }
 
-    /// Has a recording synced, trimmed and sealed in the background, if it has stopped.
+    /// Queues a stopped recording for background work that syncs its files, frees their unused
+    /// blocks, and seals its catalog entry (marks it as completely on disk).
     pub(super) fn seal_later(&mut self, id: i64) {
         if let Some(recording) = self.catalog.sealable(id) {
             self.sealer.add(recording, self.now.mono_ns);
@@ -487,7 +493,8 @@ impl ConductorState {
         1
     }
 
-    /// Frees the progress slots of recordings whose stop position is now in the catalog file.
+    /// Frees the slots in which recordings saved their positions for crash recovery, once the
+    /// catalog file has their stop positions.
     pub(super) fn free_progress(&mut self) {
         let Self {
             slots_to_free,

@@ -63,7 +63,7 @@ pub(super) enum RemovalWaiter {
 pub(super) struct Removal {
     recording_id: i64,
     doomed: RemovalScope,
-    /// The mark at which the catalog file no longer refers to the data.
+    /// The catalog write after which the file no longer refers to the data.
     known: Mark,
     then: RemovalWaiter,
     directory: PathBuf,
@@ -413,8 +413,8 @@ impl ConductorState {
                 self.undeleted.insert(id);
             }
             None => self.edits.push_back(Edit::Compact),
-            // Seal again: zeroing the tail has reallocated its blocks, or the sealer skipped the
-            // recording during the removal.
+            // Queue the recording again to be synced and have its unused blocks freed. Zeroing its
+            // tail has reallocated blocks, or that work was skipped while the removal ran.
             Some(_) => self.seal_later(id),
         }
         let failed = removal.failed.map(Refusal::generic);

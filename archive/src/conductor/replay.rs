@@ -147,8 +147,8 @@ impl ConductorState {
         bound.map(Some)
     }
 
-    /// Returns a check that a frame starts at `begin`. None is needed at the start position or the
-    /// current recorded position, which are always frame boundaries.
+    /// Returns a check that a frame starts at `begin`. Returns `None` if `begin` is the start
+    /// position or the current recorded position, which are always frame boundaries.
     fn check_of(&self, recording: &Recording, begin: i64) -> Option<FrameCheck> {
         let recorded = self.recorded_position(recording.id);
         let is_certain = begin == recording.start_position || recorded == Some(begin);

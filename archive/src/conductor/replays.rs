@@ -124,8 +124,8 @@ impl Replay {
 }
 
 impl ConductorState {
-    /// Stops the matching replays, and responds once they have ended. The client's next request
-    /// then finds their slots free and their publications closed.
+    /// Stops the matching replays, and responds once they have ended. By the client's next request,
+    /// they no longer count towards the replay limit and their publications are closed.
     pub(super) fn stop_replays(
         &mut self,
         asked: ClientRequest,

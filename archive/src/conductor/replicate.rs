@@ -457,8 +457,8 @@ fn local<'a>(
             session_id: recorder.image.session_id(),
             is_over: recorder.image.is_closed() || recorder.image.is_end_of_stream(),
             is_closed: recorder.image.is_closed(),
-            // Read the position after the end flags, since the recorder may reach the end
-            // meanwhile.
+            // Read the position after checking whether the image has ended. In the other order, the
+            // recorder could reach the end in between, leaving a stale final position.
             position: recorder.words.position(),
             term_length: recorder.image.shape().term_length(),
             transports: recorder.image.active_transport_count(),

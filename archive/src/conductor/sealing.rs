@@ -1,5 +1,6 @@
-//! Finishes stopped recordings in the background: syncs their last segment files, frees the unused
-//! blocks of those files, and then has their catalog entries sealed.
+//! Finishes stopped recordings in the background. It syncs their last segment files, trims them
+//! (frees their unused blocks), and then has their catalog entries sealed (marked as completely on
+//! disk).
 //!
 //! The order matters. Recovery cannot detect lost writes in a file with holes, so a file is trimmed
 //! only after it was synced. An extension allocates the blocks again before it writes.
@@ -24,8 +25,8 @@ use crate::{
     segment::SegmentName,
 };
 
-/// How long a stopped recording is left alone. An election stops the log's recording and extends it
-/// again, and must not wait for a sync in between.
+/// The delay before a stopped recording is synced and trimmed. A cluster election stops the log's
+/// recording and extends it again, and must not wait for a sync in between.
 const DELAY_NS: i64 = 2_000_000_000;
 
 /// Syncs and trims one stopped recording at a time.
@@ -187,7 +188,7 @@ impl Job {
     fn new(recording: &Recording) -> Self {
         let (geometry, start) = (&recording.geometry, recording.start_position);
         let stop = recording.stop.map_or(start, |stop| stop.position);
-        // This includes the empty segment that follows a full one.
+        // Go up to `stop + 1` to include the empty segment that follows a full last segment.
         let count = geometry.bases(start, start, stop + 1).count();
         let segments = geometry.bases(start, start, stop + 1).enumerate();
         let segments = segments

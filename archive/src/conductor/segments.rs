@@ -23,8 +23,8 @@ use crate::{
 /// The number of bytes read at once while searching a segment for its first frame.
 const PIECE: usize = 64 << 10;
 
-/// A request to attach segments that is in progress. It examines the segments before the
-/// recording's start one by one, going backwards, and moves the start to include each.
+/// An attach-segments request in progress. It examines the segments before the recording's start
+/// one by one, going backwards, and moves the start to include each.
 #[derive(Debug)]
 pub(super) struct Attachment {
     asked: ClientRequest,

@@ -192,8 +192,8 @@ impl ArchiveSetup {
                 path: directory.clone(),
                 error,
             })?;
-        // Check this before the mark file, whose error for an old format does not say how to
-        // convert.
+        // Check the catalog's format before opening the mark file. Both reject an old format, but
+        // only the catalog's error says how to convert it.
         catalog::setup::must_not_be_old(disk, directory)?;
         let described = (&settings, &*client.aeron_dir);
         let mark =

@@ -159,8 +159,8 @@ impl Starting {
         Ok(None)
     }
 
-    /// Has the heartbeat thread continue the archive's heartbeat while the archive's thread is
-    /// stalled.
+    /// Registers the archive with the heartbeat thread, which keeps the mark file's heartbeat going
+    /// while the archive's own thread is stalled.
     pub(super) fn register_heartbeat(&self, heartbeats: &Heartbeats) {
         self.setup().mark.register_heartbeat(heartbeats);
     }
@@ -178,9 +178,9 @@ impl Starting {
             .expect("the setup is there until the archive runs")
     }
 
-    /// Returns this archive's id if recording position counters already exist for it. A killed
-    /// archive leaves such counters, and clients would find them before ours. An id that is not
-    /// configured is always new.
+    /// Returns the configured archive id if recording position counters already exist for it. A
+    /// killed archive leaves such counters, and clients would find them instead of the new ones. A
+    /// generated archive id is always new, so it needs no check.
     fn id_of_another(&self, aeron: &Aeron) -> Option<i64> {
         let id = self.setup().settings.archive_id?;
         RecPos::is_any_of(aeron.counters(), id).then_some(id)

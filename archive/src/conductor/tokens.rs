@@ -1,7 +1,8 @@
 //! Replay tokens, which authorise a replay over a response channel (06 §5.7).
 //!
-//! Such a request arrives on the image that the replay responds to, and not on the image of its
-//! control session. The token identifies the session.
+//! The client sends such a replay request on a separate publication, to which the replay is the
+//! response. The request therefore does not arrive on its control session's image, and the token
+//! identifies the session instead.
 
 use std::collections::VecDeque;
 

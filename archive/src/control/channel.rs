@@ -1,5 +1,5 @@
-//! Derives stripped channels, recording keys and control response channels from the channel URIs in
-//! requests (07 §3).
+//! Derives three things from the channel URIs in requests: stripped channels (only the identifying
+//! parameters), keys for recording subscriptions, and control response channels (07 §3).
 
 use taranis_transport::uri::{ChannelUri, Media, UriError, keys};
 

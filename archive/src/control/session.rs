@@ -409,7 +409,8 @@ impl ControlSession {
         };
         match publication.offer(&ping) {
             Ok(_) => self.deadline_ns = None,
-            // A term rotation says nothing about the client, so retry at once.
+            // The ping failed on a term rotation, which is not the client's fault, so retry at
+            // once.
             Err(Refused::AdminAction) => self.ping_ns = now_ns,
             Err(_) => self.deadline_ns = self.deadline_ns.or(Some(now_ns + self.timeout_ns)),
         }

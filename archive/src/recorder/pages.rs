@@ -10,8 +10,8 @@ pub(super) const PAGE: usize = 4096;
 /// The number of page buffers: one per in-flight write, plus the one being filled.
 const PAGES: usize = WRITES_MAX + 1;
 
-/// The page buffers of a recording. The open page contains the current position, and is zero after
-/// it.
+/// The page buffers of a recording. The "open" page is the one being filled: it contains the
+/// current position, and holds zeros after that position.
 #[derive(Debug)]
 pub(super) struct OpenPages {
     region: Region,
@@ -53,7 +53,8 @@ impl OpenPages {
         self.zero();
     }
 
-    /// Returns the open page as the target for reading it from the file that is being extended.
+    /// Returns the open page's memory, so that an extension can read the recording's last partial
+    /// page into it.
     pub(super) fn load(&self) -> Span {
         self.span(self.open)
     }

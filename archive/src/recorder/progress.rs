@@ -90,7 +90,8 @@ impl Progress {
             Err(refused) => emptied(names, path).ok_or(refused)?,
         };
         let progress = Self::over(&region, boot_id).map_err(io::Error::other)?;
-        // If this fails on a full disk, the remaining old slots only describe runs that have ended.
+        // If this write fails on a full disk, old slots stay in the file. That is harmless, because
+        // the recordings or extensions that they describe have ended.
         let _ = region.write_out();
         Ok(progress)
     }
@@ -107,8 +108,9 @@ impl Progress {
         Ok(Self { slots })
     }
 
-    /// Claims a slot for one run of a recording, which is already written up to `position`. Returns
-    /// `None` if all slots are in use.
+    /// Claims a slot for a recording that is being started or extended, and is already written up
+    /// to `position`. `tag` identifies this start or extension. Returns `None` if all slots are in
+    /// use.
     pub fn claim(&mut self, recording_id: i64, tag: i64, position: i64) -> Option<ProgressSlot> {
         let index = self.slots.iter().position(|words| !words.taken)?;
         let words = &mut self.slots[index];
@@ -189,8 +191,8 @@ impl Evidence {
         }
     }
 
-    /// Reads the file if it was written through the page cache with that id. Earlier releases
-    /// stored the boot id in its place, which is accepted too.
+    /// Like `read`, but accepts a file that stores either `page_cache_id` or `boot_id`. Earlier
+    /// releases stored the boot id.
     pub(crate) fn read_either(
         names: &dyn RegionSource,
         path: &Path,
@@ -231,7 +233,8 @@ impl Evidence {
         self.is_of_this_boot
     }
 
-    /// Returns the saved position of the recording's run with this tag.
+    /// Returns the position that was saved for the recording's start or extension that `tag`
+    /// identifies.
     pub fn recorded(&self, recording_id: i64, tag: i64) -> Option<i64> {
         self.recorded.get(&(recording_id, tag)).copied()
     }
@@ -251,8 +254,8 @@ fn halves(boot_id: u128) -> (i64, i64) {
 mod tests {
     use super::*;
 
-    /// A saved position applies only to one boot, one recording and one run (a deviation from
-    /// 07 §9).
+    /// A saved position is valid only until the next reboot, and only for the recording's start or
+    /// extension that saved it (a deviation from 07 §9).
     #[test]
     fn the_next_start_finds_what_was_left_behind() {
         let region = Region::heap(LENGTH);

@@ -148,13 +148,14 @@ impl RecPos {
             key_of(counter).filter(|key| is_it(key)).map(|_| id)
         })?;
         let counter = counters.readable(found)?;
-        // The driver stores the registration id last. A handle created before then would treat the
-        // counter as freed as soon as the id is stored.
+        // Skip a counter that is still being allocated. The driver stores the registration id last,
+        // and a reader created before then would take that change to mean that the counter was
+        // freed.
         if counter.registration_id() == 0 {
             return None;
         }
-        // Check the key again now that the handle detects reuse, because the counter id may have
-        // been reassigned meanwhile.
+        // Check the key again, because the counter id may have been reassigned since the search.
+        // From here on, `counter` itself detects any reuse.
         let key = key_of(counters.get(found)?).filter(|key| is_it(key))?;
         Some((key, Self { counter }))
     }

@@ -78,8 +78,9 @@ pub struct Writer {
     recorded: i64,
     bytes_left: usize,
     flight: WriteQueue,
-    /// Whether only one piece may be in flight. A completing direct write may hold the file's
-    /// extent lock while it waits for the disk, which would block this thread in the next write.
+    /// Whether only one block of frames may be in flight. A completing direct write may hold the
+    /// file's extent lock while it waits for the disk, which would block this thread in the next
+    /// write.
     is_one_at_a_time: bool,
     loading: PageLoad,
     pages: Option<OpenPages>,
@@ -348,7 +349,8 @@ impl Writer {
     fn full_synced(&mut self, full: FullSegment, outcome: &Outcome, files: &mut FileOps) {
         files.release(full.file);
         if !matches!(outcome, Outcome::Done) {
-            // It is unknown which data was lost. The next startup checks for that.
+            // A failed sync does not say which data was lost. The next startup scans for missing
+            // data.
             self.fail("syncing a segment", full.end, failure_of(outcome));
         }
     }

@@ -47,8 +47,8 @@ pub(crate) struct ReplaySettings {
     pub(crate) connect_deadline_ns: i64,
     /// The limit counter of a bounded replay.
     pub(crate) bound: Option<Bound>,
-    /// The shared position of an active recording, so that following it does not involve the
-    /// conductor.
+    /// The recorder's shared position, if the recording is active. It lets the replay follow the
+    /// recording without involving the conductor.
     pub(crate) live: Option<RecordingAtomics>,
     pub(crate) checksum: Option<Checksum>,
 }
@@ -72,8 +72,8 @@ pub(crate) struct ReplaySession {
     segment: Segment,
     publication: Loader,
     checksums: Option<Checksums>,
-    /// The time at which the last read started. `uncounted` holds its length from its completion
-    /// until it is added to the counters.
+    /// The time at which the last read started. Once the read completes, `uncounted` holds its
+    /// length until that is added to the read counters.
     read_since_ns: i64,
     uncounted: Option<usize>,
     end: Option<ReplayEnd>,
@@ -215,8 +215,9 @@ impl ReplaySession {
     }
 
     fn advance(&mut self, cycle: &mut Cycle<'_>) -> Result<usize, ReplayEnd> {
-        // Read the limit before the abort flag. A truncation sets the flag first, so seeing its new
-        // stop position implies seeing the abort.
+        // Read the limit before checking whether the replay was aborted. A truncation aborts
+        // replays before it moves the stop position, so a replay that sees the new position also
+        // sees the abort.
         let (readable_to, is_final) = self.readable();
         if self.words.is_aborted() {
             return Err(ReplayEnd::Abandoned);
@@ -390,7 +391,8 @@ impl ReplaySession {
         mut reads: Reads,
         completion: &Completion,
     ) -> Result<(), ReplayEnd> {
-        // The other half of the read may have failed.
+        // A read consists of two operations, the first header and the rest. The other one may
+        // already have failed.
         self.end.take().map_or(Ok(()), Err)?;
         let Outcome::Moved(length) = completion.outcome else {
             let failure = failure_of(&completion.outcome);
@@ -427,7 +429,8 @@ impl ReplaySession {
             self.moved(loaded.length);
         }
         match loaded.next {
-            // The file is shorter than it should be.
+            // Not even a frame header could be read, so the segment file is shorter than it should
+            // be.
             Next::Unread if loaded.length == 0 => Err(self.unexpected_end(0)),
             Next::Unread => Ok(()),
             Next::Cut(length) => {

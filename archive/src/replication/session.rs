@@ -57,7 +57,7 @@ pub(crate) struct LocalRecording<'a> {
     /// Whether the subscription has been stopped or removed.
     pub(crate) is_gone: bool,
     pub(crate) image: Option<ImageProgress>,
-    /// Whether the catalog file has reached the mark returned by [`ReplicationSession::mark`].
+    /// Whether the catalog write that [`ReplicationSession::mark`] returns has completed.
     pub(crate) is_written: bool,
 }
 
@@ -171,7 +171,7 @@ impl ReplicationSession {
             .or(self.order.dst_recording_id)
     }
 
-    /// Returns the mark that the catalog file must reach before the next step.
+    /// Returns the catalog write that must complete before the replication's next step.
     pub(crate) fn mark(&self) -> Option<Mark> {
         self.step()?.mark()
     }

@@ -378,7 +378,8 @@ fn replicate(
     Replicating::Worked(0)
 }
 
-/// Returns the work count, or fails with `words` if no work was done and the step has timed out.
+/// Returns the work count, or fails with the error message `words` if no work was done and the step
+/// has timed out.
 pub(super) fn late(
     done: usize,
     is_late: bool,

@@ -64,8 +64,9 @@ impl ArchiveTool<'_> {
             checksum: None,
             now_ms: 0,
         };
-        // Read the saved positions before listing the files, or a running recorder may have
-        // advanced to a file that is not in the listing.
+        // Read the positions that the recorder saved for recovery before listing the segment files.
+        // In the other order, a running recorder could advance to a file that is not in the
+        // listing.
         let (evidence, files) = (self.evidence(), self.segment_files()?);
         plan(
             self.disk,

@@ -150,8 +150,8 @@ impl ArchiveTool<'_> {
         Ok(self.disk.sync(&path).map_err(at(&path))?)
     }
 
-    /// Reads the saved positions from the progress file. Without them, frames are scanned, as for
-    /// recordings made by Aeron's archive.
+    /// Reads the positions that the recorder saved for crash recovery. Without them, stop positions
+    /// are found by scanning frames, as for recordings made by Aeron's archive.
     pub(super) fn evidence(&self) -> Evidence {
         let path = self.directory.join(progress::FILE_NAME);
         let cache_id = self.disk.page_cache_id(&self.directory).ok();
@@ -255,7 +255,8 @@ impl ArchiveTool<'_> {
         stop: i64,
         verify_context: &VerifyContext,
     ) -> Result<(), ToolError> {
-        // The files and the expected segments are both in ascending order.
+        // One pass over `files` is enough, because the files and the expected segments are both in
+        // ascending order.
         let mut files = verify_context.files.of(recording.id);
         for segment in segments(recording, stop) {
             if !files.any(|(base, _)| base == segment.base) {

@@ -25,7 +25,8 @@ pub(super) struct WorkerAgent<S> {
     back: Option<Sender<Box<S>>>,
     /// The time from which the agent stops its sessions itself.
     deadline_ns: i64,
-    /// Counts failed syncs that ended after their session. Only this agent writes it.
+    /// The number of file syncs that failed after their session had ended. Only this agent writes
+    /// it.
     late_failures: Word64,
 }
 
@@ -55,8 +56,8 @@ impl<S: Session> WorkerAgent<S> {
                 }
             };
             if let Command::Show(meters) = &command {
-                // This thread polls streams of that Aeron client, so let clients in other processes
-                // wake it.
+                // This thread polls streams of the archive's Aeron client. Register it under that
+                // client's id, so that clients in other processes can wake it.
                 cycle.waker_registry.welcome(meters.client_id);
             }
             self.worker.handle(command);

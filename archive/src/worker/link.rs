@@ -32,7 +32,7 @@ pub(crate) struct Link<S> {
     agent: Option<Queues<S>>,
     /// The number of sessions that were handed over and not yet taken back.
     handed: usize,
-    /// The agent's count of failed syncs that ended after their session.
+    /// The agent's count of file syncs that failed after their session had ended.
     late_failures: Word64,
     late_failures_seen: i64,
 }
@@ -103,7 +103,8 @@ impl<S: Session> Link<S> {
         Some(session)
     }
 
-    /// Returns whether the agent has seen a sync fail after its session, since the last call.
+    /// Returns whether, since the last call, one of the agent's file syncs has failed after its
+    /// session had ended.
     pub(crate) fn take_late_failure(&mut self) -> bool {
         let count = self.late_failures.load_acquire();
         std::mem::replace(&mut self.late_failures_seen, count) != count

@@ -84,7 +84,8 @@ fn a_new_catalog_and_its_first_entry_are_as_the_format_says() {
     assert!(frame[length..].iter().all(|byte| *byte == 0));
 }
 
-/// Covers the table of mutable fields in 06 §3.1.
+/// After each edit of an entry's mutable fields, the file matches the in-memory catalog, with and
+/// without checksums (06 §3.1).
 #[test]
 fn every_edit_leaves_file_and_memory_the_same() {
     for checksum in [None, Some(Checksum::Crc32), Some(Checksum::Crc32c)] {
@@ -150,7 +151,7 @@ fn a_longer_replacement_moves_all_entries_behind_it() {
     }
 }
 
-/// Covers check 13 of 06 and the catalog's growth rule.
+/// A full catalog file grows by 50% at a time, even from its minimum length (06 check 13).
 #[test]
 fn a_full_catalog_grows_by_half() {
     let mut twin = CatalogAndFile::new(1024, None);
@@ -167,7 +168,7 @@ fn a_full_catalog_grows_by_half() {
     assert_eq!(smallest.catalog.len(), 1);
 }
 
-/// 06 §3.1
+/// An edit of an unknown or purged recording is rejected and changes nothing (06 §3.1).
 #[test]
 fn edits_of_what_is_not_there_change_nothing() {
     let mut twin = CatalogAndFile::new(1 << 16, None);
@@ -309,8 +310,8 @@ fn damaged_files_are_refused() {
     assert!(layout::decode_header(&[]).is_err());
 }
 
-/// An interrupted `added` edit leaves no visible entry and does not affect later edits (deviation
-/// D-21).
+/// A crash while a recording is being added leaves no visible entry and does not affect later edits
+/// (deviation D-21).
 #[test]
 fn an_add_cut_short_after_any_write_leaves_a_catalog() {
     let mut twin = CatalogAndFile::new(4096, None);

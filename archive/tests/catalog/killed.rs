@@ -1,4 +1,5 @@
 //! Tests of recovery after a recorder is killed with writes in flight (07 §9; deviation D-20).
+//! Recovery uses the progress file, in which the recorder saves its recorded position.
 
 use std::path::PathBuf;
 
@@ -39,8 +40,7 @@ impl RecorderRun {
         while !self.fixture.pending.is_empty() && rng.u8(0..3) > 0 {
             let index = rng.usize(0..self.fixture.pending.len());
             self.fixture.complete(index);
-            // Sometimes the process dies between the stores to the progress slot and to the
-            // counter.
+            // As the real recorder does, save the position for recovery before acknowledging it.
             self.slot.advance(self.fixture.writer.recorded());
             self.acknowledged = self.fixture.recorded();
         }

@@ -212,8 +212,8 @@ fn a_directory_that_we_repaired_is_one_that_aeron_starts_on() {
     assert!(described.contains("stopPosition=4224"), "{described}");
 }
 
-/// Without a progress file, both implementations choose the same stop position for files that Aeron
-/// accepts (07 §9).
+/// Without the positions that our recorder saves for recovery, both implementations choose the same
+/// stop position for files that Aeron accepts (07 §9).
 #[test]
 fn without_evidence_we_recover_as_aeron_does() {
     let Some(mut aeron) = Aeron::start() else {

@@ -1,5 +1,5 @@
-//! Tests of recovery on synthetic files, mostly by Aeron's rule and without a progress file
-//! (07 §9).
+//! Tests of recovery on synthetic files (07 §9). Most have no progress file, in which the recorder
+//! saves its recorded position, so recovery scans the frames as Aeron does.
 
 use std::{
     io,
@@ -130,7 +130,8 @@ pub(super) fn frames(base: i64, position: i64) -> Vec<u8> {
     bytes
 }
 
-/// Covers steps 1, 2 and 5 of 07 §9.
+/// An interrupted recording stops after its last frame, or at its start position if it has no
+/// frames (07 §9 steps 1, 2 and 5).
 #[test]
 fn a_recording_stops_behind_its_last_frame() {
     let mut none = Case::new(4096);
@@ -262,7 +263,8 @@ fn a_last_frame_that_may_be_torn_is_refused_or_cut_off() {
     assert!(case.disk.read(&file).unwrap() == cut);
 }
 
-/// Covers 07 §9 step 4 and its edge cases.
+/// A last frame counts as intact if it lies in one page, has a non-zero byte in each later page, or
+/// is padding (07 §9 step 4).
 #[test]
 fn what_proves_a_last_frame_whole() {
     let last = |payload: &[u8], at: i64| {

@@ -174,7 +174,8 @@ fn a_correct_checksum_keeps_a_last_frame_even_if_no_checksum_is_configured() {
     assert_eq!(copy.recover(TornTail::Cut, None).unwrap(), ZEROS_END);
 }
 
-/// An extension zeroes the file from the stop position on, which allocates the file's blocks.
+/// Preparing an extension zeroes the file from the stop position on, which allocates blocks.
+/// Recovery must not then mistake a sparse copy's earlier holes for lost writes.
 #[test]
 fn a_sparse_copy_keeps_every_frame_after_it_was_prepared_for_an_extension() {
     let stream = with_zeros(ZEROS_END, None);

@@ -41,7 +41,8 @@ fn replay_request() -> ReplayRequest<'static> {
     }
 }
 
-/// 06 §2.1, check 2.
+/// A version 6 replay request lacks `fileIoMaxLength` and `replayToken`, and both decode as -1
+/// (06 §2.1, check 2).
 #[test]
 fn a_replay_request_of_version_6_has_defaults() {
     let expected = ReplayRequest {
@@ -64,7 +65,8 @@ fn a_replay_request_of_version_9_has_a_length_but_no_token() {
     assert_eq!(ReplayRequest::decode(&bytes), Ok(expected));
 }
 
-/// Version 6 has only three variable-length fields (06 §2.1, check 2).
+/// A version 6 replicate request has only three variable-length fields, and later fields decode to
+/// their defaults (06 §2.1, check 2).
 #[test]
 fn a_replicate_request_of_version_6_has_defaults() {
     let now = ReplicateRequest2 {
@@ -101,7 +103,7 @@ fn a_replicate_request_of_version_6_has_defaults() {
     assert_eq!(ReplicateRequest2::decode(&bytes), Ok(expected));
 }
 
-/// 06 check 3.
+/// A version 11 connect request decodes with an empty `client_info` (06 check 3).
 #[test]
 fn a_connect_request_of_version_11_has_no_client_info() {
     let now = AuthConnectRequest {

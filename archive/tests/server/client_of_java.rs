@@ -223,7 +223,8 @@ impl CredentialsSupplier for FixedCredentials {
     }
 }
 
-/// 06 §7.
+/// A Java archive that requires authentication accepts correct credentials and challenge responses
+/// from our client, and rejects wrong ones (06 §7).
 #[test]
 fn a_java_archive_that_asks_who_we_are_takes_and_refuses_us() {
     let Some(java) = JavaArchive::start_with("archive-login", &["guarded"]) else {

@@ -260,7 +260,9 @@ fn copy_as_response(
     events.recording_id()
 }
 
-/// 06 §5.7, §10; 07 §8.2
+/// Over response channels, our client queries a Java archive and replays from it, and each archive
+/// replicates from the other. A persistent subscription also follows the Java archive's recording
+/// (06 §5.7, §10; 07 §8.2).
 #[test]
 fn over_response_channels_a_java_archive_is_asked_followed_and_copied_both_ways() {
     let Some(java) = JavaNode::start("responses-java") else {

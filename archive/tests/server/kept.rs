@@ -79,7 +79,8 @@ fn an_archive_of_the_first_release_is_opened_whole() {
     }
 }
 
-/// Packs the directory `FROM` into the file `TO`, for the next release.
+/// Packs the archive directory named by the environment variable `FROM` into the file named by
+/// `TO`, as test data for later releases.
 #[test]
 #[ignore = "writes test data; run it manually"]
 fn keeps_a_directory() {

@@ -105,7 +105,8 @@ fn both_ours_a_recording_is_replayed_also_after_a_restart() {
     archive.close();
 }
 
-/// 07 §5.2
+/// A truncation inside a frame is rejected. One at a frame boundary succeeds and survives a restart
+/// (07 §5.2).
 #[test]
 fn both_ours_a_truncation_inside_a_term_cuts_between_frames_and_nowhere_else() {
     let mut node = OurNode::start("archive-truncation");
@@ -136,7 +137,7 @@ fn both_ours_a_truncation_inside_a_term_cuts_between_frames_and_nowhere_else() {
     archive.close();
 }
 
-/// 07 §4.5: extending a recording.
+/// An extension is rejected while the maximum number of concurrent recordings is active (07 §4.5).
 #[test]
 fn both_ours_an_extension_counts_against_the_recording_limit() {
     let node = OurNode::start_with("archive-limit", |_, archive| {

@@ -110,7 +110,8 @@ fn child_on_a_disk_that_loses_its_power() {
             });
             unmount();
             mount();
-            // Remove the progress file, which the archive would ignore after a real reboot.
+            // Remove the positions that the recorder saved for crash recovery, which the archive
+            // would ignore after a real reboot.
             let _ = fs::remove_file(archive.join(progress::FILE_NAME));
 
             let shm = FreshDir::in_shm("power-driver-again");

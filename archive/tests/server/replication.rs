@@ -147,7 +147,8 @@ pub(crate) fn short_lived(test: &str) -> OurNode {
     })
 }
 
-/// Checks the order of the signals (07 §8.2).
+/// A stopped recording is copied byte for byte, and the replication's signals arrive in the
+/// expected order (07 §8.2).
 #[test]
 fn both_ours_a_stopped_recording_is_copied_to_the_byte() {
     let (source, copier) = (
@@ -337,7 +338,8 @@ fn both_ours_a_copy_stops_where_it_is_told_and_goes_on_from_there() {
     archive.close();
 }
 
-/// With tags, the replay's destination is added manually. Nothing else changes (07 §8.2).
+/// A replication with channel and subscription tags adds the replay's destination manually, and
+/// otherwise behaves like an untagged one (07 §8.2).
 #[test]
 fn both_ours_a_tagged_replication_is_as_any_other() {
     let (source, copier) = (
@@ -385,7 +387,7 @@ pub(crate) fn merge(
         "control=127.0.0.1:{}",
         taranis_runtime::testing::free_ports(1)[0]
     );
-    // The stream's only subscriber is its recorder.
+    // The stream's only subscriber is the archive's spy, so `ssc=true` makes it count as connected.
     let channel = format!("aeron:udp?{control}|control-mode=dynamic|term-length=64k|ssc=true");
     src_archive
         .start_recording(&channel, STREAM, SourceLocation::Local)
@@ -422,8 +424,9 @@ pub(crate) fn merge(
 
     // The replay has ended, so all further data comes from the live stream.
     let dst = events.recording_id();
-    // Until the sender has processed the destination's first status message, it skips what its spy
-    // has read. Publish one message first, so that a retransmission can fill the gap.
+    // Until the sender has processed the destination's first status message, it does not transmit
+    // data that the local spy has already read. Publish one message first, so that a retransmission
+    // can fill any such gap.
     let first = publish(&mut publication, MESSAGES / 2..MESSAGES / 2 + 1);
     until_recorded(archive, dst, first);
     let end = publish(&mut publication, MESSAGES / 2 + 1..MESSAGES);

@@ -11,7 +11,8 @@ use crate::{
     replication::{ReplicationEvents, order, record_on, short_lived},
 };
 
-/// Covers `StopReplication` and the closing of a replication (07 §8.2).
+/// Stopping a running replication ends it and its recording, and keeps the data copied so far. A
+/// second stop request is rejected (07 §8.2).
 #[test]
 fn both_ours_a_replication_is_stopped_on_its_way() {
     let (source, copier) = (
@@ -145,7 +146,8 @@ fn both_ours_the_source_dies_on_the_way() {
     archive.close();
 }
 
-/// 07 §8.1, §8.2
+/// An unknown source or destination recording, or a live destination with a response channel, gets
+/// an error that names the problem (07 §8.1, §8.2).
 #[test]
 fn both_ours_what_can_not_be_replicated_is_refused_by_name() {
     let node = OurNode::start("repl-refused");
@@ -271,7 +273,8 @@ fn both_ours_what_turns_out_to_be_impossible_ends_with_an_error() {
     archive.close();
 }
 
-/// Covers deviation D-28.
+/// A replication with an invalid channel URI is rejected with an error that names the invalid part
+/// (deviation D-28).
 #[test]
 fn both_ours_a_replication_on_what_is_no_channel_is_refused_with_the_reason() {
     let copier = OurNode::start("repl-no-channel");

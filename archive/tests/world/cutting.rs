@@ -107,7 +107,8 @@ fn an_archive_that_is_asked_to_end_ends_its_truncations_first() {
     assert!(done > 2, "{done}");
 }
 
-/// 07 §4.5, §5.2, §7.1
+/// While a truncation is in progress, requests to truncate, purge, extend or replay the recording
+/// are rejected (07 §4.5, §5.2, §7.1).
 #[test]
 fn nothing_is_built_on_an_end_that_is_being_cut() {
     let mut world = World::new(1);
@@ -289,7 +290,8 @@ fn a_purge_leaves_no_file_and_says_so_when_it_is_true() {
     assert_eq!(world.answer(asked).unwrap(), 4);
 }
 
-/// Blocking operations run one at a time, and a recorder needs one for each new segment.
+/// A long purge must not delay a recorder's next segment file, although deleting and creating files
+/// share one queue of blocking operations.
 #[test]
 fn a_recorder_does_not_wait_for_all_that_is_being_purged() {
     let mut settings = Settings::seeded(8);
@@ -313,7 +315,7 @@ fn a_recorder_does_not_wait_for_all_that_is_being_purged() {
     );
 }
 
-/// Covers deviation D-42.
+/// A request to attach segments is rejected while a purge is still deleting them (deviation D-42).
 #[test]
 fn segments_that_are_being_deleted_are_not_attached() {
     let mut world = World::new(3);

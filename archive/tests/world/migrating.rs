@@ -104,8 +104,9 @@ fn what_does_not_fit_is_refused_in_aerons_words_and_changes_nothing() {
     assert_eq!([0, 1].map(|id| world.files(id).0.len()), [3, 2]);
 }
 
-/// Nothing was fsynced before the migration, so the last files of the joined recording may lose
-/// bytes. The files before `SEAM` must not.
+/// A power cut leaves the migration either complete or not started. Nothing was fsynced before the
+/// migration, so the last files of the joined recording may lose bytes. The files before `SEAM`,
+/// where the two recordings meet, must not.
 #[test]
 fn a_power_cut_at_any_point_leaves_it_done_or_not_begun() {
     for (src, dst) in [(0, 1), (1, 0)] {

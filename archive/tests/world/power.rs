@@ -117,7 +117,8 @@ impl World {
     }
 }
 
-/// A rename without a prior fsync could survive a power cut while the file's content is lost.
+/// A longer channel makes the archive rewrite its catalog. The new file must be fsynced before it
+/// is renamed, or a power cut could keep the rename and lose the content.
 #[test]
 fn a_longer_channel_costs_no_recording() {
     for seed in 0..8 {
@@ -157,7 +158,8 @@ fn full_segments_are_synced_before_the_next_if_so_set_and_else_when_the_recordin
     }
 }
 
-/// A half-written page is not a hole to the file system, and here it is not in the last segment.
+/// Recovery finds a page that reached the disk only half full, even though the file system reports
+/// it as written and it is not in the last segment.
 #[test]
 fn a_page_that_came_to_the_disk_half_full_is_found_at_the_start() {
     for is_stopped in [false, true] {
@@ -205,7 +207,8 @@ fn a_power_cut_takes_nothing_after_an_orderly_shutdown_or_some_seconds_after_a_s
     }
 }
 
-/// The zeroed bytes stand for anything that makes recovery distrust a copy of the files.
+/// After an orderly shutdown, recovery does not examine a recording unless one of its syncs has
+/// failed. The test zeroes some recorded bytes, so recovery cuts the recording if it examines it.
 #[test]
 fn recovery_leaves_a_recording_alone_after_an_orderly_shutdown_unless_a_sync_has_failed() {
     for (truncates, sync_fails) in [(false, false), (true, false), (false, true)] {
@@ -238,7 +241,8 @@ fn recovery_leaves_a_recording_alone_after_an_orderly_shutdown_unless_a_sync_has
     }
 }
 
-/// Trimming must not free blocks that an extension uses, whenever the extension starts.
+/// The archive frees the unused blocks of a stopped recording's last segment. That must not affect
+/// blocks that an extension uses, whenever the extension starts.
 #[test]
 fn an_extension_loses_nothing_to_the_trimming_of_its_segment() {
     for seed in 0..24 {

@@ -61,7 +61,8 @@ fn a_start_that_is_stopped_at_once_is_answered() {
     );
 }
 
-/// The recorder's progress file stays valid when the start position of an active recording moves.
+/// The position that the recorder saves for crash recovery stays valid when a purge moves the start
+/// of an active recording.
 #[test]
 fn a_killed_recorder_recovers_unattended_after_segments_were_purged() {
     let mut world = World::new(2);
@@ -73,8 +74,8 @@ fn a_killed_recorder_recovers_unattended_after_segments_were_purged() {
     world
         .ask(|session| session.purge_segments(id, TERM))
         .unwrap();
-    // Part of the last frame is in a page of zeros, so it would look torn without the progress
-    // file.
+    // Make the last frame end in a page of zeros, so that it would look torn without the position
+    // that the recorder saved.
     let mut end = 0;
     while end % 4096 == 0 || end % 4096 > 1024 {
         end = world.publish(&mut publication, [1_300]);
@@ -112,8 +113,9 @@ fn a_recording_without_a_counter_ends_with_an_error_and_a_stop_position() {
     );
 }
 
-/// The driver keeps a killed client's counters for a while, and an archive with a configured id has
-/// the same id after a restart (D-14).
+/// A restarted archive must not let clients mistake its killed predecessor's recording position
+/// counter for its own. The driver keeps the old counter for a while, and a configured archive id
+/// is the same after a restart (D-14).
 #[test]
 fn the_counter_of_a_dead_archive_is_not_taken_for_that_of_the_next() {
     let set = |settings: &mut ArchiveSettings| settings.archive_id = Some(7);

@@ -65,7 +65,7 @@ impl World {
     }
 }
 
-/// The last frame is sent whole, as Aeron's archive does.
+/// A replay whose length ends inside a frame sends that whole frame, as Aeron's archive does.
 #[test]
 fn a_replay_that_ends_inside_a_frame_sends_all_of_it_and_ends() {
     let mut world = World::new(1);
@@ -106,7 +106,8 @@ fn a_replay_from_inside_a_frame_is_refused() {
     );
 }
 
-/// A bounded replay's limit counter is closed, and a counter with a greater value reuses its id.
+/// A bounded replay ends at the last value of its limit counter once that is closed, even if a
+/// counter with a greater value reuses the id.
 #[test]
 fn a_bounded_replay_ends_at_its_bound_when_the_counter_goes() {
     for is_reused in [false, true] {
@@ -212,7 +213,7 @@ fn a_follower_at_the_end_of_a_segment_opens_no_file_before_its_bytes_are_there()
     );
 }
 
-/// The segment file has been truncated or only partly copied.
+/// A replay fails with an error where a truncated or partly copied segment file ends.
 #[test]
 fn a_replay_of_a_segment_that_is_too_short_ends_with_an_error() {
     for rest in [0, 16, 512] {
@@ -231,7 +232,8 @@ fn a_replay_of_a_segment_that_is_too_short_ends_with_an_error() {
     }
 }
 
-/// The driver answers that the endpoint is closing, so the archive has to retry (07 §7.2).
+/// A second replay to the same endpoint succeeds while the driver is still closing that endpoint.
+/// The driver rejects the publication at first, so the archive has to retry (07 §7.2).
 #[test]
 fn a_replay_goes_where_the_one_before_is_being_closed() {
     let mut settings = Settings::seeded(7);

@@ -42,7 +42,8 @@ fn a_client_that_has_stopped_reading_loses_its_session() {
     });
 }
 
-/// The driver answers that the endpoint is closing, so the archive has to retry (06 §5.3).
+/// A client can reconnect while the driver is still closing the endpoint of its previous response
+/// channel. The driver rejects the publication at first, so the archive has to retry (06 §5.3).
 #[test]
 fn a_client_connects_again_while_its_last_session_is_being_closed() {
     let mut settings = Settings::seeded(3);

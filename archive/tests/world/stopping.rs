@@ -8,8 +8,9 @@ use taranis_archive::{
 
 use crate::world::{CHANNEL, MS, STREAM, World};
 
-/// The client that requested the replication may be dead, and a new client cannot know the
-/// replication id.
+/// Stopping a recording by its id also ends a replication into it that is still connecting. The
+/// client that requested the replication may be dead, and a new client cannot know the replication
+/// id.
 #[test]
 fn a_copy_into_a_stopped_recording_ends_while_it_still_looks_for_its_source() {
     let mut world = World::new(4);
@@ -56,7 +57,8 @@ fn an_extension_that_still_waits_for_its_stream_is_over_with_the_recording() {
     );
 }
 
-/// Clients do not have to wait until the driver times out the archive.
+/// After an orderly shutdown of the archive, its clients see the disconnection at once, without
+/// waiting for the driver to time the archive out.
 #[test]
 fn the_clients_of_an_archive_that_ends_in_order_hear_of_it_at_once() {
     let mut world = World::new(6);

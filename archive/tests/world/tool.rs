@@ -255,7 +255,8 @@ fn a_dump_goes_through_all_files_and_ends_when_it_is_told() {
     }
 }
 
-/// 06 §3.1, 07 §10.2
+/// The tool converts a format 2 catalog to format 3, and an interrupted attempt leaves the old
+/// catalog intact (06 §3.1, 07 §10.2).
 #[test]
 fn format_2_is_converted_also_after_attempts_that_were_cut_short() {
     let mut world = World::with_three(1);

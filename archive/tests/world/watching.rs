@@ -122,7 +122,8 @@ fn counters_follow_sessions_bytes_and_stalls() {
     });
 }
 
-/// 07 §5.4, §7.3
+/// Errors identify the replay or segment file concerned, and the error log is saved to a file when
+/// the archive restarts (07 §5.4, §7.3).
 #[test]
 fn errors_name_the_replay_and_the_file_and_outlive_the_archive() {
     let mut world = world_with(|settings| settings.mark_file_dir = Some("/marks".into()));

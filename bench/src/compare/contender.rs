@@ -131,7 +131,8 @@ impl Programs {
         self.c.is_some()
     }
 
-    /// Starts a Taranis child process by running `taranis-bench part`.
+    /// Starts a Taranis child process by running `taranis-bench part NAME`, where `part` gives the
+    /// name.
     pub(super) fn own(&self, part: &str, arguments: &[&str]) -> Result<Peer, BenchError> {
         let mut command = Command::new(&self.own);
         command.arg("part").arg(part).args(arguments);

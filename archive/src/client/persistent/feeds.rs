@@ -115,8 +115,8 @@ impl ReplayFeed {
         }
     }
 
-    /// Advances the replay by one step towards having an image. The archive may report an error at
-    /// any time, even after it has accepted the request.
+    /// Takes the next step in setting up the replay, until its image is available. The archive may
+    /// report an error at any time, even after it has accepted the request.
     pub(super) fn work(
         &mut self,
         session: &mut Session,

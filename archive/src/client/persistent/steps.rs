@@ -42,8 +42,9 @@ impl PersistentSubscription {
                     self.context.recording_id,
                 )),
                 Some(ErrorCode::MaxReplays) => None,
-                // The recording may lag behind the position that was read live. If it stops short
-                // of that position, the next descriptor will reveal it.
+                // Retry if the live stream was joined before, because the recording may merely lag
+                // behind the position that was read live. If the recording has stopped short of
+                // that position, the retry finds that out from the recording's descriptor.
                 Some(ErrorCode::InvalidPosition) if self.joined > 0 => None,
                 Some(ErrorCode::InvalidPosition) => {
                     Some(PersistentError::InvalidPosition(message.clone()))
@@ -208,7 +209,7 @@ impl PersistentSubscription {
         let Some(image) = replay.image() else {
             return self.must_be_in_time("starting a replay", now);
         };
-        // An image that was joined late would skip messages.
+        // If the replay's image starts after the next position to read, messages would be skipped.
         if image.info().join_position() > position || image.info().is_publication_revoked() {
             return Err(ArchiveError::ReplayLost { position });
         }

@@ -20,7 +20,8 @@ pub(crate) fn measure(dir: &str, command: &Command) -> Result<String, Failure> {
         move || {
             command.pin(0)?;
             let streams = Streams::connect(dir)?;
-            // If no channel arrives, the receiving thread has failed and reports the error.
+            // The receiving thread sends its resolved channel URI. If none arrives, that thread has
+            // failed and reports the error itself.
             let Ok(channel) = channel.recv() else {
                 return Ok(String::new());
             };
