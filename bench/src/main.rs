@@ -308,7 +308,8 @@ mod tests {
         assert!(rejected.is_empty(), "no longer accepted: {rejected:#?}");
     }
 
-    /// The parser takes any word as the name of a row, so the test above does not check these.
+    /// The parser accepts any word as the name of a comparison scenario (a row), so the test above
+    /// does not check that released names still exist.
     #[test]
     fn every_released_row_of_a_comparison_exists() {
         let rows: Vec<&str> = released_commands::entries(RELEASED)

@@ -109,8 +109,8 @@ impl Rig {
         }
     }
 
-    /// Creates a stream in each direction and returns the near and far ends once they are
-    /// connected.
+    /// Creates a stream in each direction. Once both are connected, returns the ends for the
+    /// sending (near) thread and the echoing (far) thread.
     pub(crate) fn wires(&mut self) -> Result<(AeronWire, AeronWire), BenchError> {
         let (near_publication, far_subscription) = self.stream(self.stream_id)?;
         let (far_publication, near_subscription) = self.stream(self.stream_id + 1)?;
@@ -130,8 +130,8 @@ impl Rig {
         self.stream(self.stream_id)
     }
 
-    /// Creates `count` connected streams with the shortest terms, which share one endpoint. The
-    /// streams that are created afterwards have new stream ids.
+    /// Creates `count` connected streams that will carry no messages. They have the minimum term
+    /// length and share one endpoint. Streams that are created afterwards get new stream ids.
     pub(crate) fn idle_streams(
         &mut self,
         channel: Channel,
@@ -149,7 +149,7 @@ impl Rig {
         };
         let mut streams = Vec::new();
         for _ in 0..count {
-            // The first two ids may belong to the streams of an earlier measurement.
+            // Skip `stream_id` and `stream_id + 1`, which an earlier measurement may have used.
             streams.push(self.stream_on(&uri, self.stream_id + 2)?);
             self.stream_id += 3;
         }

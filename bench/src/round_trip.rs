@@ -60,8 +60,8 @@ pub(crate) fn measure(
     Ok((trips, allocated))
 }
 
-/// Runs `work` and returns the numbers of allocations made meanwhile by this thread and all
-/// threads.
+/// Runs `work` and returns two counts: the heap allocations made meanwhile by this thread, and
+/// those made by all threads.
 pub(crate) fn count(
     work: impl FnOnce() -> Result<(), BenchError>,
 ) -> Result<(u64, u64), BenchError> {

@@ -1,4 +1,5 @@
-//! The throughput benchmark. The near thread sends as fast as it can, and the far thread receives.
+//! The throughput benchmark. One thread (`near`) sends as fast as it can, and another (`far`)
+//! receives.
 
 use std::ops::Range;
 

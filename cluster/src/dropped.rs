@@ -3,7 +3,8 @@
 
 const PREFIX: &str = "a message of ";
 
-/// The leader's text for a message of `length` bytes, where the log takes at most `max`.
+/// Returns the event's text for a dropped message of `length` bytes. `max` is the longest message
+/// that the log accepts.
 pub(crate) fn detail(session_id: i64, length: usize, max: usize) -> String {
     format!(
         "{PREFIX}{length} bytes from clusterSessionId={session_id} is too long for the log and was \

@@ -203,7 +203,8 @@ impl ClusterMark {
         let _ = self.file.set32(cluster::MEMBER_ID, member_id);
     }
 
-    /// Returns the note, which begins as the previous owner left it.
+    /// Returns the last 16 bytes of the header, in which each owner of the file can leave a note
+    /// for the next. They initially hold the previous owner's note.
     pub(crate) fn note(&self) -> Option<Region> {
         self.file.region().part(NOTE_AT, NOTE_LEN).ok()
     }
@@ -214,7 +215,8 @@ impl ClusterMark {
     }
 }
 
-/// Checks that no live process owns an existing mark file, and returns its note.
+/// Checks that no live process owns an existing mark file, and returns the note that its last owner
+/// left at the end of the header.
 fn take_over(
     names: &dyn RegionSource,
     path: &Path,
@@ -318,7 +320,8 @@ mod tests {
         ClusterMark::create(&spec, 4096, &FileRegions, (owner, Predecessors::default()))
     }
 
-    /// 08 §2.3
+    /// A link to a mark file in another directory blocks a new owner while that file's owner is
+    /// alive, and is removed once that owner has terminated (08 §2.3).
     #[test]
     fn an_owner_is_found_by_its_link_which_goes_once_it_has_ended() {
         let [own, elsewhere] = ["cluster-link", "cluster-linked"].map(FreshDir::on_disk);

@@ -222,7 +222,8 @@ mod tests {
     const THREE: &str =
         "0,a:1,a:2,a:3,a:0,a:5|1,b:1,b:2,b:3,b:0,b:5,b:6|7,[::1]:1,c:2,c:3,c:0,c:5,c:6,c:7";
 
-    /// 08 §3.4, §3.5
+    /// A member list in Aeron's format is parsed and printed back unchanged, and gives the ingress
+    /// endpoints that clients use (08 §3.4, §3.5).
     #[test]
     fn aerons_form_goes_there_and_back() {
         let members = Members::from_str(THREE).unwrap();

@@ -19,7 +19,8 @@ use std::{
 
 use super::rows::Stage;
 
-/// The number of bytes to pre-fault for log buffers. The next two constants also cover recordings.
+/// The number of bytes to pre-fault for a driver scenario, which needs only log buffers. The next
+/// two constants are for archive and cluster scenarios, which also write recordings.
 const OF_LOGS: usize = 1 << 28;
 const OF_RECORDINGS: usize = 3 << 29;
 const OF_THREE_NODES: usize = 1 << 29;

@@ -236,7 +236,8 @@ impl Session<'_> {
                             .samples
                             .push(contender.measure(&command, &mut |_| {})?);
                     } else {
-                        // Counting system calls slows the processes, so it has a separate round.
+                        // Counting system calls slows the processes down, so it is done in an extra
+                        // measurement.
                         entry.system_calls = contender.system_calls(&command, &contenders.place)?;
                         self.profile(row, contender, &contenders.place)?;
                     }
@@ -282,7 +283,7 @@ impl Session<'_> {
                     let command = self.command(row, make.0).unwrap_or_default();
                     let is_last = round + 1 == self.options.rounds && row.metric == Metric::Result;
                     // Only throughput scenarios need much memory. The disk activity from
-                    // pre-faulting would disturb the others.
+                    // pre-faulting would disturb the other scenarios.
                     if command.starts_with("throughput") {
                         memory::touch(&env::temp_dir(), row.stage)
                             .map_err(BenchError::system("memory"))?;

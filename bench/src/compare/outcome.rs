@@ -75,7 +75,8 @@ impl Spread {
 }
 
 impl Entry {
-    /// Summarises the figure at index `which` (0 or 1) over all samples.
+    /// Summarises one of a sample's two main results, such as p50 (`which` is 0) or p99 (1), over
+    /// all samples.
     pub(super) fn figure(&self, which: usize) -> Option<Spread> {
         Spread::of(self.samples.iter().map(|(sample, _)| sample.figures[which]))
     }
@@ -139,7 +140,8 @@ impl Outcome {
         entries.max_by(|a, b| worth(a).total_cmp(&worth(b)))
     }
 
-    /// Returns Taranis's two median figures divided by those of the best entry in `column`.
+    /// Divides the medians of Taranis's two main results, such as p50 and p99, by those of the best
+    /// entry in `column`.
     pub(super) fn ratios(&self, column: Column) -> Option<[f64; 2]> {
         let (ours, other) = (self.best(Column::Taranis)?, self.best(column)?);
         let ratio = |which| {
@@ -170,7 +172,7 @@ pub(super) mod tests {
         }
     }
 
-    /// Returns a `DONE` line with one round trip of `us` microseconds.
+    /// Returns a benchmark client's `DONE` result line for one round trip of `us` microseconds.
     pub(in crate::compare) fn times(us: u64) -> String {
         format!(
             "DONE messages=1 elapsed_ns=1 total=1 trips={}:1",

@@ -1,5 +1,5 @@
-//! Starts the drivers and archives of all available implementations, each with its clients. They
-//! run side by side, and sleep while another one is being measured.
+//! Starts the drivers and archives of all available implementations, each with its clients. All of
+//! them run at once, and each sleeps while another is being measured.
 
 use taranis_cluster::demo::ports::{PORTS_NAME, free_ports};
 use taranis_runtime::testing::peer::Peer;

@@ -77,7 +77,7 @@ fn dash() -> String {
     "–".to_owned()
 }
 
-/// Formats the medians of a system's two figures.
+/// Formats the medians of a system's two main results, such as its p50 and p99 latency.
 fn value(entry: &Entry) -> String {
     let (Some(first), Some(second), Some(kind)) = (entry.figure(0), entry.figure(1), entry.kind())
     else {
@@ -98,7 +98,8 @@ fn value(entry: &Entry) -> String {
     }
 }
 
-/// Formats the ratios: both percentiles for latency, and otherwise only the first figure.
+/// Formats the ratios of Taranis to another system: both p50 and p99 for latency, and otherwise
+/// only the first of the two results.
 fn ratio(entry: &Entry, [first, second]: [f64; 2]) -> String {
     let shown = |ratio: f64| match ratio {
         ..10.0 => format!("{ratio:.2}"),

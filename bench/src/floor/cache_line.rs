@@ -28,7 +28,8 @@ use crate::{
     throughput,
 };
 
-/// The distance between the two words: two cache lines, because processors prefetch lines in pairs.
+/// The distance in bytes between the two words that the threads exchange in a round trip. It is two
+/// cache lines, because processors prefetch lines in pairs.
 const APART: usize = 128;
 /// The number of round trips per clock read. A clock read takes about as long as a round trip.
 const TRIPS_PER_READ: u64 = 100;
@@ -136,8 +137,8 @@ impl Ring {
     pub(crate) fn take(&self, next: &mut u64, size: usize) -> usize {
         // SYNC floor-line
         let is_full = |number: u64| self.line(number).load(Ordering::Acquire) == number + 1;
-        // Check the last line first. Reading a line that has not been written yet would take it
-        // away from the producer's cache.
+        // Check the message's last cache line first. Reading a line that has not been written yet
+        // would take it away from the producer's cache.
         let is_there = |its: Range<u64>| is_full(its.end - 1) && its.into_iter().all(is_full);
         let first = *next;
         while *next < first + FRAGMENTS as u64 && is_there(lines_of(*next, size)) {

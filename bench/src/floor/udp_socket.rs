@@ -103,8 +103,8 @@ impl Wire for UdpWire {
 }
 
 /// Measures one-way datagram throughput. A socket drops datagrams when its buffer is full, so the
-/// far thread publishes its progress through shared memory. Unlike a real network, this baseline
-/// therefore has no loss.
+/// receiving thread publishes its progress through shared memory and the sender waits for it.
+/// Unlike a real network, this baseline therefore has no loss.
 pub(crate) fn datagrams(pair: &Pair<'_>, plan: Plan) -> Result<Flow, BenchError> {
     let (mut near, mut far) = UdpWire::pair()?;
     let taken = Region::heap(8)

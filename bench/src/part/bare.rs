@@ -21,7 +21,8 @@ use crate::{error::BenchError, floor::Ring, measured::Trips, pair::Pair, stopwat
 
 /// The length of a data frame header, which is added to each message to match Aeron's framing.
 const HEADER: usize = 32;
-/// The maximum length in bytes of one segmented (GSO) send. `DATAGRAMS_MAX` limits its datagrams.
+/// The maximum length in bytes of one send that the kernel splits into datagrams (GSO).
+/// `DATAGRAMS_MAX` limits the number of those datagrams.
 const RUN_MAX: usize = 65_507;
 const DATAGRAMS_MAX: usize = 64;
 const BUFFER: usize = 2 << 20;

@@ -21,7 +21,8 @@ const BLOCK: usize = 1 << 20;
 /// The maximum file length in blocks. It limits the writeback that disturbs later measurements.
 const BLOCKS: usize = 128;
 
-/// Measures appending blocks to a new file, counted as framed messages as in a recording.
+/// Measures the throughput of appending blocks to a new file. The result counts the framed messages
+/// that those bytes would hold in a recording.
 pub(super) fn writes(dir: &Path, plan: TimedPlan) -> Result<String, BenchError> {
     with_file(dir, "writes", |path| {
         let (mut file, block) = (File::create(path)?, vec![7; BLOCK]);
@@ -29,7 +30,8 @@ pub(super) fn writes(dir: &Path, plan: TimedPlan) -> Result<String, BenchError> 
     })
 }
 
-/// Measures reading blocks from a file that was just written, counted as framed messages.
+/// Measures the throughput of reading blocks from a file that was just written. The result counts
+/// the framed messages that those bytes would hold.
 pub(super) fn reads(dir: &Path, plan: TimedPlan) -> Result<String, BenchError> {
     with_file(dir, "reads", |path| {
         let mut block = vec![7; BLOCK];

@@ -117,7 +117,8 @@ pub(super) fn round_trips<N: Wire, F: Wire>(
     Ok(result)
 }
 
-/// Sends and times messages. This is the near thread's loop in a round-trip measurement.
+/// Sends messages and times their echoes. This is the sending thread's loop in a round-trip
+/// measurement.
 fn ping(plan: TimedPlan, near: &mut impl Wire, waiter: &mut Waiter) -> Result<String, BenchError> {
     let clock = waiter.clock;
     let start_ns = clock.ns();
@@ -162,7 +163,8 @@ fn ping(plan: TimedPlan, near: &mut impl Wire, waiter: &mut Waiter) -> Result<St
     Ok(format_latencies(&trips, sent, clock.ns() - warm_ns))
 }
 
-/// Formats a latency result as the fields of a `DONE` line.
+/// Formats a latency result as the fields of the `DONE` line that is printed for the parent
+/// process.
 pub(super) fn format_latencies(trips: &Trips, total: u64, elapsed_ns: u64) -> String {
     let count = trips.histogram().len();
     let mut result = format!("messages={count} elapsed_ns={elapsed_ns} total={total} trips=");

@@ -110,7 +110,8 @@ fn the_c_driver_is_found_where_the_manual_installs_it() {
     let fresh = FreshDir::on_disk("compare-c-driver");
     let folder = fresh.join("target/c-driver/bin");
     fs::create_dir_all(&folder).unwrap();
-    // This stand-in prints its arguments instead of READY, which ends the comparison.
+    // `echo` stands in for the C driver. It prints its arguments instead of READY, which ends the
+    // comparison.
     symlink("/bin/echo", folder.join("aeronmd")).unwrap();
     let output = Command::new(env!("CARGO_BIN_EXE_taranis-bench"))
         .args(["compare", "udp-32", "--quick", "--rounds", "1"])

@@ -18,7 +18,8 @@ pub const BID_LENGTH: usize = 24;
 /// The minimum length of an answer, in bytes.
 pub const ANSWER_LENGTH: usize = 40;
 
-/// The number of bid ids that are scoped to a session. Ids from this value on are global.
+/// The number of bid ids that need to be unique only within a session. Ids from this value on are
+/// unique across all sessions.
 pub const SESSIONS_OWN: i64 = 1 << 32;
 
 /// A bid.

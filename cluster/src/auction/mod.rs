@@ -121,7 +121,8 @@ impl ClusteredService for Auction {
             self.take_piece(piece, is_head)?;
             is_head = false;
         }
-        // An operator may have begun a new log from this snapshot.
+        // An operator may have begun a new log from this snapshot, so the log position can be lower
+        // than the one that the snapshot stored.
         self.position = self.position.min(cluster.log_position());
         self.show();
         Ok(())

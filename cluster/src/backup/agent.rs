@@ -108,7 +108,8 @@ impl ClusterBackup {
         self
     }
 
-    /// Keeps the list of unfinished copies in its file, so that a restart deletes them.
+    /// Uses `garbage`, a list of unfinished copies that is stored in a file, so that those
+    /// recordings are deleted even after a restart.
     pub(crate) fn with_garbage(mut self, garbage: Garbage) -> Self {
         if let Stage::Starting(starting) = &mut self.stage {
             starting.garbage = garbage;

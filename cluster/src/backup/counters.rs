@@ -62,7 +62,7 @@ const LABELS: [(i32, &str, i64); 5] = [
     ),
 ];
 
-/// The backup's counters while the driver is adding them.
+/// The backup's counters, while the requests to add them to the driver are pending.
 #[derive(Debug)]
 pub(super) struct Connecting(Vec<Adding<Counter>>);
 

@@ -232,7 +232,8 @@ impl Live {
                     None => Step::QueryStart(theirs, request),
                 }
             }
-            // An abandoned request may still be writing to the recording.
+            // Wait, because an abandoned request to the local archive may still be writing to the
+            // recording.
             step @ Step::Stop(..) if ctx.archive.may_write() => step,
             Step::Stop(theirs, start, mut request) => {
                 let id = self.wanted.recording_id.unwrap_or(-1);
@@ -241,7 +242,8 @@ impl Live {
                 });
                 match asked {
                     Ok(None) => Step::Stop(theirs, start, request),
-                    // The next step detects a missing recording.
+                    // Continue even after an error. If the recording is missing, the next step
+                    // reports that.
                     Ok(Some(_)) | Err(_) => {
                         Step::QueryLocalEnd(theirs, start, Request::default(), END_BACKOFF)
                     }
@@ -386,8 +388,8 @@ impl Live {
     /// Returns whether the member's log contains everything copied up to `log_position`.
     ///
     /// It does if the member's last term matches the last local term, or begins at or after that
-    /// position. A node that crashed before entering a term in its recording log cannot tell, and
-    /// copies the log again.
+    /// position. If this node crashed before adding a term to its recording log, it cannot make
+    /// that comparison, and copies the log again.
     fn continues_from(&self, log_position: i64) -> bool {
         let (term, base) = self.source.last_term;
         match self.wanted.last_term {

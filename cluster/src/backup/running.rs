@@ -51,8 +51,8 @@ pub(super) struct Backup {
     identity: BackupIdentity,
     step: Step,
     live: Option<Live>,
-    /// A fully copied snapshot that is not in the recording log yet. It is entered when the copy of
-    /// the log reaches its position.
+    /// A fully copied snapshot that is not in the recording log yet. It is added there when the
+    /// copy of the log reaches its position.
     copied: Option<Offer>,
     /// Whether the cluster's log has diverged from the copy. If so, the cluster's snapshot is
     /// copied whatever its position.
@@ -318,7 +318,8 @@ impl Backup {
         let leader = source.leader_member_id;
         if !wanted.accepts(source.member.id, leader) {
             self.sources.next_member();
-            // Back off, because the next member may be unacceptable too.
+            // `source_type` excludes this member. Back off, because it may exclude the next one
+            // too.
             self.backoff.failed(self.now.mono_ns);
             return Ok(Step::Pause);
         }
@@ -455,10 +456,11 @@ impl Backup {
         id.is_some() && id == self.log.recording_id()
     }
 
-    /// Enters the terms and the snapshot that are complete up to `recorded` in the recording log.
+    /// Adds to the recording log the terms and the copied snapshot that the local log recording has
+    /// reached. `recorded` is that recording's position.
     ///
-    /// A log without its beginning is useless without a snapshot, so the two replace the earlier
-    /// backup atomically.
+    /// A new recording that does not start at position 0 is useless without a snapshot. So the
+    /// recording and the snapshot replace the earlier backup together, in one atomic write.
     fn name(&mut self, recording_id: i64, recorded: i64) {
         let stamp = Stamp {
             recording_id,

@@ -30,14 +30,14 @@ type Answer = (BackupInfo, Option<Identity>);
 #[derive(Debug)]
 pub(super) struct Sources {
     answers: Subscription,
-    /// The resolved channel of that subscription, to which members send responses.
+    /// The resolved channel of the `answers` subscription, to which members send responses.
     response_channel: String,
     endpoints: Vec<String>,
     /// The index of the endpoint that is being queried, or is queried next.
     at: usize,
     pending_query: Option<PendingQuery>,
-    /// Whether to request the oldest snapshot instead of the latest. A log that was seeded from a
-    /// snapshot is useless without that snapshot (09 §19.4 S 5).
+    /// Whether to request the oldest snapshot instead of the latest. If an operator began a new log
+    /// from a snapshot (the seed), that log is useless without the snapshot (09 §19.4 S 5).
     pub(super) seeks_seed: bool,
 }
 

@@ -12,8 +12,8 @@ use taranis_transport::{
 
 use super::{endpoints::Endpoints, error::ClusterError};
 
-/// The default ingress channel. Its terms allow messages of 128 KiB. They are small because the
-/// client has a log buffer for each member while it looks for the leader.
+/// The default ingress channel. Its 1 MiB terms allow messages of 128 KiB. The terms are small
+/// because the client has a log buffer for each member while it looks for the leader.
 const INGRESS: &str = "aeron:udp?term-length=1m";
 
 settings! {

@@ -20,7 +20,7 @@ pub(super) struct PollOutcome {
     pub(super) malformed: Option<Malformed>,
     /// Whether to leave a `NewLeaderEvent` unread if it is not on the current leader's image.
     pub(super) defers_new_leader: bool,
-    /// Whether such an event was left unread.
+    /// Whether a `NewLeaderEvent` was left unread because of `defers_new_leader`.
     pub(super) has_deferred: bool,
 }
 
@@ -48,7 +48,8 @@ impl PollOutcome {
         resumption: &mut Resumption,
         handler: &mut impl FnMut(i64, Egress<'_>),
     ) -> Action {
-        // A change must be applied before any further message is read, from any leader's image.
+        // The session must apply a change of its state, such as a new leader, before it reads any
+        // further message from any leader's image.
         if self.change.is_some() {
             return Action::Abort;
         }

@@ -47,9 +47,11 @@ pub struct Requester {
     answers: ResponseTracker,
     deadline_ns: i64,
     keep_alive_ns: i64,
-    /// Until this time, a request is resent only after a poll that found the egress empty.
+    /// For a short time after a leader change, the old leader's response may still be unread. Until
+    /// this deadline, a request is therefore resent only after a poll that found the egress empty.
     reads_first_until_ns: i64,
-    /// The ingress position after the request, unless its leader has reported it as committed.
+    /// The ingress publication's position after the request. It is cleared if the leader reports
+    /// the request as committed, so that the request is not resent.
     unconfirmed_position: Option<i64>,
 }
 
@@ -247,8 +249,9 @@ impl ResponseTracker {
                 ..
             } => {
                 let is_last = self.settles(term, None);
-                // The consensus module reports a dropped message at once, possibly before the
-                // service has answered earlier ones. So its length identifies it, not its order.
+                // The consensus module reports at once that it dropped an oversized message,
+                // possibly before the service has answered earlier ones. So the request is matched
+                // by its length, not by order.
                 let ends_request = dropped::length(detail).map_or(is_last, |length| {
                     (term, length) == (self.term, self.length) && self.stage == Stage::Sent
                 });

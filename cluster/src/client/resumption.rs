@@ -5,7 +5,8 @@ use taranis_transport::client::{ExclusivePublication, Refused};
 
 use crate::codecs::resumption::ResumeToken;
 
-/// The resume tokens that leaders have sent to a session.
+/// The resume tokens that leaders have sent to a session. The client returns a new leader's token
+/// on its ingress, to prove that it owns the session.
 #[derive(Debug, Default)]
 pub(super) struct Resumption {
     /// The newest token. It arrives before its leader's `NewLeaderEvent`.
@@ -15,8 +16,8 @@ pub(super) struct Resumption {
 }
 
 impl Resumption {
-    /// Handles a token or an acknowledgement. The images of different leaders are read in any
-    /// order.
+    /// Handles a leader's token, or its acknowledgement of a returned token. These can arrive out
+    /// of term order, because the images of different leaders are read in any order.
     pub(super) fn on_message(&mut self, message: ResumeToken) {
         let term = message.leadership_term_id;
         if message.token.is_none() {

@@ -50,7 +50,8 @@ pub struct ClusterSession {
     transfer: Transfer,
     resumption: Resumption,
     may_have_lost: bool,
-    /// The last `AnswersPending` notice received, until the requester takes it.
+    /// The last `AnswersPending` notice received, until `Requester` takes it. In this notice, a
+    /// leader that steps down reports which requests are committed and must not be resent.
     pub(super) answers_pending: Option<AnswersPending>,
     pub(super) admin_responses: VecDeque<AdminResponse>,
 }
@@ -188,8 +189,8 @@ impl ClusterSession {
         self.send_message(message, 0, now)
     }
 
-    /// Like `offer`, but excludes the message from carry-over, because the caller resends it to
-    /// each new leader.
+    /// Like `offer`, but the session never resends this message after a leadership transfer
+    /// (`carry_over`), because the caller resends it to each new leader.
     pub(super) fn offer_uncarried(&mut self, message: &[u8], now: Now) -> Result<i64, Refused> {
         self.carry_over(now)?;
         let timestamp = if self.context.carry_over {
@@ -334,8 +335,9 @@ impl ClusterSession {
         now.mono_ns.saturating_add(self.opened.heartbeat_timeout_ns)
     }
 
-    /// Handles an invitation to connect to the next leader. It also serves as the announcement of
-    /// the transfer, in case the old leader's announcement was back pressured.
+    /// Handles an invitation to connect early to the member that expects to become leader. The
+    /// invitation also shows that a leadership transfer has begun, in case the old leader's own
+    /// announcement was back pressured.
     fn on_invitation(&mut self, invitation: Invitation, now: Now) {
         let until_ns = self.heartbeat_from(now);
         if self.ingress.is_some() || self.transfer.has_former() {
@@ -344,9 +346,9 @@ impl ClusterSession {
         self.transfer.on_invitation(invitation, until_ns);
     }
 
-    /// Handles the announcement of a transfer, or the leader's final notice with the ingress
-    /// position that it accepted. After that notice the leader would drop messages, so none are
-    /// sent to it.
+    /// Handles either of the leader's two notices in a leadership transfer. The first announces the
+    /// transfer. The final one gives the ingress position up to which the leader accepted messages.
+    /// It would drop any later message, so no more are sent to it.
     fn on_handing_over(&mut self, word: &HandingOver, now: Now) {
         let Some(position) = word.ingress_position else {
             self.transfer.awaited_until_ns = Some(self.heartbeat_from(now));

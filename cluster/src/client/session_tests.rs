@@ -149,7 +149,8 @@ fn an_end_that_comes_with_a_new_leader_is_not_lost() {
     assert!(matches!(state, State::Closed { .. }), "{state:?}");
 }
 
-/// The request queue can fill when many sessions of one client reconnect at once.
+/// A session retries if the client conductor's request queue is full, as can happen when many
+/// sessions of one client reconnect at once.
 #[test]
 fn a_conductor_that_has_no_room_for_a_request_is_asked_again() {
     let mut world = World::new("client-busy", 2);
@@ -193,7 +194,8 @@ fn of_two_new_leaders_the_later_one_is_followed_in_whatever_order_they_are_heard
     }
 }
 
-/// A deposed leader may time out a session that its successor still serves.
+/// A session ignores a close event from a deposed leader, which may time out a session that its
+/// successor still serves.
 #[test]
 fn the_end_that_a_deposed_leader_tells_is_none() {
     let mut world = World::new("client-deposed", 2);
@@ -205,8 +207,9 @@ fn the_end_that_a_deposed_leader_tells_is_none() {
     assert!(!matches!(state, State::Closed { .. }), "{state:?}");
 }
 
-/// If the member has resubscribed since the invitation, it would miss the first messages of a
-/// publication that still appears connected.
+/// A member that expects to become leader invites the client to connect early. The client uses that
+/// publication only if the member confirms, as leader, that it still has the same subscription. A
+/// newer subscription would miss the first messages of a publication that still appears connected.
 #[test]
 fn the_way_that_was_made_for_an_invitation_is_taken_only_if_the_new_leader_says_that_it_holds() {
     for (confirmed, is_taken) in [(Some(7), true), (Some(8), false), (None, false)] {
@@ -237,8 +240,9 @@ fn the_way_that_was_made_for_an_invitation_is_taken_only_if_the_new_leader_says_
     }
 }
 
-/// The old leader may have stopped before it sent its final notice, and the new leader times out a
-/// silent client.
+/// In a leadership transfer, the client waits only 250 ms for the old leader's final notice of
+/// which messages it accepted. That leader may have stopped, and the new leader times out a silent
+/// client.
 #[test]
 fn a_last_word_that_does_not_come_is_waited_for_a_quarter_of_a_second() {
     let mut world = World::with("client-last-word", 2, true);
@@ -448,7 +452,8 @@ fn a_request_is_not_sent_again_while_the_old_leaders_answer_is_unread() {
             world.requester.poll(Now::read()).unwrap().is_some()
         };
         world.requester.begin(b"once", Now::read());
-        // Each poll starts at a different image.
+        // Each poll starts at a different image, so vary the number of polls to cover both reading
+        // orders.
         (0..=delay).for_each(|_| assert!(!turn(&mut world)));
         let header = SessionMessageHeader {
             leadership_term_id: 4,

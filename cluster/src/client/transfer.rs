@@ -8,13 +8,13 @@ use taranis_transport::{client::ExclusivePublication, log::Fragment};
 use super::pending_ingress::PendingIngress;
 use crate::codecs::{IngressMessage, transfer::Invitation};
 
-/// The header timestamp that excludes a message from carry-over, because its sender resends it.
-/// Leaders ignore the timestamp field.
+/// The header timestamp that marks a message which the session must not resend after a transfer,
+/// because its sender resends it. Leaders ignore the timestamp field.
 pub(super) const NOT_CARRIED: i64 = -1;
 
-/// How long a client that sees a new leader still waits for the final notice of the old one, which
-/// may have stopped. The loss of a stream's last datagram is detected only at the next heartbeat,
-/// after 100 ms.
+/// How long a client that sees a new leader still waits for the old leader's final notice, which
+/// reports the messages that it accepted. The old leader may have stopped. The wait must exceed 100
+/// ms, because the loss of a stream's last datagram is detected only at the next heartbeat.
 pub(super) const FINAL_NOTICE_TIMEOUT_NS: i64 = 250_000_000;
 
 /// A session's state during a leadership transfer.
@@ -123,7 +123,8 @@ impl Transfer {
         };
         let is_its = position == 0 || former.session_id() == session_id;
         if is_its && former.read_back(position, keep) {
-            // Append the messages left from an earlier transfer, which this leader was never sent.
+            // Append the messages left from an earlier transfer, which were never sent to this
+            // leader.
             untaken.append(&mut self.untaken);
             (self.untaken, self.former) = (untaken, PreviousIngress::Settled);
         } else {
@@ -131,8 +132,8 @@ impl Transfer {
         }
     }
 
-    /// Ends the transfer, and returns whether no message was lost. If one may have been, nothing is
-    /// carried over, because later messages would be applied after a gap.
+    /// Ends the transfer, and returns true if no message was lost. If one may have been lost,
+    /// nothing is resent, because later messages would be applied after a gap.
     pub(super) fn conclude(&mut self) -> bool {
         self.awaited_until_ns = None;
         let is_settled = matches!(std::mem::take(&mut self.former), PreviousIngress::Settled);

@@ -8,7 +8,8 @@ use super::CLUSTER;
 sbe::messages! {
     schema CLUSTER;
 
-    /// The leader steps down as planned, although a service has not read its whole log.
+    /// A notice that the leader is stepping down as planned, although a service has not read the
+    /// whole log. Responses to committed requests may therefore arrive late.
     AnswersPending = 1022, block 24 {
         cluster_session_id: i64,
         leadership_term_id: i64,

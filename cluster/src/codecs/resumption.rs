@@ -5,17 +5,20 @@ use taranis_runtime::sbe;
 
 use super::CLUSTER;
 
-/// The high 16 bits of the correlation id of a client that returns tokens. The correlation id is
-/// the only value of a client's choice that Aeron's log and snapshots keep and do not interpret.
+/// The high 16 bits of the correlation id with which a client connects, if it supports
+/// `ResumeToken`. The correlation id is the only client-chosen value that Aeron's log and snapshots
+/// keep and do not interpret.
 const MARK: i64 = 0x5452;
 const MARK_SHIFT: u32 = 48;
 
-/// Returns the correlation id with the mark of a client that returns tokens.
+/// Returns `correlation_id` with its high 16 bits set to `MARK`, which shows that the client
+/// supports `ResumeToken`.
 pub(crate) const fn marked(correlation_id: i64) -> i64 {
     (MARK << MARK_SHIFT) | (correlation_id & ((1 << MARK_SHIFT) - 1))
 }
 
-/// Whether the client that opened a session with this correlation id returns tokens.
+/// Returns whether the client that opened a session with this correlation id supports
+/// `ResumeToken`.
 pub(crate) const fn is_marked(correlation_id: i64) -> bool {
     correlation_id >> MARK_SHIFT == MARK
 }

@@ -35,10 +35,10 @@ use crate::{
 
 /// How long a step may go without progress before the run fails.
 const TIMEOUT_NS: i64 = 60_000_000_000;
-/// The timeout for a snapshot. This process's driver does not run during the wait, so it must be
-/// shorter than the driver timeout.
+/// The timeout for a snapshot. It must be shorter than the driver timeout, because this process's
+/// driver does not run during the wait.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long to wait for the log to be purged. A short log may never be.
+/// How long to wait for the log to be purged. A short log may never be purged.
 const PURGE_NS: i64 = 1_000_000_000;
 /// How long the members may take to agree after all bids are answered.
 const SETTLE_NS: i64 = 30_000_000_000;
@@ -221,7 +221,8 @@ impl<'a> Supervisor<'a> {
         }
     }
 
-    /// Checks for signals and exited nodes if a check is due, and returns whether it was.
+    /// Checks for signals and exited nodes, at most once per check interval. Returns whether it
+    /// checked.
     fn watch(&mut self, now_ns: i64) -> Result<bool, DemoError> {
         if now_ns < self.next_check_ns {
             return Ok(false);
@@ -506,8 +507,8 @@ impl<'a> Load<'a> {
         })
     }
 
-    /// Sends bids and handles responses until `there` returns a value. It is called every few
-    /// milliseconds.
+    /// Sends bids and handles responses until the closure `there`, which is called every few
+    /// milliseconds, returns a value.
     pub(super) fn work_until<T>(
         &mut self,
         waiting_for: &'static str,

@@ -28,8 +28,8 @@ const SAMPLE_NS: i64 = 10 * SECOND_NS;
 /// minutes.
 const SNAPSHOTS: i64 = 12;
 const SNAPSHOT_NS: (i64, i64) = (30 * SECOND_NS, 5 * KILL_NS);
-/// The memory growth allowed between the second and last quarters of the run, in addition to 50%.
-/// Some growth is expected, because the service remembers bids.
+/// The memory growth allowed between the second and last quarters of the run, in bytes, on top of a
+/// 50% increase. Some growth is expected, because the service remembers bids.
 const MEMORY_MORE: u64 = 64 << 20;
 const LOG_MORE: u64 = 16 << 20;
 

@@ -201,7 +201,8 @@ mod tests {
         (0..COUNT).collect()
     }
 
-    /// Has only node 1 apply the bids in `order`, and checks that the verdict blames that node.
+    /// Applies the bids in `order` on node 1 and in the correct order on the others, and checks
+    /// that the verdict blames node 1.
     fn one_bad(order: &[usize]) -> Verdict {
         let (good, numbers) = service(&in_order());
         let (bad, _) = service(order);

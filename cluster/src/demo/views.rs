@@ -71,7 +71,7 @@ impl CounterView {
         let mut shown = NodeCounters::default();
         let (mut count, mut digest, mut position) = (None, None, None);
         let types = self.types;
-        // The service updates its count last, so read the count first.
+        // The service updates its bid count after its digest and position, so read the count first.
         if let Some(counter) = counters.iter().find(|one| one.type_id() == types.count) {
             count = Some(counter.value());
         }

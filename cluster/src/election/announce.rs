@@ -152,7 +152,8 @@ impl StepContext<'_> {
         let lacks_seed = self.common.seed_term.is_some_and(|seed| log_term < seed);
         let runs_java = self.common.members[member].protocol_version == PROTOCOL_JAVA;
         if lacks_seed && (runs_java || !self.rules().ours()) {
-            // The member would mistake a snapshot offer for a term to follow.
+            // This member does not support snapshot offers, and would mistake one for a term to
+            // follow. Report the gap in the term history to the operator instead.
             return self.report_hole(log_term);
         }
         let message = if lacks_seed || self.needs_snapshot(member, log_term) {

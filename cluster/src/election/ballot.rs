@@ -55,7 +55,8 @@ pub(crate) fn request_vote(
     if turn.common.impaired.is_some()
         && !(is_higher && may_vote(code) && turn.may_elect(member, candidate))
     {
-        // This member may have lost its state, so it abstains: in Aeron a refusal is a veto.
+        // This node may have lost votes or log data, so it abstains. It does not refuse, because
+        // under Aeron's rules a refusal is a veto.
         turn.common.raise_promise(request.candidate_term_id);
         return state;
     }
@@ -212,9 +213,9 @@ pub(crate) fn candidate_tick(ballot: CandidateBallot, turn: &mut StepContext<'_>
     )
 }
 
-/// Returns whether this candidate should break a split vote: only the former leader has not voted,
-/// and this member outranks all that refused it. The other candidates stay in their ballots, where
-/// they can still vote.
+/// Returns whether this candidate should break a split vote by standing again at once. It should if
+/// only the former leader has not voted, and its log ranks above those of all members that refused
+/// it. The other candidates stay in their ballots, where they can still vote.
 fn breaks_tie(ballot: &CandidateBallot, turn: &StepContext<'_>) -> bool {
     let common = &*turn.common;
     let since_ns = turn.now() - turn.facts.settings.leader_heartbeat_timeout_ns;
@@ -236,8 +237,8 @@ fn breaks_tie(ballot: &CandidateBallot, turn: &StepContext<'_>) -> bool {
         && common.others().all(is_no_obstacle)
 }
 
-/// The vote is split, so no candidate can win this term. The ballot has shown where the others'
-/// logs end, so the next candidacy needs neither the timeout nor another canvass.
+/// Starts a new candidacy after a split vote, which no candidate can win. The ballot has shown
+/// where the others' logs end, so this needs neither the ballot's timeout nor another canvass.
 fn renominate(turn: &mut StepContext<'_>) -> State {
     turn.enter_canvass(Code::CandidateBallot, Reason::Refused);
     let nominate = Nominate {

@@ -94,8 +94,8 @@ fn may_nominate(canvass: &Canvass, turn: &StepContext<'_>) -> Option<Reason> {
         return None;
     }
     let own = turn.rank();
-    // Ignore canvasses from while this member delayed its candidacy: their senders may have elected
-    // a leader since.
+    // Ignore canvasses that arrived while this member's candidacy was suspended: their senders may
+    // have elected a leader since.
     let since_ns = turn.common.yields_until_ns.filter(|_| turn.majority_wins());
     let not_better = |member: usize| {
         turn.common.evidence[member]
@@ -127,8 +127,8 @@ fn may_nominate(canvass: &Canvass, turn: &StepContext<'_>) -> Option<Reason> {
 }
 
 impl Canvass {
-    /// Returns whether, for a heartbeat timeout, this member has received only from leaders of
-    /// terms below the one that it has promised to honour (09 §19.4 P 5).
+    /// Returns whether, for a whole heartbeat timeout, the only leaders that this member has heard
+    /// from had terms below the one that it has promised to honour (09 §19.4 P 5).
     fn sees_only_deposed_leaders(&self, turn: &StepContext<'_>) -> bool {
         let timeout_ns = turn.facts.settings.leader_heartbeat_timeout_ns;
         let is_over = |since_ns: i64| turn.now() - since_ns >= timeout_ns;

@@ -38,7 +38,8 @@ pub struct Recovered {
     pub doubtful_from: Option<i64>,
 }
 
-/// This node's view of a member, in addition to the member's [`FollowerProgress`].
+/// This node's view of one member. The member's reported log position is kept separately, in a
+/// [`FollowerProgress`].
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Member {
     pub(crate) id: i32,
@@ -48,7 +49,8 @@ pub(crate) struct Member {
     pub(crate) heard_ns: Option<i64>,
     /// The time of the member's last `AppendPosition`, which shows that both directions work.
     pub(crate) reported_ns: Option<i64>,
-    /// The total length of this node's own pauses since `reported_ns`. Its clock excludes them.
+    /// The total length of this node's own pauses since `reported_ns`. This node's clock excludes
+    /// those pauses.
     pub(crate) paused_since_report_ns: i64,
     /// The time of the last message sent to the member, including broadcasts.
     pub(crate) sent_ns: Option<i64>,
@@ -104,10 +106,11 @@ pub struct Common {
     pub(crate) proposed: Option<TermProposed>,
     pub(crate) entry: NodeStateEntry,
     pub(crate) entry_on_disk: Option<NodeStateEntry>,
-    /// The first term whose event in the log allows a new leader to send up to that term's base
-    /// before a quorum has adopted the new term. In a mixed cluster any term does, because Java
-    /// members cannot catch up otherwise. The truncation guard (09 §19.4 X) trusts only terms that
-    /// began under strict rules.
+    /// The lowest term whose first event, once in the log, is taken as proof that the log before it
+    /// is committed. A new leader may send that much of the log before a quorum has adopted its
+    /// term. In a mixed cluster every term counts, because Java members cannot catch up otherwise.
+    /// The check against truncating committed data (09 §19.4 X) trusts only terms that began under
+    /// strict rules.
     floor_from: i64,
     pub(crate) entry_stored_ns: i64,
     /// The highest term that this node has been a candidate in, granted a vote in, or followed. The
@@ -139,8 +142,9 @@ pub struct Common {
     pub(crate) unreached_reported: Option<i64>,
     /// A vote request that could not be answered yet (09 §19.4 P 6).
     pub(crate) deferred_vote_request: Option<RequestVote>,
-    /// The vote with which a leader has transferred leadership to this node. It is set before the
-    /// candidacy, and again once this node is a candidate in that term.
+    /// The unsolicited vote with which a leader has transferred leadership to this node. It is
+    /// stored when it arrives, moved into `NOMINATE`, and stored again once this node is a
+    /// candidate in that term.
     pub(crate) called: Option<TransferVote>,
     /// The end position of the `NewLeadershipTermEvent` of the last term that this node led. The
     /// executor sets it when the event has been appended.
@@ -224,7 +228,8 @@ impl Common {
             voted_term: None,
             leadership_term_id: last_term.max(recovered.snapshot_term),
             consumed_term: recovered.snapshot_term,
-            // The snapshot may lie beyond a log that has lost its end. Lost data does not count.
+            // The snapshot may lie beyond the end of a log that has lost data. Only data that is
+            // still in the log counts as committed.
             commit: recovered.snapshot.min(recovered.append.position()),
             snapshot: recovered.snapshot,
             seed_term: None,

@@ -107,7 +107,7 @@ pub enum Fatal {
         /// The event's term base log position.
         base: i64,
     },
-    /// This node's log was restarted from a seed snapshot, but the leader's log was not.
+    /// An operator began a new log from a snapshot (seeding) on this node, but not on the leader.
     #[error(
         "this node's log was seeded from a snapshot, and that of member {leader}, which leads, was not: seed all members, or start this one on empty directories"
     )]
@@ -158,8 +158,8 @@ pub enum Effect {
         /// The entry to write.
         entry: NodeStateEntry,
     },
-    /// Writes the node-state entry when convenient, with no sync and no completion. This stores the
-    /// commit position lazily.
+    /// Writes the Taranis entry of `node-state.dat` when convenient, with no sync and no
+    /// completion. This stores the commit position lazily.
     StoreNodeState(NodeStateEntry),
     /// Writes and syncs `TERM` entries. Completes with [`super::Outcome::LadderWritten`].
     WriteLadder {

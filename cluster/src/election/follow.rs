@@ -296,8 +296,9 @@ fn consider(
     }
 }
 
-/// Returns whether the leader's log has data of the seed snapshot's term. That data would be
-/// applied on top of a state that already includes it (09 §19.4 S 5).
+/// Returns whether the leader's log has data of `seed_term`, the term of the snapshot from which
+/// this node's log was restarted (the seed). That data would be applied on top of a state that
+/// already includes it (09 §19.4 S 5).
 const fn has_log_before(message: &NewLeadershipTerm, seed_term: i64) -> bool {
     message.log_leadership_term_id == seed_term
         && (message.leadership_term_id == seed_term || message.next_term_base_log_position > 0)

@@ -18,14 +18,15 @@ use crate::rules::PROTOCOL_TARANIS;
 pub(crate) struct Impaired {
     start_ns: i64,
     /// Whether some `TERM` entries lie beyond the log data that exists or will be kept. They are
-    /// invalidated after the impaired flag has been written.
+    /// invalidated after `node-state.dat` records that this node is impaired.
     pub(crate) term_history_above_log: bool,
     /// The position from which the log may be damaged.
     doubtful_from: Option<i64>,
     /// The leader and term that this node may follow without waiting further for silent members.
     given_up: Option<(usize, i64)>,
-    /// The term and position that this node must reach to recover: the first commit position from
-    /// that term's leader. Under load, a slow disk would never reach the latest one.
+    /// The term and position that this node must reach to recover. The position is the first commit
+    /// position from that term's leader, because under load a slow disk would never reach the
+    /// latest one.
     goal: Option<(i64, i64)>,
     clearing_flag: Option<Ticket>,
     is_reported: bool,
@@ -127,8 +128,8 @@ impl StepContext<'_> {
     }
 
     /// Returns the truncation that drops the possibly damaged end of the log, if this leader can
-    /// supply all of it again. A torn write cannot be detected. Data that the services have already
-    /// applied is kept, so that they receive nothing twice.
+    /// supply all of it again. The whole end is dropped because a torn write cannot be detected.
+    /// Data that the services have already applied is kept, so that they receive nothing twice.
     pub(crate) fn cut_doubtful(&mut self, message: &NewLeadershipTerm) -> Option<Truncation> {
         let (own, applied) = (self.rank(), self.facts.applied);
         let impaired = self.common.impaired.as_mut()?;
@@ -140,7 +141,8 @@ impl StepContext<'_> {
         if to >= own.position {
             return None;
         }
-        // Invalidate the later `TERM` entries. If clamped, they would claim to begin at the cut.
+        // Invalidate the `TERM` entries after the truncation point. Merely limiting their positions
+        // would make them claim to begin at that point.
         impaired.term_history_above_log = true;
         let term = own.term;
         Some(Truncation { to, term })
@@ -173,9 +175,10 @@ impl StepContext<'_> {
         });
     }
 
-    /// Starts clearing the impaired flag once `term` is on disk and the log has reached a commit
-    /// position from that term's leader (09 §19.4 D 4). The position, `told`, counts only if it is
-    /// above the term's base, which shows that a quorum had adopted the term.
+    /// Starts recording in `node-state.dat` that this node is no longer impaired, once `term` is on
+    /// disk and the log has reached a commit position from that term's leader (09 §19.4 D 4). The
+    /// position, `told`, counts only if it is above the term's base, which shows that a quorum had
+    /// adopted the term.
     pub(crate) fn clear_impaired_if_recovered(&mut self, term: i64, told: i64) {
         let Some(impaired) = self.common.impaired else {
             return;
@@ -254,8 +257,8 @@ impl StepContext<'_> {
     }
 }
 
-/// Handles the completion of the write that clears the impaired flag. On success the node has
-/// recovered. A failed write is retried.
+/// Handles the completion of the write to `node-state.dat` that marks this node as no longer
+/// impaired. On success the node has recovered. A failed write is retried.
 pub(crate) fn written(turn: &mut StepContext<'_>, ticket: Ticket, outcome: &Outcome) {
     let Some(impaired) = turn
         .common

@@ -109,7 +109,8 @@ fn begin(init: &Init, turn: &mut StepContext<'_>) -> Option<Ticket> {
     }
 }
 
-/// Writes the node-state entry if it differs from the one on disk. Aeron's rules use no such entry.
+/// Writes the Taranis entry of `node-state.dat` if it differs from the one on disk. Aeron's rules
+/// use no such entry.
 fn write_entry(turn: &mut StepContext<'_>) -> Option<Ticket> {
     if !turn.rules().ours() || turn.common.entry_on_disk == Some(turn.common.entry) {
         return None;

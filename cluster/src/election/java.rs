@@ -65,9 +65,10 @@ impl StepContext<'_> {
 
     /// Releases a Java follower that keeps reporting to this member, which no longer leads.
     ///
-    /// In `FOLLOWER_REPLAY`, Java waits forever for a first commit position, and looks for a new
-    /// leader once it gets any. The position sent is 1, so the first byte must really be committed.
-    /// In other states the follower times out by itself, which this message would only delay.
+    /// In `FOLLOWER_REPLAY`, a Java member waits forever for a first commit position, and looks for
+    /// a new leader once it gets any. This sends it position 1, and so requires that the log's
+    /// first byte is really committed. In other states the follower times out by itself, which this
+    /// message would only delay.
     pub(crate) fn release_java(&mut self, member: usize, term: i64) {
         if !self.may_run_java(member) || self.common.floor() == 0 {
             return;

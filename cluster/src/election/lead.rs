@@ -411,7 +411,8 @@ fn greater_promise(
     let count: Quorum = turn.count(leading);
     let member_is_active = usize::from(turn.common.evidence[member].is_some());
     let has_others = leading.gate_open && count.active - member_is_active >= turn.needed();
-    // Raise the promised term only when stepping down. Raising it now would depose this leader.
+    // Do not adopt the member's greater term yet, because that would depose this leader at once.
+    // `depose` adopts it when the leader steps down.
     let since = turn.common.members[member]
         .fenced_since_ns
         .unwrap_or_else(|| turn.now());

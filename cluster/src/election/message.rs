@@ -91,8 +91,8 @@ pub struct NewLeadershipTerm {
 }
 
 impl NewLeadershipTerm {
-    /// Returns whether the receiver should install a snapshot, because the leader's log begins
-    /// after the data that the receiver needs (spec 09 §19.4 S).
+    /// Returns whether this message is a snapshot offer: the receiver should install a snapshot,
+    /// because the leader's log begins after the data that the receiver needs (spec 09 §19.4 S).
     ///
     /// An offer has neither a last term nor a next term, which is true of no other message. A
     /// member that does not support offers treats one as built for another last term, or as

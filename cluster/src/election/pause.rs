@@ -1,9 +1,9 @@
-//! A leader that resumes after a pause (spec 09 §19.4 G 5 and D 1).
+//! The rules for a leader that resumes after its process was paused (spec 09 §19.4 G 5 and D 1).
 //!
-//! A member's clock leaves its own pauses out, but the clocks of the others run on. A member that
-//! has lost its files relies on them: it waits until a deposed leader must have stepped down, and
-//! then follows whichever leader answers. So a leader whose quorum has expired in real time lets no
-//! member join until the members that already followed it have reported again.
+//! A member's clock excludes its own pauses, but the other members' clocks keep running. A member
+//! that has lost its files waits until any deposed leader must have stepped down, and then follows
+//! whichever leader answers. A paused leader could outlast that wait. So if its quorum has timed
+//! out in real time, it lets no member join until its existing followers have reported again.
 
 use super::common::Common;
 use super::edges::Code;
@@ -40,9 +40,9 @@ pub(crate) fn is_unconfirmed(state: &State, turn: &StepContext<'_>) -> bool {
     reporting.count() + 1 < turn.needed()
 }
 
-/// Drops a joining member's message while a resumed leader's quorum is unconfirmed. If the
-/// followers have had time to report, the leader steps down, because that member can then join only
-/// through an election.
+/// Drops a joining member's message, because this leader has not heard from a quorum since its
+/// pause. If the followers have had time to report, the leader steps down, because the joining
+/// member can then join only through an election.
 pub(crate) fn reject_joining_member(state: State, turn: &mut StepContext<'_>) -> State {
     let wait_ns = CONFIRMATION_INTERVALS * turn.facts.settings.leader_heartbeat_interval_ns;
     if turn.common.resumed_ns > Some(turn.now() - wait_ns) {

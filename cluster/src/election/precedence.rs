@@ -12,9 +12,9 @@ use super::turn::StepContext;
 /// Returns how long to wait before becoming a candidate.
 ///
 /// Aeron's delay is uniform in `[0, electionTimeout / 2)`. Under strict rules (09 §19.4 M), members
-/// go in the order of their logs. The best one draws from the first tenth of that range, or goes at
-/// once if it knows the position of every member except a silent leader. The rest of the range has
-/// one slot for each further place.
+/// become candidates in order, best log first. The best one draws its delay from the first tenth of
+/// that range, or does not wait if it knows the position of every member except a silent leader.
+/// The rest of the range is divided into one slot for each later member.
 pub(crate) fn nomination_delay(turn: &StepContext<'_>) -> i64 {
     let half = turn.facts.settings.election_timeout_ns / 2;
     let first = turn.facts.settings.election_timeout_ns / 20;
@@ -47,8 +47,9 @@ pub(crate) fn reconsider(nominate: &mut Nominate, turn: &StepContext<'_>) {
 }
 
 /// Returns whether `member` is expected to become a candidate before this one. A leader that has
-/// stepped down is not. But its canvass can give two followers a quorum before they have received
-/// each other's, so members with an unknown position then go first.
+/// stepped down is never expected to. But its canvass can give each of two followers a quorum
+/// before either has received the other's canvass. So after a leader steps down, a member whose
+/// position is unknown is assumed to go first.
 fn goes_first(turn: &StepContext<'_>, member: usize) -> bool {
     let is_unheard = turn.common.evidence[member].is_none();
     match turn.common.abdicated {

@@ -3,7 +3,7 @@
 /// The cause of an election state transition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reason {
-    /// The clean-up is done.
+    /// `INIT` has finished cleaning up after the previous election attempt.
     Cleaned,
     /// This node is the cluster's only member.
     OnlyMember,
@@ -13,7 +13,7 @@ pub enum Reason {
     QuorumCanvass,
     /// The only active leaders have terms below this node's promised term (spec 09 §19.4 P 5).
     OnlyDeposedLeaders,
-    /// The candidate term is on disk.
+    /// The candidate term is on disk, so this node can request votes.
     Standing,
     /// All members granted their votes.
     UnanimousLeader,

@@ -177,8 +177,8 @@ impl Init {
 /// The data of the `CANVASS` state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Canvass {
-    /// The time since which only leaders below this node's promised term have been seen (09 §19.4 P
-    /// 5).
+    /// The time since which this node has heard only from leaders of terms below the one that it
+    /// has promised to honour (09 §19.4 P 5).
     pub(crate) deposed_since_ns: Option<i64>,
 }
 
@@ -208,8 +208,8 @@ pub struct Leading {
     pub base: i64,
     /// The session id of the log publication, once that has been created.
     pub log_session_id: Option<i32>,
-    /// Whether a quorum has adopted the term. Until then, the leader may publish, apply and respond
-    /// to only data that is known to be committed in earlier terms (spec 09 §19.4 G).
+    /// Whether a quorum has adopted the term. Until then, the leader publishes, applies and answers
+    /// only data that is known to be committed in earlier terms (spec 09 §19.4 G).
     pub gate_open: bool,
     pub(crate) opening: Ticket,
     pub(crate) announced_ns: Option<i64>,
@@ -267,8 +267,8 @@ pub struct Following {
     pub(crate) told: Option<i64>,
 }
 
-/// A pending write of a `TERM` entry. A node that has lost state writes its promised term first
-/// (09 §19.4 D 1).
+/// A pending write of a `TERM` entry. A node that may have lost its state first writes the highest
+/// term that it has promised to honour (09 §19.4 D 1).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TermWrite {
     Promise(Ticket, Change),

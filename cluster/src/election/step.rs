@@ -67,7 +67,7 @@ pub enum Outcome {
     Failed,
     /// The candidate term is on disk.
     Proposed(TermProposed),
-    /// The node-state entry is on disk.
+    /// The Taranis entry of `node-state.dat` is on disk.
     Written(NodeStateEntry),
     /// The TERM entries are on disk.
     LadderWritten(TermHistoryWritten),

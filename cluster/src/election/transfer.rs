@@ -112,8 +112,9 @@ pub(crate) fn on_vote(
 }
 
 impl TransferVote {
-    /// Returns whether the vote is still valid: this member has not used its term, has lost no
-    /// state, and has a log at least as up to date as the voter's.
+    /// Returns whether the vote is still valid: this member has not yet voted or stood in the
+    /// vote's term or a later one, has lost no state, and has a log at least as up to date as the
+    /// voter's.
     fn holds(&self, common: &Common, own: Rank) -> bool {
         let is_unspent = self.term > common.promise && self.term > common.candidate_term;
         is_unspent && own >= self.rank && common.impaired.is_none()

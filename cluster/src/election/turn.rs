@@ -251,8 +251,8 @@ impl StepContext<'_> {
         ticket
     }
 
-    /// Starts writing a `TERM` entry. A node that has lost state writes its promised term first
-    /// (09 §19.4 D 1).
+    /// Starts writing a `TERM` entry. A node that may have lost its state first writes the highest
+    /// term that it has promised to honour (09 §19.4 D 1).
     pub(crate) fn open_term(&mut self, change: Change) -> TermWrite {
         let promised = self
             .common

@@ -245,7 +245,8 @@ impl<D> FileWriter<D> {
         };
         Ok(match (doing, outcome) {
             (Operation::Open, Outcome::File(token)) => {
-                // Other members wait on this agent, so it must never block on a write.
+                // Other members wait on this agent, so it must never block on a write. `patient`
+                // sends the file's writes to a worker thread.
                 let adopted = files.adopt(token.patient());
                 self.file = Some(adopted.map_err(|_| failed(TOO_MANY_FILES))?);
                 self.next_step()
@@ -378,9 +379,9 @@ fn opening(path: PathBuf, opening: Opening) -> BlockingOp {
     }
 }
 
-/// `ENOSPC`.
+/// `ENOSPC`, reported when a write stores no bytes.
 const NO_SPACE: IoFailure = IoFailure { errno: 28 };
-/// `EMFILE`.
+/// `EMFILE`, reported when the agent cannot take on another open file.
 const TOO_MANY_FILES: IoFailure = IoFailure { errno: 24 };
-/// `EIO`.
+/// `EIO`, reported when an operation completes with the wrong kind of outcome.
 const UNEXPECTED: IoFailure = IoFailure { errno: 5 };

@@ -68,8 +68,8 @@ impl Agreement {
         other.map(|it| it.told = Some((claim, now_ns))).is_some()
     }
 
-    /// Returns the identity, if any, because of which a message carrying `theirs` must be ignored
-    /// (rules 5, 6).
+    /// Returns a confirmed identity that differs from `theirs`, if this member knows one that
+    /// counts. A message carrying `theirs` must then be ignored (rules 5, 6).
     pub(crate) fn conflict(&self, own: Claim, theirs: Identity) -> Option<Identity> {
         match own {
             Claim::Confirmed(ours) => (ours != theirs).then_some(ours),
@@ -87,8 +87,9 @@ impl Agreement {
         random: impl FnOnce() -> u64,
     ) -> Option<Claim> {
         for other in &mut self.others {
-            // A founder that lost its disk must not act on claims received before it recovered: its
-            // earlier proposal may still have been in flight to that member.
+            // Until this member is settled, forget reports of having no identity. If it is the
+            // proposer (rule 1) and has lost its disk, its earlier proposal may still have been in
+            // flight to the member that reported.
             other.told.take_if(|(claim, heard_ns)| {
                 let is_early = *claim == Claim::None && !is_settled;
                 is_early || now_ns.saturating_sub(*heard_ns) > self.timeout_ns

@@ -92,8 +92,9 @@ impl IdentityFiles {
             claim,
             owner: Some(owner),
         };
-        // The directories of a backup or of another member were copied here. A crash between the
-        // two writes must not leave files with different owners.
+        // The owner changes if the directories of a backup or of another member were copied here.
+        // Clear the archive's owner first, so that a crash between the two files' writes cannot
+        // leave them with different owners.
         let archive = content_of(&self.copies, ARCHIVE);
         if archive.owner.is_some_and(|before| before != owner) {
             let owner = None;
@@ -183,7 +184,8 @@ impl Stored {
 }
 
 impl Content {
-    /// Describes the cluster or owner of each of two files, if they differ.
+    /// If two identity files disagree on the cluster or the owner, returns a description of each
+    /// one's value.
     fn mismatch(self, other: Self) -> Option<(String, String)> {
         let identities = self.claim.confirmed().zip(other.claim.confirmed());
         if let Some((ours, theirs)) = identities.filter(|(ours, theirs)| ours != theirs) {

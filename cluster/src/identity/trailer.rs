@@ -1,4 +1,5 @@
-//! The 40 bytes that end each message between members. SBE decoders, Java's too, ignore them.
+//! The 40 bytes that end each message between members. SBE decoders, including Java's, ignore them.
+//! The diagram gives each field's byte offset.
 //!
 //! ```text
 //!   0 identity   8 incarnation   16 roster term   24 roster version

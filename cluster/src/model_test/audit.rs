@@ -1,8 +1,9 @@
-//! Records what the commit of each frame rested on, so that a loss can be traced to its cause.
+//! Records which position reports each frame's commit relied on, so that a loss of data can be
+//! traced to its cause.
 //!
 //! A Java leader counts reports that prove nothing about its term (09 §19.3 A1 to A3), and no other
-//! member can prevent that. A loss is put down to such a report only if no leader ever committed
-//! the first lost frame in any other way.
+//! member can prevent that. A loss is blamed on such a report only if no leader ever committed the
+//! first lost frame in any other way.
 
 use std::collections::BTreeMap;
 
@@ -53,8 +54,8 @@ struct Miscount {
 
 #[derive(Debug, Default)]
 pub(crate) struct Audit {
-    /// The committed frames by end and id. The value is `None` once any commit of the frame was
-    /// not a miscount by a Java leader.
+    /// The committed frames, by end position and id. The value is the Java leader's miscount that
+    /// committed the frame, or `None` once the frame has been committed in any other way.
     frames: BTreeMap<(i64, u64), Option<Miscount>>,
 }
 
@@ -88,7 +89,8 @@ impl Audit {
         }
     }
 
-    /// Names the miscount behind the loss in `history`, if there is a loss and it has that cause.
+    /// Describes the miscounted commit that caused the data loss in `history`. Returns `None` if
+    /// there is no loss, or it has another cause.
     pub(crate) fn explain(&self, history: &History) -> Option<String> {
         let block = history.first_lost()?;
         let miscount = (*self.frames.get(&(block.end, block.id))?)?;

@@ -145,7 +145,8 @@ impl Disk {
         newest.is_some_and(|snapshot| snapshot.position > self.log.end())
     }
 
-    /// Stores a snapshot. It replaces any at the same position, which a replay takes again.
+    /// Stores a snapshot. It replaces any snapshot at the same position, because replaying the log
+    /// takes the same snapshot again.
     pub(crate) fn keep(&mut self, snapshot: Snapshot) {
         self.snapshots
             .retain(|other| other.position != snapshot.position);

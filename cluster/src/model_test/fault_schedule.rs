@@ -109,8 +109,9 @@ fn begin(world: &mut World) -> Option<FaultSchedule> {
     }
     world.network.cut(rival, old, true);
     if world.rng.one_in(3) {
-        // Keep the pause shorter than the wait of a member that has lost its state. The rules do
-        // not cover longer pauses (09 §19.4 D).
+        // Keep the old leader's pause shorter than the time for which a member that has lost its
+        // state waits for silent members. The consensus rules do not cover longer pauses (09 §19.4
+        // D).
         world.members[old].asleep_until = world.round + 1 + world.rng.below(28);
     }
     let cue = [

@@ -115,7 +115,8 @@ impl Walk {
     /// another cluster's disk, or removes that disk.
     fn operate(&mut self) {
         let world = &mut self.world;
-        // A disk that is swapped under a pending replication is the rarer and harder case.
+        // Prefer a member whose log is being replicated, because swapping its disk is the rarer and
+        // harder case.
         let mut copies = world.members.iter().flat_map(|member| &member.copies);
         let source = copies.find(|it| it.session.is_none()).map(|it| it.source);
         let index = source.unwrap_or_else(|| world.rng.index(self.nodes.len()));
@@ -190,7 +191,8 @@ impl Walk {
             let node = &mut self.nodes[sent.to];
             let claim = sent.claim.filter(|_| node.is_upgraded);
             let identity = claim.and_then(Claim::confirmed);
-            // A trailer shows only a confirmed identity.
+            // A consensus message carries only a confirmed identity. An `Introduction` carries any
+            // claim.
             if let Some(claim) = claim.filter(|_| sent.message.is_none() || identity.is_some()) {
                 node.agreement.hear(sender, claim, now_ns);
             }
@@ -322,7 +324,8 @@ fn walk(members: usize, rule: Rule, seed: u64) -> Result<u64, Failure> {
     let (mut walk, faults) = Walk::new(&plan, rule, seed);
     let mut fault_schedule = None;
     for _ in 0..plan.rounds {
-        // A foreign disk counts as the one lost disk that the rules tolerate at a time.
+        // Another cluster's disk counts as a lost disk. The consensus rules tolerate only one at a
+        // time, so wipe no other meanwhile.
         let wipes = walk.foreign.is_none();
         let mut strikes = faults;
         strikes.wipe *= u64::from(wipes);

@@ -43,8 +43,8 @@ pub fn longest_pause(cuts: &Cuts, leader: usize, seed: u64, rounds: u64) -> (u64
     )
 }
 
-/// Like [`longest_pause`], with a real member's timeouts and intervals, of which `round_ns` pass in
-/// each round. Every message and every disk write takes one or two rounds.
+/// Like [`longest_pause`], but with a real member's timeouts and intervals. Each round advances the
+/// clock by `round_ns`. Every message and every disk write takes one or two rounds.
 #[must_use]
 pub fn longest_pause_with_timeouts(
     cuts: &Cuts,

@@ -54,7 +54,8 @@ pub(crate) struct Process {
     pub(crate) applied: i64,
     /// The position up to which the log may be consumed.
     pub(crate) bound: i64,
-    /// The services' applied state, which has been checked against the history.
+    /// The services' applied state, which has been checked against the safety checker's record of
+    /// acknowledged data.
     pub(crate) services: ServiceState,
     /// A snapshot that the log has requested and that is not being written yet.
     pub(crate) asked: Option<Snapshot>,

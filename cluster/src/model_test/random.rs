@@ -283,7 +283,8 @@ impl Faults {
         world.snapshot_one_in = draw([0, 2, 8, 30]);
         world.purge_one_in = draw([0, 1, 10, 60]);
         if plan.planted.is_some() {
-            // The injected bugs show with a stalled archive and a leader that falls silent.
+            // Make archives stall and leaders fall silent often, because those faults expose the
+            // injected bugs.
             world.stalls = 1;
             return Self {
                 fault_schedule: 10,
@@ -317,8 +318,9 @@ impl Faults {
             }
         }
         if world.rng.one_in(self.sleep) {
-            // The pause may exceed the heartbeat timeout, but not the wait of a member that has
-            // lost its state. The rules do not cover longer pauses (09 §19.4 D).
+            // The pause may exceed the heartbeat timeout, but not the time for which a member that
+            // has lost its state waits for silent members. The consensus rules do not cover longer
+            // pauses (09 §19.4 D).
             let until = world.round + 1 + world.rng.below(25);
             world.members[any].asleep_until = until;
         }

@@ -20,7 +20,8 @@ static QUEUE: OnceLock<NonBlocking> = OnceLock::new();
 /// The core for the `log` thread. It is known only after the thread has started.
 static CORE: OnceLock<Core> = OnceLock::new();
 
-/// Standard error as the `log` thread writes to it.
+/// The writer through which the `log` thread writes to standard error. It also pins that thread
+/// once the core is known.
 struct Output {
     is_pinned: bool,
 }
@@ -33,7 +34,8 @@ impl io::Write for Output {
     fn write_all(&mut self, line: &[u8]) -> io::Result<()> {
         if let Some(&core) = CORE.get().filter(|_| !self.is_pinned) {
             self.is_pinned = true;
-            // The node itself reports a core that the process may not use.
+            // Ignore the error, because the node itself reports a core that the process may not
+            // use.
             let _ = pin::pin_current_thread(core);
         }
         io::stderr().write_all(line)

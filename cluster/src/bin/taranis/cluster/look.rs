@@ -59,7 +59,8 @@ impl Describe {
         let (dir, cluster_id) = (self.node.dir()?, self.node.cluster_id);
         let table = match Member::find(&dir, cluster_id) {
             Ok(member) => member.describe(),
-            // If there is no backup either, report the missing member.
+            // No member uses this driver, so look for a backup node. If there is none either,
+            // report that the member is missing.
             Err(missing) => match Backup::find(&dir, cluster_id) {
                 Ok(backup) => backup.describe(),
                 Err(_) => return Err(missing.into()),

@@ -16,7 +16,8 @@ use taranis_transport::client::Context;
 
 use super::commands::entries;
 
-/// Two names belong to the same setting if each of these values has the same effect through both.
+/// Sample values for comparing two setting names. The names belong to the same setting if each
+/// value has the same effect through both.
 const PROBES: [&str; 6] = ["?", "true", "false", "7", "128k", "3s"];
 
 /// Returns the names in the list that are not accepted, or that reach a different setting.
@@ -61,14 +62,15 @@ fn effect(read: Result<NodeSettings, NodeError>) -> Option<Result<NodeSettings, 
     }
 }
 
-/// Both `--set` and a TOML file must know the key. They may refuse the value.
+/// Returns whether both `--set` and a TOML file know the key, even if they refuse the test value.
 fn node_accepts_key(section: &str, key: &str, file: &Path) -> bool {
     fs::write(file, format!("[{section}]\n{key} = \"?\"\n")).unwrap();
     let from_file = NodeSettings::read(&[file.to_owned()], |_| None, &[]);
     effect(from_file).is_some() && effect(read_flag(&format!("{section}.{key}=?"))).is_some()
 }
 
-/// The name must have the same effect as the key, and must not be reported as unused.
+/// Returns whether the environment variable or property `name` has the same effect as the setting
+/// `key`, and is not reported as unused.
 fn node_accepts_variable_or_property(key: &str, name: &str) -> bool {
     PROBES.iter().all(|value| {
         let (read, variables) = if name.contains('.') {
@@ -84,7 +86,8 @@ fn node_accepts_variable_or_property(key: &str, name: &str) -> bool {
     })
 }
 
-/// `name` is either `Type.key` itself or one of the key's variables.
+/// Returns whether the settings type `S` accepts `name` for its setting `key`. `name` is either
+/// `Type.key` or one of the setting's environment variables.
 fn context_accepts<S: Settings + Default + PartialEq>(key: &str, name: &str) -> bool {
     if name.contains('.') {
         return S::default().get(key).is_some();

@@ -140,7 +140,8 @@ impl Change<'_> {
     }
 
     fn recordings(&self) -> Pane {
-        // The stream id and the channel are available only from the label (spec 06 §11).
+        // A recording's stream id and channel are available only from its counter's label (spec
+        // 06 §11).
         let row = |it: &Reading| {
             let mut words = it.label.splitn(5, ' ').skip(1);
             let mut id = || Some(Field::id(words.next()?.parse::<i64>().ok()?));
