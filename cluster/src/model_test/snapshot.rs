@@ -11,7 +11,8 @@ use super::world::World;
 /// log, which may have been purged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ServiceState {
-    /// The number of frames applied, all of which were checked against the history.
+    /// The number of frames applied. The model's safety checker (`history`) has verified each of
+    /// them.
     pub(crate) frames: usize,
     digest: u64,
     /// The term of the last term event applied.
@@ -117,7 +118,8 @@ impl World {
         });
     }
 
-    /// Loads the newest usable snapshot into a starting process, and checks it against the history.
+    /// Loads the newest usable snapshot into a starting process. The safety checker reports a
+    /// violation if the committed log does not lead to the snapshot's state.
     pub(crate) fn restore(&mut self, index: usize) {
         let Some(snapshot) = self.members[index].disk.snapshot() else {
             return;
@@ -138,8 +140,9 @@ impl World {
         self.note(index, &format!("restores @{}", snapshot.position));
     }
 
-    /// Simulates a power loss that cuts the unsynced log to before the newest snapshot, which was
-    /// synced. Returns false, and does nothing, if there is no snapshot.
+    /// Simulates a power loss in which the newest snapshot survives, because it was synced, but the
+    /// unsynced log is cut back to before that snapshot. Returns false, and does nothing, if there
+    /// is no snapshot.
     pub(crate) fn tear_log(&mut self, index: usize) -> bool {
         let Some(newest) = self.members[index].disk.snapshots.last().copied() else {
             return false;

@@ -50,12 +50,13 @@ pub(crate) struct World {
     pub(crate) replaced: u64,
     /// The number of candidacies that resulted from a leadership transfer.
     pub(crate) transfers: u64,
-    /// The bug injected into the executor, if any.
+    /// The bug, if any, that a test has deliberately planted in the model's execution of effects.
     pub(crate) planted: Option<Planted>,
     pub(crate) edges: BTreeSet<Edge>,
     /// The event trace, if tracing is enabled.
     pub(crate) trace: Option<Vec<String>>,
-    /// Records what each commit rested on, while a random walk is replayed.
+    /// Records the evidence on which each commit was based, so that data loss can be traced to its
+    /// cause. Set only while a random run is replayed.
     pub(crate) audit: Option<Audit>,
     /// The members whose election state changed in this round, with their new states.
     pub(crate) changed: Vec<(usize, Code)>,
@@ -361,7 +362,8 @@ impl World {
         }
     }
 
-    /// Commits up to `position`: a leader acknowledges the data, and a follower may consume it.
+    /// Commits up to `position`: a leader acknowledges that data to clients, and a follower may
+    /// apply it.
     fn commit(&mut self, index: usize, position: i64) {
         let id = self.members[index].settings.member_id;
         let Member {

@@ -33,9 +33,10 @@ struct Service {
     /// started.
     client_id: Option<i64>,
     heartbeat: Option<i32>,
-    /// Whether the service has joined a log without naming it, as Aeron's container does.
+    /// Whether the service runs in Aeron's container, whose ack of a joined log carries no log id.
     is_aerons: bool,
-    /// Whether the service has joined a log and named it, as a Taranis container does.
+    /// Whether the service runs in a Taranis container, whose ack of a joined log carries that
+    /// log's id.
     is_ours: bool,
     /// The position of the last snapshot for which the service has captured its state.
     begun: Option<i64>,
@@ -68,7 +69,8 @@ impl Acks {
             }
             service.client_id = Some(ack.relevant_id).filter(|id| *id != NO_RELEVANT_ID);
         }
-        // After its start, Aeron's container gives an id only in the ack of a snapshot.
+        // Apart from its start-up ack, Aeron's container sets `relevant_id` only when it acks a
+        // snapshot. The value is then the snapshot's recording id.
         if service.is_aerons && ack.ack_id > 0 && ack.relevant_id >= 0 {
             service.recordings.push(ack.relevant_id);
         }
@@ -308,7 +310,8 @@ impl Service {
             && ack.ack_id == self.next_ack_id
         {
             let is_other = match ack.relevant_id {
-                // This ack is for a snapshot, because a Taranis service would name a log.
+                // This is a snapshot's ack, because a Taranis service puts the log's id in its ack
+                // of a joined log.
                 NO_RELEVANT_ID if self.is_ours && wanted.is_some() => true,
                 NO_RELEVANT_ID => {
                     let mut told = self.joins.iter();
@@ -438,7 +441,8 @@ mod tests {
         assert!(acks.take(128, Some("second")).unwrap());
     }
 
-    /// Two logs with the same start position cannot be distinguished. The surplus ack is harmless.
+    /// Aeron's acks of two logs with the same start position look alike, so one ack is left over.
+    /// It must not block the next log.
     #[test]
     fn an_ack_too_many_does_not_block_the_next_log() {
         let mut acks = acks(&[ack(0, 0, 0, 71)]);
@@ -453,7 +457,7 @@ mod tests {
         assert!(!acks.take(128, Some("third")).unwrap());
         acks.queue(ack(0, 3, 128, -1)).unwrap();
         assert!(acks.take(128, Some("third")).unwrap());
-        // An ack of a position at which no log was to be joined is an error.
+        // An ack is an error if the service was never asked to join a log at its position.
         acks.queue(ack(0, 4, 96, -1)).unwrap();
         acks.on_join(160, "another");
         assert!(acks.take(160, Some("fourth")).is_err());
@@ -471,7 +475,8 @@ mod tests {
         assert!(acks.is_unambiguous(96, |client_id| client_id == 71));
     }
 
-    /// The module stops even while another service is still starting.
+    /// A service that fails to start stops the module, even while another service is still
+    /// starting.
     #[test]
     fn a_service_that_did_not_start_ends_the_module_at_once_09_2_3() {
         let mut acks = Acks::of(3);
@@ -484,8 +489,8 @@ mod tests {
         ));
     }
 
-    /// Two containers have the same id, or one was restarted. The second lacks the first one's
-    /// state.
+    /// A second start-up ack means that two containers have the same id, or that one was restarted.
+    /// The module must stop, because the second service lacks the first one's state.
     #[test]
     fn a_service_that_starts_twice_ends_the_module_whatever_that_waits_for_09_10_1() {
         let mut acks = acks(&[ack(0, 0, 0, 71)]);
@@ -566,7 +571,8 @@ mod tests {
         assert_eq!(taken[0].relevant_id, 7);
     }
 
-    /// A slow service joins a log after its node has moved on, or reaches an abandoned snapshot.
+    /// Late acks must not block later ones. They come from a slow service that joins a log after
+    /// its node has moved on, or that reaches an abandoned snapshot.
     #[test]
     fn late_acks_are_in_nobodys_way() {
         let (old, new) = (joined_log("old"), joined_log("new"));

@@ -112,7 +112,8 @@ impl ConsensusModule {
         self
     }
 
-    /// Lets a leader transfer its leadership before its process closes any agent.
+    /// Sets the state shared with the thread that stops the process, so that a leader can transfer
+    /// its leadership before any agent is closed.
     pub(crate) fn departing(mut self, departure: Departure) -> Self {
         self.leaving = DepartureRunner::new(departure);
         self
@@ -172,7 +173,7 @@ impl ConsensusModule {
 
     fn record(&mut self, cycle: &Cycle<'_>, fault: &str) {
         if let Some(again) = self.error_limiter.admit(fault, cycle.now.mono_ns) {
-            // The log line already shows its level.
+            // Strip the warning prefix, because `tracing` prints the level itself.
             let fault = fault.trim_start_matches(WARNING_PREFIX);
             tracing::warn!("{}: {fault}{again}", self.name);
         }

@@ -65,7 +65,7 @@ pub(crate) struct ArchiveLink {
     answers: VecDeque<(i64, Answer)>,
     signals: Vec<Signal>,
     orders: Orders,
-    /// The routes from this archive to the archives of other members.
+    /// Tracks, for each other member's archive, whether to reach it through its response endpoint.
     pub(crate) ways: ArchiveRoutes,
 }
 

@@ -5,8 +5,8 @@ use super::context::ModuleContext;
 
 /// The longest wait before late services are reported, and the interval between further reports.
 const TIMEOUT_NS: i64 = 10_000_000_000;
-/// The wait before the first report in leader heartbeat timeouts, used if that is shorter. A node
-/// gives up on Aeron's services after three timeouts at the earliest.
+/// The first report comes after this many leader heartbeat timeouts, if that is sooner than
+/// `TIMEOUT_NS`. A node waits at least three such timeouts before it gives up on Aeron's services.
 const TIMEOUTS: i64 = 2;
 
 /// A step that the services must complete before their node continues.
@@ -32,8 +32,8 @@ impl Step {
     }
 }
 
-/// The step that the member is waiting for. The waiting code must renew it in every duty cycle,
-/// because an election can abandon that code's task.
+/// Tracks the step that the member is waiting for. The waiting task must call `on_wait` in every
+/// duty cycle. A wait thus ends by itself if an election abandons the task.
 #[derive(Debug, Default)]
 pub(super) struct ServiceWait {
     /// The step and log position passed to `on_wait` since the last check.

@@ -89,7 +89,8 @@ impl BackupView<'_> {
     fn entries(&self, set: &SnapshotSet) -> Vec<Snapshot> {
         let at = set.at;
         let term = self.term_history.entry(at.leadership_term_id);
-        // A seed snapshot precedes the first term.
+        // A seed snapshot, from which an operator has started a new log, is at position 0 and
+        // precedes the first term.
         let base = term.map_or(if at.log_position == 0 { 0 } else { -1 }, |term| term.base);
         let (module, services) = match set.parts.split_last() {
             Some((module, services)) => (Some(module), services),

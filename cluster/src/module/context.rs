@@ -297,8 +297,8 @@ impl ModuleContext {
         }
     }
 
-    /// Returns the cluster time before which a snapshot must have been taken to count as on disk at
-    /// `timestamp`.
+    /// Returns `timestamp` minus `purge_delay`. A snapshot taken before that cluster time is
+    /// assumed to have reached the disk.
     pub(crate) const fn settled_before(&self, timestamp: i64) -> i64 {
         timestamp.saturating_sub(self.time_unit.of_nanos(self.purge_delay.0))
     }

@@ -115,7 +115,7 @@ impl Control {
         matches!(self.state, ModuleState::Active | ModuleState::Suspended)
     }
 
-    /// Forgets the rollback states of actions up to the commit position.
+    /// Forgets the states saved for rollback (`before`) of the actions that are now committed.
     pub(super) fn sweep(&mut self, committed: i64) {
         while self.before.front().is_some_and(|(at, _)| *at <= committed) {
             self.before.pop_front();
@@ -162,7 +162,8 @@ impl Member {
         self.node.holds_log = true;
         self.control.last = (at.log_position, self.node.now.mono_ns);
         if let Some(taking) = self.control.taking.take_if(|taking| taking.is_late()) {
-            // Abandon the late snapshot rather than wait for services at two positions.
+            // The previous snapshot is still waiting for a late service. Abandon it rather than
+            // wait for services at two positions.
             let given_up = taking.given_up(&self.node);
             self.node.services.give_up_snapshot(taking.log_position());
             self.node.report(given_up);
@@ -247,8 +248,8 @@ impl Member {
     }
 
     /// Rolls back the actions appended above `log_position` when an election begins, since they may
-    /// be lost. A snapshot in progress is abandoned. A member that reads its action from the log
-    /// again takes it again.
+    /// be lost. A snapshot in progress is abandoned, and is retaken if the member reads the
+    /// snapshot action from the log again.
     pub(super) fn roll_back_control(&mut self, log_position: i64) {
         self.give_up_acks();
         self.control.taking = None;

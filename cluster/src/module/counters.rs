@@ -44,7 +44,8 @@ pub(super) struct ModuleCounters {
     commit: i64,
     longest_snapshot_ns: i64,
     snapshot_threshold_ns: i64,
-    /// The pause time that the member's clock has excluded since the current snapshot began.
+    /// How long the member has been paused since the current snapshot began. The member's own clock
+    /// does not count that time.
     snapshot_paused_ns: i64,
     cycle_time: CycleTime,
 }
@@ -299,8 +300,9 @@ impl ModuleCounters {
         self.set(CounterIndex::TimedOut, clients);
     }
 
-    /// Notes that the member's clock has excluded `paused_ns`. The duration of a snapshot includes
-    /// that time, because many slow snapshots are due to a service that blocks the member's thread.
+    /// Notes that the member was paused for `paused_ns`, which its own clock does not count. That
+    /// time is added to a snapshot's duration, because many slow snapshots are due to a service
+    /// that blocks the member's thread.
     pub(super) const fn on_pause(&mut self, paused_ns: i64, is_taking_snapshot: bool) {
         self.snapshot_paused_ns = if is_taking_snapshot {
             self.snapshot_paused_ns + paused_ns

@@ -11,8 +11,8 @@ use taranis_runtime::{cycle::Cycle, mem::Word64};
 
 use super::{counters::ModuleState, error::ModuleError, member::Member};
 
-/// How long each duty cycle of a leader postpones the shutdown. A blocked thread therefore delays
-/// the shutdown by at most this time.
+/// Each duty cycle of a leader postpones the shutdown until this much later. If the leader's thread
+/// is blocked, the shutdown is therefore delayed by at most this time.
 const LEASE_NS: i64 = 1_000_000_000;
 /// How long the driver keeps running after the transfer. A client notices that the last datagram of
 /// a stream is lost at the next heartbeat, after 100 ms, and then asks for it again.
@@ -83,7 +83,8 @@ impl DepartureRunner {
         if matches!(self.step, Step::Left) {
             member.read_clock(cycle.now);
             member.sessions.retry_handover_notices(member.time());
-            // A completion that is not taken in its duty cycle is lost, and its file never closes.
+            // Keep handling file I/O completions. One that is not taken in its duty cycle is lost,
+            // and its file would never be closed.
             member.files.work(cycle)?;
             return Ok(0);
         }

@@ -50,9 +50,9 @@ impl ModuleFiles {
         Self::open_with_archive(disk, directory, None, file_sync_level)
     }
 
-    /// Opens the files like [`Self::open`], for a module whose archive has its files in that
-    /// directory. The member then also notices when the archive's file system may have lost data,
-    /// and stores the cluster's identity in both directories.
+    /// Opens the files like [`Self::open`], for a module whose archive's directory is also given.
+    /// The member then also notices when the archive's file system may have lost data, and stores
+    /// the cluster's identity in both directories.
     ///
     /// # Errors
     /// [`ModuleError::File`], [`ModuleError::ForeignArchive`].
@@ -103,9 +103,9 @@ impl ModuleFiles {
         self.state.recovered()
     }
 
-    /// Returns the recovered node state for the first election. If an operator has seeded a new
-    /// log, the votes are kept, but the old log's commit position and pending truncation are
-    /// cleared.
+    /// Returns the recovered node state for the first election. If an operator has started a new
+    /// log from a snapshot, the votes are kept, but the old log's commit position and pending
+    /// truncation are cleared.
     pub(super) fn node_state_at_start(&mut self) -> Option<(TermProposed, NodeStateEntry)> {
         let (proposed, mut entry) = self.node_state()?;
         if self.log.is_seeded() && self.log.recording_id().is_none() {

@@ -17,9 +17,11 @@ use crate::{
     members::Members,
 };
 
-/// The time between two introductions while nothing changes.
+/// The interval, while nothing changes, between introductions: the messages in which a member
+/// states its cluster identity and member list.
 const INTERVAL_NS: i64 = 1_000_000_000;
-/// How long the claim of a silent member is remembered.
+/// How long the cluster identity that a member has claimed is remembered after that member falls
+/// silent.
 const CLAIM_TIMEOUT_NS: i64 = 5 * INTERVAL_NS;
 /// The time after which a lasting conflict is reported again.
 const REPORT_AGAIN_NS: i64 = 60_000_000_000;
@@ -33,9 +35,9 @@ pub(super) struct Introductions {
     member_ids: String,
     cluster_dir: PathBuf,
     agreement: Agreement,
-    /// This member's identity claim, as stored on disk.
+    /// The cluster identity that this member has proposed or confirmed, if any, as stored on disk.
     claim: Claim,
-    /// The identity in the last admitted message that had one.
+    /// The cluster identity in the last message that passed `admit` and carried one.
     admitted: Option<Identity>,
     was_settled: bool,
     /// The time of the last slow tick.
@@ -151,7 +153,8 @@ impl Introductions {
         };
         let is_listed = self.agreement.hear(member_id, claim, self.now_ns);
         if is_listed && claim == Claim::None && member_id == self.agreement.founder() {
-            // The member that proposes the identity waits for a fresh answer from every member.
+            // The sender is the member that proposes the identity, and it waits for a fresh
+            // introduction from every member. Send one at once.
             self.due_ns = i64::MIN;
         }
         let is_alike = is_listed && introduction.member_ids == self.member_ids;
@@ -166,7 +169,8 @@ impl Introductions {
         }
     }
 
-    /// Returns whether a conflict has not been reported lately, and notes that it is now.
+    /// Returns whether this conflict has not been reported recently, and if so marks it as
+    /// reported.
     fn is_new(&mut self, member_id: i32, conflict: Conflict) -> bool {
         if self.now_ns >= self.report_again_ns {
             self.report_again_ns = self.now_ns.saturating_add(REPORT_AGAIN_NS);

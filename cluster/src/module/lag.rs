@@ -36,7 +36,7 @@ pub(super) struct Lag {
     is_overrun: bool,
 }
 
-/// Committed data that has not arrived.
+/// A gap in the follower's log: committed data that has not arrived.
 #[derive(Clone, Copy, Debug)]
 struct Gap {
     position: i64,
@@ -67,7 +67,8 @@ impl Lag {
             0
         };
 
-        // Even a distant gap gets a moment, because its data may still be in the socket buffer.
+        // Wait briefly even if the data is too old to be retransmitted, because it may still be in
+        // the socket buffer.
         let wait_ns = if is_out_of_reach {
             REPAIR_NS.min(heartbeat_interval_ns / 2)
         } else {
@@ -98,7 +99,7 @@ impl Member {
     /// Updates the lag and its counter. Only a follower that reads just the live log is measured.
     pub(super) fn watch_lag(&mut self) {
         if self.state.follows_live_log() {
-            // The search through the counters is worth its cost only for a follower that lags.
+            // Finding the slowest service scans all counters, so do it only if this follower lags.
             let lags = self.node.log.lag.bytes() > 0;
             let slowest = lags.then(|| self.node.slowest_service()).flatten();
             let log = &mut self.node.log;

@@ -85,7 +85,8 @@ mod tests {
         snapshot::At,
     };
 
-    /// Otherwise a later purge would delete unrelated recordings that reuse the ids.
+    /// The snapshots' entries must be dropped with the lost log. Otherwise a later purge would
+    /// delete unrelated recordings that reuse their ids.
     #[test]
     fn snapshots_of_an_archive_that_is_gone_are_forgotten_with_its_log() {
         let mut disk = MemoryDisk::default();

@@ -47,8 +47,8 @@ pub(super) struct Node {
     pub(super) signals: Vec<Signal>,
     /// The errors to record at the end of this duty cycle.
     pub(super) faults: Vec<ModuleError>,
-    /// The monotonic time is that of the member's running clock, and falls behind the system's
-    /// with each pause. It must not be compared with the time of another agent.
+    /// The current time. Its monotonic part excludes the member's own pauses, so it falls behind
+    /// the system's clock and must not be compared with another agent's time.
     pub(super) now: Now,
 }
 

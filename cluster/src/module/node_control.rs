@@ -10,7 +10,8 @@ use crate::{election::State, recording_log::SnapshotSet};
 /// The values of the node control toggle (counter type 233).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum NodeToggle {
-    /// The node's first election is not over, or it has ended.
+    /// The node accepts no commands, because its first election is not over or the node has
+    /// stopped.
     Inactive = 0,
     Neutral = 1,
     ReplicateStandbySnapshot = 2,
@@ -21,8 +22,8 @@ pub(crate) enum NodeToggle {
 /// tool that issued it knows when to read the outcome.
 #[derive(Debug)]
 pub(super) enum NodeOrder {
-    /// Validates the recording log. Holds the snapshots still to check against the archive, last
-    /// first.
+    /// Validates the recording log. Holds the snapshots still to check against the archive, which
+    /// are taken from the end of the list.
     Validate(Vec<SnapshotSet>, Request),
     Fetch(Box<StandbyFetch>),
 }
@@ -80,8 +81,9 @@ impl Member {
         }
     }
 
-    /// Checks the next snapshot recording against the archive. Returns `true` at least one duty
-    /// cycle after the last finding, which has been counted and written by then.
+    /// Checks the next snapshot recording against the archive, and returns whether the validation
+    /// is complete. It completes at least one duty cycle after the last problem was found, so that
+    /// the error has been counted and the recording log written by then.
     fn validate(&mut self, sets: &mut Vec<SnapshotSet>, request: &mut Request) -> bool {
         sets.pop_if(|set| set.parts.is_empty());
         let Some((part, set)) = sets
@@ -97,7 +99,7 @@ impl Member {
             }
             Ok(Some(_)) => {
                 self.files.log.invalidate_snapshot(set.at);
-                // A pending purge may rely on this snapshot.
+                // A pending purge may rely on this snapshot, so cancel the purge and plan it again.
                 self.retention.cancel();
                 self.begin_retention();
                 self.node.report(ModuleError::SnapshotLost {

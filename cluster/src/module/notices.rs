@@ -24,7 +24,8 @@ pub(super) struct Notices {
     others: Vec<(i32, bool)>,
     state: Code,
     leads: bool,
-    /// The time at which the election began. `next_ns` is when it is next logged.
+    /// The time at which the election began. `next_ns` is when the wait for the election is next
+    /// logged.
     began_ns: i64,
     next_ns: i64,
     retries: LogLimiter,

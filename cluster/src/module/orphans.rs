@@ -66,7 +66,8 @@ impl OrphanSearch {
     ) -> Result<(), ModuleError> {
         self.services.poll(node, &mut files.garbage, is_taking);
         if is_taking {
-            // A response in flight may describe a recording of the snapshot in progress.
+            // Restart the search, because a response in flight may describe a recording of the
+            // snapshot in progress.
             self.begin_stream(0);
             return Ok(());
         }
@@ -93,7 +94,7 @@ impl OrphanSearch {
         self.has_passed_active = false;
     }
 
-    /// Returns the next recording of this member that has stopped and is newer than the log's.
+    /// Returns this member's next recording that has stopped and is newer than the log recording.
     fn next_stopped(&mut self, node: &mut Node) -> Result<Option<i64>, ModuleError> {
         let (index, next) = self.cursor;
         let Some((stream_id, seen_below)) = self.streams.get_mut(index) else {

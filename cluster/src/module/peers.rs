@@ -51,7 +51,8 @@ pub(super) struct Peers {
     /// The messages whose offer failed. They are retried until the election changes state.
     unsent: Vec<(To, election::Message)>,
     buffer: [u8; MESSAGE_MAX],
-    /// The message that is being sent, with its trailer.
+    /// The message that is being sent, followed by the trailer with the cluster identity and member
+    /// id.
     framed: Vec<u8>,
     pub(super) introductions: Introductions,
 }
@@ -173,7 +174,8 @@ impl Peers {
         Ok(())
     }
 
-    /// Sends the padding that lets other members notice the loss of a last message.
+    /// Sends a padding frame after the last message of a burst. If that message was lost, the
+    /// receiver then sees a gap and requests a retransmission.
     pub(super) fn probe_tails(&mut self, now_ns: i64) {
         for peer in &mut self.peers {
             if peer.tail_probe.poll(now_ns)
@@ -460,8 +462,8 @@ const fn encode_term(m: &election::NewLeadershipTerm) -> consensus::NewLeadershi
     }
 }
 
-/// Whether backup and standby nodes send this message. It then has no trailer, and it may end with
-/// credentials that look like one.
+/// Whether this is a message that backup and standby nodes send. Such a message has no cluster
+/// identity trailer, but may end with credentials that look like one.
 const fn is_query(message: &ConsensusMessage<'_>) -> bool {
     matches!(
         message,

@@ -25,7 +25,8 @@ pub(super) struct PurgeHolds(BTreeMap<i32, Hold>);
 #[derive(Debug, Default)]
 struct Hold {
     state: State,
-    /// The member is installing a snapshot until it reports at least this rank.
+    /// The term and position of the snapshot that the member is installing. It is cleared once the
+    /// member reports having reached both.
     install: Option<Rank>,
 }
 

@@ -16,7 +16,7 @@ const BACKOFF: RetryBackoff = RetryBackoff::forgiving(100_000_000, 60_000_000_00
 /// startup, deletion waits for the replay to end.
 #[derive(Debug)]
 pub(crate) struct Purging {
-    /// The recordings still to delete, last first.
+    /// The recordings still to delete. They are taken from the end of the list.
     recordings: Vec<i64>,
     request: Request,
     backoff: RetryBackoff,

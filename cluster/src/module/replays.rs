@@ -43,7 +43,7 @@ impl Replays {
             return;
         };
         if self.kept.len() == KEPT_MAX {
-            // Keep the first replay, which is the one that services are reading.
+            // Drop the second-oldest replay. The oldest is the one that services are reading.
             self.kept.remove(1);
         }
         self.kept.push(OpenReplay {

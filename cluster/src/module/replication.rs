@@ -29,9 +29,9 @@ pub(crate) struct Origin {
     pub(crate) login: ArchiveLogin,
 }
 
-/// The routes to the archives of members that have a response endpoint. Earlier releases did not
-/// use that endpoint, so it may be unreachable. After an unanswered attempt, the next one takes the
-/// other route.
+/// Chooses how to reach the archives of members that have a response endpoint: through that
+/// endpoint, or without it. Earlier releases did not use that endpoint, so it may be unreachable.
+/// After an unanswered attempt, the next one takes the other route.
 #[derive(Debug, Default)]
 pub(crate) struct ArchiveRoutes {
     by_member: BTreeMap<i32, Route>,
@@ -47,8 +47,8 @@ struct Route {
 }
 
 impl ArchiveRoutes {
-    /// Chooses the route for a new attempt. Returns the response channel if it is to replace
-    /// `channel` (09 §13.5).
+    /// Chooses the route for a new attempt. Returns the response channel to use instead of
+    /// `channel`, or `None` to use `channel` itself (09 §13.5).
     pub(crate) fn choose(
         &mut self,
         member: &Member,
@@ -106,7 +106,8 @@ impl Origin {
         let ways = &mut node.archive.ways;
         origin.response_channel = ways.choose(member, &origin.replication_channel)?;
         if let Some(identity) = ways.identity {
-            // The request may wait until another cluster's archive answers at that address.
+            // Name the expected cluster, because another cluster's archive may be listening at that
+            // address by the time the request arrives.
             let mut channel = ChannelUri::parse(&origin.control_channel)?;
             expect_owner(&mut channel, &identity.as_archive_owner())?;
             origin.control_channel = channel.to_string();

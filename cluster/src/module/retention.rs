@@ -152,8 +152,8 @@ impl Retention {
         (log, recording_id): (&mut RecordingLog, Option<i64>),
         now_ns: i64,
     ) -> Result<Option<Purged>, ModuleError> {
-        // Keep a seed snapshot (position 0) while the start of the log exists, which is useless
-        // without it.
+        // If an operator started this log from a snapshot, that snapshot is at position 0. Keep it
+        // while the log still starts at 0, because the start of the log is useless without it.
         let from = i64::from(self.log_start == 0);
         match &mut self.step {
             Step::Rest => {}
@@ -306,7 +306,8 @@ impl Member {
             }
             Err(error) => self.node.report(error),
         }
-        // The election uses the archive's latest answer, even if an operator purged the log.
+        // Tell the election where the log now starts according to the archive. This also covers a
+        // purge by an operator.
         if self.retention.log_start > self.common.log_start {
             self.step(cycle, Input::Purged(self.retention.log_start));
         }

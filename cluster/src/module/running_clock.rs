@@ -31,8 +31,8 @@ impl RunningClock {
         }
     }
 
-    /// Returns the member's time, and how many nanoseconds since the last reading it leaves out.
-    /// The epoch time is the system's.
+    /// Returns the member's time, and the nanoseconds of pause that were excluded since the last
+    /// reading. The epoch time is passed through unchanged.
     pub(super) fn read(&mut self, system: Now) -> (Now, i64) {
         let step_ns = system.mono_ns - self.read_ns;
         let left_out_ns = (step_ns - self.longest_step_ns).max(0);

@@ -156,7 +156,8 @@ impl ServiceRequests {
         }
     }
 
-    /// Returns whether any state is retained only until the services have read more of the log.
+    /// Returns whether a timer event or a service message is waiting for the local services to read
+    /// more of the log.
     pub(super) fn awaits_readers(&self) -> bool {
         let mut messages = self.messages.iter();
         self.timers.unread_events() > 0 || messages.any(ServiceMessages::lacks_some)
@@ -195,7 +196,7 @@ mod tests {
             (&704_i64.to_le_bytes()[..], false),
             (&640_i64.to_le_bytes(), true),
             (&[], true),
-            // A trailer from some later version.
+            // A trailer in an unknown format, such as a later version might send.
             (&[0; 16], true),
         ] {
             let (scheduled, asked) = schedule(500, behind);
@@ -215,7 +216,8 @@ mod tests {
         assert!(asked.timers.is_empty());
     }
 
-    /// Java throws an index error for such a message (08 §1.7).
+    /// A message with an unknown service id is rejected. Aeron's Java module throws an index error
+    /// for it (08 §1.7).
     #[test]
     fn a_message_of_a_service_that_there_is_not_is_refused() {
         for (session_id, is_there) in [(0, true), (1, false), (-1, false), (9 << 32, true)] {

@@ -39,7 +39,8 @@ const QUERIES_MAX: usize = 16;
 /// The maximum number of queued digests. Each service produces one per second of log time, and the
 /// queue is drained 100 times per second.
 const DIGESTS_MAX: usize = 1_024;
-/// Polls of the control stream in search of the last message of a service that is gone.
+/// The maximum number of polls of the control stream when looking for the failure report of a
+/// service that is gone.
 const LAST_POLLS: usize = 10_000;
 /// The number of attempts to offer one message.
 const OFFERS: usize = 5;
@@ -58,8 +59,8 @@ pub(super) struct Services {
     /// The services' timers and messages as of a snapshot's position, while that snapshot waits for
     /// a late service.
     kept: Option<Box<SnapshotRequests>>,
-    /// The services' log position at the last check, held until everything that they had sent by
-    /// then has been received.
+    /// The services' log position at the last check. It is acted on only once all requests that
+    /// they had sent by then have been received.
     read: Option<i64>,
     next_look_ns: i64,
     /// The sessions that services have asked to close.
@@ -209,7 +210,8 @@ impl Services {
         images.all(|image| image.publisher_position() <= Some(image.position()))
     }
 
-    /// Checks how far services have read the log, if any state is retained until they have read on.
+    /// Checks how far services have read the log, if a timer event or a service message is waiting
+    /// for them to read further.
     pub(super) fn look(&mut self, now_ns: i64, (aeron, context): (&Aeron, &ModuleContext)) {
         if now_ns < self.next_look_ns || !self.asked.awaits_readers() {
             return;
@@ -299,8 +301,8 @@ impl Services {
         Some(late)
     }
 
-    /// Whether all services can read from the archive what a replay no longer delivers, as Taranis
-    /// services do.
+    /// Whether all services are Taranis services, which can read from the archive any part of the
+    /// log that they miss when a replay ends.
     pub(super) fn read_from_archive(&self) -> bool {
         self.acks.are_ours()
     }
@@ -420,8 +422,8 @@ impl Services {
         })
     }
 
-    /// Replaces the loss of a service by the failure that caused it, if the service has reported
-    /// one.
+    /// If `error` says only that a service is gone or has failed, replaces it with the cause that
+    /// the service reported, if there is one.
     fn with_first_cause(&mut self, error: ModuleError) -> ModuleError {
         let (service_id, has_started) = match error {
             ModuleError::ServiceGone { service_id } => (service_id, true),
@@ -501,7 +503,8 @@ impl Services {
     }
 }
 
-/// Keeps the first failure of each service, and returns whether the bytes are such a message.
+/// If `bytes` is a service's failure report, stores it unless that service already has one. Returns
+/// whether `bytes` is such a report.
 fn keep_failure(failures: &mut BTreeMap<i32, String>, bytes: &[u8]) -> bool {
     let Ok(failure) = ServiceFailure::decode(bytes) else {
         return false;

@@ -103,8 +103,9 @@ impl Member {
         }
     }
 
-    /// Whether this member has applied its log up to this term and position. With a snapshot from
-    /// anywhere else, it would consider itself damaged at its next start.
+    /// Whether the term and position `at` lie in the part of the log that this member has applied.
+    /// If the member stored a snapshot from outside that part, it would consider itself damaged at
+    /// its next start.
     fn has_applied(&self, at: At) -> bool {
         let term = self.common.term_history().entry(at.leadership_term_id);
         let applied = self.node.applied;

@@ -102,7 +102,8 @@ struct Recovering {
     recovery: Option<Pending<Counter>>,
     recovery_counter: Option<Counter>,
     log: Option<RecordingInfo>,
-    /// The node state that was written because the archive has lost the log.
+    /// The node state that was written during this startup, if the archive turned out to have lost
+    /// the log.
     node_state: Option<(TermProposed, NodeStateEntry)>,
     restored: Option<LoadedSnapshot>,
 }
@@ -115,7 +116,7 @@ enum Step {
     LogReset(LogReset),
     /// The recording log names no recording, so this checks whether the archive has one anyway.
     Find(Request),
-    /// Loads the newest snapshot that the log reaches.
+    /// Loads the newest snapshot that is not beyond the end of the log.
     Restore(Box<SnapshotLoader>),
     Services,
 }
@@ -340,7 +341,8 @@ impl Starting {
             }
             (Step::Find(request), _) => {
                 if let Some(found) = archive.find(request, self.context.log_stream_id)? {
-                    // A seeded log deliberately leaves the old recording behind.
+                    // If an operator has started a new log from a snapshot, the old log's recording
+                    // is expected to be unlisted, so it is not reported.
                     let found = found.filter(|_| !files.log.is_seeded());
                     let found = found.filter(|log| !files.snapshot_install.names(log.recording_id));
                     faults.extend(found.map(|log| ModuleError::FilesLost {
@@ -355,7 +357,8 @@ impl Starting {
                 let by = (&self.aeron, now);
                 if let Some(restored) = restoring.poll(by, files, faults)? {
                     check_beginning(files, recovering.log, restored.as_ref())?;
-                    // Set this now: services look ready as soon as they have loaded the snapshot.
+                    // Set the commit position counter now, because services appear ready as soon as
+                    // they have loaded the snapshot.
                     if let (Some(restored), Some(log)) = (&restored, recovering.log) {
                         let (archive_id, end) = (archive.archive_id(), log.stop_position);
                         let mut log = LogRecording::stopped(archive_id, recording_id, end);
@@ -521,7 +524,8 @@ impl Starting {
     }
 }
 
-/// Starts loading a snapshot. One beyond the log's end covers lost data, and is skipped.
+/// Starts loading the newest usable snapshot. A snapshot beyond the log's end is skipped, because
+/// the log data that leads up to it has been lost.
 fn restore(
     files: &ModuleFiles,
     context: &ModuleContext,
@@ -532,7 +536,8 @@ fn restore(
     let end = log.map_or(0, |log| log.stop_position);
     let service_count = context.service_count;
     let term_history = files.log.term_history();
-    // A torn recording log may keep a lost term's snapshots. Skip them if the log is complete.
+    // After a power failure, the recording log may list snapshots of a term whose own entry was
+    // lost. Skip those snapshots if the log can be replayed from position 0.
     let has_gaps = files.may_have_lost_data() && log.is_some_and(|log| log.start_position == 0);
     let of = |services| {
         let mut sets = files.log.snapshots(services);

@@ -4,7 +4,7 @@
 //! waits for the answer to the previous one, so a loss would halt the election until the driver's
 //! next heartbeat, 100 ms later. The padding reveals the gap, and no subscriber sees it.
 
-/// The silence after which a probe is sent.
+/// How long after the last message the padding frame (the probe) is sent.
 const DELAY_NS: i64 = 2_000_000;
 
 /// The probe state of one consensus publication.

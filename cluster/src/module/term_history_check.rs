@@ -13,7 +13,7 @@ use crate::{
 #[derive(Debug)]
 pub(super) struct Check {
     pub(super) ticket: Ticket,
-    /// The term base positions still to check, last first.
+    /// The term base positions still to check. They are taken from the end of the list.
     pub(super) bases: Vec<i64>,
     pub(super) found: Vec<TermEvent>,
     pub(super) scan: Option<Scan>,

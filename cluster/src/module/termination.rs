@@ -70,7 +70,8 @@ impl Termination {
         }
     }
 
-    /// Returns the outcome as the leader knows it, for a cluster of `members` members.
+    /// Returns the outcome of the shutdown or abort command, given which of the `members` members
+    /// have acked it to this leader.
     fn outcome(&self, members: usize) -> OrderOutcome {
         match self.missing.len() {
             missing if 2 * missing >= members => OrderOutcome::EndedWithMinority,

@@ -73,8 +73,9 @@ struct Draining {
 }
 
 impl Transfer {
-    /// Returns whether the services, of which the slowest is at `position`, are still waited for.
-    /// Their progress restarts the transfer's timeout. A stalled service uses up half of it.
+    /// Returns whether the leader should keep waiting for its services, of which the slowest is at
+    /// `position`. Their progress restarts the transfer's timeout. The wait ends after half of that
+    /// timeout without progress.
     fn awaits_services(&mut self, position: i64, now_ns: i64, timeout_ns: i64) -> bool {
         let Some(draining) = &mut self.draining else {
             return false;
@@ -113,7 +114,8 @@ impl Member {
         self.control.transfer.is_none() && self.objection(None).is_none()
     }
 
-    /// Begins a transfer in which the services keep running, and answer before the leader changes.
+    /// Begins a transfer that waits for the services to answer all requests in the log before the
+    /// leader changes.
     fn begin_planned_transfer(&mut self, to: Option<i32>) {
         self.begin_transfer(to);
         let until_ns = self.node.now.mono_ns + self.settings.leader_heartbeat_timeout_ns;
@@ -138,7 +140,8 @@ impl Member {
             }
         }
         self.sessions.announce_transfer();
-        // A member that is being closed has no services left.
+        // Stop appending at once if there are no clients, or if the member is being closed and so
+        // has no services left.
         let serves = !self.sessions.is_empty() && !self.control.is_leaving;
         self.control.transfer = Some(Transfer {
             to,
@@ -280,8 +283,9 @@ impl Member {
         self.objection(None).is_none()
     }
 
-    /// Begins the last transfer of a member whose services still run. A leader that can commit but
-    /// has no successor only lets them finish: its clients send again when it has restarted.
+    /// Marks this member as leaving while its services still run. A leader that can still commit
+    /// begins a final transfer. Without a successor, that only lets the services finish, and
+    /// clients resend their requests after the restart.
     pub(super) fn begin_to_leave(&mut self) {
         let can_commit = self.settings.members.len() == 1 || self.hears_others();
         if self.leads() && can_commit && self.control.is_active() && self.control.transfer.is_none()

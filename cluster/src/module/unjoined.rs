@@ -1,7 +1,8 @@
 //! Detects services that are stuck waiting to join a log stream that has since been closed
 //! (09 §14.3).
 
-/// The most time that one check counts as a stall, because a paused machine pauses services too.
+/// The most that one check adds to the services' stall time. A longer gap between checks may mean
+/// that the whole machine was paused, including the services.
 const LOOK_MAX_NS: i64 = 100_000_000;
 
 /// Tracks the logs that services were told to join and have not joined.

@@ -42,8 +42,9 @@ impl Member {
         cycle.wake.tick(cycle.now);
     }
 
-    /// Returns the monotonic time at which a leader's next timer is due. While the clock is behind
-    /// the log's time, that is later than cluster time suggests.
+    /// Returns the monotonic time at which a leader's next timer is due. The wait is computed from
+    /// the system clock, because cluster time stands still while that clock is behind the log's
+    /// latest timestamp.
     fn next_timer_ns(&self) -> Option<i64> {
         let deadline = self.node.services.asked.timers.next_deadline()?;
         let Now { mono_ns, epoch_ns } = self.node.now;

@@ -39,9 +39,9 @@ use crate::{
     service::{ClusteredService, ServiceContext},
 };
 
-/// The `by` of the halt reason when a client requested the driver's termination.
+/// The value of `HaltReason::by` when a client requested the driver's termination.
 pub(super) const BY_CLIENT: &str = "client";
-/// The `by` of the halt reason when the embedding application requested the shutdown.
+/// The value of `HaltReason::by` when the embedding application requested the shutdown.
 pub(super) const BY_PROGRAM: &str = "program";
 
 /// A builder for a process that runs a media driver, an archive, a cluster member or a backup.
@@ -543,7 +543,8 @@ impl NodeBuilder {
         let (context, names) = (client_context(settings, name), self.environment.names());
         let time = &self.environment.time;
         if let Some(driver_heartbeat) = &self.driver_heartbeat {
-            // Opening an archive may have taken longer than the driver timeout.
+            // Refresh the driver's heartbeat, because opening an archive may have taken longer than
+            // the driver timeout.
             driver_heartbeat.beat(time.now().epoch_ms());
         }
         let mut connect = Connect::new(context, Handlers::default(), time.now())?;

@@ -221,7 +221,7 @@ mod tests {
         assert_eq!(row.unwrap().allowed, Members::ALLOWED);
     }
 
-    /// 08 §8.1
+    /// Each contradiction between settings names the key, its value and what is allowed (08 §8.1).
     #[test]
     fn contradictions_name_keys_values_and_what_is_allowed() {
         let mut settings = ClusterSettings::default();
@@ -257,7 +257,7 @@ mod tests {
         assert!(texts(&settings).is_empty());
     }
 
-    /// 08 §5.5
+    /// `service_id` must be less than `service_count`, and a node has 1 to 10 services (08 §5.5).
     #[test]
     fn a_service_of_this_process_is_one_of_its_consensus_modules() {
         let mut settings = ClusterSettings::default();

@@ -33,8 +33,9 @@ pub(super) enum Role {
 }
 
 impl Role {
-    /// Refuses a directory that has served only the other role. A node whose two settings are
-    /// swapped would find neither its catalog nor its recording log, and start empty.
+    /// Fails if an archive's directory is given as the cluster directory, or the reverse. A node
+    /// with `archive.dir` and `cluster.dir` swapped would find neither its catalog nor its
+    /// recording log, and would start empty.
     pub(super) fn check(self, disk: &dyn Disk, directory: &Path) -> Result<(), NodeError> {
         let archive = ("archive.dir", catalog::layout::FILE_NAME);
         let cluster = ("cluster.dir", recording_log::layout::FILE_NAME);

@@ -89,7 +89,8 @@ impl Agent for EventWriter {
         })
     }
 
-    /// A write to a pipe that is not being read must not block the shutdown of the process.
+    /// The writer may be abandoned at shutdown, because a write to a pipe that is not being read
+    /// must not keep the process from exiting.
     fn may_be_left(&self) -> bool {
         true
     }

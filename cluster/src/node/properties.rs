@@ -114,7 +114,8 @@ impl Properties {
         };
         let (value, place) = (value.to_owned(), format!("{origin}{name}"));
         let property = Property { value, place };
-        // A property overrides earlier properties and the environment under both of its names.
+        // If the setting has been renamed, store the property under its other variable name too, so
+        // that it overrides earlier properties and the environment under either name.
         if let Some(other) = other_variable(&variable) {
             self.0.insert(other.to_owned(), property.clone());
         }

@@ -45,7 +45,8 @@ fn current_name(pairs: &[NamePair], name: &'static str) -> &'static str {
     pair.map_or(name, |pair| pair.current)
 }
 
-/// Returns the key under which a table knows a setting.
+/// Returns the key that the settings tables use for `key`: the former name if the setting was
+/// renamed.
 fn table_key(key: &str) -> &str {
     let pair = KEYS.iter().find(|pair| pair.current == key);
     pair.map_or(key, |pair| pair.former)
@@ -130,11 +131,13 @@ impl RenamedSection for ClusterSettings {
     }
 }
 
-/// Lists the current names first, so that they win a tie between suggested spellings.
+/// Returns the rows under their current names, followed by rows for the former names. The current
+/// names come first, so that they win a tie when a spelling is suggested.
 fn with_both_names(rows: &[Row]) -> Vec<Row> {
     let former = rows.iter().filter_map(|row| {
         let current = with_current_names(row);
-        // A variable that kept its name must be applied only once.
+        // If only the key was renamed, leave the variable out of the former row, so that it is
+        // applied only once.
         let env = row.env.filter(|_| current.env != row.env);
         (current.key != row.key).then_some(Row { env, ..*row })
     });

@@ -68,8 +68,8 @@ pub struct Running {
     wakers: Wakers,
     chores: BlockingOpCounter,
     driver_directory: Option<(PathBuf, bool)>,
-    /// The directory locks. Each thread shares them, because a stalled thread that was abandoned at
-    /// shutdown may still write.
+    /// The directory locks. Every thread holds a reference to them, because a stalled thread that
+    /// was abandoned at shutdown may still write to the directories.
     locks: Arc<Vec<DirectoryLock>>,
     /// The driver's heartbeat handle, which is passed to the driver conductor's thread.
     driver_heartbeat: Option<DriverHeartbeat>,
@@ -279,7 +279,8 @@ impl Running {
             .is_some_and(|ending| ending.is_requested_shutdown);
         let fault = match self.unclean.get() {
             _ if !is_requested_shutdown => reason,
-            // A client's request stops the driver first, so the others cannot stop cleanly then.
+            // Ignore failures during a shutdown that a client requested: the driver stops first
+            // then, so the other components cannot stop cleanly.
             Some(unclean) if reason.by != BY_CLIENT => unclean.clone(),
             _ => return Ok(reason),
         };
@@ -292,8 +293,8 @@ impl Running {
     /// Builds the invoker for one thread's agents. Also returns the index of the thread's layer,
     /// which is the layer of its lowest agent.
     pub(super) fn invoker(&self, agents: Agents) -> Result<(usize, Invoker), NodeError> {
-        // A recorder or replayer on its own thread stops last, because the archive's conductor may
-        // share the driver's thread.
+        // An archive's recorder or replayer on its own thread goes into the driver's layer, which
+        // stops last, because the archive's conductor may share the driver's thread.
         let roles = agents.iter().map(|(role, _)| *role);
         let lowest = roles
             .filter(|role| !ARCHIVE_WORKERS.contains(role))

@@ -16,9 +16,11 @@ use crate::module::ModuleContext;
 /// that many, and a member that ran with such a setting must still start after an upgrade.
 const ALWAYS_ACCEPTED: u64 = 1_024;
 
-/// The counters of an egress endpoint (2), its publication (6) and an ingress image (4).
+/// The number of counters that one UDP session uses: 2 for its egress endpoint, 6 for its
+/// publication and 4 for its ingress image.
 const COUNTERS_PER_UDP_SESSION: u64 = 12;
-/// The fewest counters that a session with streams of its own takes: two IPC streams.
+/// The number of counters that a session with two IPC streams uses. No session with its own streams
+/// uses fewer.
 const COUNTERS_PER_IPC_SESSION: u64 = 6;
 
 // The resources reserved for the member itself: consensus, the log, replays and the archive.

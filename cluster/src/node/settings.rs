@@ -471,8 +471,8 @@ mod tests {
         }
     }
 
-    /// The channels must use the member's own address. With the default, other members would send
-    /// to themselves.
+    /// The archive's channels must use the member's own address from `cluster.members`. With the
+    /// `localhost` default, other members would send to themselves.
     #[test]
     fn a_members_archive_listens_where_the_list_of_members_says() {
         let mut settings = NodeSettings::default();

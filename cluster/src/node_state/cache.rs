@@ -28,7 +28,7 @@ impl PageCache {
     };
 
     /// Identifies the page caches of the member's directories. Logs a warning if the member does
-    /// not sync its writes and the system provides no id.
+    /// not sync its writes and the system provides no page cache id.
     pub(crate) fn of(disk: &dyn Disk, directories: &[&Path], durability: Durability) -> Self {
         let id = directories.iter().try_fold(SEED, |hash, directory| {
             let id = disk.page_cache_id(directory).inspect_err(|cause| {
@@ -58,8 +58,8 @@ impl PageCache {
         self.id.filter(|id| *id != NO_EVIDENCE)
     }
 
-    /// Returns the value to store until the member has recovered. It keeps the old boot id for
-    /// older releases, and has a page cache id that no later start will trust.
+    /// Returns the value to store while the member recovers from a possible loss of data. It keeps
+    /// the old boot id for older releases, and has a page cache id that no later start will trust.
     pub(super) const fn into_lost(self) -> Self {
         Self {
             id: Some(NO_EVIDENCE),

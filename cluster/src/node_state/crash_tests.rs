@@ -112,7 +112,8 @@ fn our_entry_is_the_old_one_or_the_new_one() {
     );
 }
 
-/// Rule D: after a crash, an empty directory has either no file or one with the `impaired` flag.
+/// After a crash during the first write, there is either no file or one whose `impaired` flag says
+/// that the node may have lost its state (09 §19.4 D).
 #[test]
 fn a_first_file_has_the_flag_or_is_none_09_19_4_d() {
     crash_at_every_point(
@@ -124,7 +125,8 @@ fn a_first_file_has_the_flag_or_is_none_09_19_4_d() {
     );
 }
 
-/// Otherwise the member could act on a term that a power failure then erases, and vote twice in it.
+/// Opening the file syncs a candidate term whose earlier sync had failed. Otherwise the member
+/// could act on a term that a power failure then erases, and vote twice in it.
 #[test]
 fn a_promise_whose_sync_had_failed_is_on_the_disk_once_it_is_read() {
     let mut after = ForgetfulDisk::new(disk(9, FLAG), disk(5, INTENT));

@@ -100,7 +100,8 @@ pub(crate) struct NodeState {
     recovered: Option<(TermProposed, NodeStateEntry)>,
 }
 
-/// A pending write, from which the proof is created when it completes.
+/// What a pending write stores. When the write completes, this becomes the outcome that proves to
+/// the election that the value was written.
 #[derive(Clone, Copy, Debug)]
 enum PendingWrite {
     Candidate(i64),
@@ -150,15 +151,15 @@ impl NodeState {
                     ..before
                 });
             }
-            // Write the flag and the cache id together. A crash between two writes would leave a
-            // node that wrongly trusts its data.
+            // Write the `impaired` flag and the page cache id together. A crash between two writes
+            // would leave a node that wrongly trusts its data.
             let ours = encode_ours(entry.as_ref(), lost.unwrap_or(cache));
             file.resize(file.len().max(OURS_AT + ours.len()), 0);
             file[OURS_AT..OURS_AT + ours.len()].copy_from_slice(&ours);
             match durability {
                 Durability::Taken => disk.write_at(&path, OURS_AT as u64, &ours).map_err(io)?,
-                // A killed process may have left unsynced data, which this process is about to rely
-                // on.
+                // Rewrite and sync the whole file. A killed process may have left unsynced data in
+                // it, which this process is about to rely on.
                 Durability::OnDisk => write_again(disk, &path, &file).map_err(io)?,
             }
         }

@@ -22,7 +22,8 @@ const PROMISED: Candidate = Candidate {
     log_position: 960,
 };
 
-/// 08 §2.4, 09 §19.4 "node-state entry"
+/// The file has Aeron's layout up to the footer, and Taranis's entries follow the footer (08 §2.4,
+/// 09 §19.4 "node-state entry").
 #[test]
 fn the_file_is_aerons_up_to_the_footer_and_ours_behind_it() {
     let file = encode(&PROMISED, Some(&ENTRY), UNNAMED);

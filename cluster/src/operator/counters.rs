@@ -97,8 +97,9 @@ impl View {
         Ok(view)
     }
 
-    /// Reads the counters that show an admin command's progress. The module writes the outcome
-    /// before the toggle and the state, and ends its term last, so they are read in this order.
+    /// Reads the counters that show an admin command's progress. The order matters. The module
+    /// writes the outcome before the toggle and the state, so the outcome is read after them. It
+    /// gives up its leadership last, so the term is read last.
     pub(super) fn read_counters(&self) -> CounterReading {
         let (state, toggle) = (self.state(), self.toggle());
         CounterReading {

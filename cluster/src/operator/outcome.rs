@@ -24,7 +24,8 @@ impl CounterReading {
     /// Returns the result of an admin command, or `None` while it is in progress. `before` is the
     /// reading from before the command was sent.
     pub(super) fn outcome_of(&self, order: AdminCommand, before: &Self) -> Option<Verdict> {
-        // Without an outcome, the best evidence is that anything has been committed since.
+        // If the module reports no outcome, the best evidence of success is that the commit
+        // position has advanced since the command was sent.
         let has_advanced = self.commit_position > before.commit_position;
         let is_done = self
             .outcome

@@ -69,8 +69,9 @@ impl StoppedNode {
             }
             Err(error) => return Err(of_file(cluster_dir)(error)),
         };
-        // Aeron's nodes take no lock, so check the mark file too. A Taranis node that held the lock
-        // before is dead, however recent its heartbeat is.
+        // Aeron's nodes take no lock, so check the mark file's heartbeat too. If the mark file
+        // belongs to a Taranis node that held the lock before, that node is dead, however recent
+        // its heartbeat is.
         if let Some(mark) = mark_at(cluster_dir, MODULE_MARK)? {
             let signed = (mark.get64(PID), mark.get64(START_TIMESTAMP));
             let previous = lock

@@ -20,8 +20,8 @@ use crate::codecs::digest::ServiceDigest;
 /// The maximum number of rounds kept. A round holds the members' digests of one service for one log
 /// range.
 const ROUNDS_MAX: usize = 64;
-/// The number of later rounds of a service after which members that sent no digest are considered
-/// absent.
+/// A member that has sent no digest for a round counts as absent once the same service has this
+/// many later rounds.
 const TIMEOUT: usize = 8;
 
 /// The recent service digests of all members.
@@ -66,7 +66,8 @@ impl DigestKind {
             Self::Answers => Some((said.member_id, said.answers)),
             Self::State => Some((said.member_id, said.state?)),
         });
-        // Some services respond only on the leader, which is wasteful here but is not a divergence.
+        // Some services respond only on the leader. That is not a divergence, so responses are not
+        // compared in a round in which any member sent none.
         let is_silent = |said: &ServiceDigest| said.sent == 0;
         let are_comparable = self == Self::State || !round.iter().any(is_silent);
         values.filter(|_| are_comparable).collect()

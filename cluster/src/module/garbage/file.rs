@@ -15,17 +15,19 @@ pub(super) const FILE_NAME: &str = "garbage.dat";
 const VERSION: i64 = 1;
 const NONE: i64 = -1;
 
-/// The start timestamp and the initial term id of a recording. They tell it from a recording with
-/// the same id in another archive.
+/// The start timestamp and the initial term id of a recording. They distinguish it from a recording
+/// with the same id in another archive.
 pub(super) type Fingerprint = [i64; 2];
 
-/// Recordings that tie the file to one recording log. If an operator has seeded or removed that
-/// log, the listed recordings may be the only copy of its data, and the file is ignored.
+/// Recording ids that tie `garbage.dat` to the recording log for which it was written. If an
+/// operator has since reseeded or removed that recording log, the listed recordings may be the only
+/// copy of the data, so the file is ignored.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Witnesses {
-    /// A recording that the log named when the file was written, unless the log was empty.
+    /// A recording that the recording log named when the file was written, or `None` if it named
+    /// none.
     pub(super) current: Option<i64>,
-    /// A recording of the log that was about to replace it.
+    /// A recording named by the new recording log that was about to replace the current one.
     pub(super) successor: Option<i64>,
 }
 
@@ -41,7 +43,8 @@ pub(super) fn encode(witnesses: Witnesses, recordings: &[(i64, Fingerprint)]) ->
     words.into_iter().flat_map(i64::to_le_bytes).collect()
 }
 
-/// Returns the listed recordings, or none if the file is unknown or belongs to another log.
+/// Returns the listed recordings. Returns none if the file's format is unknown, or if the file was
+/// written for another recording log.
 pub(super) fn decode(file: &[u8], log: &RecordingLog) -> Vec<(i64, Fingerprint)> {
     let words = file.as_chunks().0.iter().copied();
     let words: Vec<i64> = words.map(i64::from_le_bytes).collect();

@@ -32,10 +32,11 @@ use crate::{
 
 /// Paces the attempts to delete a recording that is still being written or replayed.
 const BACKOFF: RetryBackoff = RetryBackoff::forgiving(100_000_000, 60_000_000_000);
-/// The time between two searches for recordings that the recording log has come to name.
+/// The interval at which recordings that the recording log now names are dropped from the list.
 const SWEEP_INTERVAL_NS: i64 = 10_000_000;
 
-/// The list of recordings. The default one has no file, so it ends with its process.
+/// The list of recordings that may have to be deleted. `Garbage::default()` has no file, so its
+/// list is lost when the process ends.
 #[derive(Debug, Default)]
 pub(crate) struct Garbage {
     entries: Vec<Entry>,
@@ -75,7 +76,8 @@ enum Operation {
 
 impl Garbage {
     /// Reads the list that the previous process left. `is_resumed` selects the recordings that this
-    /// process continues to use. A file that cannot be read costs only disk space.
+    /// process continues to use. An unreadable file counts as empty, so its recordings are never
+    /// deleted and only waste disk space.
     pub(crate) fn open(
         disk: &dyn Disk,
         directory: &Path,
@@ -199,7 +201,8 @@ impl Garbage {
     ) -> Result<(), ModuleError> {
         self.advance(archive, now_ns)?;
         let has_work = self.has_changed || !self.entries.is_empty();
-        // While the recording log is being written, its file may name what its memory does not.
+        // Wait while the recording log is being written: its file may still name a recording that
+        // is already gone from the entries in memory.
         if !has_work || self.in_flight.is_some() || !log.is_idle() {
             return Ok(());
         }

@@ -169,7 +169,8 @@ fn label(info: &str, cluster_id: i32) -> String {
 mod tests {
     use super::*;
 
-    /// 08 §6.2.
+    /// A long client description is truncated, so that the label fits and still ends with the
+    /// cluster id (08 §6.2).
     #[test]
     fn the_label_of_a_session_counter_fits_whatever_the_client_calls_itself() {
         assert_eq!(label("me", 7), "cluster-session: me - clusterId=7");

@@ -11,8 +11,9 @@ use taranis_runtime::{cycle::Rng, io::Disk};
 
 use super::table::Sessions;
 
-/// The lowest secret id, and the number of them. A leader without secret ids continues after the
-/// highest id in the log, so half of the positive numbers stay free.
+/// The lowest secret session id, which is also the size of the range of secret ids. The upper half
+/// of the positive numbers stays free, because a leader that uses sequential ids continues after
+/// the highest id in the log.
 const FIRST: u64 = 1 << 61;
 
 /// A random key from the kernel, or `None` if it is unavailable, as in a simulation.

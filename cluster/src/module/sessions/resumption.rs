@@ -14,7 +14,8 @@ impl ClusterSession {
         self.ingress_image.is_none() && self.resume_token.is_none() && !self.unsent.new_leader
     }
 
-    /// Sends the token if the session has one, and returns whether nothing remains to be sent.
+    /// Sends the resume token to the client. Returns `true` if it was sent, or if the session has
+    /// no token.
     pub(super) fn send_token(&self, leadership_term_id: i64) -> bool {
         self.resume_token.is_none()
             || self.egress.send(&ResumeToken {

@@ -72,7 +72,8 @@ impl SessionSettings {
 mod tests {
     use super::*;
 
-    /// 08 §3.3.
+    /// The parameters of `egress_channel` override those of a client's response channel. An IPC
+    /// response channel is replaced by `egress_channel` unless IPC is allowed (08 §3.3).
     #[test]
     fn the_template_goes_over_a_response_channel_and_replaces_forbidden_ipc() {
         let mut settings = SessionSettings::default();

@@ -86,8 +86,8 @@ pub struct Sessions {
     pub(super) ahead: Option<LeaderPreparation>,
     /// The pending requests from backup and standby nodes.
     pub(super) backups: Vec<BackupSession>,
-    /// The id given to the latest such request for the authenticator. These ids are negative, so
-    /// they never clash with session ids.
+    /// The session id under which the latest backup or standby request was passed to the
+    /// authenticator. These ids are negative, so they never clash with clients' session ids.
     pub(super) last_backup_id: i64,
     /// The snapshots announced by standby nodes, or `None` if they are not accepted.
     pub(super) notifications: Option<Vec<Notification>>,
@@ -340,8 +340,9 @@ impl Sessions {
         self.leader_member_id
     }
 
-    /// Returns an open session if it is bound to `image`. That is the image of its connect request,
-    /// or after an election the one that the `resumption` module has chosen.
+    /// Returns the open session `id` if it is bound to `image`. A session is bound to the image of
+    /// its connect request or, after an election, to the image that the `resumption` module has
+    /// chosen.
     #[inline]
     pub(super) fn session_of(&mut self, id: i64, image: &ImageInfo) -> Option<&mut ClusterSession> {
         let session = self.by_id.get_mut(id).filter(|session| session.is_open())?;

@@ -30,13 +30,14 @@ pub(super) struct HandoverNotice {
 pub(super) struct LeaderPreparation {
     /// The registration id of the ingress subscription kept through the election, if there is one.
     registration_id: Option<i64>,
-    /// Sessions whose egress is not connected yet.
+    /// The sessions whose clients have yet to be sent an `Invitation`, because their egress is not
+    /// connected yet.
     uninvited: Vec<i64>,
 }
 
 impl Sessions {
-    /// Announces to clients that this leader is about to transfer leadership. A client that misses
-    /// the announcement only waits less long for the final message.
+    /// Announces to clients that this leader is about to transfer leadership. The send is not
+    /// retried: a client that misses it merely gives up sooner on the final `HandingOver` message.
     pub(in crate::module) fn announce_transfer(&self) {
         for session in self.by_id.values().filter(|session| session.is_open()) {
             session.egress.send(&HandingOver {
@@ -149,7 +150,7 @@ impl Sessions {
     }
 }
 
-/// Returns whether the egress has taken both messages.
+/// Sends `pending`, if any, and then `word`. Returns whether the egress accepted both.
 fn send_last(egress: &Egress, pending: Option<&AnswersPending>, word: &HandingOver) -> bool {
     pending.is_none_or(|pending| egress.send(pending)) && egress.send(word)
 }

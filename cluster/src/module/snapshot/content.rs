@@ -121,8 +121,8 @@ pub(in crate::module) fn load(
                 next_session_id = module.next_session_id;
             }
             Ok(SnapshotRecord::ClusterSession(mut session)) => {
-                // In a log seeded from this snapshot, the session would otherwise count as
-                // uncommitted.
+                // A new log started from this snapshot begins at position 0. Cap the session's open
+                // position, or the session would count as uncommitted there.
                 session.opened_log_position = session.opened_log_position.min(at.log_position);
                 sessions.load_session(&session);
             }

@@ -23,7 +23,8 @@ pub(in crate::module) struct LoadedSnapshot {
 }
 
 /// Tries snapshots one by one, newest first. Each is read completely, including the services'
-/// parts, because a power failure can lose data while keeping its entries and file lengths.
+/// parts, because a power failure can lose a snapshot's data while its recording log entries and
+/// file lengths survive.
 #[derive(Debug)]
 pub(in crate::module) struct SnapshotLoader {
     sets: VecDeque<SnapshotSet>,
@@ -37,7 +38,8 @@ pub(in crate::module) struct SnapshotLoader {
 }
 
 impl SnapshotLoader {
-    /// `sets` are the snapshots that the recording log lists and the log reaches, newest first.
+    /// Creates a loader. `sets` are the snapshots in the recording log that are not beyond the end
+    /// of the log, newest first.
     pub(in crate::module) fn new(
         sets: Vec<SnapshotSet>,
         archive: ArchiveLogin,

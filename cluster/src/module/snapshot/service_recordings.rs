@@ -54,7 +54,8 @@ fn being_recorded(node: &Node) -> Vec<i64> {
     let acks = &node.services.acks;
     let searched = node.context.snapshot_stream_id.unwrap_or(SERVICE_STREAM);
     let aerons = acks.clients_of_aerons().map(|client| (client, searched));
-    // A service in another process may have kept the default stream.
+    // Also look at the default snapshot stream, because a service in another process may not have
+    // the configured stream id.
     let all = acks.clients().flatten();
     let on_default = all.filter(|_| searched != SERVICE_STREAM);
     let streams = aerons.chain(on_default.map(|client| (client, SERVICE_STREAM)));

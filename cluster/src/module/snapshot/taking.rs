@@ -22,8 +22,8 @@ use crate::{
 const PIECES_MAX: usize = 1_000;
 /// How long the log is paused for services to reach the snapshot's position.
 const LATE_NS: i64 = 500_000_000;
-/// How long a replay is paused for services to reach that position before the snapshot is
-/// abandoned.
+/// How long a replay is paused for services to reach the snapshot's position. After that, the
+/// snapshot is abandoned.
 const REPLAY_NS: i64 = 10_000_000_000;
 
 /// A snapshot that is being taken.
@@ -72,7 +72,7 @@ impl PendingSnapshot {
         self.at.log_position
     }
 
-    /// Whether services still have to ack it.
+    /// Whether services still have to ack the snapshot.
     pub(in crate::module) const fn awaits_acks(&self) -> bool {
         matches!(self.step, Step::Reach | Step::Late(_) | Step::Services(_))
     }
@@ -173,7 +173,8 @@ impl PendingSnapshot {
     fn leave_late(&mut self, node: &mut Node, sessions: &Sessions) -> bool {
         let log_position = self.at.log_position;
         let waited_ns = node.now.mono_ns.saturating_sub(self.began_ns);
-        // A leader's latest entries may not be committed yet.
+        // Wait until the snapshot's position has been applied, because on a leader it may not be
+        // committed yet.
         if waited_ns < LATE_NS || node.applied < log_position || !node.services.keep(log_position) {
             return false;
         }

@@ -67,7 +67,8 @@ enum Step {
     Ask(i64, Option<i64>),
     /// Copying the snapshot's recordings, and then the log.
     Copy(Offer, Vec<Part>, Box<Copy>),
-    /// The recordings that the copies replace are noted on disk. The option is the log's copy.
+    /// Noting on disk the old recordings that the copies will replace. The `Option` is the
+    /// recording id of the copied log.
     Note(Offer, Vec<Part>, Option<i64>),
     /// Writing the recording log that lists the copies. Holds the replaced recordings.
     Write(Vec<i64>),
@@ -221,9 +222,11 @@ impl Member {
     ) -> Result<Step, ModuleError> {
         let now_ns = self.node.now.mono_ns;
         Ok(match step {
-            // The search could mistake a copy for an orphan, and misses old orphans afterwards.
+            // Wait for the search for orphaned snapshot recordings. It could mistake a copy for an
+            // orphan, and after the install it would miss the old orphans.
             step @ Step::Ask(..) if self.orphans.is_busy() => step,
-            // What the previous process has listed could be mistaken for a new copy.
+            // Wait until the recordings that the previous process listed have been looked up in the
+            // archive. Otherwise one of them could be mistaken for a new copy.
             step @ Step::Ask(..) if !self.files.garbage.is_checked() => step,
             step @ Step::Ask(..) if !self.snapshot_install.begun.is_checked() => step,
             Step::Ask(asked_ns, correlation_id) => {

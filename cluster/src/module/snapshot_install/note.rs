@@ -74,7 +74,8 @@ impl NoteFile {
         let mut found = decode(&file, cache_id).unwrap_or_default();
         let mut named = log.recordings_before(i64::MAX);
         named.extend(log.recording_id());
-        // The process may have died just after the recording log came to list the copies.
+        // Ignore copies that the recording log already lists. The process may have died just after
+        // it completed the install.
         found.replicas.retain(|one| !named.contains(&one.own));
         Self {
             writer: FileWriter::new(directory.to_owned(), FILE_NAME),

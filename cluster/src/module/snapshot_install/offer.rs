@@ -90,7 +90,7 @@ impl Offer {
         }
     }
 
-    /// Whether a log was seeded from this snapshot, so that no log precedes it.
+    /// Whether an operator started a new log from this snapshot, so that no log precedes it.
     pub(crate) const fn is_seed(&self) -> bool {
         self.at.log_position == 0
     }
@@ -202,8 +202,9 @@ impl Member {
                 SnapshotMessage::Asked(question) => {
                     match (self.member_at(&question), &question.request_kind) {
                         (Some(id), RequestKind::Backup { up_to }) => {
-                            // A member that gets the start of a seeded log also needs its seed
-                            // snapshot.
+                            // If an operator started this log from a snapshot and the log's start
+                            // is unpurged, offer that snapshot, because the start of the log is
+                            // useless without it.
                             let is_seed = self.files.log.is_seeded() && self.common.log_start == 0;
                             let up_to = if is_seed { 0 } else { *up_to };
                             if let Some(newest) = self.files.log.snapshot() {

@@ -75,8 +75,9 @@ impl PartialCopy {
         self.refusals += u32::from(!is_break);
     }
 
-    /// Looks up the next recording in the archive. A new one is written to the file, and one
-    /// already in the file must still be the same recording.
+    /// Looks up the next copied recording in the archive. The first lookup stores its start
+    /// timestamp and initial term id in the file. If a later lookup finds other values, the partial
+    /// copy is forgotten.
     pub(super) fn check(&mut self, archive: &mut ArchiveLink, file: &mut NoteFile) {
         let Some(replica) = self.note.replicas.get_mut(self.seen) else {
             return;

@@ -56,8 +56,8 @@ impl JoinAsLeader {
                         max_log_position: i64::MAX,
                         session_id: node.log.session_id,
                         stream_id: node.context.log_stream_id,
-                        // Services reconnect to existing clients, even after a full cluster
-                        // restart.
+                        // Never signal a startup, so that services reconnect to existing clients
+                        // even after a full cluster restart.
                         is_startup: false,
                         role: Role::Leader,
                         channel: channels::leader_services(channel),

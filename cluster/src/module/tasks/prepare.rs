@@ -77,8 +77,9 @@ impl Prepare {
         }
     }
 
-    /// Closes the subscription once its destinations are removed. The archive and the services may
-    /// keep the old log's endpoint open for longer, and the next log needs its addresses.
+    /// Closes the subscription once its destinations are removed. They are removed explicitly
+    /// because the archive and the services may keep the old log's endpoint open for longer, and
+    /// the next log needs the same addresses.
     fn leave_destinations(&mut self) {
         self.leaving
             .retain_mut(|change| matches!(change.poll(), Ok(None)));

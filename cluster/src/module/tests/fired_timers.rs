@@ -18,7 +18,8 @@ const TIMER: ScheduleTimer = ScheduleTimer {
 const ASKED_AT: i64 = 64;
 const FIRED_AT: i64 = 128;
 
-/// A member that has read the timer's event, and its service.
+/// A fixture with a member that has already read a timer's event from the log, and a service that
+/// has not.
 struct Scene {
     world: World,
     /// The control publication, which services and tools share.
@@ -71,7 +72,7 @@ impl Scene {
         assert!(turns.any(|is_done| is_done));
     }
 
-    /// The service reads two messages.
+    /// Appends two messages to the log, and has the service read them.
     fn read_on(&mut self) {
         for _ in 0..2 {
             self.until(|it| it.log.offer(&[0; 32]).is_ok());
@@ -102,7 +103,8 @@ fn look(world: &mut World) {
     world.turn(&mut []);
 }
 
-/// A poll reads nothing at an uncommitted claim, just as at the padding that ends a term buffer.
+/// An empty poll does not prove that all requests have arrived. A poll also reads nothing at an
+/// uncommitted claim, or at the padding that ends a term buffer.
 #[test]
 fn a_request_behind_an_open_claim_is_waited_for() {
     let mut scene = Scene::new("fired-behind-a-claim", 0);
@@ -114,7 +116,8 @@ fn a_request_behind_an_open_claim_is_waited_for() {
     scene.assert_it_has_fired();
 }
 
-/// Meanwhile the service stays subscribed to the live log, at a position that it has not reached.
+/// While a service reads missed log data from the archive, it stays subscribed to the live log.
+/// That subscription's position must not count as read.
 #[test]
 fn a_service_that_reads_from_the_archive_what_it_has_missed_is_waited_for() {
     let mut scene = Scene::new("fired-and-missed", 1_024);

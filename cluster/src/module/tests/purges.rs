@@ -1,5 +1,6 @@
-//! A member learns where its log starts after every purge, whatever happens while the archive
-//! works on it. Otherwise it offers no snapshot to a member that needs one (09 §19.4 S).
+//! Tests that a member learns where its log starts after every purge, whatever happens while the
+//! archive works on it. Otherwise it would offer no snapshot to a member that needs one (09 §19.4
+//! S).
 
 use taranis_archive::error::ErrorCode;
 use taranis_runtime::{
@@ -27,7 +28,8 @@ struct Purger {
 }
 
 impl Purger {
-    /// The archive has removed the first segment from the log, and has not answered yet.
+    /// Creates a member whose archive has purged the log's first segment, but has not answered the
+    /// request yet.
     fn with_purge_in_flight(test: &str) -> Self {
         let directory = FreshDir::on_disk(test);
         let mut purger = Self {
@@ -64,7 +66,8 @@ impl Purger {
         self.retention.begin(&self.log, (1, 0), i64::MAX);
     }
 
-    /// Returns the start positions of the log that the member learns of.
+    /// Runs `TURNS` duty cycles, and returns each new start position of the log that the member
+    /// learns of.
     fn run(&mut self) -> Vec<i64> {
         let turn = |_| {
             self.world.turn(&mut []);
@@ -101,7 +104,8 @@ fn a_snapshot_during_a_purge_starts_the_next_purge_after_it() {
     assert_eq!(purger.run(), [3 * SEGMENT]);
 }
 
-/// A member cancels its round when it finds that one of its snapshots is lost.
+/// The result of a purge in flight is still reported if the retention round is cancelled, as
+/// happens when a member finds that one of its snapshots is lost.
 #[test]
 fn a_purge_is_reported_although_its_round_is_cancelled() {
     let mut purger = Purger::with_purge_in_flight("purge-cancel");

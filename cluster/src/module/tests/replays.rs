@@ -119,8 +119,8 @@ fn leave_half_read(world: &mut World) -> Joined {
     joined
 }
 
-/// The next log starts at this member's position. A service that could not reach it would stop the
-/// node.
+/// An abandoned replay must keep running for a slow service. The next log starts at this member's
+/// position, and a service that could not reach that position would stop the node.
 #[test]
 fn a_replay_goes_on_for_services_until_they_have_joined_the_next_log() {
     let mut world = World::new("replay-left", END);
@@ -154,7 +154,8 @@ fn a_replay_that_was_given_up_waits_for_services_that_were_told_of_it() {
     assert_eq!(world.archive.replays.len(), 1, "the next one goes on");
 }
 
-/// The archive stops all replays of a recording that it truncates.
+/// Truncation must wait until services have read the replay, because the archive stops all replays
+/// of a recording that it truncates.
 #[test]
 fn a_log_is_cut_only_when_services_have_read_what_this_member_has() {
     let mut world = World::new("replay-cut", END);
@@ -167,7 +168,8 @@ fn a_log_is_cut_only_when_services_have_read_what_this_member_has() {
     assert_eq!(world.archive.cuts, [READ]);
 }
 
-/// A service that subscribed after the truncation would wait forever.
+/// Truncation must wait until services have subscribed to the announced replay. A service that
+/// subscribed afterwards would wait forever.
 #[test]
 fn a_log_is_cut_only_when_services_have_come_to_the_replay_that_they_were_told_of() {
     let mut world = World::new("replay-cut-late", END);
@@ -180,7 +182,8 @@ fn a_log_is_cut_only_when_services_have_come_to_the_replay_that_they_were_told_o
     assert_eq!(world.finish(&mut truncate), Outcome::Done);
 }
 
-/// The leader was killed after sending a term buffer's padding, but before the next frame.
+/// A log can end with padding if the leader was killed after sending a term buffer's padding, but
+/// before the next frame.
 #[test]
 fn a_log_that_ends_with_padding_is_replayed_to_its_end() {
     let mut world = World::new("replay-padding", END);

@@ -208,7 +208,8 @@ impl ScriptedArchive {
             }
             ControlRequest::ListRecordingRequest(one) => return self.describe(one.correlation_id),
             ControlRequest::PurgeRecordingRequest(one) => (one.correlation_id, Ok(0)),
-            // An archive moves the start at once, and answers when it has found the files.
+            // Like a real archive, move the start position at once, but answer later: here, when
+            // the test calls `finish_purge`.
             ControlRequest::PurgeSegmentsRequest(one)
                 if one.new_start_position > self.start_position =>
             {

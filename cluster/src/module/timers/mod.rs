@@ -182,7 +182,8 @@ impl Timers {
 
 impl Fired {
     /// Returns whether the timer being scheduled has already fired. Aeron's services do not report
-    /// their log position, so for them each early event consumes one request.
+    /// their log position. For them, each event that arrived before its timer was scheduled is
+    /// matched with one request.
     fn take(&mut self, deadline: i64, asked_at: Option<i64>) -> bool {
         if deadline > self.timestamp {
             return false;

@@ -88,7 +88,7 @@ fn what_an_election_takes_back_fires_again_and_what_is_committed_does_not_09_12_
     assert_eq!(fired, [1, 2, 3]);
     timers.take_back(1_064);
     assert_eq!(pending(&timers), [(2, 20), (3, 30)]);
-    // The events may still be in the log of the next leader.
+    // A rolled-back event may survive in the next leader's log, and is then applied again.
     timers.on_event(2, 30, 1_128);
     assert_eq!(pending(&timers), [(3, 30)]);
 }
@@ -146,8 +146,8 @@ fn an_event_of_a_deadline_that_was_moved_leaves_the_new_one() {
     assert_eq!(pending(&timers), [(1, 50)]);
 }
 
-/// A leader may append the event of a timer that its service has already cancelled. In Aeron, that
-/// event would swallow the id's next timer on a follower.
+/// A leader may append the event of a timer that its service has already cancelled. That event must
+/// not affect the next timer with the same id. In Aeron, a follower would lose that timer.
 #[test]
 fn an_event_of_a_cancelled_timer_takes_no_later_one() {
     let mut timers = Timers::default();

@@ -250,7 +250,8 @@ fn a_request_ends_when_its_client_closes_its_ingress_publication() {
     assert_eq!(world.sessions.pending(), 0);
 }
 
-/// A client's ingress publication may be shared with other clients, and so stay open.
+/// A connect request must end when its client closes its egress subscription. The ingress
+/// publication may be shared with other clients, and so may stay open.
 #[test]
 fn a_request_ends_when_its_client_stops_listening() {
     let mut world = guarded("sessions-left-egress");

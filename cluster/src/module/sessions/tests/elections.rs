@@ -175,7 +175,8 @@ fn a_leader_that_was_cut_off_takes_clients_back_that_it_had_given_up() {
     assert!(session.unsent.new_leader);
 }
 
-/// Aeron restores such a session, although no service knows it (09 §12.2).
+/// If both the open and the close event of a session are rolled back, the session stays gone. Aeron
+/// restores it, although no service knows it (09 §12.2).
 #[test]
 fn a_session_opened_and_closed_above_the_position_is_not_brought_back() {
     let mut world = World::leader("sessions-both");
@@ -203,7 +204,8 @@ fn a_close_that_is_committed_stays() {
     assert!(world.sessions.is_empty());
 }
 
-/// 09 §17.1, §17.2.
+/// Loading a snapshot's session records into an empty table reproduces the same sessions (09 §17.1,
+/// §17.2).
 #[test]
 fn a_snapshot_gives_the_same_table() {
     let mut world = World::new("sessions-snapshot");

@@ -60,7 +60,8 @@ fn a_client_that_listens_gets_a_session_in_the_log_and_its_ok() {
     assert_eq!(world.sessions.next_committed_session_id(), 2);
 }
 
-/// 08 §4.3.
+/// A client with another major version, and one above the session limit, are rejected with the same
+/// error texts as in Aeron (08 §4.3).
 #[test]
 fn another_major_version_and_one_session_too_many_are_refused_in_aerons_words() {
     let mut world = World::leader("sessions-refuse");
@@ -125,7 +126,8 @@ fn a_follower_sends_clients_to_its_leader_once_it_has_one() {
     assert_eq!(world.faults(), NOTHING);
 }
 
-/// 09 §6.4: ingress back-pressure.
+/// A back-pressured log pauses the ingress. Every message still reaches the log once, and in order
+/// (09 §6.4).
 #[test]
 fn a_log_that_takes_nothing_stops_ingress_and_nothing_is_lost_or_doubled() {
     let mut world = World::leader("sessions-pressure");
@@ -151,7 +153,8 @@ fn a_log_that_takes_nothing_stops_ingress_and_nothing_is_lost_or_doubled() {
             }
             sent += 1;
         }
-        // The log is not read until it is full.
+        // Let the leader append all that it can before the test reads the log, so that the log
+        // fills up.
         while world.lead() > 0 {}
         was_refused |= world.log.append_timer(1, 1).is_err();
         world.read_messages(&mut received);
@@ -162,7 +165,8 @@ fn a_log_that_takes_nothing_stops_ingress_and_nothing_is_lost_or_doubled() {
     assert_eq!(world.faults(), NOTHING);
 }
 
-/// 08 §4.5, 09 §6.4.
+/// Messages for another term or an unknown session are dropped. A valid message is appended with
+/// the cluster time as its timestamp (08 §4.5, 09 §6.4).
 #[test]
 fn messages_of_another_term_or_session_are_dropped_and_others_get_cluster_time() {
     let mut world = World::leader("sessions-terms");
@@ -213,7 +217,7 @@ fn an_administrator_is_refused_by_default_and_bytes_that_mean_nothing_are_report
     );
 }
 
-/// Covers the path of a client message, and an idle slow tick.
+/// Neither appending a client message to the log nor an idle slow tick may allocate.
 #[test]
 fn a_message_on_its_way_into_the_log_allocates_nothing() {
     let mut world = World::leader("sessions-allocations");
@@ -294,7 +298,8 @@ fn a_session_does_not_go_on_until_its_client_is_told_of_a_dropped_message() {
     assert!(is_closed, "{events:?}");
 }
 
-/// 09 §19.4 G.
+/// A new leader appends and answers nothing until its term's first event is in the log (09 §19.4
+/// G).
 #[test]
 fn nothing_is_appended_or_answered_before_the_terms_first_event() {
     let mut world = World::new("sessions-gate");
@@ -395,7 +400,8 @@ fn our_cluster_client_opens_a_session_sends_and_closes() {
     assert!(closed);
 }
 
-/// Each request from a client that never connects to its responses costs a publication.
+/// Pending responses are limited per client, because each one holds a publication until the client
+/// connects to it.
 #[test]
 fn a_client_that_floods_with_requests_gets_a_few_answers_and_others_get_theirs() {
     let mut world = World::new("sessions-flood");

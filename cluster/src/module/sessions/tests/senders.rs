@@ -1,4 +1,4 @@
-//! A session belongs to the ingress publication of its client.
+//! Tests that a session accepts messages only from its own client's ingress publication.
 
 use super::{
     admission::{answer, ask, guarded},

@@ -110,7 +110,7 @@ impl World {
 
     pub(super) fn offer(&mut self, bytes: &[u8]) {
         let client = self.client.as_mut().unwrap();
-        // The first offer fails at the end of a term buffer.
+        // Retry once, because an offer fails when it reaches the end of a term buffer.
         let offered = client.offer(bytes).or_else(|_| client.offer(bytes));
         offered.unwrap();
     }
