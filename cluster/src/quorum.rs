@@ -80,7 +80,8 @@ pub struct Question<'a> {
     pub term: i64,
     /// The log position at which the term begins.
     pub base: i64,
-    /// Whether an earlier calculation in this term has already set `Quorum::gate`.
+    /// Whether an earlier calculation in this term has already found that a quorum has adopted the
+    /// term (`Quorum::gate`).
     pub gate_was_open: bool,
     /// The current time on the monotonic clock.
     pub now_ns: i64,

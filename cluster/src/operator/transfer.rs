@@ -48,8 +48,9 @@ impl Member {
         let began_ns = Now::read().mono_ns;
         while self.leads() {
             if self.view.toggle() == NEUTRAL {
-                // The member may have stepped down between the two reads, and another command
-                // arrived.
+                // The toggle was reset while the member appeared to lead, so report the transfer as
+                // failed. The member may also have stepped down between the reads of its role and
+                // of the toggle, with another command arriving since.
                 let why = query_client.ask(timeout)?.describe_progress(to);
                 return Err(OperatorError::NotTransferred { to, why });
             }

@@ -127,8 +127,9 @@ fn an_end_is_the_old_one_or_the_new_one() {
     crash_at_every_point(&TERM_HISTORY, &end(0x0102_0304_0506_0700), &|_| false);
 }
 
-/// Entries are clamped one at a time. After a crash, the stored truncation intent makes the node
-/// repeat the clamp, as `crash_at_every_point` does here.
+/// After a log truncation, the entries' positions are lowered (clamped) one entry at a time. After
+/// a crash, the stored truncation intent makes the node repeat the clamp, as `crash_at_every_point`
+/// does here.
 #[test]
 fn a_clamp_is_finished_by_its_intent_09_19_4_r() {
     let clamped = |term: i64, base: i64, end| match (base > 2_048, end) {

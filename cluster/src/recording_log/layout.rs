@@ -21,8 +21,8 @@ const FIXED_LENGTH: usize = 48;
 pub(super) const BASE_AT: usize = 16;
 pub(super) const POSITION_AT: usize = 24;
 pub(super) const TYPE_AT: usize = 44;
-/// The offset of a snapshot recording's end position. A check word follows it, to distinguish it
-/// from bytes that Aeron may have left there.
+/// The offset in an entry of a snapshot recording's end position. A check word follows the
+/// position, to distinguish it from bytes that Aeron may have left in this padding.
 const END_AT: usize = 48;
 const PROOF_AT: usize = 56;
 const PROOF: i64 = 0x5461_7261_6e69_7321;

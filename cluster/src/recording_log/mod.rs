@@ -86,7 +86,7 @@ pub struct RecordingLog {
     snapshots_under_way: usize,
 }
 
-/// A pending write, from which the proof is created when it completes.
+/// A queued write to the file. When it completes, it becomes the proof that the change is on disk.
 #[derive(Debug)]
 enum PendingWrite {
     Change(Ticket, Change),
@@ -118,7 +118,8 @@ impl RecordingLog {
             }
             Err(error) => return Err(RecordingLogError::Io { path, error }),
         };
-        // A killed process may have left unsynced data, which this process is about to rely on.
+        // Write the file again and sync it: a killed process may have left unsynced data, which
+        // this process is about to rely on.
         if durability == Durability::OnDisk {
             write_again(disk, &path, &file).map_err(|error| RecordingLogError::Io {
                 path: path.clone(),

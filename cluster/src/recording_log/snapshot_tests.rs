@@ -104,7 +104,8 @@ fn a_snapshot_that_is_taken_again_has_one_entry_for_each_part() {
     let start = disk(std::slice::from_ref(&first));
     crash_at_every_point(&start, &|log| log.write_snapshot(&again), &|left, _| {
         let left = left.snapshots(SERVICES);
-        // Both recordings hold the same state, so either is acceptable.
+        // The first snapshot and its repetition hold the same state, so each part may come from
+        // either.
         assert_eq!(left.len(), 1);
         for (at, part) in left[0].parts.iter().enumerate() {
             assert!([first.parts[at], again.parts[at]].contains(part));

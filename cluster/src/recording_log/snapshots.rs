@@ -56,8 +56,8 @@ impl RecordingLog {
         sets
     }
 
-    /// Returns whether the log was seeded from a snapshot (08 §7.1). Only such a snapshot is at
-    /// position 0.
+    /// Returns whether an operator started this log anew from a snapshot, which is called seeding
+    /// (08 §7.1). Only such a snapshot is at position 0.
     pub(crate) fn is_seeded(&self) -> bool {
         self.seed_term().is_some()
     }

@@ -254,8 +254,9 @@ fn assert_between(before: &TermTuples, after: &TermTuples, found: &TermTuples) {
     }
 }
 
-/// After a crash, the stored truncation intent makes the node repeat the clamp (09 §19.4 R). The
-/// result must be the same however much of the first attempt was written.
+/// A clamp lowers the entries' positions to the end of a truncated log. After a crash, the stored
+/// truncation intent makes the node repeat it (09 §19.4 R). The result must be the same however
+/// much of the first attempt was written.
 #[test]
 fn a_clamp_that_was_cut_off_is_done_again() {
     let mut bench = Bench::of(Vec::new());

@@ -43,7 +43,7 @@ pub(super) enum Destination {
     Session(i64),
     Cluster,
     Timers,
-    /// The service has rejected an event.
+    /// There is no destination, because the output is the service's rejection of an event.
     Nobody,
 }
 

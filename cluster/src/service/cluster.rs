@@ -213,8 +213,8 @@ impl<'a> Cluster<'a> {
         &mut self,
         send: impl Fn(&mut Node) -> Result<T, NotSent>,
     ) -> Result<T, NotSent> {
-        // No request may follow an abandoned one, because the consensus module numbers requests as
-        // they arrive.
+        // Send nothing once a request was abandoned because the node is stopping. The consensus
+        // module numbers requests as they arrive, so a later one would get the wrong number.
         while !self.node.was_stopped {
             match send(self.node) {
                 Err(not_sent) if not_sent.is_retryable() => {

@@ -83,7 +83,7 @@ pub struct ServiceContainer {
     context: ServiceContext,
     service: Box<dyn ClusteredService>,
     counters: Option<ServiceCounters>,
-    /// The mark file, except while the `Node` owns it.
+    /// The mark file, or `None` while the started service's state (`Node`) owns it.
     mark: Option<ClusterMark>,
     stage: Stage,
     on_termination: Option<Halt>,

@@ -88,7 +88,8 @@ impl Joining {
         match std::mem::replace(&mut self.step, Step::Vacant) {
             Step::Add if !self.backoff.is_due(now.mono_ns) => self.step = Step::Add,
             Step::Add if self.join.recording_id.is_some() && here < self.join.log_position => {
-                // An earlier log ended before the service had joined it.
+                // The service is behind the join position, because an earlier log ended before the
+                // service had joined it. Replay the missed range first.
                 self.step = self.miss(self.join.log_position, None, (node, archive), now)?;
             }
             Step::Add => {
@@ -112,7 +113,8 @@ impl Joining {
                         if self.join.recording_id.is_none() || begin <= here {
                             return Ok(Some(log));
                         }
-                        // An image that is left unread for long back-pressures the log.
+                        // Keep the live image only if the replay is short: an image that is left
+                        // unread for long back-pressures the log.
                         let is_near = begin.saturating_sub(here) <= log.max_catch_up_length();
                         let ahead = is_near.then(|| Box::new(log));
                         self.step = self.miss(begin, ahead, (node, archive), now)?;
@@ -233,9 +235,9 @@ impl JoinedLog {
         self.image.position()
     }
 
-    /// Limits this log to the position at which the next one begins. A consensus module that does
-    /// not wait for services may announce several logs. The lowest position then applies, because
-    /// this log's data beyond it is not what was committed.
+    /// Makes this log end at the position at which the `next` one begins. A consensus module that
+    /// does not wait for services may announce several logs. The lowest of their start positions
+    /// then applies, because this log's data beyond it is not what was committed.
     pub(super) fn end_for(&mut self, next: &Join) {
         self.max_position = match next.recording_id {
             Some(_) => self.max_position.min(next.log_position),

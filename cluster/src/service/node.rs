@@ -49,7 +49,7 @@ pub(super) struct Node {
     pub(super) no_send_callback: Option<&'static str>,
     /// Whether a callback has been told that the node is stopping.
     pub(super) was_stopped: bool,
-    /// The monotonic time from which the next rejection is recorded.
+    /// The earliest monotonic time at which another rejected event may be written to the error log.
     pub(super) records_rejection_from_ns: i64,
     pub(super) panics: Panics,
     pub(super) mark: Option<ClusterMark>,

@@ -8,9 +8,10 @@ use std::thread;
 
 use taranis_runtime::mem::Region;
 
-/// The offset of the cluster time of the last snapshot that panicked. Zero means none.
+/// The offset in the panic note of the cluster time of the last snapshot that panicked. A time of
+/// zero means none.
 const SNAPSHOT_AT: usize = 0;
-/// The offset of a word that is not zero if the state digest has panicked.
+/// The offset in the panic note of a word that is nonzero if the service's `digest` has panicked.
 const DIGEST_AT: usize = 8;
 
 /// The panics of earlier processes, and the place to note the next one.
@@ -30,8 +31,8 @@ pub(super) struct Guard {
 }
 
 impl Panics {
-    /// Reads the note. It clears the digest flag, so that the next process, which may have a fix,
-    /// calls the digest again.
+    /// Reads the panic note. It clears the record of a panic in `digest`, so that the next process,
+    /// which may have a fix, calls `digest` again.
     pub(super) fn noted_in(note: Option<Region>) -> Self {
         let word = |at| {
             let mut bytes = [0; 8];
@@ -51,7 +52,7 @@ impl Panics {
     }
 
     /// Whether the snapshot of this cluster time, or a later one, has panicked. Times are compared
-    /// because positions start again at zero in a seeded log.
+    /// because positions start again at zero when an operator seeds a new log from a snapshot.
     pub(super) const fn should_skip_snapshot(&self, timestamp: i64) -> bool {
         self.snapshot_timestamp != 0 && timestamp <= self.snapshot_timestamp
     }
@@ -61,12 +62,12 @@ impl Panics {
         self.has_digest_panicked
     }
 
-    /// Guards work on the snapshot of this cluster time.
+    /// Returns a guard that notes a panic during the snapshot of this cluster time.
     pub(super) fn guard_snapshot(&self, timestamp: i64) -> Guard {
         self.guard(SNAPSHOT_AT, timestamp)
     }
 
-    /// Guards a call for the state digest.
+    /// Returns a guard that notes a panic during a call of the service's `digest`.
     pub(super) fn guard_digest(&self) -> Guard {
         self.guard(DIGEST_AT, 1)
     }
@@ -87,7 +88,7 @@ impl Drop for Guard {
 
 fn write(note: Option<&Region>, at: usize, value: i64) {
     if let Some(note) = note {
-        // Both words lie within every note.
+        // The write cannot fail, because `SNAPSHOT_AT` and `DIGEST_AT` lie within every note.
         let _ = note.write(at, &value.to_le_bytes());
     }
 }

@@ -418,8 +418,9 @@ impl Running {
                 service.on_role_change(cluster, role)
             });
         match changed {
-            // The replicated state does not depend on the role, so nothing has diverged. If the
-            // node stopped, each member would stop in turn as it takes that role.
+            // Record the error and continue. The replicated state does not depend on the role, so
+            // nothing has diverged. If the node stopped, each member would stop in turn as it takes
+            // that role.
             Err(CallbackFailure::Failed(error)) => self.node.faults.push(error),
             Err(CallbackFailure::Stopped) => return Err(End::Stopped),
             Ok(()) => {}

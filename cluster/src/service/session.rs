@@ -107,7 +107,8 @@ impl ClientSession {
     ) -> Result<Result<(), NotSent>, Stopping> {
         Ok(
             match self.within(cluster, timeout, |cluster| self.offer(cluster, message))? {
-                // The publication's limit includes the session header.
+                // The publication's limit includes the session header, so report the limit without
+                // it.
                 Err(NotSent::Refused(Refused::MessageTooLong { max, .. })) => {
                     let max = max.saturating_sub(SessionMessageHeader::LENGTH);
                     Err(Refused::MessageTooLong {
@@ -371,7 +372,7 @@ impl Session {
         match &self.egress {
             Egress::Open(publication) => {
                 match publication.offer_parts(parts) {
-                    // The term has been rotated, and the next one is ready.
+                    // The publication has rotated to its next term buffer, so retry at once.
                     Err(Refused::AdminAction) => publication.offer_parts(parts),
                     offered => offered,
                 }

@@ -19,7 +19,8 @@ use crate::{
     service::{ClientSession, Cluster, ClusteredService, Role, ServiceError},
 };
 
-/// Starts members with one service each. The observer reads `counter_type` as the service's count.
+/// Starts members with one service each. The observer reports each member's counter of type
+/// `counter_type` in place of the service's message count.
 fn start(
     members: usize,
     counter_type: i32,
@@ -131,7 +132,8 @@ impl ClusteredService for Selfish {
     }
 }
 
-/// Such a service's messages would be lost at failover, with no indication of the cause.
+/// The messages of a service that sends only on the leader would be lost at failover, with no
+/// indication of the cause. The other members must therefore report it.
 #[test]
 fn a_service_that_sends_only_where_it_leads_is_named_by_the_others() {
     let errors = type_id::CONSENSUS_MODULE_ERRORS;

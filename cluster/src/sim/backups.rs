@@ -37,7 +37,8 @@ const LOOK_NS: u64 = 5_000_000;
 const TICK_MS: i64 = 2;
 const BACKING_UP: i64 = 5;
 
-/// Counts its timers, each of which schedules the next. It fails if the log has a gap.
+/// A service that counts its timers, each of which schedules the next. It fails if the log has a
+/// gap.
 #[derive(Default)]
 struct Ticking {
     count: i64,

@@ -31,7 +31,7 @@ pub(super) enum ClientEvent {
     Leader,
     /// The total number of answered bids has changed to this value.
     Answered(usize),
-    /// The bid with this index was answered while that member was the session's leader.
+    /// The bid with index `bid` was answered while member `leader` was the session's leader.
     Answer { bid: usize, leader: usize },
     /// An answer contradicts the order of earlier bids and answers.
     Violation(String),

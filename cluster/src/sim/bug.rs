@@ -34,7 +34,7 @@ const APPEND_POSITION: u8 = 54;
 /// Messages from services are shorter than a bid.
 const SESSION_FIELDS: usize = 24;
 const BID_MIN: usize = 32;
-/// An answer begins with the id of its bid.
+/// The length of the bid id with which each answer begins.
 const BID_ID_LENGTH: usize = 8;
 /// The offsets of a high byte of a timer event's correlation id and of its timestamp.
 const TIMER_ID_AT: usize = 8 + 6;

@@ -6,10 +6,10 @@ use crate::service::{Cluster, ServiceError, SnapshotReader};
 
 /// The length of one piece of snapshot padding. It fits in one message at the smallest term length.
 const PIECE_LENGTH: usize = 4_096;
-/// The number of timers in a flood. Their requests exceed one term buffer of the channel to the
-/// consensus module.
+/// The number of timers that a service schedules at once in a flood. Their requests exceed one term
+/// buffer of the channel to the consensus module.
 const FLOOD_TIMERS: usize = 2_500;
-/// The late service lets the other agents run for this many rounds before its flood.
+/// The service of `Flood::late_member` idles this many times before it schedules its timers.
 const LATE_ROUNDS: usize = 2_000;
 
 /// What a service does in addition to its own work. The default is nothing.

@@ -14,7 +14,8 @@ pub(super) struct RealTimeOrder {
 }
 
 impl RealTimeOrder {
-    /// Bids are first sent in the order of their ids. A repetition is not a new invocation.
+    /// Records that a bid was sent. Bids are first sent in the order of their ids, and a resend is
+    /// not a new invocation.
     pub(super) fn on_sent(&mut self, id: usize) {
         if id == self.lower_bounds.len() {
             self.lower_bounds.push(self.greatest);
@@ -35,7 +36,8 @@ impl RealTimeOrder {
         }
     }
 
-    /// A power cut may have taken all numbers above `kept`, so the cluster may assign them again.
+    /// Forgets the answered numbers above `kept`. A power cut may have lost them, so the cluster
+    /// may assign them again.
     pub(super) fn forget_above(&mut self, kept: i64) {
         for bound in self.lower_bounds.iter_mut().chain([&mut self.greatest]) {
             *bound = kept.min(*bound);

@@ -29,7 +29,8 @@ pub(super) struct Machine {
     pub(super) name: String,
     pub(super) host: HostId,
     pub(super) process: Option<ProcessId>,
-    /// The most recently started process, which the next one sees as the previous lock owner.
+    /// The most recently started process. The next process sees it as the previous owner of the
+    /// directory locks.
     before: Option<Owner>,
     /// The process's shutdown handle, which holds the reason if the process stops by itself.
     halt: Option<Halt>,

@@ -20,8 +20,8 @@ const PACE_MS: i64 = 100;
 /// A deadline that is never reached.
 const LATE: i64 = i64::MAX - 1;
 
-/// Schedules a new timer whenever one fires. On the diverging member, it schedules one extra timer
-/// unless it has a digest.
+/// A service that schedules a new timer whenever one fires. On the diverging member, it schedules
+/// one extra timer unless the test gives it a state digest.
 struct Clockwork {
     is_odd: bool,
     fired: i64,

@@ -31,7 +31,7 @@ const BLACKOUTS: [Blackout; 2] = [Blackout::All, Blackout::Majority];
 const DEAF_NS: std::ops::Range<i64> = 200_000_000..600_000_000;
 /// A large snapshot has this many pieces of padding, which is 512 KiB.
 const PADDING: usize = 128;
-/// This many bids fill the first segment of a log that is purged.
+/// The number of bids that fill the log's first segment file in runs that purge the log.
 const SEGMENT_BIDS: usize = 250;
 
 /// Whether members fail by being killed or by losing power.
@@ -63,9 +63,10 @@ pub(super) struct Plan {
     pub(super) has_transfer: bool,
     /// Whether members purge their logs after snapshots, and the killed follower loses its disk.
     pub(super) has_purges: bool,
-    /// The follower that loses its disk copies a large snapshot over a slow link.
+    /// If set, the follower that loses its disk copies a large snapshot over a slow link.
     pub(super) slow_install: Option<SlowInstall>,
-    /// After this many bids, a follower's election ends during its first purge.
+    /// If set, the run makes a follower's election end while that follower purges its log for the
+    /// first time. This happens after the given number of bids.
     pub(super) slow_purge_at: Option<usize>,
     /// What the services do in addition to the bids.
     pub(super) extra_load: ExtraLoad,

@@ -72,8 +72,8 @@ impl Rules {
         self.kept = None;
     }
 
-    /// Records that a member lacks a quorum, starting at the bid with the given index. `None`
-    /// clears the record.
+    /// Records that a leader is isolated from its quorum, and the index of the first bid that it
+    /// must not answer. `None` clears the record.
     pub(super) fn depose(&mut self, member_and_bid: Option<(usize, usize)>) {
         self.deposed = member_and_bid;
     }
@@ -360,7 +360,7 @@ mod tests {
         breaks(&mut Rules::new(2), &history, &[expected]);
     }
 
-    /// The leader of the later term may be any other member.
+    /// A healthy leader counts as deposed whichever other member leads the later term.
     #[test]
     fn whoever_deposes_a_healthy_leader_is_found() {
         for deposer in [0, 2] {

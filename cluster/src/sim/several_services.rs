@@ -98,7 +98,8 @@ impl ClusteredService for Chain {
         cluster: &mut Cluster<'_>,
         event: &NewLeadershipTermEvent,
     ) -> Result<(), ServiceError> {
-        // This is the first term in the log, whose id is not 0 if earlier elections failed.
+        // Start the timer in the log's first term. That term is recognised by its position, because
+        // its id is not 0 if earlier elections failed.
         if event.term_base_log_position == 0 {
             self.set_timer(cluster)?;
         }

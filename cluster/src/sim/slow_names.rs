@@ -17,7 +17,8 @@ use taranis_transport::counters::type_id::CLUSTER_NODE_ROLE;
 
 pub(super) const SECOND_NS: u64 = 1_000_000_000;
 const LOOK_UP_NS: u64 = 10 * SECOND_NS;
-/// Counter types for a service without counters of its own. Every member has a role counter.
+/// The counter types for the observer to read if the service has no counters of its own. The role
+/// counter stands in for them, because every member has one.
 pub(super) const TYPES: CounterTypes = CounterTypes {
     count: CLUSTER_NODE_ROLE,
     digest: CLUSTER_NODE_ROLE,

@@ -1,5 +1,5 @@
 //! The agent behind [`Bug::StrayRecordings`](super::Bug::StrayRecordings). It begins a snapshot
-//! recording that names no owner, and abandons it.
+//! recording whose channel does not say which member owns it, and abandons it.
 
 use taranis_archive::client::ArchiveContext;
 use taranis_runtime::{

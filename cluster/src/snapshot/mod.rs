@@ -77,7 +77,7 @@ pub(crate) struct Expected {
     pub(crate) recording_id: i64,
     pub(crate) type_id: i64,
     pub(crate) app_version: i32,
-    /// `None` for a service, which adopts the snapshot's time unit.
+    /// The node's time unit, or `None` for a service, which adopts the snapshot's time unit.
     pub(crate) time_unit: Option<ClusterTimeUnit>,
 }
 

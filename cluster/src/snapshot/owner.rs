@@ -2,8 +2,9 @@
 
 use std::fmt;
 
-/// The member for which a snapshot is taken. The channel of each of its recordings has this text
-/// as the value of [`Owner::PARAMETER`], which Aeron's archive stores and otherwise ignores.
+/// The member for which a snapshot is taken. The channel of each of its recordings has this value's
+/// `Display` text in the parameter [`Owner::PARAMETER`], which Aeron's archive stores and otherwise
+/// ignores.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Owner {
     pub(crate) cluster_id: i32,
@@ -15,7 +16,8 @@ impl Owner {
 }
 
 impl fmt::Display for Owner {
-    /// The archive searches for substrings, so the text must not end with a number.
+    /// The archive searches channels for substrings, so the text must not end with a number:
+    /// `member1` would also match `member10`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,

@@ -55,7 +55,8 @@ impl SnapshotRecording {
     ) -> Result<Self, SnapshotError> {
         let mut channel = ChannelUri::parse(channel)?;
         if !channel.contains(keys::ALIAS) {
-            // A Taranis archive recognises snapshot recordings by this alias (D-161).
+            // A Taranis archive recognises snapshots by this alias, and records them with direct
+            // I/O (`docs/deviations.md`, D-161).
             channel.put(keys::ALIAS, "snapshot")?;
         }
         let publication = aeron.async_add_exclusive_publication(&channel.to_string(), stream_id)?;

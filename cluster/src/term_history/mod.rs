@@ -200,10 +200,10 @@ impl TermHistory {
         }
     }
 
-    /// Returns the base of the newest term whose first event is in the log, provided that the term
-    /// is at least `strict_from`. Under the strict rules, that event proves that a quorum had
-    /// adopted the term at that base, so the log before it is committed (§19.4 G, the third part of
-    /// the floor).
+    /// Returns the base position of the newest term whose first event is in the log, provided that
+    /// the term is at least `strict_from`. Under the strict rules, that event proves that a quorum
+    /// had adopted the term at that base, so the log before it is committed. This is the third of
+    /// the spec's lower bounds on the commit position (§19.4 G, "floor").
     #[must_use]
     pub fn proven_base(&self, strict_from: i64) -> Option<i64> {
         let newest = self.entries.iter().rev().find(|entry| entry.event_in_log)?;

@@ -138,7 +138,8 @@ fn what_could_not_work_is_refused_at_the_start() {
     }
 }
 
-/// 04 §4.5
+/// Started with the properties that Aeron's system tests pass, the driver has the counter labels
+/// that they expect and prints no error (04 §4.5).
 #[test]
 fn started_as_aerons_tests_do_it_has_their_labels_and_no_complaint() {
     let mut driver = DriverProcess::start(

@@ -109,7 +109,8 @@ fn it_needs_a_control_channel() {
     );
 }
 
-/// 07 §10
+/// Subcommands that only read work while the archive runs. Those that change its files are refused
+/// until it has stopped (07 §10).
 #[test]
 fn its_commands_look_at_any_time_and_change_only_what_no_archive_uses() {
     let disk = FreshDir::on_disk("bin-archive-tool");

@@ -116,7 +116,8 @@ fn its_directory_is_removed_at_the_end_when_asked() {
     assert!(!driver.dir.exists());
 }
 
-/// 02 §1.8.
+/// A client's termination request stops the driver only if the termination validator allows it
+/// (02 §1.8).
 #[test]
 fn a_client_may_end_it_where_that_is_allowed() {
     let allow = ["--set", "driver.termination_validator=allow"];
@@ -135,8 +136,8 @@ fn a_client_may_end_it_where_that_is_allowed() {
     a_message_goes_through(&driver, IPC);
 }
 
-/// 02 §1.5: this holds even with `dir_delete_on_start`, with which Aeron would delete the running
-/// driver's files.
+/// A second driver in a running driver's directory is refused even with `dir_delete_on_start`, with
+/// which Aeron would delete the running driver's files (02 §1.5).
 #[test]
 fn a_second_driver_in_its_directory_is_refused() {
     let first = DriverProcess::start("bin-second", &[]);
@@ -160,7 +161,8 @@ fn a_killed_drivers_directory_is_taken_over_at_once() {
     let stray = first.dir.join("publications/77.logbuffer");
     fs::write(&stray, b"left behind").unwrap();
     first.kill();
-    // This also works after a successor locked the directory and died before taking it over.
+    // The takeover also works if another process locked the directory and died before taking it
+    // over.
     let next = Owner {
         pid: 1,
         start_ms: 1,
@@ -216,7 +218,8 @@ fn its_directory_has_no_named_pipe_unless_one_is_asked_for() {
     }
 }
 
-/// Returns the ids of the clients that have a wake-up slot.
+/// Returns the ids of the clients that hold a slot in the shared page through which the driver
+/// wakes sleeping clients.
 fn wake_up_slots(driver: &DriverProcess) -> BTreeSet<i64> {
     let page = RegionMapper::of_files().open(&driver.dir.join(GATE_FILES[0]));
     let page = page.unwrap();
@@ -229,7 +232,7 @@ fn the_wake_up_slots_of_killed_clients_go_to_living_ones() {
     let driver = DriverProcess::start("bin-slots", &["--set=driver.timer_interval=100ms"]);
     a_message_goes_through(&driver, IPC);
     for client_id in 1_000..1_128 {
-        // A killed client runs no destructor.
+        // Leak the waker and its slot, as a killed client would.
         std::mem::forget(
             RemoteWaker::find(&RegionMapper::of_files(), &driver.dir, client_id).unwrap(),
         );

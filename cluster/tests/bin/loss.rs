@@ -30,7 +30,8 @@ fn after_losses() -> DriverProcess {
             (subscription.poll(1, |_| {}) > 0).then_some(())
         });
     }
-    // The conductor answers this in a later duty cycle than the one that recorded the loss.
+    // Wait for the loss report: the conductor answers this request in a later duty cycle than the
+    // one that recorded the loss.
     client.add_counter(1001, b"", "any").unwrap();
     drop(client);
     driver.kill();

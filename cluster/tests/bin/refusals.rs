@@ -45,7 +45,7 @@ fn a_bad_setting_is_named_by_the_spelling_it_had() {
         &["driver", "--set", "driver.client_liveness_timeout=20s"],
         "--set driver.client_liveness_timeout: driver.publication_unblock_timeout must be longer than client_liveness_timeout: 15s is not longer than 20s",
     );
-    // The core is rejected before the driver touches its directory, which may be in use.
+    // An invalid CPU core is rejected before the driver touches its directory, which may be in use.
     let fresh = FreshDir::in_shm("bin-core");
     let directory = fresh.join("driver");
     let arguments = ["driver", "--dir", directory.to_str().unwrap()];

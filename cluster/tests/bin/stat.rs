@@ -107,7 +107,8 @@ fn no_command_prints_control_characters_from_labels_channels_or_errors() {
     until("it arrives", || {
         (subscription.poll(1, |_| {}) > 0).then_some(())
     });
-    // The conductor answers this after it has recorded the loss.
+    // Wait for the loss report: the conductor answers this request only after it has recorded the
+    // loss.
     client.add_counter(1001, b"", "any").unwrap();
 
     let check = |source: &str, shown: &[u8]| {

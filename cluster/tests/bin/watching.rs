@@ -135,7 +135,8 @@ fn streams_of_a_java_driver_are_shown() {
     the_slow_subscriber_is_named(dir);
 }
 
-/// These states are transient on a real network, so the test creates the counters itself.
+/// Gaps, full windows and slow senders are transient on a real network, so the test creates the
+/// counters that show them.
 #[test]
 fn gaps_full_windows_and_slow_senders_are_told_apart() {
     use type_id::{

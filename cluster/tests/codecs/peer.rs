@@ -59,8 +59,8 @@ fn aeron_reads_what_we_write_as_we_mean_it() {
     messages::check_against(&mut aeron, &table(), &on_streams).unwrap();
 }
 
-/// A decoder older than version 17 takes the block length from the header and ignores the new field
-/// (08, changes).
+/// A decoder older than schema version 17 takes the block length from the header and ignores the
+/// new field `ack_required` (08, changes).
 #[test]
 fn aeron_before_and_since_version_17_reads_our_termination_position() {
     let Some(mut aeron) = aeron() else { return };

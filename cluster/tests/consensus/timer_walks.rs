@@ -18,7 +18,7 @@ const MEMBERS: usize = 3;
 const IDS: usize = 3;
 const STEPS: usize = 300;
 
-/// A bug injected into the executor, which the test must find.
+/// A bug injected into the model's consensus module, which the test must find.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Planted {
     KeepsUncommitted,

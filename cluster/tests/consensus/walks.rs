@@ -169,7 +169,8 @@ fn known_losses_with_two_java_members_are_traced_to_a_miscount_09_19_3() {
 }
 
 /// All members run Java, and links are cut. Member 1 votes for member 2 and then follows member 3
-/// in an older term (A8). Its reports to member 3 are sound, so they do not explain the loss.
+/// in an older term (09 §19.3 A8). Its position reports to member 3 are correct, so no miscounted
+/// report explains the loss.
 #[test]
 fn a_loss_from_a_broken_promise_is_not_traced_to_a_miscount_09_19_3() {
     assert_eq!(miscount_of_loss(&Plan::new(3, Rules::Aeron), 91), None);
@@ -180,8 +181,9 @@ fn mixed_rules_lose_nothing_once_no_member_runs_java_09_19_4() {
     assert_no_violation(&Plan::new(3, Rules::Mixed));
 }
 
-/// The executor must stop all archive writes before an election reads the log's end, and snapshots
-/// and purges must cover only committed data. The checker must find a breach of each rule.
+/// A member must stop all archive writes before an election reads the log's end, and snapshots and
+/// purges must cover only committed data. The test plants a breach of each rule, which the checker
+/// must find.
 #[test]
 fn an_archive_that_goes_on_in_the_next_election_and_a_hasty_snapshot_are_found_09_19_4_f() {
     for planted in [
@@ -276,7 +278,8 @@ fn every_legal_edge_but_a_known_few_is_taken_and_no_other_09_11_1() {
 #[test]
 fn two_members_that_talk_both_ways_serve_whatever_other_links_are_cut_09_19_4_g() {
     const ROUNDS: u64 = 1_500;
-    /// Ten heartbeat timeouts, which are so short here that an election alone takes more than two.
+    /// The longest allowed pause in service, in rounds. It is ten heartbeat timeouts, which are so
+    /// short here that an election alone takes more than two.
     const PAUSE_MAX: u64 = 120;
     let all = one_or_two_cut();
     assert_eq!(all.len(), 21);

@@ -120,8 +120,8 @@ fn a_backup_that_is_behind_a_purge_begins_anew_and_follows_whoever_leads() {
     take_snapshot(&nodes, &ALL, taken(&nodes, 0));
     backup.await_snapshots(1);
     backup.kill();
-    // The first purge may end before the backup's position, and the restarted backup's replay would
-    // then hold back the next one.
+    // Wait until the members have purged beyond the backup's position. Their first purge may end
+    // before it, and the restarted backup's replay would then hold back the next purge.
     let commits = ALL.map(|id| nodes.counter(id, type_id::COMMIT_POSITION).unwrap());
     let backup_end = commits.into_iter().max().unwrap().unsigned_abs();
     purged_logs::purge(&nodes, &bidder, &ALL);

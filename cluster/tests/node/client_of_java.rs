@@ -134,7 +134,8 @@ impl CredentialsSupplier for FixedCredentials {
     }
 }
 
-/// 08 §4.3.
+/// A Java cluster with an authenticator accepts correct credentials and challenge responses, and
+/// refuses wrong ones (08 §4.3).
 #[test]
 fn a_java_cluster_that_asks_who_we_are_takes_and_refuses_us() {
     let Some(java) = JavaCluster::start_with("cluster-login", &["guarded"]) else {

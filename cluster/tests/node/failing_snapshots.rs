@@ -40,7 +40,8 @@ impl ClusteredService for Fragile {
         cluster: &mut Cluster<'_>,
         _: &NewLeadershipTermEvent,
     ) -> Result<(), ServiceError> {
-        // The first event of the next second makes the container ask for the digest.
+        // Cause an event in the next second of cluster time, which makes the container ask for the
+        // service's digest.
         cluster.schedule_timer(1, cluster.time() + 1_000)?;
         Ok(())
     }

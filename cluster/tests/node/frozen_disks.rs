@@ -1,5 +1,5 @@
 //! Tests with a frozen file system, as during a backup of a virtual machine. Every write to it
-//! blocks (D-58).
+//! blocks (`docs/deviations.md`, D-58).
 
 use std::{
     env,

@@ -62,6 +62,6 @@ fn a_term_whose_first_event_did_not_fit_where_it_begins_is_found_by_the_next_sta
             let committed = nodes.counter(0, taranis_transport::counters::type_id::COMMIT_POSITION);
             committed.filter(|position| *position > TERM_LENGTH)
         });
-    } // This fails if the node has already stopped with an error.
+    } // `terminate` fails if the node has already stopped with an error.
     nodes.terminate(0);
 }

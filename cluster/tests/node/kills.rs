@@ -33,7 +33,7 @@ fn kill_two(nodes: &mut Nodes, bidder: &Bidder, (first, second): (usize, usize))
     bidder.await_more(nodes, SOME);
     nodes.kill(first);
     nodes.kill(second);
-    // This is longer than the survivor would need to elect itself wrongly.
+    // Five seconds is longer than the survivor would need to elect itself wrongly.
     sees_no_progress(bidder, nodes, Duration::from_secs(5));
     nodes.start_node(second);
     bidder.await_more(nodes, SOME);

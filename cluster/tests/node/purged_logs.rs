@@ -11,12 +11,14 @@ use crate::{
 /// The range of bid lengths. Several dozen such bids fill a log segment.
 const SIZES: (usize, usize) = (400, 1_200);
 const SOME: usize = 300;
-/// The slowest follower sets the pace. Otherwise a follower that is descheduled for a moment is
-/// overrun, and abandons a snapshot that these tests expect of every member.
+/// Settings for purging in which flow control waits for the slowest follower. Otherwise a follower
+/// that is descheduled for a moment is overrun, and abandons a snapshot that these tests expect of
+/// every member.
 pub(crate) const SETTINGS: &[(&str, &str)] =
     &purging("log_channel = \"aeron:udp?term-length=64k|fc=min,t:1s\"");
 
-/// Members keep two snapshots and purge at once. The log channel must have terms of 64 KiB.
+/// Returns settings with which members keep two snapshots and purge at once. The log channel must
+/// have terms of 64 KiB.
 pub(crate) const fn purging(log_channel: &str) -> [(&str, &str); 4] {
     [
         ("archive", "segment_file_length = \"64k\""),

@@ -24,7 +24,7 @@ fn run_member(nodes: &mut Nodes) -> String {
     let before = nodes.log(0).len();
     nodes.start_node(0);
     nodes.await_first_leader();
-    // The flag is the first word of Taranis's entry in the file.
+    // Byte 80 of `node-state.dat` is nonzero while the member may have lost log data.
     nodes.until("the member is whole", || {
         let state = fs::read(nodes.cluster_dir(0).join("node-state.dat")).ok()?;
         (*state.get(80)? == 0).then_some(())

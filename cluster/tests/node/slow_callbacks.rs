@@ -97,7 +97,8 @@ fn hold(test: &str, threading_mode: &str) -> BlockedNode {
         driver_timeout: Millis(LIVENESS_MS as i64),
         ..Context::new(shm.join("driver"))
     };
-    // Send the request before any agent runs, because a stalled driver would not answer it.
+    // A second client requests a counter before any agent runs, because the driver would not answer
+    // once the callback blocks its thread.
     let mut stranger = Client::invoked(context, Handlers::default()).unwrap();
     let counter = stranger.aeron().async_add_counter(1_001, &[], "stranger");
     stranger.invoke();
@@ -151,8 +152,8 @@ fn a_node_on_one_thread_outlives_a_callback_that_is_longer_than_all_time_outs() 
     outlives_its_callback("slow-one-core", "ONE_CORE");
 }
 
-/// A process that does not exit is eventually killed. This node exits, and reports the thread that
-/// prevented a clean shutdown.
+/// A node must exit even if a callback never returns, or it would eventually be killed. It reports
+/// the thread that prevented a clean shutdown.
 #[test]
 fn a_node_ends_though_a_callback_never_returns_and_says_which_thread_it_left() {
     for (threading_mode, thread) in [("DEDICATED", "thread service"), ("ONE_CORE", "thread node")] {

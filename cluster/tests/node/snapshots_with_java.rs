@@ -77,8 +77,8 @@ fn a_node_of_ours_becomes_aerons_and_ours_again_each_time_from_its_last_snapshot
     await_line(&mut bidder(&nodes).unwrap(), "DONE");
     await_own(&mut java, 3 * BIDS);
 
-    // A third of the timers for the year 2100 have passed through our snapshot and Aeron's, and
-    // another third through Aeron's only.
+    // The service's timers that are due in the year 2100 must all still be pending. A third of them
+    // have passed through our snapshot and Aeron's, and another third through Aeron's only.
     take_snapshot(&nodes, &[0], 0);
     let last = module_snapshots(&archive).pop().unwrap();
     for applied in (1_000..=3 * BIDS as i64).step_by(1_000) {

@@ -9,7 +9,7 @@ use taranis_cluster::service::{
 use taranis_runtime::mem::counters::CountersReader;
 use taranis_transport::client::Counter;
 
-/// The type ids of the service's counters. The count is stored last.
+/// The type ids of the service's counters. The count of client messages is updated last.
 const LEFT_TYPE: i32 = 1_221;
 const DIGEST_TYPE: i32 = 1_222;
 const COUNT_TYPE: i32 = 1_223;

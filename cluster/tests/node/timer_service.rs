@@ -16,14 +16,15 @@ use crate::{
     timer_workload::start_service,
 };
 
-/// The auction is service 0.
+/// This service's id. Id 0 belongs to the auction, which runs beside it.
 const SERVICE_ID: i32 = 1;
 /// Every tenth timer is due after this delay. All others are due at once.
 const DELAY_MS: i64 = 3_600_000;
 const RESTORED_TYPE: i32 = 1_231;
 const FIRST_DELAYED_TYPE: i32 = 1_232;
 const FIRED_TYPE: i32 = 1_233;
-/// The number of fired timers is stored last, so the other counters are at least as new.
+/// The type ids and labels of the counters. The number of fired timers is stored last, so the other
+/// counters are at least as new.
 const COUNTERS: [(i32, &str); 3] = [
     (RESTORED_TYPE, "timers: pending in the snapshot"),
     (FIRST_DELAYED_TYPE, "timers: position of the first delayed"),

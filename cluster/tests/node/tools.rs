@@ -204,8 +204,8 @@ fn a_seeded_cluster_goes_on_with_its_state_in_a_log_of_another_term_length() {
     }
     (0..3).for_each(|id| nodes.start_node(id));
     let follower = (nodes.await_first_leader() + 1) % 3;
-    // With the old log's commit position, the member would consider itself damaged and refuse to
-    // truncate the new log (09 §19.4 X).
+    // The stored commit position must not be the old log's. With that, the member would consider
+    // itself damaged and refuse to truncate the new log (09 §19.4 X).
     let state = fs::read(nodes.cluster_dir(follower).join("node-state.dat")).unwrap();
     let commit = i64::from_le_bytes(*state[STORED_COMMIT_AT..].first_chunk().unwrap());
     assert!(commit < old_log, "{commit} of {old_log}");
@@ -315,7 +315,8 @@ fn an_abort_that_no_majority_confirms_fails() {
     let soon = [("cluster", "termination_timeout = \"200ms\"")];
     let mut nodes = Nodes::start("node-abort-alone", 3, &[&LONG_TIMEOUTS[..], &soon].concat());
     let leader = nodes.await_first_leader();
-    // After this, the leader's whole log is committed, so it can reach the end alone.
+    // After the snapshot, the leader's whole log is committed, so the leader can reach the abort
+    // position without its followers.
     take_snapshot(&nodes, &[0, 1, 2], 0);
     (1..3).for_each(|step| nodes.kill((leader + step) % 3));
     has(

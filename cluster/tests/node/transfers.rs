@@ -122,7 +122,8 @@ fn bid_across_a_new_leader(cluster: &mut AeronCluster<'_>, on_busy: impl Fn()) -
     numbers
 }
 
-/// Otherwise a client would resend a bid that was applied but not answered.
+/// A leader that is stopped must first answer every bid that it has applied, or a client would
+/// resend such a bid.
 #[test]
 fn a_leader_answers_all_that_it_has_applied_before_sigterm_stops_it() {
     for members in [3, 1] {

@@ -89,7 +89,8 @@ fn upgrade(nodes: &mut Nodes, bidder: &Bidder, id: usize, released: &Path) {
     bidder.await_more(nodes, BIDS_PER_PHASE);
     nodes.start_node(id);
     await_progress_on_all(nodes, bidder);
-    // No snapshot is requested after the first upgrade, so this one is from the released build.
+    // No snapshot is requested after the first member is upgraded, so the member recovers from one
+    // that the released build wrote.
     nodes.until(&format!("member {id} logs `{RECOVERY}`"), || {
         let log = nodes.log(id);
         let current_log = log.get(released_log_length..)?;

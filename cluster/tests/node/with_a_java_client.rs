@@ -132,8 +132,8 @@ fn a_java_client_survives_a_leader_that_is_killed_and_every_node_has_every_bid_o
     nodes.kill(leader);
     await_line(&mut bidder, "AT 7000");
     for follower in (0..3).filter(|id| *id != leader) {
-        // A reader of the old log keeps its endpoint open, but the addresses must have been
-        // released anyway.
+        // A subscriber of the old leader's log keeps its endpoint open. The follower must still
+        // have been able to bind the addresses for the new log.
         let log = nodes.log(follower);
         assert!(!log.contains("Address already in use"), "{log}");
     }

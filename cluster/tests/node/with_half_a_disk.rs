@@ -18,7 +18,8 @@ fn lose(nodes: &mut Nodes, bidder: &Bidder, id: usize, delete: impl Fn()) -> Str
     nodes.log(id)
 }
 
-/// The member logs a partial loss with both paths, and recovers as it does from a total loss.
+/// A member that has lost its archive or its recording log reports the loss with the paths of both.
+/// It then recovers as it does from a total loss.
 #[test]
 fn a_member_that_lost_only_its_archive_or_only_its_own_files_says_so_and_heals() {
     let mut nodes = Nodes::start("node-half", 3, &[]);

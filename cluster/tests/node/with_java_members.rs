@@ -149,8 +149,9 @@ impl MixedCluster {
         }
     }
 
-    /// Kills a leader of this kind under load and restarts it after `others` leaders have followed
-    /// it. With more than one, it must replicate a whole term from the leader's archive.
+    /// Kills a leader of this kind under load, and restarts it once `others` further leaders have
+    /// been elected. If `others` is more than one, the restarted member must replicate a whole term
+    /// from the leader's archive.
     fn kill_leader(&mut self, kind: Kind, bidder: &Bidder, others: usize) {
         bidder.resume();
         bidder.await_more(&self.nodes, SOME);
@@ -263,7 +264,8 @@ fn a_java_cluster_moves_over_to_ours_under_load_and_back() {
             bidder.await_more(&cluster.nodes, SOME);
             cluster.await_member(id);
             if id == 0 {
-                // No member has taken a snapshot since it was started.
+                // Every snapshot count is still 0, because no member has taken one since it was
+                // started.
                 take_snapshot(&cluster.nodes, &[0, 1, 2], 0);
             }
         }

@@ -140,8 +140,8 @@ impl ScriptedModule {
         self.await_joined(position);
     }
 
-    /// Waits for the ack of a join. Our container identifies the log in `relevant_id`, where
-    /// Aeron's sends -1.
+    /// Waits for the ack of a join. Our container identifies the log in the ack's `relevant_id`,
+    /// whereas Aeron's container sends -1 there.
     pub(crate) fn await_joined(&mut self, position: i64) {
         let ack = self.ack();
         assert_eq!(ack.log_position, position);

@@ -4,9 +4,9 @@
 const SECOND_NS: u64 = 1_000_000_000;
 /// If the log has not advanced for this long, no client is waiting and the limit is lifted.
 const QUIET_NS: i64 = 100_000_000;
-/// Pieces are written in bursts of this much time's allowance. Writing each on its own would cost a
-/// write per piece and keep the node's threads from sleeping. Unused allowance accumulates up to
-/// the same amount.
+/// Pieces are written in bursts, each of as many bytes as the rate allows in this time. Writing
+/// each piece on its own would cost a write per piece and keep the node's threads from sleeping.
+/// Unused allowance accumulates up to one burst.
 const BURST_NS: i64 = 1_000_000;
 /// The interval at which the rate doubles, so that a state of any size is saved before the snapshot
 /// times out.

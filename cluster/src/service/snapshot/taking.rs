@@ -19,7 +19,7 @@ use crate::{
 
 /// The maximum number of pieces written in one duty cycle.
 const PIECES_MAX: usize = 64;
-/// Why a snapshot is left out on replay.
+/// The error text for a snapshot that is skipped during log replay because of an earlier panic.
 const PANICKED: &str = "the service panicked in this snapshot or a later one before its restart";
 
 /// Takes the service's snapshots, one at a time.

@@ -25,8 +25,8 @@ pub(in crate::sim) enum Blackout {
     All,
 }
 
-/// Samples of each member's counters since its last start, going back to the latest state that its
-/// kernel must have written to disk without an fsync.
+/// Samples of each member's counters since its last start. They reach back to the newest sample
+/// that is so old that the kernel must have written its data to disk even without an fsync.
 pub(super) struct History {
     members: Vec<MemberSamples>,
     next_ns: u64,
@@ -59,7 +59,8 @@ impl History {
         for (member, notes) in self.members.iter_mut().enumerate() {
             match observer.shown(member).filter(MemberState::is_settled) {
                 Some(shown) => notes.add(now_ns, shown),
-                // A member that is down or in an election may truncate its log and copy it again.
+                // Discard the samples: a member that is down or in an election may truncate its log
+                // and copy it again.
                 None => (notes.unwritten, notes.written) = (VecDeque::new(), None),
             }
         }

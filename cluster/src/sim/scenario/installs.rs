@@ -14,17 +14,19 @@ const DELAY_NS: Range<u64> = 30_000_000..60_000_000;
 const SNAPSHOT_INTERVAL_NS: Range<u64> = 500_000_000..900_000_000;
 /// The time for which the member loads the snapshot. Most values exceed the heartbeat timeout.
 const LOADING_NS: Range<u64> = 500_000_000..4_000_000_000;
-/// In seeds with elections, the leader hands over after each of this many snapshots.
+/// With `SlowInstall::WithElections`, the leadership is transferred this many times, each time
+/// after a snapshot.
 const TRANSFERS: usize = 4;
-/// The disks stall for up to this time after such a snapshot, so that its purge is slow.
+/// The range of times for which the old leader's disk stalls at each leadership transfer, so that
+/// the purge after its snapshot is slow.
 const PURGE_NS: Range<u64> = 0..200_000_000;
 
-/// What else happens during a slow install.
+/// Whether the leader changes while a member installs a snapshot over a slow link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::sim) enum SlowInstall {
     /// The leader stays, so the member must need at most one snapshot.
     WithOneLeader,
-    /// The leader hands over while the members purge.
+    /// The leadership is transferred several times while the members purge their logs.
     WithElections,
 }
 

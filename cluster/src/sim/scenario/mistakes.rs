@@ -26,8 +26,9 @@ impl Scenario<'_> {
         }
     }
 
-    /// Only the leader and one follower get some bids. That follower loses what it has not synced,
-    /// and must not elect the third member while the leader is down.
+    /// Lets only the leader and one follower receive some bids. That follower's file system then
+    /// fails and loses its unsynced data. The follower must not elect the third member, which lacks
+    /// those bids, while the leader is down.
     fn remount(&mut self, bids: usize) -> Result<(), SimError> {
         let (leader, follower) = self.leader_and_follower()?;
         let behind = 3 - leader - follower;

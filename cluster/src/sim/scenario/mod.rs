@@ -286,8 +286,10 @@ impl<'o> Scenario<'o> {
         Ok(())
     }
 
-    /// If a disk tears a block, only a checksum or another member's copy reveals that. No other
-    /// member has the same bytes of a snapshot.
+    /// Returns the checksum for a member's archive. A block that the disk has torn is revealed only
+    /// by a checksum or by another member's copy. A checksum is therefore needed if several
+    /// machines lose power at once, or if the log is purged, because no other member has the same
+    /// bytes of a snapshot.
     fn checksum_of(&self, member: usize) -> Option<Checksum> {
         let is_torn = disks::faults_of(self.options.seed, member).torn_ppm > 0;
         let is_unique = self.plan.blackout.is_some() || self.plan.has_purges;

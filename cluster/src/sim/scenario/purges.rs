@@ -33,7 +33,8 @@ pub(super) fn keep_little(settings: &mut NodeSettings) {
 }
 
 impl Scenario<'_> {
-    /// Takes more snapshots, until the most recent existing one is the oldest that is retained.
+    /// Takes snapshots until the one that was newest before this call is the oldest that is
+    /// retained. The members then purge the log before it.
     pub(super) fn purge_logs(&mut self) -> Result<(), SimError> {
         (1..KEPT).try_for_each(|_| self.take_snapshot())
     }

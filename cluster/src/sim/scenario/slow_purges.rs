@@ -14,13 +14,15 @@ use crate::sim::{configs, error::SimError};
 
 /// The delay of the follower's links. Joining the live log then takes longer than a snapshot.
 const DELAY_NS: Range<u64> = 30_000_000..60_000_000;
-/// The disk is slow for the writes that begin within this time after the snapshot.
+/// The follower's disk is slow for the writes that begin within this time after its snapshot.
 const WINDOW_NS: u64 = 20_000_000;
-/// The time that those writes take, which is longer than the rest of the election.
+/// The duration of a slow write to the follower's disk, which is longer than the rest of the
+/// election.
 const WRITE_NS: Range<u64> = 1_000_000_000..3_000_000_000;
 
 impl Scenario<'_> {
-    /// Runs the scenario in the seeds that have it. No snapshot must have been taken before.
+    /// Makes a follower's election end during its first purge, if the seed's plan asks for that. No
+    /// snapshot may have been taken before.
     pub(super) fn end_election_during_purge(&mut self) -> Result<(), SimError> {
         let Some(bids) = self
             .plan
@@ -73,7 +75,7 @@ impl Scenario<'_> {
         let (host, now_ns) = (self.machines[member].host, self.simulation.now_ns());
         self.simulation.stall_disk(host, write_ns);
         self.pass_until(now_ns + WINDOW_NS)?;
-        // Writes that have begun keep their late completion.
+        // End the stall. Writes that began during it still complete late.
         self.simulation.stall_disk(host, 0);
         self.pass_until(now_ns + write_ns)?;
         self.set_delay(member, configs::world(self.options.seed).link.delay);

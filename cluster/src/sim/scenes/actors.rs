@@ -155,7 +155,8 @@ impl Agent for Caller {
     }
 }
 
-/// Every byte of a [`Streamer`]'s messages. It is not zero, so that a lost sector shows.
+/// The value of every byte of a [`Streamer`]'s messages. It is not zero, so that a lost disk sector
+/// can be detected.
 pub(super) const FILL: u8 = 0xA5;
 
 /// Sends messages as fast as the cluster takes them, and discards the answers.

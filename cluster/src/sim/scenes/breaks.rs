@@ -58,7 +58,7 @@ impl Scene {
         self.left.set(bytes);
         self.stage.replace_disk(self.member);
         self.stage.until("it breaks off", |_| self.left.get() <= 0);
-        // This is longer than the leader heartbeat timeout.
+        // Keep the copy interrupted for longer than the leader heartbeat timeout.
         self.stage.simulation.run_for(SECOND_NS * 2 / 5);
         assert_eq!(self.stage.snapshots(self.member), []);
     }

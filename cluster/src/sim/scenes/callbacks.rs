@@ -33,8 +33,9 @@ const CONTROL_TERM: i64 = 128 << 10;
 /// How often [`Flooding`] makes each kind of request.
 const REQUESTS: i64 = 2_500;
 
-/// Answers a client's message with more requests of each kind than a term of the control stream
-/// holds. It counts the timers and messages that come back.
+/// A service that reacts to a client's message with more timer requests and cluster messages than
+/// one term of the stream to the consensus module holds. It counts the timers and messages that
+/// come back.
 struct Flooding(Shared);
 
 impl ClusteredService for Flooding {
@@ -79,7 +80,7 @@ fn requests_to_the_consensus_module_wait_for_room_and_arrive_once() {
     stage.settle();
     assert_eq!(stage.count(), 2 * REQUESTS);
 
-    // The replay makes the same requests again.
+    // After a restart, the services make the same requests again while they replay the log.
     ALL.into_iter().for_each(|member| stage.kill(member));
     stage.start_all();
     stage.simulation.run_for(SECOND_NS / 2);
@@ -99,8 +100,8 @@ fn control_limit(cluster: &Cluster<'_>) -> i64 {
     limit.unwrap().value()
 }
 
-/// Fills the control stream, and then closes the session. It counts a client's message, and the
-/// end of its session.
+/// A service that fills the stream to the consensus module, and then closes the client's session.
+/// It counts the client's message and the end of the session.
 struct Closing(Shared);
 
 impl ClusteredService for Closing {
@@ -149,7 +150,7 @@ fn closing_a_session_waits_for_room() {
     stage.start_all();
     stage.start_streamer().add(1);
     stage.until("the message is applied", |stage| stage.count() == 1);
-    // The streamer does not expect the end of its session.
+    // Drop all datagrams to the client, because it does not expect its session to be closed.
     stage.simulation.set_wire(Some(Box::new(|datagram| {
         if datagram.to.ip() == std::net::IpAddr::from(ip(CLIENT)) {
             Fate::Lose
@@ -162,7 +163,8 @@ fn closing_a_session_waits_for_room() {
     assert_eq!(stage.simulation.take_faults(), []);
 }
 
-/// Sends each message back. It waits for a slow client, but fails at any other refusal.
+/// A service that sends each message back. It waits for a slow client, but fails if a send is
+/// refused for any other reason.
 struct Echoing;
 
 impl ClusteredService for Echoing {
@@ -252,7 +254,8 @@ impl ClusteredService for Strict {
     }
 }
 
-/// Makes six requests, of which the first and every other one is too short.
+/// A client that makes six requests. Every other one, starting with the first, is too short for the
+/// service.
 struct Careless {
     aeron: Aeron,
     connect: Connect,
@@ -317,7 +320,7 @@ fn a_rejected_message_is_answered_and_stops_no_member_now_or_on_replay() {
     }
 }
 
-/// Fails in the callback of this name.
+/// A service that returns an error from the callback with the given name.
 struct Failing(&'static str);
 
 impl Failing {

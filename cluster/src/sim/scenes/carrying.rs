@@ -199,7 +199,8 @@ fn a_new_leader_is_not_followed_before_the_old_one_is_read() {
     hand_over_unheard(5, 0);
 }
 
-/// The egress fills after 70 ms, when the leader has announced the transfer but is still serving.
+/// The client stops polling, so its egress fills after 70 ms. By then the leader has announced the
+/// transfer but is still serving, and must retry its last message to the client.
 #[test]
 fn a_last_word_that_a_full_egress_refuses_is_said_again() {
     hand_over_unheard(10, 62);
@@ -216,8 +217,8 @@ fn a_leader_that_ends_in_order_loses_nothing() {
     stream.has_lost_nothing(&mut stage);
 }
 
-/// This holds even if the leader has announced a transfer and its successor has contacted the
-/// client.
+/// If the leader is killed, the client must report that messages may have been lost. This holds
+/// even if the leader has announced a transfer and its successor has contacted the client.
 #[test]
 fn a_leader_that_is_killed_leaves_doubt() {
     for is_announced in [false, true] {
@@ -236,8 +237,8 @@ fn a_leader_that_is_killed_leaves_doubt() {
     }
 }
 
-/// A client without `carry_over` resends by itself, so carrying over would apply its messages
-/// twice.
+/// A client without the `carry_over` setting resends unanswered messages itself. If its session
+/// also sent them to the new leader, they would be applied twice.
 #[test]
 fn nothing_is_carried_over_unasked() {
     let mut stage = Stage::new(8);
@@ -248,7 +249,8 @@ fn nothing_is_carried_over_unasked() {
     assert_eq!(stream.doubts.get(), 1);
 }
 
-/// A `Requester` resends by itself.
+/// A `Requester` resends its request after a leader change, so the session must not send it to the
+/// new leader as well.
 #[test]
 fn a_request_is_not_carried_over_as_well() {
     let mut stage = Stage::new(9);

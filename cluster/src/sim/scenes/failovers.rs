@@ -42,7 +42,8 @@ fn nineteen_of_twenty_failovers_take_at_most_the_timeout_and_fifty_milliseconds(
     assert!(waits[18] <= TIMEOUT_MS + 50, "{waits:?}");
 }
 
-/// A failover is a chain of single datagrams, so the loss of any of them has to be noticed early.
+/// Each step of a failover depends on a single datagram, so a lost one must be noticed early for
+/// the client's wait to stay within 50 ms of the heartbeat timeout.
 #[test]
 fn nineteen_of_twenty_failovers_meet_that_bound_if_one_datagram_in_a_hundred_is_lost() {
     let waits = waits_ms(Stage::losing(1, 10_000), 40);
@@ -54,8 +55,8 @@ fn nineteen_of_twenty_failovers_meet_that_bound_if_one_datagram_in_a_hundred_is_
 #[test]
 fn a_slow_disk_costs_a_failover_its_writes_and_no_ballot_timeout() {
     const WRITE_MS: i64 = 150;
-    /// An election waits for up to nine writes in a row, the split vote for one more, and the
-    /// client's message for two.
+    /// The most disk writes in a row that the client waits for: nine in an election, one more for
+    /// the split vote, and two for the client's message.
     const WRITES: i64 = 12;
     let mut world = configs::world(1);
     let write_ns = (WRITE_MS * MS).unsigned_abs();

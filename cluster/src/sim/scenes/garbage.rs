@@ -47,7 +47,8 @@ fn kill_now(stage: &mut Stage, at: usize) {
     }
 }
 
-/// The number of recordings in a machine's `garbage.dat`.
+/// Returns the number of recordings in a machine's `garbage.dat`, which lists those that may have
+/// to be deleted.
 fn listed(stage: &Stage, at: usize) -> usize {
     let path = Path::new(DATA_DIR).join("cluster/garbage.dat");
     let file = stage.simulation.read_file(stage.machines[at].host, &path);
@@ -123,8 +124,9 @@ fn a_backup_that_is_killed_deletes_its_unfinished_copies() {
         await_no_leaks(&mut stage, BACKUP);
         unfinished.len() >= copies
     };
-    // The list can reach the disk before the catalog entry does, or after the recording log's. Such
-    // a kill leaves fewer unfinished copies, so another seed must produce the scenario.
+    // A copy can be listed in `garbage.dat` before its catalog entry is on disk, or only after the
+    // recording log refers to it. A kill at such a moment leaves fewer unfinished copies than
+    // wanted, so try several seeds.
     for copies in 1..=3 {
         assert!((1..=8).any(|seed| leaves_unfinished(copies, seed)));
     }

@@ -11,7 +11,8 @@ use crate::{
     sim::{configs, slow_names::Idle},
 };
 
-/// The target is 10 ms. The remaining time is a margin for a slow disk.
+/// A leadership transfer should delay an answer by at most 10 ms. This test allows only 4 ms, which
+/// leaves a margin for a slow disk.
 #[test]
 fn no_answer_takes_four_milliseconds() {
     for (seed, mode) in [(1, ThreadingMode::OneCore), (2, ThreadingMode::Dedicated)] {
@@ -167,7 +168,8 @@ fn change_leader_in_stall(stall_ns: u64, change_leader: fn(&mut Stage, usize)) -
     }
 }
 
-/// A new leader is still writing its files, and a lost completion would keep it from ever ending.
+/// The leader is stopped just after its election, while it is still writing its files. If the
+/// completion of a write were lost, its process would never exit.
 #[test]
 fn a_leader_that_is_stopped_with_writes_in_flight_ends() {
     for step in 0..8 {

@@ -30,7 +30,7 @@ use crate::{
 const COUNTER_TYPES: [i32; 3] = [1_231, 1_232, 1_233];
 /// The client has at most this many unanswered messages.
 const WINDOW: usize = 64;
-/// The client sends one new message in this time.
+/// The interval between two new messages of the client.
 const INTERVAL_NS: i64 = 1_000_000;
 /// After this time without an answer, the client sends all unanswered messages again.
 const RESEND_NS: i64 = 1_000_000_000;

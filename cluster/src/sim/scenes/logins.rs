@@ -144,7 +144,8 @@ fn a_stranger_gets_into_no_session_before_or_after_a_change_of_leader() {
     assert_stranger_is_kept_out(stage);
 }
 
-/// Without an authenticator, the session has id 1, which is one of the guessed ids.
+/// Without an authenticator, the client's session has id 1, which is among the ids that `Guesser`
+/// tries.
 #[test]
 fn a_stranger_who_knows_the_id_gets_no_session_of_a_taranis_client() {
     assert_stranger_is_kept_out(Stage::new(2));
@@ -175,7 +176,8 @@ fn assert_stranger_is_kept_out(mut stage: Stage) {
     stage.until("it is answered", |stage| stage.calls.left.get() <= 0);
     stage.snapshot(&ALL);
 
-    // The client is idle, so the stranger is the first to reach the new leader.
+    // The real client is idle, so the messages with guessed ids are the first to reach the new
+    // leader.
     stage.kill(leader);
     stage.until("another leads", |stage| stage.observer.leader().is_some());
     stage.start(leader);

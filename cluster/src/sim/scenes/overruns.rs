@@ -18,7 +18,7 @@ use crate::{
 };
 
 const INTERVAL_NS: u64 = 50_000_000;
-/// This many calls fill two terms of the log.
+/// The number of client messages that fill two term buffers of the log.
 const TWO_TERMS: i64 = 32;
 
 /// Starts a cluster in which the fastest follower sets the pace. Returns a follower.
@@ -54,7 +54,7 @@ fn an_overrun_follower_begins_to_catch_up_within_a_heartbeat_interval() {
     let follower = start(&mut stage);
     let resumes_ns = stage.simulation.now_ns() + SECOND_NS;
     stall(&mut stage, follower, SECOND_NS);
-    // Its socket buffer overflows.
+    // Drop the log's datagrams to the stalled follower, as if its socket buffer overflowed.
     drop_log_to(&mut stage, follower);
     stage.call(TWO_TERMS);
     stage.simulation.set_wire(None);

@@ -10,7 +10,7 @@ use super::{
 use crate::{election::Code, sim::slow_names::SECOND_NS};
 
 const MS: u64 = 1_000_000;
-/// The heartbeat timeout of a [`Stage`] has this many heartbeat intervals.
+/// The number of heartbeat intervals in the leader heartbeat timeout of a [`Stage`].
 const INTERVALS: usize = 6;
 
 /// Suspends a member's process for `ns` nanoseconds from now.
@@ -39,7 +39,7 @@ fn a_cluster_that_was_paused_as_a_whole_keeps_its_leader_and_its_sessions() {
     load.pause(&mut stage);
     let before = elections(&stage);
 
-    // Each member is the first to resume once, and then has nothing to read from the others.
+    // In each round, another member resumes first, and finds no messages from the others.
     for first in ALL {
         for member in ALL {
             let late_ns = if member == first { 0 } else { 100 * MS };
@@ -92,14 +92,16 @@ fn a_follower_that_stalls_again_and_again_keeps_a_live_leader_and_notices_a_dead
     assert_eq!(elections(&stage), before);
 
     stage.kill(leader);
-    // The other follower must not be the one that begins the election.
+    // Kill the other follower too, so that only the stalling follower can begin the election.
     stage.kill((leader + 2) % 3);
     (0..=INTERVALS).for_each(|_| stutter(&mut stage));
     assert!(!is_in(&stage, follower, Code::Closed));
 }
 
-/// The wiped member may have helped to elect another leader, which is out of reach now. It waits
-/// until the old leader must have stepped down, and a pause must not outlast that wait.
+/// Before it lost its disk, the wiped member may have helped to elect another leader, which is out
+/// of reach now. It therefore joins the old leader only after waiting so long that a leader without
+/// a quorum must have stepped down. A leader that was paused during that wait must not be joined
+/// either.
 #[test]
 fn a_leader_that_resumes_without_a_quorum_does_not_let_a_wiped_member_join_09_19_4_d() {
     let mut stage = Stage::new(1);

@@ -35,7 +35,8 @@ fn leaks(stage: &Stage, member: usize) -> Vec<String> {
     leaked_recordings(&stage.simulation, stage.machines[member].host, None)
 }
 
-/// Asserts that the leader still has what the other follower has purged.
+/// Asserts that the leader still has an older snapshot that the follower `other` has already
+/// purged.
 #[track_caller]
 fn assert_leader_waits(stage: &Stage, [leader, other]: [usize; 2]) {
     let oldest = |member| stage.snapshots(member)[0];
@@ -121,7 +122,7 @@ fn a_member_deletes_the_recordings_of_a_snapshot_that_a_kill_interrupted() {
     stage.until("the recordings are deleted", |stage| {
         leaks(stage, member).is_empty()
     });
-    // The member starts from a snapshot that is still whole.
+    // The deletion has spared the complete snapshots, so the member can start from one.
     stage.kill(member);
     stage.start(member);
     stage.settle();

@@ -1,5 +1,5 @@
-//! Tests of logs that were seeded from a snapshot, and of members that lack that snapshot (09 §19.4
-//! S 5).
+//! Tests of logs that an operator has started anew (seeded) from a snapshot, and of members that
+//! lack that snapshot (09 §19.4 S 5).
 
 use super::stage::{ALL, BACKUP, Stage, recording_log};
 use crate::recording_log::{layout, offline_edits};
@@ -26,7 +26,8 @@ fn seed(stage: &mut Stage, member: usize) {
 fn blank_members_and_backups_get_the_seed_for_as_long_as_the_log_has_its_beginning() {
     let mut stage = lived();
     ALL.into_iter().for_each(|member| seed(&mut stage, member));
-    // If all logs were equal, this member would become the leader.
+    // Wipe member 0, which would win the election if all logs ranked equally. Without the seed
+    // snapshot, it must not lead.
     stage.wipe(0);
     assert_ne!(stage.start_all(), 0);
     assert_eq!(stage.count(), 3);

@@ -260,8 +260,8 @@ impl Stage {
         self.until("all is answered", |stage| stage.calls.left.get() == 0);
     }
 
-    /// Starts a client that does not wait for answers. It sends as many messages as are added to
-    /// the returned number.
+    /// Starts a client that does not wait for answers. Add to the returned number to make it send
+    /// that many more messages.
     pub(super) fn start_streamer(&mut self) -> Shared {
         let (context, unsent) = (configs::client(&self.members), Shared::default());
         self.start_client(context, |aeron, connect| {

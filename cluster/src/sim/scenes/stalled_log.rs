@@ -11,10 +11,11 @@ use crate::{
 
 /// The term length of the log on a [`Stage`].
 const TERM_LENGTH: i64 = 64 << 10;
-/// This many messages are more than the log takes without a follower.
+/// Enough messages to fill the leader's log buffer when no follower receives it.
 const MESSAGES: i64 = 40;
 
-/// How many errors a member's consensus module has reported. Blaming a service counts as one.
+/// Returns how many errors a member's consensus module has reported. The report that a service is
+/// blocking the log counts as one.
 fn errors_of(stage: &Stage, member: usize) -> i64 {
     let counters = stage.counters(member);
     let mut all = counters.iter();
@@ -61,7 +62,8 @@ fn a_leader_that_waits_for_followers_does_not_blame_its_service() {
         |stage: &Stage| position(stage) >= log_counter(stage, leader, type_id::PUBLISHER_LIMIT);
     stage.until("the log is full", |stage| is_full(stage));
     let end = position(&stage);
-    // A leader suspects a service that is more than a quarter of a term behind.
+    // The unread part of the log must exceed a quarter of a term, because only then could the
+    // leader suspect its service of blocking the log.
     assert!(end - before.commit_position > TERM_LENGTH / 4, "{end}");
 
     // The stall lasts for more than three leader heartbeat timeouts.

@@ -151,7 +151,8 @@ impl Scene {
     }
 }
 
-/// The service reads the live log, which is back pressured once half a term of it is unread.
+/// The stopped service is subscribed to the live log, so the log is back pressured once half a term
+/// of it is unread.
 #[test]
 fn a_leader_whose_service_blocks_its_log_hands_over() {
     let mut scene = Scene::start(Stage::new(1));
@@ -162,10 +163,11 @@ fn a_leader_whose_service_blocks_its_log_hands_over() {
     };
     let (messages, errors_before) = (Messages::capture(), errors(&scene));
     let applied = scene.stop_service();
-    // These messages are more than a term of the log.
+    // Send enough messages to fill more than one term buffer of the log.
     scene.load.await_more(&mut scene.stage, 5 * MESSAGES);
     messages.assert_logged(None, "serviceId=1 stands still");
-    // That message names no member, but a consensus module counts each error that it logs.
+    // The log line above does not say which member wrote it, so check the old leader's error
+    // counter.
     assert!(errors(&scene) > errors_before, "the leader logged no error");
     assert_ne!(scene.stage.observer.leader().unwrap(), scene.leader);
 

@@ -76,7 +76,8 @@ fn from_process(
     NodeSettings::read(&[], lookup, &[]).map_err(|error| properties.place(error))
 }
 
-/// Gives a setting in each of the four ways. Returns each spelling with its result.
+/// Loads the settings once for each of the four ways to specify a setting. Returns each spelling
+/// with its result.
 fn in_every_way(
     dir: &FreshDir,
     (key, variable): (&str, &str),
