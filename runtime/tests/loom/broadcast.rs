@@ -51,7 +51,7 @@ fn messages_are_whole_and_in_order_or_the_receiver_is_told() {
 
 /// A receiver that opens while messages are being sent starts at a complete message.
 ///
-/// Fails if `latest` is relaxed.
+/// Fails if the trailer's `latest` position is accessed with relaxed ordering.
 #[test]
 fn a_late_receiver_begins_with_a_whole_message() {
     explore(3, || {

@@ -97,9 +97,11 @@ fn space_is_zero_when_it_is_claimed_again() {
 }
 
 /// The consumer calls `unblock` while a producer has claimed space but not finished its message.
+/// `unblock` must not mistake the message's bytes for the next record's header. It scans forward
+/// for a written word, and then backward to confirm that everything before that word is still zero.
 ///
-/// Fails without the fence after the negative length, without the backward scan, or if the loads of
-/// either scan are relaxed.
+/// Fails without the fence after the claim's negative length, without the backward scan, or if the
+/// loads of either scan are relaxed.
 #[test]
 fn unblocking_never_takes_a_message_for_a_header() {
     explore(3, || {
@@ -117,9 +119,10 @@ fn unblocking_never_takes_a_message_for_a_header() {
     });
 }
 
-/// A dead producer's claim is followed by a live producer's claim.
+/// A dead producer's claim is followed by a live producer's claim. `unblock` must pad only the dead
+/// claim, so that the live message arrives.
 ///
-/// Fails without the backward scan.
+/// Fails if `unblock` does not scan backward to confirm that the space it pads is still zero.
 #[test]
 fn unblocking_gives_up_a_dead_claim_up_to_the_next_record() {
     explore(3, || {

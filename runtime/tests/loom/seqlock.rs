@@ -8,7 +8,11 @@ use taranis_runtime::mem::{
 
 use crate::explore;
 
-/// Fails if either fence is removed, if `end` is relaxed, or if `begin` is stored after the words.
+/// A reader never sees a mix of words from two updates.
+///
+/// The writer stores a `begin` sequence number before the words and an `end` number after them. The
+/// test fails if the writer's or the reader's fence is removed, if `end` is relaxed, or if `begin`
+/// is stored after the words.
 #[test]
 fn sets_are_never_mixed() {
     explore(3, || {

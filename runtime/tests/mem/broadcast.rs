@@ -31,7 +31,7 @@ fn trailer(region: &Region) -> [i64; 3] {
 
 #[test]
 fn records_and_trailer_stand_where_aeron_has_them() {
-    // 01 §4.1
+    // A record's header and the buffer's trailer have Aeron's layout (01 §4.1).
     let (region, mut transmitter, _) = pair(1024);
     transmitter.transmit(7, b"hello").unwrap();
     assert_eq!((i32_at(&region, 0), i32_at(&region, 4)), (13, 7));
@@ -43,7 +43,7 @@ fn records_and_trailer_stand_where_aeron_has_them() {
 
 #[test]
 fn an_exact_fit_is_not_padded_and_8_bytes_more_are() {
-    // 01 §4.2
+    // Padding is written only if a record does not fit before the end of the buffer (01 §4.2).
     let (region, mut transmitter, mut receiver) = pair(128);
     for _ in 0..7 {
         transmitter.transmit(1, &[1; 8]).unwrap();
@@ -68,7 +68,7 @@ fn an_exact_fit_is_not_padded_and_8_bytes_more_are() {
 
 #[test]
 fn refuses_types_below_1_and_messages_longer_than_an_eighth() {
-    // 01 §4.2
+    // A message needs a positive type id, and may fill at most an eighth of the buffer (01 §4.2).
     let (region, mut transmitter, _) = pair(1024);
     assert_eq!(transmitter.max_message_len(), 128);
     assert_eq!(
@@ -84,7 +84,7 @@ fn refuses_types_below_1_and_messages_longer_than_an_eighth() {
 
 #[test]
 fn a_new_receiver_begins_with_the_last_message_sent() {
-    // 01 §4.3
+    // A receiver that opens late starts at the latest message and skips earlier ones (01 §4.3).
     let (region, mut transmitter, mut early) = pair(1024);
     for n in 1..=3 {
         transmitter.transmit(n, b"event").unwrap();
@@ -97,7 +97,7 @@ fn a_new_receiver_begins_with_the_last_message_sent() {
 
 #[test]
 fn a_slow_receiver_is_told_and_goes_on_with_what_comes() {
-    // 01 §4.3
+    // A lapped receiver gets one error, and then only messages that are sent later (01 §4.3).
     let (_, mut transmitter, mut receiver) = pair(128);
     for n in 1..=9 {
         transmitter.transmit(n, &[n as u8; 8]).unwrap();
@@ -133,7 +133,7 @@ fn a_receiver_one_lap_behind_to_the_byte_is_not_lapped_until_the_next_intent() {
 
 #[test]
 fn an_intent_raised_while_copying_discards_the_copy() {
-    // 01 §4.3: what was read while the transmitter had begun to overwrite it is never delivered.
+    // A message is not delivered if the transmitter has begun to overwrite it (01 §4.3).
     let (region, mut transmitter, mut receiver) = pair(128);
     transmitter.transmit(1, b"whole").unwrap();
     region.word64(128).unwrap().store_release(128 + 8);

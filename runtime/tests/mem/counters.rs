@@ -19,7 +19,7 @@ fn manager(ids: usize) -> CountersManager {
 
 #[test]
 fn fields_stand_where_aeron_has_them() {
-    // 01 §5.1
+    // A counter's value and metadata have Aeron's layout (01 §5.1).
     let (values, metadata) = regions(4);
     let mut manager = CountersManager::new(values.clone(), metadata.clone(), 0).unwrap();
     manager.allocate(0, 1, b"", "first").unwrap();
@@ -44,7 +44,7 @@ fn fields_stand_where_aeron_has_them() {
 
 #[test]
 fn metadata_must_be_four_times_the_values() {
-    // 01 §5.1
+    // The metadata buffer must be at least four times as long as the values buffer (01 §5.1).
     assert!(CountersReader::open(Region::heap(256), Region::heap(1023)).is_err());
     assert!(CountersReader::open(Region::heap(127), Region::heap(512)).is_err());
     let reader = CountersReader::open(Region::heap(300), Region::heap(1024)).unwrap();
@@ -53,7 +53,7 @@ fn metadata_must_be_four_times_the_values() {
 
 #[test]
 fn keys_and_labels_are_cut_at_112_and_380_bytes() {
-    // 01 §5.1
+    // A key is truncated to 112 bytes, and a label to 380 (01 §5.1).
     let mut manager = manager(2);
     let id = manager.allocate(0, 1, &[7; 113], &"x".repeat(381)).unwrap();
     let reader = manager.reader();
@@ -65,7 +65,7 @@ fn keys_and_labels_are_cut_at_112_and_380_bytes() {
 
 #[test]
 fn labels_are_replaced_and_appended_to() {
-    // 01 §5.3
+    // The label of an allocated counter can be replaced or extended (01 §5.3).
     let mut manager = manager(2);
     let id = manager
         .allocate(0, 1, b"", "client-heartbeat: id=5")
@@ -84,7 +84,8 @@ fn labels_are_replaced_and_appended_to() {
 
 #[test]
 fn a_freed_counter_rests_and_keeps_its_value_until_reuse() {
-    // 01 §5.3, check 10
+    // A freed counter keeps its value, and its id is reused only after a timeout (01 §5.3, check
+    // 10).
     let (values, metadata) = regions(2);
     let mut manager = CountersManager::new(values, metadata.clone(), TIMEOUT_MS).unwrap();
     let id = manager.allocate(0, 3, b"key", "label").unwrap();
@@ -115,7 +116,7 @@ fn a_freed_counter_rests_and_keeps_its_value_until_reuse() {
 
 #[test]
 fn freeing_twice_or_what_was_never_given_out_is_refused() {
-    // 01 §5.3
+    // Only a counter that is currently allocated can be freed (01 §5.3).
     let mut manager = manager(4);
     let id = manager.allocate(0, 1, b"", "").unwrap();
     manager.free(0, id).unwrap();
@@ -131,7 +132,8 @@ fn freeing_twice_or_what_was_never_given_out_is_refused() {
 
 #[test]
 fn a_reader_iterates_up_to_the_first_unused_id_and_finds_by_type_and_registration() {
-    // 01 §5.3
+    // Iteration stops at the first id that was never allocated, and a search matches both type id
+    // and registration id (01 §5.3).
     let mut manager = manager(8);
     for n in 0..4 {
         let id = manager
@@ -160,7 +162,8 @@ fn a_reader_iterates_up_to_the_first_unused_id_and_finds_by_type_and_registratio
 
 #[test]
 fn a_readable_counter_notices_that_its_id_is_anothers_now() {
-    // 01 §5.3: guard against reuse by the registration id.
+    // A handle detects that its counter id was reused, because the registration id differs
+    // (01 §5.3).
     let mut manager = manager(1);
     let id = manager.allocate(0, 1, b"", "").unwrap();
     manager.set_registration_id(id, 1).unwrap();
@@ -181,7 +184,7 @@ fn a_readable_counter_notices_that_its_id_is_anothers_now() {
 
 #[test]
 fn values_are_changed_as_their_handles_say() {
-    // 01 §5.4
+    // The single-writer handle and the atomic handle both update the same value (01 §5.4).
     let mut manager = manager(1);
     let id = manager.allocate(0, 1, b"", "").unwrap();
     let owned = manager.owned(id).unwrap();
@@ -201,8 +204,8 @@ fn values_are_changed_as_their_handles_say() {
 
 /// A reference model of the id allocator, which finds the next id by linear search.
 struct ReferenceAllocator {
-    /// For each id, the sequence number of its free and its earliest reuse time, or `None` while it
-    /// is allocated.
+    /// For each id, `None` while it is allocated. Otherwise its place in the order in which ids
+    /// were freed, and its earliest reuse time.
     ids: Vec<Option<(usize, i64)>>,
     frees: usize,
     capacity: usize,

@@ -46,7 +46,8 @@ fn a_second_owner_is_refused_by_name_until_the_first_lets_go() {
     assert!(lock.previous().iter().eq([OWNER]));
 }
 
-/// If a holder dies before taking over the files, the earlier holders remain in the lock file.
+/// The lock file lists the lock's previous holders. Earlier ones are dropped from the list only
+/// when a holder calls `settle` to record that it has taken over the directory's files.
 #[test]
 #[cfg_attr(miri, ignore = "locks files")]
 fn all_holders_since_the_files_were_taken_over_are_known() {

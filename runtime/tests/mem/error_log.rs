@@ -27,7 +27,7 @@ fn read(region: &Region, since_ms: i64) -> Vec<(i32, i64, i64, String)> {
 
 #[test]
 fn a_record_has_its_fields_where_aeron_has_them() {
-    // 01 §6.1
+    // An error record has Aeron's layout (01 §6.1).
     let (region, mut log) = log(256);
     assert!(!ErrorLogReader::new(region.clone()).has_errors());
     log.record(5, 7, "first").unwrap();
@@ -45,7 +45,8 @@ fn a_record_has_its_fields_where_aeron_has_them() {
 
 #[test]
 fn an_error_whose_text_extends_a_known_one_of_the_same_code_is_the_same() {
-    // 01 §6.2, check 14
+    // An error counts as a repeat if it has a known error's code and starts with that error's text
+    // (01 §6.2, check 14).
     let (region, mut log) = log(1024);
     assert_eq!(log.record(1, 98, "bind failed"), Ok(Recorded::First));
     assert_eq!(
@@ -72,7 +73,7 @@ fn an_error_whose_text_extends_a_known_one_of_the_same_code_is_the_same() {
 
 #[test]
 fn errors_are_read_from_a_time_on() {
-    // 01 §6.3
+    // A reader can skip the errors that were last seen before a given time (01 §6.3).
     let (region, mut log) = log(1024);
     log.record(1, 1, "a").unwrap();
     log.record(2, 2, "b").unwrap();
@@ -83,7 +84,8 @@ fn errors_are_read_from_a_time_on() {
 
 #[test]
 fn a_full_log_still_counts_what_it_knows() {
-    // 01 §6.2, check 15
+    // A new error that does not fit is rejected, but repeats of known errors are still counted
+    // (01 §6.2, check 15).
     let (region, mut log) = log(64);
     log.record(1, 1, "twelve bytes").unwrap();
     assert_eq!(

@@ -39,7 +39,7 @@ fn i64_at(region: &Region, offset: usize) -> i64 {
 
 #[test]
 fn an_archives_fields_stand_where_aeron_has_them() {
-    // 01 §7.2, check 30
+    // An archive's mark file has Aeron's layout (01 §7.2, check 30).
     let region = region();
     let mark = MarkFile::create(region.clone(), Kind::Archive, OWNER, 4096).unwrap();
     mark.set32(archive::CONTROL_STREAM_ID, 10).unwrap();
@@ -69,7 +69,7 @@ fn an_archives_fields_stand_where_aeron_has_them() {
 
 #[test]
 fn a_clusters_fields_stand_where_aeron_has_them() {
-    // 01 §7.2, check 30
+    // A cluster's mark file has Aeron's layout (01 §7.2, check 30).
     let region = region();
     let mark = MarkFile::create(region.clone(), Kind::Cluster, OWNER, 4096).unwrap();
     mark.set32(cluster::COMPONENT_TYPE, 1).unwrap();
@@ -99,7 +99,8 @@ fn a_clusters_fields_stand_where_aeron_has_them() {
 
 #[test]
 fn readers_see_how_far_the_owner_is() {
-    // 01 §7.1
+    // A reader can tell whether the file's owner is still starting, is active or has stopped
+    // (01 §7.1).
     let region = region();
     let reader = |region: &Region| MarkFileReader::open(region.clone(), Kind::Cluster).unwrap();
     assert_eq!(reader(&region).readiness(), Readiness::NotInitialised);
@@ -124,7 +125,8 @@ fn readers_see_how_far_the_owner_is() {
 
 #[test]
 fn a_file_is_taken_over_when_its_timestamp_is_old_or_its_owner_ended() {
-    // 01 §7.1, check 29
+    // A new owner may take over once the activity timestamp has timed out or the old owner has
+    // terminated (01 §7.1, check 29).
     let region = region();
     let first = MarkFile::create(region.clone(), Kind::Archive, OWNER, 0).unwrap();
     first.signal_ready(OWNER.start_ms);
@@ -156,7 +158,8 @@ fn a_file_is_taken_over_when_its_timestamp_is_old_or_its_owner_ended() {
 
 #[test]
 fn what_the_last_holder_of_the_lock_left_is_taken_over_at_once() {
-    // This takeover relies on the directory lock, which Aeron does not have.
+    // If the file's owner was the previous holder of the directory lock, it is known to be dead, so
+    // the takeover need not wait for a timeout. Aeron has no such lock.
     let region = region();
     let first = MarkFile::create(region.clone(), Kind::Archive, OWNER, 0).unwrap();
     first.signal_ready(OWNER.start_ms + 500);
@@ -180,7 +183,8 @@ fn what_the_last_holder_of_the_lock_left_is_taken_over_at_once() {
 
 #[test]
 fn other_major_versions_are_refused_and_a_failed_start_is_not() {
-    // 01 §7.2
+    // A file with another major version cannot be taken over. Version -1, which marks a failed
+    // start, is accepted only in a cluster's file (01 §7.2).
     for (kind, version, taken) in [
         (Kind::Archive, 3 << 16, true),
         (Kind::Archive, 0, true),
@@ -204,7 +208,7 @@ fn other_major_versions_are_refused_and_a_failed_start_is_not() {
 
 #[test]
 fn the_old_form_has_its_block_at_0() {
-    // 01 §7.2
+    // A legacy mark file has no message header, so its fields start at offset 0 (01 §7.2).
     let region = region();
     region.word32(0).unwrap().store_release(768);
     region.word64(8).unwrap().store_release(77);

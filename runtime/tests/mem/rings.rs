@@ -63,7 +63,7 @@ fn a_record_has_its_length_type_and_message_at_their_offsets() {
 
 #[test]
 fn the_trailer_words_stand_where_aeron_has_them() {
-    // 01 §3.1
+    // The ring buffer's trailer has Aeron's layout (01 §3.1).
     let (region, producer, mut consumer) = many(64);
     producer.write(1, b"").unwrap();
     read_all(&mut consumer);
@@ -84,7 +84,8 @@ fn the_trailer_words_stand_where_aeron_has_them() {
 
 #[test]
 fn capacities_that_are_no_power_of_two_or_too_small_are_refused() {
-    // 01 §3.1
+    // The capacity, which excludes the trailer, must be a power of two that can hold a record
+    // (01 §3.1).
     for (len, fits) in [
         (TRAILER_LEN + 8, true),
         (TRAILER_LEN + 16, true),
@@ -103,7 +104,7 @@ fn capacities_that_are_no_power_of_two_or_too_small_are_refused() {
 
 #[test]
 fn messages_longer_than_an_eighth_and_types_below_1_are_refused() {
-    // 01 §3.1
+    // A message needs a positive type id, and may fill at most an eighth of the buffer (01 §3.1).
     let (_, producer, _) = many(1024);
     assert_eq!(producer.ring().max_message_len(), 128);
     assert_eq!(producer.write(1, &[0; 128]), Ok(()));
@@ -121,7 +122,7 @@ fn messages_longer_than_an_eighth_and_types_below_1_are_refused() {
 
 #[test]
 fn a_full_ring_refuses_until_the_consumer_has_read() {
-    // 01 §3.2
+    // Writes to a full ring buffer fail until the consumer frees space (01 §3.2).
     let (_, producer, mut consumer) = many(64);
     for _ in 0..4 {
         producer.write(1, &[1; 8]).unwrap();
@@ -154,7 +155,7 @@ fn a_record_that_would_cross_the_end_begins_at_0_behind_padding() {
 
 #[test]
 fn an_exact_fit_at_the_end_needs_no_padding() {
-    // 01 §3.2
+    // A record that ends exactly at the end of the buffer needs no padding (01 §3.2).
     let (region, producer, mut consumer) = many(128);
     for _ in 0..7 {
         producer.write(1, &[1; 8]).unwrap();
@@ -187,7 +188,7 @@ fn the_smallest_rings_move_on() {
 
 #[test]
 fn what_was_read_is_zero_and_only_that() {
-    // 01 §3.3
+    // The consumer zeroes the records that it has read, and leaves later ones intact (01 §3.3).
     let (region, producer, mut consumer) = many(1024);
     for n in 0..4 {
         producer.write(n + 1, &[0xFF; 20]).unwrap();
@@ -200,7 +201,8 @@ fn what_was_read_is_zero_and_only_that() {
 
 #[test]
 fn the_handler_decides_what_becomes_of_a_message() {
-    // 01 §3.3
+    // The handler's `Action` decides whether a message is consumed and whether the read continues
+    // (01 §3.3).
     let (region, producer, mut consumer) = many(1024);
     for n in 1..=5 {
         producer.write(n, b"message").unwrap();
@@ -246,7 +248,7 @@ fn commits_up_to_the_physical_end_stop_there() {
 
 #[test]
 fn a_handler_that_panics_has_consumed_its_message() {
-    // 01 §3.3
+    // If the handler panics, its message is not delivered again (01 §3.3).
     let (_, producer, mut consumer) = many(1024);
     producer.write(1, b"bad").unwrap();
     producer.write(2, b"good").unwrap();
@@ -259,7 +261,7 @@ fn a_handler_that_panics_has_consumed_its_message() {
 
 #[test]
 fn a_claim_is_seen_when_committed_and_skipped_when_dropped() {
-    // 01 §3.2
+    // The consumer sees a claim once it is committed, and skips one that was dropped (01 §3.2).
     let (region, producer, mut consumer) = many(1024);
     let mut claim = producer.try_claim(5, 11).unwrap();
     assert_eq!((i32_at(&region, 0), i32_at(&region, 4)), (-19, 5));
@@ -281,7 +283,7 @@ fn a_claim_is_seen_when_committed_and_skipped_when_dropped() {
 
 #[test]
 fn an_unblocked_claim_can_not_be_committed() {
-    // 01 §3.5
+    // Once `unblock` has turned a claim into padding, its producer cannot commit it (01 §3.5).
     let (_, producer, mut consumer) = many(1024);
     let claim = producer.try_claim(5, 11).unwrap();
     assert!(consumer.unblock());
@@ -301,7 +303,8 @@ fn die_after_claiming(region: &Region, capacity: usize, len: i64) {
 
 #[test]
 fn unblocks_a_claim_whose_header_was_never_written_once_a_later_one_is_seen() {
-    // 01 §3.5, also at index 0
+    // A claim without a header can be unblocked once a later record shows where it ends. This also
+    // holds for a claim at index 0 (01 §3.5).
     for before in [0, 1] {
         let (region, producer, mut consumer) = many(1024);
         for _ in 0..before {
@@ -321,7 +324,8 @@ fn unblocks_a_claim_whose_header_was_never_written_once_a_later_one_is_seen() {
 
 #[test]
 fn unblocks_a_claim_that_reaches_the_physical_end() {
-    // 01 §3.5. Aeron's ring buffer stays blocked in this case.
+    // A dead producer's claim ends exactly at the end of the buffer (01 §3.5). Aeron's ring buffer
+    // stays blocked in this case.
     let (region, producer, mut consumer) = many(64);
     producer.write(1, &[1; 8]).unwrap();
     producer.write(1, &[1; 8]).unwrap();
@@ -336,8 +340,8 @@ fn unblocks_a_claim_that_reaches_the_physical_end() {
 
 #[test]
 fn unblocks_a_claim_that_was_to_go_on_at_the_start() {
-    // 01 §3.5. The producer died before padding the end. Aeron's ring buffer stays blocked here
-    // too.
+    // A producer's claim wraps to index 0, and the producer dies before padding the end of the
+    // buffer (01 §3.5). Aeron's ring buffer stays blocked in this case.
     let (region, producer, mut consumer) = many(128);
     for _ in 0..7 {
         producer.write(1, &[1; 8]).unwrap();

@@ -93,8 +93,8 @@ fn receivers_get_whole_messages_in_order_or_are_told() {
                 let mut next = 0;
                 let mut was_lapped = false;
                 loop {
-                    // Read the flag before receiving, so that no message sent before the end is
-                    // missed.
+                    // Check whether the transmitter is done before receiving, so that its last
+                    // messages are not missed.
                     let ended = done.load_acquire() == 1;
                     let outcome = receiver.receive(|_, bytes| {
                         let number = check(bytes, 512);

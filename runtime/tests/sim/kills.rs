@@ -168,7 +168,8 @@ fn a_kill_leaves_shared_memory_and_frees_ports_and_a_power_cut_takes_the_memory(
     assert_eq!(gone.unwrap_err().kind(), std::io::ErrorKind::NotFound);
 }
 
-/// A kill can interrupt a buffered write only between two pages.
+/// The length of the test's write. It spans several pages, because a kill can interrupt a buffered
+/// write only between two pages.
 const WRITE_LENGTH: usize = 4 * 4096;
 
 #[test]

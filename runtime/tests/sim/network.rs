@@ -77,7 +77,8 @@ impl Net {
         }
     }
 
-    /// Starts an endpoint on host 1, 2 or 3 and lets it bind and act.
+    /// Starts an agent on host 1, 2 or 3 that binds a socket and calls `then` with it. Returns the
+    /// channel on which the agent reports its socket's events.
     fn endpoint(
         &mut self,
         host: u8,
@@ -326,7 +327,8 @@ fn a_group_is_heard_by_its_members_on_all_hosts() {
     assert_eq!(payloads(&stranger), Vec::<Vec<u8>>::new());
 }
 
-/// As on Linux, group membership is per interface.
+/// As on Linux, multicast group membership is per interface, so a datagram sent to a group over
+/// loopback reaches no other host.
 #[test]
 fn what_is_sent_to_a_group_over_loopback_stays_on_its_host() {
     let mut net = Net::new(|_| {});

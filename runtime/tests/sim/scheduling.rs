@@ -1,4 +1,5 @@
-//! Schedulers: which agents run, and the simulator's check that a skipped agent had no work.
+//! Tests of which agents a scheduler runs, and of the simulator's check that a skipped agent had no
+//! work.
 
 use taranis_runtime::{
     agent::{Agent, Fault, WorkStatus},
@@ -14,7 +15,7 @@ use taranis_runtime::{
 
 use crate::script::{SECOND_NS, bind, ip, start};
 
-/// An agent that consumes the requests that are added to a shared word.
+/// An agent whose work is a count of requests in shared memory. Each duty cycle takes all of them.
 #[derive(Clone)]
 struct Consumer {
     requests: Word64,
@@ -59,7 +60,7 @@ impl Agent for Consumer {
     }
 }
 
-/// The request that makes a consumer start a blocking operation.
+/// The request count that makes a consumer bind a socket, which is a blocking operation.
 const BIND: i64 = 1_000;
 
 /// Returns an invoker on a real backend, whose agents have started.
@@ -78,7 +79,7 @@ fn invoker(consumers: &[&Consumer], scheduler: impl Scheduler + 'static) -> Invo
     invoker
 }
 
-/// Runs ten cycles, and returns how many duty cycles a consumer has had in them.
+/// Runs ten cycles of the invoker, and returns how many duty cycles `consumer` had in them.
 fn duty_cycles_of_ten(invoker: &mut Invoker, consumer: &Consumer) -> i64 {
     for _ in 0..10 {
         invoker.cycle().unwrap();
@@ -93,7 +94,8 @@ fn the_default_scheduler_runs_an_agent_only_for_work_completions_and_deadlines()
     let mut idle = Consumer::new();
     idle.deadline_ns = Some(i64::MAX);
     let mut invoker = invoker(&[&idle, &due], ReadyDriven::default());
-    // An agent's first duty cycle needs no reason, because it has requested no deadline yet.
+    // The idle agent runs only once. Every agent gets a first duty cycle, because until then it
+    // cannot request a deadline.
     assert_eq!(duty_cycles_of_ten(&mut invoker, &idle), 1);
     assert_eq!(due.duty_cycles.load_acquire(), 10);
     idle.requests.fetch_add(1);

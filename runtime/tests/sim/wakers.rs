@@ -49,7 +49,7 @@ fn whoever_worked_wakes_whoever_waits() {
     }
 }
 
-/// An agent that reports no work does not wake other threads.
+/// A player that moves but reports no work does not wake the other thread, so the game stalls.
 #[test]
 fn a_missed_ring_is_a_stall() {
     for seed in 0..20 {

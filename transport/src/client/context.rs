@@ -218,7 +218,8 @@ mod tests {
         assert!(context.check_against(500 * NS_PER_MS).is_err());
     }
 
-    /// Such a client would time itself out at its first liveness check.
+    /// A client whose idle sleep is as long as the driver's client liveness timeout would time
+    /// itself out at its first liveness check.
     #[test]
     fn looks_as_rare_as_the_drivers_timeout_are_refused() {
         let context = Context {

@@ -101,8 +101,9 @@ impl ExclusivePublication {
         offered
     }
 
-    /// Returns the term space to load frames into. Only a [`Loader`](super::Loader) calls this, and
-    /// it prevents other appends.
+    /// Returns the term space into which the next `length` bytes of frames are read. Only a
+    /// [`Loader`](super::Loader) calls this. It owns the publication, so no other append can
+    /// interfere.
     pub(super) fn room_to_load(&mut self, length: usize) -> Result<Span, Refused> {
         let limit = self.facts.open_limit()?;
         self.appender.room_to_load(length, limit)

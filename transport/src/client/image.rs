@@ -251,8 +251,8 @@ pub(super) struct ImageFacts {
 }
 
 /// The values captured when the image closes, after which its counter and log buffer may be reused.
-/// The conductor writes them before it closes the latch, and readers load them after they see it
-/// closed.
+/// The conductor writes them before it marks the image as closed, and readers load them only after
+/// they see that mark.
 struct LastValues {
     position: Word64,
     end_of_stream_position: Word64,
@@ -440,8 +440,8 @@ impl Clone for ImageInfo {
 }
 
 impl StatusRef {
-    /// Reads from the status. Returns `None` if the last strong reference is gone, which implies
-    /// that the image is closed.
+    /// Calls `look` with the log buffer's status fields. Returns `None` if the last strong
+    /// reference is gone, which implies that the image is closed.
     fn look<T>(&self, look: impl FnOnce(&Status) -> T) -> Option<T> {
         match self {
             Self::StrongRef(status) => Some(look(status)),

@@ -162,7 +162,8 @@ impl OutstandingGuard {
         Self::adopt(signals)
     }
 
-    /// Returns a guard for a command that a handle already counted when it was released.
+    /// Returns a guard without incrementing the count of outstanding commands. This is for a
+    /// removal command, which was already counted when its handle was released.
     pub(super) fn adopt(signals: &Signals) -> Self {
         Self(signals.outstanding.clone())
     }

@@ -36,9 +36,9 @@ impl Loader {
         self.publication.room_to_load(length)
     }
 
-    /// Publishes the loaded data frames that lie entirely within the first `filled` bytes, counting
-    /// the first header, and that start before `wanted` bytes. They receive this publication's
-    /// session and stream ids. The remaining bytes are cleared.
+    /// Publishes the loaded data frames that end within the first `filled` bytes and start within
+    /// the first `wanted` bytes. Both lengths include the first frame's header. The frames receive
+    /// this publication's session and stream ids, and the remaining bytes are cleared.
     ///
     /// # Errors
     /// [`NoFrame`] if a header is invalid. Nothing is published in that case.

@@ -170,7 +170,8 @@ impl PublicationInfo {
         Ok(self.limit.load_acquire())
     }
 
-    /// Returns the wake-up to send after an append, if the driver has a remote waker.
+    /// Returns the waker to call after an append, or `None` if this client has no means of waking
+    /// the driver.
     #[inline]
     pub(super) fn append_waker(&self) -> Option<AppendWaker<'_>> {
         self.remote_waker
@@ -192,8 +193,8 @@ impl PublicationInfo {
         }
     }
 
-    /// Sends the wake-up. It is kept out of line, so that offers stay short when no thread is
-    /// parked.
+    /// Wakes the parked consumers. This function is kept out of line, so that offers stay short
+    /// when no thread is parked.
     #[cold]
     fn wake_parked(&self) {
         if let Some(append_waker) = self.append_waker() {

@@ -359,7 +359,8 @@ impl Tracker {
     fn remove_closed(&mut self, mut is_closed: impl FnMut(&ImageInfo) -> bool) {
         let unreported = &mut self.unreported;
         self.known.retain(|image| {
-            // Read the flag only once, because the image may close between two reads.
+            // Check only once whether the image is closed, because the conductor may close it
+            // between two checks.
             let is_closed = is_closed(image);
             if is_closed {
                 unreported.push_back(ImageChange::Unavailable(image.clone()));

@@ -146,7 +146,8 @@ impl<'a> Writer<'a> {
         self
     }
 
-    /// Writes an `i32` length followed by the bytes. A length above `i32::MAX` fits no ring buffer.
+    /// Writes an `i32` length followed by the bytes. The length saturates at `i32::MAX`, which is
+    /// harmless because no ring buffer accepts a message that long.
     pub(super) fn bytes(self, value: &[u8]) -> Self {
         let len = i32::try_from(value.len()).unwrap_or(i32::MAX);
         self.i32(len).raw(value)

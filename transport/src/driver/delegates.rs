@@ -412,7 +412,7 @@ pub(crate) struct Queues<In, Out> {
 }
 
 impl<In, Out> Queues<In, Out> {
-    /// Returns whether an item waits to be taken or handed over.
+    /// Returns whether a message waits to be read from the inbox or flushed from the outbox.
     pub(crate) fn has_work(&self) -> bool {
         !self.inbox.is_empty() || !self.outbox.is_flushed()
     }
@@ -445,7 +445,7 @@ impl<T> Outbox<T> {
         self.waiting.push_back(item);
     }
 
-    /// Returns whether everything has been handed over.
+    /// Returns whether no message is still buffered, waiting to enter the queue.
     pub(crate) fn is_flushed(&self) -> bool {
         self.waiting.is_empty()
     }

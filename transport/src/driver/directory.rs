@@ -411,7 +411,8 @@ mod tests {
         }
     }
 
-    /// A system call filter makes `pwrite` fail as it does on hugetlbfs.
+    /// A driver can restart even if the dead driver's errors cannot be saved to a file. A system
+    /// call filter makes `pwrite` fail as it does on hugetlbfs.
     #[test]
     fn errors_that_hugetlbfs_cannot_store_do_not_prevent_a_restart() {
         const EINVAL: i32 = 22;

@@ -29,9 +29,9 @@ pub(super) enum Interceptor {
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Places {
-    /// Everything from the first offset seen up to `end`.
+    /// Drops all data from the first term offset seen up to `end`.
     Until { end: i64 },
-    /// A gap at each multiple of `radix` except 0.
+    /// Drops the datagrams that overlap the `length` bytes at each multiple of `radix` except 0.
     Gaps { radix: i64, length: i64, last: i64 },
 }
 

@@ -14,7 +14,7 @@ pub(crate) struct Notifications(Arc<Bitmap>);
 
 #[derive(Debug)]
 struct Bitmap {
-    /// A bit for each of `words` that may be non-zero.
+    /// The bitmap's upper level. Bit `i` is set if `words[i]` may be non-zero.
     summary: Word64,
     words: [Word64; WORD_BITS],
 }

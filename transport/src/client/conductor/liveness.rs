@@ -65,8 +65,9 @@ impl Liveness {
         }
     }
 
-    /// Returns how long the conductor was stalled before this duty cycle, if a stand-in heartbeat
-    /// (last written at `stand_in_ns`) covered the stall. Otherwise returns 0.
+    /// Returns how long the conductor was stalled before this duty cycle, if another thread wrote
+    /// the client's heartbeat during the stall (most recently at `stand_in_ns`). Otherwise returns
+    /// 0.
     pub(super) fn stalled_ns(&self, now_ns: i64, stand_in_ns: i64) -> i64 {
         if stand_in_ns > self.last_service_ns {
             now_ns.saturating_sub(self.last_service_ns)
@@ -192,8 +193,8 @@ mod tests {
         );
     }
 
-    /// A stand-in updated the heartbeat during the stall, so the driver has not timed the client
-    /// out.
+    /// Another thread updated the client's heartbeat while the conductor was stalled, so the driver
+    /// has not timed the client out.
     #[test]
     fn a_client_whose_thread_was_held_up_goes_on_if_somebody_gave_its_heartbeat() {
         let mut liveness = Liveness::new(LIMITS, 1, 0);

@@ -294,7 +294,8 @@ impl Agent for ClientConductor {
         let turn = self.turn_in(cycle);
         let next_ns = self.core.liveness.next_poll_ns();
         match self.core.link.alarm.get() {
-            // A dedicated thread has no other reason to wake, so it sleeps until the next check.
+            // On a dedicated thread, wake exactly at the next liveness check. On a shared thread,
+            // the first periodic tick after that time is enough.
             Some(_) => cycle.wake.at(next_ns),
             None => cycle.wake.tick_from(next_ns),
         }
@@ -447,9 +448,11 @@ impl ConductorState {
         COMMANDS_PER_CYCLE
     }
 
-    /// Returns the oldest request. Once a request or a released handle is visible, every earlier
-    /// one must be visible too. The queue is therefore read after the released handles, and those
-    /// are read again after a request is dequeued.
+    /// Returns the oldest request, counting the removal of a released handle as a request.
+    ///
+    /// Requests and released handles arrive by separate paths, but must keep their order. The
+    /// request queue is therefore read after the released handles, and those are read again after a
+    /// request is dequeued, so that nothing earlier is missed.
     fn next_request(&mut self) -> Option<Request> {
         self.take_released();
         if self.outbox.fill_head() {

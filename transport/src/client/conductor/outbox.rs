@@ -18,8 +18,8 @@ pub(super) struct Outbox {
     requests: Receiver<Request>,
     /// The first request of the queue, dequeued in order to read its id.
     head: Option<Request>,
-    /// Removals, which bypass the queue, and requests that found the ring buffer full, by
-    /// correlation id.
+    /// The requests that are not in the queue, by correlation id. These are removals, which bypass
+    /// the queue, and requests that found the to-driver ring buffer full.
     others: BTreeMap<i64, Request>,
 }
 
@@ -45,7 +45,7 @@ impl Outbox {
         self.head.is_some()
     }
 
-    /// Removes and returns the oldest request among `head` and the pushed requests.
+    /// Removes and returns the oldest request in `head` or `others`.
     pub(super) fn pop(&mut self) -> Option<Request> {
         let other_id = self.others.keys().next().copied();
         let is_head_first = |head: &mut Request| other_id.is_none_or(|id| head.correlation_id < id);

@@ -130,7 +130,8 @@ mod tests {
         assert!((20..40).contains(&paced), "{paced}");
     }
 
-    /// A caller would not retry a permanent error, so it needs no backoff.
+    /// A permanent error is delivered without delay. A real caller would not retry it, so it needs
+    /// no backoff.
     #[test]
     fn what_the_driver_will_never_do_is_told_at_once() {
         assert_eq!(asks(ErrorCode::GenericError), 10_000);

@@ -30,23 +30,25 @@ use taranis_runtime::{
 
 use super::notifications::{Notifications, bit_of};
 
-/// The number of housekeeping visits in one duty cycle, which bounds the delay for data.
+/// The maximum number of housekeeping visits (those that `wake_all` requests) per duty cycle. The
+/// limit keeps them from delaying streams that have data.
 const BACKLOG_SLICE: usize = 16;
-/// This many streams are polled in each cycle, however long they have been idle.
+/// The number of streams that may be polled in each cycle, however long they have been idle.
 const ALWAYS_POLLED: usize = 8;
-/// Beyond that number, a stream is left to the sweep once it has been idle for this long.
+/// The idle time after which a stream is no longer polled in each cycle, but only by the slower
+/// sweep. This applies only beyond `ALWAYS_POLLED` streams.
 const RECENT_NS: i64 = 100_000_000;
 
 /// When a stream needs its next visit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Next {
-    /// In the next duty cycle.
+    /// The stream needs a visit in the next duty cycle.
     Busy,
-    /// When something wakes it.
+    /// The stream needs no visit until something wakes it.
     Rest,
-    /// When something wakes it, or at this time at the latest.
+    /// The stream needs a visit when something wakes it, or at this time at the latest.
     RestUntil(i64),
-    /// Never, because the stream no longer exists.
+    /// The stream no longer exists.
     Gone,
 }
 
@@ -90,7 +92,7 @@ pub(crate) struct Agenda {
     indexes: IdMap<usize>,
     /// The streams to visit in the next duty cycle.
     busy: VecDeque<i64>,
-    /// The streams that need a housekeeping visit soon.
+    /// The streams that `wake_all` has queued for a housekeeping visit.
     backlog: VecDeque<i64>,
     deadlines: BinaryHeap<Reverse<(i64, i64)>>,
     notifications: Notifications,
@@ -166,21 +168,23 @@ impl Agenda {
         }
     }
 
-    /// Has a stream visited in the next duty cycle.
+    /// Schedules a visit to a stream in the next duty cycle.
     pub(crate) fn wake(&mut self, id: i64) {
         if let Some(index) = self.indexes.get(id) {
             self.entries[*index].make_busy(&mut self.busy);
         }
     }
 
-    /// Has every stream visited soon, a slice in each duty cycle.
+    /// Schedules a housekeeping visit to every stream. These visits are spread over several duty
+    /// cycles, at most `BACKLOG_SLICE` in each.
     pub(crate) fn wake_all(&mut self) {
         for entry in &mut self.entries {
             entry.postpone(&mut self.backlog);
         }
     }
 
-    /// Checks all sources, and returns whether a stream needs a visit.
+    /// Checks notifications, deadlines and watched words, and returns whether any stream needs a
+    /// visit.
     pub(crate) fn poll(&mut self, probe: Probe) -> bool {
         self.poll_notifications();
         self.poll_deadlines(probe.now.mono_ns);
@@ -191,7 +195,8 @@ impl Agenda {
         !self.busy.is_empty() || self.has_backlog()
     }
 
-    /// Returns whether housekeeping visits are left. The thread must not park while there are.
+    /// Returns whether any visits that `wake_all` requested are still outstanding. The thread must
+    /// not park until they are done.
     pub(crate) fn has_backlog(&self) -> bool {
         !self.backlog.is_empty()
     }
@@ -226,7 +231,8 @@ impl Agenda {
         entry.watches.0.clear();
         match visit(id, &mut entry.watches) {
             Next::Busy => entry.make_busy(&mut self.busy),
-            // A later deadline needs no new item, because an early visit does no harm.
+            // Only an earlier deadline is pushed onto the heap. If the new one is later, the old
+            // one causes an early visit, which does no harm.
             Next::RestUntil(due_ns) if due_ns < entry.deadline_ns => {
                 entry.deadline_ns = due_ns;
                 self.deadlines.push(Reverse((due_ns, id)));

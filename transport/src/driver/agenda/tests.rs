@@ -15,7 +15,7 @@ struct Fixture {
 }
 
 impl Fixture {
-    /// Returns once all streams have been idle for a long time.
+    /// Returns a fixture in which all streams have been idle for a long time.
     fn idle() -> Self {
         let region = Region::heap(8 * STREAMS as usize);
         let mut fixture = Self {

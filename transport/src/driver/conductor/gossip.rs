@@ -89,7 +89,8 @@ impl Bootstrap {
 }
 
 impl Gossip {
-    /// Returns whether the socket is not open yet, or the bootstrap neighbors must be checked.
+    /// Returns whether the socket still has to be opened, or a check of the bootstrap neighbours is
+    /// due.
     pub(super) fn has_work(&self, now_ns: i64) -> bool {
         !matches!(self.socket, State::Open(_)) || now_ns >= self.bootstrap_rounds.next_ns()
     }

@@ -111,8 +111,8 @@ impl GossipCache {
         let has_room = self.neighbors.len() < NEIGHBORS_MAX;
         let mut neighbors = self.neighbors.iter_mut();
         match neighbors.find(|one| one.address == address) {
-            // Only a neighbour's own entry refreshes it. Forwarded entries may describe a dead
-            // driver.
+            // Only an entry that the neighbour sent about itself shows that it is alive. Forwarded
+            // entries may describe a dead driver.
             Some(known) if entry.is_self => {
                 known.last_activity_ns = known.last_activity_ns.max(last_activity_ns)
             }

@@ -135,7 +135,8 @@ impl PublicationImage {
         !is_over && self.subscribers.has_working()
     }
 
-    /// Tracks an image that has readers, and watches them.
+    /// Updates the rebuild position, gaps and window of a live image that has subscribers. Adds
+    /// their positions to `watches`, so that the image is visited again when one moves.
     pub(super) fn visit(
         &mut self,
         watches: &mut Watches,
@@ -151,7 +152,8 @@ impl PublicationImage {
         Visited {
             work,
             due_ns: self.loss.due_ns(),
-            // A congestion window changes with time.
+            // A congestion window changes with time alone, so such an image must be visited in
+            // every duty cycle.
             is_unwatched: self.counters.congestion.is_some(),
         }
     }

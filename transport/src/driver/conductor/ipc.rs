@@ -118,7 +118,8 @@ impl IpcPublication {
         self.log.status.set_connected(true);
     }
 
-    /// Updates an active publication, and watches its publishers and readers.
+    /// Updates an active publication. Adds its log tail and subscriber positions to `watches`, so
+    /// that it is visited again when one of them moves.
     pub(super) fn visit(&mut self, watches: &mut Watches) -> Visited {
         if self.state != State::Active {
             return Visited::default();
@@ -245,7 +246,8 @@ impl ConductorTables {
     /// Advances the lifecycle of each IPC publication, in reverse order. Runs once per timer
     /// interval.
     pub(super) fn check_ipc(&mut self) {
-        // A client identifies itself as a Taranis client only after its first command.
+        // Recompute the windows, because a client identifies itself as a Taranis client only after
+        // its first command, which may already have added a publication.
         self.fit_ipc_windows();
         let ids: Vec<i64> = self.ipc.keys().collect();
         for id in ids.into_iter().rev() {

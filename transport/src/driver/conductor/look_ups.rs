@@ -52,7 +52,8 @@ impl PendingLookup {
         self.stall_ns.max(now_ns - self.turn_ns - MAX_SLEEP_NS)
     }
 
-    /// Returns the earliest time for the next re-resolution.
+    /// Returns the earliest time for the next re-resolution, after a pause at least as long as this
+    /// lookup took.
     ///
     /// The pause keeps a name server that is slow for one name from delaying commands that resolve
     /// other names. If lookups run on the conductor's thread, it also keeps them from monopolising

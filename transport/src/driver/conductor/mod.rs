@@ -276,7 +276,8 @@ impl DriverConductor {
         1
     }
 
-    /// Returns the last known address as a substitute result for a lookup that takes too long.
+    /// Returns a hostname's last known address, to use in place of the result of a lookup that
+    /// takes too long.
     fn fallback_outcome(
         &mut self,
         step: &CommandStep,
@@ -347,7 +348,8 @@ impl DriverConductor {
     }
 }
 
-/// Returns how far the wall clock has been set between two readings, if it has.
+/// Returns the size of any step of the wall clock between two readings, measured against the
+/// monotonic clock.
 fn clock_step_ns(before: Now, now: Now) -> Option<i64> {
     let step_ns = (now.epoch_ns - before.epoch_ns) - (now.mono_ns - before.mono_ns);
     (step_ns.abs() > CLOCK_STEP_NS).then_some(step_ns)

@@ -108,7 +108,8 @@ impl NetworkPublication {
         self.shared.sent_position()
     }
 
-    /// Updates an active publication, and watches its publishers and readers.
+    /// Updates an active publication. Adds its log tail and spy positions to `watches`, so that it
+    /// is visited again when one of them moves.
     pub(super) fn visit(&mut self, watches: &mut Watches) -> Visited {
         if self.state != State::Active {
             return Visited::default();
@@ -132,7 +133,8 @@ impl NetworkPublication {
         let (slowest, is_raised) = if is_connected {
             let slowest = self.spies.min_working(sent).unwrap_or(sent);
             let is_raised = self.log.raise_limit(slowest + window, window);
-            // This comes second, so that a publisher that sees the connection can offer.
+            // Set the connected flag after raising the limit, so that a publisher that sees the
+            // connection can offer.
             self.log.status.set_connected(true);
             (slowest, is_raised)
         } else {

@@ -67,8 +67,9 @@ impl PublicationLog {
         })
     }
 
-    /// Offers the cleaning of an exclusive publication's terms to its publisher, which takes it
-    /// over if it supports that.
+    /// If `is_wanted` is set and the publication is exclusive, lets its publisher zero the terms
+    /// just ahead of its writes. The conductor keeps cleaning them if the publisher does not
+    /// support that.
     pub(crate) fn cleaned_ahead(mut self, is_wanted: bool) -> Self {
         if is_wanted && self.is_exclusive {
             self.cleaner.offer_to_publisher();
@@ -145,7 +146,9 @@ impl PublicationLog {
         self.status.set_connected(false);
     }
 
-    /// Watches for the next claim, and returns whether that is possible.
+    /// Adds the active term's tail to `watches`, so that the next claim causes a visit by the
+    /// conductor. Returns `false` if the term is full, because the next claim then changes another
+    /// tail.
     pub(super) fn watch(&self, watches: &mut Watches) -> bool {
         self.tails.watch(|tail| watches.add(tail)).is_some()
     }

@@ -143,7 +143,8 @@ impl Subscriber {
 }
 
 impl Subscribers {
-    /// Watches the positions of the subscribers that hold the stream back.
+    /// Adds the positions of the subscribers that limit the stream to `watches`, so that the
+    /// conductor visits the stream when one of them moves.
     pub(super) fn watch(&self, watches: &mut Watches) {
         for subscriber in self.list.iter().filter(|one| one.is_working()) {
             watches.add(&subscriber.position.word);

@@ -10,11 +10,12 @@ use crate::driver::{
     notifications::Notifications,
 };
 
-/// The sweep's time per idle stream. It can be slow, because a window lasts for many messages.
+/// The interval at which idle streams are polled for changes, one stream at a time. Polling can be
+/// this slow, because a publisher's or sender's window lasts for many messages.
 const SWEEP_NS: i64 = 512;
 
-/// The conductor's agenda, for images and publications of both kinds. They share it, because no two
-/// of them have the same id.
+/// The schedule of which images, network publications and IPC publications the conductor visits.
+/// One `Agenda` serves all three kinds, because their ids never collide.
 #[derive(Debug)]
 pub(crate) struct Visits(Agenda);
 
@@ -41,7 +42,8 @@ impl Visits {
         Self(Agenda::new(SWEEP_NS))
     }
 
-    /// Has all streams visited soon. A command, an event or a timeout may have changed any of them.
+    /// Adds any new streams, and schedules a visit to every stream, because a command, an event or
+    /// a timeout may have changed any of them.
     pub(super) fn on_tables_changed(&mut self, core: &ConductorTables) {
         let publications = core.network.keys().chain(core.ipc.keys());
         for id in core.images.keys().chain(publications) {
@@ -77,11 +79,11 @@ impl Visits {
     }
 }
 
-/// The result of one visit.
+/// The result of the conductor's work on one stream in one duty cycle.
 #[derive(Debug, Default)]
 pub(super) struct Visited {
     pub(super) work: usize,
-    /// When a gap must be reported next.
+    /// The time at which an image's gap must next be reported, if it has one.
     pub(super) due_ns: Option<i64>,
     /// Whether the stream depends on something that cannot wake it, so that it must be polled.
     pub(super) is_unwatched: bool,

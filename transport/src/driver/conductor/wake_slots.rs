@@ -1,9 +1,10 @@
-//! Frees the wake-up slots of clients that have died.
+//! Frees the wake-up slots of clients that have died. A slot is a client's entry in the driver's
+//! cross-process wake-up mechanism.
 //!
-//! A client takes its slot when it connects, but the driver learns of it only with its first
-//! command. A slot whose client is unknown therefore belongs to a client that has timed out, that
-//! was killed before its first command, or that has not sent one yet. The last kind takes a slot
-//! again with its first heartbeat.
+//! A client takes its slot when it connects, but the driver learns of the client only with its
+//! first command. A slot whose client is unknown therefore belongs to a client that has timed out,
+//! that was killed before its first command, or that has not sent one yet. A live client that loses
+//! its slot in this way takes another with its first heartbeat.
 
 use taranis_runtime::wakers::WakerRegistry;
 

@@ -88,7 +88,7 @@ pub(crate) struct PendingCommand {
 /// The event that a command in progress waits for.
 #[derive(Debug)]
 pub(crate) enum WaitReason {
-    /// Room in the queue of blocking operations, to submit this one.
+    /// The command waits for room in the queue of blocking operations, to submit this operation.
     Room(BlockingOp),
     /// The completion of a blocking operation.
     Outcome(Ticket),

@@ -22,8 +22,8 @@ pub(crate) struct Group {
     min_size: usize,
     timeout_ns: i64,
     setup_was_asked: bool,
-    /// The limit at the time of the last requested SETUP, which stays in force while the new
-    /// receiver joins.
+    /// The sender limit at the time when a new receiver was last sent the SETUP that it requested.
+    /// The limit stays frozen there for the receiver timeout, so that the new receiver can join.
     held: Option<FrozenLimit>,
     pub(super) events: StreamLog,
 }

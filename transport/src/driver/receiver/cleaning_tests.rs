@@ -1,4 +1,5 @@
-//! An image that is zeroed just ahead of its frames behaves like one that is cleaned eagerly.
+//! Tests that an image whose terms are zeroed just ahead of arriving frames behaves like one whose
+//! terms are zeroed well in advance, as in Aeron.
 
 use proptest::prelude::*;
 
@@ -104,7 +105,8 @@ proptest! {
         ..ProptestConfig::default()
     })]
 
-    /// The oracle image is zeroed everywhere ahead of its frames, as in Aeron's driver.
+    /// Readers and gap scans must see the same bytes as in a reference image that is zeroed
+    /// everywhere ahead of its frames, as in Aeron's driver.
     #[test]
     #[cfg_attr(miri, ignore = "slow: whole terms, frame by frame")]
     fn frames_of_the_previous_round_are_never_reachable(
@@ -138,8 +140,9 @@ fn a_retransmission_that_begins_with_a_known_frame_leaves_a_gap() {
     assert_eq!(reachable(&image, image.highest()), [[0; 32]]);
 }
 
-/// A subscriber waits at the end of the filled gap. If the datagram were copied, the subscriber
-/// could see the length of the frame there before its payload has replaced that of an old frame.
+/// A late datagram that begins inside a gap that was filled with padding is dropped, even though it
+/// extends past the gap. A subscriber waits at the end of the padding. During a copy, it could see
+/// a new frame's length there while the payload is still that of an old frame.
 #[test]
 fn a_late_datagram_that_begins_inside_a_filled_gap_is_not_copied() {
     let mut image = image_at(1024, false);

@@ -269,9 +269,9 @@ impl Image {
         ReceiveOutcome::Taken
     }
 
-    /// Raises the high-water mark to the inserter's frontier. Nothing else may move the mark,
-    /// because a gap scan assumes that every frame below it belongs to the current rotation of the
-    /// log.
+    /// Raises the high-water mark to the inserter's frontier, the position up to which the terms
+    /// hold no stale data. Nothing else may move the mark, because a gap scan assumes that every
+    /// frame below it belongs to the current rotation of the log.
     fn raise_high_water_mark(&mut self) {
         if let Some(position) = self.inserter.frontier()
             && position > self.highest

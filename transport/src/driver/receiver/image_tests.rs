@@ -181,8 +181,8 @@ impl Fixture {
         }
     }
 
-    /// Delivers a run to the image, and returns the number of bytes consumed. Invalid datagrams are
-    /// counted.
+    /// Delivers a run of coalesced datagrams to the image, and returns the number of bytes
+    /// consumed. Invalid datagrams are counted.
     pub(super) fn receive_run(&mut self, first: &DataDatagram<'_>, run: &Run<'_>) -> usize {
         let source = (FIRST, run.from);
         let system = &self.system;
@@ -201,7 +201,8 @@ impl Fixture {
         self.socket
     }
 
-    /// Returns the high-water mark and the contiguous position, and the values of four counters.
+    /// Returns the high-water mark and the contiguous position, and the counts of over-runs,
+    /// under-runs, invalid packets and heartbeats.
     pub(super) fn seen(&self) -> ([i64; 2], [i64; 4]) {
         let system = &self.system;
         let counters = [
@@ -551,8 +552,9 @@ fn an_image_that_was_replaced_is_silent() {
     assert!(fixture.turn(10 * SM_TIMEOUT).is_empty());
 }
 
-/// A frame that does not fit in the send queue is sent in a later duty cycle. With very many
-/// sources, there is never room for two frames per source.
+/// A status message or NAK that does not fit in the send queue is sent in a later duty cycle. Room
+/// for one of them must be enough, because with very many sources the queue never has room for
+/// both.
 #[test]
 fn a_promise_and_a_gap_that_find_no_room_are_kept() {
     let mut fixture = Fixture::advertised();

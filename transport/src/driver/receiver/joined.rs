@@ -5,8 +5,9 @@ use taranis_runtime::io::Run;
 
 use crate::frame::{DataDatagram, TermSpan};
 
-/// Extends the span of a run's first datagram over the following datagrams, as long as each
-/// continues the same stream contiguously and the total stays within `room` bytes.
+/// Extends the term range of the first datagram in `run`, a buffer of coalesced datagrams, over the
+/// following ones. It stops when a datagram does not continue the same stream contiguously, or the
+/// total would exceed `room` bytes.
 ///
 /// Each datagram is validated as if it had arrived alone. The first one that does not qualify is
 /// left for the caller to process separately.

@@ -95,8 +95,8 @@ fn joined(wire: &[Vec<u8>]) -> Vec<(Vec<u8>, usize)> {
 }
 
 impl Fixture {
-    /// Processes a run as the receiver does, and returns the number of pieces that it was split
-    /// into.
+    /// Processes a buffer of coalesced datagrams as the receiver does, and returns the number of
+    /// pieces that it was split into.
     fn take(&mut self, bytes: &[u8], segment: usize) -> usize {
         let socket = self.socket();
         let from = source(FIRST);

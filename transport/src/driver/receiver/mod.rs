@@ -107,7 +107,8 @@ impl Receiver {
             images: IdMap::new(),
             closing: Vec::new(),
             stamped: None,
-            // Images have no words to watch, so they need no sweep.
+            // No client writes state that the receiver must poll, so the agenda's sweep over idle
+            // images is turned off.
             agenda: Agenda::new(i64::MAX),
             endpoint_check_ns: i64::MIN,
             failures: SendFailures::new(),
@@ -383,7 +384,8 @@ impl Receiver {
         work
     }
 
-    /// Checks the endpoints' timeouts, which are a second long, about once per tick.
+    /// Expires unanswered SETUP requests and repeats announcements on every endpoint. Their
+    /// timeouts are a second long, so a check about every `TICK_NS` is enough.
     fn check_endpoints(&mut self, net: &mut NetOut, now_ns: i64) {
         if now_ns >= self.endpoint_check_ns {
             self.endpoint_check_ns = now_ns + TICK_NS / 2;

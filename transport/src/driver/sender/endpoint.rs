@@ -52,8 +52,8 @@ enum Targets {
 #[derive(Debug)]
 struct Destinations {
     list: Vec<Destination>,
-    /// The index of the destination that is served first next time. It rotates, so that a full
-    /// socket buffer does not always affect the same destinations.
+    /// The index of the destination that gets the next datagram first. The index rotates, so that a
+    /// full socket buffer does not always affect the same destinations.
     first: usize,
     is_dynamic: bool,
     count: Option<Word64>,
@@ -110,8 +110,8 @@ impl Endpoint {
         }
     }
 
-    /// Returns whether the endpoint has exactly one receiver, whose end of stream then ends the
-    /// stream.
+    /// Returns whether the endpoint has exactly one receiver. If so, the stream ends when that
+    /// receiver signals end of stream.
     pub(super) fn is_unicast(&self) -> bool {
         matches!(self.targets, Targets::One { .. }) && !self.group
     }

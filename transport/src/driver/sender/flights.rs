@@ -159,7 +159,8 @@ mod tests {
         assert_eq!(flights.ended(2, SendExtent::All), SendProgress::Upto(100));
     }
 
-    /// The socket buffer fills up in the middle of a batch that is sent one datagram at a time.
+    /// If the socket buffer fills up in the middle of a batch, the datagrams that were sent advance
+    /// the position only when no earlier send is outstanding.
     #[test]
     fn what_was_sent_of_a_refused_batch_counts_if_it_is_the_next_to_land() {
         let mut flights = InFlightBatches::new();
