@@ -44,6 +44,8 @@ const RECENT_NS: i64 = 100_000_000;
 pub(crate) enum Next {
     /// The stream needs a visit in the next duty cycle.
     Busy,
+    /// In the next duty cycle, before all other streams. The caller must end this cycle's visits.
+    First,
     /// The stream needs no visit until something wakes it.
     Rest,
     /// The stream needs a visit when something wakes it, or at this time at the latest.
@@ -100,14 +102,15 @@ pub(crate) struct Agenda {
     by_bit: BTreeSet<(usize, i64)>,
     /// The indexes of the streams that are polled in each cycle.
     recent: Vec<usize>,
-    sweep_ns_per_stream: i64,
+    /// `None` if the streams watch no words.
+    sweep_ns_per_stream: Option<i64>,
     swept_ns: i64,
     sweep_index: usize,
 }
 
 impl Agenda {
     /// Creates an agenda whose sweep polls one idle stream every `sweep_ns_per_stream`.
-    pub(crate) fn new(sweep_ns_per_stream: i64) -> Self {
+    pub(crate) fn new(sweep_ns_per_stream: Option<i64>) -> Self {
         Self {
             entries: Vec::new(),
             indexes: IdMap::new(),
@@ -189,8 +192,10 @@ impl Agenda {
         self.poll_notifications();
         self.poll_deadlines(probe.now.mono_ns);
         self.poll_recent(probe.now.mono_ns);
-        if self.recent.len() < self.entries.len() {
-            self.sweep(probe);
+        if let Some(ns_per_stream) = self.sweep_ns_per_stream
+            && self.recent.len() < self.entries.len()
+        {
+            self.sweep(probe, ns_per_stream);
         }
         !self.busy.is_empty() || self.has_backlog()
     }
@@ -231,6 +236,10 @@ impl Agenda {
         entry.watches.0.clear();
         match visit(id, &mut entry.watches) {
             Next::Busy => entry.make_busy(&mut self.busy),
+            Next::First => {
+                entry.is_busy = true;
+                self.busy.push_front(id);
+            }
             // Only an earlier deadline is pushed onto the heap. If the new one is later, the old
             // one causes an early visit, which does no harm.
             Next::RestUntil(due_ns) if due_ns < entry.deadline_ns => {
@@ -283,10 +292,10 @@ impl Agenda {
         }
     }
 
-    fn sweep(&mut self, probe: Probe) {
+    fn sweep(&mut self, probe: Probe, ns_per_stream: i64) {
         let (now_ns, count) = (probe.now.mono_ns, self.entries.len());
         let due = match probe.depth {
-            Depth::Quick => (now_ns - self.swept_ns).max(0) / self.sweep_ns_per_stream,
+            Depth::Quick => (now_ns - self.swept_ns).max(0) / ns_per_stream,
             _ => i64::MAX,
         };
         if due == 0 {

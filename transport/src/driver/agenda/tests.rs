@@ -19,7 +19,7 @@ impl Fixture {
     fn idle() -> Self {
         let region = Region::heap(8 * STREAMS as usize);
         let mut fixture = Self {
-            agenda: Agenda::new(SWEEP_NS),
+            agenda: Agenda::new(Some(SWEEP_NS)),
             words: (0..STREAMS as usize)
                 .map(|at| region.word64(8 * at).unwrap())
                 .collect(),

@@ -105,6 +105,7 @@ impl ConductorTables {
     fn check_unused(&self, correlation_id: i64) -> Result<(), Refusal> {
         if !self.ipc.contains_key(correlation_id)
             && !self.network.contains_key(correlation_id)
+            && !self.images.contains_key(correlation_id)
             && !self.pending_publications.contains_key(correlation_id)
         {
             return Ok(());

@@ -39,7 +39,7 @@ impl AgentNotifications {
 
 impl Visits {
     pub(crate) fn new() -> Self {
-        Self(Agenda::new(SWEEP_NS))
+        Self(Agenda::new(Some(SWEEP_NS)))
     }
 
     /// Adds any new streams, and schedules a visit to every stream, because a command, an event or

@@ -224,6 +224,8 @@ impl Receiver {
             endpoint,
             destination,
         });
+        // An endpoint without sockets gets no completion, so it is closed already.
+        self.report_closed();
     }
 
     pub(super) fn add_image(&mut self, seed: ReceiverSeed, now_ns: i64) {

@@ -109,7 +109,7 @@ impl Receiver {
             stamped: None,
             // No client writes state that the receiver must poll, so the agenda's sweep over idle
             // images is turned off.
-            agenda: Agenda::new(i64::MAX),
+            agenda: Agenda::new(None),
             endpoint_check_ns: i64::MIN,
             failures: SendFailures::new(),
             system,
@@ -135,6 +135,11 @@ impl Receiver {
                 closing.tickets.retain(|one| *one != ticket);
             }
         }
+        self.report_closed();
+    }
+
+    /// Tells the conductor about the endpoints and destinations whose sockets have all closed.
+    fn report_closed(&mut self) {
         let events = &mut self.queues.outbox;
         self.closing.retain(|closing| {
             let is_over = closing.tickets.is_empty();

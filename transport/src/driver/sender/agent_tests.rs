@@ -490,9 +490,9 @@ fn a_turn_that_fills_the_queue_counts_as_work() {
     assert_eq!(held_io.net.remaining(), 0);
 }
 
-#[test]
-fn streams_that_found_the_queue_full_come_first_in_the_next_turn() {
-    const STREAMS: i32 = 12;
+/// Returns the session ids of the SETUP frames of three duty cycles, in each of which the send queue
+/// has room for four datagrams.
+fn setups_sent(streams: i32, destinations: u16, step_ns: i64) -> Vec<i32> {
     const ROOM: usize = 4;
     let (_near, far) = queues();
     let words = Region::heap(64);
@@ -505,25 +505,25 @@ fn streams_that_found_the_queue_full_come_first_in_the_next_turn() {
     );
     let mut held_io = HeldNet::new();
     let socket = held_io.socket();
-    let target = SendTarget::One {
-        address: SocketAddr::from(([10, 0, 0, 2], 20_000)),
-        connected: true,
-    };
-    let endpoint = Endpoint::new((ENDPOINT, socket), target, false, None, 0);
+    let mut endpoint = Endpoint::new((ENDPOINT, socket), SendTarget::Manual, false, None, 0);
+    for port in 1..=destinations {
+        let address = SocketAddr::from(([10, 0, 0, 2], port));
+        endpoint.add_destination(port.into(), (Some(address), false), 0);
+    }
     sender.endpoints.insert(ENDPOINT.0, endpoint);
-    for session_id in 0..STREAMS {
+    for session_id in 0..streams {
         let (_, mut seed) = publication(&words);
         (seed.registration_id, seed.session_id) = (session_id.into(), session_id);
         sender.add_stream(seed, 0);
     }
     let mut served = Vec::new();
-    for second in 1..=3 {
+    for cycle in 1..=3 {
         while held_io.net.remaining() > ROOM {
             held_io.net.send_copy(socket, &[0], None).unwrap();
         }
         // Each stream has a SETUP due in each duty cycle.
         let now = taranis_runtime::clock::Now {
-            mono_ns: second * 1_000_000_000,
+            mono_ns: cycle * step_ns,
             epoch_ns: 0,
         };
         sender.send(
@@ -537,11 +537,23 @@ fn streams_that_found_the_queue_full_come_first_in_the_next_turn() {
             }
         }
     }
+    served
+}
+
+#[test]
+fn streams_that_found_the_queue_full_come_first_in_the_next_turn() {
+    let served = setups_sent(12, 1, 1_000_000_000);
     assert!(served.len() >= 6, "{served:?}");
     assert!(
         served.iter().copied().eq(0..served.len() as i32),
         "{served:?}"
     );
+}
+
+#[test]
+fn a_stream_with_more_destinations_than_the_room_left_does_not_starve() {
+    // New streams stay busy, because they repeat their SETUP every 2 ms.
+    assert_eq!(setups_sent(2, 3, 3_000_000), [0, 0, 0, 1, 1, 1, 0, 0, 0]);
 }
 
 /// Any remote host can use source port 0, and every send to that port fails.

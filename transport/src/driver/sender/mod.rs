@@ -102,7 +102,7 @@ impl Sender {
             endpoints: IdMap::new(),
             by_socket: BTreeMap::new(),
             streams: IdMap::new(),
-            agenda: Agenda::new(SWEEP_NS),
+            agenda: Agenda::new(Some(SWEEP_NS)),
             index: BTreeMap::new(),
             sends_in_flight: IdMap::with_capacity(FLIGHTS_RESERVED),
             closing: Vec::new(),
@@ -301,8 +301,10 @@ impl Sender {
     /// If the send queue fills up, the remaining streams come first in the next duty cycle.
     fn send(&mut self, net: &mut NetOut, wake: &mut Wake, probe: Probe) -> usize {
         let (now, room) = (probe.now, net.remaining());
+        let mut is_crowded_out = false;
         for _ in 0..self.agenda.begin_visits(probe) {
-            if net.remaining() == 0 {
+            let before = net.remaining();
+            if before == 0 || is_crowded_out {
                 break;
             }
             self.agenda.visit_next(|id, watches| {
@@ -331,7 +333,13 @@ impl Sender {
                 if let Some(due_ns) = stream.next_due_ns() {
                     wake.at(due_ns);
                 }
-                next
+                // A stream with many destinations needs room for all of them at once.
+                is_crowded_out = next.is_err() && before < room && net.remaining() == before;
+                next.unwrap_or(if is_crowded_out {
+                    Next::First
+                } else {
+                    Next::Busy
+                })
             });
         }
         if self.agenda.has_backlog() {

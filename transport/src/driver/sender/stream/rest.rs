@@ -23,20 +23,18 @@ impl Stream {
         out: &mut StreamOutput<'_>,
         watches: &mut Watches,
         now_ns: i64,
-    ) -> Next {
+    ) -> Result<Next, Full> {
         let before = self.next;
-        if let Err(Full { .. }) = self.turn(endpoint, out, now_ns) {
-            return Next::Busy;
-        }
+        self.turn(endpoint, out, now_ns)?;
         let is_busy = self.next != before
             || self.retransmits.is_pending()
             || self.next_due_ns().is_some()
             || self.may_send_soon(watches);
-        if is_busy {
+        Ok(if is_busy {
             Next::Busy
         } else {
             Next::RestUntil(self.deadline_ns(now_ns))
-        }
+        })
     }
 
     /// Returns whether a frame that may be sent is committed or claimed. Otherwise, this watches
