@@ -81,15 +81,17 @@ pub trait Agent: Send {
         false
     }
 
-    /// Returns whether this agent sends the data that other agents write. A thread that has both
-    /// such an agent and one that [may idle](Self::may_idle) runs a whole node. There, this agent
-    /// runs after the writers, so that a request is answered in the cycle in which it arrived.
+    /// Returns whether this agent sends the data that other agents write, as the driver's sender
+    /// does. A thread that has both such an agent and one that [may idle](Self::may_idle), such as
+    /// a clustered service, is taken to run a whole node. On that thread this agent runs after the
+    /// writers, so that a request is answered in the cycle in which it arrived.
     fn sends_for_others(&self) -> bool {
         false
     }
 
     /// Returns whether this agent only manages streams, as conductors do, and is not on the message
-    /// path. On a thread that runs a whole node, it runs after the cycle's messages have been sent.
+    /// path. On a thread that runs all agents of a node, such an agent runs after the cycle's
+    /// messages have been sent.
     fn keeps_house(&self) -> bool {
         false
     }

@@ -65,7 +65,7 @@ const PID_MAX: libc::pid_t = 1 << 22;
 /// Returns the CPU time in nanoseconds that a process has used, including its terminated threads,
 /// or `None` if the process does not exist.
 pub fn cpu_ns_of(pid: u32) -> Option<i64> {
-    // A clock id cannot encode a larger process id.
+    // A CPU clock id encodes the process id, and cannot encode one above `PID_MAX`.
     let pid = libc::pid_t::try_from(pid)
         .ok()
         .filter(|pid| *pid <= PID_MAX)?;

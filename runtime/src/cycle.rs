@@ -47,8 +47,8 @@ pub struct Cycle<'a> {
 }
 
 impl Cycle<'_> {
-    /// Returns how much this duty cycle must look at, in the form that
-    /// [`Agent::has_work`](crate::agent::Agent::has_work) receives.
+    /// Returns the current time and how thoroughly this duty cycle must check for work, in the form
+    /// that [`Agent::has_work`](crate::agent::Agent::has_work) receives.
     pub fn probe(&self) -> Probe {
         Probe {
             now: self.now,

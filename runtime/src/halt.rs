@@ -28,8 +28,8 @@ impl Halt {
         Self::default()
     }
 
-    /// Creates an unset flag for threads that wake each other, and that also wake the threads of
-    /// other flags with the same `wakers`.
+    /// Creates an unset flag for threads that wake each other through `wakers`. If several flags
+    /// share the same `wakers`, the threads of all of them wake each other.
     pub fn with_wakers(wakers: &Wakers) -> Self {
         Self {
             reason: Arc::default(),

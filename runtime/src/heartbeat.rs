@@ -43,8 +43,8 @@ pub trait HeartbeatWriter: Send {
 #[derive(Clone, Debug, Default)]
 pub struct Heartbeats(Option<Sender<Registration>>);
 
-/// The agent that watches a node's threads for stalls. Its role is `pulse`, and it needs a thread
-/// that never blocks.
+/// The agent that watches a node's threads for stalls. Thread layouts call it `pulse`, and it needs
+/// a thread that never blocks.
 pub struct HeartbeatAgent {
     registration: Receiver<Registration>,
     threads: Vec<WatchedThread>,
@@ -119,7 +119,8 @@ impl Heartbeats {
 
     fn register(&self, registration: impl FnOnce() -> Registration) {
         if let Some(sender) = &self.0 {
-            // The heartbeat agent stops last, so no heartbeat is needed once the send can fail.
+            // The send fails only if the heartbeat agent has stopped. That agent stops last, so no
+            // heartbeat is needed any more.
             let _ = sender.send(registration());
         }
     }

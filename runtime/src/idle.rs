@@ -172,7 +172,8 @@ pub(crate) struct WaitPolicy {
     grown_ns: u64,
     /// Whether the last park ended without a wake-up or a due timer.
     ran_out: bool,
-    /// The number of full-length parks that remain until parks no longer start short.
+    /// Counts down the maximum-length parks since work last arrived without a wake-up. While it is
+    /// nonzero, the first park after any work lasts only `SHORT_NS`.
     polling_parks_left: u32,
     /// Whether the last park was woken soon after it began, which suggests that more work is
     /// coming.
@@ -203,8 +204,8 @@ pub(crate) enum WakeReason {
 
 /// The duration of the first park while work arrives without wake-ups.
 const SHORT_NS: u64 = 8_000;
-/// A thread that is woken within this time runs `TRIES` idle duty cycles before it parks again,
-/// because a park and a wake-up cost more than those.
+/// A thread that is woken within this time of parking runs `TRIES` idle duty cycles before it parks
+/// again, because those cycles cost less than a park and a wake-up.
 const QUICK_WAKE_NS: i64 = 50_000;
 const TRIES: u32 = 20;
 /// The number of full-length parks after which work without a wake-up is no longer expected.

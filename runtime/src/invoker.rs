@@ -208,8 +208,8 @@ impl Invoker {
         }
     }
 
-    /// Returns what the thread is woken for, or `None` before the first duty cycle or without a
-    /// waker.
+    /// Returns the kinds of work for which the thread is woken, or `None` before the first duty
+    /// cycle or without a waker.
     pub(crate) fn listens(&self) -> Option<Listener> {
         self.group()?.listens()
     }

@@ -37,9 +37,10 @@ pub fn present_cores() -> Vec<Core> {
 pub fn usable_core_count(pinned: &[Core]) -> usize {
     let mut cores = unpinned_mask().map_or_else(present_cores, |mask| cores_of(&mask));
     cores.extend(pinned.iter().filter(|core| core.0 < MASK_CORES));
-    // The standard library reads the quota, and counts the mask of the thread that asks.
+    // `available_parallelism` applies the cgroup quota to the calling thread's affinity mask, so
+    // call it on a temporary thread whose mask is `cores`.
     let count = || {
-        // If the kernel refuses this mask, the inherited one counts.
+        // If the kernel refuses this mask, the cores of the inherited mask are counted instead.
         let _ = set_mask(&mask_of(cores));
         thread::available_parallelism().map_or(1, usize::from)
     };
@@ -197,7 +198,8 @@ mod tests {
             assert_eq!(usable_core_count(&[all[0], Core(usize::MAX)]), 1);
             assert_eq!(usable_core_count(&all), most);
 
-            // Threads do not inherit the core to which their starter has pinned itself.
+            // New threads do not inherit their parent thread's pinning, so pinning must not lower
+            // the count.
             set_mask(&mask_of(all.clone())).unwrap();
             pin_current_thread(all[0]).unwrap();
             assert_eq!(usable_core_count(&[]), most);

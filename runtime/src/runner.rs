@@ -63,9 +63,9 @@ const TIMER_SLACK_NS: libc::c_ulong = 1_000;
 
 /// How long shutdown waits for a thread whose agents it does not need.
 const ABANDON_AFTER_NS: i64 = 200_000_000;
-/// How long shutdown waits for a duty cycle that a callback or a disk blocks. The first limit is
-/// for a cycle that began before the stop request. The second is for one that began after it, in
-/// which an application may be saving its state.
+/// How long shutdown waits for a duty cycle that a callback or a disk blocks. `STALL_TIMEOUT_NS` is
+/// for a cycle that began before the stop request. `CLOSE_TIMEOUT_NS` is for a cycle that began
+/// after it, in which an application may be saving its state.
 const STALL_TIMEOUT_NS: i64 = 5_000_000_000;
 const CLOSE_TIMEOUT_NS: i64 = 60_000_000_000;
 const POLL_INTERVAL: Duration = Duration::from_millis(1);

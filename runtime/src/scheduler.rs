@@ -68,27 +68,27 @@ impl Scheduler for RoundRobin {
     }
 }
 
-/// The circumstances in which an agent looks for work.
+/// The arguments of an agent's check for work: the time, and how thorough the check must be.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct Probe {
     /// A recent reading of the clocks.
     pub now: Now,
-    /// How much the agent must look at.
+    /// How thoroughly the agent must check its sources of work.
     pub depth: Depth,
 }
 
-/// How much an agent with many sources of work must look at.
+/// How thoroughly an agent with many sources of work must check them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum Depth {
-    /// Another cycle follows soon, so the agent may check only a slice of its idle sources.
+    /// Another cycle follows soon, so the agent may check only some of its idle sources.
     #[default]
     Quick,
     /// The thread may park next, so the agent must check every source.
     Thorough,
     /// The agent has reported no work, and the simulator runs it anyway to verify that. The agent
-    /// should not skip anything on the strength of its own bookkeeping.
+    /// should check every source, even those that its own state marks as idle.
     Audit,
 }
 

@@ -110,7 +110,7 @@ impl SignalAgent {
 
 /// The interval between checks for a signal.
 const POLL_INTERVAL_NS: i64 = 20_000_000;
-/// The value of the first signal's time until a signal arrives.
+/// The value that stands for the time of the first signal until a signal has arrived.
 const NEVER: i64 = i64::MIN;
 /// Signals within this time count as one request, because GNU `timeout` signals both the child and
 /// the child's process group.
@@ -290,7 +290,8 @@ mod tests {
         exit(ALIVE);
     }
 
-    /// `nohup` and the background jobs of scripts start with these signals ignored.
+    /// `nohup` starts a process with SIGHUP ignored, and a script starts its background jobs with
+    /// SIGINT ignored. SIGINT must still be handled, and SIGHUP must stay ignored.
     #[test]
     #[cfg_attr(miri, ignore = "starts a process")]
     fn a_script_can_end_its_background_job() {

@@ -1,5 +1,5 @@
 //! Agrona's deadline timer wheel (spec 01 §11), which is the default timer service of Aeron
-//! Cluster. Taranis does not use it, and keeps it only because it was released.
+//! Cluster. Taranis does not use it, and keeps it only because an earlier release made it public.
 //!
 //! All members of a cluster must agree on the order in which the timers of one tick fire, so this
 //! implementation assigns and visits slots exactly as Agrona does.
@@ -437,7 +437,8 @@ mod tests {
 
     #[test]
     fn timers_of_a_tick_fire_in_slot_order_and_21_need_two_polls() {
-        // 01 §11, check 31: 128 ticks of 8 ms.
+        // With 128 ticks of 8 ms, all 21 timers fall into the first tick, and each poll expires at
+        // most 20 (01 §11, check 31).
         let mut wheel = TimerWheel::new(0, 8, 128, INITIAL_TICK_ALLOCATION).unwrap();
         let ids: Vec<_> = (0..21)
             .map(|n| wheel.schedule(7 - n % 8).unwrap())
@@ -454,7 +455,8 @@ mod tests {
 
     #[test]
     fn a_refused_timer_is_first_at_the_next_poll() {
-        // 01 §11
+        // A timer whose handler returns `false` stays scheduled, and the next poll starts with it
+        // (01 §11).
         let mut wheel = TimerWheel::new(0, 8, 128, 16).unwrap();
         let (first, second) = (wheel.schedule(1).unwrap(), wheel.schedule(1).unwrap());
         let mut seen = Vec::new();

@@ -89,7 +89,7 @@ fn unsafe_stands_only_where_it_is_allowed() {
     for crate_name in CRATES {
         for (name, text) in sources(crate_name) {
             let allowed = UNSAFE_PATHS.iter().any(|room| name.starts_with(room));
-            // This file contains the sample violations above, but `runtime/` is allowed anyway.
+            // This file's own sample of unsafe code passes, because the file is under `runtime/`.
             assert!(allowed || !uses_unsafe(&text), "{name} holds unsafe code");
         }
     }

@@ -1,4 +1,4 @@
-//! Runs two of our services at different speeds on Aeron's consensus module (08 §5.5).
+//! Runs two Taranis services at different speeds on Aeron's Java consensus module (08 §5.5).
 
 use std::time::Duration;
 

@@ -67,7 +67,8 @@ fn the_trace_has_columns_and_ends_with_the_hash_which_it_does_not_change() {
     }
 }
 
-/// One seed with all agents of a member on one thread, one with Aeron's dedicated threads.
+/// Runs two seeds: one puts all agents of a member on one thread, and the other uses Aeron's
+/// dedicated threads.
 #[test]
 fn three_members_elect_lose_their_leader_and_a_follower_and_agree() {
     let sim_output = sim_output("--bids 240 --seeds 0..1");
@@ -78,8 +79,8 @@ fn three_members_elect_lose_their_leader_and_a_follower_and_agree() {
     );
 }
 
-/// Members purge their logs and a follower loses its disk, so the log that it needs no longer
-/// exists (09 §19.4 S).
+/// Members purge their logs and a follower loses its disk. The log that this follower needs no
+/// longer exists, so it must take the leader's snapshot (09 §19.4 S).
 #[test]
 fn a_member_that_is_wiped_after_a_purge_takes_the_leaders_snapshot() {
     let sim_output = sim_output("--bids 1600 --seed 2");
@@ -95,7 +96,8 @@ fn a_member_that_is_wiped_after_a_purge_takes_the_leaders_snapshot() {
     );
 }
 
-/// The client pauses reading answers. The service is back pressured, and the run then continues.
+/// With this seed the client stops reading responses for a while. The service must see back
+/// pressure, and the run must still finish.
 #[test]
 fn a_seed_with_dedicated_threads_and_a_deaf_client_finishes() {
     let sim_output = sim_output("--members 1 --bids 700 --seed 5 --quiet");

@@ -15,8 +15,8 @@ use crate::{
 
 const LEADER: i64 = 2;
 
-/// An auction service with an injected bug. Its hooks receive the number of bids since the service
-/// started.
+/// An auction service with an injected bug. The hooks `alter` and `meddle` receive the number of
+/// bids since the service started.
 struct Buggy {
     auction: Auction,
     bids: u32,
@@ -120,8 +120,9 @@ fn breaks(members: usize, service: fn() -> Box<dyn ClusteredService>, expected: 
     assert!(is_expected, "{expected}: {broken:?}");
 }
 
-/// Asserts that a checker reports a planted bug with the expected text. Which seed brings a bug out
-/// changes with the timing of any message, so this tries a few, beginning with `first_seed`.
+/// Asserts that a simulation run with the injected `bug` reports an error that contains `expected`.
+/// Any change in message timing changes which seeds expose a bug, so this tries up to 16 seeds,
+/// beginning with `first_seed`.
 fn found_in_the_world(bug: Bug, first_seed: u64, expected: &str) {
     assert_eq!(bug.to_string().parse(), Ok(bug));
     let mut others = Vec::new();
@@ -138,8 +139,8 @@ fn found_in_the_world(bug: Bug, first_seed: u64, expected: &str) {
     panic!("no seed reported `{expected}`; they reported {others:?}");
 }
 
-/// These seeds have a power failure at sync level 1. Unsynced data may survive by chance, so the
-/// test tries several seeds.
+/// The disks acknowledge fsyncs without performing them, and these seeds cut the power at file sync
+/// level 1. Unsynced data may survive by chance, so the test tries several seeds.
 #[test]
 fn disks_that_do_not_sync_are_found() {
     let finds = |seed| {
@@ -188,8 +189,9 @@ fn an_answer_of_a_deposed_leader_is_found() {
     found_in_the_world(Bug::LeakyCuts, 3, "after it was cut off");
 }
 
-/// A follower that the leader cannot hear keeps up until it loses a datagram, so not every lasting
-/// cut keeps a member out.
+/// The injected bug keeps network links cut after they should be restored. Not every seed exposes
+/// it, because a follower whose messages do not reach the leader keeps up until it loses a
+/// datagram.
 #[test]
 fn a_member_that_never_comes_back_is_found() {
     found_in_the_world(Bug::LastingCuts, 1, "to be back after links were cut");
@@ -293,7 +295,8 @@ fn a_leader_that_lacks_what_was_committed_is_found() {
     breaks(3, service, "was committed");
 }
 
-/// Half of the bids are sent after the leader was killed, when its successor must stay leader.
+/// A follower falsely claims to lead a later term at bid 45. By then the first leader has been
+/// killed, and the run requires its successor to stay leader.
 #[test]
 fn whoever_deposes_a_healthy_leader_is_found() {
     let service = || {

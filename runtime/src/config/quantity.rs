@@ -63,8 +63,8 @@ impl Bytes {
 
 impl Nanos {
     /// Parses a duration in any common notation, such as `500ms`, `10 s`, `1.5s` or `2min`. A bare
-    /// number means nanoseconds, as in Aeron. One from 1 to 999 is rejected, because another unit
-    /// was probably intended.
+    /// number means nanoseconds, as in Aeron. A bare number from 1 to 999 is rejected, because
+    /// another unit was probably intended.
     pub(super) fn spelled(text: &str) -> Option<Self> {
         let (number, unit) = Decimal::split(text)?;
         let unit = match unit.as_str() {
@@ -127,14 +127,14 @@ impl From<u64> for Bytes {
     }
 }
 
-/// Saturates at `i64::MAX` nanoseconds.
+/// Converts to nanoseconds, saturating at `i64::MAX`.
 impl From<Duration> for Nanos {
     fn from(duration: Duration) -> Self {
         Self(duration.as_nanos().try_into().unwrap_or(i64::MAX))
     }
 }
 
-/// Fails for a negative duration.
+/// Converts to a `Duration`, and fails if the number of nanoseconds is negative.
 impl TryFrom<Nanos> for Duration {
     type Error = TryFromIntError;
 
@@ -143,7 +143,7 @@ impl TryFrom<Nanos> for Duration {
     }
 }
 
-/// Digits with an optional fraction.
+/// A decimal number as text: its integer digits and its fractional digits, if any.
 struct Decimal<'t> {
     whole: &'t str,
     fraction: &'t str,

@@ -121,8 +121,8 @@ impl Setting for Nanos {
         is_misspelt.then(|| Self::UNITS.to_owned())
     }
 
-    /// Aeron's settings accept a bare number of nanoseconds. Taranis's own settings reject one that
-    /// is small enough to have been meant as seconds or milliseconds.
+    /// Aeron's settings accept any bare number as nanoseconds. Settings that only Taranis has
+    /// reject a bare number that is small enough to have been meant as seconds or milliseconds.
     fn lacks_unit(text: &str, env: Option<&str>) -> bool {
         let is_aerons = env.is_some_and(|name| name.starts_with("AERON_"));
         !is_aerons && matches!(text.trim().parse(), Ok(1..100_000_000_u32))

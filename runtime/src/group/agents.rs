@@ -74,8 +74,8 @@ impl Agents<'_> {
         let (halt, depth) = (self.halt, self.depth);
         let turned = self.group.turn(at, depth, halt, self.on_fault);
         let mut work = turned.work;
-        // The agent sees at once a write or send that has already completed, so that the agents
-        // after it can act on that in this cycle.
+        // If a write or send that the agent just queued has already completed, run the agent again
+        // now, so that the agents after it can act on the result in this cycle.
         if turned.has_ended {
             work += self.group.turn(at, depth, halt, self.on_fault).work;
         }
@@ -114,7 +114,8 @@ impl Agents<'_> {
         }
     }
 
-    /// Runs an agent that has just reported no work, and stops the node if it finds some.
+    /// Runs an agent that has just reported no work. If the agent does work or queues I/O after
+    /// all, its report was wrong, and this stops the node.
     fn audit(&mut self, at: usize) {
         if !self.may_run(at) {
             return;

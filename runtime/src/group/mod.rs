@@ -43,7 +43,7 @@ pub(crate) struct AgentGroup {
     order: Vec<u16>,
     /// The scheduler, which is taken out while it runs.
     scheduler: Option<Box<dyn Scheduler>>,
-    /// Whether agents that report no work are run anyway, to verify that.
+    /// Whether agents that report no work are run anyway, to verify that they have none.
     audits: bool,
     /// Whether this thread runs a whole node, from the sender to the service. Its cycles are then
     /// long, and other threads rarely wake it.
@@ -54,10 +54,10 @@ pub(crate) struct AgentGroup {
     closing_from: usize,
     /// This thread's waker, if the node's threads wake each other.
     waker: Option<Rc<Waker>>,
-    /// What this thread is woken for.
+    /// The kinds of work for which other threads wake this one.
     listens: Listener,
     wait_policy: WaitPolicy,
-    /// The clock with which other threads detect that this thread is stalled.
+    /// Publishes when the running duty cycle began, so that other threads can detect a stall.
     clock: CycleClock,
     /// The highest level of activity in this cycle.
     activity: Activity,
@@ -99,15 +99,17 @@ struct Slot {
     progress: Progress,
 }
 
-/// What decides whether an agent must run.
+/// The per-agent flags that decide whether the agent must run in a cycle.
 #[derive(Clone, Copy, Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 struct Progress {
-    /// Whether its completion queue holds something that it has not seen. This lasts until it runs.
+    /// Whether the agent's completion queue holds entries that it has not seen. The flag is cleared
+    /// when the agent runs.
     has_completions: bool,
-    /// Whether its first duty cycle is next. That one always runs, so that it can set a deadline.
+    /// Whether the agent's first duty cycle is next. The first duty cycle always runs, so that the
+    /// agent can set a deadline.
     has_just_started: bool,
-    /// Whether it has run, or was found to have no work.
+    /// Whether the scheduler has run the agent in this cycle, or found that it has no work.
     is_served: bool,
 }
 
@@ -235,7 +237,8 @@ impl AgentGroup {
             work: 0,
         };
         match &mut scheduler {
-            // Stopping must not depend on a scheduler's fairness.
+            // After a stop request, use the default scheduler, because a custom one might never run
+            // an agent that has to close.
             Some(scheduler) if !halt.is_requested() => agents.run_with(&mut **scheduler, may_park),
             _ => ReadyDriven.run_cycle(&mut agents),
         }
@@ -283,7 +286,8 @@ impl AgentGroup {
             .queues
             .take()
             .expect("an agent in its slot has its queues there");
-        // An audit must see exactly what the agent's own check saw.
+        // An audit runs an agent that reported no work, to verify the report. The agent must see
+        // the same completions and time as when it reported, so neither is refreshed.
         let is_audit = depth == Depth::Audit;
         if !mem::take(&mut slot.progress.has_completions) && !is_audit {
             self.backend.deliver(&mut queues);
@@ -400,7 +404,7 @@ impl AgentGroup {
 
 impl Drop for AgentGroup {
     fn drop(&mut self) {
-        // A panic is unwinding through the caller's own loop.
+        // The group is being dropped because the thread that drives it is panicking.
         if thread::panicking() {
             self.abandon_agents();
         }

@@ -10,10 +10,10 @@ use crate::{
     wakers::{Listener, Wakers},
 };
 
-/// The maximum park durations of a thread with a waker. The first applies if all agents have set a
-/// deadline. The second applies otherwise, and bounds how late their timers fire. The third applies
-/// if some client sends no wake-ups, and matches Aeron's longest park. The fourth is for threads
-/// that only serve requests.
+/// The maximum park durations of a thread with a waker. `LONGEST_NS` applies if all agents have set
+/// a deadline. `LONGEST_WITHOUT_DEADLINE_NS` applies otherwise, and bounds how late their timers
+/// fire. `LONGEST_POLLING_NS` applies if some client sends no wake-ups, and matches Aeron's longest
+/// park. `LONGEST_OF_HELPERS_NS` is for threads that only serve requests, such as fsyncs.
 const LONGEST_NS: u64 = 100_000_000;
 const LONGEST_WITHOUT_DEADLINE_NS: u64 = 10_000_000;
 const LONGEST_POLLING_NS: u64 = 1_000_000;
@@ -55,7 +55,7 @@ impl AgentGroup {
         self.waker.is_some().then_some(self.listens)
     }
 
-    /// Wakes the parked threads, for which this thread may have produced work.
+    /// Wakes the other parked threads, because this thread may have produced work for them.
     pub(crate) fn wake_others(&self) {
         if let Some(waker) = &self.waker {
             waker.wake_others();
@@ -142,7 +142,8 @@ impl AgentGroup {
         };
         waker.announce();
         self.may_park_next = true;
-        // A whole-node thread does this after every cycle, and may not reach a park while I/O keeps
+        // The final cycle before a park may skip polling the sockets. A thread that runs all agents
+        // of a node announces a park after every cycle, however, and may never park while I/O keeps
         // arriving. In that case it must still poll its sockets.
         self.is_about_to_wait = !self.is_whole_node || self.activity != Activity::Completion;
         let cycled = self.cycle(Turns::All, halt, on_fault);

@@ -39,7 +39,7 @@ pub trait Backend {
     }
 
     /// Gives an agent the datagrams and completions that have arrived since its last duty cycle,
-    /// and reclaims the previous ones.
+    /// and reclaims the buffers of the previous delivery.
     fn deliver(&mut self, queues: &mut IoQueues);
 
     /// Returns whether any of the agent's operations has already completed after [`Self::submit`].
@@ -64,7 +64,7 @@ pub trait Backend {
     }
 
     /// Returns whether I/O has arrived that would end a park. Only the simulator needs this,
-    /// because its threads are not real ones.
+    /// because a simulated thread does not wait in a system call that the I/O would end.
     fn has_mail(&self) -> bool {
         false
     }
@@ -107,9 +107,9 @@ pub enum Asking {
     Never,
 }
 
-/// Caps the duration of a park. Only datagrams, ring completions and the waker end a park, so a
-/// thread that expects anything else (`is_quiet` is false) checks for it every millisecond. The
-/// agents of a thread without sockets set their own pace.
+/// Caps the duration of a park. Only datagrams, `io_uring` completions and the waker end a park, so
+/// a thread that expects anything else (`is_quiet` is false) parks for at most a millisecond. Any
+/// other thread parks for as long as its agents ask, up to `LONGEST_QUIET_PARK_NS`.
 pub(super) fn park_ns(max_ns: u64, is_quiet: bool) -> u64 {
     max_ns.min(if is_quiet {
         LONGEST_QUIET_PARK_NS
@@ -119,11 +119,11 @@ pub(super) fn park_ns(max_ns: u64, is_quiet: bool) -> u64 {
 }
 
 pub(super) const LONGEST_PARK_NS: u64 = 1_000_000;
-/// The cap for a thread that has nothing to poll. It also bounds how late the thread notices a stop
-/// request.
+/// The longest park of a thread that has nothing to poll. It also bounds how late the thread
+/// notices a stop request.
 const LONGEST_QUIET_PARK_NS: u64 = 100_000_000;
 
-/// A backend's I/O counters. Work budgets are based on these counts, not on timings.
+/// A backend's I/O counters. Tests bound the cost of I/O with these counts instead of timings.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct IoWork {
     /// The number of system calls, such as `sendmsg`, `recvmsg`, `pread` and `io_uring_enter`.

@@ -4,7 +4,8 @@
 /// The maximum number of receives from one socket per duty cycle.
 pub(super) const RECEIVES_PER_SOCKET: usize = 16;
 
-/// A socket's receive batch size. It starts at one, because an empty receive has a cost too.
+/// The number of receives to attempt on a socket in one duty cycle. It starts at one, because a
+/// receive that finds no datagram has a cost too.
 #[derive(Default)]
 pub(super) struct Burst {
     turn: usize,
@@ -14,8 +15,8 @@ pub(super) struct Burst {
 
 impl Burst {
     /// Returns the batch size for duty cycle number `turn`. The size doubles, up to
-    /// [`RECEIVES_PER_SOCKET`], while every receive returns data. Otherwise it drops to the number
-    /// that did, or to one if a duty cycle was skipped.
+    /// [`RECEIVES_PER_SOCKET`], if every receive of the previous batch returned data. Otherwise it
+    /// drops to the number of receives that returned data, or to one if a duty cycle was skipped.
     pub(super) fn next(&mut self, turn: usize) -> usize {
         let next = match self.filled {
             _ if self.turn.wrapping_add(1) != turn => 0,

@@ -38,7 +38,8 @@ pub enum BackendChoice {
 #[derive(Clone, Debug)]
 pub struct Backends {
     choice: BackendChoice,
-    /// The first refusal. Clones share it, so that there is only one warning.
+    /// The kernel's first refusal to create a ring. Clones share it, so that only one warning is
+    /// logged.
     refusal: Arc<OnceLock<RingRefused>>,
     asking: Asking,
 }

@@ -55,7 +55,8 @@ pub(super) fn next_unwritten(
     next_without(file, at..len, FLAG_SYNC, UNWRITTEN)
 }
 
-/// Returns the next bytes from `at` on, before `len`, that have no blocks. It flushes nothing.
+/// Returns the first hole (a range without blocks) between `at` and `len`. Unlike `next_unwritten`,
+/// this does not flush the file first.
 ///
 /// # Errors
 /// As [`next_unwritten`].
@@ -124,7 +125,8 @@ mod tests {
         testing::{dir::FreshDir, skip::left_out},
     };
 
-    /// This also covers a file that was read before, and more extents than one request returns.
+    /// Written zeros must be distinguished from unwritten blocks, even if the file was read before
+    /// or has more extents than one `FIEMAP` call returns.
     #[test]
     #[cfg_attr(miri, ignore = "creates files")]
     fn zeros_that_were_written_are_told_from_those_that_were_not() {

@@ -41,7 +41,7 @@ pub(crate) enum FileAction {
         durability: Durability,
     },
     Sync {
-        /// If this is set, all blocks outside it are deallocated after the sync.
+        /// If set, the file's blocks outside this byte range are deallocated after the sync.
         keep: Option<Range<u64>>,
     },
     /// Drops this reference to the file, which closes it if it is the last one.
@@ -248,7 +248,7 @@ mod tests {
         let directory = FreshDir::on_disk("nowait");
         let path = directory.join("file");
         fs::write(&path, [7; 100]).unwrap();
-        // With error number 0, the filter makes the call return 0.
+        // With error number 0, the seccomp filter makes `preadv2` return 0 instead of failing.
         refusing(libc::SYS_preadv2, 0, || {
             let read = |at| {
                 let span = Region::heap(64).span(0, 64).unwrap();

@@ -52,7 +52,7 @@ pub(crate) enum FileOp {
     Sync {
         ticket: Ticket,
         file: File,
-        /// If this is set, all blocks outside it are deallocated after the sync.
+        /// If set, the file's blocks outside this byte range are deallocated after the sync.
         keep: Option<Range<u64>>,
     },
     Release {
@@ -125,12 +125,13 @@ pub enum FileAccess {
     Direct,
 }
 
-/// When a write is complete.
+/// How durable a write's data must be before the write completes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Durability {
-    /// When the data is in the page cache, or in the device's cache for direct I/O.
+    /// The write completes once the data is in the page cache, or in the device's cache for direct
+    /// I/O.
     Taken,
-    /// When the data would survive a power failure (`RWF_DSYNC`).
+    /// The write completes once the data would survive a power failure (`RWF_DSYNC`).
     OnDisk,
 }
 

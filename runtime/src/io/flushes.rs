@@ -110,8 +110,8 @@ impl Agent for FsyncWorker {
     }
 
     fn on_close(&mut self, _cycle: &mut Cycle<'_>) {
-        // Disconnect the queue now, because this value lives as long as the other agents on its
-        // thread. Any requests in it are performed as they are dropped.
+        // Disconnect the request queue now, because a closed worker is not dropped until the other
+        // agents on its thread have ended. Queued requests are performed as they are dropped.
         self.requests = never();
     }
 
@@ -124,7 +124,8 @@ impl Request {
     fn perform(&mut self) {
         let Some(call) = self.call.take() else { return };
         let outcome = call.perform();
-        // Release the span before the agent sees the completion.
+        // Drop the call, and with it the reference to its buffer, before the agent sees the
+        // completion.
         drop(call);
         let reply = Reply {
             ticket: self.ticket,

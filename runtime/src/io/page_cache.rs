@@ -21,7 +21,8 @@ const IN_SYSFS: [&str; 3] = ["ext4", "xfs", "f2fs"];
 /// The counters in which ext4 remembers failed writes after it has evicted the file's inode.
 const ERROR_COUNTERS: [&str; 2] = ["errors_count", "warning_count"];
 const STATX_MNT_ID_UNIQUE: u32 = 0x4000;
-/// The 128-bit prime of the FNV hash. Ids are stored, so the hash must never change.
+/// The 128-bit prime of the FNV hash. Page cache ids are stored in files, so the hash must never
+/// change.
 const PRIME: u128 = 0x0100_0000_0000_0000_0000_013b;
 
 /// The mounted file system that holds a directory.
@@ -32,7 +33,8 @@ enum Instance {
     /// The superblock, which all bind mounts and containers share. The kernel gives its sysfs
     /// directory a new inode number whenever it reads the file system from the device again.
     Superblock { inode: u64, errors: u64 },
-    /// One mount, by an id that is never reused (Linux 6.8). A restarted container has a new one.
+    /// One mount, identified by a mount id that is never reused (Linux 6.8 and later). A restarted
+    /// container has a new mount id.
     Mount(u64),
 }
 
@@ -73,7 +75,7 @@ fn is_tmpfs(directory: &impl AsRawFd) -> bool {
     let mut status: libc::statfs = unsafe { std::mem::zeroed() };
     // SAFETY: the descriptor is open, and the pointer is valid for one `statfs`.
     let result = unsafe { libc::fstatfs(directory.as_raw_fd(), &raw mut status) };
-    // The two types differ between C libraries.
+    // Widen both values, because their integer types differ between C libraries.
     result == 0 && i128::from(status.f_type) == i128::from(libc::TMPFS_MAGIC)
 }
 

@@ -166,8 +166,8 @@ impl Disk for OsDisk {
             .and_then(|()| file.sync_all())
             .and_then(|()| sync_directory_of(path))
             .inspect_err(|_| {
-                // Remove the file, so that it is not mistaken for a complete one. The first error
-                // is the one to report.
+                // Remove the file, so that it is not mistaken for a complete one. A failure to
+                // remove it must not hide the original error.
                 let _ = fs::remove_file(path);
             })
     }
@@ -228,9 +228,10 @@ impl Disk for OsDisk {
     }
 }
 
-/// Allocates all blocks of a sparse file, after it has written zeros into the holes before `end`.
+/// Writes zeros into a sparse file's holes before `end`, and then allocates all of its blocks.
 ///
-/// Allocation alone would turn those holes into unwritten extents, which stand for lost writes.
+/// Allocation alone would turn those holes into unwritten extents, which recovery would take for
+/// writes that were lost in a power failure.
 pub(super) fn fill_holes(path: &Path, end: u64) -> io::Result<()> {
     let file = OpenOptions::new().read(true).write(true).open(path)?;
     let len = file.metadata()?.len();
@@ -483,7 +484,8 @@ mod tests {
         assert!(disk.write_at(&path, 0, b"x").is_err());
     }
 
-    /// Every election extends the log's recording and waits for this check, so it must be fast.
+    /// `is_zero_from` must not read blocks that were allocated but never written. Every election
+    /// extends the log's recording and waits for this check, so it must be fast.
     #[test]
     #[cfg_attr(miri, ignore = "creates files")]
     fn a_look_behind_the_end_does_not_read_what_was_only_allocated() {
@@ -521,7 +523,7 @@ mod tests {
         });
     }
 
-    /// Zeroing a long tail needs neither reads nor writes.
+    /// `zero_from` must zero the rest of a file without reading it. The test makes every read fail.
     #[test]
     #[cfg_attr(miri, ignore = "creates files")]
     fn zeros_need_no_look_at_what_was_there() {

@@ -243,8 +243,8 @@ mod tests {
             .collect()
     }
 
-    /// 01 §13.1: the order in SHARED mode is sender, receiver, conductor. Blocking operations run
-    /// on another thread.
+    /// In SHARED mode the order is sender, receiver, conductor, and blocking operations run on
+    /// another thread (01 §13.1).
     #[test]
     fn shared_keeps_aerons_order_of_turns() {
         let layout = Layout::named("SHARED", IdleStrategy::BACKOFF).unwrap();

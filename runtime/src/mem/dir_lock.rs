@@ -159,7 +159,8 @@ impl DirectoryLock {
         Err(LockError::Io { path, source })
     }
 
-    /// Returns the previous holders of the lock, back to the last one that took over the files.
+    /// Returns the previous holders of the lock, back to the last one that finished taking over the
+    /// directory's files (see `settle`).
     pub fn previous(&self) -> Predecessors {
         self.previous
     }
@@ -168,12 +169,13 @@ impl DirectoryLock {
     /// only predecessor.
     pub fn settle(&self) {
         if self.huge_page.is_some() {
-            // The file cannot be shorter than a page. If this fails, the older lines stay.
+            // On hugetlbfs the file cannot be truncated below a page, so zero the previous owners'
+            // lines instead. If this fails, those lines stay.
             let _ = store(&self.file, LINE_LEN, &[0; (LINES - 1) * LINE_LEN]);
             return;
         }
-        // SAFETY: a system call on an open descriptor, without pointers. If it fails, the older
-        // lines stay.
+        // SAFETY: a system call on an open descriptor, without pointers. If it fails, the previous
+        // owners' lines stay in the file.
         unsafe { libc::ftruncate(self.file.as_raw_fd(), LINE_LEN as libc::off_t) };
     }
 

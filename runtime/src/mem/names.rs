@@ -88,7 +88,7 @@ pub enum Pages {
     /// Pages are allocated on first access. Creation is fast, but an access raises SIGBUS if the
     /// file system is full.
     Sparse,
-    /// Allocated and mapped now, so that no later touch can fail or stall.
+    /// Pages are allocated and mapped at creation, so that no later access can fail or stall.
     Populated,
 }
 
@@ -220,7 +220,8 @@ fn replace(path: &Path, create: impl FnOnce(&Path) -> io::Result<Region>) -> io:
     let staging = staging_name(path);
     let made = create(&staging).and_then(|region| fs::rename(&staging, path).map(|()| region));
     if made.is_err() {
-        // The first error is the one to report; the staging file may not exist at all.
+        // Ignore a failure to remove the temporary file, which may not exist. The original error is
+        // the one to report.
         let _ = fs::remove_file(&staging);
     }
     made

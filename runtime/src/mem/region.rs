@@ -66,7 +66,7 @@ impl Region {
         }
     }
 
-    /// Takes over a mapping; it is unmapped when the last handle on the region goes.
+    /// Wraps a file mapping, which is unmapped when the last handle to the region is dropped.
     pub(crate) fn mapped(map: MmapRaw) -> Self {
         let base = NonNull::new(map.as_mut_ptr()).expect("a mapping is never at address 0");
         Self {
@@ -252,7 +252,8 @@ impl Region {
         unsafe { slice::from_raw_parts(self.at(offset).as_ptr().cast(), count) }
     }
 
-    /// The word of 64 bits at `offset`, as [`Self::slots32`].
+    /// Returns the 64-bit word at `offset`. As with [`Self::slots32`], the caller ensures that it
+    /// is in bounds.
     pub(super) fn slot64(&self, offset: usize) -> &AtomicI64 {
         assert!(
             offset.is_multiple_of(8) && self.len >= 8 && offset <= self.len - 8,
@@ -296,9 +297,9 @@ pub(super) struct Pinned<A> {
     _keep: Region,
 }
 
-/// A pinned word of 32 bits.
+/// A pointer to a 32-bit word that keeps its region alive.
 pub(super) type Pinned32 = Pinned<AtomicI32>;
-/// A pinned word of 64 bits.
+/// A pointer to a 64-bit word that keeps its region alive.
 pub(super) type Pinned64 = Pinned<AtomicI64>;
 
 impl<A> Clone for Pinned<A> {

@@ -187,7 +187,7 @@ impl<'a, E: Encode + Decode<'a> + Copy> Tail<'a> for Group<'a, E> {
     }
 
     fn encoded_len(&self) -> usize {
-        // 65,535 is the SBE null of the count.
+        // The entry count is a `u16`, and 65,535 is reserved as its SBE null value.
         if self.len() >= usize::from(u16::MAX) {
             return usize::MAX;
         }

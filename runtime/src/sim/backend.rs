@@ -16,8 +16,8 @@ use crate::{
     wakers::Waker,
 };
 
-/// The I/O backend of one simulated thread. All I/O state is in the world, under the thread's
-/// number.
+/// The I/O backend of one simulated thread. All of its I/O state is kept in the simulation's shared
+/// `World`, keyed by the thread's number.
 pub(super) struct SimBackend {
     world: World,
     schedule: Weak<OneThread<Schedule>>,
@@ -105,7 +105,8 @@ impl Backend for SimBackend {
             Some(schedule) => {
                 schedule::step(&self.world, &schedule, until);
             }
-            // The `Simulation` was dropped, but this backend keeps the world alive.
+            // The `Simulation` was dropped, so there are no other threads to run. Only advance
+            // virtual time.
             None => self.world.with(|world| world.jump(until, None)),
         }
     }
@@ -156,6 +157,7 @@ impl Drop for SimBackend {
     }
 }
 
-/// The factor by which time jumps are shortened while a callback idles. The scheduler does not know
-/// the wake-up times of the other agents on that thread, so this bounds their lateness.
+/// While a callback idles, virtual time jumps by at most `longest_idle_ns` divided by this number.
+/// The scheduler does not know the wake-up times of the other agents on that callback's thread, so
+/// short jumps bound how late they run.
 const NESTED_JUMPS: u64 = 50;

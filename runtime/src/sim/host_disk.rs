@@ -112,8 +112,8 @@ impl Disk for HostDisk {
         Some(u128::from(self.host.0) << 64 | u128::from(boots))
     }
 
-    /// This id changes with each power cut and each file system failure. Like a real one it never
-    /// equals a boot id, which the files of older releases hold in its place.
+    /// This id changes with each power cut and each file system failure. Older releases stored the
+    /// boot id where this id is stored now, so like a real page cache id it never equals a boot id.
     fn page_cache_id(&self, _directory: &Path) -> io::Result<u128> {
         let losses = self.world.with(|world| world.host(self.host).boots);
         Ok(!(u128::from(self.host.0) << 64 | u128::from(losses)))

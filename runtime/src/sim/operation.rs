@@ -46,7 +46,7 @@ pub(super) enum Work {
         /// Whether the fsync fails. Its pages are then marked clean, so a retry does not write
         /// them.
         fails: bool,
-        /// If this is set, all pages outside it are deallocated after the sync.
+        /// If set, the file's pages outside this byte range are deallocated after the sync.
         keep: Option<Range<u64>>,
     },
     BlockingOp(BlockingOp),
@@ -172,8 +172,8 @@ impl WorldState {
         }
     }
 
-    /// Returns the length of an interrupted write that remains. If the disk does not tear pages, it
-    /// ends at a page boundary.
+    /// Returns how many bytes of an interrupted write reach the file. If the disk does not tear
+    /// pages, those bytes end at a page boundary.
     fn prefix_left(&mut self, host: HostId, write: &Write) -> usize {
         let prefix = self.prefix(write);
         if self.host(host).tree.faults.torn_ppm > 0 {
@@ -195,8 +195,8 @@ impl WorldState {
     }
 
     /// Chooses how many bytes of an interrupted write are applied. Linux checks for a fatal signal
-    /// only between pages, so a buffered write overwrites whole pages. A growing file may end
-    /// anywhere.
+    /// only between pages, so a buffered write overwrites whole pages. A buffered write that
+    /// extends the file may stop at any byte.
     fn prefix(&mut self, write: &Write) -> usize {
         let prefix = self.random.disk.usize(0..=write.span.len());
         let cut = write.at.saturating_add(prefix as u64);

@@ -68,12 +68,12 @@ impl Place {
         Arc::new(HostRegions::new(self.world.clone(), self.host))
     }
 
-    /// The durable files of its host, for start-up code.
+    /// Returns access to the durable files of the process's host, for start-up code.
     pub fn disk(&self) -> Box<dyn Disk> {
         Box::new(HostDisk::new(self.world.clone(), self.host))
     }
 
-    /// The clocks of its host, for start-up code.
+    /// Reads the clocks of the process's host, for start-up code.
     pub fn now(&self) -> Now {
         self.world.with(|world| world.now_of(self.host))
     }

@@ -9,7 +9,8 @@ use super::hash::Hash;
 #[derive(Debug)]
 pub(super) struct Streams {
     seed: u64,
-    /// Delay, loss and order of datagrams; completions of sends.
+    /// The stream for the delay, loss and order of datagrams, and for the completion times of
+    /// sends.
     pub(super) network: Rng,
     /// Completion times of file operations, and the effects of kills and power failures on writes.
     pub(super) disk: Rng,

@@ -113,8 +113,9 @@ pub(super) fn step(world: &World, schedule: &Arc<OneThread<Schedule>>, until_ns:
             "a callback has idled until {now_ns} ns of virtual time, {} ns beyond the run",
             world.settings.patience_ns
         );
-        // Pending completions prevent a jump, except inside an idling callback. There they may be
-        // for an agent that cannot run, and jumps are short anyway.
+        // Time does not skip ahead while completions are pending, except inside an idling callback.
+        // There the completions may be for an agent that cannot run until the callback returns, and
+        // time skips only in short steps anyway.
         if work == 0 && (is_nested || !(is_woken || world.has_mail())) {
             world.jump(until_ns, wake_ns);
         }
@@ -122,7 +123,7 @@ pub(super) fn step(world: &World, schedule: &Arc<OneThread<Schedule>>, until_ns:
     work
 }
 
-/// One cycle of a thread, unless it is running, stalled or gone.
+/// Runs one duty cycle of a thread, unless the thread is already running, is stalled or has ended.
 fn turn(world: &World, schedule: &Arc<OneThread<Schedule>>, key: u64) -> usize {
     let Some((process, mut invoker, is_nested)) = take(world, schedule, key) else {
         return 0;
@@ -176,8 +177,8 @@ fn turn(world: &World, schedule: &Arc<OneThread<Schedule>>, key: u64) -> usize {
     }
 }
 
-/// Runs a duty cycle, and also returns whether the thread may park. It may if it has a waker and
-/// nothing happened.
+/// Runs a duty cycle, and also returns whether the thread may park. A thread may park if it has a
+/// waker and the cycle had no work, I/O or wake-up.
 fn look(invoker: &mut Invoker) -> Result<(CycleStatus, bool), WrongThread> {
     if invoker.listens().is_none() {
         return Ok((invoker.cycle_in_loop()?, false));

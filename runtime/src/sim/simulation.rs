@@ -111,8 +111,8 @@ impl Simulation {
         process
     }
 
-    /// Adds a process whose invokers the caller runs. The rest of the simulation runs while they
-    /// park.
+    /// Adds a process whose invokers the caller runs itself. The rest of the simulation runs
+    /// whenever one of those invokers parks.
     pub fn place(&mut self, name: &str, host: HostId) -> Place {
         let process = self.world.with(|world| world.add_process(name, host));
         Place::new(&self.world, &self.schedule, process)
@@ -213,7 +213,8 @@ impl Simulation {
         self.world.with(|world| world.memory = Some(memory));
     }
 
-    /// Lets `wire` see every datagram that leaves its host; it must not use the simulation.
+    /// Sets a hook that sees every datagram as it leaves its host. The hook must not use the
+    /// simulation.
     pub fn set_wire(&mut self, wire: Option<Wire>) {
         self.world.with(|world| world.network.set_wire(wire));
     }
@@ -239,7 +240,7 @@ impl Simulation {
         self.world.with(|world| world.trace.lines())
     }
 
-    /// Gives each event to `sink` from now on, which must not use the simulation.
+    /// Passes each later trace event to `sink`. The sink must not use the simulation.
     pub fn trace_to(&mut self, sink: Sink) {
         self.world.with(|world| world.trace.send_to(sink));
     }
@@ -270,8 +271,8 @@ impl Simulation {
         RegionMapper::new(Arc::new(HostRegions::new(self.world.clone(), host)))
     }
 
-    /// A host's file system fails and is mounted again. As in a power cut, the host's processes die
-    /// and unsynced writes may be lost, but its boot id stays.
+    /// Simulates a failure and remount of a host's file system. As in a power cut, the host's
+    /// processes die and unsynced writes may be lost, but the boot id does not change.
     #[doc(hidden)]
     pub fn fail_file_system(&mut self, host: HostId) {
         self.act(Act::CutPower(host));

@@ -218,7 +218,7 @@ impl WorldState {
         }
     }
 
-    /// Sends, and returns whether the socket had no room for all of it.
+    /// Performs a send, and returns whether the socket's buffer was too full to take all of it.
     fn send(&mut self, thread: u32, send: &Send, small: &[u8]) -> bool {
         let now_ns = self.now_ns;
         let io = self.thread(thread);
@@ -468,7 +468,7 @@ fn joined(socket: Socket, packets: &[Packet]) -> Received {
         from: first.from,
         len: bytes.len(),
         buffer: bytes.into_boxed_slice(),
-        // A datagram is shorter than 64 KiB.
+        // The cast cannot truncate, because a datagram is shorter than 64 KiB.
         segment: (packets.len() > 1).then_some(first.bytes.len() as u16),
         arrived_ns: None,
     }

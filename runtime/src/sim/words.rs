@@ -67,7 +67,7 @@ impl WatchedWords {
         mut on_change: impl FnMut(WordChange),
     ) {
         for (index, (word, before)) in self.words.iter_mut().enumerate() {
-            // Relaxed: the whole world runs on this thread.
+            // Relaxed: the whole simulation runs on this thread.
             let mut value = word.load_relaxed();
             if value != *before {
                 if let Some(memory) = memory {

@@ -82,7 +82,7 @@ pub(super) struct Host {
     pub(super) name: String,
     pub(super) tree: Tree,
     pub(super) device: Device,
-    /// The number of power failures so far.
+    /// The number of power failures so far, including file system failures.
     pub(super) boots: u64,
     /// How many of `boots` were file system failures, which do not change the boot id.
     pub(super) remounts: u64,

@@ -25,7 +25,7 @@ impl FreshDir {
     /// If the directory cannot be created.
     pub fn on_disk(test: &str) -> Self {
         let executable = env::current_exe().expect("a test has an executable");
-        // <target>/<profile>/deps/<binary>, or one level up for an example.
+        // The executable is `<target>/<profile>/deps/<binary>`, or one level up for an example.
         let parent = executable
             .parent()
             .expect("an executable is in a directory");
@@ -71,7 +71,7 @@ impl FreshDir {
 
 impl Drop for FreshDir {
     fn drop(&mut self) {
-        // A test that removed it, or moved it away, has nothing left to remove.
+        // Errors are ignored, because the test may have removed or moved the directory.
         let _ = fs::remove_dir_all(&self.path);
     }
 }

@@ -21,7 +21,8 @@ const PLAIN: u8 = 0;
 const REPEATED: u8 = 1;
 const COPIED: u8 = 2;
 
-/// The content of the last file with each file name. Cluster members have very similar files.
+/// The content of the most recent file with each file name. Cluster members have very similar
+/// files, so later ones are stored as differences from it.
 type PreviousFiles = BTreeMap<OsString, Vec<u8>>;
 
 /// Packs all files below a directory.

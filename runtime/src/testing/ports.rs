@@ -76,7 +76,7 @@ fn lock(file: &File, port: u16) -> bool {
         l_len: 1,
         l_pid: 0,
     };
-    // SAFETY: the file is open, and the call only reads the description.
+    // SAFETY: the file is open, and the call only reads the `flock` structure.
     let locked = unsafe { libc::fcntl(file.as_raw_fd(), libc::F_OFD_SETLK, &raw const byte) };
     locked == 0 || io::Error::last_os_error().kind() != io::ErrorKind::WouldBlock
 }

@@ -39,7 +39,8 @@ fn filter() -> Vec<libc::sock_filter> {
 /// # Panics
 /// If the kernel rejects either restriction.
 pub fn seal() {
-    // The first time that glibc shrinks a thread's heap, it reads a file in `/proc`.
+    // Stop glibc from shrinking heaps. The first time that it shrinks a thread's heap, it reads a
+    // file in `/proc`, which the seccomp filter would not allow.
     #[cfg(target_env = "gnu")]
     // SAFETY: the call only sets a parameter of the allocator.
     unsafe {
@@ -51,7 +52,8 @@ pub fn seal() {
     install(&mut filter());
 }
 
-/// Ends a sealed process, without the clean-up that would need more calls.
+/// Exits a process that has called `seal`, skipping the clean-up that would make forbidden system
+/// calls.
 pub fn leave(status: i32) -> ! {
     // SAFETY: ends the process; nothing runs afterwards.
     unsafe { libc::_exit(status) }

@@ -95,13 +95,14 @@ impl Gate {
         })
     }
 
-    /// Returns the pipe's descriptor, which each wake-up signals. Like the eventfds, it is not
-    /// read.
+    /// Returns the descriptor of the pipe that clients write to. Woken threads do not read the
+    /// pipe, so they must wait on it edge-triggered.
     pub(super) fn descriptor(&self) -> RawFd {
         self.pipe.file.as_raw_fd()
     }
 
-    /// Marks the thread with bit `who` as about to park. The caller issues the fence afterwards.
+    /// Marks the thread with bit `who` as about to park. `reads` says whether the thread runs
+    /// clients that read what other clients publish. The caller issues a memory fence afterwards.
     pub(super) fn announce(&self, who: u64, reads: bool) {
         self.waiting.fetch_or(who.cast_signed());
         if reads {
@@ -215,7 +216,7 @@ impl RemoteWaker {
 
     #[cold]
     fn wake_sleepers(&self) {
-        // Relaxed: the flag publishes no other data.
+        // Relaxed: `is_in_process` publishes no other data.
         if self.is_in_process.load(Ordering::Relaxed) {
             return;
         }

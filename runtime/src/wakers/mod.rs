@@ -65,7 +65,7 @@ pub struct Wakers {
     shared: Option<Arc<SharedState>>,
 }
 
-/// What a thread is woken for.
+/// The kinds of work for which a parked thread is woken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Listener {
     /// Any work that other threads do.
@@ -159,14 +159,15 @@ impl Wakers {
         self.open_gate_with(directory, false)
     }
 
-    /// With `named_pipe`, clients of other users and in other containers can wake the threads too,
-    /// but a program that reads every file of the directory blocks on that pipe.
+    /// Like `open_gate`, but with `named_pipe` the wake-up pipe gets a name in the directory.
+    /// Clients of other users and in other containers can then wake the threads too, but a program
+    /// that reads every file of the directory blocks on that pipe.
     ///
     /// # Errors
     /// As [`Self::open_gate`].
     pub fn open_gate_with(&self, directory: &Path, named_pipe: bool) -> io::Result<()> {
         if let Some(shared) = &self.shared {
-            // A node has only one driver, so a second gate is discarded.
+            // A node has only one driver, so only the first call's page and pipe are kept.
             let _ = shared.gate.set(Gate::make(directory, named_pipe)?);
         }
         Ok(())

@@ -37,7 +37,8 @@ pub(super) struct Clients {
     strangers: AtomicU64,
 }
 
-/// The values of [`Clients::strangers`]. The initial value 0 means unknown.
+/// The values of [`Clients::strangers`]: whether no client or some client sends no wake-ups. The
+/// initial value 0 means unknown.
 const NONE: u64 = 1;
 const SOME: u64 = 2;
 

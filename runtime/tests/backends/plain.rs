@@ -1,4 +1,4 @@
-//! The plain backend.
+//! Tests of the I/O backend that uses plain system calls.
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! The io_uring backend.
+//! Tests of the `io_uring` backend.
 
 use std::{collections::BTreeSet, fs};
 
@@ -64,8 +64,8 @@ fn the_ring_carries_datagrams_in_a_bounded_number_of_calls() {
     assert_eq!(work.ring_sends, 1_000);
     assert_eq!(work.ring_receives, work.receives);
     assert_eq!(work.copied_bytes, 500 * 4);
-    // At most eight datagrams are in flight, so an iteration moves about eight in two calls. The
-    // limit allows for half that rate.
+    // At most eight datagrams are in flight, so a loop iteration sends and receives about eight
+    // with two system calls. The limit of 700 allows for half that rate.
     assert!(work.system_calls < 700, "{work:?}");
 }
 
@@ -130,8 +130,8 @@ fn the_ring_carries_direct_writes_and_no_buffered_ones() {
     fs::remove_file(directory.path.join("pages")).unwrap();
     let work = conformance::writes_and_reads_back(make(None), &directory.path, FileAccess::Direct);
     assert_eq!(work.ring_direct_writes, 16);
-    // The limit covers one call for the 16 writes, a sync, a read and registration. Parks are
-    // excluded.
+    // The 16 writes share one system call, and the sync, the read and file registration need a few
+    // more. Parks are not counted.
     assert!(work.system_calls - work.parks < 16, "{work:?}");
 }
 

@@ -139,7 +139,8 @@ impl ScriptedAgents {
         completions.map(|(ticket, _)| *ticket).collect()
     }
 
-    /// Returns whether `first` completed before `second`, which may have been taken already.
+    /// Returns whether `first` has completed and did so before `second`. The completion of `second`
+    /// may have been taken already.
     pub(crate) fn arrived_before(&self, seat: usize, first: Ticket, second: Ticket) -> bool {
         let completions = &self.seats[seat].completions;
         let place = |ticket| completions.iter().position(|(done, _)| *done == ticket);

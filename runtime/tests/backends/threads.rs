@@ -315,7 +315,8 @@ impl Agent for BlockedAgent {
     }
 }
 
-/// This simulates a lookup that blocks on an unresponsive DNS server.
+/// The node must stop even though one thread is blocked, as in a lookup at an unresponsive DNS
+/// server.
 #[test]
 fn a_node_ends_while_a_thread_that_may_be_left_is_in_a_call() {
     let (report, asked) = bounded(1);
@@ -361,7 +362,8 @@ fn a_panic_stops_the_node_and_closes_nothing_on_its_thread() {
     assert!(lines.is_empty());
 }
 
-/// Other threads may need their blocking operations for an orderly shutdown.
+/// Blocking operations must still be performed after a panic on the worker's thread, because other
+/// threads may need them for an orderly shutdown.
 #[test]
 fn a_panic_beside_the_blocking_op_agent_leaves_no_blocking_op_undone() {
     let (queues, counter) = BlockingWorker::new();
@@ -424,7 +426,8 @@ impl Agent for PanickingAgent {
     }
 }
 
-/// An idle client polls at its configured interval, not a thousand times per second.
+/// A park without sockets is not cut to a millisecond, so that an idle client polls at its
+/// configured interval instead of a thousand times per second.
 pub(crate) fn a_thread_without_sockets_parks_as_long_as_it_likes(make: Make) {
     const PARK_NS: i64 = 20_000_000;
     let (log, _lines) = unbounded();

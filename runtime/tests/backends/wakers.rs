@@ -19,7 +19,7 @@ use taranis_runtime::{
 
 use crate::conformance::Make;
 
-/// The number of times that the two players hand over the shared counter.
+/// The number of times that the two `Player` agents hand over their shared counter.
 const CROSSINGS: i32 = 2_000;
 /// The longest park of a thread that has nothing to poll.
 const LONG_NS: u64 = 100_000_000;
@@ -181,7 +181,8 @@ impl Agent for Echo {
     }
 }
 
-/// A single datagram costs a park, a receive, a send and a check for more.
+/// A datagram that arrives on its own needs a park, a receive, the send of the answer and a check
+/// for more datagrams. The test allows six system calls per datagram.
 pub(crate) fn a_lonely_datagram_costs_few_calls(make: Make) {
     let (report, bound) = unbounded();
     let player = |serves| {

@@ -44,7 +44,8 @@ impl PartialRegion {
     pub(super) fn populate_next(&mut self) -> io::Result<Option<Region>> {
         let len = self.left().min(PIECE);
         self.region.populate(self.filled, len).inspect_err(|_| {
-            // The first error is the one to report.
+            // Remove the partly populated file. A failure to do so must not hide the original
+            // error.
             let _ = unlink(&self.path);
         })?;
         self.filled += len;

@@ -136,8 +136,8 @@ impl WorkerLink {
                 }
                 continue;
             };
-            // The worker has stopped. Its pending requests come back and must run first to keep the
-            // order.
+            // The worker has stopped. It returns the requests that it has not performed, and those
+            // must run before this one to keep the order.
             self.waiting.push_front(refused.into_inner());
             if self.under_way > 0 {
                 return;

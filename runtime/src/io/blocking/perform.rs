@@ -90,8 +90,8 @@ fn open_file(path: &Path, access: FileAccess, opening: Opening) -> io::Result<Fi
         allocate(&file, len)
             .and_then(|()| named())
             .inspect_err(|_| {
-                // Remove the file, so that it is not mistaken for a fully allocated one. The first
-                // error is the one to report.
+                // Remove the file, so that it is not mistaken for a fully allocated one. A failure
+                // to remove it must not hide the original error.
                 let _ = fs::remove_file(path);
             })?;
     }
@@ -107,8 +107,8 @@ fn open_file(path: &Path, access: FileAccess, opening: Opening) -> io::Result<Fi
     })
 }
 
-/// Prepares a file for direct writes by allocating its holes and evicting its cached pages. Either
-/// would make a direct write block.
+/// Prepares a file for direct writes by allocating its holes and evicting its cached pages. A hole
+/// or a cached page would make a direct write block.
 #[expect(
     clippy::disallowed_types,
     reason = "blocking operations are what accesses real files"
@@ -128,10 +128,11 @@ pub(crate) fn rename(from: &Path, to: &Path) -> io::Result<()> {
 }
 
 fn zero_from(path: &Path, at: u64, durability: Durability) -> io::Result<()> {
-    // The file is about to be appended to. On a full disk it stays sparse, and the append fails.
+    // Allocate the file's holes, because the caller is about to append. An error is ignored: on a
+    // full disk the file stays sparse, and the append fails.
     let _ = fill_holes(path, at);
-    // Usually the tail is already zero. Skip the sync then, because it would wait for the earlier
-    // data.
+    // Usually the file is already zero from `at` on. Skip the fsync then, because it would wait for
+    // all data before `at` to reach the disk.
     if is_zero_from(path, at).unwrap_or(false) {
         return Ok(());
     }
@@ -191,7 +192,8 @@ mod tests {
     use super::*;
     use crate::testing::{dir::FreshDir, skip::left_out};
 
-    /// These are the operations that extend a recording in direct I/O mode.
+    /// Performs the blocking operations with which the archive extends a recording in direct I/O
+    /// mode, on a sparse segment file.
     #[test]
     #[cfg_attr(miri, ignore = "creates files")]
     fn appending_to_a_sparse_file_leaves_no_unwritten_extent_before_its_end() {

@@ -17,8 +17,8 @@ use crate::{
 
 /// How long a bind to an address in use is retried, and the interval between retries.
 ///
-/// The kernel tears down a killed process's ring only after the process is gone, and closes its
-/// sockets after that, within about 40 ms on a busy machine. A process that is restarted
+/// The kernel tears down a killed process's `io_uring` instance only after the process is gone, and
+/// closes its sockets after that, within about 40 ms on a busy machine. A process that is restarted
 /// immediately would otherwise find its own port taken. The limit is far below any timeout that a
 /// delayed bind could affect.
 pub(crate) const ADDRESS_IN_USE_NS: i64 = 200_000_000;
@@ -186,9 +186,9 @@ impl BlockingOpCounter {
         )
     }
 
-    /// Creates another DNS worker, which takes queued lookups while the first one waits for an
-    /// answer. Returns `None` if there is no first one. It is never woken, which saves a system
-    /// call, so run it on its own thread with a sleeping idle strategy.
+    /// Creates a spare DNS worker, which takes queued lookups while the first DNS worker waits for
+    /// an answer. Returns `None` if there is no DNS worker yet. The spare is never woken, which
+    /// saves a system call, so run it on its own thread with a sleeping idle strategy.
     pub fn spare_resolver(&self) -> Option<BlockingWorker> {
         Some(BlockingWorker {
             is_resolver: true,
@@ -222,8 +222,8 @@ impl Agent for BlockingWorker {
             self.requests.try_iter().for_each(Request::refuse);
             return Ok(WorkStatus::Finished);
         }
-        // Perform the remaining requests, because those of an ended thread cannot be returned to
-        // it.
+        // Perform the remaining requests before closing. A request cannot be handed back to a
+        // thread that has already ended, so it would be lost.
         Ok(match self.turn(cycle.now.mono_ns) {
             0 => WorkStatus::Finished,
             work => WorkStatus::Worked(work),
@@ -231,8 +231,8 @@ impl Agent for BlockingWorker {
     }
 
     fn on_close(&mut self, _cycle: &mut Cycle<'_>) {
-        // Disconnect the queue now, because this value lives as long as the other agents on its
-        // thread.
+        // Disconnect the request queue now, because a closed worker is not dropped until the other
+        // agents on its thread have ended.
         self.requests = Arc::new(never());
         self.binds.clear();
         self.fillings.clear();
@@ -390,7 +390,8 @@ mod tests {
         }
     }
 
-    /// The ring of a killed process leaves such a socket behind, which closes a moment later.
+    /// A killed process that used `io_uring` keeps its address bound for a moment. A bind must wait
+    /// for the address without delaying other operations.
     #[test]
     fn a_bind_waits_for_an_address_in_use_and_holds_nothing_up() {
         let (mut queues, held, replies) = with_address_in_use();

@@ -181,7 +181,8 @@ impl Backend for PlainBackend {
         if !queues.chores.is_empty() {
             self.blocking_ops_under_way += queues.chores.staged.len();
             self.chores.take(&mut queues.chores.staged);
-            // Send the requests now, because this may be the thread's last duty cycle.
+            // Send the blocking operations to their worker now, because this may be the thread's
+            // last duty cycle.
             self.blocking_ops_turn();
         }
     }
@@ -202,7 +203,7 @@ impl Backend for PlainBackend {
         }
         self.blocking_ops_turn();
         self.flushes_turn();
-        // Receive on the sockets that the last park found ready, unless that has been done.
+        // Receive on the sockets that the last park found ready, unless they were already read.
         (0..self.watch.take_fresh()).for_each(|at| self.receive_on(at));
         self.first = self.first.wrapping_add(1);
     }
@@ -244,7 +245,8 @@ impl Backend for PlainBackend {
 
     fn hear(&mut self, waker: &Rc<Waker>) -> bool {
         self.has_waker = waker.descriptor().is_some_and(|fd| self.watch.hear(fd));
-        // If the clients' pipe cannot be registered, their work is seen when the park times out.
+        // If epoll rejects the pipe through which other processes wake this thread, their work is
+        // seen when the park times out.
         waker.gate_descriptor().map(|fd| self.watch.hear(fd));
         if self.has_waker {
             self.chores.set_waker(waker);

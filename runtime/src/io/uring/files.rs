@@ -319,8 +319,8 @@ impl Files {
     }
 
     /// Handles a successful transfer. A non-blocking transfer can be short, in which case a plain
-    /// call reads the rest or repeats the whole write. If reading the rest would wait for the disk,
-    /// the fsync worker repeats the whole read.
+    /// system call reads the rest or repeats the whole write. If reading the rest would wait for
+    /// the disk, the fsync worker repeats the whole read.
     fn moved(&mut self, transfer: Transfer, moved: usize, work: &mut IoWork, post: &mut Post<'_>) {
         let Transfer { ticket, span, .. } = &transfer;
         let (ticket, is_whole) = (*ticket, moved == 0 || moved == span.len());
@@ -375,7 +375,8 @@ impl Files {
         ring.unregister(open.target);
         let file = self.open[at].take().map(|open| open.file);
         if let (Closing::Asked(ticket), Some(file)) = (closing, file) {
-            // The close is ordered after the file's outstanding plain calls.
+            // Close through the same path as the file's plain system calls, so that those finish
+            // first.
             let act = FileAction::Close;
             self.call(ticket, FileCall { file, act }, work, post);
         }

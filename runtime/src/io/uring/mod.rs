@@ -83,8 +83,9 @@ pub struct RingBackend {
     clocks: Clocks,
     /// The number of loop iterations since the last park.
     turns_awake: usize,
-    /// Whether a socket is polled after its receives, and then skipped until the poll fires. A
-    /// thread that has a single socket and never parks sees a datagram sooner by just receiving.
+    /// Whether a socket gets an `io_uring` poll after its receives, and is then skipped until the
+    /// poll fires. This is off for a thread that has a single socket and never parks, which sees a
+    /// datagram sooner by trying to receive in every iteration.
     asks_first: bool,
     asking: Asking,
 }
@@ -238,7 +239,8 @@ impl RingBackend {
             let start = first.wrapping_add(self.agents[at].sockets.lead);
             let unserved = (0..slots).find(|step| !self.ask(at, start.wrapping_add(*step) % slots));
             if let Some(step) = unserved {
-                // `first` advances by one, so the next round starts at this socket.
+                // Start the agent's next pass at the first socket that was not served. Subtract
+                // one, because `first` also advances by one.
                 let lead = &mut self.agents[at].sockets.lead;
                 *lead = lead.wrapping_add(step.saturating_sub(1));
             }
@@ -364,7 +366,8 @@ impl Backend for RingBackend {
         if !queues.chores.is_empty() {
             self.blocking_ops_under_way += queues.chores.staged.len();
             self.chores.take(&mut queues.chores.staged);
-            // Send the requests now, because this may be the thread's last duty cycle.
+            // Send the blocking operations to their worker now, because this may be the thread's
+            // last duty cycle.
             self.blocking_ops_turn();
         }
     }

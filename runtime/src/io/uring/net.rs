@@ -19,9 +19,9 @@ use crate::io::{
 #[derive(Default)]
 pub(super) struct AgentSockets {
     open: Vec<Option<OpenSocket>>,
-    /// How far this agent's rounds of receives start ahead of the backend's rotation. It grows when
-    /// a round ends early, so that no socket starves while more are busy than one duty cycle can
-    /// serve.
+    /// An offset that is added to the backend's rotating start index to choose the socket that
+    /// receives first. It grows when the agent reaches its receive limit, so that no socket starves
+    /// while more sockets are busy than one duty cycle can serve.
     pub(super) lead: usize,
 }
 
@@ -129,8 +129,8 @@ impl AgentSockets {
             .count()
     }
 
-    /// Arms the poll of the socket in `slot`. It follows this iteration's receives, so it shows
-    /// whether more datagrams remain.
+    /// Arms the poll of the socket in `slot`. The poll is queued after this iteration's receives,
+    /// so it fires only if more datagrams remain or arrive.
     pub(super) fn arm_one(&self, slot: usize, ring: &mut Ring) {
         if let Some(socket) = &self.open[slot]
             && let Some(poll) = &socket.poll

@@ -18,8 +18,8 @@ use io_uring::{
 use super::probe::{DormantRing, RingSizes};
 use crate::pin::present_mask;
 
-/// The number of `io_uring_enter` attempts after which a kernel without memory for requests counts
-/// as broken.
+/// How often `io_uring_enter` is tried while the kernel has no memory for requests, before the ring
+/// counts as broken.
 const TRIES: usize = 10_000;
 
 /// One thread's `io_uring` instance.
@@ -137,7 +137,8 @@ impl Ring {
         cap_workers(&uring);
         let registered = Registered {
             free: (0..files).rev().collect(),
-            // This feature flag implies Linux 6.10. No flag identifies Linux 6.4.
+            // Registering sockets needs Linux 6.4, which no feature flag identifies. This flag
+            // implies Linux 6.10.
             sockets: uring.params().is_feature_recvsend_bundle(),
         };
         let polls = Polls {

@@ -215,8 +215,8 @@ impl Sends {
         }
     }
 
-    /// Decides what happens to an unsent piece: it fails, is split, is sent now with a plain call,
-    /// or waits for the next round.
+    /// Handles a piece that the ring did not send. The piece fails, is split into segments, is sent
+    /// now with a plain system call, or waits for the next round.
     fn keep(&mut self, piece: Piece, sockets: &mut AgentSockets, work: &mut IoWork) {
         let socket = sockets.get(piece.socket);
         let staged = &mut self.staged[piece.send];

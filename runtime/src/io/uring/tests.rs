@@ -234,7 +234,7 @@ fn sends_segments_one_by_one_where_the_kernel_does_not(backend: &mut dyn Backend
     let (_, staged) = turn(backend, &mut queues, |cycle| {
         let from = cycle.net.adopt(from, Interest::SendOnly).unwrap();
         cycle.net.adopt(to, Interest::Receive).unwrap();
-        // Queue two reads first, so that a ring of four entries has no room for a chain of four.
+        // Queue two reads first, so that a ring of four entries has no room for four linked sends.
         let path = path("front");
         let token = open(&path, FileAccess::Buffered, Opening::New { len: 8 });
         fs::remove_file(path).unwrap();

@@ -61,8 +61,9 @@ impl CountersReader {
             .filter_map(|id| self.get(id))
     }
 
-    /// Returns the id of the first allocated counter with this type and registration id. A counter
-    /// can be found only shortly after its allocation, because the registration id is stored last.
+    /// Returns the id of the first allocated counter with this type and registration id. A new
+    /// counter is not found until its registration id is stored, which happens just after its
+    /// allocation.
     pub fn find(&self, type_id: i32, registration_id: i64) -> Option<i32> {
         self.iter()
             .find(|counter| {
@@ -76,8 +77,8 @@ impl CountersReader {
     /// Returns a handle for repeatedly reading the value of an allocated counter.
     ///
     /// A counter that was found by its key may not have its registration id yet, because that is
-    /// stored last. If [`ReadableCounter::registration_id`] is 0, get a new handle. Otherwise the
-    /// handle reports the counter as freed once the registration id is stored.
+    /// stored last. If [`ReadableCounter::registration_id`] is 0, get a new handle: this one will
+    /// report the counter as freed once the registration id is stored.
     pub fn readable(&self, counter_id: i32) -> Option<ReadableCounter> {
         let counter = self.get(counter_id)?;
         ReadableCounter::of(&self.arrays, counter_id, counter.slot).ok()

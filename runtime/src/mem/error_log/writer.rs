@@ -1,5 +1,5 @@
-//! The writer of a distinct error log (spec 01 §6.2). It decides whether two errors are the same as
-//! Aeron's C driver does.
+//! The writer of a distinct error log (spec 01 §6.2). It uses the rule of Aeron's C driver to
+//! decide whether two errors are the same.
 
 use super::layout::{COUNT_OFFSET, FIRST_OFFSET, LAST_OFFSET, LENGTH_OFFSET, TEXT_OFFSET, aligned};
 use crate::mem::region::{OutOfRegion, Region};
@@ -80,7 +80,8 @@ impl DistinctErrorLog {
         }
         region.write_words(at + TEXT_OFFSET, text.as_bytes());
         region.store_relaxed64(at + FIRST_OFFSET, now_ms);
-        // Store these before the length. Aeron does not, so its readers may see a count of 0.
+        // Store the last observation time and the count before the length publishes the record.
+        // Aeron stores them afterwards, so its readers may see a count of 0.
         region.store_relaxed64(at + LAST_OFFSET, now_ms);
         region.store_relaxed32(at + COUNT_OFFSET, 1);
         let next = at + aligned(record_len);

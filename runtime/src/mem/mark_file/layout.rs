@@ -70,7 +70,7 @@ pub mod archive {
 pub mod cluster {
     use super::{Field32, Field64, PID, VERSION};
 
-    /// 0 unknown, 1 consensus module, 2 container, 3 backup, 4 standby.
+    /// The component type: 0 unknown, 1 consensus module, 2 container, 3 backup, 4 standby.
     pub const COMPONENT_TYPE: Field32 = Field32(VERSION.0 + 4);
     /// The last term in which this member was a candidate.
     pub const CANDIDATE_TERM_ID: Field64 = Field64(PID.0 + 8);
@@ -110,7 +110,8 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// The version written by an owner that is ready: 3.1.0 or 0.3.0, packed.
+    /// Returns the packed semantic version that an owner writes once it is ready: 3.1.0 for an
+    /// archive, and 0.3.0 for a cluster component.
     pub fn version(self) -> i32 {
         match self {
             Self::Archive => 3 << 16 | 1 << 8,

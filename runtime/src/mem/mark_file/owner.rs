@@ -99,8 +99,8 @@ impl MarkFile {
             return Err(MarkFileError::ConcurrentActivation);
         }
         mark.set_owner(activation.owner)?;
-        // If the region is a copy, a concurrent activation may still see the old owner in the file.
-        // The directory lock prevents that race between Taranis processes.
+        // If the region is an in-memory copy of the file, a concurrent activation may still see the
+        // old owner in the file. The directory lock prevents that race between Taranis processes.
         mark.write_now();
         Ok(mark)
     }
@@ -156,14 +156,16 @@ impl MarkFile {
         self.words.region.flush()
     }
 
-    /// Writes changes to the file if the region is a copy, unless a relay does that.
+    /// Writes changes to the file if the region is an in-memory copy of it, unless a `MarkRelay`
+    /// writes them from another thread.
     fn write_unless_relayed(&self) {
         if self.beats.is_none() {
             self.write_now();
         }
     }
 
-    /// Writes changes to the file even if there is a relay, which may have stopped at shutdown.
+    /// Writes changes to the file even if there is a `MarkRelay`, because the relay may already
+    /// have stopped at shutdown.
     fn write_now(&self) {
         // Errors are ignored. The next heartbeat retries, and if there is none, the owner is
         // considered dead a few seconds later.
@@ -266,7 +268,7 @@ pub enum MarkFileError {
     /// Another process is taking over the file.
     #[error("concurrent mark file activation")]
     ConcurrentActivation,
-    /// Written by an incompatible release.
+    /// The file was written by a release with an incompatible version.
     #[error("mark file version {version} (packed major.minor.patch) is not compatible with {}", .kind.version())]
     Version {
         /// The version found.

@@ -83,9 +83,10 @@ pub enum Readiness {
     NoTimestamp,
     /// The file has both a version and an activity timestamp.
     Ready {
-        /// Packed version; −1 for a cluster component that could not start.
+        /// The file's packed semantic version, or −1 if a cluster component failed to start.
         version: i32,
-        /// When the owner was last active, epoch ms; −1 terminated, `i64::MAX` being activated.
+        /// When the owner was last active, in milliseconds since the epoch. It is −1 if the owner
+        /// has terminated, and `i64::MAX` while a new owner is taking over.
         activity_ms: i64,
     },
 }

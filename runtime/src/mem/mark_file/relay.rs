@@ -26,7 +26,7 @@ pub struct MarkRelay {
     to: Word64,
     copied: i64,
     file: MarkFields,
-    /// The activity timestamp that was written last, where the file is not mapped.
+    /// The activity timestamp that was last written out, if the file is not memory-mapped.
     written: Option<i64>,
     /// Whether the last write failed. Only the first of consecutive failures is reported.
     has_failed: bool,

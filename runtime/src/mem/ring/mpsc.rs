@@ -202,9 +202,9 @@ impl Consumer {
             None if wrapped && written_in(0, tail_index).is_some() => capacity,
             None => return None,
         };
-        // A producer writes its negative length before any byte of its message. If the word found
-        // belongs to the message of a claim at `index` or later, that claim's length is now
-        // visible.
+        // Recheck that the range is still zero. The nonzero word at `end` could be message data of
+        // a claim that starts inside the range. A producer writes its negative length before any
+        // byte of its message, so that claim's length would now be visible.
         let still_zero = (index..end)
             .step_by(RECORD_ALIGNMENT)
             .rev()

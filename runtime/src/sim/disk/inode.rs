@@ -110,7 +110,8 @@ impl Inode {
         }
     }
 
-    /// Discards the pages outside `keep`. The file still counts with its full length as disk use.
+    /// Discards the pages outside `keep`. The file's full length still counts towards the disk's
+    /// used space.
     pub(in crate::sim) fn trim(&mut self, keep: &Range<u64>) {
         for part in pages_outside(keep, self.len()) {
             let (first, end) = (part.start / PAGE_BYTES as u64, part.end / PAGE_BYTES as u64);
@@ -238,7 +239,8 @@ mod tests {
         assert!(kept > 100 && lost > 100, "{kept} kept, {lost} lost");
     }
 
-    /// Any new page can become a hole, even one in the middle, but only until it is written back.
+    /// After a power failure, any newly written page may be a hole, even one in the middle of the
+    /// file, unless the kernel had already written it back.
     #[test]
     fn a_new_page_is_there_or_a_hole_until_the_system_has_written_it() {
         let faults = DiskFaults {

@@ -75,7 +75,8 @@ impl Network {
                 socket.local.ip().is_unspecified() && socket.local.is_ipv4() == packet.to.is_ipv4();
             let connected = socket.peer.is_some();
             let fits = (exact || wild) && socket.peer.is_none_or(|peer| peer == packet.from);
-            // Linux prefers the closer match, and among equals the one that was bound last.
+            // Linux prefers a connected socket, then one bound to the exact address, and among
+            // equals the one that was bound last.
             fits.then_some(((connected, exact, *id), *id))
         });
         let Some((_, id)) = fitting.max() else {

@@ -41,7 +41,8 @@ pub(super) struct Network {
     links: BTreeMap<(HostId, HostId), Link>,
     cut: BTreeSet<(HostId, HostId)>,
     pub(super) cut_bug: Option<CutBug>,
-    /// When the last in-order datagram arrives, per direction.
+    /// The arrival time of the last in-order datagram, for each pair of source and destination
+    /// host.
     last_arrival: BTreeMap<(HostId, HostId), u64>,
     default_link: Link,
     loopback: Link,
@@ -73,7 +74,8 @@ pub enum Fate {
     Lose,
 }
 
-/// A deliberate bug in how the simulated network cuts links, for testing checkers.
+/// A deliberate bug in how the simulated network cuts links, to test that a simulation's invariant
+/// checks detect it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum CutBug {
@@ -186,7 +188,8 @@ impl Network {
         self.wire = wire;
     }
 
-    /// Binds a socket as the options say (spec 03 §6.2), with the errors of Linux.
+    /// Binds a socket with the given options (spec 03 §6.2), and fails with the same errors as
+    /// Linux.
     pub(super) fn bind(
         &mut self,
         (host, process): (HostId, ProcessId),
@@ -220,7 +223,7 @@ impl Network {
         Ok((handle, local, granted))
     }
 
-    /// Whether another socket has the address.
+    /// Returns whether another socket is already bound to the address.
     pub(super) fn is_in_use(
         &mut self,
         host: HostId,

@@ -43,7 +43,7 @@ impl SocketHandle {
 impl Drop for SocketHandle {
     fn drop(&mut self) {
         if let Some(close) = &self.close {
-            // The world may be gone already, and its sockets with it.
+            // The send fails only if the simulation, and with it the socket, was already dropped.
             let _ = close.send(self.id);
         }
     }
@@ -63,7 +63,7 @@ pub(in crate::sim) struct SimSocket {
     pub(super) interface: Option<IpAddr>,
     pub(super) reuses_address: bool,
     pub(super) takes_segments: bool,
-    /// A datagram to the connected peer found no socket there.
+    /// Whether a datagram to the connected peer found no socket there, so that the next send fails.
     pub(super) refused: bool,
     send_buffer_bytes: usize,
     receive_buffer_bytes: usize,

@@ -120,8 +120,8 @@ fn find_jar() -> Result<PathBuf, String> {
     choose(installed_files(), wanted.as_deref())
 }
 
-/// Lists Aeron's files in the local Maven repository and in `target/aeron`. That `target` is in the
-/// working directory, or it is the one that holds this program.
+/// Lists Aeron's files in the local Maven repository and in `target/aeron`. The `target` directory
+/// is either in the working directory or the one that contains this executable.
 fn installed_files() -> impl Iterator<Item = PathBuf> {
     let home = PathBuf::from(env::var_os("HOME").unwrap_or_default());
     let maven = entries(home.join(".m2/repository/io/aeron/aeron-all"));

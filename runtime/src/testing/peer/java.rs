@@ -89,7 +89,8 @@ impl Java {
             .or_else(|| classes::cached(installation, &self.program));
         let (path, program) = match (classes, self.program.file_stem()) {
             (Some(classes), Some(class)) => (format!("{jar}:{}", classes.display()), class),
-            // The launcher compiles a source file by itself.
+            // Without compiled classes, pass the source file, which the `java` launcher compiles
+            // itself.
             _ => (jar.to_string(), self.program.as_os_str()),
         };
         let mut command = Command::new(&installation.java);

@@ -73,9 +73,9 @@ pub enum PeerError {
         name: String,
         /// The timeout.
         waited: Duration,
-        /// The last line it printed.
+        /// The last line that the peer printed.
         last_line: String,
-        /// Its standard error.
+        /// The peer's standard error output.
         complaints: String,
     },
     /// The peer exited or closed its output.
@@ -83,11 +83,11 @@ pub enum PeerError {
     Ended {
         /// The name of the program.
         name: String,
-        /// Its exit status.
+        /// The peer's exit status.
         status: String,
-        /// The last line it printed.
+        /// The last line that the peer printed.
         last_line: String,
-        /// Its standard error.
+        /// The peer's standard error output.
         complaints: String,
     },
     /// The peer's first line was not `READY …`.
@@ -95,9 +95,9 @@ pub enum PeerError {
     NotReady {
         /// The name of the program.
         name: String,
-        /// The line that came instead.
+        /// The line that the peer printed instead of `READY`.
         line: String,
-        /// Its standard error.
+        /// The peer's standard error output.
         complaints: String,
     },
     /// Starting, reading from, writing to or waiting for the peer failed.
@@ -127,7 +127,7 @@ impl Peer {
             .start()
     }
 
-    /// Starts any program that keeps to the protocol.
+    /// Starts any program that follows this module's line protocol.
     pub fn start(name: impl Into<String>, mut command: Command) -> Result<Self, PeerError> {
         let name = name.into();
         let started = command

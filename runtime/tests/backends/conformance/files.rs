@@ -222,8 +222,8 @@ pub(crate) fn a_slow_disk_holds_up_only_who_waits_for_it(make: Make) {
     assert_eq!(read, [2; PAGE]);
 }
 
-/// A write to the page cache can block unpredictably too, so a patient file is never written on its
-/// agent's thread.
+/// A write to the page cache can block unpredictably too, so a file marked with
+/// `FileToken::patient` is always written by the fsync worker, never on its agent's thread.
 pub(crate) fn a_patient_file_is_written_where_disks_are_waited_for(make: Make) {
     let directory = SYSTEM.directory("patient");
     let (mut seats, worker) = with_slow_disk(make);

@@ -209,7 +209,8 @@ pub(crate) fn a_released_socket_sends_what_was_staged_and_frees_its_port(make: M
     let (at, to) = seats.bind(0, Interest::Receive);
     for _ in 0..10 {
         let (socket, address) = seats.bind(0, Interest::Receive);
-        // A park may leave the kernel watching the socket.
+        // Park first, so that the release must cope with a poll that the kernel may still hold on
+        // the socket.
         seats.park();
         let (sent, released) = seats.turn(0, move |cycle| {
             let sent = cycle
