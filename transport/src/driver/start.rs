@@ -215,7 +215,8 @@ impl MediaDriver {
     }
 }
 
-/// On hugetlbfs, the length of each file must be a multiple of the size of a huge page.
+/// Checks the configured page size against the directory's file system. On hugetlbfs, the length of
+/// each file must be a multiple of the size of a huge page.
 fn check_page_size(
     settings: &DriverSettings,
     directory: &Path,

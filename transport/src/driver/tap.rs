@@ -20,8 +20,9 @@ impl Tap {
         })
     }
 
-    /// Returns the part of `run` to process next. Without interceptors that is the whole run.
-    /// Otherwise it is only the first datagram, or `None` if that datagram is dropped.
+    /// Returns the part of `run`, a batch of datagrams, to process next. Without loss interceptors
+    /// that is the whole batch. Otherwise it is only the first datagram, or `None` if that datagram
+    /// is dropped.
     #[inline]
     pub(super) fn pass<'a>(&mut self, run: Run<'a>) -> Option<Run<'a>> {
         if self.interceptors.is_empty() {

@@ -107,7 +107,8 @@ impl ReceiveStamps {
         self.media.is_some()
     }
 
-    /// Returns a timestamped copy of `run`, to be processed instead of it.
+    /// Returns a timestamped copy of `run`, a batch of received datagrams. The caller processes the
+    /// copy instead of the original.
     pub(super) fn stamped<'a>(
         self,
         (run, arrived_ns): (Run<'_>, Option<i64>),

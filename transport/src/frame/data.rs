@@ -209,8 +209,8 @@ impl Heartbeat {
 pub struct TermSpan {
     /// The term offset of the datagram's first byte, which is a multiple of 32.
     pub term_offset: i32,
-    /// The number of term bytes covered, including padding, or 0 for a heartbeat. The proposed
-    /// position is the packet's position plus this length.
+    /// The number of term bytes covered, including padding, or 0 for a heartbeat. The stream
+    /// position after the datagram is its start position plus this length.
     pub length: i32,
     /// The number of bytes to copy into the term: the datagram's length, or 0 for a heartbeat.
     /// `term_offset + copied` does not exceed the term length.

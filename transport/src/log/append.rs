@@ -149,7 +149,8 @@ impl Producer {
     /// frame.
     #[inline]
     pub(super) unsafe fn write_one(&self, room: Reservation, message: &[u8]) -> i64 {
-        // SAFETY: the caller meets the same requirements, and the one part is the whole message.
+        // SAFETY: the caller meets the requirements of `write_parts`, and the only part is the
+        // whole message.
         unsafe { self.write_parts(room, &[message], message.len()) }
     }
 

@@ -113,8 +113,8 @@ impl<'a> Block<'a> {
         unsafe { term.bytes(place.offset, self.meaningful()) }
     }
 
-    /// Returns the bytes of [`Block::bytes`] as a `Span` for kernel I/O. The caller must not commit
-    /// the reader past them until the I/O has completed.
+    /// Returns the bytes of [`Block::bytes`] as a `Span` for kernel I/O. The caller must not
+    /// advance the reader's position past them (`Reader::commit`) until the I/O has completed.
     pub fn span(&self) -> Span {
         self.terms
             .span(self.position, self.meaningful())

@@ -25,8 +25,8 @@ use super::{
 
 const STRIPE: usize = FRAME_ALIGNMENT as usize;
 const WORD: usize = size_of::<AtomicI32>();
-/// The term length from which a log's three terms, together with those of the receiving log, exceed
-/// the caches of most processors.
+/// The minimum term length for which zeroing bypasses the caches. At this length, the three terms
+/// of a sending log and those of the receiving log no longer fit in the caches of most processors.
 const LONG_TERM: i32 = 4 << 20;
 /// The minimum number of bytes for which zeroing should bypass the caches.
 const LONG_STRETCH: usize = 4096;
@@ -154,7 +154,8 @@ impl<'a> Term<'a> {
         }
         for at in (offset..offset + length as i32).step_by(STRIPE) {
             if at > offset {
-                // Relaxed, as in `copy_frames`.
+                // The store is Relaxed because `zero` publishes it later, with the first frame
+                // word.
                 self.word(at).store(0, Ordering::Relaxed);
             }
             // SAFETY: `at` is a frame offset within the term, so 28 bytes follow its frame word.

@@ -22,7 +22,7 @@ pub struct Claim<'a> {
     offset: i32,
     frame_length: i32,
     end_position: i64,
-    /// The wake-up to send after the commit.
+    /// Wakes the driver or the IPC readers after the commit.
     append_waker: Option<AppendWaker<'a>>,
 }
 
@@ -47,7 +47,7 @@ impl<'a> Claim<'a> {
         }
     }
 
-    /// Sets the wake-up to send after the commit.
+    /// Sets the waker that wakes the driver or the IPC readers after the commit.
     #[inline]
     pub(crate) fn with_append_waker(mut self, append_waker: Option<AppendWaker<'a>>) -> Self {
         self.append_waker = append_waker;

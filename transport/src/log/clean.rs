@@ -20,13 +20,15 @@ use super::{
 /// resident.
 const FAULT_AROUND: i32 = 64 << 10;
 
-/// The values of the metadata's cleaning mode field. Any other value means that the driver cleans.
-/// The field publishes no other data, and it is harmless if both sides clean for a while.
+/// The values of the metadata's cleaning mode field: the driver has offered the cleaning to the
+/// publisher, or the publisher has taken it over. Any other value means that the driver cleans.
+/// Relaxed accesses suffice, because the field guards no other data and it is harmless if both
+/// sides clean for a while.
 const OFFERED: i32 = i32::from_le_bytes(*b"cln?");
 const TAKEN: i32 = i32::from_le_bytes(*b"cln!");
 
-/// A publisher zeroes ahead to a multiple of this many bytes, which delays the offer that does it
-/// by no more than one memory access.
+/// A publisher that cleans zeroes the space ahead of it up to the next multiple of this many bytes.
+/// The step is small enough to delay an offer by no more than one memory access.
 const STEP: i64 = 2048;
 
 /// The driver's handle for zeroing consumed space. Appenders and inserters rely on finding zeros
@@ -156,7 +158,7 @@ impl CleanAhead {
             return;
         }
         let zero_to = (end + STEP) & !(STEP - 1);
-        // No term follows the stream's last one.
+        // Do not zero beyond the stream's maximum position, because no term follows the last one.
         let last = terms.shape().max_position();
         // SAFETY: these bytes lie beyond the tail, where nothing is committed, and the caller
         // guarantees that the consumers have left them.

@@ -75,7 +75,8 @@ impl ConcurrentAppender {
         let length = total_length(parts, self.max_message_length())?;
         if supplier.is_none() && length <= self.producer.max_payload() {
             let room = self.reserve(length, Ok(frame_room(length)), limit)?;
-            // SAFETY: as in `offer`.
+            // SAFETY: the get-and-add assigned this single-frame space exclusively to this call,
+            // and `length` is the total length of the parts.
             return Ok(unsafe { self.producer.write_parts(room, parts, length) });
         }
         self.append(parts, length, limit, supplier)
@@ -145,7 +146,8 @@ impl ConcurrentAppender {
         let partition = Partition::of(term_count);
         let seen = tails.raw(partition);
         if self.shape().term_count(seen.term_id()) != term_count {
-            // A rotation is in progress, and its two steps are not atomic (02 §3.5).
+            // Another producer is rotating the term. It updates the next tail and the active term
+            // count in two separate steps, so the two can disagree (02 §3.5).
             return Err(Refused::AdminAction);
         }
         let position = self.position_of(seen);
@@ -168,7 +170,7 @@ impl ConcurrentAppender {
     }
 
     /// Handles a claim that overran the term (02 §4.5). The producer whose claim started inside the
-    /// term writes the padding, and every such producer tries to rotate.
+    /// term writes the padding, and every producer that overran tries to rotate.
     #[cold]
     fn trip(&self, partition: Partition, before: RawTail, room: i32) -> Refused {
         let term_id = before.term_id();

@@ -118,7 +118,8 @@ impl Appender {
         if supplier.is_none()
             && let Some(room) = self.reserve_one(length, limit)
         {
-            // SAFETY: as in `offer`.
+            // SAFETY: the only producer has just moved its tail past this single-frame space, and
+            // `length` is the total length of the parts.
             return Ok(unsafe { self.producer.write_parts(room, parts, length) });
         }
         self.append(parts, length, limit, supplier)

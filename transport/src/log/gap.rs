@@ -63,8 +63,8 @@ impl GapScanner {
         };
         let term = self.terms.term(place.partition);
         let mut begin = place.offset;
-        // Check the first frame even if the limit is reached, because it may have arrived since the
-        // high-water mark was read.
+        // Check the first frame even if it starts at the scan's limit, because the frame may have
+        // arrived since the high-water mark was read.
         while begin < shape.term_length() {
             let Some(frame_length) = term.committed(begin) else {
                 break;

@@ -96,8 +96,9 @@ impl Inserter {
         self.frontier.is_none_or(|frontier| position >= frontier)
     }
 
-    /// Returns the position up to which the terms hold nothing of an earlier round. The frame word
-    /// at that position is zero. The high-water mark must never pass it.
+    /// Returns the position up to which the terms hold no stale data from the previous rotation.
+    /// The frame length field at that position is zero. The high-water mark must never pass this
+    /// position.
     pub(crate) fn frontier(&self) -> Option<i64> {
         self.frontier
     }

@@ -40,8 +40,8 @@ pub enum Next {
     Padding(usize),
 }
 
-/// The error for loaded data that has no valid frame for its stream position at this byte offset
-/// from the first frame. Nothing was published.
+/// The error for loaded data that contains an invalid frame, or one that belongs at another stream
+/// position. It holds that frame's byte offset from the first frame. Nothing was published.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NoFrame(pub usize);
 

@@ -91,7 +91,8 @@ pub struct Constants {
     pub max_resend: i32,
     /// The publication's entity tag: -1 if it has none, and 0 for an image.
     pub entity_tag: i64,
-    /// The response correlation id: -1 if there is none, -2 for a prototype, and 0 for an image.
+    /// The response correlation id: -1 if there is none, and 0 for an image. It is -2 for a
+    /// prototype, a publication that only keeps a response socket open.
     pub response_correlation_id: i64,
     /// The publication's linger timeout.
     pub linger_timeout_ns: i64,

@@ -15,7 +15,7 @@ use super::{
 };
 
 /// The action that a controlled poll's handler returns for a fragment. Spec 02 §5.2 gives the
-/// values used in C.
+/// numeric values in Aeron's C client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
     /// Stop polling, and deliver this fragment again in the next poll.
@@ -42,8 +42,8 @@ pub struct Reader {
     terms: Terms,
     counter: Word64,
     closed: Latch,
-    /// The end of the contiguous blocks returned so far, before which everything is known to be
-    /// committed. If the reader's position is higher, that applies instead.
+    /// The end of the contiguous blocks that `block` has returned so far. All frames before it are
+    /// known to be committed, as are those before the reader's position, which may be higher.
     seen: Word64,
     strides: Strides,
 }
@@ -207,9 +207,9 @@ impl Reader {
         }
     }
 
-    /// Returns the position up to which frames are known to be committed. The load is Relaxed
-    /// because every value ever stored is valid, and only `commit`, which has an exclusive borrow,
-    /// needs the latest.
+    /// Returns the position up to which frames are known to be committed. A Relaxed load suffices,
+    /// because an outdated value is still true. Only `commit` needs the latest value, and it has an
+    /// exclusive borrow.
     #[inline]
     fn seen(&self) -> i64 {
         self.seen.load_relaxed().max(self.position())
@@ -297,7 +297,8 @@ impl<'a> Progress<'a> {
     #[inline]
     fn store(&mut self) {
         let position = self.frames.position();
-        // Check just before the store, because a closed reader's counter may have been reused.
+        // Check for closing just before the store, because a closed reader's counter may have been
+        // reused.
         if position > self.begin && !self.frames.closed.is_closed() {
             // SYNC position-consumed: pairs with the Acquire load of the counter that precedes
             // cleaning.

@@ -83,8 +83,8 @@ impl Scanner {
         }
     }
 
-    /// Prefetches the cache line at `position` before a scan. The line is otherwise in another
-    /// core's cache or in memory.
+    /// Prefetches the cache line at `position`, so that a later scan does not wait for it to come
+    /// from another core's cache or from memory.
     #[inline]
     pub(crate) fn prefetch(&self, position: i64) {
         let place = self.shape().place(position);

@@ -315,7 +315,8 @@ mod tests {
             prop_assert_eq!(shape.left_in_term(position), shape.term_length() - place.offset);
         }
 
-        /// Checks for the sign extension pitfall that spec 02 §3.4 describes.
+        /// A raw tail keeps any term id and offset. Packing must not sign-extend the offset into
+        /// the term id (02 §3.4).
         #[test]
         fn a_packed_tail_keeps_id_and_offset(term_id in any::<i32>(), frames in 0..=TERM_MAX_LENGTH / 32) {
             let offset = frames * 32;

@@ -79,8 +79,8 @@ impl StatusWriter {
 
     /// Marks the publication as revoked, permanently.
     pub fn set_publication_revoked(&self) {
-        // The constant log kind shares this word. A load and a store suffice, because the caller is
-        // the only writer.
+        // Keep the word's other bytes, one of which holds the log kind. A load and a store suffice,
+        // because the caller is the only writer.
         let word = self.status.revoked.load_relaxed();
         self.status.revoked.store_release((word & !0xFF) | 1);
     }

@@ -62,8 +62,9 @@ impl Strides {
 mod tests {
     use super::*;
 
-    /// Assumes Aeron's defaults for the receiver window and for the progress that triggers a status
-    /// message.
+    /// A reader wakes the driver at least eight times per window, so that status messages and new
+    /// limits are not late. This assumes Aeron's defaults for the receiver window and for the
+    /// progress that triggers a status message.
     #[test]
     fn a_driver_that_waits_hears_of_all_it_may_promise() {
         for term_length in (16..=30).map(|power| 1 << power) {

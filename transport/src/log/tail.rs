@@ -38,9 +38,9 @@ impl Tails {
         self.shape.position(raw.term_id(), raw.offset(&self.shape))
     }
 
-    /// Returns the producer position, which `read` loads from the word that the next claim will
-    /// change. Returns `None` if the active term is full, because the next claim then rotates the
-    /// log.
+    /// Returns the producer position. `read` is called to load the active tail counter, so that the
+    /// caller can watch that counter for the next claim. Returns `None` if the active term is full,
+    /// because the next claim then rotates the log.
     #[inline]
     pub(crate) fn watch(&self, read: impl FnOnce(&Word64) -> i64) -> Option<i64> {
         let raw = RawTail(read(self.word(Partition::of(self.active_term_count()))));
@@ -108,7 +108,7 @@ impl Tails {
 
     /// Rotates an exclusive publication to its next term.
     pub(super) fn rotate_exclusive(&self, next_count: i32, next_id: i32) {
-        // Relaxed: the Release store of the term count publishes it.
+        // Relaxed suffices, because the Release store of the term count below publishes this tail.
         self.word(Partition::of(next_count))
             .store_relaxed(RawTail::pack(next_id, 0).0);
         // SYNC rotation: Release, pairs with `active_term_count`.

@@ -143,7 +143,8 @@ impl<'a> Term<'a> {
     /// term.
     #[inline]
     pub(super) fn clamp(self, offset: i32, length: i32) -> i32 {
-        // A header always fits. `Ord::clamp` is avoided because it would check that at run time.
+        // A header always fits, so the lower bound never exceeds the upper one. `Ord::clamp` is
+        // avoided because it would assert that at run time.
         length
             .max(HEADER_LENGTH)
             .min(self.length - self.masked(offset))
@@ -219,7 +220,7 @@ impl<'a> Term<'a> {
 
     #[inline]
     pub(super) fn store_words(self, offset: i32, words: HeaderWords) {
-        // Relaxed: the frame's commit publishes them.
+        // Relaxed suffices, because the frame's commit publishes these header words.
         self.set_kind(offset, words.kind);
         self.field64(offset, OFFSET_SESSION_AT)
             .store(words.offset_session, Ordering::Relaxed);
@@ -319,13 +320,15 @@ impl<'a> Term<'a> {
 
     #[inline]
     fn field32(self, offset: i32, at: usize) -> &'a AtomicU32 {
-        // SAFETY: as `word`; `at` is the constant 4.
+        // SAFETY: the field lies within the frame's header and is aligned, because `at` is
+        // always 4. Concurrent accesses to it are all atomics of this width.
         unsafe { AtomicU32::from_ptr(self.frame(offset).add(at).cast()) }
     }
 
     #[inline]
     fn field64(self, offset: i32, at: usize) -> &'a AtomicU64 {
-        // SAFETY: as `word`; `at` is 8, 16 or 24.
+        // SAFETY: the field lies within the frame's header and is aligned, because `at` is 8, 16
+        // or 24. Concurrent accesses to it are all atomics of this width.
         unsafe { AtomicU64::from_ptr(self.frame(offset).add(at).cast()) }
     }
 }
@@ -337,8 +340,8 @@ impl<'a> Term<'a> {
 /// `into` must be valid for `message.len()` bytes and must not overlap `message`.
 #[inline]
 unsafe fn copy(message: &[u8], into: *mut u8) {
-    // SAFETY: the caller guarantees the destination, and each length is between one and two times
-    // the piece length.
+    // SAFETY: the caller guarantees that `into` is valid for the message and does not overlap it.
+    // Each `copy_ends` call gets a message of one to two times its piece length.
     unsafe {
         match message.len() {
             16..=32 => copy_ends::<16>(message, into),

@@ -124,7 +124,8 @@ mod tests {
 
     use crate::log::{Constants, LogBuffer, layout::LOG_LENGTH_MIN};
 
-    /// The backward scan detects a publisher that resumed during the forward scan (02 §5.4).
+    /// Before an unwritten claim is padded, it is scanned again backwards. That detects a publisher
+    /// that resumed while the claim's end was being searched for (02 §5.4).
     #[test]
     fn an_unwritten_claim_is_looked_at_again() {
         let region = Region::heap(LOG_LENGTH_MIN);

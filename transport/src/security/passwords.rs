@@ -19,8 +19,8 @@ const QUEUE: usize = 64;
 /// An agent that verifies passwords for [`UserAuthenticator`]s, one per duty cycle.
 ///
 /// It skips requests whose session has been decided, and takes the newest of the others. Under
-/// overload, the oldest request is the one whose client is about to time out, or has done so
-/// unnoticed. In order of arrival, every check would come too late.
+/// overload, the client of the oldest request is about to time out or has already done so. If
+/// requests were served in order of arrival, every verdict would come too late.
 #[derive(Debug)]
 pub struct PasswordWorker {
     requests: Receiver<Request>,

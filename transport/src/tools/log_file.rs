@@ -20,8 +20,8 @@ use crate::{
 };
 
 const HEADER: usize = DataHeader::LENGTH;
-/// A block of zeros for skipping empty ranges. Its length is the read size and the minimum term
-/// length.
+/// A block of zeros, which the file's contents are compared with to skip empty ranges. Its length
+/// is also the size of each read, and equals the minimum term length.
 static ZEROS: [u8; 1 << 16] = [0; 1 << 16];
 
 /// A log buffer file that is open for read-only inspection.

@@ -105,7 +105,8 @@ impl Stat {
             {
                 return life;
             }
-            // Measure the wait itself, because a heartbeat timestamp in the future never expires.
+            // Also limit the time spent waiting here. A heartbeat timestamp that lies in the future
+            // would never look too old.
             let waited = Life::after((now.mono_ns - began.mono_ns) / 1_000_000, false);
             if waited != Life::Alive {
                 return waited;

@@ -47,7 +47,8 @@ pub struct Resolved {
 pub enum ChannelRole {
     /// The channel of a publication or subscription.
     Channel,
-    /// A destination; its canonical form needs no suffix.
+    /// A destination of a publication or subscription. Its canonical form gets no distinguishing
+    /// suffix.
     Destination,
 }
 

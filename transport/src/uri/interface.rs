@@ -124,7 +124,8 @@ impl InterfaceSpec {
         })
     }
 
-    /// Returns the socket address, or `None` if the interface is given by a name of any kind.
+    /// Returns the socket address, or `None` if an interface name, a hostname or a named scope must
+    /// be resolved first.
     #[must_use]
     pub const fn literal(&self) -> Option<SocketAddr> {
         match &self.wanted {
@@ -286,7 +287,8 @@ impl InterfaceQuery {
     }
 }
 
-/// Converts the selected address. A link-local address needs its scope id in order to be bound.
+/// Returns the selected address with `port` as a `LocalInterface`. A link-local address needs its
+/// scope id in order to be bound.
 const fn local(chosen: &InterfaceAddress, port: u16) -> LocalInterface {
     let address = match chosen.address {
         IpAddr::V6(address) if address.is_unicast_link_local() => {

@@ -62,7 +62,7 @@ keys! {
     SO_SNDBUF = "so-sndbuf";
     /// The receive buffer of the socket.
     SO_RCVBUF = "so-rcvbuf";
-    /// The traffic class of the socket (since 1.54.0).
+    /// The traffic class of the socket (since Aeron 1.54.0).
     SO_TOS = "so-tos";
     /// The initial window of the receiver.
     RCV_WND = "rcv-wnd";

@@ -68,7 +68,8 @@ pub enum Inferable {
 pub enum ResponseCorrelation {
     /// No correlation id (−1).
     None,
-    /// A prototype publication (`prototype` in a URI, −2 inside the driver).
+    /// A prototype publication, which only keeps the response socket open between clients
+    /// (`prototype` in a URI, −2 inside the driver).
     Prototype,
     /// The id of an image or a subscription.
     Id(i64),
@@ -457,7 +458,7 @@ impl ChannelUri {
         self.control_mode() == Some(ControlMode::Response)
     }
 
-    /// Returns `udp` or `ipc`, depending on the channel's media.
+    /// Returns the argument `udp` for a UDP channel, and the argument `ipc` for an IPC channel.
     pub(super) fn by_media<T>(&self, udp: T, ipc: T) -> T {
         match self.media() {
             Media::Udp => udp,

@@ -23,8 +23,8 @@ impl Content {
         }
     }
 
-    /// Returns the message with this number. Lengths range from 32 bytes to 64 KiB, and each power
-    /// of two is equally likely.
+    /// Returns the message with this number. Lengths range from 32 bytes to 64 KiB, spread evenly
+    /// on a logarithmic scale.
     pub(crate) fn message(&mut self, number: u32) -> &[u8] {
         let random = mix(self.seed ^ (u64::from(number) << 20));
         let base = 32_usize << (random % 11);

@@ -27,7 +27,8 @@ struct Running {
 }
 
 impl Running {
-    /// Launches a new client with the same settings, which is the documented way to recover.
+    /// Launches a client and starts its traffic. The tests also call this after a client has
+    /// failed, because a new client with the same settings is the documented way to recover.
     fn start(driver: &JavaDriver) -> Self {
         let (event_tx, events) = channel();
         let context = Context {
@@ -183,7 +184,8 @@ fn a_client_that_slept_too_long_learns_it_in_its_first_turn() {
     let watcher = driver.client();
     let counters = watcher.aeron().counters();
     let heartbeat = taranis_transport::counters::type_id::CLIENT_HEARTBEAT;
-    // The driver counts from the last heartbeat, and the client from its last duty cycle.
+    // The driver measures its timeout from the client's last heartbeat, and the client measures its
+    // own from its last duty cycle.
     wait_for("both sides' timeouts have passed", || {
         counters.find(heartbeat, id).is_none() && Now::read().mono_ns > timeout_ns
     });

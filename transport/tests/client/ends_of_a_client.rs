@@ -197,7 +197,8 @@ fn events_that_were_lost_end_it() {
     );
 }
 
-/// `is_fatal` must be true, so that the application knows to launch a new client.
+/// A corrupt to-clients broadcast buffer closes the client. The error's `is_fatal` must be true, so
+/// that the application knows to launch a new client.
 #[test]
 fn a_broadcast_that_no_driver_writes_is_fatal() {
     let mut driver = ScriptedDriver::start();
@@ -272,8 +273,8 @@ fn closing_tells_the_driver_and_answers_who_still_waits() {
     );
 }
 
-/// Revocation discards unsent data, which the driver would send if the client merely closed
-/// (05 §3.8).
+/// A revocation requested just before the client closes must still reach the driver. Otherwise the
+/// driver would send the unsent data instead of discarding it (05 §3.8).
 #[test]
 fn a_publication_revoked_right_before_the_close_is_revoked() {
     for is_ring_full in [false, true] {
@@ -369,7 +370,8 @@ fn panics_when_an_image_goes() -> ImageHandlers {
     }
 }
 
-/// The handler panics in the middle of closing, for each way in which closing can start.
+/// All handles are closed even if a handler panics while the client is closing. This covers each
+/// way in which closing can start.
 #[test]
 fn a_panic_in_a_handler_while_the_client_closes_leaves_nothing_open() {
     type End = fn(&ScriptedDriver, &Aeron, &mut Option<ClientConductor>);
@@ -412,8 +414,8 @@ fn a_panic_in_a_handler_while_the_client_closes_leaves_nothing_open() {
     }
 }
 
-/// Images of released subscriptions must be closed, because another thread may be reading them and
-/// the driver no longer waits for them.
+/// The images of dropped subscriptions must be closed even if a handler panics, because another
+/// thread may be reading them and the driver no longer waits for that reader.
 #[test]
 fn a_panic_in_a_handler_leaves_no_image_open_of_what_was_given_back() {
     let mut driver = ScriptedDriver::start();
@@ -445,7 +447,8 @@ fn a_handler_can_ask_but_not_wait() {
         let inner = Arc::clone(&inner);
         let (now, names) = (driver.now(), driver.names.clone());
         Box::new(move |_: &ImageInfo| {
-            // Running another client's duty cycle here must not reset the reentrancy check.
+            // Running another client's duty cycle here must not make the first client forget that
+            // it is inside a handler, where waiting is rejected.
             others_conductor.do_cycle(now, &names);
             let asked = inner
                 .get()

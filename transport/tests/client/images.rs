@@ -68,7 +68,8 @@ fn a_closed_image_keeps_its_last_values_and_stores_no_position() {
         .set_end_of_stream_position(96);
     driver.remove_image(id, 500);
     driver.turn(&mut conductor);
-    // Simulate the reuse of the log buffer and the counter.
+    // Simulate the reuse of the log buffer and the position counter. The closed image must keep its
+    // final values.
     driver
         .log(500)
         .status_writer()
@@ -128,7 +129,8 @@ fn an_agent_asks_for_images_that_came_and_went() {
     assert_eq!(subscription.images().len(), 1);
 }
 
-/// An untethered subscriber that rejoins gets a new image with the same correlation id (05 §4.3).
+/// An untethered subscriber that rejoins gets a new image with the same correlation id, so the old
+/// image's removal must be reported first (05 §4.3).
 #[test]
 fn an_image_that_went_is_told_before_the_one_that_came_in_its_place() {
     let mut driver = ScriptedDriver::start();

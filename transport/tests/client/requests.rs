@@ -138,8 +138,9 @@ fn requests_wait_for_room_in_the_ring_and_none_is_lost() {
     assert_eq!(arrived, 20 - first);
 }
 
-/// Order matters for sockets: adding a subscription before closing the old one keeps the socket
-/// open, whereas closing first frees the port (05 §2.4).
+/// Commands reach the driver in the order of the calls. That matters for sockets: adding a
+/// subscription before closing the old one keeps the socket open, whereas closing first frees the
+/// port (05 §2.4).
 #[test]
 fn the_driver_is_asked_in_the_order_of_the_calls() {
     let mut driver = ScriptedDriver::start();
@@ -188,7 +189,8 @@ fn a_full_queue_and_a_command_too_long_are_errors_at_once() {
 
     let channel = "aeron:ipc?alias=".to_owned() + &"x".repeat(140_000);
     let mut pending = aeron.async_add_publication(&channel, 7).unwrap();
-    // The counters were dropped, and their removals are sent first.
+    // Run enough duty cycles to send the removals of the 256 dropped counters, which are queued
+    // before the publication.
     for _ in 0..40 {
         driver.turn(&mut conductor);
         driver.serve();

@@ -8,7 +8,8 @@ use crate::{
     rows::{InteropRun, SEED},
 };
 
-/// The OS chooses the port, because several test processes may run at the same time.
+/// A UDP channel whose port the OS chooses, because several test processes may run at the same
+/// time.
 const ANY_PORT: &str = "aeron:udp?endpoint=127.0.0.1:0|term-length=1m";
 
 #[test]

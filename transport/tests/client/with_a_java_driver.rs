@@ -357,8 +357,8 @@ fn destinations_are_added_and_removed() {
     let same = client.add_publication("aeron:udp?tags=9001", 8).unwrap();
     assert!(!same.is_original());
     let destination = format!("aeron:udp?endpoint={address}");
-    // Use the second handle, because drivers know the publication only by its original registration
-    // id.
+    // Add the destination through the second handle. The client must then send the publication's
+    // original registration id, which is the only one that drivers know.
     let pending = same.async_add_destination(&destination).unwrap();
     let destination_id = pending.registration_id();
     client.wait(pending).unwrap();

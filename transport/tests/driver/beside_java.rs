@@ -16,7 +16,8 @@ use crate::{
 
 const PEER: &str = "java-driver";
 const UDP: &str = "aeron:udp?endpoint=127.0.0.1:0|term-length=1m";
-/// A manual channel, on which each datagram is sent over both paths.
+/// A multi-destination channel in manual control mode. The tests add two destinations, so each
+/// datagram travels over two paths.
 const MANUAL: &str = "aeron:udp?control-mode=manual|term-length=1m";
 const WAY: &str = "aeron:udp?endpoint=127.0.0.1:0";
 
@@ -210,8 +211,8 @@ fn counts(client: &Client) -> [i64; 2] {
     .map(|counter| client.aeron().counters().get(counter.id()).unwrap().value())
 }
 
-/// Sends a stream from our driver to a Java driver. Returns the bytes sent and our driver's
-/// `counts`, or `None` if Java is unavailable.
+/// Sends a stream from our driver to a Java driver. Returns the bytes sent and our driver's numbers
+/// of retransmissions and NAKs, or `None` if Java is unavailable.
 fn we_send(
     test: &str,
     row: &InteropRun,
@@ -234,7 +235,7 @@ fn we_send(
 }
 
 /// Sends a stream from a Java driver to our driver. Returns the bytes received and our driver's
-/// `counts`, or `None` if Java is unavailable.
+/// numbers of retransmissions and NAKs, or `None` if Java is unavailable.
 fn java_sends(
     test: &str,
     row: &InteropRun,

@@ -155,7 +155,8 @@ fn empty_sockets_are_not_received_from_unless_that_is_set() {
     }
 }
 
-/// Whether the data of two terms ago is zeroed shows whether the conductor has cleaned the log.
+/// The conductor zeroes consumed terms only if `clean_ahead` is off. The test detects this by
+/// checking whether the data written two terms ago is zero.
 #[test]
 fn the_conductor_zeroes_nothing_of_an_exclusive_publication_or_an_image_unless_that_is_set() {
     for clean_ahead in [true, false] {

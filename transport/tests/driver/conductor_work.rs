@@ -6,7 +6,8 @@ use taranis_transport::client::{ExclusivePublication, Subscription};
 use super::turns::{SteppedDriver, TERM_LENGTH};
 
 const MESSAGE: [u8; 1_000] = [7; 1_000];
-/// The length of each stream in windows. At most one window, half a term, is in flight.
+/// The length of each test stream, in multiples of `WINDOW`. That is half a term, the most that is
+/// in flight at a time.
 const WINDOWS: i64 = 200;
 const WINDOW: i64 = TERM_LENGTH as i64 / 2;
 
@@ -53,7 +54,8 @@ fn raising_the_limit_of_an_ipc_publication_is_work() {
     assert_eq!(needed.idle, 0, "of {}", needed.raised);
 }
 
-/// With only half of a 64 KiB term, a publisher would have to stop every few microseconds.
+/// By default, the IPC publication window of a short term is the whole term. With only half of a 64
+/// KiB term, a publisher would have to stop every few microseconds.
 #[test]
 fn a_short_term_is_used_whole_unless_somebody_wants_less() {
     let mut turns = SteppedDriver::new("ipc-window");
@@ -72,8 +74,8 @@ fn a_short_term_is_used_whole_unless_somebody_wants_less() {
     }
 }
 
-/// The sender waits for the receiver window and the publisher for its limit, and the conductor
-/// advances both.
+/// The conductor reports work when it advances the receiver window or the publisher limit, because
+/// the sender waits for the former and the publisher for the latter.
 #[test]
 fn raising_a_network_limit_and_promising_room_are_work() {
     let mut turns = SteppedDriver::new("network-limit");

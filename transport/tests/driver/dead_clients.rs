@@ -133,8 +133,9 @@ fn a_client_that_was_stopped_for_too_long_is_told_when_it_goes_on() {
     assert_eq!(world.counter(0, SystemCounter::Errors), 0);
 }
 
-/// Aeron clients consider a driver dead if its heartbeat is older than their timeout by the wall
-/// clock.
+/// After a step of the wall clock, the driver's heartbeat follows at once, and a freed counter is
+/// still reused only after the usual delay. Aeron clients consider a driver dead if its heartbeat
+/// is older than their timeout by the wall clock.
 #[test]
 fn heartbeat_and_the_rest_of_freed_counters_follow_a_step_of_the_clock() {
     for hours in [1, -1] {
@@ -159,8 +160,8 @@ fn heartbeat_and_the_rest_of_freed_counters_follow_a_step_of_the_clock() {
     }
 }
 
-/// Java's archive refuses to start while a counter with its archive id exists. Static counters have
-/// no owner and remain (04 §2.13).
+/// A client's counters are freed as soon as it closes, because Java's archive refuses to start
+/// while a counter with its archive id exists. Static counters have no owner and remain (04 §2.13).
 #[test]
 fn counters_go_as_soon_as_their_client_closes_but_for_static_ones() {
     let mut world = World::of_two(&[]);

@@ -17,7 +17,8 @@ fn a_stream_ends_without_its_untethered_readers() {
     let timeout =
         "tether=false|untethered-window-limit-timeout=200ms|untethered-linger-timeout=1000s";
     for (channel, prefix) in [(ipc, ""), (udp, "aeron-spy:"), (udp, "")] {
-        // In the first case the idle subscriber lags far enough to lose its image before the end.
+        // With 28 messages, the idle subscriber lags far enough to lose its image before the stream
+        // ends. With one message, it keeps the image.
         for (messages, is_lost) in [(28, true), (1, false)] {
             let mut world = World::new(Settings::seeded(1), 1, |settings| {
                 settings.timer_interval = Nanos(10 * MS as i64);
@@ -46,8 +47,9 @@ fn a_stream_ends_without_its_untethered_readers() {
     }
 }
 
-/// Java's archive treats a replication as aborted if the stream ends before its last data is
-/// recorded.
+/// The end of a stream is signalled no sooner than one heartbeat interval after its last message,
+/// or half the linger time if that is shorter. Java's archive treats a replication as aborted if
+/// the stream ends before its last data is recorded.
 #[test]
 fn the_end_is_told_a_heartbeat_after_the_last_message_if_the_stream_lingers_that_long() {
     for (options, quiet_ms, expected_ms) in

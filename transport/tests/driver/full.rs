@@ -195,7 +195,8 @@ fn what_fails_for_want_of_counters_keeps_none() {
     }
 }
 
-/// Adds the resource of kind `at`, drops it immediately, and returns whether adding it succeeded.
+/// Adds the kind of resource that the index `at` selects, drops it immediately, and returns whether
+/// adding it succeeded.
 fn ask_for(at: usize, aeron: &Aeron, world: &mut World) -> bool {
     let channel = "aeron:udp?endpoint=10.0.0.1:20000|linger=0";
     match at {

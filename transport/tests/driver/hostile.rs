@@ -65,8 +65,8 @@ fn watch_source(line: &mut StreamFixture) -> Rc<Cell<Option<(SocketAddr, i32)>>>
 }
 
 impl Target {
-    /// Has the rogue host send `datagrams` while the stream continues, and checks that no message
-    /// is lost.
+    /// Has a simulated third host send `datagrams` while the stream continues, and checks that no
+    /// message is lost.
     fn attack(&mut self, datagrams: Vec<(SocketAddr, Vec<u8>)>) {
         let rogue = rogue::start(&mut self.line.world, datagrams);
         self.line.exchange(300);
@@ -237,13 +237,14 @@ fn resolution() -> Vec<u8> {
     })
 }
 
-/// Returns whether a datagram consists of whole data frames, as it does if truncated between two.
+/// Returns whether a datagram consists of complete data frames. A datagram that was truncated
+/// exactly between two frames does.
 fn is_whole(bytes: &[u8]) -> bool {
     DataDatagram::decode(bytes).is_ok_and(|data| data.walk(TERM).is_ok())
 }
 
-/// Frames that are truncated, or have a wrong version, type or length, are counted and have no
-/// effect.
+/// Frames that are truncated, or have a wrong version, type or length, are counted as invalid
+/// packets and have no other effect.
 #[test]
 fn cut_off_frames_are_counted_one_by_one_and_the_stream_goes_on() {
     let mut target = target(1);
@@ -270,8 +271,8 @@ fn cut_off_frames_are_counted_one_by_one_and_the_stream_goes_on() {
     assert_eq!(target.line.sent(SystemCounter::ErrorFramesReceived), 0);
 }
 
-/// Positions far from the sender position are rejected, and impossible ones are invalid
-/// (03 §2.7.1).
+/// A status message whose position is far from the sender position is rejected, and one with
+/// impossible values counts as invalid (03 §2.7.1).
 #[test]
 fn status_messages_from_elsewhere_do_not_move_the_limit() {
     let mut target = target(2);
@@ -388,8 +389,8 @@ fn data_and_setups_that_fit_no_term_are_counted_and_dropped() {
     assert_eq!(target.line.subscription.images().len(), 1);
 }
 
-/// Sends frames of every type with random bytes changed. They use other ids, so that none can pass
-/// for a frame of the live stream.
+/// Sends frames of every type with random bytes changed. They use other session and stream ids, so
+/// that none can pass for a frame of the live stream.
 #[test]
 fn random_datagrams_end_nothing() {
     let mut target = target(5);
@@ -468,8 +469,8 @@ fn spoilt(frame: &[u8], rng: &mut fastrand::Rng) -> Vec<u8> {
     bytes
 }
 
-/// Frames with the live stream's ids that are corrupt or have far-off positions are counted in the
-/// matching counter and have no effect.
+/// Frames that have the live stream's session and stream ids, but are corrupt or have far-off
+/// positions, only increment the matching system counter.
 #[test]
 fn forged_frames_of_the_live_stream_do_not_get_in() {
     let mut target = target(6);

@@ -15,7 +15,7 @@ use taranis_transport::client::{ExclusivePublication, Subscription};
 
 use super::turns::{SteppedDriver, TERM_LENGTH};
 
-/// The time between two readings of the clock on a spinning thread.
+/// The virtual time that passes between two readings of the clock on a busy-spinning thread.
 const SPINNING_STEP_NS: i64 = 50;
 const FAST_STEP_NS: i64 = 5_000;
 
@@ -37,7 +37,7 @@ impl Clock {
     }
 }
 
-/// A real backend with that clock.
+/// A real I/O backend that reads the time from the virtual `Clock`.
 struct Clocked(Box<dyn Backend>, Clock);
 
 impl Backend for Clocked {
@@ -78,7 +78,8 @@ impl Backend for Clocked {
     }
 }
 
-/// A spinning driver with UDP streams from itself to itself, which have all been idle for a while.
+/// A busy-spinning driver with UDP streams from itself to itself, which have all been idle for a
+/// while.
 struct IdleDriver {
     streams: Vec<(ExclusivePublication, Subscription)>,
     turns: SteppedDriver,
@@ -116,7 +117,8 @@ impl IdleDriver {
         }
     }
 
-    /// Returns the median number of instructions in ten cycles, few of which send a heartbeat.
+    /// Returns the number of instructions per idle duty cycle. It takes the median of three samples
+    /// of ten cycles, because a sample may include a heartbeat.
     fn instructions_of_empty_cycles(&mut self) -> Option<u64> {
         let mut counts = Vec::new();
         for _ in 0..3 {

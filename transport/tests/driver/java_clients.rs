@@ -9,7 +9,8 @@ use crate::{
 const PEER: &str = "java-client-on-our-driver";
 const IPC: &str = "aeron:ipc?term-length=1m";
 const UDP: &str = "aeron:udp?endpoint=127.0.0.1:0|term-length=1m";
-/// A manual channel, on which each datagram is sent over both paths.
+/// A multi-destination channel in manual control mode. With the two destinations in `TWO_WAYS`,
+/// each datagram travels over two paths.
 const MANUAL: &str = "aeron:udp?control-mode=manual|term-length=1m";
 const TWO_WAYS: &str = "aeron:udp?endpoint=127.0.0.1:0,aeron:udp?endpoint=127.0.0.1:0";
 

@@ -67,8 +67,8 @@ fn aeron_stat_prints_our_counters() {
             system.label()
         );
     }
-    // Stream and client counters are shown too. The tool has no heartbeat counter of its own by
-    // now.
+    // `AeronStat` must also have shown every stream and client counter. The tool has no heartbeat
+    // counter of its own at this point, so none is excluded.
     for ours in client.aeron().counters().iter() {
         assert!(
             is_shown(ours.id(), &ours.label()),

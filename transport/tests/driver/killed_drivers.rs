@@ -187,7 +187,8 @@ fn a_client_outlives_its_driver_and_another_takes_its_place_twenty_times() {
         while handles.publication.offer(b"under way").is_ok() {}
         driver.kill().unwrap();
 
-        // The client has not noticed yet, and its mapped buffers are still usable.
+        // The client has not yet noticed that the driver is dead, and its mapped buffers are still
+        // usable.
         handles.subscription.poll(usize::MAX, |_| {});
         let _ = handles.publication.offer(b"into the void");
         let seconds = client.outlive_driver();

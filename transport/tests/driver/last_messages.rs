@@ -89,7 +89,8 @@ fn what_was_offered_before_publication_and_client_closed_arrives() {
     }
 }
 
-/// A follower that missed the last data of a stopping leader would have to wait for its timeout.
+/// A stopping driver first delivers its remaining data and the end of the stream. Otherwise, a
+/// follower that missed the last data of a stopping leader would have to wait for its timeout.
 #[test]
 fn a_driver_ends_when_its_receivers_have_everything() {
     for seed in 0..8 {

@@ -10,7 +10,7 @@ use crate::{
 
 const LAST: &str = "term-length=64k|init-term-id=0|term-id=2147483647";
 const MAX_POSITION: i64 = 1 << 47;
-/// A time after which the driver has checked for blocked publications.
+/// A wait that is long enough for the driver to check for blocked publications.
 const UNBLOCKED: u64 = 20 * SECOND;
 
 #[test]

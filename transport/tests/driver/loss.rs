@@ -296,8 +296,8 @@ fn losing_the_frames_around_a_terms_end_does_not_stop_the_stream() {
         );
         assert!(took < 100 * MS, "{case}: {took} ns of virtual time");
         let naks = line.got(SystemCounter::NakMessagesSent);
-        // The receiver NAKs once per duty cycle during the 10 ms linger in which the sender ignores
-        // it.
+        // One loss can cause several NAKs. After a retransmission the sender ignores NAKs for that
+        // range for 10 ms, and the receiver meanwhile repeats its NAK once per duty cycle.
         assert!((1..=20).contains(&naks), "{case}: {naks} NAKs");
         assert_eq!(line.got(SystemCounter::InvalidPackets), 0, "{case}");
         assert_eq!(line.sent(SystemCounter::InvalidPackets), 0, "{case}");

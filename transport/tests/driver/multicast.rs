@@ -71,8 +71,8 @@ fn a_group_goes_as_fast_as_its_fastest_member() {
     group.exchange(2_000, &[0]);
 }
 
-/// Few receivers NAK early, and the others get the retransmission before their own delay ends
-/// (03 §4.8).
+/// When all receivers lose a datagram, only a few send a NAK. The others get the retransmission
+/// before their random NAK delay ends (03 §4.8).
 #[test]
 fn few_of_many_members_ask_for_what_all_have_lost() {
     let publish = format!("{FOUR}|fc=min,g:/8");

@@ -22,7 +22,8 @@ fn address(driver: usize) -> IpAddr {
     [10, 0, 0, driver as u8 + 1].into()
 }
 
-/// Many systems list `::1` first for `localhost`, whereas other drivers use its IPv4 address.
+/// A hostname with both IPv4 and IPv6 addresses resolves to its first IPv4 address. Many systems
+/// list `::1` first for `localhost`, whereas other drivers use the IPv4 address.
 #[test]
 fn a_name_with_addresses_of_both_kinds_is_its_first_ipv4_address() {
     let mut world = World::new(Settings::seeded(81), 1, |_| {});
@@ -97,8 +98,8 @@ fn a_publication_follows_the_name_of_its_receiver() {
     assert_eq!(changes(&world), 1);
 }
 
-/// The silence timer belongs to the endpoint, so an application that keeps replacing its
-/// publication still finds its receiver.
+/// The timeout that triggers re-resolution belongs to the endpoint, not to a publication. An
+/// application that keeps replacing its publication therefore still finds its receiver.
 #[test]
 fn new_publications_on_an_endpoint_put_no_look_up_off() {
     let mut world = world(90);
@@ -242,8 +243,8 @@ fn a_lost_name_is_reported_once_and_holds_nobody_up() {
             (*count, world.counter(0, SystemCounter::Errors)),
             (times, times.into())
         );
-        // A slow lookup of the lost name is in progress most of the time, but must not delay
-        // others.
+        // A slow lookup of the unresolvable name is in progress most of the time, but must not
+        // delay other publications.
         for _ in 0..4 {
             let asked_ns = world.drivers[0].now_ns();
             let _again = publish(&mut world, 0, other);
@@ -282,7 +283,8 @@ fn names_are_looked_up_once_where_that_is_asked_for() {
     );
 }
 
-/// The `csv_table` resolver chooses each name's host by its counter (03 §8.4).
+/// The `csv_table` resolver has two hosts and a counter for each name. The counter's value selects
+/// the host to which the name resolves (03 §8.4).
 #[test]
 fn a_table_says_where_names_lead_and_its_counters_choose() {
     let with_table = |settings: &mut DriverSettings| {

@@ -63,7 +63,8 @@ fn exchange(test: &str, channel: &str) {
     assert_eq!(driver.stop(), "done");
 }
 
-/// The receiver does not have to wait for a timeout, and gets every message that was accepted.
+/// A driver that stops right after its clients still sends their remaining messages and the end of
+/// the stream, so the receiver does not have to wait for a timeout.
 #[test]
 fn a_driver_that_ends_after_its_clients_sends_what_they_left_and_tells_the_end() {
     let (ending, reading) = (
@@ -137,7 +138,8 @@ fn a_driver_in_a_relative_directory_gives_whole_paths() {
     runners.stop("test", "done");
 }
 
-/// Otherwise the images' memory would be unmapped only when the subscription closes.
+/// Images that become unavailable before their subscription is polled are unmapped. Otherwise they
+/// would stay mapped until the subscription closes.
 #[test]
 fn images_that_went_before_anybody_polled_do_not_stay_mapped() {
     let driver = OurDriver::start("own-unpolled");
@@ -151,7 +153,8 @@ fn images_that_went_before_anybody_polled_do_not_stay_mapped() {
         let publication = client.add_publication("aeron:ipc?term-length=64k", 1001);
         drop(publication.unwrap());
     }
-    // 64 is the capacity of the queue of images for the polling thread.
+    // Up to 64 images may stay mapped, because that many fit in the queue from the client conductor
+    // to the polling thread.
     until("the others are unmapped", || {
         (mappings_below(&driver.dir.join("publications")) <= 64).then_some(())
     });
@@ -163,7 +166,8 @@ fn images_that_went_before_anybody_polled_do_not_stay_mapped() {
     driver.stop();
 }
 
-/// The client's thread must not try to join itself (05 §1.10).
+/// When a client is dropped inside one of its own handlers, its thread must not try to join itself
+/// (05 §1.10).
 #[test]
 fn a_client_may_be_dropped_in_its_own_handler() {
     let driver = OurDriver::start("own-handler");

@@ -15,7 +15,8 @@ fn publish(world: &mut World, node: usize, channel: &str) -> Publication {
     world.answer(pending.unwrap())
 }
 
-/// A channel that shares a publication specifies its initial position, not its current one.
+/// A second client can share a publication that has advanced. The position in its channel is
+/// compared with the publication's initial position, not the current one.
 #[test]
 fn a_publication_that_began_at_a_position_is_shared_wherever_it_is() {
     let mut world = World::new(Settings::seeded(1), 1, |_| {});
@@ -55,7 +56,9 @@ fn a_publication_whose_correlation_id_is_taken_is_refused() {
     assert_eq!(world.counter(0, SystemCounter::Errors), 2);
 }
 
-/// Client 77 does not identify itself as a Taranis client, so it counts as an Aeron client.
+/// The window of a shared IPC publication is half a term while an Aeron client uses it, and
+/// otherwise all of this short term. Client 77 does not identify itself as a Taranis client, so it
+/// counts as an Aeron client.
 #[test]
 fn an_ipc_window_is_half_a_term_as_long_as_a_client_of_aerons_publishes() {
     let mut world = World::of_two(&[("timer_interval", "10ms")]);

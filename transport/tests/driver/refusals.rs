@@ -147,7 +147,8 @@ pub(crate) fn recorded(world: &World, driver: usize) -> Vec<(i32, String)> {
     all
 }
 
-/// Operators look for rejected streams in the error log, including IPC streams (04 §2.14).
+/// The rejection of an image is recorded in the error log even for an IPC stream, because operators
+/// look for it there (04 §2.14).
 #[test]
 fn who_rejects_an_image_within_a_driver_is_in_its_error_log() {
     let mut world = World::new(Settings::seeded(9), 1, |_| {});
@@ -191,8 +192,8 @@ fn the_address_of_an_added_way_is_its_subscriptions() {
     assert_eq!(address.registration_id(), subscription.registration_id());
 }
 
-/// The window is compared with the requested buffer size, because hosts grant less by default
-/// (03 §6.5).
+/// The receiver window is checked against the requested socket buffer size, not the granted one,
+/// because hosts grant less by default (03 §6.5).
 #[test]
 fn a_buffer_that_the_system_does_not_grant_is_no_reason_to_refuse() {
     let mut settings = Settings::seeded(8);
@@ -232,7 +233,7 @@ fn other_socket_buffers_on_a_shared_endpoint_are_refused() {
     world.answer(publication);
 }
 
-/// The requested send buffer size counts, whatever the OS grants (03 §6.6).
+/// The MTU is checked against the requested send buffer size, whatever the OS grants (03 §6.6).
 #[test]
 fn an_mtu_is_compared_with_the_send_buffer_asked_for() {
     let mut settings = Settings::seeded(11);

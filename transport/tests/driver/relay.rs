@@ -15,8 +15,8 @@ use std::{
 
 use crossbeam_channel::{Receiver, Sender, TryRecvError, bounded};
 
-/// A relay that forwards datagrams to a receiver and replies to the most recent sender, and drops
-/// some in both directions.
+/// A relay that forwards datagrams to a receiver, and the receiver's replies to the most recent
+/// sender. It drops some datagrams in both directions.
 pub(crate) struct Relay {
     /// The address to which the sender should send.
     pub(crate) address: SocketAddr,

@@ -30,7 +30,7 @@ const MIB: u64 = 1 << 20;
 const ANY_PORT: &str = "aeron:udp?endpoint=127.0.0.1:0";
 /// A channel with three terms of 16 MiB. Its MTU is large, so that few frames fill them.
 const LARGE: &str = "aeron:ipc?term-length=16m|mtu=65504";
-/// A message of which a thousand touch every page of a `LARGE` log buffer.
+/// A message so long that a thousand of them touch every page of a `LARGE` log buffer.
 static MESSAGE: [u8; 60_000] = [7; 60_000];
 
 /// A driver and a client on a tmpfs of limited size.

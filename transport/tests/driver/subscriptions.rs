@@ -106,8 +106,9 @@ fn pid_of_driver(dir: &Path) -> i64 {
     }
 }
 
-/// The receiver forgets its first request for the image and repeats it. The image that is already
-/// being created must serve the new subscription.
+/// A subscription is closed and reopened while its image is still being created. The receiver then
+/// asks the conductor for the image again, but the new subscription must get only the image that is
+/// already being created.
 #[test]
 fn a_subscription_that_comes_while_an_image_is_made_has_that_one_alone() {
     let mut settings = Settings::seeded(2);

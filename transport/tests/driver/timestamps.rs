@@ -9,8 +9,8 @@ use crate::{
     world::World,
 };
 
-/// Message lengths that are too short for a timestamp at offset 3, just long enough, small enough
-/// to share a datagram, and spread over several datagrams.
+/// The message lengths to test. They cover messages that are too short for a timestamp at offset 3,
+/// just long enough, small enough to share a datagram, and spread over several datagrams.
 const LENGTHS: [usize; 6] = [0, 10, 11, 100, 1_376, 5_000];
 const FILL: u8 = 0xFF;
 

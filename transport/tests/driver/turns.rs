@@ -66,7 +66,8 @@ impl SteppedDriver {
         Self::with_clock(test, settings, backend, Box::new(Now::read))
     }
 
-    /// Creates a driver whose backends read the same clock as `clock` does.
+    /// Creates a driver and a client that take the time from `clock`. The I/O backends that
+    /// `backend` makes must read the same clock.
     pub(crate) fn with_clock(
         test: &str,
         settings: DriverSettings,

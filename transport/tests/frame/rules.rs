@@ -194,7 +194,8 @@ fn a_status_message_lies_in_the_term_and_offers_at_most_half_of_it() {
     );
 }
 
-/// A status message with an unexpected frame length is accepted as untagged and flagged (03 §1.5).
+/// A status message with an unexpected frame length is accepted, with `GroupTag::OddLength` in
+/// place of a group tag (03 §1.5).
 #[test]
 fn a_status_message_of_odd_length_is_untagged() {
     let mut bytes = written(36, |out| STATUS.encode(out).unwrap());

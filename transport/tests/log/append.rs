@@ -85,8 +85,8 @@ fn a_long_message_is_cut_at_max_payload() {
     }
 }
 
-/// The supplier sees each frame's own offset, once its payload is written (02 §4.4). Aeron's C
-/// client passes the first frame's for all fragments.
+/// The reserved value supplier sees each fragment's own term offset, once its payload is written
+/// (02 §4.4). Aeron's C client passes the first fragment's offset for all of them.
 #[test]
 fn the_supplier_sees_every_fragment_in_place() {
     for kind in PUBLICATIONS {
@@ -211,8 +211,8 @@ fn terms_rotate_over_the_wrap_of_their_ids() {
     }
 }
 
-/// Each reason for a failed offer has its own error, and they are checked in this order (02 §4.2,
-/// §4.6).
+/// Each reason for a failed offer has its own error. The test also pins down which error wins when
+/// several reasons apply (02 §4.2, §4.6).
 #[test]
 fn refusals_are_told_apart() {
     for kind in PUBLICATIONS {

@@ -66,7 +66,8 @@ fn the_header_is_that_of_the_first_with_the_end_of_the_last() {
     assert_eq!(header.position, 384);
 }
 
-/// Covers the table of fragment sequences in spec 05 §4.5.
+/// Fragments that do not continue the partial message are dropped, for each sequence in the table
+/// of spec 05 §4.5.
 #[test]
 fn fragments_that_do_not_follow_are_dropped() {
     let mut assembler = Assembler::default();
@@ -104,8 +105,8 @@ fn the_same_offset_a_term_later_does_not_follow() {
     assert_eq!(deliver(&mut assembler, &[first, stranger]), []);
 }
 
-/// Publishers never let a message span terms. A peer that did could make the reader buffer
-/// everything it sends.
+/// A message that continues in the next term is dropped. Publishers never let a message span terms,
+/// and a peer that did could make the reader buffer everything it sends.
 #[test]
 fn a_message_does_not_go_on_in_the_next_term() {
     let mut assembler = Assembler::default();

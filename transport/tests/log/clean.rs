@@ -48,7 +48,8 @@ fn append(to: &mut Appender, way: u8, message: &[u8]) -> i64 {
 proptest! {
     #![proptest_config(cases(16, 1))]
 
-    /// Reserved values, alignment padding and the unwritten bytes of a claim must also be zero.
+    /// A publisher that cleans a dirty log writes the same bytes as in a new log. Reserved values,
+    /// alignment padding and the unwritten bytes of a claim must therefore be zero too.
     #[test]
     fn frames_are_byte_for_byte_those_of_a_new_log_and_nothing_follows_them(
         steps in prop::collection::vec((0..4_u8, prop_oneof![0..100_usize, 0..3_000_usize]), if cfg!(miri) { 3 } else { 1_000 }),

@@ -33,7 +33,8 @@ fn source() -> LogBuffer {
 }
 
 fn is_zero_behind(log: &LogBuffer, at: usize) -> bool {
-    // Miri takes about a minute per term, and these tests load nothing beyond 4 KiB.
+    // Check less under Miri, which takes about a minute per term. These tests load nothing beyond 4
+    // KiB.
     let end = if cfg!(miri) { 4096 + 64 } else { TERM };
     let mut rest = vec![1; end - at];
     log.region().read(at, &mut rest).unwrap();

@@ -199,8 +199,8 @@ fn a_padding_as_long_as_the_frames_before_it_is_not_taken_for_one_of_them() {
     );
 }
 
-/// Several consecutive blocks can be in flight, even across a term's end. Only a commit advances
-/// the position.
+/// Several consecutive blocks can be read ahead, even across a term's end. Only `Reader::commit`
+/// advances the position.
 #[test]
 fn blocks_are_peeked_ahead_of_the_position() {
     let mut log = log(Kind::Exclusive);
@@ -228,16 +228,16 @@ fn blocks_are_peeked_ahead_of_the_position() {
     assert_eq!(firsts, [62, 63, 64, 65]);
     reader.commit(TERM);
     assert_eq!(reader.position(), TERM);
-    // A commit cannot move backwards. A block cannot start behind the reader, off a frame boundary,
-    // or in the previous term's partition.
+    // `commit` cannot move the reader backwards. A block cannot start behind the reader, off a
+    // frame boundary, or in the previous term's partition.
     reader.commit(0);
     assert_eq!(reader.position(), TERM);
     assert!(reader.block(TERM - 1024, 1024).is_none());
     assert!(reader.block(TERM + 8, 1024).is_none());
     assert!(reader.block(3 * TERM, 1024).is_none());
     assert!(reader.block(i64::MIN, 1024).is_none());
-    // A commit to such positions is ignored too, or the driver would clean data that other readers
-    // are using.
+    // `commit` also ignores positions that are unaligned or too far ahead. Otherwise the driver
+    // would clean data that other readers are using.
     for position in [TERM + 8, 3 * TERM + 32, i64::MAX, i64::MAX - 31, i64::MIN] {
         reader.commit(position);
         assert_eq!(reader.position(), TERM, "{position}");

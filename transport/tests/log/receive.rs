@@ -88,7 +88,8 @@ fn a_packet_of_several_frames_is_visible_at_once() {
     );
 }
 
-/// Memory bounds hold for any packet (03 §1.11.2).
+/// A packet that is not made of complete frames, or extends beyond its term, is not written to the
+/// log (03 §1.11.2).
 #[test]
 fn a_packet_that_does_not_fit_leaves_the_log_alone() {
     let (log, mut inserter) = image();
@@ -502,7 +503,8 @@ proptest! {
                     })
                     .collect();
                 missing.sort_unstable();
-                // The frame word after the furthest received data is zero.
+                // The frame length field after the furthest received data is zero, so readers stop
+                // there.
                 prop_assert_eq!(frame_word(&image, high), 0);
                 let first = missing.first().map_or(high, |(gap, _)| *gap);
                 let mut at = begin;

@@ -75,8 +75,8 @@ impl Drop for WaitPolicy<'_> {
     }
 }
 
-/// Returns a message of at least `pad` bytes, each determined by the publisher, the message number
-/// and its offset.
+/// Returns a message of at least `pad` bytes. Each byte depends on the publisher, the message
+/// number and the byte's offset.
 fn message(publisher: u8, number: u32, pad: usize) -> Vec<u8> {
     let length = 5 + (number as usize * 37 + usize::from(publisher) * 101) % 3000 + pad;
     let first = publisher.wrapping_add(number as u8);
@@ -88,8 +88,8 @@ fn message(publisher: u8, number: u32, pad: usize) -> Vec<u8> {
     bytes
 }
 
-/// Returns the message count and padding. Miri gets a few large messages, so that they still cross
-/// term ends.
+/// Returns the number of messages, and the bytes added to each one's length. Miri gets a few large
+/// messages, so that they still cross term ends.
 fn counts() -> (u32, usize) {
     if cfg!(miri) { (12, 2_600) } else { (6_000, 0) }
 }

@@ -22,7 +22,8 @@ fn claim_and_die(log: &LogBuffer, partition: usize, length: i64) {
     tail.fetch_add(length);
 }
 
-/// The negative frame length gives the size of the claim (02 §5.4, check 16).
+/// An uncommitted claim has a negative frame length, which tells the unblocker how much to pad
+/// (02 §5.4, check 16).
 #[test]
 fn a_claim_never_committed_becomes_padding_of_its_size() {
     let (log, appender, unblocker) = concurrent();
@@ -41,7 +42,8 @@ fn a_claim_never_committed_becomes_padding_of_its_size() {
     assert!(!unblocker.unblock(reader.position()));
 }
 
-/// If the claim has no length, the next frame shows where it ends (02 §5.4, check 16).
+/// If the publisher died before writing the claim's header, the next frame shows where the claim
+/// ends (02 §5.4, check 16).
 #[test]
 fn a_claim_without_a_header_ends_at_the_next_frame() {
     let (log, appender, unblocker) = concurrent();
@@ -71,7 +73,8 @@ fn a_last_claim_without_a_header_ends_with_the_tail_once_all_are_gone() {
     assert_eq!(reader.position(), log.tails().unwrap().producer_position());
 }
 
-/// A later claim marks the end of a dead one even before it is committed (02 §5.4).
+/// A later claim shows where a dead publisher's claim ends, even before the later one is committed
+/// (02 §5.4).
 #[test]
 fn an_open_claim_also_shows_where_a_dead_one_ends() {
     let (log, appender, unblocker) = concurrent();
@@ -84,8 +87,8 @@ fn an_open_claim_also_shows_where_a_dead_one_ends() {
     assert_eq!(drain(&mut reader_at(&log, 0)).len(), 1);
 }
 
-/// The publisher that overran the term died before writing the padding, which no later publisher
-/// writes (02 §5.4).
+/// The publisher that overran the term died before writing the padding. No later publisher writes
+/// it, so the unblocker pads and rotates the term (02 §5.4).
 #[test]
 fn a_tripped_term_without_padding_is_padded_and_rotated() {
     let (log, appender, unblocker) = concurrent();
@@ -115,7 +118,7 @@ fn a_dead_claim_in_the_last_slot_is_padded_and_rotated() {
     assert_eq!(log.tails().unwrap().active_term_count(), 1);
 }
 
-/// The term is full, but no publisher has rotated it (02 §5.4, check 16).
+/// The unblocker rotates a term that is full but that no publisher has rotated (02 §5.4, check 16).
 #[test]
 fn a_publisher_that_died_before_the_rotation_is_helped() {
     let (log, appender, unblocker) = concurrent();

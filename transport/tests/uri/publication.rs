@@ -316,8 +316,8 @@ fn positions_may_wrap_the_term_id_and_stand_at_the_end_of_a_term() {
     assert_eq!(position.position.unwrap().term_offset, 65_536);
 }
 
-/// A linger timeout of 0 selects the driver's setting, which defaults to the window limit timeout
-/// (04 §1.3).
+/// An `untethered-linger-timeout` of 0 selects the driver's setting, which defaults to the window
+/// limit timeout (04 §1.3).
 #[test]
 fn an_absent_linger_time_is_that_of_the_window_limit() {
     let channel = ChannelUri::parse(

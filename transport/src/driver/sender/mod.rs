@@ -55,7 +55,8 @@ const COMMANDS_PER_CYCLE: usize = 4;
 const FLIGHTS_RESERVED: usize = 4096;
 /// The maximum time that a closing sender spends on sending the remaining data.
 const CLOSE_NS: i64 = 500_000_000;
-/// The sweep's time per idle publication. With 1,000 of them, a first message waits at most 32 µs.
+/// The interval at which the sender polls the next idle publication for new data. With 1,000 idle
+/// publications, a new message waits at most 32 µs.
 const SWEEP_NS: i64 = 32;
 
 /// The driver's sender agent, which transmits network publications and handles status messages and
@@ -150,7 +151,7 @@ impl Sender {
         }
     }
 
-    /// Updates the counters for a completed send, and returns how much of it was transmitted.
+    /// Updates the counters for a completed send, and returns how much of the send was transmitted.
     /// SETUPs and retransmissions do not count as bytes sent (03 §2.1, §2.8).
     fn count_sent(&self, flight: SendKind, outcome: &Outcome) -> SendExtent {
         let Outcome::Moved(bytes) = *outcome else {
@@ -278,8 +279,8 @@ impl Sender {
         }
     }
 
-    /// Asks the conductor to re-resolve the hostnames of silent peers. If its queue is full, they
-    /// are reported in the next round.
+    /// Asks the conductor to re-resolve the hostnames of silent peers. If the queue to the
+    /// conductor is full, the remaining peers are reported at the next periodic check.
     fn report_silence(&mut self, now_ns: i64) {
         if !self.rounds.is_due(now_ns) {
             return;
@@ -440,7 +441,8 @@ impl Agent for Sender {
     }
 }
 
-/// Converts a ticket to a map key, which is unique among the in-flight sends.
+/// Converts the ticket that identifies a queued send into its key in `sends_in_flight`. The key is
+/// unique among the in-flight sends.
 fn key(ticket: Ticket) -> i64 {
     ticket.to_bits().cast_signed()
 }

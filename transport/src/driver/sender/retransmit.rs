@@ -19,11 +19,11 @@ pub(super) struct Retransmits {
 /// The number of retransmissions that may be in progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Slots {
-    /// One, for unicast. The receiver NAKs one gap at a time, so a new NAK replaces the previous
-    /// one.
+    /// One retransmission at a time, for unicast. The receiver NAKs one gap at a time, so a new NAK
+    /// replaces the previous one.
     One,
-    /// This many, for a group whose receivers NAK different gaps. A NAK that finds no free slot is
-    /// dropped.
+    /// Up to this many retransmissions at a time, for a group whose receivers NAK different gaps. A
+    /// NAK that finds no free slot is dropped.
     Group(usize),
 }
 
@@ -132,8 +132,8 @@ impl Retransmits {
         });
     }
 
-    /// Records that the due retransmission has been sent up to `position`. Once complete, it
-    /// lingers.
+    /// Records that the due retransmission has been sent up to `position`. Once it is complete,
+    /// NAKs for its range are ignored for the linger time.
     pub(super) fn sent(&mut self, position: i64, now_ns: i64) {
         let until_ns = now_ns + self.linger_ns;
         let due = self
@@ -219,7 +219,8 @@ mod tests {
         assert_eq!(retransmits.on_nak(64..96, 112), OnNak::Taken);
     }
 
-    /// Unlike unicast, a group with one slot does not discard another receiver's retransmission.
+    /// If a group's only retransmission slot is busy, a new NAK does not replace the retransmission
+    /// in it, as it would for unicast.
     #[test]
     fn a_group_with_one_slot_does_not_drop_what_is_under_way() {
         let mut retransmits = Retransmits::new(Slots::Group(1), 10, 100);

@@ -181,7 +181,8 @@ mod tests {
             if length <= 1_376 {
                 let inside = |all: Vec<_>| all.into_iter().filter(is_inside).collect::<Vec<_>>();
                 prop_assert_eq!(inside(datagrams), inside(expected));
-                // Allow one run per term, and one for the remainder beyond the 65,000-byte limit.
+                // Allow two runs per term, because a term exceeds the 65,000-byte limit of a send,
+                // and one run to spare.
                 prop_assert!(runs <= 1 + 2 * (end as usize / TERM as usize + 1));
             }
         }

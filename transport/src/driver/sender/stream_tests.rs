@@ -271,7 +271,8 @@ fn setups_go_out_until_a_receiver_answers_and_again_when_one_is_asked_for() {
     );
 }
 
-/// A receiver that subscribes just after the first one gets its image before data flows.
+/// A new group publication keeps sending SETUPs briefly after the first answer, so that a receiver
+/// that subscribes just after the first one gets its image before data flows.
 #[test]
 fn a_new_stream_to_a_group_sends_setups_for_a_moment_whoever_has_answered() {
     let mut fixture = Fixture::with((one().0, true), settings(), 0);
@@ -327,7 +328,8 @@ fn what_was_refused_is_sent_again_from_the_first_not_sent() {
     assert_eq!(fixture.position(), 3_840);
 }
 
-/// A socket without segmentation offload can fill up in the middle of a batch.
+/// The unsent rest of a batch is sent again. A socket without segmentation offload can fill up in
+/// the middle of a batch.
 #[test]
 fn what_was_left_of_a_send_is_sent_again() {
     let mut fixture = Fixture::connected();
@@ -342,8 +344,8 @@ fn what_was_left_of_a_send_is_sent_again() {
     assert_eq!(fixture.position(), 3_840);
 }
 
-/// A frame that does not fit the window waits and is counted once, while heartbeats continue
-/// (03 §2.5.1).
+/// A frame that does not fit the receiver window waits, and counts as one back pressure event.
+/// Heartbeats continue meanwhile (03 §2.5.1).
 #[test]
 fn the_window_holds_the_stream_and_is_counted_once() {
     let mut fixture = Fixture::connected();
@@ -368,7 +370,8 @@ fn a_frame_longer_than_what_is_left_of_the_window_waits() {
     fixture.publish(1, 1_300);
     let mut narrow = message(0, 0);
     narrow.receiver_window = 1_024;
-    // The limit never decreases, so the narrow window needs a separate stream.
+    // The sender limit never decreases, so test the narrow window on a stream that has not seen a
+    // wider one.
     let mut fresh = Fixture::new();
     fresh.publish(1, 1_300);
     fresh.stream.on_status_message(&narrow, true, 0);
@@ -419,7 +422,8 @@ fn heartbeats_say_how_the_stream_stands() {
     assert_eq!(fixture.system.heartbeats_sent.get(), 3);
 }
 
-/// The accepted range is that of Aeron 1.52.3, and includes both bounds (03 §2.7.1).
+/// A status message is accepted if its position is from half a term behind the sender to one and a
+/// half terms ahead, inclusive, as in Aeron 1.52.3 (03 §2.7.1).
 #[test]
 fn a_status_message_counts_from_half_a_term_behind_to_one_and_a_half_ahead() {
     let half = i64::from(TERM / 2);
@@ -457,8 +461,8 @@ fn an_error_counts_once_for_each_receiver_that_was_live() {
     assert!(!fixture.conductor.has_receivers());
 }
 
-/// 03 §2.8: only whole frames that were already sent are retransmitted, and not a second time while
-/// the retransmission lingers.
+/// Only complete frames that were already sent are retransmitted, and a repeated NAK is ignored
+/// during the linger time (03 §2.8).
 #[test]
 fn a_nak_is_answered_with_what_was_sent_and_nothing_more() {
     let mut fixture = Fixture::connected();
@@ -497,7 +501,8 @@ fn a_nak_for_nothing_for_a_part_of_a_frame_or_beyond_what_was_sent_is_not_answer
     assert_eq!(fixture.system.retransmits_sent.get(), 0);
 }
 
-/// Data that has left the retransmission window can be cleaned at any moment (03 §2.8).
+/// A delayed retransmission is dropped if its data leaves the retransmission window meanwhile,
+/// because that data can be cleaned at any moment (03 §2.8).
 #[test]
 fn what_leaves_the_window_while_it_waits_is_not_sent_again() {
     let delayed = SenderSettings {

@@ -65,10 +65,10 @@ pub(super) struct Stream {
     /// any client can write to them.
     position: i64,
     limit: i64,
-    /// The position of the next datagram. Everything from `snd-pos` up to it is in flight.
+    /// The position of the next datagram to send. The data from `position` up to here is in flight.
     next: i64,
-    /// The number of sends of any kind that have not completed. The log buffer is in use until it
-    /// is 0.
+    /// The number of sends of any kind that have not completed. The log buffer is in use until this
+    /// count is 0.
     pub(super) outstanding: usize,
     receivers: Receivers,
     pub(super) was_connected: bool,
@@ -90,8 +90,9 @@ pub(super) struct Stream {
 
 /// The pause between a stream's first SETUPs. Later pauses grow to Aeron's interval.
 const FIRST_SETUP_PAUSE_NS: i64 = 2_000_000;
-/// How long a new group publication expects more receivers to arrive, as followers do after an
-/// election, and the pause between SETUPs during that time.
+/// How long a new multicast or multi-destination publication expects more receivers to arrive, as
+/// followers do after an election. `GATHERING_PAUSE_NS` is the pause between its SETUPs during that
+/// time.
 const GATHERING_NS: i64 = 8_000_000;
 const GATHERING_PAUSE_NS: i64 = 400_000;
 
@@ -186,8 +187,8 @@ impl Stream {
         Ok(())
     }
 
-    /// Returns the deadline for the next duty cycle, if an early SETUP or a delayed retransmission
-    /// is pending.
+    /// Returns the deadline for the next duty cycle, if one of a new stream's frequent SETUPs, a
+    /// delayed retransmission or an early heartbeat is pending.
     pub(super) fn next_due_ns(&self) -> Option<i64> {
         let pause_ns = self.wants_setup().then(|| self.setup_pause_ns());
         let setup_ns = pause_ns
@@ -200,7 +201,8 @@ impl Stream {
             .min()
     }
 
-    /// When an early heartbeat is due. A stream that ends sends its last heartbeat instead.
+    /// Returns when the early heartbeat is due that lets receivers detect the loss of the last
+    /// datagram. An ending stream has none, because it sends an end-of-stream heartbeat instead.
     fn tail_probe_ns(&self) -> Option<i64> {
         let due_ns = self.tail_probe.due_ns()?;
         let ends = self.is_last || self.state.is_end_of_stream();
@@ -212,9 +214,9 @@ impl Stream {
             && self.audience != Audience::Nobody
     }
 
-    /// Returns whether a new group publication is still in its initial burst of SETUPs. Without it,
-    /// a receiver that arrives just after the first one would discover the stream only from its
-    /// first data, and would miss that data.
+    /// Returns whether a new group publication is still in its initial burst of SETUPs. Without the
+    /// burst, a receiver that arrives just after the first one would discover the stream only from
+    /// its first data, and would miss that data.
     fn gathers(&self) -> bool {
         self.last_setup_ns < self.gathers_until_ns
     }
@@ -365,8 +367,8 @@ impl Stream {
         Ok(self.next > begin)
     }
 
-    /// Queues the run that begins at `position` once per destination, and returns the number of
-    /// sends.
+    /// Queues `run`, a batch of datagrams that begins at `position`, once per destination. Returns
+    /// the number of sends.
     fn send_run(
         &mut self,
         run: Run,

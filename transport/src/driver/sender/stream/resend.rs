@@ -74,9 +74,9 @@ impl Stream {
         Ok(())
     }
 
-    /// Retransmits up to `left` datagrams directly from the term buffer, and returns how many of
-    /// them were used up. A range is dropped if it does not begin with a whole frame or has become
-    /// too old while it waited.
+    /// Retransmits up to `left` datagrams directly from the term buffer, and returns how many it
+    /// sent. A range is dropped if it does not begin with a complete frame or has become too old
+    /// while it waited. A dropped range counts as one datagram.
     fn send_again(
         &mut self,
         due: &DueRetransmit,

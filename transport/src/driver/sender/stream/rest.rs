@@ -37,8 +37,10 @@ impl Stream {
         })
     }
 
-    /// Returns whether a frame that may be sent is committed or claimed. Otherwise, this watches
-    /// for the next claim, unless only a status message or a completion can let the stream go on.
+    /// Returns whether the stream can send a frame now, or as soon as a publisher commits its
+    /// claim. Also adds the log's tail counter to `watches`, so that the next claim wakes the
+    /// stream. That is skipped if the window is used up or too many sends are in flight, because
+    /// only a status message or a completed send can then let the stream continue.
     fn may_send_soon(&self, watches: &mut Watches) -> bool {
         let window = self.limit - self.next;
         if window <= 0 || !self.flights.has_room() {
@@ -62,7 +64,8 @@ impl Stream {
             .then(|| self.last_setup_ns + self.setup_pause_ns() + 1);
         let end_ns = (self.state.is_end_of_stream() && !self.is_eos_sent)
             .then(|| self.last_data_ns.saturating_add(self.settings.end_delay_ns));
-        // One that is overdue is held back by something else, which will wake the stream.
+        // Ignore deadlines that have passed. Such a frame is waiting for another event, such as a
+        // completed send, which will wake the stream.
         [
             setup_ns,
             end_ns,
