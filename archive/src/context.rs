@@ -179,7 +179,7 @@ mod tests {
 
     use super::*;
 
-    /// The defaults are Aeron's, and each can be parsed back (07 §12).
+    /// Each setting shows its declared default, and parsing that default changes nothing (07 §12).
     #[test]
     fn defaults_are_aerons_and_can_be_read_back() {
         let mut context = Context::default();

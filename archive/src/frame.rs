@@ -1,5 +1,5 @@
-//! The header of a recorded frame, read from the bytes of a segment file or of a copy (02 §4.1).
-//! The caller must validate its fields.
+//! The header of a recorded frame, read from the bytes of a segment file or of an in-memory buffer
+//! (02 §4.1). The caller must validate its fields.
 
 use taranis_transport::log::frame::{HEADER_LENGTH, TYPE_PAD};
 

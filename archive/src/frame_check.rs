@@ -71,7 +71,8 @@ impl FrameCheck {
         None
     }
 
-    /// Handles a completion that belongs to this check, and returns any other.
+    /// Handles the result of an I/O operation if this check submitted it, and otherwise returns it
+    /// to the caller.
     pub(crate) fn ended(
         &mut self,
         completion: Completion,

@@ -13,7 +13,8 @@ pub(crate) const TOO_MANY_FILES: IoFailure = IoFailure { errno: 24 };
 /// `EIO`, reported when an operation has an outcome of the wrong kind.
 pub(crate) const UNEXPECTED: IoFailure = IoFailure { errno: 5 };
 
-/// Returns the error for an outcome that the caller did not expect.
+/// Returns the error of a failed I/O operation, or `EIO` if the operation had another outcome that
+/// the caller did not expect.
 pub(crate) fn failure_of(outcome: &Outcome) -> IoFailure {
     match outcome {
         Outcome::Failed(failure) => *failure,

@@ -2,8 +2,8 @@
 //! heartbeat (06 §3.3). Aeron's archive and tools rely on it.
 //!
 //! An existing file is reused in place, as in Aeron, because a full disk would have no space for a
-//! new one. The file is memory-mapped only where a store cannot fault on a full disk. Elsewhere,
-//! the archive updates a copy in memory and writes it out ([`RegionSource::open_own`]).
+//! new one. The file is memory-mapped only where a store cannot fault on a full disk. On other file
+//! systems, the archive updates a copy in memory and writes it out ([`RegionSource::open_own`]).
 
 use std::{
     io,
@@ -91,7 +91,7 @@ impl ArchiveMark {
         check_not_running(disk, names, directory, (owner, previous))?;
         let mut activate = || {
             disk.create_directory(home)?;
-            // The setting is validated, so the cast cannot truncate.
+            // The setting is validated to be at most 1 GiB, so the cast cannot truncate.
             let log_length = settings.error_buffer_length.0 as usize;
             let file = take_over((disk, names), &path, activation, log_length)?;
             let mark = Self::describe(file, settings, &texts(settings, aeron_directory))?;
@@ -170,9 +170,11 @@ impl ArchiveMark {
         }
     }
 
-    /// Marks the archive as stopped or failed to start, so that the next one need not wait.
+    /// Marks the archive as stopped or failed to start, so that the next archive need not wait for
+    /// the heartbeat to become stale.
     pub(crate) fn signal_terminated(&self) {
-        // Also write the version, because Aeron's archive does not take over a file without one.
+        // `signal_ready` writes the file's version field. It is needed even after a failed start,
+        // because Aeron's archive does not take over a file without one.
         self.file.signal_ready(ENDED_MS);
         self.file.signal_terminated();
     }
@@ -181,7 +183,8 @@ impl ArchiveMark {
 /// The activity timestamp of an archive that has terminated.
 const ENDED_MS: i64 = -1;
 
-/// Returns the path of an archive's mark file, following the link file if there is one.
+/// Returns the path of an archive's mark file, which is in another directory if a link file
+/// (`archive-mark.lnk`) points there.
 pub(crate) fn path_of(disk: &dyn Disk, directory: &Path) -> io::Result<PathBuf> {
     let mark = directory.join(FILE_NAME);
     match disk.read(&link::path_of(&mark)) {

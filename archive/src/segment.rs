@@ -209,8 +209,8 @@ impl SegmentName {
     }
 
     /// Returns the blocking operation that creates this segment in `directory`, at its full length
-    /// and with all blocks allocated. It fails if the file exists. The directory entry is as
-    /// durable as the data will be.
+    /// and with all blocks allocated. It fails if the file exists. The directory entry is synced
+    /// only if `durability` requires writes to be synced.
     pub fn create_in(
         self,
         directory: &Path,

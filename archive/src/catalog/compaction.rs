@@ -33,8 +33,9 @@ impl Compaction {
 impl Catalog {
     /// Plans a compaction if it would remove at least half of the entries.
     ///
-    /// The entry of a recording that `has_files` stays, because it tells the next start to delete
-    /// those files. A file that has grown shrinks again, but not below `min_capacity`.
+    /// An entry stays if `has_files` returns true for its recording id, because it tells the next
+    /// start to delete those files. A file that has grown shrinks again, but not below
+    /// `min_capacity`.
     pub(crate) fn compaction(
         &self,
         min_capacity: u64,

@@ -8,7 +8,7 @@
 //! New entries, and edits that shrink a recording, are synced at every sync level. As a result, ids
 //! are never reused, entries are complete, and a segment file is deleted only after its entry has
 //! stopped referring to it. A power failure can lose only the edits that stop or extend a
-//! recording.
+//! recording, or that replace its descriptor or channel in place.
 
 use super::{
     file::{Changes, Room},
@@ -129,7 +129,7 @@ impl Catalog {
     /// Returns the disk space that must be reserved before calling [`Self::replaced`].
     ///
     /// # Errors
-    /// Fails like [`Self::replaced`].
+    /// [`RefusedEdit`] for an unknown recording, or if the file cannot grow enough.
     pub fn room_to_replace(&self, id: i64, by: &NewRecording) -> Result<Room, RefusedEdit> {
         self.room_to_exchange(&by.clone().recording(id, None))
     }
@@ -137,7 +137,7 @@ impl Catalog {
     /// Returns the disk space that must be reserved before calling [`Self::channel_updated`].
     ///
     /// # Errors
-    /// Fails like [`Self::channel_updated`].
+    /// [`RefusedEdit`] for an unknown recording, or if the file cannot grow enough.
     pub fn room_to_update_channel(
         &self,
         id: i64,
@@ -188,7 +188,7 @@ impl Catalog {
     /// destination starts as an empty, stopped recording.
     ///
     /// # Errors
-    /// Fails like [`Self::added`].
+    /// [`RefusedEdit`] if the file cannot grow enough.
     pub fn added_with(&mut self, new: Replacement) -> Result<(i64, Changes), RefusedEdit> {
         let id = self.next_recording_id;
         let recording = new.content.recording(id, new.stop);
@@ -236,7 +236,7 @@ impl Catalog {
     /// Sets the stop position and stop time of a recording.
     ///
     /// # Errors
-    /// [`RefusedEdit::Unknown`].
+    /// [`RefusedEdit::Unknown`] if there is no valid recording with this id.
     pub fn stopped(&mut self, id: i64, stop: Stop) -> Result<Changes, RefusedEdit> {
         self.edited(id, |recording| recording.stop = Some(stop))
     }
@@ -244,7 +244,7 @@ impl Catalog {
     /// Moves the stop position of a recording, and keeps its stop time.
     ///
     /// # Errors
-    /// [`RefusedEdit::Unknown`].
+    /// [`RefusedEdit::Unknown`] if there is no valid recording with this id.
     pub fn stop_moved(&mut self, id: i64, position: i64) -> Result<Changes, RefusedEdit> {
         let changes = self.edited(id, |recording| {
             let timestamp_ms = recording.stop.map_or(-1, |stop| stop.timestamp_ms);
@@ -259,7 +259,7 @@ impl Catalog {
     /// Moves the start position of a recording.
     ///
     /// # Errors
-    /// [`RefusedEdit::Unknown`].
+    /// [`RefusedEdit::Unknown`] if there is no valid recording with this id.
     pub fn start_moved(&mut self, id: i64, position: i64) -> Result<Changes, RefusedEdit> {
         let changes = self.edited(id, |recording| recording.start_position = position);
         Ok(changes?.forced())
@@ -268,7 +268,7 @@ impl Catalog {
     /// Makes a stopped recording active again for an extension.
     ///
     /// # Errors
-    /// [`RefusedEdit::Unknown`].
+    /// [`RefusedEdit::Unknown`] if there is no valid recording with this id.
     pub fn extended(&mut self, id: i64, by: Extension) -> Result<Changes, RefusedEdit> {
         self.edited(id, |recording| {
             recording.control_session_id = by.control_session_id;
@@ -281,7 +281,7 @@ impl Catalog {
     /// Marks a recording as deleted. Lookups no longer find it, and its id is never reused.
     ///
     /// # Errors
-    /// [`RefusedEdit::Unknown`].
+    /// [`RefusedEdit::Unknown`] if there is no valid recording with this id.
     pub fn purged(&mut self, id: i64) -> Result<Changes, RefusedEdit> {
         self.get(id).ok_or(RefusedEdit::Unknown(id))?;
         Ok(self.set_state(id, RecordingState::Deleted))
@@ -321,7 +321,7 @@ impl Catalog {
     /// Changes the original and stripped channels of a recording.
     ///
     /// # Errors
-    /// Fails like [`Self::replaced`].
+    /// [`RefusedEdit`] for an unknown recording, or if the file cannot grow enough.
     pub fn channel_updated(
         &mut self,
         id: i64,

@@ -62,7 +62,7 @@ impl Changes {
         });
     }
 
-    /// Makes every write sync before it counts as complete, at any sync level.
+    /// Marks every write to be synced to disk before it counts as complete, even at sync level 0.
     pub(super) fn forced(mut self) -> Self {
         for step in &mut self.steps {
             if let Step::Write { is_forced, .. } = step {
@@ -154,8 +154,8 @@ pub struct CatalogFile {
     /// The offset up to which the file's blocks are known to be allocated. A catalog created by
     /// Aeron's archive is sparse.
     reserved: u64,
-    /// The disk space that an edit has asked to reserve. If a reservation fails, `refused` holds
-    /// it.
+    /// The disk space that an edit has asked to reserve. After a failed reservation, `refused`
+    /// holds that space and the error.
     wanted: Option<Room>,
     refused: Option<(Room, IoFailure)>,
     /// A fully allocated new file for a rewrite, and its length.
@@ -191,8 +191,8 @@ enum State {
     Clearing(Ticket, u64),
     Creating(Ticket, u64),
     Filling(Writing),
-    /// The new file is being renamed over the old one. The ticket is `None` if the queue of
-    /// blocking operations was full.
+    /// The new file is being renamed over the old one. The ticket, which identifies the rename
+    /// operation, is `None` if the queue of blocking operations was full.
     Renaming(Option<Ticket>, File),
     Closing(Ticket),
     Failed(CatalogWriteFailed),
@@ -328,7 +328,8 @@ impl CatalogFile {
         Ok(0)
     }
 
-    /// Handles a completion that belongs to this file, and returns any other.
+    /// Handles the result of an I/O operation if this writer submitted it, and otherwise returns it
+    /// to the caller.
     pub fn take(
         &mut self,
         completion: Completion,

@@ -181,9 +181,9 @@ impl Catalog {
         })
     }
 
-    /// Returns the recordings from `id` on, in ascending order. To resume later, call this again
-    /// with the last id plus one. Purged recordings disappear, but no other is skipped or repeated
-    /// (07 §6).
+    /// Returns the recordings whose id is at least `id`, in ascending order. To resume later, call
+    /// this again with the last id plus one. Purged recordings disappear, but no other is skipped
+    /// or repeated (07 §6).
     pub fn from(&self, id: i64) -> impl Iterator<Item = &Recording> {
         let slots = self.entries.range(id..);
         slots.filter_map(|(_, slot)| match &slot.entry {

@@ -1,7 +1,7 @@
 //! The binary layout of the catalog file (06 §3.1).
 //!
 //! ```text
-//!   0        32                       32 + frame 0     …     end    capacity = file length
+//!   0        32                       end of entry 0   …     end    capacity = file length
 //!   ├────────┼────────────────────────┼────────────────┼─────┼──────┤
 //!   │ header │ entry 0                │ entry 1        │ …   │ zeros│
 //!   └────────┴────────────────────────┴────────────────┴─────┴──────┘
@@ -43,7 +43,7 @@ pub const HEADER_LENGTH: u64 = 32;
 pub const NEXT_RECORDING_ID_AT: u64 = 8;
 /// The length of an entry's header.
 pub const ENTRY_HEADER_LENGTH: usize = 32;
-/// The offset of the state within an entry.
+/// The offset of the state field (valid, invalid or deleted) within an entry.
 pub const ENTRY_STATE_AT: u64 = 4;
 /// The offset of the checksum within an entry.
 pub const ENTRY_CHECKSUM_AT: u64 = 8;

@@ -49,8 +49,9 @@ pub(super) struct UnwrittenRanges {
 }
 
 impl UnwrittenRanges {
-    /// Like `of`, for a file of `length` bytes that may be too short. A file created just before a
-    /// power failure may have lost its length.
+    /// Queries the unwritten ranges of a file of `length` bytes, and notes whether it is shorter
+    /// than the expected length `to`. A file created just before a power failure may have lost its
+    /// length.
     fn of_short(disk: &dyn Disk, path: &Path, length: u64, to: u64) -> io::Result<Self> {
         let mut unwritten = Self::of(disk, path, to)?;
         unwritten.short_length = (length < to).then_some(length);
@@ -111,8 +112,8 @@ impl UnwrittenRanges {
     }
 }
 
-/// Checks the segments that start before `before` for lost data. Returns the position at which the
-/// recording's contiguous frames end, or `None` if nothing is missing.
+/// Checks the segments that start before the stream position `before` for lost data. Returns the
+/// position at which the recording's contiguous frames end, or `None` if nothing is missing.
 pub(super) fn end_before(
     disk: &dyn Disk,
     directory: &Path,
@@ -151,8 +152,9 @@ pub(super) fn end_before(
     Ok(None)
 }
 
-/// Like `end_before`, for a stopped recording. Checks only the segments that may not have been
-/// synced when it stopped. A missing file is assumed to have been removed by an operator.
+/// Returns the position at which a stopped recording's contiguous frames end, or `None` if nothing
+/// is missing. Checks only the segments that may not have been synced when it stopped. A missing
+/// file is assumed to have been removed by an operator.
 pub(super) fn end_of_stopped(
     disk: &dyn Disk,
     directory: &Path,

@@ -55,7 +55,7 @@ impl Move {
         })
     }
 
-    /// Returns the base positions of the segments that move.
+    /// Returns the stream position at which each of the moved segment files begins.
     pub(crate) fn bases(self, src: &Recording) -> impl Iterator<Item = i64> {
         src.geometry.bases(self.start, self.start, self.stop)
     }
@@ -145,7 +145,8 @@ pub(crate) fn finish_all(
     for entry in disk.list(directory)? {
         if let Some(cut_short) = Move::of_note(&entry.name) {
             cut_short.finish(disk, directory, catalog)?;
-            // The last writes of a killed archive may not be on disk yet.
+            // Sync the catalog before giving up the intent file, because the last writes of a
+            // killed archive may not be on disk yet.
             disk.sync(&directory.join(FILE_NAME))?;
             disk.rename(&directory.join(&entry.name), &spent)?;
         }

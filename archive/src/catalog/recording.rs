@@ -126,7 +126,7 @@ impl Recording {
             && (fragment.is_empty() || channel.windows(fragment.len()).any(|part| part == fragment))
     }
 
-    /// Returns the base position of the segment that contains `position`.
+    /// Returns the stream position of the first byte of the segment file that contains `position`.
     pub fn segment_base(&self, position: i64) -> i64 {
         self.geometry.base(self.start_position, position)
     }

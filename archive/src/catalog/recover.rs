@@ -27,7 +27,7 @@ pub struct Facts {
     pub geometry: Geometry,
     /// The start position.
     pub start: i64,
-    /// The base position of the last segment file, if there is one.
+    /// The stream position at which the last segment file begins, if there is such a file.
     pub last_base: Option<i64>,
     /// The recorded position that the recorder saved, if it is still valid.
     pub recorded: Option<i64>,
@@ -53,12 +53,12 @@ pub enum Verdict {
 /// Decides how to find the stop position of an interrupted recording.
 ///
 /// ```text
-///   last file                recorded position                                     verdict
+///   last segment file        recorded position                                     verdict
 ///   none, or before start    any                                                   Empty
-///   there                    none                                                  Walk
-///   there                    before start, or no frame's                           Walk
-///   there                    in the last file, or right behind it                  Exactly
-///   there                    in another file                                       Walk
+///   exists                   none                                                  Walk
+///   exists                   before start, or not frame-aligned                    Walk
+///   exists                   in the last file, or at its end                       Exactly
+///   exists                   in another file                                       Walk
 /// ```
 pub fn judge(facts: &Facts) -> Verdict {
     let Facts {

@@ -21,7 +21,7 @@ const CHUNK: usize = 64 * 1024;
 /// Saves the bytes of a recording from `stop` on, unless all of them are zero.
 ///
 /// The rest of the segment that contains `stop` is copied. Later segments are renamed, which needs
-/// no space. The last one goes first, so that a crash leaves no gap between the others.
+/// no space. The last segment is renamed first, so that a crash leaves no gap between the others.
 pub(super) fn keep(
     disk: &mut dyn Disk,
     directory: &Path,
@@ -74,7 +74,8 @@ fn end_of_data(disk: &dyn Disk, path: &Path, range: Range<u64>) -> io::Result<Op
     Ok(None)
 }
 
-/// Returns a path that no earlier recovery has used.
+/// Returns a path for the cut-off bytes, with a number added if an earlier recovery has used the
+/// name.
 fn unused_path(
     disk: &dyn Disk,
     directory: &Path,

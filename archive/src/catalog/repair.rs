@@ -80,8 +80,8 @@ pub struct Repair {
     pub stop: i64,
     /// The location from which the last segment file was zeroed, or `None` if it was unchanged.
     pub cut: Option<SegmentPlace>,
-    /// The base position of a segment file that was added. A recording that ends on a segment
-    /// boundary is followed by an empty segment.
+    /// The stream position at which an added, empty segment file begins. A recording that ends on a
+    /// segment boundary is followed by an empty segment.
     pub added: Option<i64>,
     /// Whether a possibly torn frame was cut off.
     pub torn: bool,
@@ -175,7 +175,8 @@ pub fn repair(
     Ok(repairs)
 }
 
-/// Returns whether a file belongs to a purged recording. Such an id is never reused.
+/// Returns whether a file belongs to a purged recording. It is then safe to delete, because
+/// recording ids are never reused.
 fn is_of_purged(catalog: &Catalog, name: &str) -> bool {
     id_of(name).is_some_and(|id| catalog.state(id) == Some(RecordingState::Deleted))
 }
@@ -187,7 +188,8 @@ pub(crate) fn id_of(name: &str) -> Option<i64> {
     segment.map(|segment| segment.recording_id)
 }
 
-/// Logs that a recording has lost data, and returns the repair that ends it at `end`.
+/// Logs that a power failure lost part of a recording, and returns the repair that ends it at
+/// `end`.
 fn repair_for_lost_data(recording: &Recording, end: i64) -> Repair {
     let id = recording.id;
     tracing::warn!(

@@ -41,7 +41,8 @@ impl Catalog {
         slot.is_some_and(|slot| Some(slot.seal) == Seal::fitting(recording))
     }
 
-    /// Returns a recording if it has stopped and a sync of its files can be trusted.
+    /// Returns the recording if it may be sealed: it has stopped, and none of its writes or syncs
+    /// is known to have failed.
     pub(crate) fn sealable(&self, id: i64) -> Option<&Recording> {
         let is_trusted = self.entries.get(&id)?.seal != Seal::FORBIDDEN;
         self.get(id).filter(|it| is_trusted && it.stop.is_some())

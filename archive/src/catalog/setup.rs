@@ -88,7 +88,8 @@ pub fn open(
     if catalog.capacity < capacity {
         match disk.write_at(&path, capacity - 1, &[0]) {
             Ok(()) => catalog.capacity = capacity,
-            // The file will grow later, when it needs to and there is space again.
+            // A full disk does not prevent startup. The file grows later, when an edit needs the
+            // space.
             Err(error) if is_full(error.kind()) => {}
             Err(error) => return Err(at(&path)(error)),
         }

@@ -17,8 +17,8 @@ use crate::{
 };
 
 impl Catalog {
-    /// Like [`Self::decode`], but treats entries with invalid descriptors as marked invalid, and
-    /// also returns their ids.
+    /// Decodes a complete catalog file. An entry whose descriptor has invalid values is treated as
+    /// marked invalid instead of failing the call, and its id is returned with the catalog.
     pub(crate) fn decode_damaged(mut file: Vec<u8>) -> Result<(Self, Vec<i64>), BadCatalog> {
         let mut damaged = Vec::new();
         loop {
@@ -66,7 +66,7 @@ impl Catalog {
     }
 
     /// Removes all but the valid entries, and shrinks the capacity to fit. The caller must replace
-    /// the file with [`Self::image`].
+    /// the file with the new contents, which [`Self::image`] encodes.
     pub(crate) fn compact(&mut self) {
         self.retain(|_, slot| matches!(slot.entry, EntryContent::Valid(_)));
         self.capacity = self.end;

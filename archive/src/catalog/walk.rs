@@ -63,7 +63,8 @@ pub fn walk(
     walk_marked(disk, path, geometry, from, marks)
 }
 
-/// What a scan expects in the session id field of a recording's frames.
+/// What a scan expects in the session id field of a recording's frames. The field holds the frame's
+/// checksum if it was recorded with one, and otherwise the publication's session id.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct FrameExpectations {
     /// The checksum algorithm that is configured now. Frames may have been recorded with another,
@@ -72,7 +73,7 @@ pub(super) struct FrameExpectations {
     /// The session id of the publication that was recorded last.
     session_id: Option<i32>,
     /// Whether a last frame that may be torn would be cut off. If so, a match with either checksum
-    /// algorithm keeps the frame. Aeron's rule accepts only the configured algorithm.
+    /// algorithm keeps the frame. Aeron's recovery accepts only the configured algorithm.
     pub(super) cuts_torn_tail: bool,
 }
 
@@ -86,7 +87,8 @@ impl FrameExpectations {
     }
 }
 
-/// Like [`walk`], with more information about what the frames should contain.
+/// Scans a segment file to the end of its frames, as [`walk`] does. `marks` gives the checksum and
+/// the session id that the frames should carry.
 pub(super) fn walk_marked(
     disk: &dyn Disk,
     path: &Path,
@@ -227,7 +229,8 @@ impl<'a> Window<'a> {
         (unwritten, marks): (&UnwrittenRanges, FrameExpectations),
     ) -> io::Result<Frames> {
         let (mut end, mut last) = (from.offset, None);
-        // Some frames may have been recorded before checksums were enabled.
+        // The previous data frame's checksum, if it was correct. Only then is a mismatch suspect,
+        // because some frames may have been recorded before checksums were enabled.
         let mut last_checksum = None;
         while end < limit {
             let position = from.base.saturating_add_unsigned(end);
@@ -335,7 +338,8 @@ impl<'a> Window<'a> {
             || self.has_checksum(frame, Checksum::Crc32c)?)
     }
 
-    /// Returns whether the frame contains only zeros in any block after its first.
+    /// Splits the frame at file offsets that are multiples of `block`, and returns whether any part
+    /// after the first is all zeros.
     fn has_empty_part(&mut self, frame: &FrameAt, block: u64) -> io::Result<bool> {
         for (at, length) in frame.later_parts(block) {
             if self.get(at, length)?.iter().all(|byte| *byte == 0) {

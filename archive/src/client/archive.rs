@@ -52,7 +52,8 @@ impl<'c> Archive<'c> {
     /// Connects to an archive, waiting for at most the message timeout.
     ///
     /// # Errors
-    /// Fails like [`Connect::poll`].
+    /// Fails if a channel is missing or invalid, if the archive rejects the connection, or if the
+    /// message timeout expires.
     pub fn connect(client: &'c mut Client, context: ArchiveContext) -> Result<Self, ArchiveError> {
         let timeout_ns = context.message_timeout.0;
         let connect = Connect::new(context, client.aeron(), Now::read())?;
@@ -63,7 +64,8 @@ impl<'c> Archive<'c> {
     /// Connects to an archive with a supplier that provides credentials and answers challenges.
     ///
     /// # Errors
-    /// Fails like [`Connect::poll`].
+    /// Fails if a channel is missing or invalid, if the archive rejects the connection, or if the
+    /// message timeout expires.
     pub fn connect_with(
         client: &'c mut Client,
         context: ArchiveContext,
@@ -80,7 +82,8 @@ impl<'c> Archive<'c> {
     /// nothing, so it can be an `Archive<'static>`.
     ///
     /// # Errors
-    /// Fails like [`Connect::poll`].
+    /// Fails if a channel is missing or invalid, if the archive rejects the connection, or if the
+    /// message timeout expires.
     pub fn with_client(
         client: impl Into<Client>,
         context: ArchiveContext,
@@ -140,7 +143,7 @@ impl<'c> Archive<'c> {
     /// Polls the session once, and returns the recording signals received since the last call.
     ///
     /// # Errors
-    /// Fails like [`Session::poll`].
+    /// [`ArchiveError::Malformed`] if the archive sent a message that cannot be decoded.
     pub fn take_signals(&mut self) -> Result<Vec<Signal>, ArchiveError> {
         let signals = &mut self.signals;
         self.session.poll(|incoming| {
@@ -386,7 +389,8 @@ impl<'c> Archive<'c> {
         self.session.close();
     }
 
-    /// Starts a wait for a response, and returns its deadline.
+    /// Resets the idle strategy's backoff, because a response is expected soon, and returns the
+    /// deadline for that response.
     fn deadline(&mut self) -> i64 {
         self.client.expect_answer();
         Now::read().mono_ns.saturating_add(self.timeout_ns)

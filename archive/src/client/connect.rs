@@ -75,8 +75,8 @@ struct Channels {
 }
 
 impl Channels {
-    /// Builds both channels. Adds the term length, MTU and sparse setting where the URI omits them,
-    /// and the session id unless the response channel is in response mode.
+    /// Builds the request and response channels. Adds the term length, MTU and sparse setting where
+    /// the URI omits them, and the session id unless the response channel is in response mode.
     fn new(context: &ArchiveContext, session_id: i32) -> Result<Self, ArchiveError> {
         let is_response_mode =
             ChannelUri::parse(&context.control_response_channel)?.has_control_mode_response();

@@ -99,7 +99,8 @@ impl ReplayMerge {
             .get(keys::ENDPOINT)
             .ok_or_else(|| unsuitable(merge.replay_destination, "one with an endpoint"))?;
         let mut replay_channel = udp(merge.replay_channel)?;
-        // The end of the replay must not be mistaken for the end of the live stream.
+        // `eos=false` keeps the end of the replay from being mistaken for the end of the live
+        // stream.
         for (key, value) in [
             (keys::ENDPOINT, endpoint),
             (keys::LINGER, "0"),

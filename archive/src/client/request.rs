@@ -49,7 +49,8 @@ pub struct Replication<'a> {
     pub src_control_channel: &'a str,
     /// The control stream id of the source archive.
     pub src_control_stream_id: i32,
-    /// The live destination to merge with, or empty for no merge.
+    /// The destination on which to join the live stream once the copy has caught up, or empty to
+    /// only copy.
     pub live_destination: &'a str,
     /// The channel for the source archive's replay, or empty for this archive's default.
     pub replication_channel: &'a str,
@@ -470,7 +471,8 @@ impl Session {
         self.replicate_with(replication, &ReplicationOptions::default())
     }
 
-    /// Like [`Self::replicate`], with additional options.
+    /// Replicates a recording from another archive, with options such as tags and credentials. The
+    /// response carries the replication id.
     pub fn replicate_with(
         &mut self,
         replication: &Replication<'_>,

@@ -80,7 +80,8 @@ pub struct Response {
     pub control_session_id: i64,
     /// The correlation id of the request.
     pub correlation_id: i64,
-    /// The result, whose meaning depends on the request and the code (06 §5.5).
+    /// The result, such as a position or a subscription id, or the error code if the request failed
+    /// (06 §5.5).
     pub relevant_id: i64,
     /// The outcome of the request.
     pub code: ControlResponseCode,

@@ -13,8 +13,8 @@ pub struct RecordingSubscription {
     pub subscription_id: i64,
     /// The stream id.
     pub stream_id: i32,
-    /// The channel that the archive subscribed to. It is stripped, and is a spy channel for a local
-    /// UDP stream.
+    /// The channel that the archive subscribed to. It has only the parameters that identify it, and
+    /// is a spy channel for a local UDP stream.
     pub channel: String,
 }
 
@@ -36,7 +36,7 @@ impl Session {
     /// responds with `SubscriptionUnknown` if there are fewer than `subscription_count`.
     ///
     /// # Errors
-    /// Fails like any other request if it cannot be sent.
+    /// Fails if the request is too long, or if the control stream does not accept it.
     pub fn list_recording_subscriptions(
         &mut self,
         (pseudo_index, subscription_count): (i32, i32),

@@ -37,9 +37,10 @@ sbe::messages! {
         @31 reserved: i8,
     }
 
-    /// Describes a recording. In a message, the first two fields identify the client's session and
-    /// request, which they do not in the catalog. Zero padding may follow. Positions are in bytes
-    /// and timestamps in epoch milliseconds. The stop fields are -1 while the recording is active.
+    /// Describes a recording. In a message, `control_session_id` and `correlation_id` identify the
+    /// client's request. In the catalog, they identify the request that last extended the
+    /// recording. Zero padding may follow. Positions are in bytes and timestamps in epoch
+    /// milliseconds. The stop fields are -1 while the recording is active.
     RecordingDescriptor<'a> = 22, block 80 {
         control_session_id: i64,
         correlation_id: i64,

@@ -32,7 +32,7 @@ sbe::messages! {
         control_session_id: i64,
     }
 
-    /// Starts a recording, without auto stop.
+    /// Starts a recording. This older form of the request has no `auto_stop` field.
     StartRecordingRequest<'a> = 4, block 24 {
         control_session_id: i64,
         correlation_id: i64,
@@ -72,7 +72,7 @@ sbe::messages! {
         replay_session_id: i64,
     }
 
-    /// Extends a stopped recording, without auto stop.
+    /// Extends a stopped recording. This older form of the request has no `auto_stop` field.
     ExtendRecordingRequest<'a> = 11, block 32 {
         control_session_id: i64,
         correlation_id: i64,
@@ -90,7 +90,7 @@ sbe::messages! {
         subscription_id: i64,
     }
 
-    /// Starts a replay that does not pass a counter's value.
+    /// Starts a replay that goes no further than the position in the counter `limit_counter_id`.
     BoundedReplayRequest<'a> = 18, block 60 {
         control_session_id: i64,
         correlation_id: i64,
@@ -142,7 +142,8 @@ sbe::messages! {
         client_info: &'a str = since 12,
     }
 
-    /// Answers a [`Challenge`](super::response::Challenge).
+    /// Answers the archive's authentication [`Challenge`](super::response::Challenge) with
+    /// credentials.
     ChallengeResponse<'a> = 60, block 16 {
         control_session_id: i64,
         correlation_id: i64,
@@ -157,7 +158,8 @@ sbe::messages! {
         correlation_id: i64,
     }
 
-    /// Replicates a recording with tags; an older form of [`ReplicateRequest2`].
+    /// Replicates a recording with a channel tag and a subscription tag; an older form of
+    /// [`ReplicateRequest2`].
     TaggedReplicateRequest<'a> = 62, block 52 {
         control_session_id: i64,
         correlation_id: i64,

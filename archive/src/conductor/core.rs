@@ -63,7 +63,8 @@ pub(super) struct ConductorState {
     /// The queue of catalog edits that need disk space.
     pub(super) edits: VecDeque<Edit>,
     /// Responses that are held back until the catalog writes that they depend on have completed.
-    /// Each has the last such write, the request and the response's relevant id.
+    /// Each entry holds the last catalog write to wait for, the request, and the response's
+    /// relevant id.
     pub(super) unanswered: VecDeque<(Mark, ClientRequest, i64)>,
     pub(super) progress: Progress,
     pub(super) mark: ArchiveMark,
@@ -183,7 +184,8 @@ impl ConductorState {
         work += self.turn_migrations(cycle);
         work += self.turn_sealer(cycle);
         work += self.turn_answers();
-        // Update the counters first, so that a client that receives a response sees them current.
+        // Update the counters first, so that they are already up to date when a client receives a
+        // response.
         self.show_counters();
         // Send responses after the recorders have run, so that any position in a response has
         // already been saved for crash recovery.
@@ -306,7 +308,8 @@ impl ConductorState {
         work
     }
 
-    /// Reports a client's mistake, or a problem that needs no operator.
+    /// Logs and counts a warning about a client's mistake, or about a problem that needs no
+    /// operator.
     pub(super) fn warn(&mut self, text: &str) {
         self.count_warning(text);
         self.log(text);

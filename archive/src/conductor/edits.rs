@@ -148,7 +148,7 @@ impl ConductorState {
                 image,
             } => self.refuse_image(subscription_id, *image, refusal),
             Edit::Channel { asked, .. } => self.refuse(asked, refusal),
-            // The next purge retries the compaction.
+            // No client waits for a compaction, and the next purge retries it.
             Edit::Compact => {}
             Edit::PrepareDestination { replication_id, .. } => {
                 if let Some(at) = self.replication_at(replication_id) {

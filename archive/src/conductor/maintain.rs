@@ -12,8 +12,8 @@ use super::{
 };
 use crate::{catalog::Recording, error::ErrorCode, frame_check::FrameCheck};
 
-/// A truncation inside a segment that is waiting for its frame check. If no frame starts at the
-/// position, the request fails and nothing changes.
+/// A request to truncate inside a segment, which waits while the frame header at that position is
+/// read. If no frame starts at the position, the request fails and nothing changes.
 #[derive(Debug)]
 pub(super) struct Truncation {
     asked: ClientRequest,
@@ -27,7 +27,8 @@ impl Truncation {
         self.recording.id
     }
 
-    /// Handles a completion that belongs to this truncation, and returns any other.
+    /// Handles the result of an I/O operation if this truncation submitted it, and otherwise
+    /// returns it to the caller.
     pub(super) fn ended(
         &mut self,
         completion: Completion,

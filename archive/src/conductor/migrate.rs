@@ -1,7 +1,8 @@
 //! Segment migration, which moves all segments of one recording to the start or the end of another
 //! (07 §5.6).
 //!
-//! `catalog::migration` describes how a migration survives a crash.
+//! A migration first creates an empty intent file whose name describes it. After a crash, the next
+//! startup finds that file and completes the migration (see `catalog::migration`).
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -74,7 +75,8 @@ impl Migration {
         self.phase == MigrationPhase::Stuck
     }
 
-    /// Handles a completion that belongs to this migration, and returns any other.
+    /// Handles the result of an I/O operation if this migration submitted it, and otherwise returns
+    /// it to the caller.
     pub(super) fn ended(&mut self, completion: Completion) -> Option<Completion> {
         if self
             .ticket
@@ -112,8 +114,8 @@ impl ConductorState {
             start: src.start_position,
             stop: stop.position,
         };
-        // Recovery interprets the intent file using the stop positions, which may not be on disk
-        // yet. Rewrite both entries unchanged to force them to disk.
+        // Crash recovery compares the intent file with the stop positions of both recordings, which
+        // may not be on disk yet. Rewrite both catalog entries unchanged to force them to disk.
         for (id, start) in [(src_id, what.start), (dst_id, dst.start_position)] {
             self.move_start(id, start)?;
         }
@@ -133,7 +135,8 @@ impl ConductorState {
 
     pub(super) fn turn_migrations(&mut self, cycle: &mut Cycle<'_>) -> usize {
         let mut migrations = self.migrations.iter();
-        // Run one migration at a time, to leave capacity for the recorders' blocking operations.
+        // Run one migration at a time, because the recorders create their segment files through the
+        // same bounded queue of blocking operations.
         let next = migrations.position(|one| !one.is_stuck());
         let Some(at) = next.filter(|at| self.can_advance(&self.migrations[*at])) else {
             return 0;
@@ -254,7 +257,8 @@ impl ConductorState {
         let [of_src, of_dst]: [BTreeSet<i64>; 2] =
             [what.src, what.dst].map(|id| files.of(id).map(|(base, _)| base).collect());
         // After a power failure, only a recording's last segments are checked for lost data. The
-        // segments before the join will no longer be the last, so sync them now.
+        // segments just before the point where the two recordings meet will no longer be the last,
+        // so sync them now.
         let (recording_id, before) = if migration.is_append {
             (what.dst, &of_dst)
         } else {

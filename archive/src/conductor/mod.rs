@@ -14,7 +14,9 @@
 //!
 //! The recorder and the replayer run either inside the conductor's duty cycle or as separate agents
 //! ([`ArchiveSetup::into_agents`]). Start reading at [`ArchiveConductor`], then `core.rs`. The
-//! handlers for each kind of request have their own file.
+//! handlers for each kind of request have their own file. In the diagram, `rec-pos` is the
+//! recording position counter, and `Progress` is the file in which positions are saved for crash
+//! recovery.
 
 mod core;
 mod counters;
@@ -89,7 +91,8 @@ impl Agent for ArchiveConductor {
         Ok(())
     }
 
-    /// Returns true, because writes through the page cache sometimes block on the disk.
+    /// This agent's duty cycle can stall, because writes through the page cache sometimes block on
+    /// the disk.
     fn may_be_held_up(&self) -> bool {
         true
     }

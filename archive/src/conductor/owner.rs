@@ -1,5 +1,6 @@
 //! Lets a replication name the owner of its source archive, so that it copies nothing from another
-//! archive that has taken over the source's address.
+//! archive that has taken over the source's address. An owner is a name that the application gives
+//! an archive at setup.
 //!
 //! Aeron's protocol has no field for this, so the name travels in a channel's `alias`, which other
 //! archives ignore. The destination moves it from the request's control channel to the response

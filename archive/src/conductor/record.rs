@@ -133,7 +133,8 @@ impl ConductorState {
         Ok(())
     }
 
-    /// Fails if the recording is active, or is being extended or truncated.
+    /// Fails if the recording is active or about to be extended, or if a truncation or a migration
+    /// is moving its stop position.
     pub(super) fn must_be_extensible(&self, id: i64) -> Result<(), Refusal> {
         if self.is_active(id) || self.is_being_extended(id) {
             let reason = format!("cannot extend active recording {id}");
@@ -239,7 +240,8 @@ impl ConductorState {
                 was_registered |= !std::mem::replace(&mut one.is_stopped, true);
             }
         });
-        // A replication that already has a subscription ends when that subscription stops.
+        // Abort replications into this recording that have no subscription yet. One that has a
+        // subscription ends when that subscription stops.
         for replication in &mut self.replications {
             let is_on_its_way = replication.subscription_id().is_none();
             if is_on_its_way && replication.dst_recording_id() == Some(id) {
@@ -291,7 +293,8 @@ impl ConductorState {
         work
     }
 
-    /// Responds for subscriptions that the driver has added or rejected, and handles new images.
+    /// Answers the start and extend requests whose subscriptions the driver has added or rejected,
+    /// and handles new images.
     fn turn_subscriptions(&mut self) -> usize {
         let mut added = Vec::new();
         let mut images = Vec::new();

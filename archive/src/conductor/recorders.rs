@@ -39,7 +39,7 @@ pub(super) struct Recorder {
     asked: ClientRequest,
     pub(super) image: ImageInfo,
     counter: CounterState,
-    /// The recording session, until it is handed to the recorder.
+    /// The image and its file writer, until they are handed to the recorder.
     session: Option<Box<RecordingSession>>,
     /// The catalog write that adds this recording to the file. No position is acknowledged until
     /// that write has completed.

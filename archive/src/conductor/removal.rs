@@ -39,7 +39,7 @@ use crate::{
 pub(super) struct RemovalScope {
     /// A segment, and the offset from which it is zeroed.
     tail: Option<(SegmentName, u64)>,
-    /// The range of base positions whose segments are deleted.
+    /// The segment files that begin in this range of stream positions are deleted.
     bases: Range<i64>,
 }
 
@@ -136,7 +136,8 @@ impl Removal {
         self.recording_id
     }
 
-    /// Handles a completion that belongs to this removal, and returns any other.
+    /// Handles the result of an I/O operation if this removal submitted it, and otherwise returns
+    /// it to the caller.
     pub(super) fn ended(&mut self, completion: Completion) -> Option<Completion> {
         let ours = Some(completion.ticket);
         match (&self.state, completion.outcome) {
@@ -198,7 +199,8 @@ impl Removal {
         ));
     }
 
-    /// Records a failure and continues with the remaining files. Only the first one is reported.
+    /// Records a failure and continues with the remaining files. Only the first failure is
+    /// reported.
     fn fail(&mut self, words: String) {
         if self.failed.is_none() {
             tracing::warn!("{words}");
@@ -262,8 +264,8 @@ impl Removal {
     }
 }
 
-/// Returns the name that a segment file gets before it is deleted. Older archives use the same
-/// suffix, so the file is never mistaken for a segment.
+/// Returns the name that a segment file gets before it is deleted. It ends in `.rec.del`, as in
+/// older archives, so the file is never mistaken for a segment.
 fn deleted_name(path: &Path) -> PathBuf {
     if is_segment(path) {
         path.with_extension("rec.del")
@@ -376,9 +378,9 @@ impl ConductorState {
         work
     }
 
-    /// Deletes one file at a time across all removals, because a recorder's next segment queues
-    /// behind the deletions. The removal with the fewest files left goes first, so that an
-    /// extension does not wait for another recording's files.
+    /// Deletes one file at a time across all removals, because the creation of a recorder's next
+    /// segment file waits in the same queue as the deletions. The removal with the fewest files
+    /// left goes first, so that an extension does not wait for another recording's files.
     fn delete_next(&mut self, chores: &mut BlockingOps) {
         let mut removals = self.removals.iter();
         if removals.any(|one| matches!(one.state, State::Deleting(Some(_)) | State::Renaming(_))) {

@@ -34,7 +34,7 @@ pub(super) struct ReplayParams<'a> {
     stream_id: i32,
     file_io_max_length: i32,
     limit_counter_id: Option<i32>,
-    /// For a request with a replay token, the id of the image that it arrived on.
+    /// For a replay over a response channel, the id of the image that the request arrived on.
     pub(super) answers_image: Option<i64>,
 }
 
@@ -183,7 +183,8 @@ fn begin_of(ask: &ReplayParams<'_>, recording: &Recording) -> Result<i64, Refusa
     }
 }
 
-/// Returns the end position of the replay, or `i64::MAX` if it follows future data.
+/// Returns the end position of the replay, or `i64::MAX` if the replay follows an active recording
+/// or a limit counter without end.
 fn end_of(
     ask: &ReplayParams<'_>,
     recording: &Recording,

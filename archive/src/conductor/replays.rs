@@ -62,7 +62,8 @@ impl Replay {
         self.recording.id == recording_id && !self.words.is_aborted()
     }
 
-    /// Returns Aeron's name for the replay's state.
+    /// Returns Aeron's name for the replay's state, for error messages: `INIT` until a subscriber
+    /// has connected, and then `REPLAY`.
     pub(super) fn state_name(&self) -> &'static str {
         if self.words.has_connected() {
             "REPLAY"
@@ -71,13 +72,15 @@ impl Replay {
         }
     }
 
-    /// Describes the replay's publication in Aeron's format.
+    /// Returns the session id, stream id and channel of the replay, formatted as in Aeron's error
+    /// messages.
     pub(super) fn stream(&self) -> String {
         let ((channel, stream_id), session_id) = (&self.stream, self.id as i32);
         format!("sessionId={session_id} streamId={stream_id} channel={channel}")
     }
 
-    /// Handles a completion that belongs to this replay, and returns any other.
+    /// Handles the result of an I/O operation if this replay submitted it, and otherwise returns it
+    /// to the caller.
     pub(super) fn ended(
         &mut self,
         completion: Completion,
@@ -177,7 +180,8 @@ impl ConductorState {
         work
     }
 
-    /// Returns the position up to which a recording can be read, and whether that is final.
+    /// Returns the position up to which a recording can be read, and whether the recording has
+    /// stopped there.
     fn readable_of(&self, recording_id: i64) -> (i64, bool) {
         if let Some(position) = self.recorded_position(recording_id) {
             return (position, false);

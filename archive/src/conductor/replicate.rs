@@ -248,8 +248,9 @@ impl ConductorState {
         Ok(())
     }
 
-    /// Prepares an existing destination. Copying resumes at its stop position, unless it is empty,
-    /// in which case it takes over the source's descriptor.
+    /// Prepares an existing destination. Copying resumes at the destination's stop position. An
+    /// empty destination instead takes over the source's descriptor, and is copied from the
+    /// source's start.
     fn continued(
         &mut self,
         id: i64,
@@ -275,7 +276,8 @@ impl ConductorState {
         Ok((copying, self.stage(changes)))
     }
 
-    /// Signals a newly created destination. Returns the stop position if there is nothing to copy.
+    /// Sends the `Replicate` signal if the destination was newly created. Returns the source's stop
+    /// position if there is nothing to copy.
     fn on_destination_prepared(
         &mut self,
         at: usize,

@@ -64,7 +64,8 @@ enum Step {
     Open,
     Sync(File),
     Failed(IoFailure),
-    /// The files cannot be opened now, which does not mean that any data was lost.
+    /// The directory could not be synced or a file could not be opened. The job ends without a
+    /// seal, and without reporting lost data.
     GivenUp,
 }
 
@@ -103,7 +104,7 @@ impl Sealer {
         self.job.is_none() && self.queue.is_empty()
     }
 
-    /// Returns the ids of the recordings that are not finished yet.
+    /// Returns the ids of the recordings that are queued or are being synced.
     pub(super) fn pending(&self) -> Vec<i64> {
         let queued = self.queue.iter().map(|(id, _)| *id);
         let current = self.job.iter().map(|job| job.recording.id);
@@ -118,7 +119,8 @@ impl Sealer {
         })
     }
 
-    /// Takes a completion if it belongs to the current job, and returns it otherwise.
+    /// Handles the result of an I/O operation if the current job submitted it, and otherwise
+    /// returns it to the caller.
     pub(super) fn ended(
         &mut self,
         completion: Completion,
@@ -133,7 +135,8 @@ impl Sealer {
         }
     }
 
-    /// Takes one step. `is_busy` tells whether another operation is changing a recording's files.
+    /// Takes the next step in syncing and trimming the current recording, or starts the next one
+    /// that is due. `is_busy` tells whether another operation is changing a recording's files.
     pub(super) fn turn(
         &mut self,
         catalog: &Catalog,
@@ -156,8 +159,9 @@ impl Sealer {
                 if let Step::Sync(file) = step {
                     cycle.files.release(file);
                 }
-                // Do not requeue a busy recording during shutdown: a stuck migration never ends,
-                // and other operations requeue the recording themselves.
+                // Do not requeue a busy recording during shutdown: a segment migration that has
+                // failed keeps it busy until the next startup, and other operations requeue the
+                // recording themselves.
                 if !(is_busy && self.is_closing) {
                     self.enqueue(id, now_ns + DELAY_NS);
                 }
@@ -229,7 +233,8 @@ impl Job {
             (Step::Open, Outcome::File(token)) => {
                 files.adopt(token).map_or(Step::GivenUp, Step::Sync)
             }
-            // A segment without any byte of the recording need not exist.
+            // Skip a missing file, because a segment that holds no byte of the recording need not
+            // exist.
             (Step::Open, Outcome::Failed(failure)) if failure.kind() == ErrorKind::NotFound => {
                 self.segments.pop_front();
                 Step::Open

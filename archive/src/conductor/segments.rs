@@ -31,7 +31,7 @@ pub(super) struct Attachment {
     recording: Recording,
     files: SegmentFiles,
     buffer: Region,
-    /// The base position of the segment being examined.
+    /// The stream position at which the segment being examined begins.
     base: i64,
     /// The file offset of the chunk being examined.
     offset: usize,
@@ -77,7 +77,8 @@ impl Attachment {
         self.recording.id
     }
 
-    /// Handles a completion that belongs to this attachment, and returns any other.
+    /// Handles the result of an I/O operation if this request submitted it, and otherwise returns
+    /// it to the caller.
     pub(super) fn ended(
         &mut self,
         completion: Completion,
@@ -286,7 +287,7 @@ impl ConductorState {
         over
     }
 
-    /// Advances one attachment, and returns whether it has finished.
+    /// Advances one attach-segments request, and returns whether it has finished.
     fn turn_attachment(&mut self, attachment: &mut Attachment, cycle: &mut Cycle<'_>) -> bool {
         match &mut attachment.state {
             State::List(ticket @ None) => {

@@ -231,8 +231,9 @@ impl ArchiveSetup {
         self
     }
 
-    /// Names the owner of the recordings. The archive then refuses a replication that
-    /// [expects](super::expect_owner) another owner.
+    /// Gives the archive an owner's name, which tells it apart from other archives that use the
+    /// same address. The archive then refuses a replication that [expects](super::expect_owner)
+    /// another owner.
     #[must_use]
     pub fn owned_by(mut self, owner: String) -> Self {
         self.owner = Some(owner);

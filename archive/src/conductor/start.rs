@@ -40,7 +40,8 @@ pub(super) struct Starting {
 enum Step {
     Begin,
     Connect(Box<Connect>),
-    /// Waiting for the driver to time out a previous archive with the same id.
+    /// Waiting until the driver has timed out a previous archive with the same id, and freed its
+    /// recording position counters.
     Await {
         client: Box<ClientConductor>,
         aeron: Aeron,

@@ -8,10 +8,10 @@ use super::{ArchiveConductor, ArchiveSetup, ROLE};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ArchiveThreadingMode {
-    /// Both run inside the conductor's duty cycle. Aeron's `INVOKER` mode is the same, with the
-    /// conductor run by an invoker.
+    /// The recorder and the replayer run inside the conductor's duty cycle. Aeron's `INVOKER` mode
+    /// is the same, with the conductor run by an invoker.
     Shared,
-    /// Each runs as a separate agent.
+    /// The recorder and the replayer each run as a separate agent.
     Dedicated,
 }
 
@@ -39,7 +39,8 @@ impl ArchiveSetup {
     /// `archive-conductor`.
     ///
     /// Each agent may run on any thread. Keep this order if they share one, so that the conductor
-    /// closes first. The others wait up to 10 s for it to end their sessions.
+    /// closes first. When they close, the recorder and the replayer wait up to 10 s for the
+    /// conductor to end their sessions.
     pub fn into_agents(mut self) -> Vec<(&'static str, Box<dyn Agent>)> {
         let mut agents = match self.settings.threading_mode {
             ArchiveThreadingMode::Shared => Vec::new(),

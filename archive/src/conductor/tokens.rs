@@ -39,8 +39,8 @@ struct Token {
 }
 
 impl Tokens {
-    /// Creates the generator. Without a key it uses the agent's seed, so that simulations are
-    /// reproducible.
+    /// Creates the generator. Without a `key` from the operating system, it derives one from
+    /// `seeded`, so that simulations are reproducible.
     pub(super) fn new(key: Option<Key>, mut seeded: Rng) -> Self {
         let key = key.unwrap_or_else(|| seeded_key(&mut seeded));
         Self {

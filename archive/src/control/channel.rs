@@ -39,7 +39,7 @@ const KEY: [&str; 5] = [
     keys::TAGS,
 ];
 
-/// Returns the channel with only its identifying parameters, and without a prefix.
+/// Returns the channel with only its identifying parameters, and without an `aeron-spy:` prefix.
 pub fn stripped(channel: &ChannelUri) -> Result<ChannelUri, UriError> {
     let mut stripped = ChannelUri::new(channel.media());
     for key in STRIPPED {
@@ -90,8 +90,8 @@ pub fn response(
     Ok(response)
 }
 
-/// Links a channel in response mode to the request image `image_id`. Any other channel is returned
-/// unchanged.
+/// Sets the response correlation id of a `control-mode=response` channel to `image_id`, the image
+/// on which the request arrived. Any other channel is returned unchanged.
 pub(crate) fn answering(mut channel: ChannelUri, image_id: i64) -> Result<ChannelUri, UriError> {
     if channel.has_control_mode_response() {
         channel.put(keys::RESPONSE_CORRELATION_ID, &image_id.to_string())?;

@@ -284,7 +284,7 @@ impl ControlSession {
         let State::Authenticated(publication) = &mut self.state else {
             return 0;
         };
-        // If the offer fails, the next resend makes up for it.
+        // A failed offer needs no retry here, because the response is resent periodically.
         usize::from(publication.offer(&response).is_ok())
     }
 

@@ -19,8 +19,8 @@ pub struct Piece {
 }
 
 impl Piece {
-    /// Refers to the frames of `block`. The image's position must not pass them until they are
-    /// recorded.
+    /// Creates a piece that refers to the frames of `block`. The image's position must not pass
+    /// them until they are recorded.
     pub fn of(block: &Block<'_>) -> Self {
         Self {
             position: block.position(),

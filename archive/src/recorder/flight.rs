@@ -11,7 +11,7 @@ use crate::io_failure::{NO_SPACE, failure_of};
 
 /// The maximum number of in-flight writes per recording.
 pub(super) const WRITES_MAX: usize = 4;
-/// The maximum number of attempts to finish a short write.
+/// The maximum number of attempts to finish a write that the kernel completes only in part.
 const TRIES_MAX: u32 = 16;
 
 /// The in-flight writes of a recording. They may complete in any order, and only the data before
@@ -51,9 +51,9 @@ struct InFlightWrite {
 pub(super) enum WriteBuffer {
     /// None, because the data comes straight from the term buffer.
     Term,
-    /// A full page, which is released when the write completes.
+    /// The page buffer with this index, which is full and is released when the write completes.
     Page(usize),
-    /// A partly filled page, which stays in use after the write.
+    /// The page buffer that is still being filled, which stays in use after the write.
     OpenPage,
     /// A checksummed copy of frames.
     Copy(usize),
@@ -61,7 +61,8 @@ pub(super) enum WriteBuffer {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum WriteState {
-    /// The write must be submitted. It is new, was short, or found the queue full.
+    /// The write must be submitted. It is new, has written only part of its bytes, or found the
+    /// queue of file operations full.
     Waiting,
     Staged(Ticket),
     Complete,

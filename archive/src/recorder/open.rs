@@ -46,8 +46,8 @@ pub(super) struct SegmentOpener {
 
 #[derive(Clone, Copy, Debug)]
 enum State {
-    /// A file is being opened. There is no ticket until the queue of blocking operations has
-    /// accepted the request.
+    /// A file is being opened. `ticket` identifies the request, and is `None` until the queue of
+    /// blocking operations has accepted it.
     Opening {
         base: i64,
         opening: Opening,
@@ -106,7 +106,7 @@ impl SegmentOpener {
         }
     }
 
-    /// Returns the ticket of the open operation in progress.
+    /// Returns the id of the operation that is opening a file, if one was submitted.
     pub(super) fn ticket(&self) -> Option<Ticket> {
         match self.state {
             State::Opening { ticket, .. } => ticket,
@@ -170,7 +170,7 @@ impl SegmentOpener {
     }
 
     /// Handles the completion of an open operation. Returns the segment, or `None` if the operation
-    /// will be retried in another way.
+    /// will be retried with buffered I/O, or by creating the missing file.
     pub(super) fn ended(
         &mut self,
         outcome: Outcome,

@@ -46,7 +46,8 @@ impl OpenPages {
         self.dirty
     }
 
-    /// Resets the open page. Its first `filled` bytes are either zeros or already in the file.
+    /// Resets the open page. It is zeroed, and appending starts at offset `filled`. The file's
+    /// bytes before that offset are zeros too, or must be read into the page first.
     pub(super) fn begin(&mut self, filled: usize) {
         self.filled = filled;
         self.dirty = false;

@@ -37,7 +37,7 @@ use super::Recorded;
 
 /// The name of the progress file in the archive directory.
 pub const FILE_NAME: &str = "archive-recorded.dat";
-/// The number of slots. A recording that gets none is recovered by Aeron's rule, which scans its
+/// The number of slots. A recording that gets no slot is recovered as in Aeron, by scanning its
 /// frames.
 pub const SLOTS: usize = 1024;
 
@@ -76,7 +76,8 @@ struct SlotFields {
 
 impl Progress {
     /// Creates a new progress file in place of the one that recovery has read. On a full disk, the
-    /// old file is cleared and reused. Without a `boot_id`, recovery will ignore the file.
+    /// old file is cleared and reused. Without a page cache id (`boot_id`), recovery will ignore
+    /// the file.
     ///
     /// # Errors
     /// Any I/O error.

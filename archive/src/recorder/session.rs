@@ -89,9 +89,9 @@ impl RecordingSession {
         work + self.writer.work(cycle.files, cycle.chores)
     }
 
-    /// Publishes the recorded position. The conductor's copy is updated before the `rec-pos`
-    /// counter, so a client that reads the counter and then queries the conductor never gets a
-    /// lower position.
+    /// Publishes the recorded position. The value shared with the conductor is updated before the
+    /// `rec-pos` counter, so a client that reads the counter and then queries the conductor never
+    /// gets a lower position.
     fn acknowledge(&mut self) {
         let recorded = self.writer.recorded();
         if let Some(slot) = &self.slot {

@@ -32,7 +32,7 @@ impl WriterSettings {
             mode: context.write_mode,
             durability: context.durability(),
             checksum: context.record_checksum,
-            // The setting is validated, so the cast cannot truncate.
+            // The setting is validated to be at most 1 GiB, so the cast cannot truncate.
             io_length_max: context.file_io_max_length.0 as usize,
         }
     }

@@ -38,17 +38,18 @@ pub const UNSYNCED_SEGMENTS: usize = 16;
 /// The value of `WriteFailed::doing` for a failure to open or create a file.
 pub(crate) const OPENING: &str = "opening a segment";
 
-/// The number of duty cycles without data that count as a pause in the stream. It is large enough
-/// that a briefly descheduled publisher does not cause one.
+/// The number of duty cycles without data that count as a pause in the stream, in which all full
+/// segments are synced. It is large enough that a briefly descheduled publisher does not cause one.
 const TURNS_OF_A_PAUSE: u32 = 64;
 
 /// Writes the frames of one recording to its segment files.
 ///
-/// In each duty cycle, pass pieces from [`Self::next_position`] on to [`Self::take`] while
-/// [`Self::limit`] allows it, call [`Self::work`], and pass completions to [`Self::ended`].
-/// [`Self::recorded`] is the end of the contiguous completed writes, and is always a frame
-/// boundary. Publish it in this order: [`ProgressSlot::advance`](super::ProgressSlot::advance), the
-/// `rec-pos` counter, the image's position.
+/// A piece is a block of whole frames from one term, or one padding frame. In each duty cycle, pass
+/// pieces from [`Self::next_position`] on to [`Self::take`] while [`Self::limit`] allows it, call
+/// [`Self::work`], and pass completions to [`Self::ended`]. [`Self::recorded`] is the end of the
+/// contiguous completed writes, and is always a frame boundary. Publish it in this order:
+/// [`ProgressSlot::advance`](super::ProgressSlot::advance), the `rec-pos` counter, the image's
+/// position.
 ///
 /// * In *buffered* mode, each piece is one write, straight from the term buffer.
 /// * In *direct* mode, whole pages are written straight from the term buffer. A partial page is
@@ -187,8 +188,8 @@ impl Writer {
         self
     }
 
-    /// Uses direct I/O, one piece at a time, if the file system supports it. Call this before the
-    /// first duty cycle.
+    /// Uses direct I/O, with one block of frames in flight at a time, if the file system supports
+    /// it. Call this before the first duty cycle.
     pub(crate) fn prefer_direct(&mut self) {
         self.settings.mode = WriteMode::Direct;
         self.pages = Some(OpenPages::new());
@@ -355,7 +356,8 @@ impl Writer {
         }
     }
 
-    /// Handles a completion that belongs to this writer, and returns any other.
+    /// Handles the result of an I/O operation if this writer submitted it, and otherwise returns it
+    /// to the caller.
     pub fn ended(&mut self, completion: Completion, files: &mut FileOps) -> Option<Completion> {
         if self.flight.owns(completion.ticket) {
             self.write_ended(completion.ticket, &completion.outcome);
@@ -395,7 +397,8 @@ impl Writer {
         // they are unsynced.
         for full in self.full.drain(..) {
             if full.sync.is_none() {
-                // If the queue is full, the kernel writes the file back in its own time.
+                // If the queue of file operations is full, the sync is skipped, and the kernel
+                // writes the file back in its own time.
                 let _ = files.sync(full.file);
             }
             files.release(full.file);
@@ -418,8 +421,8 @@ impl Writer {
         );
     }
 
-    /// Takes data frames in direct mode: fills the open page, submits the whole pages, and copies
-    /// the remainder into a new open page.
+    /// Takes data frames in direct mode: fills up the buffer of the partial page, submits the whole
+    /// pages, and copies the remainder into a new page buffer.
     fn take_pages(&mut self, piece: &Piece, to: OpenSegment, files: &mut FileOps) {
         let at = to.offset(piece.position);
         let (span, hold) = self.source(piece, at);

@@ -42,8 +42,9 @@ impl Checksums {
         self.room = Some(room.clone());
     }
 
-    /// Returns the first mismatch among the frames that would be published. Those are the whole
-    /// data frames within `filled` bytes that start before the offset `wanted`.
+    /// Returns the first mismatch among the frames that would be published. The read returned
+    /// `filled` bytes, and the replay still needs `wanted` bytes, so those are the whole data
+    /// frames that start before offset `wanted`.
     pub(super) fn mismatch(
         &mut self,
         first: &FirstHeader,

@@ -87,7 +87,8 @@ enum Segment {
     Reading { base: i64, file: File, reads: Reads },
 }
 
-/// A read in progress, which consists of two operations: the first header and the rest.
+/// A read in progress, which consists of two operations: one reads the first frame header into a
+/// private buffer, and one reads the remaining bytes into the log buffer.
 #[derive(Clone, Copy, Debug)]
 struct Reads {
     header: Option<Ticket>,
@@ -240,8 +241,9 @@ impl ReplaySession {
         }
     }
 
-    /// Returns how the replay ends when no further whole frame will become readable. A bound may
-    /// fall inside a frame, but the end of a recording may not.
+    /// Returns how the replay ends when no further whole frame will become readable. The limit of a
+    /// bounded replay may fall inside a frame, but a recording that ends inside a frame is an
+    /// error.
     fn at_end(&self) -> ReplayEnd {
         if self.position < self.readable_to && self.settings.bound.is_none() {
             return self.unexpected_end(0);
@@ -256,8 +258,8 @@ impl ReplaySession {
         ))
     }
 
-    /// Returns the position up to which the recording and the bound allow reading, and whether that
-    /// is final.
+    /// Returns the position up to which the recording and any limit counter allow reading, and
+    /// whether that position can no longer advance.
     fn readable(&mut self) -> (i64, bool) {
         let (mut recorded, is_final) = self.words.readable();
         if let Some(live) = &self.settings.live {
@@ -286,7 +288,8 @@ impl ReplaySession {
         Ok(0)
     }
 
-    /// Takes the next step towards a read, if the publication has space for the data.
+    /// Opens the right segment file, or reads from it once it is open, if the publication has space
+    /// for the data.
     fn read(&mut self, files: &mut FileOps, chores: &mut BlockingOps) -> Result<usize, ReplayEnd> {
         let length = self.length_of_read();
         if length == 0 {
@@ -391,8 +394,8 @@ impl ReplaySession {
         mut reads: Reads,
         completion: &Completion,
     ) -> Result<(), ReplayEnd> {
-        // A read consists of two operations, the first header and the rest. The other one may
-        // already have failed.
+        // The first frame header and the remaining bytes are read by two operations. If the other
+        // operation has already failed, keep its error.
         self.end.take().map_or(Ok(()), Err)?;
         let Outcome::Moved(length) = completion.outcome else {
             let failure = failure_of(&completion.outcome);
@@ -435,7 +438,9 @@ impl ReplaySession {
             Next::Unread => Ok(()),
             Next::Cut(length) => {
                 let end = self.position + length as i64;
-                // If the frame's length was already known, the read should have covered all of it.
+                // The read ended inside a frame. That is an error if the frame is longer than any
+                // valid one, or if an earlier read had found its length, so that this one should
+                // have covered it.
                 let is_cut_again = end == self.next_end;
                 if loaded.length == 0 && (length as i64 > longest || is_cut_again) {
                     return Err(self.unexpected_end(0));

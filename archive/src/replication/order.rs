@@ -18,8 +18,8 @@ pub(crate) struct ReplicationOrder {
     pub(crate) session_id: Option<i32>,
     /// The live destination to merge with once the replay has caught up.
     pub(crate) live_destination: Option<String>,
-    /// The channel tag and the subscription tag. If present, the recording subscription uses manual
-    /// destinations.
+    /// The channel tag and the subscription tag. If present, the recording subscription has
+    /// `control-mode=manual`, and its destinations are added separately.
     pub(crate) tags: Option<(i64, i64)>,
     /// The timeout for each step.
     pub(crate) timeout_ns: i64,

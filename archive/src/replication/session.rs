@@ -57,7 +57,8 @@ pub(crate) struct LocalRecording<'a> {
     /// Whether the subscription has been stopped or removed.
     pub(crate) is_gone: bool,
     pub(crate) image: Option<ImageProgress>,
-    /// Whether the catalog write that [`ReplicationSession::mark`] returns has completed.
+    /// Whether the catalog write that the replication waits for ([`ReplicationSession::mark`]) has
+    /// completed.
     pub(crate) is_written: bool,
 }
 

@@ -53,8 +53,8 @@ impl Source {
         }
     }
 
-    /// Requests a replay to a subscription on a response channel. Returns `None` while the route is
-    /// still being set up.
+    /// Requests a replay to a subscription on a response channel. Returns `None` until the request
+    /// is sent, which first needs a dedicated publication and a replay token.
     pub(super) fn ask_for_response(
         &mut self,
         subscription_id: i64,

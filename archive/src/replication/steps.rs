@@ -407,8 +407,8 @@ mod tests {
 
     use super::*;
 
-    /// A complete copy counts as synced even if the end of the stream is seen before the position
-    /// is checked (07 §8.2, D-28).
+    /// A copy that has reached the source's stop position is reported as in sync, whether or not
+    /// the replay's image has already ended (07 §8.2, D-28).
     #[test]
     fn a_copy_that_is_whole_is_in_sync_however_its_stream_ended() {
         let order = ReplicationOrder {

@@ -89,10 +89,11 @@ impl MarkInfo {
 }
 
 impl ArchiveTool<'_> {
-    /// Reads the mark file, following the link file if there is one.
+    /// Reads the mark file, which is in another directory if a link file (`archive-mark.lnk`)
+    /// points there.
     ///
     /// # Errors
-    /// [`ToolError::File`].
+    /// [`ToolError::File`] if the mark file cannot be read or decoded.
     pub fn mark(&self) -> Result<MarkInfo, ToolError> {
         let path = mark::path_of(self.disk, &self.directory).map_err(at(&self.directory))?;
         let facts = self.disk.read(&path).and_then(|file| MarkInfo::of(&file));

@@ -31,9 +31,9 @@ const SLOT_LENGTH: u32 = 1024;
 const UPDATED_NAME: &str = "archive.catalog.updated";
 
 impl ArchiveTool<'_> {
-    /// Converts a directory from format 2, and returns whether it had that format. `owners` is as
-    /// for [`Self::take_over`], and `None` makes this a dry run. An interrupted conversion can be
-    /// repeated.
+    /// Converts a directory from format 2, and returns whether it had that format. `owners`
+    /// identifies the caller, which must hold the directory's lock, and the lock's previous
+    /// holders. `None` makes this a dry run. An interrupted conversion can be repeated.
     ///
     /// # Errors
     /// [`ToolError::File`] for a format other than 2 or 3, or a corrupt catalog.

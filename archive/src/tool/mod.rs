@@ -85,7 +85,7 @@ impl<'a> ArchiveTool<'a> {
     /// Reads the catalog without changing anything, so the archive may be running.
     ///
     /// # Errors
-    /// [`ToolError::File`].
+    /// [`ToolError::File`] if the catalog cannot be read or is corrupt.
     pub fn open(
         disk: &'a mut dyn Disk,
         names: &'a dyn RegionSource,

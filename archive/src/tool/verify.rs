@@ -99,7 +99,8 @@ impl ArchiveTool<'_> {
     /// run again.
     ///
     /// # Errors
-    /// [`ToolError`].
+    /// [`ToolError`] for an unknown id, a recording that is damaged or has no stop position, or a
+    /// file that cannot be read or written.
     pub fn checksum(
         &mut self,
         checksum: Checksum,

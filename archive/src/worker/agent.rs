@@ -23,7 +23,8 @@ pub(super) struct WorkerAgent<S> {
     /// The queue that returns finished sessions. Dropping it tells the conductor that the agent has
     /// closed.
     back: Option<Sender<Box<S>>>,
-    /// The time from which the agent stops its sessions itself.
+    /// The time from which the agent stops its sessions itself, because the conductor has gone or
+    /// has not ended them during shutdown.
     deadline_ns: i64,
     /// The number of file syncs that failed after their session had ended. Only this agent writes
     /// it.
@@ -71,7 +72,8 @@ impl<S: Session> Agent for WorkerAgent<S> {
         S::ROLE
     }
 
-    /// Returns true, because I/O through the page cache sometimes blocks on the disk.
+    /// This agent's duty cycle can stall, because I/O through the page cache sometimes blocks on
+    /// the disk.
     fn may_be_held_up(&self) -> bool {
         true
     }

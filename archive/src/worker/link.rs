@@ -1,5 +1,6 @@
-//! The conductor's handle to the recorder or the replayer, whether that runs inside the conductor's
-//! duty cycle or as a separate agent.
+//! The conductor's handle to a worker (the recorder or the replayer), which runs inside the
+//! conductor's duty cycle or as a separate agent. A session is one recording or replay that the
+//! worker runs.
 
 use std::collections::VecDeque;
 
@@ -110,7 +111,8 @@ impl<S: Session> Link<S> {
         std::mem::replace(&mut self.late_failures_seen, count) != count
     }
 
-    /// Passes a completion to the inline worker's sessions, like [`Session::ended`].
+    /// Offers the result of an I/O operation to the inline worker's sessions, and returns it if
+    /// none of them submitted the operation.
     pub(crate) fn ended(
         &mut self,
         completion: Completion,
@@ -140,7 +142,8 @@ impl<S: Session> Link<S> {
         }
     }
 
-    /// Like `check`, during shutdown. Also fails if the agent does not return its sessions in time.
+    /// Fails during shutdown if sessions were lost, because the agent panicked or has not returned
+    /// them in time.
     pub(crate) fn check_closing(&mut self, now_ns: i64) -> Result<(), SessionsLost> {
         if let Some(queues) = &mut self.agent
             && now_ns

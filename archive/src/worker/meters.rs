@@ -3,14 +3,14 @@
 
 use crate::gauge::Gauge;
 
-/// The counters of a worker.
+/// The counters of the recorder or the replayer.
 #[derive(Debug)]
 pub(crate) struct Meters {
     /// The id of the archive's Aeron client, which owns the counters.
     pub(crate) client_id: i64,
     /// The counters for the maximum time, the total bytes and the total time, in that order.
     pub(crate) transfers: [Gauge; 3],
-    /// The duty cycle counters, if the worker is a separate agent.
+    /// The duty cycle counters, if the recorder or the replayer runs as a separate agent.
     pub(crate) cycles: Option<Cycles>,
 }
 

@@ -31,7 +31,8 @@ pub(crate) trait Session: Send + 'static {
     /// The role name of the agent that runs sessions of this kind.
     const ROLE: &'static str;
 
-    /// Handles a completion that belongs to this session, and returns any other.
+    /// Handles the result of an I/O operation if this session submitted it, and otherwise returns
+    /// it to the caller.
     fn ended(&mut self, completion: Completion, files: &mut FileOps) -> Option<Completion>;
 
     /// Runs one duty cycle, and returns the work count.

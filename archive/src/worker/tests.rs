@@ -1,4 +1,5 @@
-//! Tests of what happens to sessions when a worker agent ends before its conductor.
+//! Tests of what happens to recording or replay sessions when the worker agent that runs them ends
+//! before the archive conductor.
 
 use taranis_runtime::{
     agent::{Agent, Fault, WorkStatus},

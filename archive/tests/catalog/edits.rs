@@ -126,7 +126,8 @@ fn every_edit_leaves_file_and_memory_the_same() {
     }
 }
 
-/// A longer replacement moves every later entry, whatever that entry's state (06 §3.1).
+/// Replacing a descriptor with a longer one moves every later entry, whatever that entry's state
+/// (06 §3.1).
 #[test]
 fn a_longer_replacement_moves_all_entries_behind_it() {
     for checksum in [None, Some(Checksum::Crc32c)] {

@@ -82,8 +82,8 @@ fn a_catalog_of_nothing_beside_segments_is_refused_by_name_and_not_touched() {
     }
 }
 
-/// At every sync level, new entries and new ids are fsynced, and so is the content of a new file
-/// before the file is renamed.
+/// Even at sync level 0, the catalog writes that add, truncate or purge a recording are synced. The
+/// write that stops a recording is not.
 #[test]
 fn new_entries_and_new_files_are_forced_and_stops_are_not() {
     let (mut file, mut queues) = adopted_with(Durability::Taken);
@@ -255,7 +255,7 @@ fn a_full_disk_refuses_room_and_breaks_nothing() {
         deliver_completion(&mut file, &mut queues, ticket, Outcome::Failed(full));
         assert_eq!(file.has_room(room), Err(full));
     }
-    // Disk space has been freed in the meantime.
+    // Once the disk has space again, the same reservation succeeds.
     assert_eq!(file.has_room(here), Ok(false));
     file.work(&mut queues.files, &mut queues.chores).unwrap();
     let (ticket, at, zeros) = written(&mut queues);

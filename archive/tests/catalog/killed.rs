@@ -87,8 +87,8 @@ fn publish(stream: &mut Stream, rng: &mut fastrand::Rng) {
 
 /// The result of recovery after one kill.
 struct Outcome {
-    /// The stop position that Aeron's recovery rule chooses for the same files. `aeron_is_whole` is
-    /// whether all bytes before that position were written.
+    /// The stop position that recovery chooses for the same files when it only scans frames, as
+    /// Aeron does. `aeron_is_whole` is whether all bytes before that position were written.
     aeron: i64,
     aeron_is_whole: bool,
     stop: i64,
@@ -253,8 +253,8 @@ fn no_acknowledged_byte_is_cut_and_no_torn_one_kept() {
     assert!(cut > 0 && kept > 0, "{cut} cut, {kept} kept");
 }
 
-/// After a power cut the progress file is from an earlier boot. It is ignored, so Aeron's recovery
-/// rule applies.
+/// After a power cut the progress file is from an earlier boot. Such a file must yield no saved
+/// positions, and neither must a truncated or missing one.
 #[test]
 fn evidence_of_another_boot_is_none() {
     let directory = FreshDir::in_shm("boot");

@@ -76,7 +76,8 @@ fn sample(session: i32) -> NewRecording {
     }
 }
 
-/// The same inputs produce identical bytes, with and without a checksum (06 §3.1, check 12).
+/// Aeron's catalog and ours write identical files for the same recordings, with and without a
+/// checksum (06 §3.1, check 12).
 #[test]
 fn the_same_recordings_make_the_same_file() {
     let Some(mut aeron) = Aeron::start() else {
@@ -173,7 +174,8 @@ fn a_directory_that_we_repaired_is_one_that_aeron_starts_on() {
     let mut fixture = RecorderFixture::new(settings, &recording, 1408);
     fixture.turn();
     for _ in 0..3 {
-        // The third frame crosses a page boundary and has only zeros in the second page.
+        // The third frame crosses a page boundary and has only zeros in the second page, so Aeron's
+        // archive will take it for torn although it is intact.
         fixture.stream.offer(&[0; 1376]);
         fixture.settle();
     }

@@ -1,4 +1,5 @@
-//! Tests that make a whole recording on a real disk, through the plain I/O backend.
+//! Tests that make a whole recording on a real disk, through the I/O backend that uses ordinary
+//! system calls instead of io_uring.
 
 use std::{path::Path, sync::mpsc};
 
@@ -83,7 +84,7 @@ pub(crate) fn run(agent: Box<dyn Agent>) {
         if invoker.cycle().unwrap() == CycleStatus::Ended {
             return;
         }
-        // Direct writes complete only when the disk has the data.
+        // Yield while waiting, because direct writes complete only when the disk has the data.
         std::thread::yield_now();
     }
     panic!("the agent did not finish");

@@ -187,7 +187,7 @@ fn checksums_take_the_session_ids_place_in_the_file_alone() {
             at = end;
             frames += 1;
         }
-        // Two of the messages need two frames each.
+        // Two of the 30 messages exceed the MTU and need two frames each.
         assert_eq!(frames, 32);
     }
 }

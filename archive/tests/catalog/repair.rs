@@ -176,7 +176,8 @@ fn a_recording_ends_before_the_first_file_that_lacks_frames() {
     assert_eq!(gone.repair(TornTail::Refuse).unwrap().stop, 0);
 }
 
-/// A file created just before a power cut may be too short after the reboot.
+/// A segment file created just before a power cut may be too short after the reboot. The recording
+/// must then end before that file.
 #[test]
 fn a_recording_ends_before_the_first_file_that_is_too_short() {
     let mut short = Case::new(0);
@@ -215,7 +216,8 @@ fn evidence_that_the_files_do_not_bear_out_is_none() {
     assert_eq!(done.stop, 7168);
     assert!(done.cut.is_some(), "unacknowledged bytes must be cut off");
 
-    // The position is exactly at the end of a segment, with or without the next segment file.
+    // A saved position at the very end of a segment is also trusted only if the frames reach it,
+    // whether or not the next segment file exists.
     for is_made in [false, true] {
         let behind = |end: i64| {
             let mut case = Case::new(0);
@@ -279,7 +281,7 @@ fn what_proves_a_last_frame_whole() {
     let mut payload = [0; 3000];
     payload[2999] = 1;
     assert_eq!(last(&payload, 3072), Some(3072 + 3040), "its last byte");
-    // The frame spans three pages, and the middle page is all zeros.
+    // A frame that spans three pages is refused while its middle page is all zeros.
     let mut payload = vec![0; 9000];
     payload[8999] = 1;
     assert_eq!(last(&payload, 3072), None);

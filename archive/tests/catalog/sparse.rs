@@ -25,7 +25,7 @@ use super::{
 const PAGE: usize = 4096;
 /// The position of the long message in [`with_zeros`].
 const ZEROS_AT: i64 = 8192;
-/// The position after that message.
+/// The position after the long message of zeros.
 const ZEROS_END: i64 = ZEROS_AT + 10_240;
 
 /// How a segment file stores its pages of zeros.
@@ -44,7 +44,8 @@ struct Directory {
 }
 
 impl Directory {
-    /// Returns `None` if the file system does not report unwritten extents.
+    /// Writes `stream` to the segment files of a new directory. Returns `None` if the file system
+    /// does not report unwritten extents.
     fn new(stream: &[u8], zeros: Zeros) -> Option<Self> {
         let mut catalog = Catalog::new(4096, None);
         let _ = catalog.added(new_recording(0, SEGMENT as i32, 7)).unwrap();
@@ -243,7 +244,8 @@ fn what_recovery_cuts_off_is_kept_in_files_of_its_own() {
         std::fs::write(directory.path("cut-0-8192.dat"), b"earlier").unwrap();
         assert_eq!(directory.recover(TornTail::Refuse, None).unwrap(), 8192);
 
-        // A purged recording loses its segment files at the next start.
+        // The next start deletes a purged recording's segment files, but must keep the `cut-`
+        // files.
         let _ = directory.catalog.purged(0).unwrap();
         let rules = Rules {
             torn_tail: TornTail::Refuse,

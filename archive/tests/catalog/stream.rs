@@ -353,7 +353,8 @@ impl RecorderFixture {
 }
 
 impl Pending {
-    /// Writes to the file those sectors of this write for which `lands` returns true.
+    /// Copies this write's bytes to the file, but only the 512-byte sectors for whose index `lands`
+    /// returns true.
     pub(crate) fn land(&self, disk: &mut MemoryDisk, mut lands: impl FnMut(usize) -> bool) {
         let mut bytes = vec![0; self.span.len()];
         self.span.read(&mut bytes);

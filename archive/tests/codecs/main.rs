@@ -34,7 +34,8 @@ fn every_message_of_the_schemas_is_declared() {
     messages::check_complete(&table(), &vectors());
 }
 
-/// Checks offsets, block lengths and the order of variable-length fields (06 §2).
+/// Every message encodes to Aeron's bytes and decodes from them, which checks offsets, block
+/// lengths and the order of variable-length fields (06 §2).
 #[test]
 fn every_message_reads_and_writes_as_aeron_writes_it() {
     messages::check_both_ways(&table(), &vectors());
@@ -58,7 +59,8 @@ fn no_damage_panics_or_makes_a_message_that_cannot_be_written() {
     messages::check_noise(&table());
 }
 
-/// Checks which messages each stream carries (06 §2.1, §2.2, §2.5).
+/// The decoders for requests, replies and recording events each accept their own messages and no
+/// others (06 §2.1, §2.2, §2.5).
 #[test]
 fn each_stream_knows_its_messages_and_no_others() {
     for Vector { name, bytes, .. } in vectors() {

@@ -10,8 +10,8 @@ use super::{table, vectors};
 
 const SOON: Duration = Duration::from_secs(60);
 
-/// Returns whether the peer has that message. Aeron 1.54 has dropped the connect request without
-/// credentials, which our archive still accepts from old clients.
+/// Returns whether the Aeron release under test has the message `name`. Aeron 1.54 has dropped the
+/// connect request without credentials, which our archive still accepts from old clients.
 fn peer_has(name: &str) -> bool {
     name != "ConnectRequest" || !aeron_is_at_least("1.54.0")
 }

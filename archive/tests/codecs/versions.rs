@@ -54,7 +54,8 @@ fn a_replay_request_of_version_6_has_defaults() {
     assert_eq!(ReplayRequest::decode(&bytes), Ok(expected));
 }
 
-/// `fileIoMaxLength` was added in version 7, and `replayToken` in version 10 (06 §2.1).
+/// A version 9 replay request has `fileIoMaxLength`, which was added in version 7, but not
+/// `replayToken`, which was added in version 10 (06 §2.1).
 #[test]
 fn a_replay_request_of_version_9_has_a_length_but_no_token() {
     let expected = ReplayRequest {
@@ -148,7 +149,8 @@ fn an_ok_response_has_exactly_aerons_bytes() {
     assert_eq!(bytes[..], expected);
 }
 
-/// The archive sends catalog entries with their alignment padding (06 §2.4).
+/// A descriptor followed by zeros must decode, because the archive sends catalog entries with their
+/// alignment padding (06 §2.4).
 #[test]
 fn a_descriptor_with_padding_behind_it_is_read() {
     let descriptor = RecordingDescriptor {
@@ -205,7 +207,8 @@ fn a_catalog_header_fills_its_32_bytes() {
     );
 }
 
-/// The archive id was added in version 2, and the length fields in version 1 (06 §3.3).
+/// Fields that an older mark file lacks decode to their defaults. The archive id was added in
+/// version 2, and the length fields in version 1 (06 §3.3).
 #[test]
 fn a_mark_file_of_an_older_archive_has_defaults() {
     let now = MarkFileHeader {

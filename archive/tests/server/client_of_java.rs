@@ -57,7 +57,7 @@ impl JavaArchive {
         ArchiveContext {
             control_channel: self.control_channel.clone(),
             control_response_channel: "aeron:udp?endpoint=127.0.0.1:0".to_owned(),
-            // Processes start slowly on a busy machine.
+            // The timeout is long, because processes start slowly on a busy machine.
             message_timeout: Nanos(TIMEOUT.as_nanos() as i64),
             ..ArchiveContext::default()
         }

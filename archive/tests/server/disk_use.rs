@@ -21,7 +21,8 @@ const SEGMENT: u64 = 4 << 20;
 fn append(node: &OurNode, stop: i64, numbers: std::ops::Range<usize>) -> i64 {
     let (mut client, mut application) = (node.client(), node.client());
     let mut archive = Archive::connect(&mut client, node.context()).unwrap();
-    // The `snapshot` alias makes the archive trim the recording without a delay.
+    // The `snapshot` alias makes the archive free the stopped recording's unused blocks without a
+    // delay.
     let text = format!("{CHANNEL}|alias=snapshot|session-id={}", numbers.start);
     let mut channel = ChannelUri::parse(&text).unwrap();
     channel.set_initial_position(stop, 7, 65_536).unwrap();

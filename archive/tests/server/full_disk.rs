@@ -45,7 +45,7 @@ fn a_full_disk_ends_recordings_and_nothing_else() {
 }
 
 /// On a full copy-on-write file system, a store to a mapped file needs space and would kill the
-/// process.
+/// process. The archive must keep running there, and restart.
 #[test]
 fn an_archive_outlives_a_full_disk_that_copies_on_write() {
     run_on(COPYING, &[], "child_on_a_disk_that_copies");
@@ -117,7 +117,8 @@ fn child_on_a_small_disk() {
     let filling = fill(&mut archive, &mut application);
     take_the_rest(disk);
 
-    // The archive's other operations need no disk space.
+    // A replay still works, because it needs no disk space. A catalog edit that needs space is
+    // refused.
     replay(&mut archive, kept, end, MESSAGES);
     let longer = format!("aeron:ipc?alias={}", "x".repeat(1000));
     must_be_full(update_channel(&mut archive, kept, &longer));

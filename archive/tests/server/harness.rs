@@ -238,7 +238,8 @@ fn set_up(
         pid: std::process::id(),
         start_ms: now.epoch_ms(),
     };
-    // The lock file identifies a previous owner that was killed.
+    // The lock file names a killed archive that held it, so that the new archive need not wait for
+    // that one's heartbeat to become stale.
     let lock = DirectoryLock::acquire(&settings.0.dir, me).unwrap();
     let owners = (me, lock.previous());
     ArchiveSetup::open(settings, context, &mut OsDisk, &names, now, owners)

@@ -61,7 +61,7 @@ fn child_that_runs_a_node() {
         ..Storage::default()
     };
     let _driver = run_driver(&driver, DriverSettings::default());
-    // Some tests use a small disk and fill it on purpose.
+    // Disable the free space check, because some tests use a small disk and fill it on purpose.
     let settings = ArchiveSettings {
         low_storage_space_threshold: Bytes(0),
         ..ArchiveSettings::default()

@@ -58,8 +58,8 @@ fn our_archive_and_a_java_archive_never_use_one_directory_at_a_time() {
     };
     let tool = ArchiveTool::open(&mut disk, &FileRegions, node.archive_dir()).unwrap();
     let mut tool = tool.take_over((me, Predecessors::default())).unwrap();
-    // The first stream is recorded a second time if the driver has not yet seen it end when the
-    // second recording starts.
+    // Remove all recordings but the last. There may be more than two, because the first stream is
+    // recorded again if the driver has not yet seen it end when the second recording starts.
     for id in first..last {
         tool.mark_invalid(id).unwrap();
     }
@@ -78,7 +78,8 @@ fn our_archive_and_a_java_archive_never_use_one_directory_at_a_time() {
     assert_eq!(ask(&mut java, &pid), std::process::id().to_string());
 }
 
-/// Aeron's archive may keep its mark file in another directory and leave a link file (06 §3.3).
+/// Aeron's archive may keep its mark file in another directory and leave a link file. Our archive
+/// must follow the link, and refuse to start while that mark file is active (06 §3.3).
 #[test]
 fn a_live_archive_is_found_by_its_link() {
     let mut node = OurNode::start("archive-link");

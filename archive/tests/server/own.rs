@@ -170,7 +170,8 @@ fn both_ours_an_extension_counts_against_the_recording_limit() {
     );
 }
 
-/// Signals and responses arrive in order on one stream (06 §8).
+/// A recording signal that arrives while the client waits for a listing is kept for `take_signals`
+/// (06 §8).
 #[test]
 fn both_ours_signals_that_come_before_a_listing_ends_are_kept() {
     let node = OurNode::start("archive-signals");

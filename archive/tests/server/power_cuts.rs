@@ -16,7 +16,8 @@ use crate::{
     killed::{check_frames, client, context, record_and_kill, start_at_level},
 };
 
-/// Environment variables that pass the file system type and the mount point to the child process.
+/// Environment variables that pass the path of the disk image and the mount point to the child
+/// process.
 const FILE_SYSTEM: &str = "TARANIS_TEST_FILE_SYSTEM";
 const MOUNTED_AT: &str = "TARANIS_TEST_MOUNTED_AT";
 /// The environment variable with the number of power cuts of each kind. `.ci/run full` raises it.
@@ -88,8 +89,8 @@ fn child_on_a_disk_that_loses_its_power() {
     let [image, point] = [FILE_SYSTEM, MOUNTED_AT].map(|name| env::var(name).unwrap());
     let cuts = env::var(CUTS).map_or(2, |cuts| cuts.parse().unwrap());
     let mount = || run("mount", &["-o", "loop", &image, &point]).unwrap();
-    // The kernel closes a killed process's io_uring, and the files in it, shortly after the process
-    // exits.
+    // Retry the unmount, because the kernel closes a killed process's io_uring, and the files in
+    // it, only shortly after the process exits.
     let unmount = || until("nobody uses the disk", || run("umount", &[&point]).ok());
     let mut rng = Rng::with_seed(SEED);
     mount();

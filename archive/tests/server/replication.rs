@@ -64,7 +64,7 @@ impl ReplicationEvents {
             .unwrap();
     }
 
-    /// Polls until the `wanted` signal has arrived, and returns it.
+    /// Polls until a recording signal of the given kind has arrived, and returns it.
     pub(crate) fn until(&mut self, archive: &mut Archive<'_>, wanted: RecordingSignal) -> Signal {
         let what = format!("{wanted:?}");
         until(&what, || {
@@ -202,8 +202,8 @@ fn both_ours_a_stopped_recording_is_copied_to_the_byte() {
     archive.close();
 }
 
-/// An empty destination has no segment file yet, and its first segment begins before the
-/// recording's start position (07 §8.2).
+/// A recording that starts inside a segment is copied byte for byte, both into a new destination
+/// and into one that was truncated to nothing (07 §8.2).
 #[test]
 fn both_ours_a_recording_that_starts_inside_a_segment_is_copied_to_the_byte() {
     let (source, copier) = (
@@ -228,7 +228,8 @@ fn both_ours_a_recording_that_starts_inside_a_segment_is_copied_to_the_byte() {
             .unwrap()
     });
 
-    // Replicate once while the source recording is empty, and again when it has data.
+    // The first replication starts while the source recording is empty, and the second when it has
+    // data.
     let mut copies = copier.client();
     let mut copies = Archive::connect(&mut copies, copier.context()).unwrap();
     until("the recording begins", || {
@@ -280,8 +281,8 @@ fn both_ours_a_recording_that_starts_inside_a_segment_is_copied_to_the_byte() {
     archive.close();
 }
 
-/// A replication with a stop position sends no `SYNC` signal, and an existing destination is
-/// extended from its stop position (07 §8.2).
+/// A replication that stops before the end of the source sends no `SYNC` signal, and an existing
+/// destination is extended from its stop position (07 §8.2).
 #[test]
 fn both_ours_a_copy_stops_where_it_is_told_and_goes_on_from_there() {
     let (source, copier) = (

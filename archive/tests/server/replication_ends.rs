@@ -58,7 +58,8 @@ fn both_ours_a_replication_is_stopped_on_its_way() {
     src_archive.close();
 }
 
-/// After the destination archive restarts, the copy is an ordinary recording (07 §8.2, close).
+/// If the destination archive restarts during a replication, the copy becomes an ordinary stopped
+/// recording that can be replayed (07 §8.2, close).
 #[test]
 fn both_ours_the_copying_archive_is_closed_on_the_way() {
     let (source, mut copier) = (
@@ -98,7 +99,8 @@ fn both_ours_the_copying_archive_is_closed_on_the_way() {
     src_archive.close();
 }
 
-/// However the replay ends, the copied data stays and can be extended (07 §8.2).
+/// If the source archive dies, the replication ends, and the data copied so far can be replayed
+/// (07 §8.2).
 #[test]
 fn both_ours_the_source_dies_on_the_way() {
     let (mut source, copier) = (
@@ -128,7 +130,7 @@ fn both_ours_the_source_dies_on_the_way() {
     );
     replay(&mut archive, dst, end, MESSAGES / 2);
 
-    // The source archive is gone now.
+    // A new replication must fail to connect, because the source archive is gone.
     let again = Replication {
         dst_recording_id: dst,
         ..order(&source.control_channel, src)

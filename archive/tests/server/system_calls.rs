@@ -60,7 +60,8 @@ fn child_that_records() {
     let first = start();
     let stop = record(shm.path(), None);
     first.stop("test", "done");
-    // Reading the files leaves their pages in the page cache.
+    // Reading the files also puts their pages in the page cache, so the extension starts on cached
+    // files.
     assert!(segment_bytes(&directory, 0).len() as i64 > stop);
     let _second = start();
     let end = record(shm.path(), Some(stop));
@@ -205,8 +206,8 @@ fn a_direct_recording_makes_no_plain_write_to_a_segment() {
     }
 }
 
-/// A control for the strace check: a buffered recording on the plain backend shows write calls and
-/// no `O_DIRECT`.
+/// A control for the strace check: a buffered recording without io_uring shows write calls and no
+/// `O_DIRECT`.
 #[test]
 fn plain_writes_to_a_segment_are_seen() {
     for mode in ["buffered", "buffered-snapshot"] {

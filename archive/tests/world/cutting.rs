@@ -61,8 +61,8 @@ fn a_truncation_that_is_killed_loses_no_byte_below_the_stop_and_can_be_done_agai
 }
 
 /// If an interrupted truncation is not repeated, the extension must clean up. Otherwise readers
-/// would take the old frames after the stop position for new ones, and the old files would block
-/// it.
+/// would take the old frames after the stop position for new ones, and the old segment files would
+/// collide with the extension's new ones.
 #[test]
 fn an_extension_finds_nothing_of_a_truncation_that_was_killed() {
     let mut left_behind = 0;

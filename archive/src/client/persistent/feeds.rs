@@ -70,7 +70,8 @@ impl ReplayFeed {
         let mut channel = ChannelUri::parse(&context.replay_channel)?;
         channel.put(keys::REJOIN, "false")?;
         // With a response channel or an ephemeral port, the subscription must exist before the
-        // replay is requested. Otherwise it is added later, filtered by the replay's session id.
+        // replay is requested. With any other channel it is added later, filtered by the replay's
+        // session id.
         let comes_first = channel.has_control_mode_response()
             || channel
                 .get(keys::ENDPOINT)
@@ -93,7 +94,8 @@ impl ReplayFeed {
         self.feed.as_mut()?.image.as_mut()
     }
 
-    /// Returns Aeron's code for the replay's current state (06 §10).
+    /// Returns the value that the persistent subscription's state counter shows for the replay's
+    /// current step. The values are Aeron's (06 §10).
     pub(super) fn state(&self) -> i64 {
         match (&self.feed, self.correlation_id, self.id) {
             (Some(feed), ..) if !feed.is_added() => super::state::AWAIT_REPLAY_SUBSCRIPTION,

@@ -198,7 +198,7 @@ impl PersistentSubscription {
     /// continues.
     ///
     /// # Errors
-    /// Fails like [`Self::poll`].
+    /// [`PersistentError`] after a permanent failure. Every later poll returns the same error.
     pub fn controlled_poll(
         &mut self,
         now: Now,
