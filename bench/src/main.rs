@@ -1,8 +1,8 @@
 //! The `taranis-bench` command, which measures round-trip latency and throughput through a driver
 //! and compares them with the machine's baseline.
 //!
-//! The exit status is 0 if the run stayed within its work budget, 1 if it exceeded the budget or
-//! did not finish, and 2 for invalid flags.
+//! The exit status is 0 if the run succeeded, 1 if it did not finish or if the sending or receiving
+//! thread allocated memory after the warm-up, and 2 for invalid flags.
 #![forbid(unsafe_code)]
 
 use std::{
@@ -308,8 +308,8 @@ mod tests {
         assert!(rejected.is_empty(), "no longer accepted: {rejected:#?}");
     }
 
-    /// The parser accepts any word as the name of a comparison scenario (a row), so the test above
-    /// does not check that released names still exist.
+    /// The parser accepts any word as the name of a comparison scenario (a row), so
+    /// `every_released_command_and_flag_is_accepted` cannot notice a released name that is gone.
     #[test]
     fn every_released_row_of_a_comparison_exists() {
         let rows: Vec<&str> = released_commands::entries(RELEASED)

@@ -39,8 +39,9 @@ pub(crate) struct Pair<'a> {
 }
 
 impl Pair<'_> {
-    /// Runs `near` and `far` on separate threads and waits for both. If either one or the health
-    /// check fails, both threads are stopped.
+    /// Runs the sending side (`near`) and the receiving or echoing side (`far`) on separate
+    /// threads, and waits for both. If either one or the health check fails, both threads are
+    /// stopped.
     pub(crate) fn run<N: Send, F: Send>(
         &self,
         near: impl FnOnce(&mut Waiter) -> Result<N, BenchError> + Send,
@@ -144,7 +145,7 @@ impl Waiter {
     #[inline]
     pub(crate) fn record_progress(&mut self) {
         self.still_since_ns = None;
-        // Reporting any work resets the idle strategy.
+        // A work count above 0 resets the idle strategy's backoff.
         self.idle.idle(1);
     }
 

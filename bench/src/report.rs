@@ -152,8 +152,8 @@ impl Measurement {
 }
 
 impl Report {
-    /// Returns whether the run met its work budget: no allocations by the sending or receiving
-    /// thread.
+    /// Returns whether the run passed, which requires that neither the sending nor the receiving
+    /// thread allocated after the warm-up.
     pub fn holds(&self) -> bool {
         self.allocated.is_none_on_the_path()
     }

@@ -30,11 +30,12 @@ pub fn run(settings: &Settings, on_progress: &mut dyn FnMut(&str)) -> Result<Rep
     run_beside_idle_streams(settings, 0, on_progress)
 }
 
-/// Like [`run`], but with `idle_streams` more streams that carry no messages. Unless that number is
-/// 0, the same measurement without them comes first, and is reported as a baseline.
+/// Runs the benchmark like [`run`], but with `idle_streams` more streams that carry no messages.
+/// Unless that number is 0, the same measurement without them comes first, and is reported as a
+/// baseline.
 ///
 /// # Errors
-/// As [`run`].
+/// Returns `BenchError` if the settings are invalid or a measurement fails.
 pub fn run_beside_idle_streams(
     settings: &Settings,
     idle_streams: u16,

@@ -85,7 +85,8 @@ pub struct Settings {
     pub cores: Option<[Core; 2]>,
     /// The directory of a running driver. If `None`, an embedded driver is started.
     pub driver: Option<PathBuf>,
-    /// Whether to also measure the machine's baseline.
+    /// Whether to also measure the machine's baseline: raw cache lines and sockets, without a
+    /// driver.
     pub floor: bool,
     /// The output file for the latency distribution. The baselines' files are written next to it.
     pub hgrm: Option<PathBuf>,

@@ -58,8 +58,8 @@ impl Stream {
         self.read += 1;
     }
 
-    /// Publishes a message every millisecond until `poll` reports that the reader is live and the
-    /// reader has caught up, and then for 20 more messages.
+    /// Publishes a message every millisecond while `poll` drives the reader and returns whether it
+    /// is on the live stream. Returns 20 messages after the reader is both live and caught up.
     fn follow(&mut self, world: &mut World, mut poll: impl FnMut(&mut World, &mut Self) -> bool) {
         let (mut due_ns, mut end) = (0, None);
         world.until("the live stream is read", |world| {
@@ -175,7 +175,8 @@ fn a_persistent_reader_that_is_dropped_from_the_live_stream_misses_nothing() {
             PersistentSubscription::new(&world.aeron, context("aeron:ipc?tether=false", replay))
                 .unwrap();
         stream.follow_with(&mut world, &mut reader);
-        // The reader stops polling in the middle of a message.
+        // Poll until the reader holds only part of a fragmented message. It then stops polling, so
+        // that the driver drops it from the live stream in the middle of that message.
         stream.send(&mut world, 8);
         world.until("a part of a message", |world| {
             let read = stream.read;

@@ -1,4 +1,5 @@
-//! Checks that a full disk fails only the requests that need disk space (06 §4, code 11).
+//! Checks that a full disk fails only the requests that need disk space, with the error code
+//! `STORAGE_SPACE` (06 §4, code 11).
 
 use std::path::Path;
 
@@ -32,7 +33,8 @@ fn must_be_full<T: std::fmt::Debug>(answer: Result<T, ArchiveError>) {
 }
 
 impl World {
-    /// Requests a recording that cannot start, and checks that its stream continues (D-72).
+    /// Requests a recording that cannot start on the full disk. Checks that the client gets an
+    /// error, and that the stream continues unrecorded instead of being back pressured (D-72).
     fn record_in_vain(&mut self) {
         let source = SourceLocation::Local;
         let asked = self

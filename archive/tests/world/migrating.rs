@@ -11,7 +11,8 @@ const END: i64 = SEAM + 100 * 1024;
 const FROM_SEAM: &str = "aeron:ipc?term-length=64k|init-term-id=7|term-id=10|term-offset=0";
 
 impl World {
-    /// Creates recording 0, which ends at `SEAM`, and recording 1, which starts there.
+    /// Creates a simulation with two adjoining recordings: recording 0 ends at position `SEAM`, and
+    /// recording 1 starts there.
     fn with_halves(seed: u64) -> Self {
         let mut world = Self::new(seed);
         assert_eq!(world.record_all([MESSAGE; 192]), (0, SEAM));
@@ -113,7 +114,8 @@ fn a_power_cut_at_any_point_leaves_it_done_or_not_begun() {
         let (mut undone, mut finished_at_start) = (0, 0);
         for round in 0.. {
             let mut world = World::with_halves(round);
-            // The empty segment file after `SEAM` would block the migration.
+            // Recording 0 has an empty segment file that begins at `SEAM` and would block the
+            // migration. Truncating the recording deletes that file.
             world
                 .ask(|session| session.truncate_recording(0, SEAM))
                 .unwrap();

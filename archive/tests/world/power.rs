@@ -37,13 +37,15 @@ impl TestRecording {
 }
 
 impl World {
-    /// Creates a simulation at sync level `level`, with disk faults chosen by `seed`.
+    /// Creates a simulation whose archive has the file sync level `level`, with disk faults chosen
+    /// by `seed`.
     fn on_disk(seed: u64, level: u32, change: impl FnOnce(&mut Storage)) -> Self {
         Self::on_disk_of(Settings::seeded(seed), level, change)
     }
 
-    /// Like `on_disk`, with the given settings. Checksums are enabled if the disk can tear writes
-    /// inside a block, because nothing else detects that.
+    /// Creates a simulation from `settings`, with the file sync level `level` and seeded disk
+    /// faults. Checksums are enabled if the disk can tear writes inside a block, because nothing
+    /// else detects that.
     fn on_disk_of(settings: Settings, level: u32, change: impl FnOnce(&mut Storage)) -> Self {
         let faults = DiskFaults {
             writeback_ns: WRITEBACK_NS,
@@ -117,8 +119,9 @@ impl World {
     }
 }
 
-/// A longer channel makes the archive rewrite its catalog. The new file must be fsynced before it
-/// is renamed, or a power cut could keep the rename and lose the content.
+/// Updating a recording's channel to a longer URI makes the archive rewrite its catalog. The new
+/// file must be fsynced before it is renamed, or a power cut could keep the rename and lose the
+/// content.
 #[test]
 fn a_longer_channel_costs_no_recording() {
     for seed in 0..8 {
@@ -158,8 +161,9 @@ fn full_segments_are_synced_before_the_next_if_so_set_and_else_when_the_recordin
     }
 }
 
-/// Recovery finds a page that reached the disk only half full, even though the file system reports
-/// it as written and it is not in the last segment.
+/// The test zeroes the second half of a page, as if only its first half had reached the disk.
+/// Recovery must cut the recording there, even though the file system reports the page as written
+/// and it is not in the last segment.
 #[test]
 fn a_page_that_came_to_the_disk_half_full_is_found_at_the_start() {
     for is_stopped in [false, true] {
@@ -265,8 +269,8 @@ fn an_extension_loses_nothing_to_the_trimming_of_its_segment() {
     }
 }
 
-/// Any page may be missing, not only the last. The recording is cut before that page at the next
-/// start, so no replay runs into it.
+/// After a power cut, any page of a recording may be missing, not only the last. The archive must
+/// cut the recording before that page when it starts, so that no replay runs into the hole.
 #[test]
 fn a_hole_before_the_end_is_found_at_the_start() {
     let mut shortened = 0;
@@ -276,7 +280,8 @@ fn a_hole_before_the_end_is_found_at_the_start() {
         let mut recorded = world.begin_recording();
         world.send(&mut recorded, [1_300; 150]);
         world.until_recorded(recorded.id, recorded.end());
-        // Full segments are fsynced only when the stream pauses.
+        // The archive fsyncs full segments only when the stream pauses, so give it a pause that is
+        // shorter than the writeback delay.
         world.run_for(WRITEBACK_NS / 2);
         if seed % 3 == 0 {
             world.end_recording(&mut recorded);
@@ -290,8 +295,8 @@ fn a_hole_before_the_end_is_found_at_the_start() {
     assert!(shortened > 3, "{shortened} recordings lost something");
 }
 
-/// A file that was unlinked without an fsync may reappear after a power cut. It must not become the
-/// end of the recording, at any sync level.
+/// A segment file that a truncation unlinked without an fsync may reappear after a power cut. It
+/// must not become the end of the recording, at any sync level.
 #[test]
 fn what_was_cut_off_stays_away() {
     for seed in 0..10 {
@@ -340,8 +345,8 @@ fn ids_do_not_come_back() {
     }
 }
 
-/// At sync level 1 no acknowledged data is lost, and recovery cuts off in-flight data
-/// automatically, even among frames of zeros.
+/// At file sync level 1, a power cut must lose nothing below the recording position counter.
+/// Recovery must cut off partly written data by itself, even if the payloads are all zeros.
 #[test]
 fn at_level_1_a_torn_tail_is_cut_and_nothing_else() {
     let mut rng = Rng::with_seed(8);

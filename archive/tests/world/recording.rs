@@ -14,8 +14,8 @@ const REUSE_NS: u64 = 2_000 * MS;
 /// The payload length of a 1,024-byte frame.
 const MESSAGE: usize = 992;
 
-/// The counter advances when a write completes, never when it is submitted (design.md, "What the
-/// kernel holds").
+/// The recording position counter must advance when a write completes, never when it is submitted
+/// to the kernel.
 #[test]
 fn the_counter_keeps_still_while_completions_are_withheld() {
     for mode in [WriteMode::Buffered, WriteMode::Direct] {
@@ -25,7 +25,7 @@ fn the_counter_keeps_still_while_completions_are_withheld() {
         settings.disk.buffered_write = Delay::between(withheld, withheld);
         let mut world = World::with(settings, |storage| storage.write_mode = mode);
         let (mut publication, id, _) = world.record();
-        // The catalog's writes are delayed too.
+        // The disk delays the catalog's writes too, so wait until the recording has started.
         world.signal(RecordingSignal::Start);
         world.run_for(10 * MS);
         let end = world.publish(&mut publication, [MESSAGE; 20]);
@@ -37,8 +37,8 @@ fn the_counter_keeps_still_while_completions_are_withheld() {
     }
 }
 
-/// Both requests are answered even if the stop arrives before the driver has added the subscription
-/// (07 §4.1, §4.4).
+/// A request to start a recording and a request to stop it are both answered, even if the stop
+/// arrives before the driver has added the subscription (07 §4.1, §4.4).
 #[test]
 fn a_start_that_is_stopped_at_once_is_answered() {
     let mut world = World::new(4);
@@ -87,8 +87,9 @@ fn a_killed_recorder_recovers_unattended_after_segments_were_purged() {
     assert_eq!(stop.unwrap(), end);
 }
 
-/// A recording without a counter cannot be followed. The client gets an error, and the recording
-/// has a stop position so that it can be extended.
+/// The test leaves the driver no room for a recording position counter, without which nobody can
+/// follow the recording. The client must get an error, and the recording must get a stop position
+/// so that it can be extended.
 #[test]
 fn a_recording_without_a_counter_ends_with_an_error_and_a_stop_position() {
     let mut world = World::new(3);

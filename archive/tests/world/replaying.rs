@@ -157,7 +157,8 @@ fn a_bounded_replay_ends_at_its_bound_when_the_counter_goes() {
     }
 }
 
-/// Only a complete replay ends with a normal end of stream (07 §7.3).
+/// A replay that is stopped early must revoke its publication, because only a complete replay may
+/// end with a normal end of stream (07 §7.3).
 #[test]
 fn a_replay_that_is_stopped_is_revoked() {
     let mut world = World::new(4);

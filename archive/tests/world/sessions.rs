@@ -27,7 +27,8 @@ fn a_session_takes_requests_from_its_own_image_alone() {
     assert_eq!(world.ask(|session| session.stop_position(id)).unwrap(), end);
 }
 
-/// Pings fill the window of a client that does not poll, and its session then ends (06 §5.3).
+/// The archive's pings fill the flow control window of a client that does not poll. The archive
+/// must then end that client's session (06 §5.3).
 #[test]
 fn a_client_that_has_stopped_reading_loses_its_session() {
     let mut settings = Settings::seeded(2);

@@ -124,7 +124,8 @@ fn verifying_finds_damage_and_the_archive_starts_without_what_is_damaged() {
     assert!(matches!(refused, ToolError::Live(_)), "{refused}");
     world.stop_archive_after(0);
     assert_eq!(world.verified(true, None), ["Sound"; 3]);
-    // Corrupt the first entry's start position and a frame's term id.
+    // Damage each recording: the start position in recording 0's catalog entry, the term id of a
+    // frame in recording 1, and a whole segment file of recording 2.
     world.overwrite("archive.catalog", 32 + 32 + 40, &[1]);
     world.overwrite("1-0.rec", 2048 + 20, &[9]);
     world.remove_segment(2, 0);
@@ -170,7 +171,7 @@ fn checksums_that_were_added_later_find_a_changed_byte() {
 fn a_last_frame_that_may_be_torn_is_cut_off_only_when_asked() {
     let mut world = World::with_long_idle(1);
     let (mut publication, id, _) = world.record();
-    // The last frame has only zeros in its second page.
+    // The last frame has only zeros in its second page, so it looks like a torn write.
     let end = world.publish(&mut publication, [992, 992, 992, 1300]);
     world.until_recorded(id, end);
     world.kill_archive_after(0);
@@ -271,8 +272,8 @@ fn format_2_is_converted_also_after_attempts_that_were_cut_short() {
     }
     old.resize(8192, 0);
     world.overwrite("archive.catalog", 0, &old);
-    // In the simulator the mark file is a memory region, which the tool cannot write through the
-    // disk.
+    // Remove the mark file. In the simulator it is a memory region, which the tool cannot write
+    // through the disk.
     world.remove_file(Path::new("archive-mark.dat"));
     let me = Owner {
         pid: 99,

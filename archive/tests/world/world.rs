@@ -129,8 +129,8 @@ impl World {
         }
     }
 
-    /// Kills the archive process after about `steps` steps of each of its threads, and waits until
-    /// it is gone.
+    /// Kills the archive process after each of its threads has run about `steps` more simulation
+    /// steps, and waits until it is gone.
     pub(crate) fn kill_archive_after(&mut self, steps: u64) {
         let is_shared = self.settings.threading_mode == ArchiveThreadingMode::Shared;
         let steps = if is_shared { steps } else { 3 * steps };
@@ -258,7 +258,7 @@ impl World {
         self.answer(asked)
     }
 
-    /// Waits for the answer to a request.
+    /// Waits for the answer to the request with the correlation id `asked`.
     pub(crate) fn answer(&mut self, asked: i64) -> Result<i64, ArchiveError> {
         self.until("an answer", |world| {
             let at = world.answers.iter().position(|(id, _)| *id == asked)?;
@@ -266,7 +266,8 @@ impl World {
         })
     }
 
-    /// Waits for the `wanted` signal and returns its position. Earlier signals are discarded.
+    /// Waits for a recording signal of the given type and returns its position. Earlier signals are
+    /// discarded.
     pub(crate) fn signal(&mut self, wanted: RecordingSignal) -> i64 {
         self.until("a signal", |world| {
             let mut signals = world.signals.iter();

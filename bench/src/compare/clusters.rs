@@ -80,7 +80,8 @@ impl Cluster {
         }))
     }
 
-    /// Runs a measurement and kills the leader after the warm-up, to simulate a crash.
+    /// Runs a measurement and kills the leader after the warm-up, to simulate a crash. The client
+    /// names the leader in the line that ends its warm-up.
     pub(super) fn measure_outage(
         &mut self,
         command: &str,

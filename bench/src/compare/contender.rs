@@ -116,8 +116,8 @@ pub(super) struct Programs {
 }
 
 impl Programs {
-    /// Takes the C driver from the folder `c`, else from the one that the environment names, else
-    /// from [`C_DRIVER`] if the driver is installed there.
+    /// Uses `own` as the `taranis-bench` executable. Takes the C driver from the folder `c`, else
+    /// from the one in `TARANIS_C_DRIVER`, else from [`C_DRIVER`] if the driver is installed there.
     pub(super) fn new(own: &Path, c: Option<&Path>) -> Self {
         let named = || env::var_os("TARANIS_C_DRIVER").map(PathBuf::from);
         let installed = || Some(PathBuf::from(C_DRIVER)).filter(|it| it.join("aeronmd").is_file());
@@ -131,8 +131,8 @@ impl Programs {
         self.c.is_some()
     }
 
-    /// Starts a Taranis child process by running `taranis-bench part NAME`, where `part` gives the
-    /// name.
+    /// Starts a child process with `taranis-bench part`. `part` names its role, such as `driver`,
+    /// `node` or `client`.
     pub(super) fn own(&self, part: &str, arguments: &[&str]) -> Result<Peer, BenchError> {
         let mut command = Command::new(&self.own);
         command.arg("part").arg(part).args(arguments);

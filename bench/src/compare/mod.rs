@@ -203,7 +203,8 @@ impl Session<'_> {
             .collect()
     }
 
-    /// Runs the scenarios of `stage`. All implementations run at once and are measured alternately.
+    /// Runs the scenarios of `stage`, which selects the driver or the archive scenarios. All
+    /// implementations run at once and are measured alternately.
     fn side_by_side(
         &mut self,
         stage: Stage,
@@ -332,7 +333,7 @@ impl Session<'_> {
     }
 
     /// Returns the client command for a scenario, with its duration, cores and stream id. Returns
-    /// `None` if the scenario does not apply to `column`.
+    /// `None` if the scenario does not apply to `column`: Taranis, C, Java or the bare machine.
     fn command(&self, row: &Row, column: Column) -> Option<String> {
         let command = match column {
             Column::Machine => row.floor?,
@@ -344,7 +345,8 @@ impl Session<'_> {
             [near, far, ..] => format!("cores={},{}", near.0, far.0),
             _ => String::new(),
         };
-        // If a key is repeated in the command, the last value wins.
+        // The command that is built below may repeat a key. The last value wins, so a scenario
+        // overrides the default durations, and `QUICK` overrides both.
         let stream = self.next_stream.replace(self.next_stream.get() + 2);
         let quick = if self.options.is_quick { QUICK } else { "" };
         Some(

@@ -118,7 +118,8 @@ impl Outcome {
         &mut self.entries[at]
     }
 
-    /// Returns the merged latency histogram of each system that has one.
+    /// Returns each system's label with the merged latency histogram of all its samples. Systems
+    /// without latency samples are left out.
     pub(super) fn curves(&self) -> Vec<Curve<'static>> {
         let times = |entry: &Entry| merged(entry.samples.iter().map(|(sample, _)| sample));
         let entries = self.entries.iter();

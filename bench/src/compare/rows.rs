@@ -10,7 +10,8 @@ pub(super) struct Row {
     pub(super) stage: Stage,
     /// The command for the benchmark clients. Default durations are added if it specifies none.
     pub(super) command: &'static str,
-    /// The command that measures the machine's baseline for this scenario, if any.
+    /// The command that measures the machine's baseline for this scenario, such as raw sockets
+    /// without Aeron, if there is one.
     pub(super) floor: Option<&'static str>,
     pub(super) metric: Metric,
     /// Whether the C and Java implementations also run this scenario.

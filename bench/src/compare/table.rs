@@ -98,8 +98,8 @@ fn value(entry: &Entry) -> String {
     }
 }
 
-/// Formats the ratios of Taranis to another system: both p50 and p99 for latency, and otherwise
-/// only the first of the two results.
+/// Formats the ratios of Taranis to another system: both p50 and p99 for latency, the message rate
+/// for throughput, and the mean for CPU usage.
 fn ratio(entry: &Entry, [first, second]: [f64; 2]) -> String {
     let shown = |ratio: f64| match ratio {
         ..10.0 => format!("{ratio:.2}"),

@@ -84,7 +84,8 @@ pub(crate) fn ping_pong(pair: &Pair<'_>, trips: u64) -> Result<Trips, BenchError
     Ok(recorded)
 }
 
-/// Measures one-way throughput over a ring of cache lines that is as long as a publication window.
+/// Measures one-way throughput over a ring of cache lines. The ring is half a term long, like a
+/// publication's window.
 pub(crate) fn ring_throughput(pair: &Pair<'_>, plan: Plan) -> Result<Flow, BenchError> {
     let ring = Ring::of(TERM_LENGTH / 2);
     let mut limit = 0;

@@ -26,7 +26,8 @@ const HEADER: usize = 32;
 const RUN_MAX: usize = 65_507;
 const DATAGRAMS_MAX: usize = 64;
 const BUFFER: usize = 2 << 20;
-/// The maximum number of segmented sends in flight. They fit the buffer despite kernel overhead.
+/// The maximum number of segmented (GSO) sends in flight. That many fit into the socket's receive
+/// buffer despite the kernel's overhead, so none is dropped.
 const WINDOW: u64 = 12;
 const TIMEOUT: Duration = Duration::from_secs(5);
 

@@ -255,7 +255,7 @@ impl ClusterBenchmark {
     }
 
     /// Measures the longest gap between responses while the parent process kills the leader.
-    /// Messages that the dead leader accepted are not resent.
+    /// Messages that were offered to the dead leader are not resent.
     fn outage(&mut self, plan: TimedPlan) -> Result<String, BenchError> {
         let start_ns = Now::read().mono_ns;
         let end_ns = plan.warmup_ns + plan.steady_ns;

@@ -87,8 +87,9 @@ pub(super) fn throughput(
     Ok(result)
 }
 
-/// Measures round-trip latency. Each thread creates its own end by calling `near` or `far`.
-/// Messages are timed from their scheduled send time, even if they are sent later.
+/// Measures round-trip latency. The sending thread creates its end of the transport by calling
+/// `near`, and the echoing thread by calling `far`. Messages are timed from their scheduled send
+/// time, even if they are sent later.
 pub(super) fn round_trips<N: Wire, F: Wire>(
     pair: &Pair<'_>,
     plan: TimedPlan,

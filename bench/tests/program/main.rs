@@ -1,5 +1,5 @@
-//! End-to-end tests of `taranis-bench`: its measurements, baselines, work budget, output files and
-//! rejection of invalid flags.
+//! End-to-end tests of `taranis-bench`: its measurements, baselines, check for allocations, output
+//! files and rejection of invalid flags.
 
 #![forbid(unsafe_code)]
 #![expect(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]

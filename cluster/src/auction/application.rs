@@ -8,8 +8,8 @@ use super::{
     bid::{Answer, BID_LENGTH, Bid, SESSIONS_OWN, digest},
 };
 
-/// The offset that turns a request number into a global bid id, so that the bid can be resent over
-/// another session.
+/// The offset that turns a request number into a bid id that is unique across all sessions, so that
+/// the bid counts only once even if it is resent over another session.
 const GLOBAL_ID_BASE: i64 = SESSIONS_OWN;
 
 /// The number of customers, which bid in rotation.

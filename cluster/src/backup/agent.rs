@@ -100,7 +100,8 @@ impl ClusterBackup {
         self
     }
 
-    /// Stores the cluster's identity in these files, so that it outlives the process.
+    /// Stores the identity of the copied cluster in these files, so that the node still rejects
+    /// other clusters after a restart.
     pub(crate) fn with_identity(mut self, files: IdentityFiles) -> Self {
         if let Stage::Starting(starting) = &mut self.stage {
             starting.identity = BackupIdentity::stored_in(files);
@@ -108,8 +109,8 @@ impl ClusterBackup {
         self
     }
 
-    /// Uses `garbage`, a list of unfinished copies that is stored in a file, so that those
-    /// recordings are deleted even after a restart.
+    /// Sets the list of recordings to delete, such as unfinished copies. The list is stored in a
+    /// file, so those recordings are deleted even after a restart.
     pub(crate) fn with_garbage(mut self, garbage: Garbage) -> Self {
         if let Stage::Starting(starting) = &mut self.stage {
             starting.garbage = garbage;

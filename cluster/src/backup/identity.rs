@@ -1,5 +1,6 @@
-//! Binds a backup node to the first cluster that reports an identity, so that it rejects responses
-//! from other clusters (09 §19.4 I).
+//! Binds a backup node to the first cluster that reports an identity, a 64-bit number that
+//! distinguishes it from other clusters. The node then rejects responses from other clusters
+//! (09 §19.4 I).
 
 use taranis_runtime::io::{BlockingOps, Completion, FileOps};
 
@@ -26,8 +27,8 @@ impl BackupIdentity {
         }
     }
 
-    /// Rejects a response from a member of another cluster. A response without an identity is
-    /// accepted.
+    /// Rejects a response from a member of another cluster. The first identity that a response
+    /// carries becomes this node's own. A response without an identity is accepted.
     pub(super) fn check(
         &mut self,
         told: Option<Identity>,
@@ -51,7 +52,8 @@ impl BackupIdentity {
         self.files.as_ref().is_none_or(IdentityFiles::is_idle)
     }
 
-    /// Writes an identity that is not on disk yet.
+    /// Advances the writes to the identity files, and stores the cluster's identity once it is
+    /// known.
     pub(super) fn work(
         &mut self,
         operations: &mut FileOps,

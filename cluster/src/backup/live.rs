@@ -77,7 +77,7 @@ enum Step {
     Subscribe(Box<ArchiveLink>, Begin, Pending<Subscription>),
     Record(Box<ArchiveLink>, Box<Stream>),
     Follow(Box<ArchiveLink>, Box<Stream>),
-    /// A placeholder while the step is moved out to be advanced.
+    /// A placeholder while `poll` has taken the current step out of `Live` to compute the next.
     Transition,
 }
 
@@ -87,7 +87,8 @@ struct Begin {
     /// The recording to extend, or `None` to start a new one.
     recording_id: Option<i64>,
     from: i64,
-    /// The channel tag through which the archive shares this node's socket.
+    /// The channel tag with which the local archive records from the same socket as this node's own
+    /// subscription.
     tag: i64,
 }
 
@@ -132,7 +133,7 @@ impl Live {
         matches!(self.step, Step::Follow(..))
     }
 
-    /// Returns the backup state to publish during setup.
+    /// Returns the value for the backup state counter while the live copy is being set up.
     pub(super) const fn state(&self) -> BackupState {
         match self.step {
             Step::Record(..) | Step::Follow(..) => BackupState::LiveLogReplay,
@@ -161,7 +162,8 @@ impl Live {
         begin.is_some_and(|begin| begin.recording_id.is_some() || begin.from == 0)
     }
 
-    /// Removes and returns the next term whose first event has been recorded.
+    /// Removes and returns the next leadership term seen in the stream, once the local recording
+    /// has passed that term's base position.
     pub(super) fn next_term(&mut self) -> Option<TermEvent> {
         let recorded = self.recorded()?;
         let Step::Follow(_, stream) = &mut self.step else {

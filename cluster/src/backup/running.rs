@@ -29,14 +29,14 @@ use crate::{
     term_history::Change,
 };
 
-/// The polling intervals while an operation is pending, and while only following the log or backing
-/// off.
+/// The polling interval while an operation is pending. `SLOW_TICK_NS` applies while the node only
+/// follows the log or backs off.
 const SOON_NS: i64 = 1_000_000;
 const SLOW_TICK_NS: i64 = 10_000_000;
 /// The ratio of the maximum backoff to the first.
 const FIRST_PAUSE: i64 = 30;
 const NS_PER_MS: i64 = 1_000_000;
-/// The ticket for recording log writes whose completion nothing waits for.
+/// The completion id (ticket) for recording log writes whose completion nothing waits for.
 const UNUSED_TICKET: Ticket = Ticket(0);
 
 /// A backup node that has finished starting.
@@ -159,7 +159,7 @@ impl Backup {
         Ok(work)
     }
 
-    /// Removes, counts and returns a recoverable error.
+    /// Takes a queued recoverable error for reporting, and increments the error counter.
     pub(super) fn next_fault(&mut self) -> Option<BackupError> {
         let fault = self.faults.pop()?;
         self.counters.on_error();
@@ -318,8 +318,8 @@ impl Backup {
         let leader = source.leader_member_id;
         if !wanted.accepts(source.member.id, leader) {
             self.sources.next_member();
-            // `source_type` excludes this member. Back off, because it may exclude the next one
-            // too.
+            // The `source_type` setting excludes this member. Back off, because it may exclude the
+            // next one too.
             self.backoff.failed(self.now.mono_ns);
             return Ok(Step::Pause);
         }

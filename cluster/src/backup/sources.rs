@@ -36,8 +36,9 @@ pub(super) struct Sources {
     /// The index of the endpoint that is being queried, or is queried next.
     at: usize,
     pending_query: Option<PendingQuery>,
-    /// Whether to request the oldest snapshot instead of the latest. If an operator began a new log
-    /// from a snapshot (the seed), that log is useless without the snapshot (09 §19.4 S 5).
+    /// Whether to request the oldest snapshot instead of the latest. An operator may have begun the
+    /// cluster's log anew from a snapshot (the seed), and such a log is useless without that
+    /// snapshot (09 §19.4 S 5).
     pub(super) seeks_seed: bool,
 }
 
@@ -54,7 +55,8 @@ struct PendingQuery {
 }
 
 impl Sources {
-    /// Shuffles the endpoints, so that backup nodes do not all copy from the same member.
+    /// Creates the list of members to query. It shuffles the endpoints, so that backup nodes do not
+    /// all copy from the same member.
     pub(super) fn new(
         answers: Subscription,
         response_channel: String,

@@ -87,7 +87,8 @@ pub(super) struct Starting {
     log: Option<Box<RecordingLog>>,
     pub(super) identity: BackupIdentity,
     pub(super) garbage: Garbage,
-    /// `None` until the first duty cycle.
+    /// The pending requests for the counters, the subscription and the archive session. `None`
+    /// until the first duty cycle.
     connecting: Option<Box<Connecting>>,
 }
 

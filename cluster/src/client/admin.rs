@@ -40,7 +40,8 @@ impl ClusterSession {
     /// [`Self::take_admin_response`]. The response may be lost if the leader changes first.
     ///
     /// # Errors
-    /// Fails like [`Self::offer`].
+    /// Returns `Refused` if the request was not sent. The refusal is temporary during back pressure
+    /// or a leader change, and permanent if the session is closed.
     pub fn send_admin_request_to_take_a_snapshot(
         &mut self,
         correlation_id: i64,

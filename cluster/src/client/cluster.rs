@@ -32,17 +32,20 @@ impl<'c> AeronCluster<'c> {
     /// Opens a session, waiting for up to the context's `message_timeout`.
     ///
     /// # Errors
-    /// Fails if the context is invalid, and otherwise like [`Connect::poll`].
+    /// Fails if the context is invalid, the timeout passes, the cluster refuses the session or
+    /// sends a challenge, or the Aeron client fails. [`Connect::poll`] lists the error variants.
     pub fn connect(client: &'c mut Client, context: ClusterContext) -> Result<Self, ClusterError> {
         let client = HeldClient::borrowed(client, context.idle_strategy);
         let connect = Connect::new(context, Now::read())?;
         Self::open(client, connect)
     }
 
-    /// Like `connect`, but authenticates with `credentials`, which also answers challenges.
+    /// Opens a session like `connect`, but authenticates with `credentials`, which also answers
+    /// challenges.
     ///
     /// # Errors
-    /// Fails if the context is invalid, and otherwise like [`Connect::poll`].
+    /// Fails if the context is invalid, its `message_timeout` passes, the cluster refuses the
+    /// session, or the Aeron client fails. [`Connect::poll`] lists the error variants.
     pub fn connect_with(
         client: &'c mut Client,
         context: ClusterContext,
@@ -53,12 +56,14 @@ impl<'c> AeronCluster<'c> {
         Self::open(client, connect)
     }
 
-    /// Like `connect`, but takes ownership of a [`Client`] or of a handle to a
+    /// Opens a session like `connect`, but takes ownership of a [`Client`] or of a handle to a
     /// [`SharedClient`](taranis_transport::client::SharedClient). The result borrows nothing, so it
     /// can be an `AeronCluster<'static>`.
     ///
     /// # Errors
-    /// Fails if the context is invalid, and otherwise like [`Connect::poll`].
+    /// Fails if the context is invalid, its `message_timeout` passes, the cluster refuses the
+    /// session or sends a challenge, or the Aeron client fails. [`Connect::poll`] lists the error
+    /// variants.
     pub fn with_client(
         client: impl Into<Client>,
         context: ClusterContext,
@@ -101,16 +106,21 @@ impl<'c> AeronCluster<'c> {
     /// [`Self::offer`] or [`Self::poll`], use [`Self::request_matching`].
     ///
     /// # Errors
-    /// Fails like [`Requester::poll`].
+    /// Fails if the request is too long, the cluster reports that it cannot answer,
+    /// `request_timeout` passes, or the session fails. [`Requester::poll`] lists the error
+    /// variants.
     pub fn request(&mut self, request: &[u8]) -> Result<&[u8], ClusterError> {
         self.await_answer(request, None)
     }
 
-    /// Like `request`, but identifies the response by its content. `is_answer` is called with every
-    /// message from the service, and returns `true` for the response.
+    /// Sends a request and waits for its response like `request`, but identifies the response by
+    /// its content. `is_answer` is called with every message from the service, and returns `true`
+    /// for the response.
     ///
     /// # Errors
-    /// Fails like [`Requester::poll`].
+    /// Fails if the request is too long, the cluster reports that it cannot answer,
+    /// `request_timeout` passes, or the session fails. [`Requester::poll`] lists the error
+    /// variants.
     pub fn request_matching(
         &mut self,
         request: &[u8],
@@ -125,7 +135,8 @@ impl<'c> AeronCluster<'c> {
     /// session timeout (10 s by default).
     ///
     /// # Errors
-    /// Fails like [`ClusterSession::poll`].
+    /// Fails if the session is closed, the cluster sends a malformed message, or the publication to
+    /// a new leader cannot be added, as [`ClusterSession::poll`] does.
     pub fn idle_for(
         &mut self,
         time: Duration,
@@ -180,7 +191,8 @@ impl<'c> AeronCluster<'c> {
     /// sleeps, because the caller's loop may have other work. To sleep, use [`Self::idle_for`].
     ///
     /// # Errors
-    /// Fails like [`ClusterSession::poll`].
+    /// Fails if the session is closed, the cluster sends a malformed message, or the publication to
+    /// a new leader cannot be added, as [`ClusterSession::poll`] does.
     pub fn poll(&mut self, handler: impl FnMut(Egress<'_>)) -> Result<usize, ClusterError> {
         let polled = self.session().poll(Now::read(), handler)?;
         if polled == 0 && self.client.invoke() == 0 {

@@ -18,7 +18,8 @@ use crate::codecs::{
 pub(super) struct PollOutcome {
     pub(super) change: Option<Change>,
     pub(super) malformed: Option<Malformed>,
-    /// Whether to leave a `NewLeaderEvent` unread if it is not on the current leader's image.
+    /// Whether to leave a `NewLeaderEvent` unread if it is not on the current leader's image. The
+    /// session can then first read the old leader's report of which messages it accepted.
     pub(super) defers_new_leader: bool,
     /// Whether a `NewLeaderEvent` was left unread because of `defers_new_leader`.
     pub(super) has_deferred: bool,

@@ -112,18 +112,20 @@ impl Requester {
     /// message, in order, and send nothing else.
     ///
     /// # Errors
-    /// [`ClusterError::Unanswered`], [`ClusterError::Unanswerable`] and [`ClusterError::NotTaken`]
-    /// end the request but leave the session open. Other errors come from [`ClusterSession::poll`].
+    /// [`ClusterError::Unanswered`] (a timeout), [`ClusterError::Unanswerable`] (the cluster cannot
+    /// answer) and [`ClusterError::NotTaken`] (too long) end the request but leave the session
+    /// open. Other errors, such as a closed session, come from [`ClusterSession::poll`].
     pub fn poll(&mut self, now: Now) -> Result<Option<&[u8]>, ClusterError> {
         self.work(now, &mut None, |_| {})?;
         Ok(self.conclude(now)?.then(|| self.answer()))
     }
 
-    /// Like `poll`, but identifies the response by its content. `is_answer` is called with every
-    /// message from the service, and returns `true` for the response.
+    /// Advances the request like `poll`, but identifies the response by its content. `is_answer` is
+    /// called with every message from the service, and returns `true` for the response.
     ///
     /// # Errors
-    /// Fails like [`Self::poll`].
+    /// Fails like [`Self::poll`]: if the request times out, cannot be answered or is too long, or
+    /// if the session fails.
     pub fn poll_matching(
         &mut self,
         now: Now,
@@ -264,6 +266,7 @@ impl ResponseTracker {
     }
 
     /// Counts a response of the given term, and returns whether it answers the current request.
+    /// `matches` is the verdict of the application's predicate, or `None` to match by order.
     fn settles(&mut self, term: i64, matches: Option<bool>) -> bool {
         if term != self.term {
             return false;

@@ -28,14 +28,15 @@ impl Resumption {
         }
     }
 
-    /// Selects the new leader's token, if any. Java leaders and those of older releases send none.
+    /// Selects the token to return to the new leader, if that leader sent one. Java leaders and
+    /// those of older Taranis releases send none.
     pub(super) fn on_new_leader(&mut self, leadership_term_id: i64) {
         let is_of_term = |it: &mut ResumeToken| it.leadership_term_id == leadership_term_id;
         self.unacknowledged = self.received.take_if(is_of_term);
     }
 
-    /// Offers the token if it is unacknowledged. Call this before every message, because a leader
-    /// that joins a multicast stream late misses its beginning.
+    /// Offers the token on the ingress until the leader has acknowledged it. Call this before every
+    /// message, because a leader that joins a multicast stream late misses its beginning.
     #[inline]
     pub(super) fn present(&self, ingress: &mut ExclusivePublication) -> Result<(), Refused> {
         let Some(token) = &self.unacknowledged else {

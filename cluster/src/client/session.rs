@@ -201,7 +201,8 @@ impl ClusterSession {
         self.send_message(message, timestamp, now)
     }
 
-    /// Resends the messages that the previous leader did not accept.
+    /// Resends (carries over) the messages that the previous leader did not accept during a
+    /// leadership transfer.
     #[inline]
     fn carry_over(&mut self, now: Now) -> Result<(), Refused> {
         while let Some(message) = self.transfer.untaken.pop_front() {
@@ -231,7 +232,8 @@ impl ClusterSession {
     /// cluster's session timeout (10 s by default), including after a leader change.
     ///
     /// # Errors
-    /// Fails like [`Self::offer`].
+    /// Fails like [`Self::offer`]: temporarily during back pressure or a leader change, and
+    /// permanently if the session is closed.
     pub fn keep_alive(&mut self, now: Now) -> Result<i64, Refused> {
         let message = SessionKeepAlive {
             leadership_term_id: self.opened.leadership_term_id,
@@ -366,7 +368,8 @@ impl ClusterSession {
     fn follow_transfer(&mut self, polled: usize, now: Now) {
         let transfer = &mut self.transfer;
         if let Some(invited) = &mut transfer.invited {
-            // An error is ignored here. It is reported if that member becomes leader.
+            // Adding the publication early is optional, so an error only drops the invitation. If
+            // that member becomes leader, the publication is added again and any error is reported.
             let made = invited
                 .pending_ingress
                 .advance(&self.aeron, (&self.context, &self.endpoints));

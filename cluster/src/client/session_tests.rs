@@ -421,7 +421,8 @@ fn a_session_whose_aeron_client_is_closed_names_the_media_driver() {
     assert!(matches!(state, State::Closed { .. }), "{state:?}");
 }
 
-/// Connects with ingress publications that the driver refuses, because of their MTU.
+/// The MTU is invalid on purpose, so the driver refuses every ingress publication. Connecting must
+/// fail with the driver's reason.
 #[test]
 fn connecting_fails_with_the_drivers_reason_if_it_refuses_every_publication() {
     let mut world = World::new("client-refused", 1);

@@ -20,7 +20,8 @@ pub(super) const FINAL_NOTICE_TIMEOUT_NS: i64 = 250_000_000;
 /// A session's state during a leadership transfer.
 #[derive(Debug, Default)]
 pub(super) struct Transfer {
-    /// The deadline for the leader's final notice, once it has announced a transfer.
+    /// The deadline for the leader's final notice of which messages it accepted. It is set once a
+    /// transfer has been announced.
     pub(super) awaited_until_ns: Option<i64>,
     former: PreviousIngress,
     pub(super) invited: Option<InvitedIngress>,
@@ -49,8 +50,9 @@ pub(super) struct InvitedIngress {
 }
 
 impl Transfer {
-    /// Records an invitation. An existing publication is reused only if it was added for the same
-    /// member and subscription.
+    /// Records an invitation to connect early to a member that expects to become leader. An
+    /// existing publication is reused only if it was added for the same member and ingress
+    /// subscription.
     pub(super) fn on_invitation(&mut self, invitation: Invitation, until_ns: i64) {
         let whose = |it: &Invitation| (it.member_id, it.registration_id);
         let made = self.invited.take();

@@ -15,7 +15,8 @@ use super::ingress::ChallengeResponse;
 use crate::election::{self, Proven};
 
 /// A term or position that its sender must have persisted before sending it (09 §19.4 P, F). It can
-/// be obtained only from a [`Proven`] message or by decoding a received message.
+/// be obtained only from a [`Proven`] message, which carries the proof that it may be sent, or by
+/// decoding a received message.
 ///
 /// ```
 /// # use taranis_cluster::{codecs::consensus::AppendPosition, election::{self, Proven}};

@@ -1,5 +1,5 @@
-//! The message by which Taranis members agree on their cluster's identity. Java members and older
-//! releases ignore it (08 §1.1).
+//! The message by which Taranis members agree on their cluster's identity, a 64-bit number that
+//! distinguishes it from other clusters. Java members and older releases ignore it (08 §1.1).
 
 use taranis_runtime::sbe;
 
@@ -9,9 +9,11 @@ sbe::messages! {
     schema CLUSTER;
 
     /// A member's announcement of its stored cluster identity and its member list, sent to all
-    /// other members. The sender's id and confirmed identity are in the message's trailer.
+    /// other members. The sender's id and confirmed identity are in a trailer, which Taranis
+    /// appends after the encoded message.
     Introduction<'a> = 1013, block 8 {
-        /// The bits of the proposed identity that the sender has stored, or 0 if it has none.
+        /// The cluster identity that the sender has stored as a proposal, cast to `i64`, or 0 if it
+        /// has none.
         proposal: i64,
         ;
         /// The ids in the sender's `cluster.members`, in ascending order and separated by commas.

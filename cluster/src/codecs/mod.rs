@@ -11,6 +11,7 @@
 //! | `consensus`, `backup` | Between members, and with backup and standby nodes | `ConsensusMessage` |
 //! | `digest` | Services to the consensus module, and between members (Taranis only) | |
 //! | `transfer` | Leadership transfer, between members and to clients (Taranis only) | |
+//! | `pending_answers`, `resumption` | Leader changes, between a leader and its clients (Taranis only) | |
 //! | `identity` | Cluster identity, between members (Taranis only) | |
 //! | `snapshot` | Snapshots | `SnapshotRecord` |
 //! | `mark`, `node_state` | Mark files, `node-state.dat` | |
@@ -72,8 +73,7 @@ pub use session::{SessionMessage, SessionMessageHeader};
 pub use snapshot::SnapshotRecord;
 
 /// The SBE schema of the cluster's streams and snapshots. One message,
-/// `ServiceTerminationPosition`, is written with version 17
-/// instead.
+/// `ServiceTerminationPosition`, is written with version 17 instead.
 pub const CLUSTER: Schema = Schema {
     id: 111,
     version: 16,

@@ -26,8 +26,9 @@ pub(crate) const fn is_marked(correlation_id: i64) -> bool {
 sbe::messages! {
     schema CLUSTER;
 
-    /// A new leader sends this on the egress before its `NewLeaderEvent`. The client returns it on
-    /// its new ingress publication, and the leader acknowledges it with a message without a token.
+    /// A token with which a client proves that it owns its session. A new leader sends it on the
+    /// egress before its `NewLeaderEvent`. The client returns it on its new ingress publication,
+    /// and the leader acknowledges that by sending this message without a token.
     ResumeToken = 1021, block 24 {
         cluster_session_id: i64,
         leadership_term_id: i64,

@@ -48,8 +48,8 @@ sbe::messages! {
         is_passive: bool,
     }
 
-    /// An instruction to the services to join the live log or a replay of it. The values of `role`
-    /// are listed in 08 §1.6.
+    /// An instruction to the services to join the live log or a replay of it. `role` is 0 for a
+    /// follower, 1 for a candidate and 2 for the leader (08 §1.6).
     JoinLog<'a> = 40, block 40 {
         log_position: i64,
         max_log_position: i64,
@@ -74,7 +74,7 @@ sbe::messages! {
 
     /// An instruction to the services to terminate at a log position. It is written with schema
     /// version 17, which added `ack_required`. Older consensus modules always require the
-    /// acknowledgement (08, changes).
+    /// acknowledgement (08, "Changes up to 1.54.0").
     ServiceTerminationPosition = 42 version 17, block 12 {
         log_position: i64,
         ack_required: bool = since 17 or true,

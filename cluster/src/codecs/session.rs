@@ -10,7 +10,8 @@ sbe::messages! {
     schema CLUSTER;
 
     /// The header before each application message in ingress, egress, the log, the services'
-    /// control stream and snapshots. 08 §1.3 gives the meaning of its fields in each case.
+    /// control stream and snapshots (08 §1.3). `timestamp` is cluster time, and is ignored on
+    /// ingress. On the control stream, `cluster_session_id` holds the id of the sending service.
     SessionMessageHeader = 1, block 24 {
         leadership_term_id: i64,
         cluster_session_id: i64,
@@ -29,8 +30,9 @@ pub struct SessionMessage<'a> {
 }
 
 impl SessionMessageHeader {
-    /// The length in bytes, including the SBE message header. The application message begins at
-    /// this offset even if the sender declares a longer block (08 §1.1, last trap).
+    /// The length in bytes, including the SBE message header. As in Aeron's readers, the
+    /// application message begins at this offset even if the sender declares a longer block
+    /// (08 §1.1).
     pub const LENGTH: usize = 32;
 }
 

@@ -81,7 +81,7 @@ impl CliOutput {
     /// Prints a result to standard output.
     ///
     /// # Errors
-    /// As [`write_and_flush`].
+    /// Returns `OutputError` for any I/O error except a broken pipe.
     pub fn print(self, text: &str) -> Result<(), OutputError> {
         write_and_flush(&mut io::stdout().lock(), text)
     }

@@ -107,7 +107,8 @@ impl Bids {
         self.cursor = self.settled.min(self.sent);
     }
 
-    /// Marks the bids whose sequence number is above `kept` as unanswered.
+    /// Marks the bids whose sequence number is above `kept` as unanswered, so that they can be sent
+    /// again.
     pub(crate) fn forget_above(&mut self, kept: i64) {
         for (index, number) in self.numbers.iter_mut().enumerate() {
             if *number > kept {

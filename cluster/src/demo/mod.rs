@@ -4,13 +4,13 @@
 //! While a client sends requests (bids), the demo kills the leader and wipes a follower's disk.
 //!
 //! ```text
-//!   Places (directories, ports) ──► Nodes (child processes) ◄── killed and restarted
-//!                                     ▲ counters: Views
+//!   Directories, settings, ports ─► Nodes (child processes) ◄── killed and restarted
+//!                                     ▲ counters: CounterView
 //!   Workload ─► Bids (due, sent, answered) ◄──► ClusterSession
 //!                  └──► verify: responses against all three nodes' counters ──► Report, JSON
 //! ```
 //!
-//! The binary defines the request and response formats through [`Application`]. Start with
+//! The caller supplies the request and response formats through [`Application`]. Start with
 //! `run.rs`. The modules `bids`, `schedule`, `verify` and `report` do no I/O. `floor` measures the
 //! lowest latency that the machine allows, and `soak` runs a soak test of any duration.
 

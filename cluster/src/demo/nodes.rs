@@ -280,7 +280,8 @@ mod tests {
             loop {
                 match nodes.start(member) {
                     Ok(pid) => break pid,
-                    // A child process that another test is starting still has the script open.
+                    // Retry, because a child process that another test is starting can briefly hold
+                    // the script open for writing.
                     Err(error) => assert!(error.to_string().contains("Text file busy"), "{error}"),
                 }
             }

@@ -4,8 +4,8 @@ use std::{fmt, path::PathBuf};
 
 use taranis_runtime::signals::Signals;
 
-/// The maximum bid size. A log message is limited to an eighth of the term length, and is
-/// fragmented well below this size.
+/// The maximum bid size. It is large enough for a bid to be fragmented, but below the limit for a
+/// log message, which is an eighth of the log's term length.
 const SIZE_MAX: usize = 32_768;
 /// The minimum bid size, which is that of an auction bid without padding.
 const SIZE_MIN: usize = 24;

@@ -340,7 +340,8 @@ impl<'a> Load<'a> {
         Ok(())
     }
 
-    /// Returns the application and the workload, which [`verify`] needs.
+    /// Returns the service's message formats and the bid generator, with which [`verify`]
+    /// recomputes the expected digest.
     pub(super) const fn work(&self) -> (&Application, &Workload) {
         (self.supervisor.application, &self.workload)
     }
@@ -365,7 +366,8 @@ impl<'a> Load<'a> {
         match stopped {
             Ok(()) => supervisor.print_event("all nodes shut down cleanly")?,
             Err(error @ DemoError::Interrupted(_)) => return Err(error),
-            // Record the failure as a difference, so that the earlier results are still reported.
+            // Add the failure to the verdict instead of returning it, so that the earlier results
+            // are still reported.
             Err(error) => report
                 .verdict
                 .differences
@@ -508,7 +510,7 @@ impl<'a> Load<'a> {
     }
 
     /// Sends bids and handles responses until the closure `there`, which is called every few
-    /// milliseconds, returns a value.
+    /// milliseconds, returns a value. `waiting_for` names the awaited event in a timeout error.
     pub(super) fn work_until<T>(
         &mut self,
         waiting_for: &'static str,

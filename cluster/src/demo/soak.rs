@@ -1,6 +1,6 @@
 //! The soak test behind `taranis demo --minutes`.
 //!
-//! It runs the demo's nodes for a given time, kills a node every minute and takes periodic
+//! It runs the demo's nodes for a given time, kills the leader every minute and takes periodic
 //! snapshots. At the end it verifies that no data was lost and that the nodes' resource use has not
 //! kept growing.
 
@@ -57,7 +57,8 @@ pub struct SoakReport {
 /// until the test is over.
 ///
 /// # Errors
-/// Fails in the same cases as [`run`](super::run()).
+/// Returns `DemoError` if the test could not be completed, for example because a node exited, a
+/// step timed out or a signal arrived. It cleans up as [`run`](super::run()) does.
 pub fn soak(
     options: &Options,
     minutes: u32,

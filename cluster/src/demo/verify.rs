@@ -245,7 +245,7 @@ mod tests {
             .filter(|index| *index != 20)
             .collect();
         assert_eq!(one_bad(&order).lost, 1);
-        // The bid was answered and then lost on every member.
+        // Verification must also fail if the bid was answered and then lost on every member.
         let (_, numbers) = service(&in_order());
         let (short, _) = service(&order);
         let verdict = judge(&answered(&numbers), &[Some(short); 3]);
@@ -257,8 +257,8 @@ mod tests {
         let mut order = in_order();
         order.insert(21, 20);
         assert_eq!(one_bad(&order).duplicated, 1);
-        // Every member applied the bid twice, so it has two sequence numbers or the responses have
-        // a gap.
+        // Verification must also fail if every member applied the bid twice. The client then sees
+        // either two sequence numbers for the bid or a gap in the numbers.
         let (state, numbers) = service(&order);
         let verdict = judge(&answered(&numbers), &[Some(state); 3]);
         assert!(verdict.duplicated >= 1 && !verdict.holds(), "{verdict:?}");
@@ -276,8 +276,8 @@ mod tests {
         let mut order = in_order();
         order.swap(20, 21);
         assert_eq!(one_bad(&order).lost, 0);
-        // All members and responses agree on an order, but it is not the order in which the client
-        // sent.
+        // Verification must also fail if all members and responses agree on an order other than the
+        // one in which the client sent the bids.
         let (state, numbers) = service(&order);
         let verdict = judge(&answered(&numbers), &[Some(state); 3]);
         assert_eq!(

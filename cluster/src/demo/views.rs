@@ -53,8 +53,8 @@ impl CounterView {
         &self.aeron_dir
     }
 
-    /// Makes the next read reopen the CnC file. A node that restarts within its process has new
-    /// counters.
+    /// Makes the next read reopen the CnC file. A node that installs a snapshot restarts with new
+    /// counters but keeps its process id.
     pub(super) fn reopen(&mut self) {
         self.opened = None;
     }

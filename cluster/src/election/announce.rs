@@ -9,8 +9,8 @@ use crate::quorum::{Question, Quorum, quorum};
 use crate::rules::{PROTOCOL_JAVA, Rules};
 use crate::term_history::Next;
 
-/// The default minimum interval between `CommitPosition` messages. Followers send no responses to
-/// clients, so no response waits for this message, and under load one message covers many entries.
+/// The default minimum interval between `CommitPosition` messages. It delays no response to a
+/// client, because only the leader responds. Under load, one message then covers many entries.
 pub(crate) const COMMIT_GAP_NS: i64 = 1_000_000;
 
 impl StepContext<'_> {
@@ -68,8 +68,9 @@ impl StepContext<'_> {
         self.announce_commit(leading, count, 0);
     }
 
-    /// Sends `CommitPosition` to the other members, if it is due. Until a quorum has adopted the
-    /// term, each member gets the position from `commit_for` (09 §19.4 G 2).
+    /// Sends `CommitPosition` to the other members, if the position has advanced and `gap_ns` has
+    /// passed, or else once per heartbeat interval. Until a quorum has adopted the term, members
+    /// learn only what is known to be committed in earlier terms (09 §19.4 G 2).
     pub(crate) fn announce_commit(&mut self, leading: &mut Leading, count: &Quorum, gap_ns: i64) {
         let interval_ns = self.facts.settings.leader_heartbeat_interval_ns;
         let is_shut = self.rules().ours() && !leading.gate_open;
@@ -152,8 +153,9 @@ impl StepContext<'_> {
         let lacks_seed = self.common.seed_term.is_some_and(|seed| log_term < seed);
         let runs_java = self.common.members[member].protocol_version == PROTOCOL_JAVA;
         if lacks_seed && (runs_java || !self.rules().ours()) {
-            // This member does not support snapshot offers, and would mistake one for a term to
-            // follow. Report the gap in the term history to the operator instead.
+            // The member lacks the snapshot from which this log was restarted (the seed), but it
+            // cannot take a snapshot offer and would mistake one for a term to follow. Report the
+            // gap in the term history to the operator instead.
             return self.report_hole(log_term);
         }
         let message = if lacks_seed || self.needs_snapshot(member, log_term) {

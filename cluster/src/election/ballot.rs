@@ -55,8 +55,8 @@ pub(crate) fn request_vote(
     if turn.common.impaired.is_some()
         && !(is_higher && may_vote(code) && turn.may_elect(member, candidate))
     {
-        // This node may have lost votes or log data, so it abstains. It does not refuse, because
-        // under Aeron's rules a refusal is a veto.
+        // This node is impaired: it may have lost votes or log data. It therefore abstains. It does
+        // not refuse, because under Aeron's rules a refusal is a veto.
         turn.common.raise_promise(request.candidate_term_id);
         return state;
     }
@@ -89,8 +89,8 @@ const fn may_vote(code: Code) -> bool {
     )
 }
 
-/// Handles a vote request in `CLOSED`. A greater term ends the current one (09 §5.4), and the
-/// request is answered on entering `CANVASS` (§19.4 P 6).
+/// Handles a vote request in `CLOSED`, when no election is running. A request for a greater term
+/// ends the current term (09 §5.4), and is answered on entering `CANVASS` (§19.4 P 6).
 fn request_in_term(
     state: State,
     turn: &mut StepContext<'_>,
@@ -135,8 +135,9 @@ pub(crate) fn vote(state: State, turn: &mut StepContext<'_>, member: usize, vote
         let called = turn.common.called;
         let was_called = called.is_some_and(|called| called.term == leading.term);
         if was_called && vote.vote && vote.candidate_term_id == leading.term {
-            // This vote arrived after the election was won, so the voter has missed the first
-            // announcement. Answer now rather than at the next interval.
+            // In a leadership transfer, this vote arrived after the election was won, so the voter
+            // has missed the first `NewLeadershipTerm`. Send one now rather than at the next
+            // interval.
             let log_term = vote.log_leadership_term_id;
             if state.code() == Code::Closed {
                 turn.answer_established(leading, member, log_term);
@@ -214,8 +215,8 @@ pub(crate) fn candidate_tick(ballot: CandidateBallot, turn: &mut StepContext<'_>
 }
 
 /// Returns whether this candidate should break a split vote by standing again at once. It should if
-/// only the former leader has not voted, and its log ranks above those of all members that refused
-/// it. The other candidates stay in their ballots, where they can still vote.
+/// every member but the former leader has voted, and the candidate's log ranks above those of all
+/// members that refused it. The other candidates stay in their ballots, where they can still vote.
 fn breaks_tie(ballot: &CandidateBallot, turn: &StepContext<'_>) -> bool {
     let common = &*turn.common;
     let since_ns = turn.now() - turn.facts.settings.leader_heartbeat_timeout_ns;

@@ -94,8 +94,9 @@ fn may_nominate(canvass: &Canvass, turn: &StepContext<'_>) -> Option<Reason> {
         return None;
     }
     let own = turn.rank();
-    // Ignore canvasses that arrived while this member's candidacy was suspended: their senders may
-    // have elected a leader since.
+    // This member suspends its candidacy after it has transferred leadership or its messages went
+    // unanswered. Ignore canvasses from before the end of that pause: their senders may have
+    // elected a leader since.
     let since_ns = turn.common.yields_until_ns.filter(|_| turn.majority_wins());
     let not_better = |member: usize| {
         turn.common.evidence[member]

@@ -19,7 +19,8 @@ use crate::term_history::TermHistory;
 /// The state recovered from the node's files at startup, before the first election step.
 #[derive(Clone, Debug)]
 pub struct Recovered {
-    /// The candidate term and the Taranis entry in `node-state.dat`, if the file exists.
+    /// The contents of `node-state.dat`, if the file exists: the candidate term, and the entry that
+    /// Taranis adds for a lost-data flag, a commit position and a truncation in progress.
     pub node_state: Option<(TermProposed, NodeStateEntry)>,
     /// The term history: the `TERM` entries of the recording log.
     pub ladder: TermHistory,
@@ -54,7 +55,8 @@ pub(crate) struct Member {
     pub(crate) paused_since_report_ns: i64,
     /// The time of the last message sent to the member, including broadcasts.
     pub(crate) sent_ns: Option<i64>,
-    /// Whether the member has sent any message with a term since this node started.
+    /// Whether the member has sent any message that carries a term since this node started. A node
+    /// that may have lost its state waits for that from every member.
     pub(crate) told: bool,
     /// The term in which the member claims to be the leader.
     pub(crate) leads: Option<i64>,
@@ -62,8 +64,8 @@ pub(crate) struct Member {
     /// node leads (09 §19.4 P 4).
     pub(crate) fenced_since_ns: Option<i64>,
     pub(crate) catchup: Catchup,
-    /// The time since which the member has sent `AppendPosition` to this node, which is not
-    /// leading.
+    /// The time since which the member has been sending `AppendPosition` to this node, although
+    /// this node is not the leader.
     pub(crate) misdirected_since_ns: Option<i64>,
     /// The position at which the member's catch-up replay may end: the end of the leader's log at
     /// the moment when the member came near it.
@@ -108,9 +110,9 @@ pub struct Common {
     pub(crate) entry_on_disk: Option<NodeStateEntry>,
     /// The lowest term whose first event, once in the log, is taken as proof that the log before it
     /// is committed. A new leader may send that much of the log before a quorum has adopted its
-    /// term. In a mixed cluster every term counts, because Java members cannot catch up otherwise.
-    /// The check against truncating committed data (09 §19.4 X) trusts only terms that began under
-    /// strict rules.
+    /// term. In a cluster with Java members every term counts, because they cannot catch up
+    /// otherwise. The check against truncating committed data (09 §19.4 X) trusts only terms that
+    /// began under `Rules::Strict`, which allows no Java member.
     floor_from: i64,
     pub(crate) entry_stored_ns: i64,
     /// The highest term that this node has been a candidate in, granted a vote in, or followed. The
@@ -142,17 +144,16 @@ pub struct Common {
     pub(crate) unreached_reported: Option<i64>,
     /// A vote request that could not be answered yet (09 §19.4 P 6).
     pub(crate) deferred_vote_request: Option<RequestVote>,
-    /// The unsolicited vote with which a leader has transferred leadership to this node. It is
-    /// stored when it arrives, moved into `NOMINATE`, and stored again once this node is a
-    /// candidate in that term.
+    /// The unsolicited vote with which a leader has transferred leadership to this node. It is kept
+    /// here until this node enters `NOMINATE`, and again once it is a candidate in the vote's term.
     pub(crate) called: Option<TransferVote>,
     /// The end position of the `NewLeadershipTermEvent` of the last term that this node led. The
-    /// executor sets it when the event has been appended.
+    /// consensus module sets it when the event has been appended.
     pub(crate) term_event_end: Option<i64>,
     /// The minimum interval between a leader's `CommitPosition` messages.
     pub(crate) commit_gap_ns: i64,
     pub(crate) gracefully_closed_leader: Option<usize>,
-    /// The last leader, if it has stepped down and canvasses.
+    /// The index of the last leader, if it has stepped down and is canvassing.
     pub(crate) abdicated: Option<usize>,
     /// The time before which this node does not become a candidate, because it has transferred
     /// leadership or its messages went unanswered.
@@ -168,7 +169,7 @@ pub struct Common {
     /// The backoff before a member whose attempts have failed becomes a candidate or follower
     /// again. It still canvasses and votes meanwhile, because the others may need it for a quorum.
     pub(crate) backoff: RetryBackoff,
-    /// The pending writes to the term history.
+    /// The completion ids (tickets) of the pending writes to the term history.
     pub(crate) writes: Vec<Ticket>,
     next_ticket: u32,
 }
@@ -271,8 +272,9 @@ impl Common {
         self.commit
     }
 
-    /// Returns the node-state entry updated with the current commit position, or `None` if it needs
-    /// no update (09 §19.4 X).
+    /// Returns the entry that Taranis adds to `node-state.dat`, updated with the current commit
+    /// position, or `None` if it needs no update. After a restart, that position guards against the
+    /// truncation of committed data (09 §19.4 X).
     #[must_use]
     pub(crate) fn last_entry(&self) -> Option<NodeStateEntry> {
         let is_kept = self.floor_from >= 0;
@@ -320,8 +322,8 @@ impl Common {
         self.term_history.proven_base(from).unwrap_or(0)
     }
 
-    /// Returns the last term of the log. A seed snapshot counts as an empty term, so that a seeded
-    /// member outranks a blank one.
+    /// Returns the last term of the log. A snapshot from which the log was restarted (a seed)
+    /// counts as an empty term, so that a member with the seed outranks one without any data.
     pub(crate) fn log_term(&self) -> i64 {
         self.term_history
             .last_term()
@@ -363,8 +365,8 @@ impl Common {
         Ticket(self.next_ticket)
     }
 
-    /// Raises the promised term and the candidate term to `term`, in memory only. They are written
-    /// to disk before anything depends on them.
+    /// Raises the promised term, below which this node takes no part, and the candidate term to
+    /// `term`, in memory only. They are written to disk before anything depends on them.
     pub(crate) fn raise_promise(&mut self, term: i64) {
         self.promise = self.promise.max(term);
         self.candidate_term = self.candidate_term.max(term);

@@ -2,8 +2,8 @@
 //! earlier term from the leader's archive.
 //!
 //! Taranis writes the term's `TERM` entry to the recording log before it copies the first byte, and
-//! the term's end position after the last byte. It then checks the term history against the log.
-//! Aeron writes both after the copy.
+//! the term's end position after the last byte. It then checks all `TERM` entries (the term
+//! history) against the log. Aeron writes both the entry and its end position after the copy.
 
 use super::edges::Code;
 use super::effect::{Effect, Ticket};
@@ -101,7 +101,8 @@ fn open(mut state: FollowerLogReplication, turn: &mut StepContext<'_>) -> State 
 
 fn close(mut state: FollowerLogReplication, turn: &mut StepContext<'_>) -> State {
     match turn.rules() {
-        // Copying a term does not wait for the leader's commit position. Only applying it does.
+        // Unlike Aeron, Taranis completes the copy without waiting for the leader's commit position
+        // to reach the term's end. It waits only before it applies the data.
         Rules::Mixed | Rules::Strict if state.opening.is_none() => {
             state.copy = CopyStage::Closing(turn.write_term_history(Change::End {
                 term: state.term,

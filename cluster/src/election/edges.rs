@@ -94,8 +94,9 @@ impl Code {
     /// Returns the states that may follow this one.
     ///
     /// `INIT` may follow any other state after an error. `CLOSED` may also follow a state that
-    /// handles leader messages or reads the log, when the node stops on a fatal error: a truncation
-    /// of committed data (09 §19.4 X), or a term event that is missing from the term history.
+    /// handles leader messages or reads the log, when the node stops on a fatal error, such as a
+    /// truncation of committed data (09 §19.4 X) or a term event without a matching `TERM` entry in
+    /// the recording log.
     #[must_use]
     pub const fn successors(self) -> &'static [Self] {
         match self {

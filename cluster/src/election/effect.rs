@@ -51,9 +51,11 @@ impl Role {
 pub struct NodeStateEntry {
     /// Whether the node may have lost votes or log data.
     pub impaired: bool,
-    /// The first term whose `TERM` entry this node wrote under strict rules, or -1 if none.
+    /// The first term whose `TERM` entry this node wrote under `Rules::Strict` (the rules for a
+    /// cluster without Java members), or -1 if none.
     pub strict_from: i64,
-    /// A commit position that the node has seen. An outdated value is harmless.
+    /// A commit position that the node has seen, below which it refuses to truncate its log even
+    /// after a restart. An outdated value is harmless.
     pub commit: i64,
     /// The log truncation in progress, if any.
     pub truncation: Option<Truncation>,
@@ -99,7 +101,8 @@ pub enum Fatal {
         /// The position that this node knows to be committed.
         committed: i64,
     },
-    /// A `NewLeadershipTermEvent` in the log contradicts the term history.
+    /// A `NewLeadershipTermEvent` in the log contradicts the term history, which consists of the
+    /// `TERM` entries of the recording log.
     #[error("term event leadershipTermId={term} base={base} is not in the recording log")]
     TermNotOnLadder {
         /// The event's term.
@@ -117,8 +120,8 @@ pub enum Fatal {
     },
 }
 
-/// An action for the executor to perform. An effect that has a ticket is completed with
-/// [`super::Input::Done`].
+/// An action for the consensus module to perform. An effect that has a ticket (a completion id) is
+/// completed with [`super::Input::Done`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
     /// Sets the election state counter with release ordering, and logs `OLD -> NEW reason`.
@@ -150,7 +153,7 @@ pub enum Effect {
         /// The message to send after the write, if any, and its destination.
         then: Option<(To, UnsentMessage)>,
     },
-    /// Writes and syncs the Taranis entry of `node-state.dat`. Completes with
+    /// Writes and syncs the `NodeStateEntry` that Taranis adds to `node-state.dat`. Completes with
     /// [`super::Outcome::Written`].
     WriteNodeState {
         /// The id under which the completion is returned.
@@ -158,18 +161,19 @@ pub enum Effect {
         /// The entry to write.
         entry: NodeStateEntry,
     },
-    /// Writes the Taranis entry of `node-state.dat` when convenient, with no sync and no
-    /// completion. This stores the commit position lazily.
+    /// Writes the `NodeStateEntry` that Taranis adds to `node-state.dat` when convenient, with no
+    /// sync and no completion. This stores the commit position lazily.
     StoreNodeState(NodeStateEntry),
-    /// Writes and syncs `TERM` entries. Completes with [`super::Outcome::LadderWritten`].
+    /// Writes and syncs `TERM` entries in the recording log. Completes with
+    /// [`super::Outcome::LadderWritten`].
     WriteLadder {
         /// The id under which the completion is returned.
         ticket: Ticket,
         /// The change to the term history.
         change: Change,
     },
-    /// Compares the term history with the log and repairs it on disk (spec 09 §19.4 R, "At start").
-    /// Completes with [`super::Outcome::LadderChecked`].
+    /// Compares the recording log's `TERM` entries with the log and repairs them on disk (spec
+    /// 09 §19.4 R, "At start"). Completes with [`super::Outcome::LadderChecked`].
     CheckLadder {
         /// The id under which the completion is returned.
         ticket: Ticket,
@@ -180,7 +184,8 @@ pub enum Effect {
     Prepare {
         /// The id under which the completion is returned.
         ticket: Ticket,
-        /// The applied position to restore to.
+        /// The position up to which the consensus module has applied the log. Its uncommitted state
+        /// is rolled back to this position.
         log_position: i64,
     },
     /// Truncates the log recording, or repeats an interrupted truncation. Completes with
@@ -322,7 +327,8 @@ pub enum Report {
     },
     /// The node is configured for a mixed cluster, but no member runs Java.
     AllOurs,
-    /// This node's term history lacks the term after `term`.
+    /// This node's recording log lacks the `TERM` entry that follows `term`, so it cannot tell a
+    /// lagging member which term to copy next.
     Hole {
         /// The last term of the member that needs the missing term.
         term: i64,

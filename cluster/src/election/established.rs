@@ -9,8 +9,8 @@ use super::state::{Closed, Following, Leading, State};
 use super::turn::{StepContext, passed};
 use crate::rules::Rules;
 
-/// The minimum interval between writes of the commit position, which guards against the truncation
-/// of committed data after a restart (09 §19.4 X).
+/// The minimum interval between writes of the commit position to `node-state.dat`. The stored
+/// position guards against the truncation of committed data after a restart (09 §19.4 X).
 const STORE_INTERVAL_NS: i64 = 1_000_000_000;
 
 /// Runs `FOLLOWER_READY`: reports the position to the leader and completes the election. If the
@@ -83,8 +83,9 @@ impl Following {
 }
 
 impl StepContext<'_> {
-    /// Returns whether a quorum has recently sent `AppendPosition` to this leader. Other messages
-    /// do not count, because a member that is canvassing does not receive from any leader.
+    /// Returns whether a quorum has sent `AppendPosition` to this leader within the heartbeat
+    /// timeout. Other messages do not count, because a member that is canvassing does not receive
+    /// from any leader. Always true under Aeron's rules, and for one timeout after the election.
     fn is_acknowledged(&self) -> bool {
         let since_ns = self.now() - self.facts.settings.leader_heartbeat_timeout_ns;
         let reports = |member: usize| self.common.members[member].reported_ns > Some(since_ns);

@@ -11,7 +11,8 @@ pub struct Settings {
     pub member_id: i32,
     /// The ids of all members, in ascending order.
     pub members: Vec<i32>,
-    /// The consensus rules, which must be the same on all members.
+    /// The consensus rules: Aeron's original ones or a stricter set. They must be the same on all
+    /// members.
     pub rules: Rules,
     /// The only member that may become a candidate (`aeron.cluster.appointed.leader.id`).
     pub appointed_leader: Option<i32>,
@@ -79,7 +80,8 @@ pub struct Image {
     pub end_of_stream: bool,
 }
 
-/// The read-only inputs of an election step, which the executor samples once per duty cycle.
+/// The read-only inputs of an election step, which the consensus module samples once per duty
+/// cycle.
 #[derive(Clone, Copy, Debug)]
 pub struct StepInputs<'a> {
     /// The election's settings.

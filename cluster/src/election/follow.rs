@@ -19,8 +19,8 @@ use crate::term_history::{Change, TermEvent};
 /// The action that a `NewLeadershipTerm` requires, given the member's last term and log position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Decision {
-    /// The message was built for a different last term. The member canvasses, so that the leader
-    /// learns the right one.
+    /// The leader built the message for a member whose log ends in a different term. This member
+    /// canvasses, so that the leader learns its actual last term.
     OtherLogTerm,
     /// Truncate the local log, because the leader's next term starts before its end.
     Truncate(Truncation),
@@ -48,7 +48,8 @@ pub(crate) enum Decision {
     Invalid,
 }
 
-/// Evaluates the decision table of spec 09 §11.5, row by row.
+/// Decides how a member whose log ends at the term and position `own` acts on a
+/// `NewLeadershipTerm`. The checks follow the rows of the decision table in spec 09 §11.5.
 pub(crate) fn decide(own: Rank, message: &NewLeadershipTerm, rules: Rules) -> Decision {
     let next_base = message.next_term_base_log_position;
     if rules.ours() && message.offers_snapshot() {
@@ -151,8 +152,8 @@ const fn is_below_promise(turn: &StepContext<'_>, term: i64) -> bool {
     turn.rules().ours() && term < turn.common.promise
 }
 
-/// Drops a message from a leader whose term is below this member's promised term (09 §19.4 P 1). In
-/// `CANVASS`, notes since when only such leaders have been seen (P 5).
+/// Drops a message from a deposed leader, whose term is below one that this member has voted in or
+/// followed (09 §19.4 P 1). In `CANVASS`, notes since when only such leaders have been seen (P 5).
 fn drop_deposed(state: State, turn: &StepContext<'_>) -> State {
     let State::Canvass(canvass) = state else {
         return state;
@@ -353,8 +354,9 @@ fn adopt(turn: &mut StepContext<'_>, leader: usize, message: &NewLeadershipTerm)
     }
 }
 
-/// Handles a consumed `NewLeadershipTermEvent`. Aeron writes the `TERM` entry at this point.
-/// Taranis has written it earlier, and stops if it does not match (09 §13.6, §19.4 F).
+/// Handles a consumed `NewLeadershipTermEvent`. Aeron writes the recording log's `TERM` entry at
+/// this point. Taranis has written it earlier, and stops the node if the entry does not match the
+/// event (09 §13.6, §19.4 F).
 pub(crate) fn term_event(state: State, turn: &mut StepContext<'_>, event: TermEvent) -> State {
     turn.common.consumed_term = event.term;
     match turn.rules() {

@@ -92,7 +92,8 @@ impl StepContext<'_> {
         let Some(term) = self.common.members[member].leads else {
             return true;
         };
-        // A canvass deposes a leader whose term is below the promised one, so it is safe to send.
+        // If the leader's term is below one that this node has promised to honour, the canvass only
+        // deposes that leader, so it is safe to send.
         if term < self.common.promise
             || self.all_reported_terms()
             || impaired.given_up == Some((member, term))
@@ -115,7 +116,7 @@ impl StepContext<'_> {
 
     /// Returns whether this node may vote for `candidate`, which may be itself. A node that has
     /// lost state may do so only if all other members have reported since it entered `CANVASS`, and
-    /// no log is better than `rank` (09 §19.4 D 2).
+    /// no log is better than the candidate's last term and position, `rank` (09 §19.4 D 2).
     pub(crate) fn may_elect(&self, candidate: usize, rank: Rank) -> bool {
         if self.common.impaired.is_none() {
             return true;
@@ -141,8 +142,8 @@ impl StepContext<'_> {
         if to >= own.position {
             return None;
         }
-        // Invalidate the `TERM` entries after the truncation point. Merely limiting their positions
-        // would make them claim to begin at that point.
+        // Invalidate the `TERM` entries after the truncation point. If their positions were only
+        // lowered to that point, they would wrongly show those terms as beginning there.
         impaired.term_history_above_log = true;
         let term = own.term;
         Some(Truncation { to, term })
@@ -210,7 +211,8 @@ impl StepContext<'_> {
         });
     }
 
-    /// Replies to a canvass with this follower's promised term (09 §19.4 D 1).
+    /// Replies to a canvass with this follower's promised term, the lowest in which it still takes
+    /// part (09 §19.4 D 1).
     ///
     /// In a stable cluster followers send each other nothing, but a member that has lost its state
     /// waits to learn every member's term. The reply is a refused vote, which has no other effect

@@ -1,9 +1,11 @@
 //! The `INIT` state (spec 09 §11.2). It cleans up after the previous election attempt, and performs
-//! the disk writes that must precede a canvass, one at a time.
+//! the disk writes that must precede a canvass. Each of these steps is a stage, and they run one at
+//! a time.
 //!
-//! A log truncation follows the order of §19.4 R: sync the intent to disk, truncate the recording,
-//! clamp the term history to the new end, and clear the intent. A member that finds an intent at
-//! startup repeats the steps, beginning with the truncation of the recording.
+//! A log truncation follows the order of §19.4 R: sync the intent to `node-state.dat`, truncate the
+//! recording, clamp the recording log's `TERM` entries to the new end, and clear the intent. A
+//! member that finds an intent at startup repeats the steps, beginning with the truncation of the
+//! recording.
 
 use super::edges::Code;
 use super::effect::{Effect, Ticket};
@@ -47,7 +49,8 @@ const fn following(stage: Stage) -> Option<Stage> {
     }
 }
 
-/// Requests the current stage's effect and returns its ticket, or `None` if there is nothing to do.
+/// Requests the write or cleanup of the current stage of `INIT`, and returns the id of its
+/// completion. Returns `None` if the stage has nothing to do.
 fn begin(init: &Init, turn: &mut StepContext<'_>) -> Option<Ticket> {
     let ours = turn.rules().ours();
     match init.stage {
@@ -109,8 +112,9 @@ fn begin(init: &Init, turn: &mut StepContext<'_>) -> Option<Ticket> {
     }
 }
 
-/// Writes the Taranis entry of `node-state.dat` if it differs from the one on disk. Aeron's rules
-/// use no such entry.
+/// Writes the entry that Taranis adds to `node-state.dat` if it differs from the one on disk. The
+/// entry holds a lost-data flag, a commit position and any truncation in progress. Aeron's rules do
+/// not use it.
 fn write_entry(turn: &mut StepContext<'_>) -> Option<Ticket> {
     if !turn.rules().ours() || turn.common.entry_on_disk == Some(turn.common.entry) {
         return None;
@@ -152,7 +156,7 @@ pub(crate) fn done(
     }
     init.waiting = None;
     match outcome {
-        // No stage may be skipped, so retry this one after a backoff.
+        // No step of `INIT` may be skipped, so retry the failed one after a backoff.
         Outcome::Failed => {
             init.has_failed = true;
             turn.common.backoff.failed(turn.now());

@@ -160,8 +160,8 @@ impl ReportFlags {
     }
 }
 
-/// Samples the counters after confirming the driver's liveness, so that a driver that has just been
-/// killed is not reported as alive.
+/// Samples the counters after waiting to see whether the driver is alive, so that a driver that has
+/// just been killed is not reported as alive.
 pub(crate) fn confirmed_sample(stat: &stat::Stat) -> Sample {
     let life = stat.await_life();
     let mut sample = stat.sample(Now::read());

@@ -65,7 +65,8 @@ fn run(dir: &str, line: &str) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Runs `near` and `far` concurrently and concatenates their output. Fails if either fails.
+/// Runs the sending side (`near`) and the receiving or echoing side (`far`) on two threads, and
+/// concatenates their results. Fails if either fails.
 fn both(
     near: impl FnOnce() -> Result<String, Failure> + Send,
     far: impl FnOnce() -> Result<String, Failure> + Send,

@@ -61,7 +61,7 @@ pub(super) fn list(entries: &[Entry<'_>]) -> Report {
 }
 
 pub(super) fn describe(tool: &ArchiveTool<'_>, entries: &[Entry<'_>], now_ms: i64) -> Report {
-    // A copy of a directory may have no mark file.
+    // A copied archive directory may have no mark file, so show that error instead of failing.
     let archive = match tool.mark() {
         Ok(mark) => json!({
             "archive_id": mark.archive_id,
