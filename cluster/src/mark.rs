@@ -29,7 +29,8 @@ const BEAT_NS: i64 = 1_000_000_000;
 pub(crate) const LIVENESS_MS: i64 = 10_000;
 /// The value of a header field that does not apply to the file's owner.
 pub(crate) const NONE: i32 = -1;
-/// The last bytes of the header are a note that each owner passes on to the next. Aeron ignores it.
+/// The last bytes of the header are a note that each process passes on to the file's next owner.
+/// Aeron ignores it.
 const NOTE_LEN: usize = 16;
 const NOTE_AT: usize = layout::HEADER_LEN - NOTE_LEN;
 
@@ -170,8 +171,8 @@ impl ClusterMark {
         self.file.relay()
     }
 
-    /// Has the heartbeat thread write heartbeats while the owner's thread is stalled. Does nothing
-    /// unless `relay` was called first.
+    /// Has the process's heartbeat thread write heartbeats while the owner's thread is stalled.
+    /// Does nothing unless `relay` was called first.
     pub(crate) fn keep_up(&self, heartbeats: &Heartbeats) {
         if let Some(sign) = self.file.heartbeat_writer() {
             heartbeats.keep(sign);

@@ -13,9 +13,10 @@ impl StepContext<'_> {
     /// Makes Java leaders of outdated terms step down (09 §19.4 P 5).
     ///
     /// A Java leader that is elected but has no quorum leads forever, and vetoes every candidate
-    /// with a worse log. It ignores promised terms, but reacts to a later term in a
-    /// `CanvassPosition` (before its first append) or a `CommitPosition` (after it). Both are sent
-    /// with position 0, so they make no claim about log data.
+    /// with a worse log. It ignores a member's promise (the lowest term that the member will still
+    /// take part in), but reacts to a later term in a `CanvassPosition` (before its first append)
+    /// or a `CommitPosition` (after it). Both are sent with position 0, so they make no claim about
+    /// log data.
     pub(crate) fn depose_java(&mut self) {
         let promise = self.common.promise;
         let canvass = CanvassPosition {
@@ -96,8 +97,8 @@ impl StepContext<'_> {
     }
 
     /// Records a member's protocol version. While any member runs Java, ballots use Aeron's rules
-    /// (09 §19.4 M). Notifies the operator of a Java member under strict rules, or of the absence
-    /// of any under mixed rules.
+    /// (09 §19.4 M). Notifies the operator of a Java member under the strict rules, which are for
+    /// Taranis-only clusters, or of the absence of any under the mixed rules, which allow for Java.
     pub(crate) fn note_protocol(&mut self, member: usize, protocol_version: i32) {
         let common = &mut *self.common;
         common.members[member].protocol_version = protocol_version;

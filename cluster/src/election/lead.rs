@@ -49,8 +49,9 @@ pub(crate) fn replication_tick(
                 turn.commit(&count);
                 return to_replay(state.leading, turn, Reason::GateOpen);
             }
-            // The leader writes its own `TERM` entry last, so that a leader that fails without
-            // followers does not outrank the others in the next election.
+            // The leader adds the `TERM` entry to its own recording log only once enough followers
+            // have done so. Then a leader that fails without followers does not outrank the others
+            // in the next election.
             let is_on_disk = turn.common.term_history.proof(state.leading.term).is_some();
             if !is_on_disk && state.writing.is_none() && count.adopted + 1 >= turn.needed() {
                 state.writing = Some(turn.open_term(Change::Term {
@@ -289,7 +290,8 @@ impl StepContext<'_> {
     }
 
     /// Returns the reason why this leader must step down, if any: it has lost contact with its
-    /// quorum (09 §19.4 G 5), or has promised a later term.
+    /// quorum (09 §19.4 G 5), or has promised to take part only in later terms. Under Aeron's
+    /// rules, always returns `None`.
     pub(crate) fn must_step_down(&self, leading: &Leading) -> Option<Reason> {
         if !self.rules().ours() {
             return None;

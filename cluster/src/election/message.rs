@@ -132,8 +132,8 @@ pub struct CommitPosition {
     pub leader_member_id: i32,
 }
 
-/// A follower's request for a catch-up replay (template 56). The executor handles the catch-up
-/// endpoint: it adds the endpoint when sending and stores it when receiving.
+/// A follower's request for a catch-up replay (template 56). The consensus module handles the
+/// catch-up endpoint: it adds the endpoint when sending and stores it when receiving.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CatchupPosition {
     /// The leader's term.

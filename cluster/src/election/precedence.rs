@@ -11,10 +11,11 @@ use super::turn::StepContext;
 
 /// Returns how long to wait before becoming a candidate.
 ///
-/// Aeron's delay is uniform in `[0, electionTimeout / 2)`. Under strict rules (09 §19.4 M), members
-/// become candidates in order, best log first. The best one draws its delay from the first tenth of
-/// that range, or does not wait if it knows the position of every member except a silent leader.
-/// The rest of the range is divided into one slot for each later member.
+/// Aeron's delay is uniform in `[0, electionTimeout / 2)`. Under the strict rules, for Taranis-only
+/// clusters (09 §19.4 M), members become candidates in order, best log first. The best one draws
+/// its delay from the first tenth of that range, or does not wait if it knows the position of every
+/// member except a silent leader. The rest of the range is divided into one slot for each later
+/// member.
 pub(crate) fn nomination_delay(turn: &StepContext<'_>) -> i64 {
     let half = turn.facts.settings.election_timeout_ns / 2;
     let first = turn.facts.settings.election_timeout_ns / 20;

@@ -11,7 +11,8 @@ pub enum Reason {
     UnanimousCanvass,
     /// The canvass deadline passed with a quorum.
     QuorumCanvass,
-    /// The only active leaders have terms below this node's promised term (spec 09 §19.4 P 5).
+    /// The only active leaders have terms below the lowest one that this node will still take part
+    /// in (spec 09 §19.4 P 5).
     OnlyDeposedLeaders,
     /// The candidate term is on disk, so this node can request votes.
     Standing,
@@ -25,7 +26,8 @@ pub enum Reason {
     BallotTimeout,
     /// This node voted for another member.
     Voted,
-    /// The leader's message was built for a different last term than this node's.
+    /// The leader's `NewLeadershipTerm` message is meant for a log whose last term differs from
+    /// this node's.
     OtherLogTerm,
     /// The leader's term starts beyond the end of the local log.
     BehindTerm,
@@ -79,7 +81,8 @@ pub enum Reason {
     NewLeader,
     /// A stage of the election timed out.
     Timeout,
-    /// The executor failed to perform an effect.
+    /// The consensus module failed to perform an action that the election requested, such as a disk
+    /// write.
     Failed,
     /// The leader's message contradicts itself.
     InvalidMessage,

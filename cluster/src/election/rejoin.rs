@@ -306,7 +306,8 @@ impl FollowerCatchup {
 }
 
 /// Handles the leader's notice that the catch-up replay has ended. The message must carry the term
-/// that this follower last reported (09 §19.4 F). Java compares it with its module's term.
+/// that this follower last reported (09 §19.4 F). A Java follower compares it with its consensus
+/// module's current term instead.
 pub(crate) fn stop_catchup(
     state: State,
     turn: &mut StepContext<'_>,

@@ -27,8 +27,9 @@ pub(crate) fn begin(code: Code, turn: &mut StepContext<'_>, following: Following
         copy: CopyStage::No,
         progress: turn.progress(),
     };
-    // The snapshot comes with a `TERM` entry, so a node that has lost its state must first write
-    // its promised term to disk (09 §19.4 D 1).
+    // Installing the snapshot writes a `TERM` entry to the recording log. A node that has lost its
+    // state must first write its promised term, the lowest that it will still take part in, to disk
+    // (09 §19.4 D 1).
     if turn.common.impaired.is_some() && !is_promised {
         state.copy = CopyStage::Promising(turn.persist(None));
     } else {

@@ -159,7 +159,8 @@ pub struct Init {
     pub(crate) stage: Stage,
     pub(crate) waiting: Option<Ticket>,
     pub(crate) cut: Option<Truncation>,
-    /// Whether a stage or the previous attempt has failed, so that a retry waits for the backoff.
+    /// Whether a stage of `INIT` or the previous election attempt has failed, so that a retry waits
+    /// for the backoff.
     pub(crate) has_failed: bool,
 }
 
@@ -267,8 +268,8 @@ pub struct Following {
     pub(crate) told: Option<i64>,
 }
 
-/// A pending write of a `TERM` entry. A node that may have lost its state first writes the highest
-/// term that it has promised to honour (09 §19.4 D 1).
+/// A pending write of a `TERM` entry to the recording log. A node that may have lost its state
+/// first writes the highest term that it has promised to honour (09 §19.4 D 1).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TermWrite {
     Promise(Ticket, Change),

@@ -17,8 +17,9 @@ use crate::evidence::{Kind, Rank};
 use crate::proposed::TermProposed;
 use crate::term_history::{GAP_MAX, TermEvent, TermHistory, TermHistoryWritten};
 
-/// An input to an election step. Messages come from other members. The executor has already decoded
-/// them and checked any application version.
+/// An input to an election step. Messages come from other members. The executor (the consensus
+/// module, which performs the effects) has already decoded them and checked any application
+/// version.
 #[derive(Clone, Debug)]
 pub enum Input<'a> {
     /// A duty cycle.
@@ -67,11 +68,13 @@ pub enum Outcome {
     Failed,
     /// The candidate term is on disk.
     Proposed(TermProposed),
-    /// The Taranis entry of `node-state.dat` is on disk.
+    /// The entry that Taranis adds to Aeron's `node-state.dat` is on disk. It holds the commit
+    /// position, any pending log truncation, and whether the member may have lost state.
     Written(NodeStateEntry),
-    /// The TERM entries are on disk.
+    /// The change to the recording log's `TERM` entries is on disk.
     LadderWritten(TermHistoryWritten),
-    /// The term history has been checked against the log. This is the version now on disk.
+    /// The term history (the `TERM` entries) has been checked against the log. This is the version
+    /// now on disk.
     LadderChecked(TermHistory),
     /// The log publication exists.
     Published {

@@ -53,8 +53,8 @@ impl StepContext<'_> {
         crate::quorum::threshold(self.facts.settings.members.len())
     }
 
-    /// Returns whether a simple majority wins a ballot (09 §19.4 M). This requires strict rules,
-    /// and that no member is known to run Java.
+    /// Returns whether a simple majority wins a ballot (09 §19.4 M). This requires the strict
+    /// rules, which are for Taranis-only clusters, and that no member is known to run Java.
     pub(crate) const fn majority_wins(&self) -> bool {
         matches!(self.rules(), Rules::Strict) && !self.common.java_seen
     }
@@ -265,7 +265,8 @@ impl StepContext<'_> {
     }
 }
 
-/// The meaning of a completion for a pending write of a `TERM` entry.
+/// What the completion of an effect means for a pending write of a `TERM` entry to the recording
+/// log.
 pub(crate) enum TermWriteStatus {
     /// The completion belongs to another effect.
     NotMine,

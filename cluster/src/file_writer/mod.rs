@@ -1,4 +1,4 @@
-//! An asynchronous writer for a small durable file, shared by `recording.log` and `node-state.dat`.
+//! An asynchronous writer for a small durable file, such as `recording.log` or `node-state.dat`.
 //!
 //! A job consists of a few steps that must reach the disk in order, and a value that is returned to
 //! the caller when they have completed. Each step starts only after the previous one has completed.
@@ -311,8 +311,8 @@ impl<D> FileWriter<D> {
         }
     }
 
-    /// Completes the leading jobs that have no steps left. Does nothing while a step is in
-    /// progress.
+    /// Completes the jobs at the front of the queue that have no steps left. Does nothing while a
+    /// step is in progress.
     fn complete_finished_jobs(&mut self) {
         while matches!(self.state, State::Idle)
             && self.jobs.front().is_some_and(|job| job.steps.is_empty())

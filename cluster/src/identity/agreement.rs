@@ -29,8 +29,9 @@
 
 use super::{Claim, Identity};
 
-/// The identity claims received from other members, and the rules that act on them. It does no I/O
-/// and reads no clock.
+/// The claims received from other members, and the rules that act on them. A claim is a member's
+/// on-disk state: no identity, a proposed one or a confirmed one. This type does no I/O and reads
+/// no clock.
 #[derive(Clone, Debug)]
 pub(crate) struct Agreement {
     own_id: i32,
@@ -68,8 +69,9 @@ impl Agreement {
         other.map(|it| it.told = Some((claim, now_ns))).is_some()
     }
 
-    /// Returns a confirmed identity that differs from `theirs`, if this member knows one that
-    /// counts. A message carrying `theirs` must then be ignored (rules 5, 6).
+    /// Returns a confirmed identity that differs from `theirs`: this member's own, or, if it has
+    /// none, one that another member has reported. A message carrying `theirs` must then be ignored
+    /// (rules 5, 6).
     pub(crate) fn conflict(&self, own: Claim, theirs: Identity) -> Option<Identity> {
         match own {
             Claim::Confirmed(ours) => (ours != theirs).then_some(ours),

@@ -45,7 +45,7 @@ struct Stored {
 pub(crate) struct IdentityFiles {
     /// The cluster directory's file, then the archive's if its directory is known.
     copies: Vec<Stored>,
-    /// The claim that is on disk.
+    /// The claim that is on disk: no identity, a proposed one or a confirmed one.
     claim: Claim,
     /// Writes that have not begun. Each begins when the one before it is on disk.
     queue: VecDeque<(usize, Content)>,
@@ -69,7 +69,8 @@ impl IdentityFiles {
                 archive_dir: format!("{} belongs to {theirs}", archive_directory.display()),
             });
         }
-        // One directory may have been emptied, or the process killed between two writes.
+        // The files can differ, if one directory was emptied or the process was killed between the
+        // two writes. Prefer a confirmed identity, and otherwise any proposal.
         let claim = match (cluster.claim, archive.claim) {
             (Claim::None, claim) | (_, claim @ Claim::Confirmed(_)) | (claim, _) => claim,
         };
@@ -80,7 +81,7 @@ impl IdentityFiles {
         })
     }
 
-    /// Returns the claim that is on disk.
+    /// Returns the claim that is on disk: no identity, a proposed one or a confirmed one.
     pub(crate) const fn claim(&self) -> Claim {
         self.claim
     }

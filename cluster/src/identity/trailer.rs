@@ -6,8 +6,8 @@
 //!   28 member id   32 flags   36 magic
 //! ```
 //!
-//! The incarnation, the roster's stamp and the flags are reserved for changes of membership. They
-//! are written as zero and not read.
+//! The incarnation, the term and version of the roster (the member list) and the flags are reserved
+//! for changes of membership. They are written as zero and not read.
 
 use taranis_runtime::sbe::MessageHeader;
 

@@ -22,13 +22,14 @@ pub(crate) struct Copy {
     pub(crate) ends: Option<u64>,
 }
 
-/// A bug injected into the model's executor, to show that the checker finds it. The first two break
-/// the rule that all archive writes must end before an election reads the log's end.
+/// A bug injected into the model's execution of effects, to show that the safety checker finds it.
+/// The first two break the rule that all archive writes must end before an election reads the log's
+/// end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Planted {
     /// A replication that the archive has not started yet is not cancelled.
     ForgetsReplication,
-    /// The executor does not wait for a recording to stop.
+    /// An election does not wait for the archive to stop recording the log.
     ForgetsRecording,
     /// A snapshot includes recorded data that may not be committed.
     SnapshotsUncommitted,

@@ -19,9 +19,11 @@ use crate::rules::Rules;
 enum Flaw {
     /// The report is a vote, or is not for the leader's term.
     OtherTerm,
-    /// The position is the leader's own, and the leader has not written its TERM entry.
+    /// The position is the leader's own, and the leader has not written its term to its recording
+    /// log.
     LeaderWithoutTerm,
-    /// The report is from a Java member that has not written the TERM entry.
+    /// The report is from a Java member that has not written the leader's term to its recording
+    /// log.
     TermInMemory,
 }
 

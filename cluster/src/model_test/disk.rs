@@ -21,9 +21,9 @@ pub(crate) struct Block {
 
 /// The length of a `NewLeadershipTermEvent` frame in bytes.
 pub(crate) const TERM_EVENT_LENGTH: i64 = 96;
-/// The id bit of frames that existed before the test run began.
+/// The bit that is set in the id of a frame that existed before the test run began.
 const EARLIER: u64 = 1 << 62;
-/// The id bit of frames that make all members take a snapshot at the frame's end.
+/// The bit that is set in the id of a frame that makes all members take a snapshot at its end.
 const ACTION: u64 = 1 << 61;
 /// The id of a frame that has been cut short. It matches no complete frame.
 const TORN: u64 = u64::MAX;
@@ -230,7 +230,8 @@ impl Disk {
         }
         let last = disk.term_history.last_term();
         disk.extend(last, append);
-        // This models a power loss that has removed data which a `TERM` entry refers to.
+        // If `append` is below a term's base, this models a power loss that has removed data which
+        // a `TERM` entry refers to.
         disk.log.truncate(append);
         disk.has_recording = !terms.is_empty();
         disk.propose(last);

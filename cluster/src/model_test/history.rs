@@ -1,7 +1,7 @@
 //! The model's safety checker, which is independent of the consensus core's logic.
 //!
-//! It keeps its own record of the data that was answered and applied and of each term's leader, and
-//! checks the invariants against that record.
+//! It keeps its own record of the data that was answered (acknowledged to clients) or applied, and
+//! of each term's leader, and checks the invariants against that record.
 
 use std::collections::BTreeMap;
 
@@ -74,7 +74,7 @@ pub enum Violation {
     },
 }
 
-/// A committed block, and the lowest term in which it is known to be committed.
+/// A committed log frame, and the lowest term in which it is known to be committed.
 #[derive(Clone, Copy, Debug)]
 struct CommittedBlock {
     block: Block,

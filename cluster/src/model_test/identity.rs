@@ -1,4 +1,6 @@
-//! Random walks in which the members also agree on their cluster's identity (09 §19.4 I).
+//! Randomised runs of the model (walks) in which the members also agree on their cluster's identity
+//! (09 §19.4 I). A member's claim is its on-disk state in that agreement: no identity, a proposed
+//! one or a confirmed one.
 //!
 //! The faults are those of [`random`](super::random), with wiped disks. In addition, members are
 //! upgraded from and downgraded to a release without identities, and one member at a time is
@@ -18,8 +20,8 @@ use crate::{
 };
 
 const FOREIGN: u64 = 0xf0;
-/// The number of rounds between two `Introduction` messages. The next constant is the time after
-/// which a silent member's identity claim is forgotten.
+/// The number of rounds between two `Introduction` messages, in which a member sends its claim to
+/// the others. The next constant is the time after which a silent member's claim is forgotten.
 const INTERVAL: u64 = 3;
 const TIMEOUT_NS: i64 = 60 * ROUND_NS;
 
@@ -28,11 +30,13 @@ const TIMEOUT_NS: i64 = 60 * ROUND_NS;
 enum Rule {
     /// The members agree on an identity as real nodes do.
     Agreed,
-    /// A leader without an identity draws one, and the others adopt the first that they receive.
+    /// A deliberate bug: a leader without an identity draws one, and the others adopt the first
+    /// that they receive.
     LeaderDraws,
-    /// The identity is agreed, but no message is dropped.
+    /// A deliberate bug: the identity is agreed, but messages from another cluster are not dropped.
     NothingDropped,
-    /// Messages are dropped, but an archive serves the replications of any cluster.
+    /// A deliberate bug: messages from another cluster are dropped, but an archive serves the
+    /// replications of any cluster.
     ArchivesServeAll,
 }
 
@@ -111,12 +115,12 @@ impl Walk {
         (walk, faults)
     }
 
-    /// Performs random operator actions: restarts a member with the other release, gives a member
-    /// another cluster's disk, or removes that disk.
+    /// Performs random operator actions: upgrades or downgrades a member, gives a member another
+    /// cluster's disk, or removes that disk.
     fn operate(&mut self) {
         let world = &mut self.world;
-        // Prefer a member whose log is being replicated, because swapping its disk is the rarer and
-        // harder case.
+        // Prefer a member whose log another member is replicating, because swapping its disk is the
+        // rarer and harder case.
         let mut copies = world.members.iter().flat_map(|member| &member.copies);
         let source = copies.find(|it| it.session.is_none()).map(|it| it.source);
         let index = source.unwrap_or_else(|| world.rng.index(self.nodes.len()));
@@ -179,7 +183,8 @@ impl Walk {
         self.world.members[index].asleep_until <= round
     }
 
-    /// Hands the messages that are due in the next round to the network, unless they are dropped.
+    /// Hands the messages that are due in the next round to the network, except those that the
+    /// receiver drops because they come from another cluster.
     fn receive(&mut self) {
         let (round, now_ns) = (self.world.round + 1, self.world.now_ns());
         for sent in std::mem::take(&mut self.flying) {
@@ -315,7 +320,8 @@ impl Walk {
     }
 }
 
-/// Runs the model with one seed, and returns the number of dropped messages.
+/// Runs the model with one seed, and returns the number of messages that were dropped because they
+/// came from another cluster.
 fn walk(members: usize, rule: Rule, seed: u64) -> Result<u64, Failure> {
     let plan = Plan {
         wipes: true,

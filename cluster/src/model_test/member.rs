@@ -135,7 +135,8 @@ impl Member {
         process.state = step(state, &mut process.common, &facts, input, out);
     }
 
-    /// Performs a blocking operation, and returns its ticket and outcome if it has a completion.
+    /// Performs a blocking operation. Returns the ticket that identifies the request and the
+    /// outcome, if the consensus core expects a completion.
     pub(crate) fn perform(&mut self, effect: &Effect, session: i32) -> Option<(Ticket, Outcome)> {
         let disk = &mut self.disk;
         let process = self.process.as_mut();

@@ -117,7 +117,8 @@ impl World {
     }
 
     /// Erases the disk of a member whose purged log has no usable snapshot, as an operator would.
-    /// This is a violation unless the log has lost its end.
+    /// Reports a safety violation, unless a simulated power loss has cut the log back to before its
+    /// newest snapshot.
     pub(crate) fn wipe_if_unstartable(&mut self, index: usize) {
         let member = &mut self.members[index];
         let start = member.disk.log.start;

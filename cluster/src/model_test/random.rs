@@ -52,7 +52,7 @@ pub struct Plan {
     pub rounds: u64,
     /// The maximum length of the final fault-free phase in rounds, or 0 to skip it.
     pub calm_rounds: u64,
-    /// A bug to inject into the executor, which the runs should find.
+    /// A bug to inject into the model's execution of effects, which the runs should find.
     pub planted: Option<Planted>,
 }
 
@@ -231,7 +231,7 @@ pub(super) struct Faults {
     heal: u64,
     sleep: u64,
     pub(super) wipe: u64,
-    /// The rate at which a member is killed or isolated just as it enters a state.
+    /// The rate at which a member is killed or isolated just as it enters a new election state.
     ambush: u64,
     /// The rate at which a leader's messages are dropped so that a rival is elected.
     pub(super) fault_schedule: u64,
@@ -441,8 +441,8 @@ pub(super) fn end_faults(world: &mut World) {
     }
 }
 
-/// Ends all faults, and returns the number of rounds until all members are in the same term, are
-/// intact, and have applied new data.
+/// Ends all faults, and returns the number of rounds until all members are in the same term, have
+/// recovered from any loss of state, and have applied new data.
 fn converge(plan: &Plan, world: &mut World) -> u64 {
     end_faults(world);
     let before = world.history.position();

@@ -17,7 +17,7 @@
 //! | `lead M`, `lead any` | from now on only M, or any member, may nominate itself |
 //! | `append M BYTES` | appends a frame to leader M's publication, or to M's log if M is down |
 //! | `run ROUNDS` | advances time |
-//! | `until M leads\|follows\|whole`, `until M applied P`, `until M recorded P`, `until M term T`, `until M state NAME` | advances time until the condition holds, for at most 600 rounds |
+//! | `until M leads\|follows\|whole`, `until M applied P`, `until M recorded P`, `until M term T`, `until M state NAME` | advances time until the condition holds, for at most 600 rounds; `whole` means that M is not recovering from lost votes or log data |
 //! | `show [M …]` | prints a line for each member |
 
 use super::history::Violation;

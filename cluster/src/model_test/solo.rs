@@ -4,7 +4,7 @@
 //! | command | meaning |
 //! |---|---|
 //! | `members N self I [aeron\|mixed] [bootstrap] [appointed K]` | must be the first line; the timeouts are Aeron's defaults |
-//! | `disk [T@BASE …] [append P] [candidate C] [impaired] [commit P] [truncating P term T]` | sets the files from an earlier run, which are otherwise empty |
+//! | `disk [T@BASE …] [append P] [candidate C] [impaired] [commit P] [truncating P term T]` | sets the files from an earlier run, which are otherwise empty; `impaired` marks a possible loss of votes or log data |
 //! | `start [applied P]` | starts the process, and ticks until the `INIT` state has finished or is waiting |
 //! | `tick [MS]`, `run MS` | `tick` advances time and ticks once; `run` ticks every 50 ms for that long |
 //! | `canvass M term T pos P [promise T] [java]`, `request M cand C term T pos P`, `vote M granted\|refused [cand C] [term T pos P]` | delivers an election message from member M |
@@ -386,7 +386,8 @@ impl SingleCoreRunner {
         for effect in asked {
             self.show(&effect);
             if matches!(effect, Effect::Prepare { .. }) {
-                // The clean-up stops any replay and leaves the log stream.
+                // `Prepare` is the clean-up at the start of an election. It stops any replay and
+                // leaves the log stream.
                 self.member.leave_log(0);
                 self.blocking_ops
                     .retain(|blocking_op| !matches!(blocking_op, Effect::Replay { .. }));
@@ -476,7 +477,8 @@ impl SingleCoreRunner {
     }
 }
 
-/// Builds a member's files from the arguments of a `disk` command. They are intact by default.
+/// Builds a member's files from the arguments of a `disk` command. The `impaired` argument marks
+/// the member as one that may have lost votes or log data.
 pub(crate) fn disk_of(words: &mut Words<'_>) -> Parsed<Disk> {
     let mut terms = words.terms();
     terms.sort_unstable();

@@ -55,8 +55,8 @@ pub(crate) struct World {
     pub(crate) edges: BTreeSet<Edge>,
     /// The event trace, if tracing is enabled.
     pub(crate) trace: Option<Vec<String>>,
-    /// Records the evidence on which each commit was based, so that data loss can be traced to its
-    /// cause. Set only while a random run is replayed.
+    /// Records the position reports on which each commit was based, so that data loss can be traced
+    /// to its cause. Set only while a random run is replayed.
     pub(crate) audit: Option<Audit>,
     /// The members whose election state changed in this round, with their new states.
     pub(crate) changed: Vec<(usize, Code)>,

@@ -26,7 +26,8 @@ pub(super) struct Acks {
 struct Service {
     acks: VecDeque<ServiceAck>,
     /// The acks that are still expected: the start position and id of each log that the service was
-    /// asked to join, and the position (with `None`) of each abandoned snapshot.
+    /// asked to join, and the position (with `None`) of each abandoned snapshot. A log's id is a
+    /// hash of its channel.
     joins: VecDeque<(i64, Option<i64>)>,
     next_ack_id: i64,
     /// The id of the service's Aeron client. It arrives with the first ack, once the service has
@@ -51,7 +52,7 @@ impl Acks {
         }
     }
 
-    /// Queues an ack. Its sequence and position are checked when the module waits for it.
+    /// Queues an ack. Its sequence and position are checked when the consensus module waits for it.
     pub(super) fn queue(&mut self, ack: ServiceAck) -> Result<(), ModuleError> {
         let last = self.services.len().saturating_sub(1);
         let service = usize::try_from(ack.service_id)
@@ -232,7 +233,7 @@ impl Acks {
     /// Consumes and returns the acks of a snapshot, once every service has sent one.
     ///
     /// # Errors
-    /// As for [`Self::take`].
+    /// [`ModuleError::AckOutOfSequence`]: the services' state is unknown, so the node must stop.
     pub(super) fn take_snapshot(
         &mut self,
         log_position: i64,
@@ -253,7 +254,8 @@ impl Acks {
 
     /// Returns whether the acks of this position can only refer to the newest log. If an abandoned
     /// log started at the same position, the ack of an Aeron service is ambiguous until that
-    /// service reads the newest log.
+    /// service reads the newest log. `reads` returns whether the service with a given client id
+    /// does.
     pub(super) fn is_unambiguous(&self, log_position: i64, reads: impl Fn(i64) -> bool) -> bool {
         self.services.iter().all(|service| {
             let begun_there = service.joins.iter().filter(|(at, _)| *at == log_position);

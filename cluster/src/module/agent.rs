@@ -65,7 +65,7 @@ pub struct ConsensusModule {
 enum Stage {
     Starting(Box<Starting>),
     Member(Box<Member>),
-    /// The module's final state is being written to its files.
+    /// The consensus module's final state is being written to its files.
     Closing(Box<ModuleFiles>),
     Ended,
 }

@@ -249,7 +249,7 @@ impl ArchiveLink {
     /// Checks that the archive has not reported a failure of a started operation.
     ///
     /// # Errors
-    /// As for [`Self::start`].
+    /// The archive's error response for that operation. It is returned only once.
     pub(crate) fn check(&mut self, order: &Order) -> Result<(), ModuleError> {
         let sent = order.sent.as_deref();
         match sent.and_then(|correlation_id| self.orders.take_refusal(*correlation_id)) {

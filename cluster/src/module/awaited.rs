@@ -6,7 +6,8 @@ use super::context::ModuleContext;
 /// The longest wait before late services are reported, and the interval between further reports.
 const TIMEOUT_NS: i64 = 10_000_000_000;
 /// The first report comes after this many leader heartbeat timeouts, if that is sooner than
-/// `TIMEOUT_NS`. A node waits at least three such timeouts before it gives up on Aeron's services.
+/// `TIMEOUT_NS`. The report thus precedes the error with which a node stops for a stuck service in
+/// Aeron's container, which takes at least three such timeouts.
 const TIMEOUTS: i64 = 2;
 
 /// A step that the services must complete before their node continues.

@@ -39,14 +39,16 @@ pub(super) struct Control {
     pub(super) termination: Option<Termination>,
     /// The leadership transfer that this leader has in progress.
     pub(super) transfer: Option<Transfer>,
-    /// Whether this member is giving up its leadership because it is shutting down.
+    /// Whether this member is giving up its leadership because its process is shutting down.
     pub(super) is_leaving: bool,
-    /// The time until which this member expects to become leader, after being named as successor.
+    /// The time until which this member expects to become leader, after being named as the
+    /// successor in a leadership transfer.
     pub(super) expects_until_ns: Option<i64>,
     archive: ArchiveLogin,
     /// The digests that members report for their services, used to detect divergence.
     pub(super) digests: Digests,
-    /// The position at which this leader's log is blocked, and the time when that began.
+    /// The position at which a stalled service blocks this leader's log, and the time when that
+    /// began.
     pub(super) held: Option<(i64, i64)>,
     /// The admin command in progress for this node alone.
     pub(super) node_order: Option<NodeOrder>,
@@ -178,9 +180,9 @@ impl Member {
 
     /// Advances the snapshot in progress.
     ///
-    /// The log resumes as soon as the snapshot no longer needs the state to stay unchanged. During
-    /// a replay it stays paused, because the step after the replay would abandon an unfinished
-    /// snapshot.
+    /// The log resumes as soon as the snapshot no longer needs the consensus module's state to stay
+    /// unchanged. During a log replay it stays paused, because the election step after the replay
+    /// would abandon an unfinished snapshot.
     pub(super) fn work_on_snapshot(&mut self) {
         let Some(taking) = &mut self.control.taking else {
             return;

@@ -68,7 +68,8 @@ impl Copy {
         }
     }
 
-    /// Creates a copy into a member's archive, with the timeout derived from its settings.
+    /// Creates a copy into a member's archive, with the timeout derived from its settings. `wanted`
+    /// is the source's recording id and the position at which to stop, if any.
     pub(super) fn for_member(node: &Node, origin: Origin, wanted: (i64, Option<i64>)) -> Self {
         let timeout_ns = TIMEOUT * node.context.leader_heartbeat_timeout.0;
         Self::new(node.archive.archive_id(), origin, wanted, timeout_ns)

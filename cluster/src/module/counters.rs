@@ -31,7 +31,8 @@ pub(super) enum ModuleState {
 
 /// The value of a control toggle while it accepts no admin commands.
 const TOGGLE_INACTIVE: i64 = 0;
-/// The type id of the counter of service divergences. Aeron has no such counter.
+/// The type id of the counter of cases in which a service's output or state differed between
+/// members. Aeron has no such counter.
 const DIFFERENCES: i32 = 2_101;
 /// The type id of the counter of committed bytes that a follower lacks, which is 0 while it keeps
 /// up. Aeron has no such counter.
@@ -147,7 +148,8 @@ const LABELS: [(i32, &str, bool, i64); 19] = [
     (FOLLOWER_LAG, "Cluster follower lag in bytes", false, 0),
 ];
 
-/// The counter that follows those of `LABELS` if standby snapshots are accepted.
+/// The type id, label, version flag and initial value of the counter that is added after those of
+/// `LABELS` if standby snapshots are accepted.
 const STANDBY_SNAPSHOTS: (i32, &str, bool, i64) =
     (232, "Cluster standby snapshots received", false, 0);
 

@@ -40,7 +40,8 @@ impl Destinations {
         Self(channels.map(missing).collect())
     }
 
-    /// Adds the missing destinations of the members for which `is_there` returns true.
+    /// Adds the missing destinations. `is_there` returns whether a message from a member has
+    /// recently arrived, and only such members are added.
     pub(super) fn poll(
         &mut self,
         publication: &ExclusivePublication,

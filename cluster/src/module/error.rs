@@ -150,14 +150,15 @@ pub enum ModuleError {
         to: i64,
         /// What differs: the service's responses or its state.
         what: &'static str,
-        /// The digest of the diverged service.
+        /// The diverged service's digest: a hash of its responses or its state.
         digest: i64,
         /// The digest on which the majority agrees.
         agreed: i64,
         /// Whether this member is the diverged one and stops.
         stops: bool,
     },
-    /// A service differs between members, and no majority agrees on a digest.
+    /// A service's responses or state differ between members, and no majority agrees on their
+    /// digest (hash).
     #[error(
         "service {service_id} is not the same on any majority of members between log positions {from} and {to}: two of them have digests {:016x} and {:016x} of their \
          {what}",
@@ -491,7 +492,8 @@ pub enum ModuleError {
         /// The reason why the log refused the message.
         refused: Refused,
     },
-    /// A service has too many pending messages. It outpaces the cluster, or has diverged.
+    /// A service has too many messages to its own cluster that are not committed yet. It outpaces
+    /// the cluster, or has diverged.
     #[error(
         "service={service_id} has {messages} messages to its cluster pending, and the limit is {max} bytes. It sends faster than the cluster commits, or \
          sends messages that no other member's service sends"

@@ -1,5 +1,5 @@
-//! The files that the consensus module stores: `recording.log`, `node-state.dat`, `healing.dat`,
-//! `garbage.dat` and the cluster identity.
+//! The files that the consensus module stores: `recording.log`, `node-state.dat`, `healing.dat` (an
+//! unfinished snapshot install), `garbage.dat` (recordings to delete) and the cluster identity.
 
 use std::path::Path;
 
@@ -55,7 +55,9 @@ impl ModuleFiles {
     /// the cluster's identity in both directories.
     ///
     /// # Errors
-    /// [`ModuleError::File`], [`ModuleError::ForeignArchive`].
+    /// [`ModuleError::File`] if a directory or file cannot be used, and
+    /// [`ModuleError::ForeignArchive`] if the two directories belong to different clusters or
+    /// members.
     pub fn open_with_archive(
         disk: &mut dyn Disk,
         directory: &Path,
@@ -153,7 +155,8 @@ impl ModuleFiles {
             && self.identity.is_idle()
     }
 
-    /// Returns the ticket and outcome of the next completed write.
+    /// Returns the next completed write of `node-state.dat` or `recording.log`: the ticket that
+    /// identifies the election's request, and its outcome.
     pub(super) fn next_done(&mut self) -> Option<(Ticket, Outcome)> {
         self.state.next_done().or_else(|| self.log.next_done())
     }

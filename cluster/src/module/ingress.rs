@@ -36,8 +36,8 @@ impl Member {
         }
     }
 
-    /// Closes the ingress for an election, unless this member expects to lead next and has already
-    /// invited the clients.
+    /// Closes the ingress for an election, unless this member is the successor in a leadership
+    /// transfer and has already invited the clients to connect to it.
     pub(super) fn close_ingress(&mut self) {
         if self.control.expects_until_ns.is_none() {
             self.ingress = IngressStream::None;

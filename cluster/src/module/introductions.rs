@@ -40,7 +40,7 @@ pub(super) struct Introductions {
     /// The cluster identity in the last message that passed `admit` and carried one.
     admitted: Option<Identity>,
     was_settled: bool,
-    /// The time of the last slow tick.
+    /// The time of the last call of `work`, which runs with the member's periodic housekeeping.
     now_ns: i64,
     /// The time at which the next introduction is due.
     due_ns: i64,
@@ -75,8 +75,8 @@ impl Introductions {
         }
     }
 
-    /// Loads the stored identity claim, and marks the directories as this member's. Call this
-    /// before any message is sent or received.
+    /// Loads the cluster identity that this member has proposed or confirmed, if any, and marks the
+    /// directories as this member's. Call this before any message is sent or received.
     pub(super) fn begin(&mut self, files: &mut IdentityFiles) {
         self.claim = files.claim();
         files.store(self.claim, self.own_id);

@@ -97,7 +97,8 @@ impl Log {
         self.tags = None;
     }
 
-    /// Adds a destination to the leader's publication for each member that `is_there` accepts.
+    /// Adds a destination to the leader's publication for each member from which a message has
+    /// recently arrived, as reported by `is_there`.
     pub(super) fn reach_followers(
         &mut self,
         now_ns: i64,
@@ -136,8 +137,8 @@ impl Log {
     /// uncommitted tail will never be announced as committed, and readers that wait for that keep
     /// the image open.
     ///
-    /// Except under Aeron's rules, an overrun image counts as closed, so that the follower catches
-    /// up.
+    /// Except under Aeron's rules, an image also counts as closed if it lacks data that the leader
+    /// can no longer retransmit, so that the follower catches up from a replay.
     pub(super) fn image(&self, recorded: i64, rules: Rules) -> Option<election::Image> {
         let reading = self.reading.as_ref().filter(|reading| reading.is_live)?;
         let end_of_stream = recorded >= reading.image.info().end_of_stream_position();

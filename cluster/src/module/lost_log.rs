@@ -11,15 +11,17 @@ use crate::{
     term_history::TermHistory,
 };
 
-/// The ticket for all writes here. Nothing else writes to the files during this recovery.
+/// The request id for all writes here. One is enough, because nothing else writes to the files
+/// during this recovery.
 const TICKET: Ticket = Ticket(0);
 /// A recording id that matches no entry, so that no existing term entry is retained.
 const NO_RECORDING: i64 = -1;
 
 /// Resets a node to one without a log, which then recovers like any member that has lost data.
 ///
-/// The node keeps its votes and discards its terms. Those would let it claim a log that it does not
-/// have in an election, and their recording id will be reused once the archive has a new log.
+/// The node keeps its votes and discards its `TERM` entries. Those would let it claim, in an
+/// election, a log that it does not have. The recording id that they name will also be reused once
+/// the archive has a new log.
 #[derive(Debug)]
 pub(super) struct LogReset {
     entry: NodeStateEntry,
@@ -28,7 +30,8 @@ pub(super) struct LogReset {
 }
 
 impl LogReset {
-    /// Starts the reset. The `impaired` flag is written first, so that it survives a crash midway.
+    /// Starts the reset. The `impaired` flag in `node-state.dat`, which marks the node as having
+    /// lost data, is written first, so that it survives a crash midway.
     pub(super) fn begin(files: &mut ModuleFiles, timestamp: i64) -> Self {
         let before = files.node_state().map(|(_, entry)| entry);
         let entry = NodeStateEntry {

@@ -37,15 +37,16 @@ const SLOW_TICK_NS: i64 = 10_000_000;
 /// How long after an election state change slow ticks run more often, so that streams to followers
 /// and clients connect quickly.
 const NEW_NS: i64 = 1_000_000_000;
-/// The polling interval while an election waits for something, and the delay before followers are
-/// sent a new commit position.
+/// The polling interval while the module is starting or the member waits for something, such as an
+/// election, a task or a snapshot.
 pub(super) const SOON_NS: i64 = 1_000_000;
 /// The polling interval during the first `MOMENT_NS` after an election state change. It is short
 /// because clients are waiting, and a failover takes about a dozen polls.
 const AT_ONCE_NS: i64 = 100_000;
 const MOMENT_NS: i64 = 3_000_000;
-/// How many leader heartbeat timeouts a service may spend neither joining nor reading a log, after
-/// a log that it was asked to join has closed. The service then counts as stuck.
+/// How many leader heartbeat timeouts a service in Aeron's container may spend neither joining nor
+/// reading a log, after a log that it was asked to join has closed. The service then counts as
+/// stuck.
 const SERVICE_TIMEOUT: i64 = 3;
 /// The minimum and maximum backoff before a refused ingress subscription is retried.
 const INGRESS_PAUSES_NS: (i64, i64) = (100_000_000, 5_000_000_000);
@@ -224,8 +225,9 @@ impl Member {
         self.counters.on_pause(paused_ns, self.control.is_taking());
     }
 
-    /// Returns a work count of 1 at intervals while tasks are waiting. Reporting work wakes the
-    /// archive, driver and services, which may not have seen the tasks' requests yet.
+    /// Returns a work count of 1 at intervals while tasks (election effects that take several duty
+    /// cycles) are waiting. Reporting work wakes the archive, driver and services, which may not
+    /// have seen the tasks' requests yet.
     fn wake_other_agents(&mut self) -> usize {
         let now_ns = self.node.now.mono_ns;
         let waits = !self.tasks.is_empty() || self.soon_ns() == AT_ONCE_NS;

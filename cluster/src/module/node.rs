@@ -1,5 +1,5 @@
 //! The resources that a member's tasks operate on, such as the archive session, the services and
-//! the log.
+//! the log. A task is an effect of the election that takes more than one duty cycle.
 
 use taranis_archive::client::Signal;
 use taranis_runtime::clock::Now;
@@ -66,10 +66,12 @@ impl Node {
         self.applied - i64::from(self.holds_log)
     }
 
-    /// Reads the log up to `limit` and applies its events to the sessions.
+    /// Reads the log up to `limit` and applies its events to the sessions, timers and service
+    /// messages.
     ///
     /// # Errors
-    /// As [`Log::read`].
+    /// An event cannot be applied. The member must stop, because skipping it would diverge
+    /// silently.
     pub(super) fn read_log(
         &mut self,
         limit: i64,

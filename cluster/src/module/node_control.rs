@@ -73,8 +73,9 @@ impl Member {
         }
     }
 
-    /// Abandons the command in progress when an election begins, because the election waits for all
-    /// copying to stop. The command stays in the toggle and restarts afterwards.
+    /// Abandons the command in progress when an election begins, because the election waits until
+    /// the archive has stopped copying any standby snapshot. The command stays in the toggle and
+    /// restarts afterwards.
     pub(super) fn defer_node_order(&mut self) {
         if let Some(NodeOrder::Fetch(mut fetching)) = self.control.node_order.take() {
             self.delete_copies(fetching.give_up());

@@ -17,12 +17,15 @@ pub(crate) enum OrderOutcome {
     Pending = 0,
     Done = 1,
     Failed = 2,
-    /// The leader has ended, and all members have confirmed that they reached the end of the log.
+    /// After a cluster shutdown command, the leader has stopped, and all members have confirmed
+    /// that they reached the end of the log.
     EndedWithAll = 3,
     EndedWithMajority = 4,
-    /// The members that have not confirmed the end may go on without the leader.
+    /// After a cluster shutdown command, only a minority has confirmed the end of the log. The
+    /// other members may go on without the leader.
     EndedWithMinority = 5,
-    /// A majority has ended, but the leader's last snapshot has failed.
+    /// After a cluster shutdown command, a majority has stopped, but the leader's last snapshot has
+    /// failed.
     EndedWithoutSnapshot = 6,
 }
 

@@ -181,8 +181,8 @@ impl Entry {
             (Stage::Granted(_) | Stage::Stopping { .. }, Err(refusal)) => {
                 self.refusal = Some(refusal);
             }
-            // Ignore the archive's response to itself when a replication extends a recording
-            // (07 §8.2).
+            // Ignore any other response, such as the extra one that arrives when a replication
+            // extends a recording (07 §8.2).
             (Stage::Granted(_) | Stage::Stopping { .. } | Stage::Over, _) => {}
         }
     }

@@ -24,7 +24,8 @@ use crate::snapshot::{MODULE_STREAM, SERVICE_STREAM};
 #[derive(Debug)]
 pub(super) struct OrphanSearch {
     owner: String,
-    /// Each stream, and the recording id below which all its recordings have been seen stopped.
+    /// Each snapshot stream id, and the recording id below which all its recordings are known to
+    /// have stopped.
     streams: Vec<(i32, i64)>,
     /// The index of the stream being searched, and the recording id at which the search continues.
     cursor: (usize, i64),
@@ -57,7 +58,8 @@ impl OrphanSearch {
         self.cursor.0 < self.streams.len()
     }
 
-    /// Continues the search, and discards the orphans that it finds.
+    /// Continues the search, and schedules the orphans that it finds for deletion. `is_taking` is
+    /// whether a snapshot is in progress.
     pub(super) fn poll(
         &mut self,
         node: &mut Node,

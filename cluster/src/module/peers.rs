@@ -23,7 +23,8 @@ use crate::{
 const FRAGMENT_LIMIT: usize = 10;
 /// The number of attempts to offer one message.
 const OFFERS: usize = 3;
-/// The maximum number of queued service digests.
+/// The maximum number of queued service digests: the hashes by which members compare their
+/// services' output and state.
 const DIGESTS_MAX: usize = 1_024;
 /// The maximum message length, which allows for the longest endpoint in a `CatchupPosition`.
 const MESSAGE_MAX: usize = 1024;
@@ -161,7 +162,8 @@ impl Peers {
         }
     }
 
-    /// Retries the messages whose offer failed. `endpoint` is as for [`Self::send`].
+    /// Retries the messages whose offer failed. `endpoint` is this member's catch-up endpoint,
+    /// which is sent in a `CatchupPosition`.
     pub(super) fn send_again(&mut self, endpoint: &str) -> Result<(), ModuleError> {
         for at in (0..self.unsent.len()).rev() {
             let Some(&(to, message)) = self.unsent.get(at) else {
@@ -199,7 +201,8 @@ impl Peers {
         })
     }
 
-    /// Receives and queues messages from other members. See [`Self::next`].
+    /// Receives messages from other members, and queues each by its kind. Drops those that come
+    /// from another cluster.
     pub(super) fn poll(&mut self, report: &mut Vec<ModuleError>) -> usize {
         let Self {
             subscription,
@@ -267,7 +270,7 @@ impl Peers {
         self.digests.pop_front()
     }
 
-    /// Takes the leader's notice that this member is to succeed it.
+    /// Takes the leader's notice that this member is to succeed it in a leadership transfer.
     pub(super) fn take_get_ready(&mut self) -> Option<GetReady> {
         self.get_ready.take()
     }

@@ -1,4 +1,5 @@
-//! Performs the effects that the election returns, in order. It makes no protocol decisions.
+//! Performs the effects that the election returns, in order. It makes no protocol decisions. An
+//! effect that takes more than one duty cycle becomes a task.
 
 use super::{
     channels,
@@ -185,8 +186,8 @@ impl Member {
         }
     }
 
-    /// Writes a term history change. Fails if the recording id is unknown, because a recording log
-    /// with such an entry would be rejected at the next start.
+    /// Writes a change to the `TERM` entries of the recording log. Fails if the log's recording id
+    /// is unknown, because a recording log with such an entry would be rejected at the next start.
     fn write_term_history(&mut self, ticket: Ticket, change: Change) {
         let timestamp = self.node.timestamp();
         match self.node.recording.id() {
@@ -208,7 +209,8 @@ impl Member {
         self.counters.set_election(to);
         if from == Code::Closed {
             self.counters.on_election();
-            // Run the slow tick now: after a quiet term it may not be due for a while.
+            // Run the periodic housekeeping (the slow tick) now: after a quiet term it may not be
+            // due for a while.
             self.slow_tick_ns = self.node.now.mono_ns;
         }
     }
@@ -236,8 +238,9 @@ impl Member {
         self.begin(ticket, Task::Prepare(prepare));
     }
 
-    /// Starts checking the term history against the log. Term events already found are not looked
-    /// up again, because a member that copies many terms checks after each one.
+    /// Starts checking that each `TERM` entry of the recording log has its term event in the log.
+    /// Term events already found are not looked up again, because a member that copies many terms
+    /// checks after each one.
     fn begin_check(&mut self, ticket: Ticket) {
         let append = self.node.recording.recorded().position();
         let entries = self.common.term_history().entries().iter();
@@ -328,7 +331,8 @@ impl Member {
         self.open_ingress();
     }
 
-    /// Sends the messages that were waiting for a write, or drops them if the write failed.
+    /// Sends the votes and vote requests that were waiting for their term to reach the disk, or
+    /// drops them if the write failed.
     pub(super) fn send_drafts(&mut self, ticket: Ticket, proof: Option<TermProposed>) {
         let mut failed = None;
         let Self {

@@ -147,7 +147,8 @@ mod tests {
         let mut holds = PurgeHolds::default();
         holds.on_snapshot_request(1, SNAPSHOT);
         assert_eq!(ask(&mut holds, (1, false, None), 0), Begins);
-        // An uncommitted tail of an old term can be longer than the leader's snapshot position.
+        // This report must not count as having the snapshot. An uncommitted tail of an old term can
+        // reach beyond the leader's snapshot position.
         let old_tail = Some(rank(2, 5_000));
         assert_eq!(ask(&mut holds, (1, false, old_tail), 1), Continues);
         assert_eq!(ask(&mut holds, (1, true, Some(SNAPSHOT)), 2), Free);

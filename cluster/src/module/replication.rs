@@ -132,8 +132,8 @@ impl Origin {
     }
 
     /// Requests the replication of a recording up to position `to`, or to its end if that is -1. It
-    /// extends the local recording `own`, or creates a new one. Returns `None` while the request
-    /// cannot be sent.
+    /// extends the local recording `own`, or creates a new one. Returns the replication id once the
+    /// archive has accepted the request.
     pub(crate) fn ask(
         &self,
         order: &mut Order,

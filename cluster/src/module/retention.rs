@@ -96,7 +96,8 @@ impl Retention {
     }
 
     /// Schedules the deletion of everything before the oldest snapshot to keep. That is the
-    /// `kept`-th newest one, or the next older one whose timestamp is at most `settled`.
+    /// `kept`-th newest one, or the next older one that is assumed to be on disk because its
+    /// timestamp is at most `settled`. If `kept` is 0, nothing is deleted.
     pub(crate) fn begin(
         &mut self,
         log: &RecordingLog,
@@ -284,7 +285,8 @@ impl Member {
         }
     }
 
-    /// Does one duty cycle's work on orphan deletion and retention.
+    /// Does one duty cycle's work on retention, and on deleting the recordings of interrupted
+    /// snapshots.
     pub(super) fn poll_retention(&mut self, cycle: &mut Cycle<'_>) {
         self.delete_orphans();
         if self.waits_for_a_member() {

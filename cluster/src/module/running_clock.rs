@@ -24,7 +24,7 @@ impl RunningClock {
     /// Starts at the system's monotonic time `now_ns`.
     pub(super) fn new(now_ns: i64, heartbeat_interval_ns: i64) -> Self {
         Self {
-            // An idle member sleeps for up to a tick, which is not a pause.
+            // An idle member sleeps for up to `TICK_NS` between duty cycles, which is not a pause.
             longest_step_ns: heartbeat_interval_ns.max(2 * TICK_NS),
             read_ns: now_ns,
             paused_ns: 0,

@@ -183,7 +183,8 @@ mod tests {
             deadline,
         };
         let mut asked = ServiceRequests::of(1);
-        // The timer fired at position 640, before this member's service scheduled it.
+        // A timer with this id fired at positions 640 and 704, before this member's service
+        // scheduled it.
         asked.timers.on_event(7, 1_000, 640);
         asked.timers.on_event(7, 1_000, 704);
         let message = [&timer.to_vec(), behind].concat();
@@ -196,7 +197,8 @@ mod tests {
             (&704_i64.to_le_bytes()[..], false),
             (&640_i64.to_le_bytes(), true),
             (&[], true),
-            // A trailer in an unknown format, such as a later version might send.
+            // The bytes after the request have an unknown format, such as a later version might
+            // send.
             (&[0; 16], true),
         ] {
             let (scheduled, asked) = schedule(500, behind);

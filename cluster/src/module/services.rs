@@ -36,8 +36,9 @@ const FRAGMENT_LIMIT: usize = 25;
 const LOOK_NS: i64 = 500_000_000;
 /// The maximum number of queued membership queries from tools.
 const QUERIES_MAX: usize = 16;
-/// The maximum number of queued digests. Each service produces one per second of log time, and the
-/// queue is drained 100 times per second.
+/// The maximum number of queued digests: the hashes by which members compare their services' output
+/// and state. Each service produces one per second of log time, and the queue is drained 100 times
+/// per second.
 const DIGESTS_MAX: usize = 1_024;
 /// The maximum number of polls of the control stream when looking for the failure report of a
 /// service that is gone.
@@ -373,7 +374,8 @@ impl Services {
         })
     }
 
-    /// Fails if Aeron services that have not joined an announced log have stopped making progress.
+    /// Fails if services in Aeron's container are stuck waiting for an abandoned log: they were
+    /// asked to join a newer one, and have made no progress for `patience_ns`.
     pub(super) fn check_joining(
         &mut self,
         now_ns: i64,

@@ -50,7 +50,8 @@ const LIVE_JOIN_MAX: i64 = 32 << 20;
 const IPC: &str = "aeron:ipc";
 /// The archive's response timeout while a snapshot is being loaded.
 const SNAPSHOT_TIMEOUT: Nanos = Nanos(10_000_000_000);
-/// The offset of the response stream id for a consensus module's archive session.
+/// The response stream id of a consensus module's archive session is this plus 100 times the
+/// cluster id.
 const RESPONSE_STREAM: i32 = 120;
 
 /// A consensus module that is starting.
@@ -434,7 +435,8 @@ impl Starting {
         let archive_id = recovering.archive.archive_id();
         let mut recording = LogRecording::stopped(archive_id, recording_id, append);
         let append: Recorded = recording.recorded();
-        // A snapshot beyond the end of the log counts too: it shows that this node is damaged.
+        // Use the newest snapshot even if it is beyond the end of the log, because that shows the
+        // election that this node has lost log data.
         let snapshot = files.log.snapshot();
         let recovered = Recovered {
             node_state: recovering

@@ -1,5 +1,6 @@
 //! Sends the digests of this member's services to the other members, and compares the digests that
-//! they send.
+//! they send. A digest is a hash of a service's output or state, which reveals a service that has
+//! diverged.
 
 use super::{Difference, DigestKind};
 use crate::{

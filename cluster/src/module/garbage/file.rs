@@ -5,7 +5,7 @@
 //!
 //! ```text
 //!   Every field is a little-endian i64.
-//!   header:         version, two witnesses
+//!   header:         version, two recording ids that identify the recording log (`Witnesses`)
 //!   per recording:  recording id, start timestamp, initial term id
 //! ```
 

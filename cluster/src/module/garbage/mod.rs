@@ -4,7 +4,7 @@
 //! | A recording that is | is listed by | and deleted after |
 //! |---|---|---|
 //! | being made | [`Garbage::hold`] | [`Garbage::discard`] or a restart |
-//! | part of a log that is replaced | [`Garbage::prepare_replacement`] | the same |
+//! | part of a log that is replaced | [`Garbage::prepare_replacement`] | [`Garbage::discard`] or a restart |
 //!
 //! The list is stored in `garbage.dat`. A recording is deleted only if this node has listed it, the
 //! archive still has the very same recording, and the recording log on disk does not name it.
@@ -40,7 +40,8 @@ const SWEEP_INTERVAL_NS: i64 = 10_000_000;
 #[derive(Debug, Default)]
 pub(crate) struct Garbage {
     entries: Vec<Entry>,
-    /// A recording of the recording log that is about to replace the present one.
+    /// A recording that is named by the new recording log which is about to replace the present
+    /// one.
     successor: Option<i64>,
     in_flight: Option<(i64, Operation, Request)>,
     sweep_ns: i64,

@@ -99,7 +99,8 @@ fn no_more_wait_than_there_is_room_for() {
     ));
 }
 
-/// Covers a service that sends a message only on the leader.
+/// The service wrongly sends messages only on the leader. A follower must report that once, and
+/// must not drop its own service's next message.
 #[test]
 fn what_only_another_members_service_has_sent_is_said_once_and_takes_no_later_message() {
     let mut tracker = with(&["a"]);

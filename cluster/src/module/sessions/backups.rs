@@ -1,5 +1,5 @@
-//! Sessions of backup and standby nodes. Any member serves them, and each session ends after its
-//! single response (09 §6.6).
+//! Sessions of backup and standby nodes. Any member serves them, and each session ends once its
+//! single request has been served (09 §6.6).
 
 use super::{
     admission::AuthState,

@@ -61,7 +61,7 @@ impl Sessions {
         work
     }
 
-    /// Runs the leader's slow tick, and returns the work count.
+    /// Does the leader's periodic work on sessions, and returns the work count.
     ///
     /// It opens sessions for connected and authenticated clients, closes sessions that have timed
     /// out or are closing, and sends pending events to the other clients.

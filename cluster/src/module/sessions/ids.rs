@@ -1,7 +1,8 @@
 //! Generates session ids and resume tokens that other clients cannot guess.
 //!
-//! A leader ties a session to the ingress publication that opened it. After an election, Aeron's
-//! clients open a new publication and identify themselves only by the session id. In a cluster that
+//! A leader ties a session to the ingress publication that opened it. After an election, a client
+//! opens a new publication. A Taranis client proves that the session is its own by returning a
+//! resume token, but Aeron's clients identify themselves only by the session id. In a cluster that
 //! authenticates its clients, that id is therefore a secret.
 
 use std::fmt;

@@ -221,7 +221,7 @@ impl Sessions {
         }
     }
 
-    /// Sets the next session id from a snapshot or a bootstrap.
+    /// Sets the next session id from a snapshot.
     pub fn load_next_session_id(&mut self, next_session_id: i64) {
         self.next_session_id = next_session_id;
         self.next_committed_session_id = next_session_id;
@@ -341,8 +341,8 @@ impl Sessions {
     }
 
     /// Returns the open session `id` if it is bound to `image`. A session is bound to the image of
-    /// its connect request or, after an election, to the image that the `resumption` module has
-    /// chosen.
+    /// its connect request. After an election, it is bound to the image that returns the session's
+    /// secret token or, if it has none, to the first image that uses its id.
     #[inline]
     pub(super) fn session_of(&mut self, id: i64, image: &ImageInfo) -> Option<&mut ClusterSession> {
         let session = self.by_id.get_mut(id).filter(|session| session.is_open())?;

@@ -1,7 +1,8 @@
 //! Client sessions during a leadership transfer.
 //!
-//! The old leader tells each client up to which position it has accepted that client's messages.
-//! The successor connects its egress publications to the clients in advance.
+//! The old leader tells each client, in a `HandingOver` message, up to which position it has
+//! accepted that client's messages. The successor connects its egress publications to the clients
+//! in advance, and sends each an `Invitation` to connect to its ingress.
 
 use super::{
     egress::{Egress, Progress, Response},
@@ -19,7 +20,8 @@ use crate::codecs::{
 pub(super) struct HandoverNotice {
     egress: Egress,
     response: Response,
-    /// An optional message to send before the `HandingOver` message.
+    /// An optional message to send before the `HandingOver` message. It tells the client not to
+    /// resend unanswered requests.
     pending: Option<AnswersPending>,
     word: HandingOver,
     since_ns: i64,

@@ -41,8 +41,8 @@ impl Uncommitted {
         next
     }
 
-    /// Sweeps up to `position` and rolls back the rest. Returns the result of the sweep and the
-    /// sessions whose close was undone.
+    /// Drops the entries committed up to `position` and rolls back the rest. Returns the next
+    /// session id at that position, if it has changed, and the sessions whose close was undone.
     ///
     /// A session that was also opened after `position` is dropped. Aeron restores it, and later
     /// closes a session that no service knows.

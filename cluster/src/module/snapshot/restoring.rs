@@ -30,7 +30,8 @@ pub(in crate::module) struct SnapshotLoader {
     sets: VecDeque<SnapshotSet>,
     archive: ArchiveLogin,
     convention: LogCompatibility,
-    /// The index of the part of the first snapshot that is being read.
+    /// The index of the part that is being read, within the first snapshot of `sets`. A snapshot
+    /// has one part for each service and one for the consensus module.
     part: usize,
     replay: Option<Box<SnapshotReplay>>,
     /// The records read from the consensus module's part.
@@ -154,7 +155,8 @@ fn take(
     })?;
     if let SnapshotRecord::SnapshotMarker(marker) = &record {
         expected.check(marker)?;
-        // A log that was seeded from a snapshot lists that snapshot at position 0 (08 §7.1).
+        // If an operator has started a new log from a snapshot, the recording log lists that
+        // snapshot at position 0, whatever its marker says (08 §7.1).
         if marker.log_position != log_position && log_position != 0 {
             return Err(SnapshotError::Content {
                 recording_id,

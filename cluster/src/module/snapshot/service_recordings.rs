@@ -1,5 +1,7 @@
-//! Identifies the snapshot recordings of services that the orphan search cannot find: those of
-//! Aeron's containers, whose channels name no owner, and those on a stream that it does not cover.
+//! Identifies services' snapshot recordings, so that they can be deleted if their snapshot is
+//! interrupted. It covers those that the search of the archive (`orphans`) cannot find: those of
+//! Aeron's containers, whose channels do not name this member, and those on a stream that is not
+//! searched.
 //!
 //! A recording is known to be such a snapshot if the service has acknowledged it, or if it records
 //! a publication that the service's client has on the snapshot channel during a snapshot.
@@ -25,8 +27,9 @@ pub(in crate::module) struct ServiceRecordings {
 }
 
 impl ServiceRecordings {
-    /// Lists new recordings in `garbage`, and discards them when the snapshot ends. Those of a
-    /// complete snapshot stay, because the recording log names them.
+    /// Adds new recordings to `garbage`, the list of recordings that may have to be deleted, and
+    /// schedules their deletion when the snapshot ends. Those of a complete snapshot stay, because
+    /// the recording log names them.
     pub(in crate::module) fn poll(
         &mut self,
         node: &mut Node,

@@ -96,7 +96,8 @@ impl PendingSnapshot {
     /// service, because a later log entry could end this snapshot.
     ///
     /// # Errors
-    /// The snapshot has failed. [`ModuleError::ends_node`] says whether the node must stop too.
+    /// The snapshot has failed. The node must stop too if [`ModuleError::ends_node`] is true for
+    /// the error, as it is for an ack out of sequence.
     pub(in crate::module) fn poll(
         &mut self,
         node: &mut Node,

@@ -1,7 +1,8 @@
 //! The file `healing.dat`, which lists the recordings of an unfinished snapshot install and their
 //! source.
 //!
-//! The file is always replaced as a whole. It is empty when there is no copy to resume.
+//! The file is always replaced as a whole. It is empty when there is no copy to resume. The page
+//! cache id changes whenever unsynced writes may have been lost, as after a reboot.
 //!
 //! ```text
 //!   Every field is a little-endian i64.
@@ -24,9 +25,9 @@ const VERSION: i64 = 1;
 
 /// Identifies one snapshot in one archive.
 ///
-/// Members write different bytes for the same state, and an emptied archive reuses its recording
-/// ids. The leader and term are enough to rule both out, because no leader keeps its term after its
-/// archive is emptied.
+/// A position or recording id alone would be ambiguous: members write different bytes for the same
+/// state, and an emptied archive reuses its recording ids. The leader and term resolve both cases,
+/// because no leader keeps its term after its archive is emptied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Source {
     /// The leader's member id and term.
@@ -128,7 +129,8 @@ fn decode(file: &[u8], cache_id: Option<u128>) -> Option<Note> {
         own,
         birth: Some([started, term_id]),
     };
-    // Resume only with the same page cache: data torn by a power failure may look complete.
+    // Resume only if the page cache id is unchanged, which means that unsynced writes have
+    // survived. Data torn by a power failure may look complete.
     let is_same_cache = cache_id.map(halves) == Some([low, high]);
     Some(Note {
         source: is_same_cache.then_some(Source {

@@ -124,7 +124,7 @@ impl BackupInfo {
     }
 
     /// Returns the offered snapshot if it has a part for each of `services` services and is at or
-    /// after `committed`.
+    /// after the position `committed`. Otherwise returns the reason why it is unusable.
     pub(crate) fn into_offer(self, services: usize, committed: i64) -> Result<Offer, &'static str> {
         // Aeron 1.47 lists the consensus module's entry first, and newer releases list it last.
         let mut entries = self.snapshots.iter().copied();

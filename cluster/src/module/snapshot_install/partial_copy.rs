@@ -76,8 +76,8 @@ impl PartialCopy {
     }
 
     /// Looks up the next copied recording in the archive. The first lookup stores its start
-    /// timestamp and initial term id in the file. If a later lookup finds other values, the partial
-    /// copy is forgotten.
+    /// timestamp and initial term id in `healing.dat`, the file that lists the copies. If a later
+    /// lookup finds other values, the partial copy is forgotten.
     pub(super) fn check(&mut self, archive: &mut ArchiveLink, file: &mut NoteFile) {
         let Some(replica) = self.note.replicas.get_mut(self.seen) else {
             return;

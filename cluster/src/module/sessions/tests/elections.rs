@@ -148,7 +148,7 @@ fn an_election_takes_back_what_was_not_committed() {
 }
 
 /// A partitioned leader times out all clients before it learns that it has lost the leadership. The
-/// clients continue with the next leader.
+/// election must reopen their sessions, because the clients continue with the next leader.
 #[test]
 fn a_leader_that_was_cut_off_takes_clients_back_that_it_had_given_up() {
     let mut world = World::leader("sessions-cut-off");

@@ -334,7 +334,8 @@ fn nothing_is_appended_or_answered_before_the_terms_first_event() {
     });
 }
 
-/// A claim that finds the term buffer full rotates it first, which changes the position (08 §1.4).
+/// A cluster action must contain the log position after itself, even if appending it first rotates
+/// a full term buffer, which changes that position (08 §1.4).
 #[test]
 fn an_action_says_the_position_behind_itself_across_the_end_of_a_term() {
     let mut world = World::leader("sessions-rotate");

@@ -127,7 +127,8 @@ fn a_close_that_the_log_refuses_is_appended_later() {
     );
 }
 
-/// Services must never see a gap in a client's messages (09 §6.1).
+/// A session must close when its ingress image is lost, because services must never see a gap in a
+/// client's messages (09 §6.1).
 #[test]
 fn a_session_whose_ingress_image_is_lost_ends_before_anything_later_of_it_is_read() {
     let mut world = World::leader("sessions-image");

@@ -157,7 +157,7 @@ impl World {
         self.send_message(&connect_request(correlation_id));
     }
 
-    /// Runs one duty cycle of the leader: the ingress poll and the slow tick.
+    /// Runs one duty cycle of the leader: the ingress poll and the periodic work on sessions.
     pub(super) fn lead(&mut self) -> usize {
         let polled = (self.sessions).poll_ingress(
             &mut self.ingress,
