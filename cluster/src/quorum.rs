@@ -1,5 +1,8 @@
 //! The quorum calculation over the members' latest reports (spec 09 §5.1, §19.4 C), and the proof
 //! type [`Committed`] for the commit position that results from it.
+//!
+//! A member has adopted a term when it has stored that term on disk, has promised no higher one,
+//! and has recorded the log up to the position at which the term begins.
 #![deny(clippy::wildcard_enum_match_arm, clippy::float_arithmetic)]
 
 use crate::evidence::{FollowerProgress, Kind};
@@ -73,8 +76,8 @@ pub struct Question<'a> {
     pub own: usize,
     /// The position up to which this member has recorded the log.
     pub append: Recorded,
-    /// The leader's `TERM` entry, once it is on disk. Except under Aeron's rules, the leader counts
-    /// towards the quorum only from then on.
+    /// Proof that the leader has written its term to `recording.log`, or `None` until then. Except
+    /// under Aeron's rules, the leader counts towards the quorum only with this proof.
     pub own_term: Option<TermOnDisk>,
     /// The leader's term.
     pub term: i64,
@@ -176,8 +179,9 @@ fn position_of(question: &Question<'_>, index: usize) -> i64 {
     if question.rules == Rules::Aeron {
         return evidence.position.max(0);
     }
-    // A Java member in catch-up reports the previous term until it has consumed this term's first
-    // event, and it needs a commit position to do that.
+    // Count a catch-up report whatever term it names. A Java member in catch-up reports the
+    // previous term until it has consumed this term's first event, and it needs a commit position
+    // to do that.
     let is_java = question.rules == Rules::Mixed && evidence.kind == Kind::Catchup;
     if is_java || adopts(question, evidence) {
         evidence.position

@@ -10,8 +10,9 @@ pub enum Rules {
     /// Aeron's original rules, exactly as in spec 09 §5 to §13. They can lose acknowledged data
     /// (§19.3), so use them only for comparison and tests.
     Aeron,
-    /// The stricter rules (§19.4 P, F, C, G, R, X and D) with Aeron's way of counting votes, for a
-    /// cluster in which some members run Java. The Java members can still lose acknowledged data.
+    /// The stricter rules (§19.4 P, F, C, G, R, X and D), which keep acknowledged data from being
+    /// lost, with Aeron's way of counting votes. Use them in a cluster in which some members run
+    /// Java. The Java members can still lose acknowledged data.
     Mixed,
     /// The rules of `Mixed`, and a candidate wins as soon as a majority has voted for it (§19.4 M).
     /// No member may run Java.
@@ -21,8 +22,8 @@ pub enum Rules {
 
 impl Rules {
     /// Returns whether the stricter rules of §19.4 apply: members keep their promises to later
-    /// terms, persist a term before reporting it, and commit only after a quorum has adopted the
-    /// leader's term.
+    /// terms, persist a term before reporting it, and commit only after a quorum has stored the
+    /// leader's term and recorded the log up to its start.
     #[must_use]
     pub const fn ours(self) -> bool {
         match self {

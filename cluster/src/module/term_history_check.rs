@@ -1,5 +1,5 @@
-//! Checks the term history in the recording log against the log itself, and has it repaired if they
-//! disagree (09 §19.4 R).
+//! Checks the term history (each leadership term's start and end position in `recording.log`)
+//! against the log itself, and has it repaired if they disagree (09 §19.4 R).
 
 use taranis_runtime::cycle::Cycle;
 

@@ -41,7 +41,7 @@ pub(super) struct Termination {
     missing: Vec<i32>,
     step: Step,
     told_ns: Option<i64>,
-    /// Whether this member was the leader that accepted the command.
+    /// Whether this member was the leader that accepted the `SHUTDOWN` or `ABORT` command.
     is_own: bool,
     /// Whether the shutdown's snapshot has failed.
     pub(super) lacks_snapshot: bool,
@@ -53,7 +53,8 @@ enum Step {
     Come,
     /// Waiting for the local services to ack the position.
     Services,
-    /// Waiting for the other members, since this time.
+    /// Waiting for the other members, since this monotonic time. The leader waits for the
+    /// followers' acks, and a follower for the end of the leader's log stream.
     Others(i64),
 }
 
@@ -70,8 +71,8 @@ impl Termination {
         }
     }
 
-    /// Returns the outcome of the shutdown or abort command, given which of the `members` members
-    /// have acked it to this leader.
+    /// Returns the outcome of the shutdown or abort command, which depends on how many acks are
+    /// still missing. `members` is the size of the cluster.
     fn outcome(&self, members: usize) -> OrderOutcome {
         match self.missing.len() {
             missing if 2 * missing >= members => OrderOutcome::EndedWithMinority,
@@ -120,7 +121,8 @@ impl Member {
                     self.control.termination = Some(Termination::new(place, Vec::new()));
                 }
             }
-            // The leader has not received the ack, so send it again.
+            // The leader has repeated its request, so any ack sent so far has not reached it. Allow
+            // the ack to be sent again at once.
             (TerminationMessage::Wanted(_), Some(termination)) => termination.told_ns = None,
             (TerminationMessage::Reached(ack), Some(termination)) => {
                 if ack.leadership_term_id == termination.leadership_term_id {

@@ -66,8 +66,8 @@ impl Member {
                     self.counters.set_toggle(Toggle::Neutral);
                 })
             }
-            // There is nothing to resume. Aeron leaves the toggle set, and accepts no other command
-            // until the next election.
+            // There is nothing to resume, so reset the toggle. Aeron would leave it set, and accept
+            // no other command until the next election.
             (ModuleState::Active, Some(Toggle::Resume)) => {
                 self.counters.set_toggle(Toggle::Neutral);
                 Ok(())
@@ -118,7 +118,8 @@ impl Member {
         })
     }
 
-    /// Appends the action for an operator's command, whose outcome is pending from now on.
+    /// Appends the cluster action for an operator's command, and sets the counter that shows the
+    /// command's outcome to `Pending`.
     fn append_order(&mut self, action: ClusterAction, flags: i32) -> Result<At, NotAppended> {
         let at = self.append_action(action, flags)?;
         self.counters.set_order_outcome(OrderOutcome::Pending);

@@ -25,12 +25,12 @@ use crate::{
 };
 
 /// How long a leader keeps serving after it announces a transfer: enough to set up two streams in
-/// sequence, each with its log buffer. For the same time afterwards, only the notified member may
-/// succeed it.
+/// sequence, each with its log buffer. For the same time afterwards, only the member that was sent
+/// `GetReady` may succeed it.
 const NOTICE_NS: i64 = 20_000_000;
 
-/// The toggle value for a transfer to any member. The values above it select a member by id.
-/// Aeron's values end at 7.
+/// The value of the control toggle that requests a transfer to any member. `TO_ANY + 1 + id`
+/// selects the member with that id. Aeron's own values end at 7.
 const TO_ANY: i64 = 100;
 
 /// Returns the toggle value that requests a transfer to member `to`, or to any member.
@@ -52,14 +52,15 @@ fn wanted(toggle: i64) -> Option<Option<i32>> {
 #[derive(Debug)]
 pub(super) struct Transfer {
     to: Option<i32>,
-    /// The member that was sent `GetReady`.
+    /// The preferred successor, which was sent `GetReady` so that it connects to the clients early.
     favourite: Option<i32>,
-    /// The time from which nothing more is appended to the log.
+    /// The time from which nothing more is appended to the log, and from which the transfer's
+    /// timeout counts. Progress of the services moves it forward.
     from_ns: i64,
     serves: bool,
     /// The leader waits for its services while this is set.
     draining: Option<Draining>,
-    /// Whether the wait ended before the services had read the whole log.
+    /// Whether the leader stopped waiting for its services before they had read the whole log.
     are_answers_pending: bool,
 }
 
@@ -301,8 +302,9 @@ impl Member {
         self.control.transfer.is_none() && self.drafts.is_empty()
     }
 
-    /// Returns whether a member that is being closed needs more duty cycles. A leader that has not
-    /// left beforehand, for example because its service has failed, hands over now.
+    /// Runs one more duty cycle of a member that is being closed, and returns whether it needs
+    /// another. A leader for which `begin_to_leave` was not called, for example because its service
+    /// has failed, begins its final transfer here.
     pub(super) fn is_leaving(&mut self, cycle: &mut Cycle<'_>) -> bool {
         self.read_clock(cycle.now);
         if !self.control.is_leaving {

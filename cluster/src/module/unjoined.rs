@@ -35,7 +35,8 @@ impl Unjoined {
         *self = Self::default();
     }
 
-    /// Whether an unjoined log has been superseded, and may therefore be closed.
+    /// Whether the services were told to join another log before they had joined the previous one,
+    /// whose stream may therefore be closed.
     pub(super) const fn has_superseded(&self) -> bool {
         self.logs > 1
     }

@@ -30,7 +30,8 @@ impl Member {
         if self.is_new(now_ns) {
             wake_at(self.slow_tick_ns);
         }
-        // Wake exactly at the leader timeout, so that failover does not wait for a tick.
+        // Wake exactly when the leader's heartbeat times out, so that a failover does not wait for
+        // the next periodic wake-up.
         if let State::Closed(Closed::Follower(following)) = &self.state {
             wake_at(following.silent_ns(&self.settings));
         }

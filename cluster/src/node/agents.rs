@@ -32,7 +32,8 @@ use crate::{
     service::{ClusteredService, ServiceContainer, ServiceContext},
 };
 
-/// Agents with their role names, in dependency order: each comes after the agents that it needs.
+/// Agents with their role names, by which a thread layout assigns them to threads. They are in
+/// dependency order: each comes after the agents that it needs.
 pub(crate) type Agents = Vec<(&'static str, Box<dyn Agent>)>;
 
 /// The roles of the agents that a dedicated archive runs in addition to its conductor.
@@ -155,8 +156,9 @@ pub(crate) fn module(
     Ok((agents, relay))
 }
 
-/// Builds a cluster backup's agents, which take the roles of a consensus module's agents. `before`
-/// identifies the previous holders of the cluster directory's lock.
+/// Builds a cluster backup's agents. They use the role names of a consensus module's agents, and so
+/// run on the same threads. `before` identifies the previous holders of the cluster directory's
+/// lock.
 pub(super) fn backup(
     settings: &NodeSettings,
     environment: &mut Environment,
@@ -173,7 +175,8 @@ pub(super) fn backup(
     };
     let owners = (environment.me, before);
     let page_size = aeron.file_page_size();
-    // Create the mark file before touching other files, because they may belong to a member.
+    // Create the mark file first. That fails if the directory belongs to a member, whose other
+    // files must not be touched.
     let mut mark = ClusterMark::create(&spec, page_size, &*environment.names, owners)?;
     let relay = mark.relay();
     let log = RecordingLog::open(&mut *environment.disk, &context.dir, Durability::OnDisk);

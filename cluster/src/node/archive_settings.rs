@@ -19,7 +19,7 @@ static ROWS: LazyLock<Vec<Row>> = LazyLock::new(|| {
     .concat()
 });
 
-/// The `[archive]` settings, made up of three tables. No key is in more than one table.
+/// The `[archive]` settings, made up of three settings structs. No key is in more than one of them.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ArchiveSection {
     /// The settings for storage on disk.

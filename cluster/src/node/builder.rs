@@ -161,7 +161,8 @@ impl NodeBuilder {
     /// If another driver is starting in that directory, this blocks for at most the driver timeout.
     ///
     /// # Errors
-    /// [`NodeError::InUse`], [`NodeError::Directory`], [`NodeError::Driver`].
+    /// [`NodeError::InUse`] if another process holds the directory, [`NodeError::Directory`] if it
+    /// cannot be prepared, and [`NodeError::Driver`] if the driver fails to start.
     pub fn add_driver(&mut self, settings: &NodeSettings) -> Result<(), NodeError> {
         let directory = settings.aeron_dir();
         let before = self.hold(&directory)?;
@@ -186,7 +187,8 @@ impl NodeBuilder {
     /// This blocks while the archive opens and repairs its catalog.
     ///
     /// # Errors
-    /// [`NodeError::InUse`], [`NodeError::Archive`].
+    /// [`NodeError::InUse`] if another process holds the archive's directory, and
+    /// [`NodeError::Archive`] if the archive cannot be opened.
     pub fn add_archive(&mut self, settings: &NodeSettings) -> Result<(), NodeError> {
         Role::Archive.check(&*self.environment.disk, &settings.archive.storage.dir)?;
         let before = self.hold(&settings.archive.storage.dir)?;
@@ -316,7 +318,9 @@ impl NodeBuilder {
     /// the order in which they were added, and close in the reverse order.
     ///
     /// # Errors
-    /// [`NodeError::InUse`], [`NodeError::Client`], [`NodeError::Service`], [`NodeError::Mark`].
+    /// [`NodeError::InUse`] if another process holds the cluster directory, [`NodeError::Client`]
+    /// if the driver cannot be reached, [`NodeError::Service`] if a setting of the service is
+    /// invalid, and [`NodeError::Mark`] if a mark file cannot be created.
     pub fn add_member(
         &mut self,
         settings: &NodeSettings,
@@ -583,7 +587,8 @@ mod tests {
 
     use super::*;
 
-    /// Opening an archive with many recordings can take longer than the driver timeout.
+    /// Opening an archive with many recordings can take longer than the driver timeout. A client
+    /// that connects afterwards must still find the driver's heartbeat recent.
     #[test]
     fn clients_find_the_driver_alive_however_long_the_process_takes_to_open() {
         let fresh = FreshDir::in_shm("parts-slow");

@@ -16,7 +16,7 @@ use crate::{module::ModuleContext, service::ServiceContext};
 static ROWS: LazyLock<Vec<Row>> =
     LazyLock::new(|| [ModuleContext::rows(), MemberComponents::rows()].concat());
 
-/// The `[cluster]` settings, made up of two tables. No key is in both.
+/// The `[cluster]` settings, made up of two settings structs. No key is in both.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ClusterSettings {
     /// The consensus module's settings, from which the other components derive theirs.

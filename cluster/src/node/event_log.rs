@@ -14,7 +14,8 @@ use taranis_transport::driver::EventLogReader;
 
 use super::{error::NodeError, process::Process};
 
-/// The writer's role. The writer blocks on its output, so it has its own thread in every layout.
+/// The writer's role name in thread layouts. The writer blocks on its output, so it has its own
+/// thread in every layout.
 pub(super) const ROLE: &str = "event-log";
 const LINES_PER_CYCLE: usize = 256;
 

@@ -70,7 +70,8 @@ impl NodeBuilder {
     /// ```
     ///
     /// # Errors
-    /// As [`Self::run`], and [`NodeError::Layout`] if a role matches no agent.
+    /// [`NodeError::Layout`] if a role matches no agent or the thread layout does not fit the
+    /// machine. It also fails if a thread or an `io_uring` instance cannot be created.
     pub fn invoke(mut self, process: &Process, roles: &[&str]) -> Result<Invoked, NodeError> {
         self.add_marks();
         let may_be_held_up = self.may_be_held_up();
@@ -149,7 +150,9 @@ impl Invoked {
     /// waits for the other agents and cleans up.
     ///
     /// # Errors
-    /// As [`Running::wait`].
+    /// `NodeError::Fault` if an error stopped the node or prevented an orderly shutdown, or if
+    /// another thread ran the first duty cycle. `NodeError::Directory` if the driver's directory
+    /// cannot be removed.
     pub fn wait(mut self) -> Result<HaltReason, NodeError> {
         let failed = |error: WrongThread| NodeError::Fault {
             by: "invoker".to_owned(),

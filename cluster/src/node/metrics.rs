@@ -78,7 +78,8 @@ pub(super) fn serve(process: &Process, aeron_dir: &Path) -> Result<Option<Runner
         core: usize::try_from(process.chores_core).ok().map(Core),
         idle: IdleStrategy::Sleeping { park_ns: PAUSE_NS },
     };
-    // Unlike a plain thread, a runner's thread does not inherit the core of a pinned caller.
+    // Start the thread through `Runners`, because a plain thread would inherit the CPU affinity of
+    // a pinned caller.
     let mut runners = Runners::new(halt);
     runners.start(plan, invoker).map_err(refused)?;
     Ok(Some(runners))

@@ -47,8 +47,9 @@ impl Origins {
             .insert((section, key), flag.spelling().to_owned());
     }
 
-    /// Prefixes a contradiction with the origins of the settings that it names. If none of them was
-    /// given, a setting is missing, so the prefix lists the files to which it could be added.
+    /// Prefixes an error about contradictory settings with the origins of the settings that it
+    /// names. If none of them was given, a setting is missing, so the prefix lists the files to
+    /// which it could be added.
     pub(super) fn place(&self, contradiction: &ConfigError) -> ConfigError {
         let text = contradiction.to_string();
         let (section, _) = text.split_once('.').unwrap_or_default();

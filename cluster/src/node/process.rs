@@ -45,7 +45,8 @@ pub enum ThreadingMode {
 
 /// The number of threads that a message passes through in [`ThreadingMode::Dedicated`].
 const DEDICATED_THREADS: usize = 6;
-/// The roles of the agents that may block.
+/// The roles of the agents that may block: the workers for blocking operations in general
+/// (`chores`), for name lookups (`resolver`) and for fsync (`flushes`).
 const HELPERS: [&str; 3] = ["chores", "resolver", "flushes"];
 
 impl ThreadingMode {
@@ -148,7 +149,7 @@ impl Setting for ThreadingMode {
     }
 }
 
-/// [`BackendChoice`] as a setting.
+/// The choice of I/O backend ([`BackendChoice`]) as a setting: `auto`, `io_uring` or `plain`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Io(pub BackendChoice);
 

@@ -1,7 +1,8 @@
 //! Settings that have two names: a current one, which the documentation uses, and a former one.
 //!
-//! The fields of a settings struct are public, so the tables keep the former keys. This module adds
-//! the current keys and variables where a node reads or prints its settings.
+//! The keys of a settings struct are its public field names, which cannot change without breaking
+//! callers, so the structs keep the former keys. This module adds the current keys and variables
+//! where a node reads or prints its settings.
 
 use std::{mem, path::Path, sync::LazyLock};
 

@@ -36,8 +36,9 @@ use super::{
 };
 use crate::module::{Departure, NEEDS_RESTART, is_loss_of_service};
 
-/// The role prefixes of the layers above the driver, in dependency order. A thread stops before the
-/// threads that its agents depend on. All other roles belong to the driver's layer.
+/// The role prefixes of the layers above the driver, in dependency order. A layer is a group of
+/// threads that are stopped together, before the layers that they depend on. All other roles belong
+/// to the driver's layer.
 const ABOVE_DRIVER: [&str; 3] = ["archive", "consensus", "service"];
 /// The interval between checks for a shutdown request or a failure.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -210,8 +211,8 @@ impl Layer {
         }
     }
 
-    /// Returns the failure in this layer, if any. Before the shutdown, only a failure sets a
-    /// layer's halt.
+    /// Returns the failure that has stopped this layer, if any. Before the shutdown begins, only a
+    /// failure can request a layer's `Halt`.
     fn fault(&self) -> Option<&HaltReason> {
         self.halt.reason()
     }
@@ -240,7 +241,8 @@ impl Running {
     /// Returns the error or request that stops the node, or `None` while the node runs normally.
     pub fn reason(&self) -> Option<HaltReason> {
         self.poll_signals();
-        // Check this before reading the reasons: a thread sets its reason before it finishes.
+        // Check whether all threads have finished before reading why the node stops, because a
+        // thread sets that reason before it finishes.
         let is_over = self.layers.iter().all(|layer| layer.runners.is_finished());
         let by_itself = || HaltReason {
             by: "process".to_owned(),
@@ -422,8 +424,9 @@ impl Running {
 
 /// Returns the handler for one thread's faults. It logs non-fatal faults, with a rate limit.
 ///
-/// The first fatal fault becomes the halt's reason without this handler. A fatal fault during the
-/// shutdown is logged, and the first of those is stored in `unclean`.
+/// It ignores a fatal fault before the shutdown, because that fault is recorded elsewhere as the
+/// reason for stopping. A fatal fault during the shutdown is logged, and the first of those is
+/// stored in `unclean`.
 fn fault_handler(
     halt: Halt,
     unclean: Arc<OnceLock<HaltReason>>,

@@ -34,7 +34,8 @@ struct Capacity {
     reason: String,
 }
 
-/// Refuses a number of sessions that cannot be served. `open_files` is the process's hard limit.
+/// Refuses a `max_sessions` that the driver cannot serve, or only warns of it up to
+/// `ALWAYS_ACCEPTED`. `open_files` is the process's hard limit of open files.
 pub(super) fn check(
     module: &ModuleContext,
     driver: &DriverSettings,
@@ -94,8 +95,8 @@ fn capacities(module: &ModuleContext, driver: &DriverSettings, open_files: u64) 
     capacities
 }
 
-/// Returns false if clients may use shared memory, or if the member answers all of them through
-/// one endpoint.
+/// Returns whether each session needs a socket of its own. It does not if clients may use IPC, or
+/// if the member answers all of them through one endpoint.
 fn needs_socket_per_session(module: &ModuleContext) -> bool {
     let shares_endpoint = ChannelUri::parse(&module.egress_channel)
         .is_ok_and(|egress| egress.contains(keys::ENDPOINT) || egress.contains(keys::CONTROL));

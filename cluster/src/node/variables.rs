@@ -166,7 +166,8 @@ mod tests {
         unused_variables(names.iter().map(|name| (*name).to_owned()).collect())
     }
 
-    /// 08 §8: each property is supported, can be ignored safely, or is documented as missing.
+    /// Each Aeron Cluster property that spec 08 §8 lists must be supported, be safe to ignore, or
+    /// be documented as missing in `docs/deviations.md`.
     #[test]
     fn no_property_of_aerons_cluster_is_passed_over_in_silence() {
         let spec = include_str!("../../../docs/spec/08-cluster-protocol.md");

@@ -58,8 +58,9 @@ impl PageCache {
         self.id.filter(|id| *id != NO_EVIDENCE)
     }
 
-    /// Returns the value to store while the member recovers from a possible loss of data. It keeps
-    /// the old boot id for older releases, and has a page cache id that no later start will trust.
+    /// Returns the identity to store in `node-state.dat` while the member recovers from a possible
+    /// loss of data. It keeps the old boot id for older releases, and has a page cache id that no
+    /// later start will trust.
     pub(super) const fn into_lost(self) -> Self {
         Self {
             id: Some(NO_EVIDENCE),
@@ -70,9 +71,9 @@ impl PageCache {
     /// Returns whether everything that was written through the `stored` page cache has survived.
     /// Logs the reason if it may not have.
     ///
-    /// A file from an older release or from Java is judged once by that program's own rule.
-    /// Otherwise every member in a rolling upgrade would discard the end of its log and lose its
-    /// vote.
+    /// A `node-state.dat` without a page cache id is trusted on this one start if its boot id is
+    /// unchanged (older releases) or absent (Java). Otherwise every member in a rolling upgrade
+    /// would discard the end of its log and lose its vote.
     pub(super) fn is_trusted_after(self, stored: Self, directory: &Path) -> bool {
         let directory = directory.display();
         let is_other_boot = stored.boot_id.is_some() && stored.boot_id != self.boot_id;

@@ -69,7 +69,8 @@ fn crash_at_every_point(
     assert!(first && last, "{seen:?} of {states:?}");
 }
 
-/// Returns a disk whose file holds the given candidate term and Taranis entry.
+/// Returns a disk whose `node-state.dat` holds the given candidate term, and `entry` as the record
+/// that Taranis adds after Aeron's fields.
 fn disk(term: i64, entry: NodeStateEntry) -> MemoryDisk {
     let mut disk = MemoryDisk::default();
     let candidate = Candidate {
@@ -87,7 +88,8 @@ fn disk(term: i64, entry: NodeStateEntry) -> MemoryDisk {
     disk
 }
 
-/// The terms 255 and 256 differ in both low bytes, so a torn write would be visible.
+/// A candidate term that was reported as written must survive any crash. The terms 255 and 256
+/// differ in both low bytes, so a torn write would be visible.
 #[test]
 fn a_promise_that_was_said_is_never_forgotten_09_19_4_p() {
     crash_at_every_point(

@@ -6,6 +6,10 @@
 //!   64 header   80 Taranis entry   120 header   136 boot id   152 header   168 page cache id
 //! ```
 //!
+//! The Taranis entry holds the `impaired` flag (the member may have lost votes or log data), the
+//! first term written under the strict rules, a known commit position, and any log truncation in
+//! progress.
+//!
 //! The page cache id changes whenever unsynced data may have been lost. Aeron stops reading at the
 //! footer, so it never sees the entries that Taranis adds after it.
 
@@ -92,16 +96,16 @@ pub(crate) struct NodeState {
     entry: Option<NodeStateEntry>,
     /// The page cache through which this process writes.
     cache: PageCache,
-    /// The page cache identity to keep in the file while the node recovers from a possible loss of
-    /// unsynced data.
+    /// The page cache identity to write to the file in place of `cache` while the node recovers
+    /// from a possible loss of unsynced data. No later start trusts it.
     lost: Option<PageCache>,
     /// Whether the file exists or its creation has been queued.
     exists: bool,
     recovered: Option<(TermProposed, NodeStateEntry)>,
 }
 
-/// What a pending write stores. When the write completes, this becomes the outcome that proves to
-/// the election that the value was written.
+/// What a pending write stores. When the write completes, the election receives this value as proof
+/// that it is in the file.
 #[derive(Clone, Copy, Debug)]
 enum PendingWrite {
     Candidate(i64),
@@ -138,8 +142,8 @@ impl NodeState {
         };
         let mut read = file.as_deref().map(decode).transpose().map_err(bad)?;
         let mut lost = None;
-        // If the footer is at another offset, the bytes where Taranis writes may belong to other
-        // entries.
+        // Update the file only if its footer is at the usual offset. Otherwise the bytes where
+        // Taranis writes may belong to other entries.
         let file = file.filter(|file| matches!(entry_at(file, FOOTER_AT), Ok((FOOTER, _))));
         if let (Some(mut file), Some((_, entry))) = (file, &mut read) {
             let stored = cache_of(&file);
@@ -210,7 +214,8 @@ impl NodeState {
         self.writer.stage(vec![step], Some((ticket, writing)));
     }
 
-    /// Queues a write of the Taranis entry and the page cache identity.
+    /// Queues a write of the Taranis entry (see the top of this file) and the page cache identity.
+    /// `next_done` returns `ticket` when the write has completed.
     pub(crate) fn write(&mut self, ticket: Ticket, entry: NodeStateEntry) {
         self.entry = Some(entry);
         if !entry.impaired {
@@ -234,7 +239,8 @@ impl NodeState {
         self.writer.is_idle()
     }
 
-    /// Returns the ticket and outcome of the next completed write.
+    /// Returns the next completed write: the ticket that the election queued it with, and its
+    /// outcome.
     pub(crate) fn next_done(&mut self) -> Option<(Ticket, Outcome)> {
         let (ticket, writing) = self.writer.next_done()?;
         let outcome = match writing {

@@ -121,8 +121,8 @@ const fn cache(boot_id: u128, id: u128) -> PageCache {
     }
 }
 
-/// Returns a disk with the file of a node that is not impaired and last used the `stored` page
-/// cache.
+/// Returns a disk with the `node-state.dat` of a node that last used the `stored` page cache. The
+/// node is not impaired, that is, not marked as having possibly lost votes or log data.
 fn whole_node(stored: PageCache) -> MemoryDisk {
     let whole = NodeStateEntry {
         impaired: false,
@@ -143,7 +143,8 @@ fn starts_impaired(disk: &mut MemoryDisk, cache: PageCache, durability: Durabili
     entry.impaired
 }
 
-/// 09 §19.4 D: a reboot may lose unsynced data, and leaves no other sign of the loss.
+/// A reboot may lose unsynced data and leave no other sign of the loss, so a node that does not
+/// sync must then distrust its data (09 §19.4 D).
 #[test]
 fn a_node_that_forces_nothing_is_impaired_after_a_restart_of_its_machine() {
     let mut disk = whole_node(UNNAMED);

@@ -30,7 +30,8 @@ impl Backup {
     /// one.
     ///
     /// # Errors
-    /// [`OperatorError::NoDriver`], [`OperatorError::NoMember`].
+    /// [`OperatorError::NoDriver`] if no driver runs there, and [`OperatorError::NoMember`] if the
+    /// driver has no such backup.
     pub fn find(aeron_dir: &Path, cluster_id: Option<i32>) -> Result<Self, OperatorError> {
         let view = View::open_by(type_id::BACKUP_STATE, aeron_dir, cluster_id)?;
         Ok(Self { view })

@@ -98,8 +98,8 @@ impl View {
     }
 
     /// Reads the counters that show an admin command's progress. The order matters. The module
-    /// writes the outcome before the toggle and the state, so the outcome is read after them. It
-    /// gives up its leadership last, so the term is read last.
+    /// writes the outcome before the toggle and the state, so the outcome is read after them. The
+    /// module gives up its leadership last, so the role and the term are read last.
     pub(super) fn read_counters(&self) -> CounterReading {
         let (state, toggle) = (self.state(), self.toggle());
         CounterReading {

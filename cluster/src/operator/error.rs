@@ -25,7 +25,7 @@ pub enum OperatorError {
         /// The directory that was checked.
         aeron_dir: PathBuf,
     },
-    /// No consensus module is running on the driver.
+    /// No consensus module is running on the driver, or no backup if one was looked for.
     #[error("{}: no consensus module runs on this driver{}", aeron_dir.display(), of_cluster(*cluster_id))]
     NoMember {
         /// The driver's directory.
@@ -136,7 +136,7 @@ pub enum OperatorError {
         /// How the outcome differs from the request.
         why: &'static str,
     },
-    /// The recording log has no valid snapshot to invalidate or to seed from.
+    /// The recording log has no valid snapshot to invalidate or to start a new log from.
     #[error("{}: recording.log names no valid snapshot; nothing was changed", cluster_dir.display())]
     NoSnapshot {
         /// The node's cluster directory.

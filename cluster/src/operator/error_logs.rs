@@ -33,7 +33,8 @@ impl ErrorLogs {
     /// driver's log is omitted if its directory no longer exists.
     ///
     /// # Errors
-    /// [`OperatorError::File`].
+    /// [`OperatorError::File`] if the directory has no `cluster-mark.dat`, or if a mark file cannot
+    /// be opened.
     pub fn find(cluster_dir: &Path) -> Result<Self, OperatorError> {
         let lacks = "no cluster-mark.dat found; expected the cluster.dir of a node that has run";
         let module = mark_at(cluster_dir, MODULE_MARK)?

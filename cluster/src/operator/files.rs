@@ -32,7 +32,7 @@ const HEADS: [&str; 9] = [
 /// Returns the entries of `recording.log` in file order. It does not modify the file.
 ///
 /// # Errors
-/// [`OperatorError::File`].
+/// [`OperatorError::File`] if the file cannot be read or is corrupt.
 pub fn recording_log(cluster_dir: &Path) -> Result<Table, OperatorError> {
     let entries = entries_in(cluster_dir)?;
     let mut table = Table::new(&HEADS);

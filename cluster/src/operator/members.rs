@@ -140,8 +140,8 @@ impl Members {
     /// Queries the member that uses the driver in `aeron_dir`.
     ///
     /// # Errors
-    /// [`OperatorError::Client`], or [`OperatorError::Silent`] if there is no response within
-    /// `timeout`.
+    /// [`OperatorError::Client`] if the Aeron client for the query fails, or
+    /// [`OperatorError::Silent`] if there is no response within `timeout`.
     pub fn ask(
         aeron_dir: &Path,
         control: &Control,
@@ -170,8 +170,8 @@ impl Members {
         }
     }
 
-    /// Describes the log position and the time since the last report of the leader and of each
-    /// possible successor.
+    /// Describes how far the leader and each possible successor have come: each one's log position,
+    /// and the time since it last reported.
     pub(super) fn describe_progress(&self, to: Option<i32>) -> String {
         let rows = (self.table.numbers(ID))
             .zip(self.table.numbers(LOG_POSITION))

@@ -112,7 +112,8 @@ impl Member {
     /// selects one.
     ///
     /// # Errors
-    /// [`OperatorError::NoDriver`], [`OperatorError::NoMember`].
+    /// [`OperatorError::NoDriver`] if no driver runs there, and [`OperatorError::NoMember`] if the
+    /// driver has no such consensus module.
     pub fn find(aeron_dir: &Path, cluster_id: Option<i32>) -> Result<Self, OperatorError> {
         Ok(Self {
             view: View::open(aeron_dir, cluster_id)?,

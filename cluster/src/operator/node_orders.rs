@@ -14,7 +14,8 @@ impl Member {
     /// description of the result. With an Aeron node, this returns as soon as the work begins.
     ///
     /// # Errors
-    /// As [`Self::order`].
+    /// Fails if the consensus module is not `ACTIVE`, if another command is in progress, or if the
+    /// validation fails or takes longer than `timeout`.
     pub fn validate_recording_log(&self, timeout: Duration) -> Result<&'static str, OperatorError> {
         let order = ("VALIDATE_RECORDING_LOG", NodeToggle::ValidateRecordingLog);
         let has_logged_error = self.order_node(order, timeout)?;
@@ -32,7 +33,8 @@ impl Member {
     /// a description of the result. With an Aeron node, this returns as soon as the work begins.
     ///
     /// # Errors
-    /// As [`Self::order`].
+    /// Fails if the consensus module is not `ACTIVE`, if another command is in progress, or if the
+    /// copy fails or takes longer than `timeout`.
     pub fn replicate_standby_snapshot(
         &self,
         timeout: Duration,

@@ -58,7 +58,8 @@ impl ArchiveCatalog {
 /// archive has restarted.
 ///
 /// # Errors
-/// [`OperatorError::File`].
+/// [`OperatorError::File`] if `recording.log` or the archive's catalog cannot be read, or if the
+/// catalog lacks the node's log.
 pub fn recovery_plan(
     cluster_dir: &Path,
     archive_dir: &Path,

@@ -47,7 +47,7 @@ impl StoppedNode {
     ///
     /// # Errors
     /// [`OperatorError::Running`] if a Taranis or Aeron node is running there, and
-    /// [`OperatorError::File`].
+    /// [`OperatorError::File`] if the directory cannot be locked or its files cannot be read.
     pub fn hold(cluster_dir: &Path) -> Result<Self, OperatorError> {
         // Check for the recording log first, so that no lock file is left in an unrelated
         // directory.
@@ -96,7 +96,8 @@ impl StoppedNode {
     /// from the beginning of the log.
     ///
     /// # Errors
-    /// [`OperatorError::NoSnapshot`], [`OperatorError::File`].
+    /// [`OperatorError::NoSnapshot`] if there is no valid snapshot, and [`OperatorError::File`] if
+    /// `recording.log` cannot be replaced.
     pub fn invalidate_latest_snapshot(mut self) -> Result<Table, OperatorError> {
         let position = offline_edits::invalidate_latest(&mut self.entries);
         self.write(&["changed", "invalidated"], &[self.found(position)?])
@@ -106,7 +107,8 @@ impl StoppedNode {
     /// are lost.
     ///
     /// # Errors
-    /// [`OperatorError::NoSnapshot`], [`OperatorError::File`].
+    /// [`OperatorError::NoSnapshot`] if there is no valid snapshot, and [`OperatorError::File`] if
+    /// `recording.log` cannot be replaced.
     pub fn seed_from_snapshot(mut self) -> Result<Table, OperatorError> {
         let position = offline_edits::seed(&mut self.entries);
         self.write(&["changed", "seeds"], &[self.found(position)?])
@@ -115,7 +117,7 @@ impl StoppedNode {
     /// Sorts the entries of the recording log into log order.
     ///
     /// # Errors
-    /// [`OperatorError::File`].
+    /// [`OperatorError::File`] if `recording.log` cannot be replaced.
     pub fn sort(mut self) -> Result<Table, OperatorError> {
         offline_edits::sort(&mut self.entries);
         let mut table = Table::new(&["changed"]);
@@ -127,7 +129,8 @@ impl StoppedNode {
     /// and drops a last entry that a crash left partly written.
     ///
     /// # Errors
-    /// [`OperatorError::File`], also if the archive does not contain this node's log.
+    /// [`OperatorError::File`] if a file cannot be read or replaced, or if the archive does not
+    /// contain this node's log.
     pub fn repair(mut self, archive_dir: &Path) -> Result<Table, OperatorError> {
         let archive = ArchiveCatalog::read(archive_dir)?;
         if let Some(term) = self.entries.iter().find(|entry| entry.is_valid_term()) {

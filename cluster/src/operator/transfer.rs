@@ -19,8 +19,9 @@ impl Member {
     /// whole log if `to` is `None`. Returns the new leader's id. Membership queries use `control`.
     ///
     /// # Errors
-    /// [`OperatorError::NotTransferred`] if the requested member did not become the leader. The
-    /// other errors are those of [`Self::order`].
+    /// [`OperatorError::NotTransferred`] if the requested member did not become the leader. It also
+    /// fails if this member is not an `ACTIVE` leader, if another command is in progress, or if a
+    /// membership query or the transfer takes longer than `timeout`.
     pub fn transfer(
         &self,
         to: Option<i32>,
@@ -48,9 +49,10 @@ impl Member {
         let began_ns = Now::read().mono_ns;
         while self.leads() {
             if self.view.toggle() == NEUTRAL {
-                // The toggle was reset while the member appeared to lead, so report the transfer as
-                // failed. The member may also have stepped down between the reads of its role and
-                // of the toggle, with another command arriving since.
+                // The member has reset its control toggle and still appears to lead, so report the
+                // transfer as failed. This can rarely be wrong: the member may have stepped down
+                // between the reads of its role and of the toggle, with another command arriving
+                // since.
                 let why = query_client.ask(timeout)?.describe_progress(to);
                 return Err(OperatorError::NotTransferred { to, why });
             }

@@ -86,8 +86,9 @@ const CLOSED: [(i64, i64, Option<i64>); 3] = [
     (2, 4_096, Some(8_192)),
 ];
 
-/// A partial write is safe. Closing the last term does not change the log's election rank, and the
-/// gap terms rank below the new term, which has not been reported to any member yet.
+/// A crash may leave only the first of a new term's writes, which is safe. Closing the last term
+/// does not change how the log ranks in an election. The empty entries for skipped terms rank below
+/// the new term, which has not been reported to any member yet.
 #[test]
 fn a_term_is_there_with_all_before_it_or_a_beginning_of_them_is_09_19_4_f() {
     let at = 9_600;
@@ -127,9 +128,9 @@ fn an_end_is_the_old_one_or_the_new_one() {
     crash_at_every_point(&TERM_HISTORY, &end(0x0102_0304_0506_0700), &|_| false);
 }
 
-/// After a log truncation, the entries' positions are lowered (clamped) one entry at a time. After
-/// a crash, the stored truncation intent makes the node repeat the clamp, as `crash_at_every_point`
-/// does here.
+/// After a log truncation, the entries' positions are lowered (clamped) one entry at a time.
+/// `node-state.dat` records that a truncation is in progress, so a node repeats the clamp after a
+/// crash, as `crash_at_every_point` does here.
 #[test]
 fn a_clamp_is_finished_by_its_intent_09_19_4_r() {
     let clamped = |term: i64, base: i64, end| match (base > 2_048, end) {
@@ -148,8 +149,8 @@ fn a_clamp_is_finished_by_its_intent_09_19_4_r() {
     });
 }
 
-/// Terms are invalidated from the highest down. A shorter history is valid, but a member cannot
-/// lead a follower across a gap in its history (09 §19.4 R).
+/// Terms must be invalidated from the highest down, so that a crash leaves a shorter history and
+/// never a gap. A member could not lead a follower across a gap in its history (09 §19.4 R).
 #[test]
 fn invalid_terms_go_from_the_highest_down_09_19_4_d() {
     let old: TermTuples = [&CLOSED[..], &[(3, 8_192, None)]].concat();

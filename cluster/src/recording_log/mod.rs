@@ -86,7 +86,8 @@ pub struct RecordingLog {
     snapshots_under_way: usize,
 }
 
-/// A queued write to the file. When it completes, it becomes the proof that the change is on disk.
+/// What a queued write to the file stores. When a write of terms completes, the election receives
+/// proof that they are on disk.
 #[derive(Debug)]
 enum PendingWrite {
     Change(Ticket, Change),
@@ -168,7 +169,8 @@ impl RecordingLog {
             .max_by_key(|snapshot| (snapshot.leadership_term_id, snapshot.log_position))
     }
 
-    /// Queues the writes for a change to the term history.
+    /// Queues the writes for a change to the term history. `next_done` returns `ticket` when they
+    /// have completed.
     pub(crate) fn write(&mut self, ticket: Ticket, change: Change, stamp: Stamp) {
         let steps = self.steps_of(change, stamp);
         self.writer

@@ -71,8 +71,8 @@ impl RecordingLog {
         self.write_anew_with(set);
     }
 
-    /// Replaces all entries with a snapshot at the start of the log. The result is the same as when
-    /// an operator seeds the recording log from a snapshot.
+    /// Replaces all entries with a snapshot at position 0. The result is the same as when an
+    /// operator starts a new log from a snapshot (seeds it).
     pub(crate) fn take_seed(&mut self, set: &SnapshotSet) {
         self.planned = TermHistory::default().planned();
         self.content = Content::default();

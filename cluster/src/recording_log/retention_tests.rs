@@ -12,7 +12,7 @@ fn old_snapshots_go_at_one_stroke_and_the_terms_stay() {
     let start = disk(&all);
     let mut log = open(&mut start.clone());
     assert_eq!(log.recordings_before(4_096), [1, 2, 3]);
-    // The recordings of an invalidated snapshot are deleted too.
+    // The recordings of an invalidated snapshot must be listed for deletion too.
     log.invalidate_snapshot(all[0].at);
     assert_eq!(log.recordings_before(4_097), [1, 2, 3, 4, 5, 6]);
     let places = |log: &RecordingLog| -> Vec<i64> {

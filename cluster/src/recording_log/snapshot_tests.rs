@@ -132,7 +132,8 @@ fn a_snapshot_that_is_passed_over_leaves_the_one_before() {
     });
 }
 
-/// A node may be configured with more services than the snapshot covers.
+/// A node may be configured with more services than a snapshot covers. That snapshot must then not
+/// be offered for recovery.
 #[test]
 fn a_snapshot_without_one_of_the_services_is_none() {
     let log = open(&mut disk(&[set(960, 1)]));

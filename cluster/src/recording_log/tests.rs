@@ -79,7 +79,9 @@ const fn term(term: i64, base: i64) -> Change {
     Change::Term { term, base }
 }
 
-/// 08 §2.5: the Java peer makes the calls that Aeron's election would make for these changes.
+/// Java's `RecordingLog` must write the same bytes as Taranis, and read what Taranis writes
+/// (08 §2.5). The Java test program makes the calls that Aeron's election would make for these
+/// changes.
 #[test]
 fn java_writes_the_same_bytes_and_reads_ours() {
     let theirs = FreshDir::on_disk("recording-log-java");
@@ -254,9 +256,9 @@ fn assert_between(before: &TermTuples, after: &TermTuples, found: &TermTuples) {
     }
 }
 
-/// A clamp lowers the entries' positions to the end of a truncated log. After a crash, the stored
-/// truncation intent makes the node repeat it (09 §19.4 R). The result must be the same however
-/// much of the first attempt was written.
+/// A clamp lowers the entries' positions to the end of a truncated log. `node-state.dat` records
+/// that a truncation is in progress, so a node repeats the clamp after a crash (09 §19.4 R). The
+/// result must be the same however much of the first attempt was written.
 #[test]
 fn a_clamp_that_was_cut_off_is_done_again() {
     let mut bench = Bench::of(Vec::new());

@@ -181,7 +181,7 @@ mod tests {
     }
 
     /// Only the leader sends, so only its offers can be refused. Its service retries them, to one
-    /// client or to several in turn.
+    /// client or to several in turn, and must still get the same digest as a follower.
     #[test]
     fn what_is_offered_again_counts_once() {
         let (first, second) = (

@@ -214,7 +214,8 @@ impl<'a> Cluster<'a> {
         send: impl Fn(&mut Node) -> Result<T, NotSent>,
     ) -> Result<T, NotSent> {
         // Send nothing once a request was abandoned because the node is stopping. The consensus
-        // module numbers requests as they arrive, so a later one would get the wrong number.
+        // module numbers requests as they arrive, so a later request would get the number that the
+        // abandoned one has on other members.
         while !self.node.was_stopped {
             match send(self.node) {
                 Err(not_sent) if not_sent.is_retryable() => {

@@ -433,7 +433,8 @@ impl ServiceContainer {
             }
         }
         let result = match end {
-            // Fail, so that the process's supervisor learns that the service no longer runs.
+            // The Aeron client has closed, so report a fault. The process's supervisor then learns
+            // that the service no longer runs.
             End::Stopped if self.aeron.is_closed() => Err(Fault::stop(ContainerError::AeronClosed)),
             End::Stopped => Ok(WorkStatus::Worked(0)),
             End::Terminated => {

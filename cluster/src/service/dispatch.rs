@@ -190,6 +190,8 @@ impl Dispatch<'_> {
 
 impl Node {
     /// Advances the log position and cluster time to an event. `log_position` is the event's end.
+    /// If the event begins a new digest interval (one second of cluster time), the previous
+    /// interval's digests are sent first.
     #[inline]
     fn enter(&mut self, log_position: i64, time: i64, service: &dyn ClusteredService) {
         if self.answers.is_interval_over(time) {

@@ -19,7 +19,8 @@ use crate::{
 const FIRST_PAUSE_NS: i64 = 100_000_000;
 const LONGEST_PAUSE_NS: i64 = 5_000_000_000;
 /// The live log stays subscribed during a catch-up replay only if the missed range is at most the
-/// term length divided by this value. Publishers stall at half a term.
+/// term length divided by this value. The unread subscription would stall the publisher once it is
+/// half a term behind.
 const CATCH_UP_TERM_DIVISOR: i64 = 8;
 
 /// The state of joining a log. The join request is kept until it completes, because the consensus
@@ -146,7 +147,8 @@ impl Joining {
         !matches!(self.step, Step::Vacant)
     }
 
-    /// Starts a replay from the service's position up to `to`.
+    /// Starts an archive replay of the missed range, from the service's position up to `to`.
+    /// `ahead` is the live log to read afterwards, if it stays subscribed.
     fn miss(
         &mut self,
         to: i64,
@@ -237,7 +239,7 @@ impl JoinedLog {
 
     /// Makes this log end at the position at which the `next` one begins. A consensus module that
     /// does not wait for services may announce several logs. The lowest of their start positions
-    /// then applies, because this log's data beyond it is not what was committed.
+    /// then applies, because a later leader has replaced this log's data beyond that position.
     pub(super) fn end_for(&mut self, next: &Join) {
         self.max_position = match next.recording_id {
             Some(_) => self.max_position.min(next.log_position),

@@ -77,7 +77,8 @@ pub(super) struct ModuleProxy {
     service_id: i32,
     next_ack_id: i64,
     /// The acks that the publication has not yet accepted, oldest first. No work that produces
-    /// another ack starts while one is queued, so the queue holds only those of one duty cycle.
+    /// another ack starts while one is queued, so the queue holds at most the acks of one duty
+    /// cycle.
     unsent: VecDeque<ServiceAck>,
     /// The [`ServiceFailure`] that follows the ack of a failed start, in the same message.
     ack_trailer: Vec<u8>,
@@ -111,8 +112,8 @@ impl ModuleProxy {
     }
 
     /// Reports that the service has captured its state for a snapshot, so that the log may advance
-    /// while the snapshot is written. If this message is lost, the log resumes at the ack. Aeron's
-    /// consensus modules ignore it.
+    /// while the snapshot is written. If this message is lost, the log resumes only when the
+    /// finished snapshot is acknowledged. Aeron's consensus modules ignore it.
     pub(super) fn send_snapshot_begun(&self, marker: &SnapshotMarker) {
         let _ = self.send(marker);
     }
@@ -152,8 +153,9 @@ impl ModuleProxy {
         self.send(&CloseSession { cluster_session_id })
     }
 
-    /// Sends a request followed by the service's log position, on which the request depends
-    /// ([`asked_at`](crate::codecs::service::asked_at)).
+    /// Sends a timer request followed by the service's log position
+    /// ([`asked_at`](crate::codecs::service::asked_at)). The consensus module needs that position
+    /// to tell whether the timer has already fired.
     pub(super) fn send_at_position(
         &self,
         log_position: i64,

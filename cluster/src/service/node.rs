@@ -180,7 +180,8 @@ impl Node {
         self.offered(name, sent)
     }
 
-    /// Converts the result of an offer, and notes a temporary refusal in the output digest.
+    /// Converts the result of an offer. After a temporary refusal, it gives the output digest the
+    /// message's hash (`name`), so that a retry is not counted twice.
     #[inline]
     fn offered(&mut self, name: u64, sent: Result<i64, Refused>) -> Result<i64, NotSent> {
         sent.map_err(|refused| {
@@ -229,7 +230,9 @@ impl Node {
         self.offered(name, sent)
     }
 
-    /// Adds the egress publications to all clients after this member has become leader.
+    /// Adds the egress publications to all clients after this member has become leader. It adds
+    /// none if the service does not respond to clients, or if the consensus module's `JoinLog` has
+    /// `is_startup` set.
     pub(super) fn connect_sessions(&mut self, is_startup: bool) {
         let connects = self.is_responder && !is_startup;
         for (id, session) in self.sessions.iter_mut() {

@@ -52,7 +52,7 @@ impl Panics {
     }
 
     /// Whether the snapshot of this cluster time, or a later one, has panicked. Times are compared
-    /// because positions start again at zero when an operator seeds a new log from a snapshot.
+    /// because positions start again at zero when an operator starts a new log from a snapshot.
     pub(super) const fn should_skip_snapshot(&self, timestamp: i64) -> bool {
         self.snapshot_timestamp != 0 && timestamp <= self.snapshot_timestamp
     }

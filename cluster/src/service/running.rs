@@ -115,8 +115,9 @@ impl Running {
         cycle: &mut Cycle<'_>,
     ) -> Result<usize, End> {
         if self.node.aeron.is_closed() {
-            // After an orderly shutdown, the node does not wait for a service in another process to
-            // read the termination command.
+            // If the service has acknowledged the log's end, this is an orderly shutdown, so
+            // terminate normally. The node does not wait for a service in another process to read
+            // the termination command.
             return Err(if self.acked_end == Some(self.node.log_position) {
                 self.terminate(service, cycle)
             } else {
@@ -336,7 +337,8 @@ impl Running {
             mark.set_member_id(join.member_id);
         }
         node.ack(joined_log(&join.channel));
-        // Flush first: the consensus module may be waiting, and `on_role_change` may idle.
+        // Send the ack now: the consensus module may be waiting for it, and `on_role_change` may
+        // take long.
         node.module.flush()?;
         if join.role == Role::Leader {
             node.connect_sessions(join.is_startup);

@@ -122,8 +122,9 @@ impl ClientSession {
         )
     }
 
-    /// Sends `error` to the client, and records it in the error log once per session. It must not
-    /// fail the callback, or any client with a short term length could stop the leader.
+    /// Sends `error` to the client, and records it in the error log once per session. An oversized
+    /// response must not fail the callback, or any client with a short term length could stop the
+    /// leader.
     #[cold]
     fn report(
         self,
@@ -165,7 +166,8 @@ impl ClientSession {
             let report = |error| node.faults.push(error);
             Ok(session.send(self.id, &[&event], &node.aeron, report)?)
         };
-        // If this fails too, the client has disconnected or its session was closed.
+        // Ignore a failure to send the error: the client has then disconnected, or its session was
+        // closed.
         self.within(cluster, timeout, tell).map(drop)
     }
 
@@ -196,11 +198,12 @@ impl ClientSession {
     }
 
     /// Asks the consensus module to close the session. The session ends when its close event
-    /// appears in the log.
+    /// appears in the log. While the consensus module is busy, the call idles and retries.
     ///
     /// # Errors
-    /// Returns [`NotSent::UnknownSession`] if the session is already closed. Otherwise it fails
-    /// like [`Cluster::offer`], and it also waits while the consensus module is busy.
+    /// Returns [`NotSent::UnknownSession`] if the session is already closed, `NotSent::NotAllowed`
+    /// in a callback that may not send, and `Refused::Closed` if the node is stopping. The error is
+    /// never retryable.
     pub fn close(self, cluster: &mut Cluster<'_>) -> Result<(), NotSent> {
         cluster.ensure_may_send()?;
         cluster.send_to_module(|node| node.close_session(self.id))
@@ -257,7 +260,8 @@ pub(super) struct Session {
 /// The state of the egress publication to a client.
 #[derive(Debug)]
 enum Egress {
-    /// This member is not the leader, is not a responder, or failed to add the publication.
+    /// There is no publication: this member is not the leader, its service is set not to respond to
+    /// clients, or adding the publication has failed.
     None,
     /// The publication is requested with the first message, because the Aeron client's request
     /// queue was full. A new leader can have more sessions than that queue holds.

@@ -90,7 +90,8 @@ impl ClusteredService for Ticking {
     }
 }
 
-/// Nothing but the timer wakes the consensus module's thread at its deadline.
+/// Timers must fire exactly on time, although nothing else wakes the consensus module's thread at
+/// their deadlines.
 #[test]
 fn a_thread_that_has_nothing_to_do_wakes_for_the_next_timer() {
     let (late, told): (_, Receiver<i64>) = channel();
@@ -106,7 +107,8 @@ fn a_thread_that_has_nothing_to_do_wakes_for_the_next_timer() {
     assert!(late.iter().all(|late| *late == 0), "{late:?}");
 }
 
-/// Sends a message to the cluster only when its member is the leader.
+/// A deliberately faulty service, which sends a message to the cluster only when its member is the
+/// leader.
 struct Selfish;
 
 impl ClusteredService for Selfish {

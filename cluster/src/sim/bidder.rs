@@ -1,5 +1,5 @@
-//! The simulated client. This agent opens a session, sends bids, follows leader changes and resends
-//! unanswered bids.
+//! The simulated client. This agent opens a session, sends bids (the numbered requests of the
+//! simulated workload), follows leader changes and resends unanswered bids.
 
 use std::sync::mpsc::{Receiver, Sender};
 
@@ -68,7 +68,7 @@ pub(super) struct Bidder {
     bids: Option<Box<Bids>>,
     order: RealTimeOrder,
     has_begun: bool,
-    /// The index of the first unanswered bid, and the time from which its resend timeout counts.
+    /// The index of the first unanswered bid, and the time from which `STUCK_NS` counts.
     settled: (usize, i64),
     last_send_ns: i64,
     events: Sender<ClientEvent>,
@@ -198,8 +198,8 @@ impl Bidder {
         };
         let (answer, before) = (self.application.answer, bids.acknowledged());
         let mut has_new_leader = false;
-        // Read the leader's id before polling: no bid has been sent yet to a leader that this poll
-        // announces.
+        // Read the leader's id before polling. If this poll announces a new leader, its answers
+        // still come from the old one, because no bid has been sent to the new one yet.
         let leader = session.leader_member_id().unsigned_abs() as usize;
         let (mut latest, mut violations) = (None, Vec::new());
         let polled = session.poll(now, |egress| match egress {
@@ -279,7 +279,7 @@ impl Agent for Bidder {
         match self.work(now) {
             Ok(work) => Ok(WorkStatus::Worked(work)),
             Err(error) => {
-                // The link is idle again, so the next duty cycle opens a new session.
+                // `work` has dropped the failed session, so the next duty cycle opens a new one.
                 self.report(ClientEvent::Lost(error.to_string()));
                 Ok(WorkStatus::Worked(1))
             }

@@ -30,8 +30,8 @@ const FIELDS_AT: usize = 32 + 8;
 const SESSION_MESSAGE: u8 = 1;
 const TIMER_EVENT: u8 = 20;
 const APPEND_POSITION: u8 = 54;
-/// The length of a session message's fields, and the minimum length of a bid that follows them.
-/// Messages from services are shorter than a bid.
+/// The length of a session message's fields, and the minimum length of a bid (a client's request)
+/// that follows them. Messages from services are shorter than a bid.
 const SESSION_FIELDS: usize = 24;
 const BID_MIN: usize = 32;
 /// The length of the bid id with which each answer begins.
@@ -43,7 +43,8 @@ const TIMER_TIME_AT: usize = 16 + 6;
 const FOLLOWER_AT: usize = 16;
 /// The offset of the type id in a counter's metadata record.
 const TYPE_AT: usize = 4;
-/// The number of `AppendPosition` messages that reach the second leader intact.
+/// The number of `AppendPosition` messages that reach the second leader intact with
+/// `Bug::MutedFollowers`.
 const INTACT_REPORTS: usize = 14;
 
 /// A deliberate defect in the simulated environment that the cluster is not designed to tolerate.

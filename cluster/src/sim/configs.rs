@@ -33,8 +33,8 @@ const NEW_LEADER_TIMEOUT: Nanos = Nanos(30_000_000_000);
 const TERM: Bytes = Bytes(256 << 10);
 const SEGMENT: Bytes = Bytes(512 << 10);
 
-/// Returns the simulator's settings: 1% of datagrams are lost, and idle threads park until they are
-/// woken, as in a real node.
+/// Returns the simulator's settings: 1% of datagrams are lost. As in a real node, idle threads park
+/// until they are woken.
 pub(super) fn world(seed: u64) -> Settings {
     let mut settings = Settings::seeded(seed);
     settings.link.loss_ppm = 10_000;

@@ -20,7 +20,8 @@ pub(super) struct ExtraLoad {
     pub(super) flood: Option<Flood>,
 }
 
-/// One message makes every service schedule thousands of timers in a single callback.
+/// A flood of timers: one client message makes every service schedule thousands of them in a single
+/// callback.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Flood {
     /// The flood follows the client message with this number.

@@ -1,9 +1,10 @@
 //! Checks that the client's history respects real time.
 //!
-//! The service gives each bid the next number, like a fetch-and-increment register. A history of
-//! such a register is linearizable if the numbers are 1, 2, 3 and so on, and if every bid has a
-//! greater number than all bids that were answered before it was first sent. `demo::verify` checks
-//! the first condition at the end of a run, and this module checks the second one at each answer.
+//! The service gives each bid (client request) the next number, like a fetch-and-increment
+//! register. A history of such a register is linearizable if the numbers are 1, 2, 3 and so on, and
+//! if every bid has a greater number than all bids that were answered before it was first sent.
+//! `demo::verify` checks the first condition at the end of a run, and this module checks the second
+//! one at each answer.
 
 /// The invocations and responses of one client.
 #[derive(Debug, Default)]

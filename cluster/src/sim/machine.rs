@@ -203,8 +203,9 @@ mod tests {
     use super::*;
     use crate::sim::configs;
 
-    /// A killed driver leaves a recent heartbeat behind. The lock's previous owner shows that the
-    /// heartbeat belongs to the dead process (02 §1.5).
+    /// A killed driver leaves a recent heartbeat behind. A restart must succeed if the directory
+    /// lock shows that the heartbeat belongs to the dead process, and must be refused otherwise
+    /// (02 §1.5).
     #[test]
     fn a_restart_meets_the_directory_of_the_life_before() {
         let mut simulation = Simulation::new(configs::world(1));

@@ -1,5 +1,5 @@
-//! The observer that reads the members' counters after each round. [`Rules`] then checks the values
-//! against the invariants.
+//! The observer that reads the members' counters after each round of the simulator. [`Rules`] then
+//! checks the values against the invariants.
 
 use std::path::Path;
 
@@ -56,7 +56,8 @@ struct Handles {
     digest: ReadableCounter,
     position: ReadableCounter,
     snapshots: ReadableCounter,
-    /// The timer workload's counters, if the service has them.
+    /// The counters of the `TimerWorkload` wrapper, which adds timers and cluster messages to a
+    /// service. `None` if the service is not wrapped.
     timer_workload: Option<TimerWorkloadCounters>,
 }
 

@@ -11,7 +11,7 @@ use crate::node::ThreadingMode;
 
 /// Mixed into the seed so that the plan's random numbers differ from the simulator's.
 const PLAN: u64 = 0x5EED_0F57;
-/// The range of send rates, in bids per second of virtual time.
+/// The range of send rates, in bids (client requests) per second of virtual time.
 const RATES: std::ops::Range<u32> = 1_000..10_000;
 /// How many seconds the client spreads its bids over when members lose power one at a time. At this
 /// low rate, disks write out partly filled pages, which a power failure can tear.
@@ -72,7 +72,7 @@ pub(super) struct Plan {
     pub(super) extra_load: ExtraLoad,
     /// The numbers of answered bids at which the leader, and later a follower, is killed.
     pub(super) kills_at: [usize; 2],
-    /// The temporary network partition that follows the kills, in every other seed.
+    /// The temporary network partition that follows the kills, in every second seed.
     pub(super) cut: Option<Cut>,
     /// The fault of one member's disk that precedes the partition, in six of seven seeds.
     pub(super) trouble: Option<DiskFaultKind>,

@@ -24,9 +24,10 @@ pub(super) struct Rules {
     leaders: BTreeMap<i64, usize>,
     /// The greatest commit position observed on any member.
     committed: i64,
-    /// The service's digest and log position, by number of applied bids.
+    /// The service's digest and log position, by number of applied bids (client requests).
     applied: BTreeMap<i64, (u64, i64)>,
-    /// The timer workload's digest, by number of completed tasks.
+    /// The timer workload's digest, by number of completed tasks. A task is a timer followed by a
+    /// message from the service to the cluster.
     timer_workload: BTreeMap<i64, i64>,
     /// The member that must remain leader, and its term.
     kept: Option<(usize, i64)>,
@@ -95,8 +96,8 @@ impl Rules {
         self.broken.push(violation);
     }
 
-    /// Forgets the history after `kept`, because a majority has lost its unsynced data. The state
-    /// in `kept` must survive, but everything after it may be replaced.
+    /// Forgets what was observed after the member state `kept`, because a majority has lost its
+    /// unsynced data. That state must survive, but everything after it may be replaced.
     pub(super) fn forget_after(&mut self, kept: Option<MemberState>) {
         let of = |part: fn(MemberState) -> i64| kept.map_or(0, part);
         self.committed = of(|kept| kept.commit_position);

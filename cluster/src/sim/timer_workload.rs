@@ -23,7 +23,7 @@ const DONE_TYPE: i32 = 1_211;
 pub(super) const DIGEST_TYPE: i32 = 1_212;
 /// The counter type for the number of outstanding tasks.
 const LEFT_TYPE: i32 = 1_213;
-/// The counters in the order in which they are updated. The completed count comes last.
+/// The counters in the order in which they are updated. The number of completed tasks comes last.
 const COUNTERS: [(i32, &str); 3] = [
     (LEFT_TYPE, "errands: left"),
     (DIGEST_TYPE, "errands: digest"),

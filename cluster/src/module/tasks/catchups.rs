@@ -25,7 +25,8 @@ struct Catchup {
     position: i64,
     order: Order,
     backoff: RetryBackoff,
-    /// When the follower requested the replay. It requests another after a heartbeat timeout.
+    /// When the follower requested the replay. A failed replay is retried for one heartbeat timeout
+    /// from then, after which the follower requests another.
     asked_ns: i64,
 }
 

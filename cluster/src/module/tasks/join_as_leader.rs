@@ -56,8 +56,8 @@ impl JoinAsLeader {
                         max_log_position: i64::MAX,
                         session_id: node.log.session_id,
                         stream_id: node.context.log_stream_id,
-                        // Never signal a startup, so that services reconnect to existing clients
-                        // even after a full cluster restart.
+                        // Always false, so that the services add egress publications for existing
+                        // sessions even after a restart of the whole cluster.
                         is_startup: false,
                         role: Role::Leader,
                         channel: channels::leader_services(channel),

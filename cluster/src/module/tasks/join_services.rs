@@ -6,7 +6,8 @@ use crate::{
     module::{error::ModuleError, node::Node, orders::Order},
 };
 
-/// How long to wait for services that are able to join the log later.
+/// How long the node waits for its services before it goes on without those that can read the
+/// missed part of the log from the archive.
 pub(super) const LATE_NS: i64 = 500_000_000;
 /// The number of heartbeat timeouts for which a leader waits for its first service. It then steps
 /// down, since another member may have a running service.

@@ -1,4 +1,5 @@
-//! Tasks, which perform the election effects that take more than one duty cycle.
+//! Tasks, which carry out the election's effects that take more than one duty cycle. An effect is
+//! an action that the election's state machine asks for, such as truncating or replaying the log.
 //!
 //! Each task is a small state machine that operates on the node's resources and is polled once per
 //! duty cycle.
@@ -42,7 +43,7 @@ pub(super) enum Progress {
     Done(Outcome),
 }
 
-/// An election effect in progress.
+/// An action in progress that the election has asked for.
 #[derive(Debug)]
 pub(super) enum Task {
     Prepare(Prepare),

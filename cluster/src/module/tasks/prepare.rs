@@ -32,7 +32,7 @@ pub(in crate::module) struct Prepare {
     /// The channel status counter id of the closed log subscription, and the deadline for its
     /// sockets to close.
     sockets: Option<(i32, i64)>,
-    /// The pending removals of destinations.
+    /// The pending removals of the old log subscription's destinations.
     leaving: Vec<Pending<()>>,
     subscription: Option<Subscription>,
 }

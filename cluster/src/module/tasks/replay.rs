@@ -99,7 +99,8 @@ impl Replay {
             let expected = self.from;
             return Err(ModuleError::JoinedElsewhere { join, expected });
         }
-        // Nothing is read before services have joined.
+        // Set `end` to the start of the replay, so that this member reads nothing until the
+        // services have joined.
         node.log.reading = Some(Reading {
             image,
             is_live: false,

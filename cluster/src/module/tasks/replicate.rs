@@ -39,7 +39,8 @@ impl Replicate {
     }
 
     pub(super) fn poll(&mut self, node: &mut Node) -> Polled {
-        // Signals may arrive together with the response, so handle them in the same duty cycle.
+        // The archive's recording signals may arrive together with its response to the replication
+        // request, so handle both in the same duty cycle.
         let Some(replication_id) = self.ask(node)? else {
             return Ok(Progress::Pending);
         };

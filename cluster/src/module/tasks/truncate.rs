@@ -28,8 +28,9 @@ impl TruncateLog {
         let Some(recording_id) = node.recording.id() else {
             return Ok(Progress::Done(Outcome::Done));
         };
-        // Truncating stops all replays of the recording, so wait for the services to read them. A
-        // slow Taranis service starts another replay afterwards.
+        // Truncating stops all replays of the recording, so wait until the services have read them.
+        // Taranis services are waited for only up to `LATE_NS`, because they can request the missed
+        // part from the archive afterwards.
         let (counters, stream_id) = (node.aeron.counters(), node.context.replay_stream_id);
         let now_ns = node.now.mono_ns;
         let began_ns = *self.began_ns.get_or_insert(now_ns);

@@ -73,7 +73,8 @@ fn a_recording_that_the_archive_has_not_granted_yet_does_not_outlive_its_electio
     assert_quiet(&mut world);
 }
 
-/// The archive acknowledges a recording once its subscription exists, and may fail to record later.
+/// The archive acknowledges a recording request once its subscription exists, and may report an
+/// error for it later. That error must fail the leader's task.
 #[test]
 fn a_leader_whose_recording_is_refused_late_does_not_wait_for_it_for_ever() {
     let mut world = World::new("order-late", END);
@@ -89,7 +90,8 @@ fn a_leader_whose_recording_is_refused_late_does_not_wait_for_it_for_ever() {
     assert!(fault.contains("no counter is left"), "{fault}");
 }
 
-/// Followers do not replace a leader that still sends heartbeats, so it must give up by itself.
+/// Followers do not replace a leader that still sends heartbeats, so a leader whose archive is
+/// silent must give up by itself.
 #[test]
 fn a_leader_gives_up_when_its_archive_does_not_answer() {
     let mut world = World::new("order-silent", END);

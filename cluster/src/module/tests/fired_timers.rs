@@ -1,5 +1,6 @@
-//! Tests that a timer event is kept until the service's request for that timer has arrived.
-//! Otherwise a late request would make the timer fire again (09 §8).
+//! Tests that the consensus module remembers a timer's event until its own, slower service has sent
+//! the request that schedules that timer. Otherwise the late request would make the timer fire
+//! again (09 §8).
 
 use taranis_runtime::sbe::Message as _;
 use taranis_transport::client::{ExclusivePublication, ImageHandlers, Publication, Subscription};
@@ -103,8 +104,9 @@ fn look(world: &mut World) {
     world.turn(&mut []);
 }
 
-/// An empty poll does not prove that all requests have arrived. A poll also reads nothing at an
-/// uncommitted claim, or at the padding that ends a term buffer.
+/// An empty poll of the control stream must not count as proof that all requests have arrived. A
+/// poll also reads nothing at an uncommitted `try_claim`, or at the padding that ends a term
+/// buffer.
 #[test]
 fn a_request_behind_an_open_claim_is_waited_for() {
     let mut scene = Scene::new("fired-behind-a-claim", 0);

@@ -19,7 +19,7 @@ const SEGMENT: i64 = SEGMENT_LENGTH as i64;
 /// Enough duty cycles for all work that needs no action from the test.
 const TURNS: usize = 200;
 
-/// A member that keeps one snapshot.
+/// A fixture for a member that keeps only its newest snapshot and purges the log before it.
 struct Purger {
     world: World,
     log: RecordingLog,
@@ -61,7 +61,8 @@ impl Purger {
         self.begin();
     }
 
-    /// Starts a retention round, as a member does after each snapshot and each election.
+    /// Starts a retention round, which deletes old snapshots and log segments. A member does this
+    /// after each snapshot and each election.
     fn begin(&mut self) {
         self.retention.begin(&self.log, (1, 0), i64::MAX);
     }

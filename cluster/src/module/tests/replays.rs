@@ -134,8 +134,8 @@ fn a_replay_goes_on_for_services_until_they_have_joined_the_next_log() {
     assert_eq!(world.archive.replays.len(), 1, "the next one goes on");
 }
 
-/// An Aeron service that is asked to join a log waits for it indefinitely, and ignores other join
-/// requests meanwhile (09 §14.3).
+/// An abandoned replay must stay open for a service that has been asked to join it. An Aeron
+/// service waits for such a log indefinitely, and ignores other join requests meanwhile (09 §14.3).
 #[test]
 fn a_replay_that_was_given_up_waits_for_services_that_were_told_of_it() {
     let mut world = World::new("replay-late", END);
@@ -183,7 +183,7 @@ fn a_log_is_cut_only_when_services_have_come_to_the_replay_that_they_were_told_o
 }
 
 /// A log can end with padding if the leader was killed after sending a term buffer's padding, but
-/// before the next frame.
+/// before the next frame. The replay of such a log must still finish.
 #[test]
 fn a_log_that_ends_with_padding_is_replayed_to_its_end() {
     let mut world = World::new("replay-padding", END);

@@ -200,8 +200,8 @@ impl ScriptedArchive {
                 self.cuts.push(one.position);
                 (one.correlation_id, Ok(0))
             }
-            // Nothing is being written. This request does not stop a recording that is still
-            // waiting for its image.
+            // This mock never has a recording in progress to stop. As in a real archive, the
+            // request does not affect a recording that is still waiting for its image.
             ControlRequest::StopRecordingByIdentityRequest(one) => (one.correlation_id, Ok(0)),
             ControlRequest::StopPositionRequest(one) => {
                 (one.correlation_id, Ok(self.stop_position))

@@ -1,4 +1,5 @@
-//! A member's node with a scripted archive, all on the test's thread.
+//! A test fixture with a consensus module's resources (`Node`), a media driver and a mock archive,
+//! all on the test's thread.
 
 use taranis_runtime::{clock::Now, sbe::Message, testing::FreshDir};
 use taranis_transport::client::{Aeron, ExclusivePublication, ImageHandlers, Subscription};

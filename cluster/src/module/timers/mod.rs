@@ -181,9 +181,11 @@ impl Timers {
 }
 
 impl Fired {
-    /// Returns whether the timer being scheduled has already fired. Aeron's services do not report
-    /// their log position. For them, each event that arrived before its timer was scheduled is
-    /// matched with one request.
+    /// Returns whether this event has already fired the timer that a service now schedules. That is
+    /// so if the timer was due by then and the request was made before the event.
+    ///
+    /// Aeron's services do not report their log position (`asked_at` is `None`). For them, each
+    /// event that arrived before its timer was scheduled is matched with one request.
     fn take(&mut self, deadline: i64, asked_at: Option<i64>) -> bool {
         if deadline > self.timestamp {
             return false;

@@ -12,7 +12,8 @@ use taranis_runtime::idmap::IdMap;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Queue {
     heap: Vec<Entry>,
-    /// The heap index of each timer, indexed by its ticket, a slot number that stays fixed.
+    /// The heap index of each timer, by ticket. A ticket is a slot number that a timer keeps while
+    /// it moves within the heap.
     places: Vec<usize>,
     /// The tickets that are free for reuse.
     vacant: Vec<usize>,

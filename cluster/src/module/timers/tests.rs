@@ -93,7 +93,8 @@ fn what_an_election_takes_back_fires_again_and_what_is_committed_does_not_09_12_
     assert_eq!(pending(&timers), [(3, 30)]);
 }
 
-/// A service's later request takes precedence over the event that is rolled back.
+/// If a service has rescheduled or cancelled a timer since it fired, a rollback of the event must
+/// not restore the old deadline.
 #[test]
 fn a_timer_that_was_moved_or_cancelled_while_it_fired_is_not_taken_back() {
     let mut timers = Timers::default();
@@ -108,7 +109,8 @@ fn a_timer_that_was_moved_or_cancelled_while_it_fired_is_not_taken_back() {
     assert_eq!(pending(&timers), [(3, 10), (1, 99)]);
 }
 
-/// One id has two uncommitted events, and only the second is rolled back.
+/// One id has two events. Rolling back only the second must restore the second deadline, and keep
+/// the first event.
 #[test]
 fn an_id_that_fired_twice_is_taken_back_one_event_at_a_time() {
     let mut timers = Timers::default();

@@ -1,4 +1,5 @@
-//! Loading of the container's own section of a snapshot, which happens before the service starts.
+//! Loading of the container's own section of a snapshot, which holds the open sessions. This
+//! happens before the service starts.
 
 use taranis_runtime::cycle::Cycle;
 

@@ -31,7 +31,8 @@ pub(in crate::service) struct Snapshots {
 struct ActiveSnapshot {
     at: At,
     recording: SnapshotRecording,
-    /// The pieces still to write: the container's section, then the service's state.
+    /// The messages (pieces) still to write: the container's section with the open sessions, then
+    /// the service's state.
     pieces: iter::Peekable<Box<dyn Iterator<Item = Vec<u8>> + Send>>,
     /// Whether `write_snapshot` has yet to be called to write the service's state.
     is_at_once: bool,

@@ -80,8 +80,8 @@ impl MemberSamples {
 }
 
 impl Scenario<'_> {
-    /// Cuts the power while the client sends bids up to a total of `bids`, then restarts the
-    /// machines one by one.
+    /// Cuts the power while the client sends requests (bids) up to a total of `bids`, then restarts
+    /// the machines one by one.
     pub(super) fn black_out(&mut self, blackout: Blackout, bids: usize) -> Result<(), SimError> {
         let (leader, follower) = self.leader_and_follower()?;
         let spared = if self.rng.bool() { leader } else { follower };
@@ -119,8 +119,9 @@ impl Scenario<'_> {
         self.pass_until(self.simulation.now_ns() + within_ns)
     }
 
-    /// Forgets the history that a power failure at sync level 0 may lose. The cluster must still
-    /// have what the spared member committed, and what any kernel had time to write back.
+    /// Tells the invariant checks and the client to forget what a power failure may lose if members
+    /// do not fsync. The cluster must still have what the member that kept its power (`spared`)
+    /// committed, and what any kernel had time to write back.
     fn forget_unwritten(&mut self, spared: Option<usize>) {
         let written = self
             .history

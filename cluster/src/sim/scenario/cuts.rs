@@ -63,8 +63,8 @@ impl Cut {
 }
 
 impl Scenario<'_> {
-    /// Cuts links, waits until a total of `bids` bids is answered despite that, and restores the
-    /// links.
+    /// Cuts links, waits until a total of `bids` client requests is answered despite that, and
+    /// restores the links.
     pub(super) fn cut_links(&mut self, cut: Cut, bids: usize) -> Result<(), SimError> {
         let (leader, follower) = self.leader_and_follower()?;
         let directions = cut.directions(leader, follower, self.machines.len());

@@ -52,9 +52,9 @@ pub(super) fn faults_of(seed: u64, member: usize) -> DiskFaults {
 }
 
 impl Scenario<'_> {
-    /// Injects a fault into the disk of the leader or a follower, requests a snapshot, and sends
-    /// bids up to a total of `bids`. A stall ends by itself. Other faults are cleared only after
-    /// all those bids are answered.
+    /// Injects a fault into the disk of the leader or a follower, requests a snapshot, and lets the
+    /// client send requests up to a total of `bids`. A stall ends by itself. Other faults are
+    /// cleared only after all those requests are answered.
     pub(super) fn inject_disk_fault(
         &mut self,
         trouble: DiskFaultKind,
@@ -77,7 +77,8 @@ impl Scenario<'_> {
         self.simulation.set_disk_full(host, false);
         self.simulation
             .set_disk_faults(host, faults_of(self.options.seed, member));
-        // Operations that were in flight may still fail.
+        // Wait before ending the supervision, because disk operations that were in flight may still
+        // fail and stop the member.
         self.pass_until(self.simulation.now_ns() + RESTART_NS)?;
         self.wait_for_all("all members to be back after a disk was in trouble")?;
         self.supervised = None;

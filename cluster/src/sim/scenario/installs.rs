@@ -1,5 +1,6 @@
-//! A member with an empty disk installs a large snapshot over a slow link, while the others take
-//! more snapshots and purge (09 §19.4 S).
+//! Fault injection in which a member with an empty disk copies and loads (installs) a large
+//! snapshot over a slow link, while the others take more snapshots and purge their logs (09 §19.4
+//! S).
 
 use std::ops::Range;
 
@@ -31,7 +32,8 @@ pub(in crate::sim) enum SlowInstall {
 }
 
 impl Scenario<'_> {
-    /// Starts a wiped member and takes snapshots until it has caught up.
+    /// Starts a member whose disk has been emptied, and has the cluster take snapshots until that
+    /// member has caught up.
     pub(super) fn install_slowly(
         &mut self,
         member: usize,

@@ -18,7 +18,8 @@ impl Scenario<'_> {
             ..
         } = self.plan;
         self.wait_for_bids("bids before the first kill", leader_at)?;
-        // A member that has never followed a leader cannot vote in the next election (09 §19.4 D).
+        // Wait for all members before any kill, because a member that has never followed a leader
+        // cannot vote in the next election (09 §19.4 D).
         self.wait("all members to follow", |scenario| {
             scenario.all(|shown| shown.is_settled())
         })?;
@@ -56,8 +57,8 @@ impl Scenario<'_> {
         })
     }
 
-    /// Kills the leader, waits until a new leader answers a bid, and restarts the old one. Returns
-    /// the time from the kill to that answer.
+    /// Kills the leader, waits until a new leader answers a bid (client request), and restarts the
+    /// old one. Returns the time from the kill to that answer.
     fn kill_leader(&mut self, sent_before_next: usize) -> Result<u64, SimError> {
         self.wait_for_followers()?;
         self.wait("a leader to kill", |scenario| {
@@ -76,7 +77,8 @@ impl Scenario<'_> {
             scenario.answered > answered
         })?;
         let failover_ns = self.simulation.now_ns() - killed_ns;
-        // From here on members restart, but a majority always follows this leader.
+        // Require the new leader to stay. Members restart from here on, but a majority always
+        // follows it.
         self.observer.rules.keep_leader();
         self.start(leader)?;
         self.wait_for_member(leader)?;

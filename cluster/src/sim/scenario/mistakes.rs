@@ -13,8 +13,8 @@ const ELECTION_NS: u64 = 6_000_000_000;
 const TERM_NS: u64 = 300_000_000;
 
 impl Scenario<'_> {
-    /// Injects a remount or a foreign disk, each in one of three seeds, while the client sends bids
-    /// up to a total of `bids`.
+    /// Injects a remount in one third of the seeds, and another cluster's disk in another third,
+    /// while the client sends requests (bids) up to a total of `bids`.
     pub(super) fn remount_or_swap_disk(&mut self, bids: usize) -> Result<(), SimError> {
         if self.options.members != 3 || self.plan.blackout.is_some() {
             return Ok(());
@@ -39,7 +39,8 @@ impl Scenario<'_> {
         self.simulation.fail_file_system(machine.host);
         machine.process = None;
         self.observer.on_kill(follower);
-        // The leader's machine keeps its power, and with it every answered bid.
+        // Kill only the leader's process. Its machine keeps its page cache, and with it every
+        // answered bid.
         let process = self.machines[leader].process;
         self.machines[leader].kill_after(&mut self.simulation, 0);
         self.machines[leader].process = None;

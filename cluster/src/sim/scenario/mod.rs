@@ -1,7 +1,8 @@
 //! The scenario of a simulation run (`Scenario`).
 //!
-//! A run consists of an election, bids, snapshots, the kill and restart of a leader and of a
-//! follower, disk faults, network partitions, a power failure, and the final verification.
+//! A run consists of an election, client requests (called bids), snapshots, the kill and restart of
+//! a leader and of a follower, disk faults, network partitions, a power failure, and the final
+//! verification.
 
 mod blackouts;
 mod cuts;

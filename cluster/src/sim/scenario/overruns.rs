@@ -1,4 +1,5 @@
-//! Fault injection that makes a follower miss more of the live log than its leader can retransmit.
+//! Fault injection that makes a follower miss more of the live log than its leader can retransmit,
+//! which is called an overrun.
 
 use taranis_runtime::sim::Act;
 
@@ -11,7 +12,7 @@ const CATCH_UP_NS: u64 = 5_000_000_000;
 
 impl Scenario<'_> {
     /// Returns whether this seed injects an overrun. Seeds in which the client pauses reading do
-    /// not, because that pause needs the first bids.
+    /// not, because both faults would use the client's first requests (bids).
     fn has_overrun(&self) -> bool {
         self.options.seed.is_multiple_of(3) && self.plan.deaf.is_none() && self.options.members > 2
     }

@@ -1,9 +1,11 @@
-//! A follower's election ends while its archive purges the log. That member then becomes the leader
-//! of a member with an empty disk, and must know that it has to offer a snapshot (09 §19.4 S).
+//! Fault injection in which a follower's election ends while its archive purges the log. That
+//! member then becomes the leader of a member with an empty disk, and must know that it has to
+//! offer a snapshot (09 §19.4 S).
 //!
-//! An archive extends a recording only after its purges, so the purge must begin late in the
-//! election. It does so if the follower takes a snapshot while it catches up over a slow link. The
-//! purge must also be the follower's first, because any earlier one makes it offer a snapshot.
+//! An archive extends a recording only after its purges have finished, so the purge must begin late
+//! in the election. The scenario arranges that by having the follower take a snapshot while it
+//! catches up over a slow link. The purge must also be the follower's first, because after an
+//! earlier one it would offer a snapshot anyway.
 
 use std::ops::Range;
 

@@ -94,7 +94,8 @@ impl ClusteredService for Counting {
 /// The state that a test shares with a `Caller`.
 #[derive(Clone, Default)]
 pub(super) struct Calls {
-    /// The number of answers that the client must still receive.
+    /// The number of answers that the client must still receive. The test raises it to make the
+    /// client send.
     pub(super) left: Shared,
     /// The longest time that the client has waited for an answer.
     pub(super) longest_ns: Shared,

@@ -1,4 +1,5 @@
-//! Tests in which the copy of a snapshot is interrupted (09 §19.4 S 2).
+//! Tests in which a follower's copy of the leader's snapshot is interrupted. The copy must resume
+//! if the snapshot and the leader are the same, and start again otherwise (09 §19.4 S 2).
 
 use std::{collections::BTreeSet, net::IpAddr, path::Path};
 

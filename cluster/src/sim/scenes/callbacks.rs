@@ -1,5 +1,5 @@
-//! Services that pass every error on with `?`. Errors that say nothing about the replicated state
-//! must not stop their nodes.
+//! Tests with services that pass every error on with `?`. Errors that say nothing about the
+//! replicated state must not stop their nodes.
 
 use taranis_runtime::{
     agent::{Agent, Fault, WorkStatus},

@@ -26,7 +26,8 @@ const MS: u64 = 1_000_000;
 struct Stream {
     /// The maximum number of messages that the client offers.
     allowed: Shared,
-    /// Setting this makes the client stop polling for that long, while it keeps offering.
+    /// Setting this makes the client stop polling its egress for that many nanoseconds, while it
+    /// keeps offering.
     deaf_ns: Shared,
     offered: Shared,
     answered: Shared,
@@ -200,7 +201,8 @@ fn a_new_leader_is_not_followed_before_the_old_one_is_read() {
 }
 
 /// The client stops polling, so its egress fills after 70 ms. By then the leader has announced the
-/// transfer but is still serving, and must retry its last message to the client.
+/// transfer but is still serving. Its final message to the client is back pressured, and it must
+/// retry it so that nothing is lost.
 #[test]
 fn a_last_word_that_a_full_egress_refuses_is_said_again() {
     hand_over_unheard(10, 62);
@@ -237,8 +239,8 @@ fn a_leader_that_is_killed_leaves_doubt() {
     }
 }
 
-/// A client without the `carry_over` setting resends unanswered messages itself. If its session
-/// also sent them to the new leader, they would be applied twice.
+/// Without the `carry_over` setting, a session must not send the new leader the messages that the
+/// old one missed. Such a client resends them itself, so they would be applied twice.
 #[test]
 fn nothing_is_carried_over_unasked() {
     let mut stage = Stage::new(8);

@@ -1,4 +1,5 @@
-//! A follower asks its leader for a catch-up replay (09 §13.6).
+//! A test in which a follower asks its leader for two catch-up replays in quick succession
+//! (09 §13.6).
 
 use taranis_runtime::config::Nanos;
 
@@ -6,7 +7,8 @@ use super::{messages::Messages, stage::Stage};
 use crate::node::{Member, Members};
 
 /// All replays to one endpoint have the session id of the log, and the leader's driver refuses a
-/// new publication while it is still closing the previous one.
+/// new publication while it is still closing the previous one. The test provokes that refusal, and
+/// the leader must retry the replay.
 #[test]
 fn a_follower_that_needs_a_second_catch_up_at_once_does_not_wait_for_a_timeout() {
     let mut stage = Stage::new(1);
@@ -15,7 +17,8 @@ fn a_follower_that_needs_a_second_catch_up_at_once_does_not_wait_for_a_timeout()
         ..member.clone()
     };
     stage.members = Members::new(stage.members.iter().map(with_fixed_port).collect()).unwrap();
-    // This timeout is longer than any wait in the test.
+    // Make the heartbeat timeout longer than any wait in the test, so that the follower cannot
+    // succeed by timing out and asking again.
     stage.set = |settings| {
         settings.cluster.context.leader_heartbeat_timeout = Nanos(20_000_000_000);
         settings.cluster.context.startup_canvass_timeout = Nanos(40_000_000_000);

@@ -50,8 +50,9 @@ fn nineteen_of_twenty_failovers_meet_that_bound_if_one_datagram_in_a_hundred_is_
     assert!(waits[37] <= TIMEOUT_MS + 50, "{waits:?}");
 }
 
-/// The second candidate's nomination delay ends before the first has its term on disk, so both
-/// stand in the same term.
+/// With slow disks, the second candidate's nomination delay ends before the first has its term on
+/// disk, so both stand in the same term. That split vote must cost only disk writes, and no
+/// election timeout.
 #[test]
 fn a_slow_disk_costs_a_failover_its_writes_and_no_ballot_timeout() {
     const WRITE_MS: i64 = 150;

@@ -1,4 +1,5 @@
-//! Tests in which another cluster's archive answers at the address of the leader's (09 §19.4 I).
+//! Tests in which another cluster's archive answers at the address of the leader's archive. A
+//! member must copy nothing from it (09 §19.4 I).
 
 use taranis_transport::counters::type_id::ARCHIVE_ERRORS as ERRORS;
 
@@ -17,7 +18,8 @@ fn stranger() -> Member {
     configs::members(BACKUP + 1).get(3).unwrap().clone()
 }
 
-/// Runs the other cluster until it has an identity and three terms, and leaves it running.
+/// Runs the other cluster until it has stored its cluster identity and begun three terms, and
+/// leaves it running.
 fn start_other_cluster(stage: &mut Stage) {
     let members = Members::new(vec![stranger()]).unwrap();
     let mut settings = configs::node(&members, BACKUP, stage.mode);

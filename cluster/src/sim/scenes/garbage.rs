@@ -55,7 +55,8 @@ fn listed(stage: &Stage, at: usize) -> usize {
     (file.unwrap_or_default().len() / 24).saturating_sub(1)
 }
 
-/// Returns a follower with a log and a snapshot, which has begun to install a newer snapshot.
+/// Returns the fixture and a follower that has just been restarted. The follower has an old log and
+/// snapshot, which it must replace with the leader's newer snapshot.
 fn begin_install() -> (Stage, usize) {
     let mut stage = Stage::new(1);
     let leader = stage.start_all();
@@ -92,7 +93,8 @@ fn a_member_that_is_killed_just_before_that_keeps_its_old_log_until_it_is_replac
     kill_now(&mut stage, member);
     assert_eq!(stage.entries(member), old);
 
-    // Without its recording log, the member cannot know that the old recordings are unused.
+    // Without its recording log, the member cannot know that the old recordings are unused, so it
+    // must keep them.
     let (host, directory) = (stage.machines[member].host, Path::new(DATA_DIR));
     let path = directory.join("cluster/recording.log");
     stage.simulation.remove_file(host, &path).unwrap();
@@ -152,8 +154,9 @@ fn a_backup_that_is_killed_as_it_replaces_its_log_deletes_the_old_one() {
     await_no_leaks(&mut stage, BACKUP);
 }
 
-/// Like one of Aeron's service containers, this service makes recordings that the member's search
-/// for unreferenced recordings cannot find.
+/// The service records its snapshot on another stream than the member expects, so the member's
+/// search for unreferenced recordings cannot find it, as with one of Aeron's service containers.
+/// The member must still delete it, through its entry in `garbage.dat`.
 #[test]
 fn a_member_deletes_the_unfinished_snapshot_of_a_service_on_another_stream() {
     let mut stage = Stage::new(1);
@@ -201,7 +204,8 @@ fn a_snapshot_costs_no_more_archive_requests_when_many_are_kept() {
             counter.type_id() == type_id::PUBLISHER_POSITION
                 && counter.label().contains(" 10 aeron")
         });
-        // The consensus module's own session is the oldest.
+        // Of the publications for archive requests (stream 10), the consensus module's is the
+        // oldest.
         requests
             .min_by_key(|it| it.registration_id())
             .unwrap()

@@ -81,7 +81,8 @@ fn a_planned_restart_of_the_leader_applies_no_request_twice() {
 }
 
 /// The answering service runs in its own process. On the leader, it stalls for much longer than an
-/// election takes, just before the leader is stopped or asked to transfer leadership.
+/// election takes, just before the leader is stopped or asked to transfer leadership. The client
+/// must still get each answer, with no request applied twice.
 #[test]
 fn a_slow_service_answers_before_its_leader_hands_over() {
     let stop: fn(&mut Stage, usize) = Stage::terminate;
@@ -98,8 +99,9 @@ fn a_slow_service_answers_before_its_leader_hands_over() {
     }
 }
 
-/// The stall outlasts the leader's wait. The old leader's service answers late after a transfer,
-/// and never after a stop, but in neither case does the client send the committed request again.
+/// The service stalls for longer than the leader waits for it. It then answers late after a
+/// transfer, and never after a stop. In neither case may the client send the committed request
+/// again.
 #[test]
 fn a_request_is_applied_once_if_a_service_stalls_beyond_a_planned_change_of_leader() {
     let stop: fn(&mut Stage, usize) = Stage::terminate;

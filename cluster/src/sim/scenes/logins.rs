@@ -96,8 +96,9 @@ fn a_member_heals_and_a_challenged_backup_copies_where_archives_demand_a_token()
     stage.back_up();
 }
 
-/// Runs a client with a session. In addition, it keeps sending messages to all members over
-/// separate publications, guessing the first few term and session ids.
+/// An intruder, which sends messages to all members over its own publications, guessing the first
+/// few term and session ids. None of them may be applied. The same agent also runs the legitimate
+/// client (`caller`).
 struct Guesser {
     caller: Caller,
     adding: Vec<Pending<ExclusivePublication>>,
@@ -145,7 +146,7 @@ fn a_stranger_gets_into_no_session_before_or_after_a_change_of_leader() {
 }
 
 /// Without an authenticator, the client's session has id 1, which is among the ids that `Guesser`
-/// tries.
+/// tries. Its messages must be ignored all the same.
 #[test]
 fn a_stranger_who_knows_the_id_gets_no_session_of_a_taranis_client() {
     assert_stranger_is_kept_out(Stage::new(2));

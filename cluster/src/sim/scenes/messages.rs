@@ -1,4 +1,4 @@
-//! Captures the log messages of a scene's members, which all run on the test's thread.
+//! Captures the `tracing` messages of the simulated members, which all run on the test's thread.
 
 use std::{cell::RefCell, fmt::Debug, sync::Once};
 
@@ -19,8 +19,9 @@ pub(super) struct Messages(());
 
 impl Messages {
     pub(super) fn capture() -> Self {
-        // A subscriber for one thread would miss events: `tracing` caches for all threads that
-        // an event is disabled if a thread without a subscriber reaches it first.
+        // Install one global subscriber, because a subscriber for one thread would miss events. If
+        // a thread without a subscriber reaches an event first, `tracing` caches it as disabled for
+        // all threads.
         static INSTALL: Once = Once::new();
         INSTALL.call_once(|| set_global_default(Collector).unwrap());
         EVENTS.set(Some(Vec::new()));

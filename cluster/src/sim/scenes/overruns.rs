@@ -1,4 +1,5 @@
-//! A follower misses a part of the live log, and the leader goes on without it.
+//! Tests in which a follower misses a part of the live log, and the leader goes on without it. If
+//! retransmission cannot fill the gap (an overrun), the follower must catch up from the archive.
 
 use std::net::IpAddr;
 
@@ -68,7 +69,8 @@ fn an_overrun_follower_begins_to_catch_up_within_a_heartbeat_interval() {
     let expected = ALL.map(|at| before[at].map(|count| count + i64::from(at == follower)));
     assert_eq!(elections(&stage), expected);
 
-    // The cluster needs this follower now, and does not wait for its image to time out.
+    // Kill the other follower, so that the quorum needs this one. The next answer must not wait for
+    // this follower's old image to time out.
     stage.kill((follower + 1) % 3);
     stage.calls.longest_ns.set(0);
     stage.call(1);

@@ -1,4 +1,4 @@
-//! Members whose processes stand still for longer than every timeout of the cluster.
+//! Tests in which members' processes are suspended for longer than every timeout of the cluster.
 
 use taranis_runtime::{config::Nanos, sim::Act};
 use taranis_transport::counters::type_id;
@@ -10,7 +10,8 @@ use super::{
 use crate::{election::Code, sim::slow_names::SECOND_NS};
 
 const MS: u64 = 1_000_000;
-/// The number of heartbeat intervals in the leader heartbeat timeout of a [`Stage`].
+/// The number of heartbeat intervals in the leader heartbeat timeout that the [`Stage`] fixture
+/// sets.
 const INTERVALS: usize = 6;
 
 /// Suspends a member's process for `ns` nanoseconds from now.
@@ -100,8 +101,8 @@ fn a_follower_that_stalls_again_and_again_keeps_a_live_leader_and_notices_a_dead
 
 /// Before it lost its disk, the wiped member may have helped to elect another leader, which is out
 /// of reach now. It therefore joins the old leader only after waiting so long that a leader without
-/// a quorum must have stepped down. A leader that was paused during that wait must not be joined
-/// either.
+/// a quorum must have stepped down. A leader that was paused during that wait had no chance to step
+/// down, so the member must not join it when it resumes.
 #[test]
 fn a_leader_that_resumes_without_a_quorum_does_not_let_a_wiped_member_join_09_19_4_d() {
     let mut stage = Stage::new(1);

@@ -71,7 +71,8 @@ fn two_wiped_members_elect_no_leader_and_copy_the_log_when_the_third_returns() {
     let both_canvass = |stage: &Stage| WIPED.iter().all(|at| is_in(stage, *at, Code::Canvass));
     stage.until("both members canvass", |stage| both_canvass(stage));
 
-    // Members with their data would elect a leader after one startup canvass timeout.
+    // Watch for eight seconds that neither member leads. Members with their data would elect a
+    // leader after one startup canvass timeout, which is two seconds here.
     for _ in 0..8 * 100 {
         stage.simulation.run_for(SECOND_NS / 100);
         for member in WIPED {
@@ -148,7 +149,8 @@ fn a_member_that_was_down_during_a_purge_replaces_its_log_with_the_leaders_snaps
     assert_eq!(stage.snapshots(absent).pop(), stage.snapshots(leader).pop());
     assert!(!log_segments(&stage, absent).contains(&0));
 
-    // The member counts towards a quorum again.
+    // Check that the member counts towards a quorum again: the cluster must serve without the old
+    // leader.
     load.await_more(&mut stage, 1);
     stage.kill(leader);
     load.await_more(&mut stage, MESSAGES);

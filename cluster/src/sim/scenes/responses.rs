@@ -1,4 +1,5 @@
-//! Members whose archives have a response endpoint (09 §13.5, §18).
+//! Tests of members whose archives have a response endpoint. Copies must come from that endpoint,
+//! and must still succeed if its datagrams are lost (09 §13.5, §18).
 
 use taranis_runtime::sim::Fate;
 

@@ -13,7 +13,7 @@ use crate::sim::{configs::DATA_DIR, leaks::leaked_recordings, slow_names::SECOND
 
 const INSTALL: &str = "its snapshot is copied";
 
-/// Returns the stage, a follower, and the other members with the leader first.
+/// Starts a cluster. Returns its fixture, a follower, and the other members with the leader first.
 fn start() -> (Stage, usize, [usize; 2]) {
     let mut stage = Stage::new(1);
     stage.set = |settings| settings.cluster.context.purge_patience = Nanos(600_000_000_000);
@@ -53,7 +53,8 @@ fn a_member_that_falls_silent_while_it_installs_a_snapshot_needs_only_that_one()
         messages.count(Some(member), INSTALL) > 0 && !stage.snapshots(member).is_empty()
     });
     act_between(&mut stage, member, others, true);
-    // The leader's connection to the member times out after five seconds.
+    // Stay cut off for longer than the five seconds after which the leader's connection to the
+    // member times out.
     stage.simulation.run_for(6 * SECOND_NS);
     stage.purge(&others);
     assert_leader_waits(&stage, others);
@@ -122,7 +123,7 @@ fn a_member_deletes_the_recordings_of_a_snapshot_that_a_kill_interrupted() {
     stage.until("the recordings are deleted", |stage| {
         leaks(stage, member).is_empty()
     });
-    // The deletion has spared the complete snapshots, so the member can start from one.
+    // The deletion must have spared the complete snapshots, so that the member can start from one.
     stage.kill(member);
     stage.start(member);
     stage.settle();

@@ -1,4 +1,5 @@
-//! The leader's log fills up behind the commit position because no follower receives it.
+//! A test in which the leader's log buffer fills up with uncommitted messages, because no follower
+//! receives them.
 
 use taranis_runtime::sim::Fate;
 use taranis_transport::counters::{StreamKey, type_id};
@@ -9,7 +10,7 @@ use crate::{
     sim::{configs::LOG_PORT, slow_names::SECOND_NS},
 };
 
-/// The term length of the log on a [`Stage`].
+/// The term length of the log channel that the [`Stage`] fixture sets.
 const TERM_LENGTH: i64 = 64 << 10;
 /// Enough messages to fill the leader's log buffer when no follower receives it.
 const MESSAGES: i64 = 40;
@@ -66,7 +67,7 @@ fn a_leader_that_waits_for_followers_does_not_blame_its_service() {
     // leader suspect its service of blocking the log.
     assert!(end - before.commit_position > TERM_LENGTH / 4, "{end}");
 
-    // The stall lasts for more than three leader heartbeat timeouts.
+    // Let the log stay full for more than three leader heartbeat timeouts.
     stage.simulation.run_for(SECOND_NS);
     assert_eq!(errors_of(&stage, leader), 0, "the leader reported an error");
     let stalled = stage.observer.shown(leader).unwrap();

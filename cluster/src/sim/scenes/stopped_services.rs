@@ -1,5 +1,5 @@
-//! The leader's second service runs in a process of its own, which stops as if by SIGSTOP. Clients
-//! are still served, and the service misses nothing.
+//! Tests in which the leader's second service runs in a process of its own, which stops as if by
+//! SIGSTOP. Clients must still be served, and the service must miss nothing.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -83,7 +83,7 @@ impl ClusteredService for Tally {
         Ok(())
     }
 
-    /// No test loads this snapshot.
+    /// Saves only the digest, because no test loads this snapshot.
     fn on_take_snapshot(&mut self, _: &mut Cluster<'_>) -> Result<Snapshot, ServiceError> {
         let piece = self.digest.to_le_bytes().to_vec();
         Ok(Snapshot::InPieces(Box::new(std::iter::once(piece))))
@@ -152,7 +152,7 @@ impl Scene {
 }
 
 /// The stopped service is subscribed to the live log, so the log is back pressured once half a term
-/// of it is unread.
+/// of it is unread. The leader must then report the service and hand over its leadership.
 #[test]
 fn a_leader_whose_service_blocks_its_log_hands_over() {
     let mut scene = Scene::start(Stage::new(1));

@@ -1,4 +1,5 @@
-//! What a member knows of its terms after a power cut (09 §19.4 F).
+//! A test that a member's `recording.log` keeps all its terms across a power cut, even if the
+//! member syncs nothing else (09 §19.4 F).
 
 use taranis_runtime::sim::Act;
 

@@ -1,5 +1,6 @@
-//! Tests that the simulation's invariants cover the timer workload of a member that has started
-//! from a snapshot.
+//! Tests that the simulation's invariants cover a member that has started from a snapshot. They
+//! must notice if its timer workload (the service wrapper that adds timers and cluster messages)
+//! differs from the others'.
 
 use super::{
     actors::Counting,
@@ -10,8 +11,8 @@ use crate::{
     sim::{TimerWorkload, timer_workload::DIGEST_TYPE},
 };
 
-/// Flips the lowest bit of the timer workload's digest when it loads a snapshot, and at no other
-/// time.
+/// A deliberately faulty service. It flips the lowest bit of the timer workload's digest counter
+/// when it loads a snapshot, and at no other time.
 struct Forging(Counting);
 
 impl ClusteredService for Forging {

@@ -1,4 +1,5 @@
-//! A power cut tears a message in a log that has no checksums and is not synced (09 §19.4 D 5).
+//! Tests in which a power cut tears a message in a log that has no checksums and is not synced. The
+//! member must copy that message again before its service reads it (09 §19.4 D 5).
 
 use std::{net::IpAddr, path::Path};
 
