@@ -1,4 +1,5 @@
-//! The transport's instruction budget tests as a separate small program, for release builds.
+//! The transport's tests that limit the number of CPU instructions, built as a separate small
+//! program for release builds.
 //!
 //! Because the program is in this package, `cargo test --release --test budgets` shares every
 //! artifact with the README's `cargo run --release`. A plain `cargo test` also runs these tests as

@@ -33,9 +33,9 @@ pub trait Agent: Send {
     /// Returns whether a duty cycle might find work in queues or shared memory.
     ///
     /// The default [scheduler](crate::scheduler) skips an agent that returns `false`, unless it has
-    /// completions or the deadline that it last requested is due. This method is called in every
-    /// cycle, so it should take only a few loads. The simulator verifies each `false` by running
-    /// the agent anyway. An agent that does not override this method runs in every cycle.
+    /// I/O completions or the deadline that it last requested is due. This method is called in
+    /// every cycle, so it should take only a few loads. The simulator verifies each `false` by
+    /// running the agent anyway. An agent that does not override this method runs in every cycle.
     fn has_work(&mut self, _probe: Probe) -> bool {
         true
     }
@@ -54,8 +54,9 @@ pub trait Agent: Send {
     /// that is queued here is submitted, but no completion is delivered.
     fn on_close(&mut self, _cycle: &mut Cycle<'_>) {}
 
-    /// Returns whether this agent runs callbacks that may idle, and therefore needs
-    /// [`Cycle::run_peers`]. Such an agent is never run nested in another agent's duty cycle.
+    /// Returns whether this agent runs callbacks that may idle, that is, wait inside the duty
+    /// cycle, for example on back pressure. Such an agent needs [`Cycle::run_peers`], and is never
+    /// run nested in another agent's duty cycle.
     fn may_idle(&self) -> bool {
         false
     }
@@ -75,7 +76,7 @@ pub trait Agent: Send {
     }
 
     /// Returns whether this agent's work comes only from its own timers and from requests that
-    /// other agents make through their backends, such as blocking operations and fsyncs. Other
+    /// other agents make through their I/O backends, such as blocking operations and fsyncs. Other
     /// activity does not wake a thread that has only such agents ([`crate::wakers`]).
     fn only_serves(&self) -> bool {
         false

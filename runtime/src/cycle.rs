@@ -47,8 +47,8 @@ pub struct Cycle<'a> {
 }
 
 impl Cycle<'_> {
-    /// Returns the current time and how thoroughly this duty cycle must check for work, in the form
-    /// that [`Agent::has_work`](crate::agent::Agent::has_work) receives.
+    /// Returns the current time and whether this duty cycle needs a quick or a thorough check for
+    /// work, in the form that [`Agent::has_work`](crate::agent::Agent::has_work) receives.
     pub fn probe(&self) -> Probe {
         Probe {
             now: self.now,
@@ -56,9 +56,9 @@ impl Cycle<'_> {
         }
     }
 
-    /// Runs one duty cycle of each other agent on this thread, and then updates `now`. It is meant
-    /// for a callback that idles, for example on back pressure. Returns the other agents' work
-    /// count.
+    /// Runs one duty cycle of the other agents on this thread, and then updates `now`. It is meant
+    /// for a callback that idles, for example on back pressure. Agents whose own callbacks may idle
+    /// are skipped. Returns the other agents' work count.
     ///
     /// # Errors
     /// [`Stopping`] if the node is stopping. The callback must then give up and return.

@@ -51,7 +51,7 @@ impl Halt {
         &self.heartbeats
     }
 
-    /// Returns the wakers with which the threads wake each other.
+    /// Returns the handles (wakers) with which the threads end each other's parks.
     pub fn wakers(&self) -> &Wakers {
         &self.wakers
     }

@@ -43,8 +43,8 @@ pub trait HeartbeatWriter: Send {
 #[derive(Clone, Debug, Default)]
 pub struct Heartbeats(Option<Sender<Registration>>);
 
-/// The agent that watches a node's threads for stalls. Thread layouts call it `pulse`, and it needs
-/// a thread that never blocks.
+/// The agent that watches a node's threads for stalls. Its name in the thread settings is `pulse`,
+/// and it needs a thread that never blocks.
 pub struct HeartbeatAgent {
     registration: Receiver<Registration>,
     threads: Vec<WatchedThread>,

@@ -160,7 +160,7 @@ impl Backoff {
     }
 }
 
-/// Decides when, and for how long, an idle thread with a waker parks.
+/// Decides when, and for how long, an idle thread parks if other threads can wake it.
 ///
 /// New work normally wakes the thread. A park needs a timeout only for agents' timers and for work
 /// that comes without a wake-up, namely messages that other processes write to shared memory. While
@@ -261,7 +261,7 @@ impl WaitPolicy {
     pub(crate) fn waited(&mut self, ns: u64, woken: WakeReason, took_ns: i64) {
         self.woken_quickly = woken == WakeReason::Signal && took_ns < QUICK_WAKE_NS;
         if self.grown_ns > ns {
-            // The park had the maximum duration.
+            // The park was cut to the maximum duration, so count it towards the end of polling.
             self.polling_parks_left = self.polling_parks_left.saturating_sub(1);
         }
         self.grown_ns = ns.saturating_mul(2);

@@ -18,7 +18,8 @@ use crate::{
     wakers::Listener,
 };
 
-/// A function that creates a thread's backend. It is called on that thread.
+/// A function that creates a thread's backend, which performs the I/O of its agents. It is called
+/// on that thread.
 pub type BackendMaker = Box<dyn FnOnce() -> Box<dyn Backend> + Send>;
 
 /// A callback that counts and logs errors. It receives the agent's name and the `Fault`.
@@ -61,7 +62,7 @@ pub struct WrongThread {
     pub caller: String,
 }
 
-/// The result of running each agent of an invoker once.
+/// The result of one cycle over an invoker's agents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CycleStatus {
     /// The total work count of all agents. A count of 0 means that the thread can idle.
@@ -119,8 +120,9 @@ impl Invoker {
         &self.clock
     }
 
-    /// Runs one duty cycle of each agent. After a stop request, it closes the agents one at a time
-    /// in reverse order, while the earlier ones keep working.
+    /// Runs one duty cycle of each agent that the scheduler selects, by default those that have
+    /// work. After a stop request, it closes the agents one at a time in reverse order, while the
+    /// earlier ones keep working.
     ///
     /// # Errors
     /// [`WrongThread`] if another thread made the first call.
@@ -147,7 +149,8 @@ impl Invoker {
 
     /// Parks the thread until a datagram or completion arrives or an agent's deadline is due, for
     /// at most `max_ns`. The limit is one millisecond while agents await blocking operations, or
-    /// while they receive on sockets and the thread has no waker.
+    /// while they receive on sockets and the thread has no waker, the handle through which other
+    /// threads wake it.
     ///
     /// If the node's threads wake each other ([`Halt::with_wakers`]), work that another thread
     /// produces also ends the park. To avoid a lost wake-up, each agent first runs one more duty

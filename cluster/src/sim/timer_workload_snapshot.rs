@@ -1,5 +1,6 @@
-//! The snapshot format of the timer workload (`TimerWorkload`). Its state is written before that of
-//! the wrapped service.
+//! The snapshot format of the timer workload (`TimerWorkload`), a test service that wraps another
+//! service and adds timers and service messages to it. The workload's state (`Ledger`) is written
+//! before that of the wrapped service.
 
 use std::iter;
 
@@ -8,9 +9,10 @@ use crate::service::{Cluster, ServiceError, SnapshotReader};
 
 /// The deadline value that encodes a cancelled timer.
 const NEVER: i64 = i64::MIN;
-/// The maximum length of a snapshot piece. It fits in one message at the smallest term length.
+/// The maximum length of a piece, which is one message of the snapshot. It fits at the smallest
+/// term length.
 const PIECE: usize = 8 * 1024;
-/// The size of the length prefix.
+/// The size of the prefix that holds the length of the encoded state.
 const HEAD: usize = size_of::<u64>();
 
 impl Ledger {

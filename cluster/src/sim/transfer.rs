@@ -91,7 +91,8 @@ fn whoever_is_named_leads_within_ten_milliseconds() {
     }
 }
 
-/// The leader is asked to shut down, as by SIGTERM.
+/// A leader that is asked to shut down, as by SIGTERM, must first transfer its leadership, so that
+/// another member leads within 10 ms.
 #[test]
 fn a_leader_that_ends_in_order_hands_over_first() {
     for (seed, mode) in [(1, ThreadingMode::OneCore), (2, ThreadingMode::Dedicated)] {

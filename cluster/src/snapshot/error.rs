@@ -22,7 +22,7 @@ pub enum SnapshotError {
     /// A channel is invalid.
     #[error(transparent)]
     Channel(#[from] UriError),
-    /// The publication to the archive refused a piece of the snapshot.
+    /// The publication to the archive refused a message of the snapshot.
     #[error("snapshot stream: {0}")]
     Refused(#[from] Refused),
     /// The archive stopped recording before the snapshot was complete.

@@ -16,14 +16,15 @@ use super::{Owner, TIMEOUT_NS, error::SnapshotError};
 use crate::login::ArchiveLogin;
 
 /// A snapshot publication that the archive records. Call `poll` until it returns `true`, `offer`
-/// the pieces, and then call `recorded` until it returns the recording id.
+/// the snapshot's messages ("pieces"), and then call `recorded` until it returns the recording id.
 #[derive(Debug)]
 pub(crate) struct SnapshotRecording {
     /// The publication that carries the snapshot.
     publication: Adding<ExclusivePublication>,
     owner: Option<Owner>,
     archive: Archive,
-    /// The time of the last progress. `position` is the recorded position at that time.
+    /// The time of the last progress, from which the timeout runs. `position` is the recorded
+    /// position at that time.
     last_progress_ns: i64,
     position: i64,
 }

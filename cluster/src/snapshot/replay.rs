@@ -20,8 +20,8 @@ use crate::login::ArchiveLogin;
 /// The backoff between queries for the stop position of a recording that is about to stop.
 const END_BACKOFF: RetryBackoff = RetryBackoff::forgiving(1_000_000, 100_000_000);
 
-/// A reader of a snapshot's pieces, in order. Call `poll` until it returns `true`, and then `next`
-/// for each piece.
+/// A reader of a snapshot's messages ("pieces"), in order. Call `poll` until it returns `true`, and
+/// then `next` for each piece.
 #[derive(Debug)]
 pub(crate) struct SnapshotReplay {
     recording_id: i64,
@@ -120,7 +120,8 @@ impl SnapshotReplay {
             Step::Describe(mut session, Some(correlation_id)) => {
                 match self.described(&mut session, correlation_id)? {
                     None => Step::Describe(session, Some(correlation_id)),
-                    // The recording has not stopped yet.
+                    // The recording has not stopped yet, so ask for its stop position again after
+                    // the backoff.
                     Some(extent) if extent.end < 0 => {
                         self.backoff.failed(now.mono_ns);
                         Step::Describe(session, None)

@@ -100,10 +100,10 @@ pub enum Change {
         /// The position to which the log was truncated.
         to: i64,
     },
-    /// Invalidates the entries whose base lies beyond the recorded log. The node must first be
-    /// marked as having lost data (§19.4 D, D 1).
+    /// Invalidates the entries whose base lies beyond the recorded log. The node must first record
+    /// in `node-state.dat` that it has lost log data (§19.4 D, D 1).
     Invalidate {
-        /// The append position.
+        /// The append position. Entries whose base is above it are invalidated.
         above: i64,
     },
 }
@@ -201,9 +201,10 @@ impl TermHistory {
     }
 
     /// Returns the base position of the newest term whose first event is in the log, provided that
-    /// the term is at least `strict_from`. Under the strict rules, that event proves that a quorum
-    /// had adopted the term at that base, so the log before it is committed. This is the third of
-    /// the spec's lower bounds on the commit position (§19.4 G, "floor").
+    /// the term is at least `strict_from`, the first term that this node recorded under Taranis's
+    /// strict consensus rules. Under those rules, the event proves that a quorum had adopted the
+    /// term at that base, so the log before it is committed. This is the third of the spec's lower
+    /// bounds on the commit position (§19.4 G, "floor").
     #[must_use]
     pub fn proven_base(&self, strict_from: i64) -> Option<i64> {
         let newest = self.entries.iter().rev().find(|entry| entry.event_in_log)?;

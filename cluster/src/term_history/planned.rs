@@ -1,9 +1,10 @@
-//! The term history as it will be once the pending writes have completed.
+//! The term history (the `TERM` entries of the recording log) as it will be once the pending writes
+//! have completed.
 
 use super::{Change, TermEntry, TermHistory};
 
-/// A term history that includes changes which have not been written yet. It cannot produce a
-/// [`super::TermOnDisk`] until the write completes.
+/// A term history that includes changes which have not been written yet. It cannot prove that a
+/// term is on disk ([`super::TermOnDisk`]) until the write completes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct PlannedHistory(TermHistory);
 

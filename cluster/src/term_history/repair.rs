@@ -1,5 +1,5 @@
-//! Checks the term history against the term events in the log, and rebuilds it if they disagree
-//! (spec 09 §19.4 R, "At start").
+//! Checks the term history (the `TERM` entries of the recording log) against the term events in the
+//! log, and rebuilds it if they disagree (spec 09 §19.4 R, "At start").
 
 use super::{PlannedHistory, TermEntry, TermHistory};
 

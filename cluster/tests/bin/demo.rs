@@ -1,4 +1,5 @@
-//! Tests that `taranis demo` works, and that it cleans up however it ends.
+//! Tests that `taranis demo` works, and that it cleans up however it ends. The demo runs three
+//! nodes with an example auction service, sends them messages ("bids") and kills the leader.
 
 use std::{
     io::{BufRead as _, BufReader, Read as _},
@@ -15,7 +16,7 @@ struct Demo {
     child: Child,
     output: BufReader<ChildStdout>,
     nodes: Vec<u32>,
-    /// The shared-memory directory, if it is separate from the other files.
+    /// The directory for the nodes' shared memory, if the demo keeps it apart from its other files.
     aeron: Option<PathBuf>,
     temporary: FreshDir,
 }
@@ -155,11 +156,12 @@ fn a_node_that_dies_ends_the_demo_and_leaves_nothing_behind() {
     demo.nothing_is_left();
 }
 
-/// The complete demo, with only Taranis components.
+/// Runs the complete demo with only Taranis components. The demo must kill a leader and verify that
+/// no message was lost.
 #[test]
 fn it_kills_a_leader_and_verifies_that_nothing_was_lost() {
     let temporary = FreshDir::on_disk("bin-demo-whole");
-    // The result file may be inside the nodes' directory.
+    // `--json` must accept a result file inside the directory that `--dir` names.
     let dir = temporary.join("kept");
     let json = dir.join("result.json");
     let [kept, file] = [&dir, &json].map(|path| path.to_str().unwrap());

@@ -93,7 +93,8 @@ fn clients_exchange_messages_in_every_threading_mode() {
 fn a_signal_ends_it_in_order() {
     for (signal, number) in [("TERM", 15), ("INT", 2)] {
         let mut driver = DriverProcess::start("bin-signal", &[]);
-        // The publication lingers when its client is gone.
+        // Leave a UDP publication lingering after its client has gone. The driver must still remove
+        // its log buffer when it stops.
         a_message_goes_through(&driver, "aeron:udp?endpoint=127.0.0.1:0");
         driver.signal(signal);
         let (status, out, err) = driver.ended();
@@ -172,7 +173,8 @@ fn a_killed_drivers_directory_is_taken_over_at_once() {
     assert!(!stray.exists());
     a_message_goes_through(&first, IPC);
 
-    // Without a lock file the owner might be a driver that takes no lock, so its heartbeat decides.
+    // Without a lock file the owner might be a driver that takes no lock, such as Aeron's. The
+    // killed driver's heartbeat is still recent, so the new driver must refuse to start.
     first.kill();
     fs::remove_file(first.dir.join("taranis.lock")).unwrap();
     let refused = output(&["driver", "--dir", first.dir()]);
@@ -184,7 +186,8 @@ fn a_killed_drivers_directory_is_taken_over_at_once() {
     );
 }
 
-/// The driver starts with a soft limit of open files that is too low, and raises it.
+/// The test lowers the driver's soft limit of open files below the number of endpoints. The driver
+/// must raise the limit again.
 #[test]
 fn it_serves_more_endpoints_than_its_soft_limit_of_open_files() {
     const ENDPOINTS: usize = 1_100;

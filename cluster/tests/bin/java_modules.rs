@@ -1,5 +1,6 @@
-//! Runs the demo on Taranis nodes with Aeron's Java consensus modules. The drivers, archives and
-//! services must survive the failover, and the demo's client must follow it and verify the result.
+//! Runs `taranis demo`, which kills the leader of three nodes under load, on Taranis nodes with
+//! Aeron's Java consensus modules. The drivers, archives and services must survive the failover,
+//! and the demo's client must follow it and verify the result.
 
 use std::fs;
 

@@ -1,4 +1,5 @@
-//! Tests that the demo passes in different threading modes.
+//! Tests that `taranis demo`, which kills the leader of three nodes under load, passes in different
+//! threading modes.
 
 use std::{fs, os::unix::fs::PermissionsExt as _};
 

@@ -1,4 +1,5 @@
-//! `taranis loss`, and Aeron's LossStat on the same file (spec 02 §8.1).
+//! Tests of `taranis loss`, whose output must match that of Aeron's `LossStat` on the same loss
+//! report (spec 02 §8.1).
 
 use std::fs;
 

@@ -90,7 +90,7 @@ fn unknown_and_bad_keys_name_file_key_value_and_what_is_allowed() {
     }
 }
 
-/// In each layout, the components run on the expected threads, a second node on the same
+/// In each threading mode, the components run on the expected threads, a second node on the same
 /// directories fails with the first node's pid, and SIGTERM causes a clean exit with status 0.
 #[test]
 fn its_parts_go_where_the_layout_says_and_a_signal_ends_it() {
@@ -157,7 +157,8 @@ fn its_parts_go_where_the_layout_says_and_a_signal_ends_it() {
     }
 }
 
-/// Aeron's tools take a `NEUTRAL` toggle to mean that a node accepts admin commands (08 §6).
+/// Both control toggle counters must be `NEUTRAL` (1), which Aeron's tools take to mean that a node
+/// accepts admin commands (08 §6).
 #[test]
 fn an_operator_finds_both_toggles_neutral() {
     let disk = FreshDir::on_disk("bin-toggles");
@@ -175,7 +176,8 @@ fn an_operator_finds_both_toggles_neutral() {
     });
 }
 
-/// If standard error is a full disk or an unread pipe, the node only loses log lines.
+/// If standard error is a full disk or an unread pipe, the node must keep running and lose only log
+/// lines.
 #[test]
 #[expect(
     clippy::disallowed_types,

@@ -166,7 +166,8 @@ fn a_deployed_node_gets_healthy_and_says_that_it_leads() {
 #[test]
 fn a_member_without_a_majority_is_not_healthy_and_says_whom_it_waits_for() {
     let disk = FreshDir::on_disk("bin-alone");
-    // A driver cannot send to port 0, so it rejects the publication to the other member.
+    // Provoke a member that never finds a majority. The other member's endpoints have port 0, so
+    // the driver rejects every publication to it.
     let members = format!("cluster.members={MEMBERS}|1{}", &MEMBERS[1..]);
     let mut node = DriverProcess::start_command(
         "bin-alone",
@@ -182,7 +183,8 @@ fn a_member_without_a_majority_is_not_healthy_and_says_whom_it_waits_for() {
         told.contains("electing (CANVASS)")
             .then(|| assert_eq!(status, 1))
     });
-    // Retries are at least a second apart, so after four the member has logged that it is waiting.
+    // The member retries the rejected publication at intervals of at least a second. After four
+    // errors, it has therefore logged that it is waiting.
     until("it has tried four times", || {
         let counts = rows(node.dir(), &marks)
             .into_iter()

@@ -1,4 +1,5 @@
-//! `taranis streams`, `backlog`, `log`, `top`, `health`, and the filters of `stat` and `errors`.
+//! Tests of `taranis streams`, `backlog`, `log`, `top` and `health`, and of the filters of `stat`
+//! and `errors`.
 
 use std::{
     fs,
@@ -223,7 +224,8 @@ fn a_log_shows_fragments_and_claims_and_passes_over_damage() {
     let driver = DriverProcess::start("bin-log-file", &[]);
     let mut client = driver.client();
     let _subscription = client.add_subscription("aeron:ipc", 1).unwrap();
-    // The message does not fit into the last partition, and goes into the first.
+    // Start 64 bytes before the end of the log buffer's last partition. The message does not fit
+    // there, so it follows a padding frame and goes into the first partition.
     let channel = "aeron:ipc?mtu=64|term-length=64k|init-term-id=0|term-id=2|term-offset=65472";
     let mut publication = client.add_exclusive_publication(channel, 1).unwrap();
     let file = format!(

@@ -41,8 +41,8 @@ fn vectors() -> Vec<Vector> {
     comparable(messages::vectors(include_str!("aeron.txt")))
 }
 
-/// Drops the message of version 17, and shortens the headers of `node-state.dat` entries to the
-/// standard message header.
+/// Drops the message that changed in schema version 17 (`NEWER`), and shortens the headers of
+/// `node-state.dat` entries to the standard message header.
 fn comparable(mut vectors: Vec<Vector>) -> Vec<Vector> {
     vectors.retain(|vector| vector.name != NEWER);
     for vector in vectors.iter_mut().filter(|it| is_node_state(it)) {

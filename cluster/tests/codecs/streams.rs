@@ -54,8 +54,8 @@ fn each_message_is_known_on_its_streams_alone() {
     assert!(carried > 50);
 }
 
-/// An unknown template is ignored, but a message of another schema is left to the caller (08 §1.1,
-/// §1.9).
+/// A message with an unknown template id must decode as `Unknown`, so that it can be ignored. A
+/// message of another schema must be an error, which the caller handles (08 §1.1, §1.9).
 #[test]
 fn unknown_templates_are_told_from_other_schemas() {
     let mut bytes = messages::bytes("100005006f0010000100000000000000");

@@ -66,7 +66,8 @@ fn a_session_events_detail_is_found_whatever_the_senders_version() {
 /// Absent flags decode as 0. The current message has 29 bytes (08 §1.8).
 #[test]
 fn an_append_position_before_version_8_has_no_flags() {
-    // Build the bytes by hand, because only a member can construct the position type.
+    // Build the bytes by hand, because the type of `log_position` cannot be constructed outside the
+    // cluster crate.
     let bytes = [
         &AppendPosition::HEADER.to_bytes()[..],
         &1_i64.to_le_bytes(),
@@ -177,7 +178,8 @@ fn a_termination_position_without_the_new_field_wants_an_ack() {
     );
 }
 
-/// A backup can distinguish a response without a member id from one with it (08 §1.8, §8.3).
+/// A backup must be able to tell a `BackupResponse` that names the responding member from an older
+/// one that does not (08 §1.8, §8.3).
 #[test]
 fn a_backup_response_keeps_its_snapshots_and_may_lack_the_member() {
     let snapshots = [1, 0, -1].map(|service_id| Snapshot {

@@ -64,8 +64,8 @@ fn the_core_makes_the_transitions_of_its_scripts_09_11() {
     });
 }
 
-/// A step panics on a transition that is not in the table. This test checks the converse: every
-/// transition in the table is taken by some script.
+/// The election's step function panics on a state transition that `Code::successors` does not list.
+/// This test checks the converse: every listed transition is taken by some script.
 #[test]
 fn every_legal_edge_is_taken_by_a_script_09_11_1() {
     let outcomes: Vec<String> = scripts("election")

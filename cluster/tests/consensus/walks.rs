@@ -1,4 +1,5 @@
-//! Randomised model tests (walks) of the election's real step function (09 §19.4).
+//! Randomised model tests of the election's real step function (09 §19.4). A walk is one run with
+//! one seed, a `Plan` sets its members, rules and faults, and model time advances in rounds.
 //!
 //! A plain `cargo test` runs a hundredth of the seeds of a full run. For more, use
 //! `TARANIS_WALKS=1000000 cargo test --profile sim --test consensus walks`.
@@ -120,15 +121,17 @@ fn losses(report: &Report) -> impl Iterator<Item = (u64, Violation)> {
 }
 
 /// Replays a walk. If it loses bytes that were committed only because a Java leader counted a
-/// report that it should not count (09 §19.3 A1 to A3), the result names that report.
+/// follower's position report that it should not count (09 §19.3 A1 to A3), the result names that
+/// report.
 fn miscount(plan: &Plan, seed: u64) -> Option<String> {
     let (_, mut trace) = replay(plan, seed);
     trace.pop().filter(|line| line.starts_with("miscounted:"))
 }
 
 /// The network is reliable in these runs, and members are killed or switched to the other
-/// implementation. With two fixed Java members, a loss must be traced to a Java leader's miscount,
-/// which no other member can prevent (09 §19.4, Mixed clusters). The other plans must lose nothing.
+/// implementation. If two members run Java throughout, a loss must be traced to a Java leader's
+/// miscount, which no other member can prevent (09 §19.4, Mixed clusters). The other plans must
+/// lose nothing.
 #[test]
 fn a_cluster_with_java_members_loses_only_what_a_java_leader_miscounted_09_19_4() {
     for java in [Java::Fixed(1), Java::Fixed(2), Java::Moving(2)] {
@@ -157,8 +160,8 @@ fn miscount_of_loss(plan: &Plan, seed: u64) -> Option<String> {
     miscount(plan, seed)
 }
 
-/// Losses from a Java leader's miscount are too rare for a short run to find, so their seeds are
-/// fixed here. A long run prints such seeds.
+/// Losses from a Java leader's miscount (a position report that it should not have counted) are too
+/// rare for a short run to find, so their seeds are fixed here. A long run prints such seeds.
 #[test]
 fn known_losses_with_two_java_members_are_traced_to_a_miscount_09_19_3() {
     for (seed, flaw) in [(26_504, "(A1)"), (120_817, "(A2)"), (51_385, "(A3)")] {
@@ -274,7 +277,8 @@ fn every_legal_edge_but_a_known_few_is_taken_and_no_other_09_11_1() {
     assert!(missing.is_empty(), "{missing:?}");
 }
 
-/// A leader can serve only with a quorum that it reaches in both directions.
+/// A leader can serve only with a quorum that it reaches in both directions. While two members can
+/// still talk both ways, service must resume, whichever one or two links are cut.
 #[test]
 fn two_members_that_talk_both_ways_serve_whatever_other_links_are_cut_09_19_4_g() {
     const ROUNDS: u64 = 1_500;
@@ -311,7 +315,8 @@ fn service_resumes_within_three_timeouts_after_any_one_or_two_links_are_cut_09_1
         election_timeout: Nanos(500_000_000),
         ..ModuleContext::default()
     };
-    // The default timeout lasts ten times as many rounds, so it gets fewer seeds.
+    // The default heartbeat timeout lasts ten times as many rounds as the benchmark's, so it gets
+    // fewer seeds.
     for (context, seeds) in [
         (of_benchmark, walks().div_ceil(20)),
         (ModuleContext::default(), walks().div_ceil(200)),

@@ -170,7 +170,7 @@ pub(crate) fn counter_of(driver: &Path, pid: u32, wanted: i32) -> Option<i64> {
     else {
         return None;
     };
-    // The counters may be left over from a killed process.
+    // Ignore counters that are left over from a killed process.
     if cnc.pid() != i64::from(pid) {
         return None;
     }

@@ -1,4 +1,5 @@
-//! Tests that back up a Taranis cluster and restore members from the backup (09 §18).
+//! Tests that back up a Taranis cluster and restore members from the backup (09 §18). Client
+//! messages are bids to the example auction service.
 
 use std::{fs, thread, time::Duration};
 
@@ -81,7 +82,8 @@ fn a_member_starts_from_a_backup_that_was_killed_again_and_again() {
     for round in 1..=12 {
         bidder.await_more(&nodes, SOME / 4);
         if round % 3 == 0 {
-            // The snapshot count of a restarted member begins at 0.
+            // Compare only the leader's snapshot count with its own earlier value, because the
+            // count of a restarted member begins at 0.
             let leader = nodes.await_leader();
             take_snapshot(&nodes, &[leader], taken(&nodes, leader));
         }
@@ -200,7 +202,8 @@ fn members_that_have_users_are_copied_by_these_alone() {
     assert!(log.contains("starts from a snapshot"), "{log}");
 }
 
-/// A cluster may be restored from an older backup than the latest one.
+/// A cluster may be restored from an older backup than the latest one. The running backup must
+/// notice that the cluster no longer continues its copy, and start a new copy.
 #[test]
 fn a_backup_begins_anew_where_its_cluster_was_started_from_an_older_one() {
     let mut nodes = Nodes::start("backup-older", 3, &LONG_TIMEOUTS);

@@ -1,5 +1,6 @@
 //! Tests in which Aeron backs up a Taranis cluster and vice versa, and members of both
-//! implementations are restored from the backups (09 §18; check 25).
+//! implementations are restored from the backups (09 §18; check 25). Client messages are bids to
+//! the example auction service.
 
 use std::{fs, path::Path};
 
@@ -85,7 +86,7 @@ fn bid(endpoints: &str, driver: &Path) -> String {
 #[test]
 fn members_of_aerons_and_of_ours_start_from_our_backup_of_aerons_cluster() {
     let fresh = FreshDir::on_disk("backup-of-java");
-    // This member stays down until it is restored from the backup.
+    // This Taranis member stays down until it is restored from the backup, at the end of the test.
     let mut nodes = Nodes::start("backup-of-java", 1, &[("cluster", "service = \"none\"")]);
     nodes.kill(0);
     let start = |name: &str| {

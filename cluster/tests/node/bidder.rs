@@ -1,5 +1,5 @@
-//! A test client of the example auction. It bids as fast as it is answered, follows leader changes,
-//! and computes the state that every node must reach.
+//! A test client of the example auction service. It sends bids as fast as they are answered,
+//! follows leader changes, and computes the state that every node must reach.
 
 use std::{
     collections::VecDeque,
@@ -83,8 +83,8 @@ pub(crate) fn context(ingress_endpoints: &str) -> ClusterContext {
         ingress_endpoints: ingress_endpoints.to_owned(),
         egress_channel: "aeron:udp?endpoint=127.0.0.1:0|term-length=1m".to_owned(),
         message_timeout: Nanos(20_000_000_000),
-        // On a busy machine, an election can take longer than two heartbeat timeouts of these
-        // nodes.
+        // By default the client waits two heartbeat timeouts for a new leader. On a busy machine,
+        // an election of the test nodes can take longer.
         new_leader_timeout: Some(Nanos(4_000_000_000)),
         ..ClusterContext::default()
     }
@@ -229,7 +229,8 @@ impl Drop for Bidder {
     }
 }
 
-/// Returns a bid id that is not tied to a session, so the bid can be resent on another session.
+/// Returns the id of bid number `id`. Ids from `SESSIONS_OWN` on are not tied to a session, so the
+/// auction recognises the bid if it is resent on another session.
 fn bid_id(id: usize) -> i64 {
     SESSIONS_OWN + id as i64
 }
@@ -389,7 +390,8 @@ impl Bidding {
     }
 }
 
-/// Waits until no bid has been answered for `how_long`, which indicates that there is no quorum.
+/// Waits until no bid has been answered for `how_long`, as expected of a cluster without a quorum.
+/// Panics if answers keep coming.
 pub(crate) fn sees_no_progress(bidder: &Bidder, nodes: &Nodes, how_long: Duration) {
     // Bids that the leader committed earlier may still be answered.
     let deadline = std::time::Instant::now() + TIMEOUT;

@@ -1,4 +1,5 @@
-//! Limits the datagrams and system calls per bid. Unlike timings, these counts hold on any machine.
+//! Tests that limit the datagrams and system calls that a cluster needs for one client message (a
+//! "bid" to the example auction). Unlike timings, these counts hold on any machine.
 
 use std::{path::Path, thread};
 
@@ -21,7 +22,8 @@ use crate::{
     harness::{LONG_TIMEOUTS, Nodes},
 };
 
-/// The roles of the agents that a bid passes through.
+/// The agents that a bid passes through, by their role names in the thread layout. `*` matches any
+/// suffix.
 const ROLES: [&str; 6] = [
     "conductor",
     "sender",

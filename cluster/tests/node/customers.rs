@@ -1,4 +1,4 @@
-//! Tests with several auction customers, each of which numbers its own bids.
+//! Tests of the example auction service with several clients, each of which numbers its own bids.
 
 use taranis_cluster::client::{AeronCluster, ClusterContext};
 use taranis_runtime::testing::peer::Peer;

@@ -1,5 +1,5 @@
-//! Runs the dictionary example, whose program invokes the consensus module itself, as a child
-//! process.
+//! Runs the dictionary example as a child process. That program runs the consensus module's duty
+//! cycles in its own loop.
 
 use std::{env, path::Path, thread};
 
@@ -75,8 +75,8 @@ fn a_dictionary_answers_ends_when_asked_and_knows_its_words_when_it_is_back() {
     for words in [["colour=red", "colour"], ["colour", "colour"]] {
         let mut node = start_child("dictionary::child_that_is_a_node", &place.settings());
         assert_eq!(place.ask(&words), ["colour=red", "colour=red"]);
-        // The service does not support snapshots. It replays the log from the start, so nothing is
-        // lost.
+        // The service does not support snapshots, so the request must fail. After a restart it
+        // replays the log from the start, so nothing is lost.
         let member = Member::find(Path::new(&place.driver_dir()), None).unwrap();
         let refused = member.order(AdminCommand::Snapshot, TIMEOUT);
         assert!(matches!(refused, Err(OperatorError::SnapshotFailed)));

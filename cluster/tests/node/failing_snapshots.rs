@@ -17,8 +17,9 @@ use crate::{harness::TIMEOUT, with_a_java_service::service_as};
 
 const SNAPSHOTS: &str = "cluster.snapshot_interval=1s";
 
-/// A service that panics at the named place, and reports when its member becomes the leader. It
-/// does not support snapshots.
+/// A service that panics where `panics_in` says: in `on_take_snapshot`, in `digest`, or while it
+/// produces the snapshot's messages (`pieces`). Otherwise it does not support snapshots. It reports
+/// when its member becomes the leader.
 struct Fragile {
     panics_in: &'static str,
     leads: Sender<()>,
@@ -41,7 +42,7 @@ impl ClusteredService for Fragile {
         _: &NewLeadershipTermEvent,
     ) -> Result<(), ServiceError> {
         // Cause an event in the next second of cluster time, which makes the container ask for the
-        // service's digest.
+        // service's digest, a hash of its state.
         cluster.schedule_timer(1, cluster.time() + 1_000)?;
         Ok(())
     }

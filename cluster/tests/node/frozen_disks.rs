@@ -71,7 +71,8 @@ fn child_whose_disk_stands_still() {
     if let Err(refused) = mount(&image, disk.path()) {
         return left_out(&format!("no disk can be mounted: {refused}"));
     }
-    // Appoint member 0, because only its disk is frozen.
+    // Appoint member 0 as the leader, because the test freezes the leader's disk and only this
+    // member gets a disk of its own.
     let first = [("cluster", "appointed_leader_id = 0")];
     let mut nodes = Nodes::start("node-frozen", 3, &first);
     nodes.await_first_leader();

@@ -1,4 +1,5 @@
 //! Tests that kill a node when the last term buffer of its log is almost full (09 §13.7, §19.4 R).
+//! Client messages are bids to the example auction service.
 
 use taranis_cluster::client::AeronCluster;
 use taranis_runtime::clock::Now;
@@ -46,8 +47,9 @@ fn kill_at(nodes: &mut Nodes, end: i64) {
     }
 }
 
-/// The new leadership term's event is written after the padding, but its term base position is
-/// before the padding.
+/// The new leadership term's event does not fit into the term buffer, so it is written after
+/// padding, while its term base position is before the padding. The next start must still find the
+/// event.
 #[test]
 fn a_term_whose_first_event_did_not_fit_where_it_begins_is_found_by_the_next_start() {
     let short = [("cluster", "log_channel = \"aeron:udp?term-length=64k\"")];

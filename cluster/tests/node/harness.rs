@@ -1,4 +1,5 @@
-//! Runs cluster nodes as child processes and reads their counters.
+//! Runs cluster nodes as child processes and reads their counters. By default each node runs the
+//! example auction service, whose client messages are called bids.
 
 use std::{
     fs,
@@ -25,7 +26,8 @@ use crate::hosts::Hosts;
 /// The number of ports that each member uses.
 const PORTS: usize = 6;
 
-/// Aeron's default heartbeat timeout, for tests in which no member should time out.
+/// Aeron's default heartbeat timeout and a startup canvass timeout of twice that, for tests in
+/// which no member should time out.
 pub(crate) const LONG_TIMEOUTS: [(&str, &str); 2] = [
     ("cluster", "leader_heartbeat_timeout = \"10s\""),
     ("cluster", "startup_canvass_timeout = \"20s\""),
@@ -265,8 +267,8 @@ impl Nodes {
     }
 
     /// Waits until all nodes have completed their election, and returns the leader's id. A new
-    /// cluster needs every member once (09 §19.4 D), so killing a member earlier would block the
-    /// others.
+    /// cluster needs every member to take part in its first election (09 §19.4 D), so killing a
+    /// member earlier would block the others.
     pub(crate) fn await_first_leader(&self) -> usize {
         let all_in = || (0..self.nodes.len()).all(|id| self.has_settled(id));
         self.until("all nodes are in the cluster", || all_in().then_some(()));
@@ -307,7 +309,7 @@ impl Nodes {
         let Ok(CncProbe::Found(cnc)) = probe_cnc(&RegionMapper::of_files(), &cnc_file) else {
             return None;
         };
-        // The counters may be left over from a killed process.
+        // Ignore counters that are left over from a killed process.
         if cnc.pid() != i64::from(node.child.as_ref()?.id()) {
             return None;
         }

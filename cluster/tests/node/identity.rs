@@ -1,4 +1,5 @@
-//! Tests of the cluster identity, which detects mismatched directories and settings (09 §19.4 I).
+//! Tests of the cluster identity, an id that each member stores in its cluster and archive
+//! directories to detect mismatched directories and settings (09 §19.4 I).
 
 use std::{fs, path::Path};
 
@@ -9,7 +10,8 @@ use crate::{
     harness::Nodes,
 };
 
-/// Returns the confirmed identity that a directory holds.
+/// Returns the identity in a directory's `cluster-identity.txt`, once the file marks it as
+/// confirmed.
 fn identity_in(directory: &Path) -> Option<String> {
     let text = fs::read_to_string(directory.join("cluster-identity.txt")).ok()?;
     let identity = text.lines().next()?.strip_prefix("identity=")?;
@@ -48,7 +50,8 @@ fn a_member_of_another_cluster_is_named_by_both_sides_and_a_wiped_one_joins() {
     let stranger = (nodes.await_first_leader() + 1) % 3;
     let others = [(stranger + 1) % 3, (stranger + 2) % 3];
 
-    // The member lists only itself, so it founds a cluster of its own.
+    // Turn one member into a stranger: wipe it and let it list only itself, so that it founds a
+    // cluster of its own.
     nodes.kill(stranger);
     nodes.wipe(stranger);
     let config = fs::read_to_string(nodes.config(stranger)).unwrap();

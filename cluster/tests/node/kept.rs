@@ -1,4 +1,5 @@
-//! Checks that a cluster recovers all its bids from directories that an earlier release wrote.
+//! Checks that a cluster recovers its state from directories that an earlier release wrote. The
+//! cluster runs the example auction service, whose client messages are called bids.
 
 use std::{fs, path::Path};
 
@@ -49,7 +50,8 @@ fn a_cluster_of_the_first_release_goes_on_with_all_of_its_bids() {
     assert_eq!(nodes.await_bids(BIDS.count), [BIDS; 3]);
 }
 
-/// The directories `node0` to `node2` and `backup`, written by an unchanged build of `bb080b1`.
+/// The directories `node0` to `node2` and `backup`, written by an unchanged build of the released
+/// commit `bb080b1`.
 ///
 /// Three `taranis node` processes ran the auction as service 0, with [`TimerProcess`] as service 1.
 /// They used [`RELEASED_SETTINGS`], `snapshots_kept = 2` and `purge_delay = "0ns"`, and `taranis

@@ -1,5 +1,5 @@
-//! Tests that kill nodes while a client bids (09 §11, §13). No answered bid may be lost, and all
-//! nodes must apply the bids in the same order.
+//! Tests that kill nodes while a client sends bids to the example auction service (09 §11, §13). No
+//! answered bid may be lost, and all nodes must apply the bids in the same order.
 
 use std::time::Duration;
 
@@ -42,7 +42,8 @@ fn kill_two(nodes: &mut Nodes, bidder: &Bidder, (first, second): (usize, usize))
     bidder.hold_and_compare(nodes);
 }
 
-/// The hostname of a member may fail to resolve while the member is down.
+/// The hostname of a member may fail to resolve while the member is down. The other members must
+/// still elect a leader and serve.
 #[test]
 fn a_member_whose_name_does_not_resolve_holds_up_nobody() {
     let settings = [
@@ -56,8 +57,8 @@ fn a_member_whose_name_does_not_resolve_holds_up_nobody() {
     bidder.hold_and_compare(&nodes);
 }
 
-/// The leader transfers its leadership first, so the followers need not wait for a heartbeat
-/// timeout.
+/// A leader that gets SIGTERM must transfer its leadership first, so that the followers need not
+/// wait for a heartbeat timeout.
 #[test]
 fn a_leader_that_ends_in_order_is_followed_by_another_at_once() {
     let long = [

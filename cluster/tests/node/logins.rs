@@ -15,7 +15,7 @@ use crate::harness::{Nodes, TIMEOUT};
 /// `members`.
 pub(crate) const USERS: &str = "# who may\r\nann:$2y$04$aIEZqjCT4k.SKjGG5o4EIepZ/3XZPdkygEcbsFsoXxIfRzPig0GYG\r\nnode:$2y$04$U7wz6tlhF2I8L1Uax7bxuuWkJDdEpz//keNS1CY.0qLHKUJvghPdW\r\n";
 
-/// Aeron's Java client, which connects once for each command.
+/// Aeron's Java client, which connects with the credentials in each line that the test sends it.
 struct Login(Peer);
 
 impl Login {
@@ -59,7 +59,8 @@ fn a_cluster_with_users_takes_them_alone_and_its_members_copy_from_each_other() 
     );
     java.expect_reply("ann:guess -", REJECTED);
     java.expect_reply("eve:secret -", REJECTED);
-    // The wiped member replicates the earlier term from the new leader's archive.
+    // The wiped member must log in to the new leader's archive to replicate the earlier term from
+    // it.
     nodes.kill(leader);
     nodes.wipe(leader);
     nodes.await_leader();

@@ -1,4 +1,5 @@
 //! Tests of log purging after snapshots, and of members that lack the purged part (09 §19.4 S).
+//! Client messages are bids to the example auction service.
 
 use std::{fs, path::Path};
 
@@ -33,7 +34,8 @@ fn log_start(nodes: &Nodes, id: usize) -> u64 {
     log_start_in(&nodes.archive_dir(id))
 }
 
-/// Like `log_start`, for the given archive directory.
+/// Returns the base position of the oldest segment of the log in an archive directory. The log is
+/// the longest recording there.
 pub(crate) fn log_start_in(archive: &Path) -> u64 {
     let files = fs::read_dir(archive).unwrap();
     let names = files.map(|file| file.unwrap().file_name().into_string().unwrap());

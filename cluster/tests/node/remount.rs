@@ -1,4 +1,5 @@
-//! A member's file system is mounted again without a reboot (09 §19.4 D).
+//! Tests that a member distrusts its unsynced data after its file system was mounted again without
+//! a reboot (09 §19.4 D).
 
 use std::{env, fs, os::unix::fs::symlink, path::Path, process::Command};
 
@@ -48,7 +49,8 @@ fn child_whose_archive_is_mounted_again() {
     symlink(disk.join("archive"), nodes.archive_dir(0)).unwrap();
     run_member(&mut nodes);
 
-    // A restarted container sees the same superblock through a new mount.
+    // A bind mount imitates a restarted container, which sees the same superblock through a new
+    // mount. The member must keep trusting its data.
     if Path::new("/sys/fs/ext4").exists() {
         mount(&["--bind"], disk.path(), disk.path()).unwrap();
         let log = run_member(&mut nodes);

@@ -1,4 +1,5 @@
-//! Tests of client sessions against node processes (08 §1.3, §1.4, §4; 09 §6).
+//! Tests of client sessions against node processes (08 §1.3, §1.4, §4; 09 §6). Client messages are
+//! bids to the example auction service.
 
 use std::{
     thread,
@@ -112,7 +113,8 @@ fn a_client_that_knows_only_a_follower_is_sent_to_the_leader() {
     }
 }
 
-/// The client gets a new-leader event that names the same member in a new term.
+/// The session must stay open. The client gets a new-leader event that names the same member in a
+/// new term.
 #[test]
 fn a_session_outlives_a_leader_that_is_killed_and_leads_again() {
     let mut nodes = Nodes::start("node-again", 1, &[]);

@@ -152,8 +152,8 @@ fn a_node_on_one_thread_outlives_a_callback_that_is_longer_than_all_time_outs() 
     outlives_its_callback("slow-one-core", "ONE_CORE");
 }
 
-/// A node must exit even if a callback never returns, or it would eventually be killed. It reports
-/// the thread that prevented a clean shutdown.
+/// A node must stop even if a callback never returns, because its supervisor would eventually kill
+/// it otherwise. It must report the thread that prevented a clean shutdown.
 #[test]
 fn a_node_ends_though_a_callback_never_returns_and_says_which_thread_it_left() {
     for (threading_mode, thread) in [("DEDICATED", "thread service"), ("ONE_CORE", "thread node")] {

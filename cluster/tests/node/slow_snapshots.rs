@@ -1,5 +1,5 @@
 //! Checks that a snapshot which outlasts the heartbeat timeout causes no election and closes no
-//! session.
+//! session. Client messages are bids to the example auction service.
 
 use std::{
     env,
@@ -28,10 +28,11 @@ const SOME: usize = 400;
 const SIZES: (usize, usize) = (32, 288);
 /// The duration of a snapshot, which is three times these nodes' heartbeat timeout.
 const LONG: Duration = Duration::from_secs(3);
-/// The time it takes to produce one piece of the snapshot.
+/// The time it takes to produce one message ("piece") of the snapshot.
 const PIECE: Duration = Duration::from_micros(100);
 
-/// The auction service with a large additional snapshot.
+/// The example auction service, with a snapshot of filler bytes that takes `LONG` to write. If
+/// `is_at_once`, the service writes it in one blocking callback, and otherwise piece by piece.
 struct LargeSnapshotService {
     auction: Auction,
     is_at_once: bool,

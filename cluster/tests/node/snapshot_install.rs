@@ -1,4 +1,5 @@
 //! Tests of members that lost their disk or were down for a long time (09 §12, §13, §19.4 D).
+//! Client messages are bids to the example auction service.
 
 use crate::{bidder::Bidder, harness::Nodes};
 

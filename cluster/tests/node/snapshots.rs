@@ -179,8 +179,8 @@ fn a_node_that_was_down_takes_the_snapshots_when_it_comes_by() {
     }
 }
 
-/// At sync level 0, a power cut can preserve the recording log entry but lose the end of the
-/// snapshot.
+/// At file sync level 0, a power cut can preserve a snapshot's recording log entry but lose the end
+/// of its recording. The node must then start from the snapshot before it.
 #[test]
 fn a_torn_snapshot_is_passed_over_for_the_one_before() {
     let mut nodes = Nodes::start("node-snapshot-torn", 1, &[]);
@@ -238,8 +238,8 @@ fn a_cluster_that_was_shut_down_starts_from_its_end() {
     bidder.hold_and_compare(&nodes);
 }
 
-/// An isolated leader appends the suspension to its log and is deposed. The next leader's log
-/// decides whether the suspension takes effect (09 §12.2).
+/// An isolated leader appends a suspend action to its log and is deposed. The next leader's log
+/// decides whether the suspension takes effect, and all members must agree on that (09 §12.2).
 #[test]
 fn a_suspension_that_meets_an_election_is_of_all_members_or_of_none() {
     let nodes = Nodes::start("node-suspend-alone", 3, &[]);

@@ -29,8 +29,8 @@ fn hand_over((archive, cluster): (&Path, &Path), to: (&Path, &Path)) {
     }
 }
 
-/// The module's snapshot holds the sessions, timers and service messages. The service detects a
-/// timer that fires twice or never.
+/// The module's snapshot holds the sessions, timers and service messages, which must survive each
+/// change of implementation. The Java service detects a timer that fires twice or never.
 #[test]
 fn a_node_of_ours_becomes_aerons_and_ours_again_each_time_from_its_last_snapshot() {
     let own = [("cluster", "service = \"none\"")];

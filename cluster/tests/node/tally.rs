@@ -18,7 +18,8 @@ const COUNTERS: [(i32, &str); 3] = [
     (DIGEST_TYPE, "tally: digest"),
     (COUNT_TYPE, "tally: count"),
 ];
-/// The modulus of timer ids. The lowest bits of a timer id hold the id of the service that owns it.
+/// A timer's id is the count of client messages times `IDS`, plus the id of the service that owns
+/// the timer.
 const IDS: i64 = 16;
 /// The prefix of the messages that this service sends to the cluster.
 const MARK: &[u8] = b"tally ";
@@ -66,9 +67,9 @@ pub(crate) struct Tally {
 struct State {
     count: i64,
     digest: i64,
-    /// The numbers of the pending timers.
+    /// The ids of this service's pending timers.
     timers: Vec<i64>,
-    /// The numbers of the fired timers whose messages have not arrived yet.
+    /// The ids of the fired timers whose service messages have not come back through the log yet.
     sent: Vec<i64>,
 }
 

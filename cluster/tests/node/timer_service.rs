@@ -16,7 +16,7 @@ use crate::{
     timer_workload::start_service,
 };
 
-/// This service's id. Id 0 belongs to the auction, which runs beside it.
+/// This service's id. Id 0 belongs to the example auction service, which runs beside it.
 const SERVICE_ID: i32 = 1;
 /// Every tenth timer is due after this delay. All others are due at once.
 const DELAY_MS: i64 = 3_600_000;

@@ -21,7 +21,8 @@ fn child_that_is_a_service() {
     be_a_service(|timer_workload| timer_workload);
 }
 
-/// Runs the auction inside a `TimerWorkload` until its node stops.
+/// Runs the example auction service until its node stops. A `TimerWorkload` wraps it, and adds a
+/// timer and a service message for each client message. `set` configures that wrapper.
 pub(crate) fn be_a_service(set: impl Fn(TimerWorkload) -> TimerWorkload) {
     let settings = env::var(SETTINGS).unwrap();
     let flags = settings.lines().map(|text| Flag::parse(text).unwrap());

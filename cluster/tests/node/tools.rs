@@ -75,7 +75,8 @@ fn snapshots(dir: &Path) -> Vec<Entry> {
     entries
 }
 
-/// Asserts that both tools make the same changes to an unsorted recording log.
+/// Asserts that `taranis cluster` and Aeron's `ClusterTool` make the same changes to an unsorted
+/// recording log.
 fn compare_changes(java: &mut Java, dir: &Path) {
     let file = fs::read(dir.join(FILE_NAME)).unwrap();
     let reversed = file
@@ -171,7 +172,8 @@ fn files_are_read_and_changed_as_by_aerons_tool_and_never_under_a_node() {
         "service 0:\n0 distinct errors",
     );
 
-    // Without the snapshot that a seeded log starts from, the node would start with no state.
+    // `seed` makes the node begin a new log from its latest snapshot. With that snapshot
+    // invalidated, the node must refuse to start, because it would have no state.
     nodes.terminate(0);
     ours("seed", &dir, 0);
     ours("invalidate", &dir, 0);
@@ -214,7 +216,8 @@ fn a_seeded_cluster_goes_on_with_its_state_in_a_log_of_another_term_length() {
     bidder.await_more(&nodes, SOME);
     nodes.start_node(follower);
     bidder.hold_and_compare(&nodes);
-    // Replaying only the new log would give the wiped member a different state.
+    // The wiped member must copy the leader's snapshot, because replaying only the new log would
+    // give it a different state.
     nodes.kill(follower);
     nodes.wipe(follower);
     nodes.start_node(follower);
@@ -222,7 +225,8 @@ fn a_seeded_cluster_goes_on_with_its_state_in_a_log_of_another_term_length() {
     has(&nodes.log(follower), "its snapshot is copied");
 }
 
-/// The archives of the two other members stand in for those of standby nodes.
+/// A follower whose snapshot was deleted must notice that, and be able to copy one from a standby
+/// node. The archives of the two other members stand in for those of standby nodes.
 #[test]
 fn a_follower_finds_that_its_snapshot_is_lost_and_copies_that_of_a_standby_node() {
     let accepts = [("cluster", "accept_standby_snapshots = true")];
@@ -309,7 +313,8 @@ fn a_follower_finds_that_its_snapshot_is_lost_and_copies_that_of_a_standby_node(
     has(&nodes.log(id), "starts from a snapshot");
 }
 
-/// The followers never receive the abort, and continue when they are restarted.
+/// The followers are dead and never receive the abort, so they would continue when restarted. The
+/// command must therefore report a failure.
 #[test]
 fn an_abort_that_no_majority_confirms_fails() {
     let soon = [("cluster", "termination_timeout = \"200ms\"")];

@@ -1,5 +1,5 @@
-//! Tests of leadership transfer while a client bids (09 §19.4). No answered bid may be lost, and
-//! the named member must become the leader.
+//! Tests of leadership transfer while a client sends bids to the example auction service
+//! (09 §19.4). No answered bid may be lost, and the named member must become the leader.
 
 use std::{collections::BTreeSet, sync::mpsc, thread, time::Duration};
 
@@ -35,7 +35,8 @@ fn the_leadership_goes_round_under_load_and_no_answered_bid_is_lost() {
     let bidder = Bidder::start("node-transfers", &nodes, SIZES);
     bidder.await_more(&nodes, SOME);
     for _ in 0..6 {
-        // The previous leader must rejoin before it can lead again.
+        // Wait until all members have completed their election, because the previous leader must
+        // rejoin before it can lead again.
         let leader = nodes.await_first_leader();
         let next = (leader + 1) % 3;
         let (is_done, output_text) = transfer(&nodes, leader, &next.to_string());

@@ -1,4 +1,5 @@
-//! A rolling upgrade of a running cluster from the released build to the current one.
+//! Tests a rolling upgrade of a running cluster from the released build (commit `bb080b1`) to the
+//! current one. Meanwhile a client sends bids to the example auction service.
 
 use std::{
     env, fs,

@@ -75,7 +75,8 @@ fn a_java_client_on_the_leaders_driver_needs_no_network_09_6_1() {
     assert_eq!(nodes.await_bids(BIDS as i64)[0].count, BIDS as i64);
 }
 
-/// Aeron's tools find the process through its mark file and read its files (08 §2.2, §7.1).
+/// Aeron's `ClusterTool` must find a Taranis node through its mark file, read its files and control
+/// it (08 §2.2, §7.1).
 #[test]
 fn aerons_tool_finds_a_node_of_ours() {
     let nodes = Nodes::start("node-java-tool", 1, &[]);
@@ -105,7 +106,8 @@ fn aerons_tool_finds_a_node_of_ours() {
     }
 }
 
-/// During a transfer, our leaders send messages that the Java client does not know.
+/// During a leadership transfer, our leaders send messages that the Java client does not know. The
+/// client must still follow the new leader and get every answer.
 #[test]
 fn a_java_client_follows_a_leadership_that_is_handed_over() {
     let nodes = Nodes::start("node-java-transfers", 3, &[]);

@@ -1,5 +1,5 @@
 //! Tests a node with two in-process services. The program runs the duty cycles of one service, and
-//! stops doing so for a while (08 §5.5).
+//! stops doing so for a while (08 §5.5). Client messages are bids to the example auction service.
 
 use std::{
     sync::atomic::{AtomicUsize, Ordering},
@@ -117,7 +117,8 @@ fn clients_are_served_while_another_service_stands_still_and_it_misses_nothing()
     let answered = AtomicUsize::new(0);
     thread::scope(|scope| {
         let client = scope.spawn(|| bid(&shm, &ports, &answered));
-        // No leader is established until all services have joined the log.
+        // Run the second service until the client has connected, because no leader is established
+        // until all services have joined the log. After that, the service stands still.
         while answered.load(Ordering::Relaxed) == 0 && !client.is_finished() {
             run_duty_cycle(&mut node);
         }

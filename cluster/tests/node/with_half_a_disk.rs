@@ -47,8 +47,8 @@ fn a_member_that_lost_only_its_archive_or_only_its_own_files_says_so_and_heals()
     let told = lose(&mut nodes, &bidder, id, || {});
     assert_eq!(told.matches("has lost its").count(), 2, "{told}");
 
-    // The log's recording id is not 0 now, but it will be in a new archive. The recording log must
-    // not contain both ids.
+    // Lose the archive again. The log's recording id is not 0 now, but it will be 0 in the new
+    // archive. The recording log must not end up with both ids.
     lose(&mut nodes, &bidder, id, || {
         fs::remove_dir_all(&archive).unwrap();
     });

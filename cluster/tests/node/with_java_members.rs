@@ -1,5 +1,6 @@
 //! Tests of clusters that mix Taranis members and Aeron's Java members (09 §19.4, Mixed). Every
-//! member runs an implementation of the same auction.
+//! member runs an implementation of the same example auction service, whose client messages are
+//! called bids.
 
 use std::{fs, process::Child};
 

@@ -39,7 +39,8 @@ impl ClusteredService for FailingService {
     }
 }
 
-/// Creates the service with this id. Service 0 runs the auction, and service 1 is slow.
+/// Creates the service with this id. Service 0 also runs the example auction, which answers
+/// clients, and service 1 is slow.
 fn service(id: i32) -> Box<dyn ClusteredService> {
     let pace = Duration::from_micros(if id == 1 { 300 } else { 0 });
     let auction: Option<Box<dyn ClusteredService>> = match id {
@@ -67,7 +68,8 @@ fn child_that_has_services() -> Result<(), NodeError> {
     parts.run(&settings.process)?.wait().map(drop)
 }
 
-/// Starts one process with the services in `ids` for a node.
+/// Starts one process with a node's services. `ids` lists their ids, separated by spaces, and a `!`
+/// before an id makes that service fail to start.
 pub(crate) fn start_services(nodes: &Nodes, node: usize, ids: &str) -> Child {
     nodes.until("there is a driver", || nodes.counter(node, 0));
     let (driver, cluster) = (nodes.driver_dir(node), nodes.cluster_dir(node));

@@ -13,8 +13,8 @@ use crate::{
 };
 
 const SOME: usize = 400;
-/// Enough bids to fill more than half a term, at which point a stalled live subscriber would block
-/// the log.
+/// Enough client messages to fill more than half a term buffer, at which point a suspended service
+/// that was still subscribed to the live log would block it.
 const MANY: usize = 4_000;
 
 /// The second service of each node, each in a separate process.
@@ -39,7 +39,7 @@ impl Drop for SecondServices {
 fn start(test: &str, more: &[(&str, &str)]) -> (Nodes, SecondServices) {
     let own = [
         ("cluster", "service_count = 2"),
-        // A suspended process sends no heartbeats.
+        // A suspended process sends no heartbeats, so keep the driver from timing out its client.
         ("driver", "client_liveness_timeout = \"120s\""),
         ("driver", "publication_unblock_timeout = \"130s\""),
     ];

@@ -1,4 +1,5 @@
-//! A scripted consensus module on our driver. Both ends of the protocol are our code here.
+//! A stand-in for the consensus module, which a test drives step by step to exercise our service
+//! container. It runs on our driver, so both ends of the protocol are our code.
 
 use std::{
     sync::mpsc::{Receiver, Sender, channel},
@@ -134,7 +135,8 @@ impl ScriptedModule {
         self.log = Some(log);
     }
 
-    /// Like [`Self::join`], but also waits for the ack.
+    /// Opens a new log publication at `position`, tells the service to join it, and waits for the
+    /// ack.
     pub(crate) fn joined(&mut self, position: i64, role: i32) {
         self.join(position, role, false);
         self.await_joined(position);

@@ -1,4 +1,5 @@
-//! Runs the auction in our container on Aeron's consensus module, with our clients (08, check 17).
+//! Runs the example auction service in our container on Aeron's consensus module. Our clients send
+//! it bids (08, check 17).
 
 use std::{path::PathBuf, time::Instant};
 
@@ -121,8 +122,8 @@ pub(crate) fn counter(client: &Client, type_id: i32) -> i64 {
     found.next().unwrap().value()
 }
 
-/// Waits until a member has no pending timer work, and returns its workload state. Each task is a
-/// timer in Aeron's module followed by a service message.
+/// Waits until a member's `TimerWorkload`, which wraps the auction, has no pending task, and
+/// returns its state. Each task is a timer in Aeron's module followed by a service message.
 fn timer_workload(observer: &Client) -> TimerWorkloadState {
     until("the timer workload is done", || {
         let shown = TimerWorkloadCounters::find(observer.aeron().counters())?.shown();
@@ -193,7 +194,7 @@ fn the_auction_answers_every_bid_in_order() {
     assert_eq!(counter(&observer, COUNT_TYPE), BIDS);
     assert_eq!(counter(&observer, DIGEST_TYPE), all.cast_signed());
     assert!(counter(&observer, POSITION_TYPE) > BIDS * 64);
-    // One in eight timers is cancelled.
+    // The workload cancels one in eight of its timers, so only the others complete.
     assert_eq!(timer_workload(&observer).done, BIDS / 8 * 7);
 
     let again = bid_for_all(&mut cluster, [3, 5, BIDS + 1].into_iter());
@@ -287,8 +288,8 @@ fn the_consensus_module_ends_with_its_service() {
     let mut client = java.client(0);
     let mut cluster = AeronCluster::connect(&mut client, java.context()).unwrap();
     bid_for_all(&mut cluster, 1..=10);
-    // The first ack named our client, and the module watches that client's heartbeat counter
-    // (08 §1.7).
+    // The module must terminate once the service stops. The service's first ack named our client,
+    // and the module watches that client's heartbeat counter (08 §1.7).
     auction.stop();
     assert_eq!(java.peer.line(TIMEOUT).unwrap(), "TERMINATED 0");
 }
@@ -407,7 +408,8 @@ fn a_restarted_service_replays_the_log_and_does_not_answer_again() {
     auction.stop();
 }
 
-/// Aeron's module waits for the ack, and starts the service from its recording (08 §5.4, 09 §14.5).
+/// Aeron's module must accept our service's snapshot ack, and the restarted service must load the
+/// recording that the ack named (08 §5.4, 09 §14.5).
 #[test]
 fn a_service_starts_from_its_snapshot_with_aerons_module() {
     const BIDS: i64 = 2_500;

@@ -215,8 +215,8 @@ fn greetings_sent_in_the_open_callback_precede_all_answers() {
     container.stop();
 }
 
-/// The egress publications of all sessions are requested in one duty cycle, but an Aeron client
-/// limits its pending requests.
+/// A new leader needs the egress publications of all sessions at once, but an Aeron client limits
+/// its pending requests. Every session must still get its answer.
 #[test]
 fn a_new_leader_answers_more_sessions_than_requests_can_wait_09_14_3() {
     const SESSIONS: i64 = 400;
@@ -261,8 +261,8 @@ fn a_service_that_thinks_for_longer_than_it_waits_closes_no_client_that_listens(
     container.stop();
 }
 
-/// A callback that waited forever would block the answers to all other clients, and also the event
-/// that closes the session (09 §20.4).
+/// A client that reads no answers must be closed. A callback that waited for it forever would block
+/// the answers to all other clients, and also the event that closes the session (09 §20.4).
 #[test]
 fn a_client_that_takes_no_answers_is_closed_and_holds_up_nobody() {
     let mut module = ScriptedModule::start("service-deaf");

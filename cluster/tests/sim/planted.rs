@@ -1,4 +1,5 @@
-//! Tests that inject bugs, to show that each check of a simulation run detects what it should.
+//! Tests that inject bugs, to show that each check of a simulation run detects what it should. The
+//! simulated cluster runs the example auction service, whose client messages are called bids.
 
 use taranis_cluster::{
     service::{
@@ -139,8 +140,9 @@ fn found_in_the_world(bug: Bug, first_seed: u64, expected: &str) {
     panic!("no seed reported `{expected}`; they reported {others:?}");
 }
 
-/// The disks acknowledge fsyncs without performing them, and these seeds cut the power at file sync
-/// level 1. Unsynced data may survive by chance, so the test tries several seeds.
+/// The injected bug makes the disks acknowledge fsyncs without performing them, and these seeds cut
+/// the power at file sync level 1. The run must report a violation. Unsynced data may survive by
+/// chance, so the test tries several seeds.
 #[test]
 fn disks_that_do_not_sync_are_found() {
     let finds = |seed| {

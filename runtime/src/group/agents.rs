@@ -1,4 +1,5 @@
-//! A scheduler's view of an agent group during one cycle.
+//! A scheduler's view of an agent group, which is the agents of one thread, during one cycle. The
+//! scheduler decides which of them run, and in which order.
 
 use super::{AgentGroup, Lifecycle, Turns};
 use crate::{
@@ -37,7 +38,7 @@ impl Agents<'_> {
         agent.map_or("", |agent| agent.name())
     }
 
-    /// Returns whether an agent has completions, a deadline that is due, or other work.
+    /// Returns whether an agent has I/O completions, a deadline that is due, or other work.
     pub fn is_ready(&mut self, index: usize) -> bool {
         let at = self.slot(index);
         if !self.may_run(at) {

@@ -31,7 +31,8 @@ use crate::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Turns {
     All,
-    /// All agents except those whose callbacks may idle.
+    /// All agents except those whose callbacks may idle, that is, wait inside their duty cycle. It
+    /// is used while such a callback is waiting.
     NoIdlers,
 }
 
@@ -52,7 +53,8 @@ pub(crate) struct AgentGroup {
     now: Now,
     /// Agents at or above this slot are closing or closed. It counts down after a stop request.
     closing_from: usize,
-    /// This thread's waker, if the node's threads wake each other.
+    /// The handle through which this thread wakes the node's other threads and is woken by them, or
+    /// `None` if the threads poll for work.
     waker: Option<Rc<Waker>>,
     /// The kinds of work for which other threads wake this one.
     listens: Listener,

@@ -1,4 +1,7 @@
 //! Parks an agent group's thread without losing wake-ups, using the protocol of [`crate::wakers`].
+//!
+//! A waker is the handle through which other threads wake a thread. The thread announces that it
+//! will park, runs a final duty cycle, and parks only if that cycle found no work.
 
 use std::{rc::Rc, thread};
 
@@ -55,7 +58,8 @@ impl AgentGroup {
         self.waker.is_some().then_some(self.listens)
     }
 
-    /// Wakes the other parked threads, because this thread may have produced work for them.
+    /// Wakes the other threads that are parked, because this thread may have produced work for
+    /// them.
     pub(crate) fn wake_others(&self) {
         if let Some(waker) = &self.waker {
             waker.wake_others();

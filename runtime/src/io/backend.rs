@@ -56,9 +56,9 @@ pub trait Backend {
     /// they receive on sockets and the thread has no waker.
     fn park(&mut self, max_ns: u64);
 
-    /// Attaches the thread's waker. From then on, a wake-up also ends a park, and the backend wakes
-    /// the workers to which it sends blocking operations and fsyncs. Returns whether the backend
-    /// supports this.
+    /// Attaches the thread's waker, through which other threads wake it. From then on, a wake-up
+    /// also ends a park, and the backend wakes the workers to which it sends blocking operations
+    /// and fsyncs. Returns whether the backend supports this.
     fn hear(&mut self, _waker: &Rc<Waker>) -> bool {
         false
     }
@@ -140,7 +140,7 @@ pub struct IoWork {
     pub datagrams_sent: u64,
     /// The number of receives that returned at least one datagram.
     pub receives: u64,
-    /// The number of bytes copied to send small frames.
+    /// The number of bytes copied to send small frames, such as status messages and NAKs.
     pub copied_bytes: u64,
     /// The number of times that `park` waited.
     pub parks: u64,

@@ -1,4 +1,5 @@
-//! Synchronous system calls on durable files, shared by the plain and `io_uring` backends.
+//! Synchronous system calls on durable files, shared by the plain and `io_uring` backends. Each
+//! read or write uses a `Span`, a byte range that keeps its memory alive.
 
 use std::{
     io,

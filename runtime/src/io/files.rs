@@ -67,7 +67,8 @@ pub struct FileToken {
     pub(crate) source: FileSource,
     pub(crate) access: FileAccess,
     pub(crate) len: u64,
-    /// Whether all writes to the file go to the fsync worker, including buffered ones.
+    /// Whether all writes to the file, including buffered ones, go to the fsync worker: the agent
+    /// that makes the calls that wait for a disk.
     pub(crate) is_patient: bool,
 }
 
@@ -198,7 +199,7 @@ impl FileOps {
         Ok(ticket)
     }
 
-    /// Queues a write of `span` at offset `at`. The span keeps its region alive, and its bytes must
+    /// Queues a write of `span` at offset `at`. The span keeps its memory alive, and its bytes must
     /// not change until the completion.
     ///
     /// # Errors

@@ -1,4 +1,5 @@
-//! An agent's submission queue for network operations.
+//! An agent's submission queue for network operations. Each operation returns a ticket that
+//! identifies its completion. A send takes a `Span`, which is a byte range of a memory region.
 
 use std::net::SocketAddr;
 

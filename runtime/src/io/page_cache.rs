@@ -38,7 +38,9 @@ enum Instance {
     Mount(u64),
 }
 
-/// Implements [`Disk::page_cache_id`](super::Disk::page_cache_id) for the operating system.
+/// Returns the page cache id of a directory: a hash of the boot id, the mounted file system and the
+/// write-back errors so far. It implements [`Disk::page_cache_id`](super::Disk::page_cache_id) for
+/// the operating system.
 pub(super) fn id(boot_id: Option<u128>, directory: &Path) -> io::Result<u128> {
     let boot_id =
         boot_id.ok_or_else(|| unknown("/proc/sys/kernel/random/boot_id cannot be read"))?;

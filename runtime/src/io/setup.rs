@@ -120,7 +120,7 @@ pub trait Disk {
     /// cannot have been lost. A reboot, a remount and a write-back error change it.
     ///
     /// # Errors
-    /// The reason why the system gives no such evidence.
+    /// Fails if the system cannot show this, for example because the boot id is unknown.
     #[doc(hidden)]
     fn page_cache_id(&self, _directory: &Path) -> io::Result<u128> {
         let unknown = || io::Error::new(io::ErrorKind::Unsupported, "the boot id is unknown");

@@ -40,8 +40,8 @@ impl SocketSource {
 }
 
 impl SocketToken {
-    /// Enables kernel receive timestamps (`SO_TIMESTAMPNS`) once the socket is adopted. See
-    /// [`CompletionQueue::timed_runs`](super::CompletionQueue::timed_runs).
+    /// Enables kernel receive timestamps (`SO_TIMESTAMPNS`) once the socket is adopted. The agent
+    /// reads them with [`CompletionQueue::timed_runs`](super::CompletionQueue::timed_runs).
     pub fn time_arrivals(&mut self) {
         self.times_arrivals = true;
     }
@@ -58,7 +58,7 @@ impl SocketToken {
     /// This does not block. The simulated network has no traffic classes.
     ///
     /// # Errors
-    /// As the system reports it.
+    /// Returns the operating system's error if it rejects the socket option.
     pub fn set_traffic_class(&mut self, class: u8) -> Result<(), IoFailure> {
         let SocketSource::Os(fd) = &self.source else {
             return Ok(());

@@ -12,7 +12,8 @@ use crate::{
     programs::Fixture,
 };
 
-/// Schedules one timer for each order, and answers a query with the number of timers.
+/// Schedules one timer for each `order` message, and answers a `query` message with the number of
+/// timers.
 struct OneTimerEach(i64);
 
 impl ClusteredService for OneTimerEach {
@@ -37,8 +38,9 @@ impl ClusteredService for OneTimerEach {
     }
 }
 
-/// The timer requests fill several terms of the stream to the consensus module. After the restart,
-/// the service sends them again as fast as it can replay the log.
+/// The timer requests fill several term buffers of the stream to the consensus module. After the
+/// restart, the service sends them again as fast as it can replay the log. The node must survive
+/// both bursts.
 #[test]
 fn a_node_survives_one_timer_for_each_message_and_their_replay() {
     const ORDERS: i64 = 20_000;

@@ -1,5 +1,5 @@
-//! A backend's connection to the workers for blocking operations. It sends them requests and
-//! collects the results.
+//! An I/O backend's connection to the workers, the agents that perform blocking operations such as
+//! opening files. It sends them requests and collects the results.
 
 use std::{collections::VecDeque, rc::Rc};
 

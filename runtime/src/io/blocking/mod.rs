@@ -3,9 +3,9 @@
 //!
 //! An agent requests an operation with [`BlockingOps::ask`] and receives the result in its
 //! completion queue. A [`BlockingWorker`] agent, which corresponds to Aeron's native resource agent
-//! (spec 01 §13.5), performs it on the thread that the layout assigns. Hostname resolution can have
-//! a worker of its own. If the layout has no worker, or the worker has stopped, the backend
-//! performs the operation inline.
+//! (spec 01 §13.5), performs it on the thread that the node's thread layout assigns to it. Hostname
+//! resolution can have a worker of its own. If the node has no worker, or the worker has stopped,
+//! the backend performs the operation inline.
 
 mod filling;
 mod link;
@@ -29,7 +29,8 @@ use crate::mem::{Pages, Region};
 /// The maximum number of outstanding blocking operations per agent.
 pub const BLOCKING_OPS_PER_AGENT: usize = 256;
 
-/// An operation that may block. Each variant names the `Outcome` that it has on success.
+/// An operation that may block. Each variant names the variant of `Outcome` with which it completes
+/// on success.
 #[derive(Clone, Debug)]
 pub enum BlockingOp {
     /// Creates a shared-memory file, replacing any existing one. Completes with `Region`.
@@ -46,13 +47,14 @@ pub enum BlockingOp {
         /// The file's path.
         path: PathBuf,
     },
-    /// Touches every page of a region without changing it, to avoid page faults later. Completes
-    /// with `Done`.
+    /// Touches every page of a memory mapping (`Region`) without changing it, to avoid page faults
+    /// later. Completes with `Done`.
     Touch {
         /// The region to touch.
         region: Region,
     },
-    /// Opens a durable file. Completes with `File`.
+    /// Opens a durable file, which is one on disk that is read and written rather than mapped.
+    /// Completes with `File`.
     OpenFile {
         /// The file's path.
         path: PathBuf,

@@ -61,7 +61,7 @@ pub struct BlockingOpCounter {
     pub(in crate::io) flushes: Option<(Sender<FlushRequest>, WakeTarget)>,
 }
 
-/// A worker's request queue and wake target.
+/// A worker's request queue, and the handle with which a sender wakes the worker's thread.
 #[derive(Clone, Debug)]
 pub(super) struct Address {
     pub(super) requests: Sender<Request>,

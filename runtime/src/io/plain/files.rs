@@ -1,4 +1,5 @@
-//! An agent's open files and file operations in the plain backend.
+//! An agent's open files and file operations in the plain backend, which uses ordinary system calls
+//! instead of `io_uring`.
 
 use std::sync::Arc;
 
@@ -16,7 +17,8 @@ pub(super) struct AgentFiles {
 }
 
 impl AgentFiles {
-    /// Performs all queued file operations in order, or passes them to the fsync worker.
+    /// Performs all queued file operations in order. Those that would wait for the disk go to the
+    /// fsync worker agent instead, if there is one.
     pub(super) fn perform(
         &mut self,
         files: &mut FileOps,

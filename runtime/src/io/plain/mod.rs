@@ -48,7 +48,7 @@ pub struct PlainBackend {
     /// The loop iteration count. It rotates the start of each round of receives, so that no socket
     /// starves the others.
     first: usize,
-    /// Whether a waker is attached and can end a park.
+    /// Whether the thread's waker is attached, so that other threads can end a park.
     has_waker: bool,
     clocks: Clocks,
 }

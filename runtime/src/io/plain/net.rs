@@ -1,4 +1,5 @@
-//! An agent's sockets and network operations in the plain backend.
+//! An agent's sockets and network operations in the plain backend, which uses ordinary system calls
+//! instead of `io_uring`.
 
 use std::{
     io,

@@ -8,7 +8,8 @@ use std::{
 
 use crate::io::backend::{Asking, IoWork};
 
-/// An epoll instance for a thread's receiving sockets and its waker.
+/// An epoll instance for a thread's receiving sockets and its waker, the descriptor that other
+/// threads write to in order to wake it.
 pub(super) struct Poller {
     epoll: Option<OwnedFd>,
     events: Box<[libc::epoll_event]>,

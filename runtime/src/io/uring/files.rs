@@ -3,8 +3,8 @@
 //! Operations that would start a kernel worker thread use plain system calls instead. These are all
 //! buffered writes, `fdatasync`, and anything that the file system cannot do without blocking
 //! (`RWF_NOWAIT`), such as a write into a hole or a write on a file system without non-blocking
-//! writes. Calls that wait for a disk go through [`FlushLink`] to the thread that the layout
-//! assigns to them.
+//! writes. Calls that wait for a disk go through [`FlushLink`] to the fsync worker, an agent that
+//! usually runs on another thread.
 
 use std::{
     collections::VecDeque,
@@ -34,9 +34,9 @@ use crate::{
 /// The open files of a thread's agents, and their in-flight reads and writes ("transfers").
 ///
 /// # Soundness
-/// The kernel accesses a transfer's span until the ring returns the transfer's index. Until then,
-/// `under_way` holds the span, which keeps its region alive. The backend must not drop this value
-/// while transfers are in flight, and either drains or leaks them.
+/// The kernel accesses a transfer's bytes (its `Span`) until the ring returns the transfer's index.
+/// Until then, `under_way` holds the span, which keeps its region alive. The backend must not drop
+/// this value while transfers are in flight, and either drains or leaks them.
 pub(super) struct Files {
     open: Vec<Option<AdoptedFile>>,
     under_way: Vec<Option<Transfer>>,

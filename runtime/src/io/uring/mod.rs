@@ -78,7 +78,7 @@ pub struct RingBackend {
     /// The start of the next round of receives. It rotates, so that no agent or socket starves the
     /// others.
     first: usize,
-    /// Whether a waker is attached and can end a park.
+    /// Whether the thread's waker is attached, so that other threads can end a park.
     has_waker: bool,
     clocks: Clocks,
     /// The number of loop iterations since the last park.
@@ -108,7 +108,8 @@ struct AgentIo {
     blocking_ops_ended: usize,
     sockets: AgentSockets,
     files: AgentFiles,
-    /// The number of this agent's receives in the round that is being prepared.
+    /// The number of this agent's receives in the round (the batch of ring operations) that is
+    /// being prepared.
     asked: usize,
 }
 
@@ -227,8 +228,8 @@ impl RingBackend {
         self.shared.ring.drain();
     }
 
-    /// Receives on all sockets, in one round of ring operations if they fit and in several
-    /// otherwise.
+    /// Receives on all sockets. The receives are submitted as one batch ("round") if they fit into
+    /// the ring, and as several otherwise.
     fn receive(&mut self) {
         let (first, count) = (self.first, self.agents.len());
         self.turns_awake = self.turns_awake.saturating_add(1);

@@ -32,7 +32,8 @@ pub(super) struct OpenSocket {
     pub(super) segments: bool,
     pub(super) send_mode: SendMode,
     interest: Interest,
-    /// The socket's poll slot, or `None` if the socket only sends or all slots are taken.
+    /// The slot of the socket's `io_uring` poll, which fires when a datagram arrives. It is `None`
+    /// if the socket only sends or all slots are taken.
     poll: Option<PollSlot>,
     burst: Burst,
     /// The descriptor. It is closed last, once neither the ring's file table nor a poll holds the

@@ -110,8 +110,8 @@ fn check_enter(uring: &IoUring) -> Result<(), RingRefused> {
     }
 }
 
-/// Registers up to `wanted` file slots, as far as the limit of open files allows, and returns their
-/// number.
+/// Registers a table of `wanted` file slots with the ring, or a smaller one if the limit of open
+/// files or memory requires that. Returns the number of slots.
 fn register_files(uring: &IoUring, wanted: u32) -> Result<u32, RingRefused> {
     let mut count = wanted;
     while count > 0 {

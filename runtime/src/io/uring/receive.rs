@@ -1,4 +1,5 @@
-//! Batches the receives of all agents on a thread, once per loop iteration.
+//! Batches the receives of all agents on a thread, once per loop iteration. A *round* is one such
+//! batch, which is submitted to the ring together and then waited for.
 
 use io_uring::opcode;
 

@@ -1,4 +1,5 @@
-//! Submits the sends that an agent queued in one duty cycle.
+//! Submits the sends that an agent queued in one duty cycle. A *round* is one batch of them, which
+//! is submitted to the ring together and then waited for.
 //!
 //! Sends on the same socket are linked, so the kernel starts each one only after the previous one
 //! has succeeded. A full socket buffer (`EAGAIN`) therefore fails all later sends too, and the
