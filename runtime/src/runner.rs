@@ -1,4 +1,5 @@
-//! Runners, which start, stop and join the threads that run an `Invoker` in a loop.
+//! Runners, which start, stop and join the threads that run an `Invoker` in a loop. An `Invoker`
+//! holds one thread's agents and runs their duty cycles.
 
 use std::{
     any::Any,
@@ -61,7 +62,8 @@ pub struct BlockedThread {
 /// The timer slack in nanoseconds: how much later than requested a park may end.
 const TIMER_SLACK_NS: libc::c_ulong = 1_000;
 
-/// How long shutdown waits for a thread whose agents it does not need.
+/// How long shutdown waits for a thread whose agents are not needed for an orderly shutdown, such
+/// as a DNS resolver.
 const ABANDON_AFTER_NS: i64 = 200_000_000;
 /// How long shutdown waits for a duty cycle that a callback or a disk blocks. `STALL_TIMEOUT_NS` is
 /// for a cycle that began before the stop request. `CLOSE_TIMEOUT_NS` is for a cycle that began
@@ -71,7 +73,7 @@ const CLOSE_TIMEOUT_NS: i64 = 60_000_000_000;
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 impl Runners {
-    /// Creates an empty set of threads, which will share `halt`.
+    /// Creates an empty set of threads, which will share the stop signal `halt`.
     pub fn new(halt: Halt) -> Self {
         Self {
             halt,

@@ -36,9 +36,10 @@ pub use crate::group::Agents;
 ///
 /// A scheduler may run an agent any number of times in a cycle, or not at all. It cannot lose a
 /// wake-up: before the thread parks, the runtime runs each ready agent that the scheduler left out.
-/// While a service callback idles, the other agents run as under [`ReadyDriven`].
+/// While a clustered service idles inside a callback, the thread's other agents run as under
+/// [`ReadyDriven`].
 pub trait Scheduler: Send {
-    /// Runs one cycle. The backend has collected its completions just before.
+    /// Runs one cycle. The thread's I/O backend has collected its completions just before.
     fn run_cycle(&mut self, agents: &mut Agents<'_>);
 }
 

@@ -69,7 +69,7 @@ impl Signals {
 }
 
 /// An agent that checks for SIGINT, SIGTERM and SIGHUP in each duty cycle, and then requests a stop
-/// under the name [`Self::NAME`]. Its role is `signals`.
+/// under the name [`Self::NAME`]. Thread layouts refer to it as `signals`.
 ///
 /// The check is a single load, so the agent can share any thread. Once the agent exists, the first
 /// signal no longer kills the process. In case shutdown hangs, another signal that arrives at least
@@ -110,7 +110,7 @@ impl SignalAgent {
 
 /// The interval between checks for a signal.
 const POLL_INTERVAL_NS: i64 = 20_000_000;
-/// The value that stands for the time of the first signal until a signal has arrived.
+/// The placeholder for the time of the first signal while no signal has arrived.
 const NEVER: i64 = i64::MIN;
 /// Signals within this time count as one request, because GNU `timeout` signals both the child and
 /// the child's process group.

@@ -19,7 +19,8 @@ pub struct TimerWheel {
     resolution_bits: u32,
     /// Number of ticks, a power of two.
     ticks: usize,
-    /// Slots per tick, a power of two: slot `s` of spoke `t` is at `t * slots + s`.
+    /// Slots per tick, a power of two. A spoke holds the slots of one tick, and slot `s` of spoke
+    /// `t` is at `t * slots + s`.
     slots: usize,
     wheel: Vec<i64>,
     current_tick: i64,

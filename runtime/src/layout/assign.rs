@@ -1,5 +1,6 @@
 //! Assigns agents to threads and cores, given a layout, the agents' roles and the available cores.
-//! The logic is pure, so tests can run it for any machine.
+//! A role is the name by which a layout refers to an agent, such as `sender`. The logic is pure, so
+//! tests can run it for any machine.
 
 use std::collections::BTreeSet;
 
@@ -31,7 +32,7 @@ pub enum LayoutError {
     RoleWithoutThread {
         /// The role.
         role: String,
-        /// All entries of the layout.
+        /// All roles and role patterns that the layout lists.
         taken: Vec<String>,
     },
     /// A role is listed twice.

@@ -1,10 +1,10 @@
 //! A region built from loom's atomics, which replaces `region.rs` during model checking
 //! (`--cfg loom`).
 //!
-//! It provides the part of that API that the shared-memory algorithms use; methods that need an
-//! address panic. Loom's atomics do not have the size of the values they model, so there is one for
-//! each 32-bit word and a separate one for each 64-bit word. A word must therefore always be
-//! accessed with the same size, as the memory model also requires. Bytes are accessed as whole
+//! It provides the part of the `Region` API that the shared-memory algorithms use; methods that
+//! need an address panic. Loom's atomics do not have the size of the values they model, so there is
+//! one for each 32-bit word and a separate one for each 64-bit word. A word must therefore always
+//! be accessed with the same size, as the memory model also requires. Bytes are accessed as whole
 //! words.
 
 use std::{fmt, fs::File, io, sync::Arc};
@@ -33,7 +33,7 @@ struct Words {
 /// A 32-bit word of a modelled region, identified by its offset.
 #[derive(Clone)]
 pub(super) struct Pinned32(Region, usize);
-/// As [`Pinned32`], for 64 bits.
+/// A 64-bit word of a modelled region, identified by its offset.
 #[derive(Clone)]
 pub(super) struct Pinned64(Region, usize);
 

@@ -26,10 +26,10 @@ use super::{
 /// Creating a file replaces any existing file at that path. Existing mappings keep the old memory,
 /// and later opens see only the new file.
 pub trait RegionSource: Send + Sync {
-    /// Maps the whole object `path`, for reading and writing.
+    /// Maps the whole file at `path`, for reading and writing.
     ///
     /// # Errors
-    /// Any I/O error, or [`io::ErrorKind::InvalidData`] when the object is empty.
+    /// Any I/O error, or [`io::ErrorKind::InvalidData`] when the file is empty.
     fn open(&self, path: &Path) -> io::Result<Region>;
 
     /// Creates a zeroed file of `len` bytes, replacing any existing file at `path`.
@@ -46,7 +46,7 @@ pub trait RegionSource: Send + Sync {
     /// writes to the file.
     ///
     /// # Errors
-    /// The same as [`Self::open`].
+    /// Any I/O error from the operating system, or `InvalidData` if the file is empty.
     fn open_own(&self, path: &Path) -> io::Result<Region> {
         self.open(path)
     }
@@ -55,7 +55,7 @@ pub trait RegionSource: Send + Sync {
     /// replacing any existing file at `path`.
     ///
     /// # Errors
-    /// The same as [`Self::create`].
+    /// Any I/O error from the operating system, such as a full file system.
     fn create_own(&self, path: &Path, len: usize) -> io::Result<Region> {
         self.create(path, len, Pages::Populated)
     }
@@ -75,7 +75,7 @@ pub trait RegionSource: Send + Sync {
         Ok(u64::MAX)
     }
 
-    /// Returns the size of a huge page if `directory` is on hugetlbfs. The length of each object
+    /// Returns the size of a huge page if `directory` is on hugetlbfs. The length of each file
     /// there must be a multiple of that size.
     fn huge_page_size(&self, _directory: &Path) -> Option<u64> {
         None
@@ -115,10 +115,10 @@ impl RegionMapper {
         Self::new(Arc::new(ReadOnlyFileRegions))
     }
 
-    /// Maps the whole existing object `path`, for reading and writing.
+    /// Maps the whole existing file at `path`, for reading and writing.
     ///
     /// # Errors
-    /// The same as [`RegionSource::open`].
+    /// Any I/O error from the operating system, or `InvalidData` if the file is empty.
     pub fn open(&self, path: &Path) -> io::Result<Region> {
         self.source.open(path)
     }
@@ -127,7 +127,7 @@ impl RegionMapper {
     /// not wait for I/O.
     ///
     /// # Errors
-    /// The same as [`RegionSource::free_bytes`].
+    /// Any I/O error from the operating system.
     pub fn free_bytes(&self, directory: &Path) -> io::Result<u64> {
         self.source.free_bytes(directory)
     }

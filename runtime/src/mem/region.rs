@@ -176,9 +176,9 @@ impl Region {
         }
     }
 
-    /// Writes this region to its file if it is an in-memory copy, and otherwise does nothing. The
-    /// write repeats until the content is stable, so concurrent stores and calls do not leave stale
-    /// bytes in the file.
+    /// Writes this region to its file if it is an in-memory copy of a file (see `copy_of`), and
+    /// otherwise does nothing. The write repeats until the content is stable, so concurrent stores
+    /// and calls do not leave stale bytes in the file.
     ///
     /// This may block, like a store to a mapped file.
     ///

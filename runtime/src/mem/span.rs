@@ -40,7 +40,8 @@ impl Span {
         unsafe { self.region.as_ptr().add(self.offset) }
     }
 
-    /// Copies the bytes out (see [`Region::read`]).
+    /// Copies the span's first bytes into `into`. A concurrent writer is safe but may tear the
+    /// result.
     ///
     /// # Panics
     /// When `into` is longer than the span.
@@ -56,7 +57,7 @@ impl Span {
             .expect("a span lies inside its region");
     }
 
-    /// Copies bytes in (see [`Region::write`]).
+    /// Copies `from` to the start of the span, with relaxed atomic stores.
     ///
     /// # Panics
     /// When `from` is longer than the span.

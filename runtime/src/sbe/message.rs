@@ -161,7 +161,8 @@ pub trait Message: Encode {
         version: Self::VERSION,
     };
 
-    /// Returns the encoded length in bytes, including the header. This is the length to claim.
+    /// Returns the encoded length in bytes, including the header. A publication's `try_claim` needs
+    /// this length.
     #[inline]
     fn encoded_len(&self) -> usize {
         self.body_len().saturating_add(MessageHeader::LENGTH)

@@ -157,7 +157,7 @@ impl Drop for SimBackend {
     }
 }
 
-/// While a callback idles, virtual time jumps by at most `longest_idle_ns` divided by this number.
-/// The scheduler does not know the wake-up times of the other agents on that callback's thread, so
-/// short jumps bound how late they run.
+/// While a callback idles (waits in a loop inside its agent's duty cycle), virtual time jumps by at
+/// most `longest_idle_ns` divided by this number. The scheduler does not know the wake-up times of
+/// the other agents on that callback's thread, so short jumps bound how late they run.
 const NESTED_JUMPS: u64 = 50;

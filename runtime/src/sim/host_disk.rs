@@ -112,8 +112,9 @@ impl Disk for HostDisk {
         Some(u128::from(self.host.0) << 64 | u128::from(boots))
     }
 
-    /// This id changes with each power cut and each file system failure. Older releases stored the
-    /// boot id where this id is stored now, so like a real page cache id it never equals a boot id.
+    /// Returns an id that changes whenever unsynced writes may have been lost: with each power cut
+    /// and each file system failure. Older releases stored the boot id where this id is stored now,
+    /// so like a real page cache id it never equals a boot id.
     fn page_cache_id(&self, _directory: &Path) -> io::Result<u128> {
         let losses = self.world.with(|world| world.host(self.host).boots);
         Ok(!(u128::from(self.host.0) << 64 | u128::from(losses)))

@@ -79,7 +79,7 @@ impl Place {
     }
 
     /// Returns a backend factory for a new thread. The simulator runs blocking operations itself,
-    /// so no blocking worker is needed, and one that is configured stays idle.
+    /// so no worker agent is needed for them, and one that is configured stays idle.
     pub fn backend(&self) -> BackendMaker {
         let (world, schedule) = (self.world.clone(), self.schedule.clone());
         let (names, process) = (self.names(), self.process);

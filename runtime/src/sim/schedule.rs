@@ -11,8 +11,8 @@ use crate::invoker::{CycleStatus, Invoker, WrongThread};
 pub(super) struct Schedule {
     threads: BTreeMap<u64, Thread>,
     started: u64,
-    /// The number of threads currently in a duty cycle. It exceeds 1 when a callback idles and
-    /// other threads run nested inside it.
+    /// The number of threads currently in a duty cycle. It exceeds 1 when a callback idles (waits
+    /// in a loop inside its agent's duty cycle) and other threads run nested inside it.
     running: usize,
     /// The virtual time at which an idling callback is considered stuck.
     limit_ns: Option<u64>,
@@ -24,8 +24,8 @@ struct Thread {
     invoker: Option<Invoker>,
     /// The latest virtual time at which the thread wants its next duty cycle.
     wake_ns: Option<u64>,
-    /// The time until which the thread is parked unless woken. Without wakers, no thread parks and
-    /// each runs in every round.
+    /// The time until which the thread is parked unless woken. If threads do not wake each other
+    /// (`Settings::bells` is off), no thread parks and each runs in every round.
     waits_until_ns: Option<u64>,
     /// The number of consecutive duty cycles that did no work but requested an immediate wake-up.
     idle_cycles: u32,

@@ -15,8 +15,8 @@ pub struct Settings {
     pub sockets: Sockets,
     /// The disks of all hosts.
     pub disk: Disk,
-    /// The duration of one blocking operation. A thread's blocking operations run in order, except
-    /// that name lookups have a separate queue.
+    /// The duration of one blocking operation, such as opening a file or binding a socket. A
+    /// thread's blocking operations run in order, except that name lookups have a separate queue.
     pub chore: Delay,
     /// The duration of a lookup of an unknown host name. A name server may answer these slowly or
     /// not at all.
@@ -30,8 +30,8 @@ pub struct Settings {
     /// does not run until it is woken, receives I/O, or `longest_idle_ns` has passed. A missed
     /// wake-up therefore stalls it for that long.
     pub bells: bool,
-    /// How long a callback may idle past the end of a run before it is considered stuck, in virtual
-    /// nanoseconds.
+    /// How long an agent's callback may keep waiting in an idle loop after the end of a run before
+    /// it is considered stuck, in virtual nanoseconds.
     pub patience_ns: u64,
     /// Nanoseconds since the Unix epoch at the start.
     pub epoch_ns: i64,

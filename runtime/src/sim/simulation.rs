@@ -28,11 +28,12 @@ use crate::{
 /// A deterministic simulation of hosts and processes, driven by its owner.
 ///
 /// Virtual time does not pass between calls. [`Self::run_until`] runs the threads of all processes
-/// in rounds.
+/// in rounds, with at most one duty cycle per thread in each round. A callback "idles" when it
+/// waits in a loop inside its agent's duty cycle, and the other threads keep running meanwhile.
 ///
 /// # Threading
-/// A simulation and all its places, backends and region mappers may be used only on the thread that
-/// created it. Separate simulations share no state.
+/// A simulation and everything that it hands out (each `Place`, backend and region mapper) may be
+/// used only on the thread that created it. Separate simulations share no state.
 pub struct Simulation {
     world: World,
     schedule: Arc<OneThread<Schedule>>,
@@ -207,8 +208,8 @@ impl Simulation {
         self.world.with(|world| world.network.cut_bug = Some(bug));
     }
 
-    /// Injects a bug for a checker to find: `memory` may alter values stored to watched words. It
-    /// must not use the simulation.
+    /// Injects a bug for a checker to find: `memory` may alter values stored to the shared-memory
+    /// words that are traced (see `watch`). It must not use the simulation.
     pub fn let_memory_fail(&mut self, memory: Memory) {
         self.world.with(|world| world.memory = Some(memory));
     }

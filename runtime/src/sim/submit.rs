@@ -31,7 +31,7 @@ const RECEIVES_PER_AGENT: usize = 64;
 /// The alignment of the offset, length and buffer address of a direct I/O operation.
 const DIRECT_ALIGNMENT: usize = 4096;
 
-/// The methods that a thread's backend calls.
+/// The methods that a simulated thread's I/O backend calls.
 impl WorldState {
     /// Submits an agent's queued operations one at a time. Its process may be killed between any
     /// two.

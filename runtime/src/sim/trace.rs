@@ -7,14 +7,14 @@ use super::hash::Hash;
 /// One event in the trace of a simulation.
 ///
 /// Its `Display` output has fixed columns for easy scanning: virtual time in nanoseconds, process,
-/// agent (thread index and slot), event and detail.
+/// agent (its thread's index and its own index on that thread), event and detail.
 #[derive(Clone, Copy, Debug)]
 pub struct Line<'a> {
     /// Virtual nanoseconds since the start.
     pub at_ns: u64,
     /// The process's name, or `-`.
     pub process: &'a str,
-    /// The thread index and slot of the agent involved, if any.
+    /// The agent involved, if any: its thread's index and its own index on that thread.
     pub agent: Option<(u32, u16)>,
     /// The kind of event.
     pub event: &'static str,

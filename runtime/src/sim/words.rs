@@ -2,9 +2,9 @@
 //!
 //! A hook in the store itself would add an instruction per counter update to production builds.
 //! Instead, the simulator compares each watched word with its previous value when it switches to
-//! another host, and at the end of each round. A counter has one writer, which runs one duty cycle
-//! per round. The comparison sees the last value of that duty cycle, and no other agent can see the
-//! earlier ones.
+//! another host, and at the end of each round of duty cycles. A counter has one writer, which runs
+//! one duty cycle per round. The comparison sees the last value of that duty cycle, and no other
+//! agent can see the earlier ones.
 
 use crate::mem::{OutOfRegion, Region, Word64};
 

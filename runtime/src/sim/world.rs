@@ -43,8 +43,8 @@ impl World {
         }
     }
 
-    /// Calls `use_it` with the simulation's state. Calls must not nest, so hooks (sink, wire, watch
-    /// and memory), which run in here, cannot use the simulation.
+    /// Calls `use_it` with the simulation's state. Calls must not nest, so a test's hooks for trace
+    /// lines, datagrams and shared memory, which run in here, cannot use the simulation.
     #[track_caller]
     pub(super) fn with<R>(&self, use_it: impl FnOnce(&mut WorldState) -> R) -> R {
         self.inner.with(use_it)
@@ -98,7 +98,8 @@ pub(super) struct Process {
     pub(super) host: HostId,
     pub(super) halt: Halt,
     pub(super) is_alive: bool,
-    /// The number of steps until the process is killed, if a kill is scheduled.
+    /// The number of steps until the process is killed, if a kill is scheduled. A step ends before
+    /// or after a duty cycle, or between two operations that it submits.
     pub(super) steps_left: Option<u64>,
     /// The virtual time until which the process does not run.
     pub(super) stalled_until_ns: u64,

@@ -96,7 +96,8 @@ impl HeldQueues {
         }
     }
 
-    /// Returns a token for an open file, backed by `/dev/null`, for use in a completion.
+    /// Returns a `FileToken`, the result of opening a file, for use in a completion. It is backed
+    /// by `/dev/null`.
     ///
     /// # Panics
     /// If `/dev/null` cannot be opened.

@@ -5,8 +5,9 @@ use std::{
     sync::OnceLock,
 };
 
-/// The eventfds of a node's threads, by waker slot. Each is created on first use and stays open
-/// until the node is dropped, because a thread may be about to wake another that has just ended.
+/// The eventfds of a node's threads, indexed by slot, which is a thread's number within the node.
+/// Each is created on first use and stays open until the node is dropped, because a thread may be
+/// about to wake another that has just ended.
 #[derive(Debug)]
 pub(super) struct EventFds<const COUNT: usize> {
     eventfds: [OnceLock<Option<OwnedFd>>; COUNT],

@@ -50,7 +50,7 @@ const CLIENT_SLOTS_AT: usize = 64;
 /// The number of clients that can register as sending wake-ups. The driver polls for any others.
 const CLIENT_SLOTS_MAX: usize = 128;
 
-/// The driver's side of cross-process wake-ups: the shared page and the pipe.
+/// The gate, which is the driver's side of cross-process wake-ups: the shared page and the pipe.
 #[derive(Debug)]
 pub(super) struct Gate {
     waiting: Word64,
@@ -160,8 +160,8 @@ impl RemoteWaker {
         Some(remote_waker)
     }
 
-    /// Takes a free slot unless the client has one. The slot tells the driver that it need not poll
-    /// for this client.
+    /// Writes the client's id into a free slot of the shared page, unless it already has one. The
+    /// slot tells the driver that it need not poll for this client.
     ///
     /// A client calls this with each heartbeat, because all slots may have been taken when it
     /// connected, and because the driver frees the slot of a client that has sent no command yet.

@@ -159,12 +159,13 @@ impl Wakers {
         self.open_gate_with(directory, false)
     }
 
-    /// Like `open_gate`, but with `named_pipe` the wake-up pipe gets a name in the directory.
-    /// Clients of other users and in other containers can then wake the threads too, but a program
-    /// that reads every file of the directory blocks on that pipe.
+    /// Lets clients in other processes wake the threads, like `open_gate`. With `named_pipe`, the
+    /// wake-up pipe gets a name in the directory. Clients of other users and in other containers
+    /// can then wake the threads too, but a program that reads every file of the directory blocks
+    /// on that pipe.
     ///
     /// # Errors
-    /// As [`Self::open_gate`].
+    /// Returns the operating system's error. The threads then poll for those clients' work.
     pub fn open_gate_with(&self, directory: &Path, named_pipe: bool) -> io::Result<()> {
         if let Some(shared) = &self.shared {
             // A node has only one driver, so only the first call's page and pipe are kept.
@@ -238,8 +239,8 @@ impl Waker {
         !self.shared.waiting.is_announced(bit) || gate.is_some_and(|gate| !gate.is_announced(bit))
     }
 
-    /// Parks a thread that has no backend until it is woken, for at most `max_ns`. Call this after
-    /// the final check found no work and [`Self::is_woken`] returned `false`, and call
+    /// Parks a thread that has no I/O backend until it is woken, for at most `max_ns`. Call this
+    /// after the final check found no work and [`Self::is_woken`] returned `false`, and call
     /// [`Self::withdraw`] afterwards.
     pub fn wait(&self, max_ns: u64) {
         self.shared.eventfds.wait(self.slot, max_ns);
@@ -253,8 +254,8 @@ impl Waker {
         self.shared.waiting.withdraw(self.bit());
     }
 
-    /// Wakes the other parked threads after this thread has produced work. Threads that only serve
-    /// requests are not woken.
+    /// Wakes the other parked threads after this thread has produced work. Threads that only
+    /// perform blocking operations or fsyncs are not woken.
     pub fn wake_others(&self) {
         // Relaxed: a thread registers its `Listener` before it parks for the first time.
         let helpers = self.shared.only_helping.load(Ordering::Relaxed);

@@ -20,7 +20,8 @@ use super::{RemoteWaker, SharedState};
 #[derive(Clone, Debug, Default)]
 pub struct WakerRegistry {
     pub(super) shared: Option<Arc<SharedState>>,
-    /// The bit of the thread that this handle belongs to, or 0.
+    /// The bit that identifies this handle's thread in a bit set of threads, or 0 if it belongs to
+    /// no thread.
     pub(super) thread: u64,
 }
 
@@ -77,8 +78,8 @@ impl WakerRegistry {
         })
     }
 
-    /// Frees the wake-up slot of each client for which `keeps` returns false. A client that was
-    /// killed cannot do that itself.
+    /// Unregisters the `RemoteWaker` of each client for which `keeps` returns false. A client that
+    /// was killed cannot do that itself.
     pub fn retain_remote_wakers(&self, keeps: impl FnMut(i64) -> bool) {
         if let Some(gate) = self.shared.as_ref().and_then(|shared| shared.gate.get()) {
             gate.retain(keeps);

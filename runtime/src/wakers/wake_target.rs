@@ -1,5 +1,6 @@
 //! A wake target (`WakeTarget`) that records which thread runs a worker agent, so that a request
-//! for the worker wakes only that thread.
+//! for the worker wakes only that thread. A worker performs blocking operations or fsyncs for other
+//! agents.
 
 use std::sync::{
     Arc,
@@ -8,7 +9,8 @@ use std::sync::{
 
 use super::{Waker, WakerRegistry};
 
-/// The bit of the thread that runs a worker agent, or 0 before the worker starts. Clones share it.
+/// The bit that identifies a worker agent's thread in a bit set of threads, or 0 before the worker
+/// starts. Clones share it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct WakeTarget(Arc<AtomicU64>);
 
@@ -20,7 +22,8 @@ impl WakeTarget {
         self.0.store(waker_registry.thread, Ordering::Relaxed);
     }
 
-    /// Wakes the worker's thread, or all worker threads if it is not known yet.
+    /// Wakes the worker's thread, or every thread that runs a worker if that thread is not known
+    /// yet.
     pub(crate) fn notify(&self, waker: &Waker) {
         match self.0.load(Ordering::Relaxed) {
             0 => waker.wake_helpers(),

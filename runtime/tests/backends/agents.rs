@@ -105,8 +105,8 @@ impl Agent for Datagrams {
         if self.sockets.len() < 2 {
             return Ok(WorkStatus::Worked(0));
         }
-        // Keep at most eight in flight, so that no socket buffer overflows. Half are sent from a
-        // span, and half are copied.
+        // Keep at most eight in flight, so that no socket buffer overflows. Half are sent directly
+        // from shared memory, and half are copied into the send queue.
         let mut work = 0;
         while self.staged < self.count && self.staged - (self.arrived.len() as u32) < 8 {
             let (socket, to) = (self.sockets[0].0, Some(self.sockets[1].1));

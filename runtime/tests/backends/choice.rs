@@ -29,7 +29,8 @@ fn a_thread_gets_what_was_chosen() {
         let backends = Backends::choose(choice).unwrap();
         assert_eq!((backends.kind(), backends.refusal()), (kind, None));
         let maker = backends.maker(RegionMapper::of_files(), None).unwrap();
-        // A ring is bound to the thread that creates the backend, not to the one that selected it.
+        // An `io_uring` instance is bound to the thread that creates the backend, not to the one
+        // that selected it.
         let made = thread::scope(|scope| scope.spawn(|| maker().kind()).join().unwrap());
         assert_eq!(made, kind);
     }

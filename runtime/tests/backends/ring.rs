@@ -36,7 +36,8 @@ fn is_here() -> bool {
 
 conforms!(super::make, super::SYSTEM, super::is_here);
 
-/// With an undersized ring, queues fill up and completions overflow, but nothing may be lost.
+/// With a deliberately undersized `io_uring`, queues fill up and completions overflow, but nothing
+/// may be lost.
 mod small {
     use super::*;
 
@@ -70,6 +71,7 @@ fn the_ring_carries_datagrams_in_a_bounded_number_of_calls() {
 }
 
 /// Each duty cycle sends more datagrams than an agent can receive in one, so the sockets stay busy.
+/// Every socket must still be read.
 #[test]
 fn no_socket_starves_when_more_are_busy_than_a_turn_can_serve() {
     const SOCKETS: usize = 200;

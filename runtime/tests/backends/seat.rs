@@ -178,7 +178,7 @@ impl ScriptedAgents {
         self.outcome(seat, ticket)
     }
 
-    /// Binds a loopback socket and adopts it.
+    /// Binds a loopback socket and registers it with the agent at index `seat`.
     pub(crate) fn bind(&mut self, seat: usize, interest: Interest) -> (Socket, SocketAddr) {
         self.bind_to(seat, SocketAddr::from((Ipv4Addr::LOCALHOST, 0)), interest)
             .unwrap()
@@ -210,7 +210,7 @@ impl ScriptedAgents {
         }
     }
 
-    /// Opens a file and adopts it.
+    /// Opens a file and registers it with the agent at index `seat`.
     pub(crate) fn open(
         &mut self,
         seat: usize,
@@ -222,7 +222,7 @@ impl ScriptedAgents {
         self.turn(seat, |cycle| cycle.files.adopt(token).unwrap())
     }
 
-    /// Opens a file.
+    /// Opens a file, but does not register it with the agent for I/O.
     pub(crate) fn token(
         &mut self,
         seat: usize,

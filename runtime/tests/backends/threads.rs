@@ -1,4 +1,5 @@
-//! Tests of agents on pinned threads, and of the `Invoker`'s rules.
+//! Tests of agents on pinned threads, and of how an `Invoker`, which runs one thread's agents,
+//! handles their order, faults, panics and shutdown.
 
 use std::{
     fs,
@@ -85,8 +86,8 @@ fn cores_of_a_thread_without_one() -> Vec<Core> {
     cores.recv().unwrap()
 }
 
-/// A caller that pins its own thread, for example to busy-spin, does not mean to pin the threads
-/// that it starts.
+/// A caller that pins its own thread, for example to busy-spin, must not pass that pinning on to
+/// the threads that it starts.
 #[test]
 fn a_thread_without_a_core_is_not_bound_to_that_of_its_starter() {
     // Use a temporary thread, so that the test thread's affinity does not change.
@@ -362,8 +363,8 @@ fn a_panic_stops_the_node_and_closes_nothing_on_its_thread() {
     assert!(lines.is_empty());
 }
 
-/// Blocking operations must still be performed after a panic on the worker's thread, because other
-/// threads may need them for an orderly shutdown.
+/// Blocking operations must still be performed after a panic on the thread of the worker agent that
+/// performs them, because other threads may need them for an orderly shutdown.
 #[test]
 fn a_panic_beside_the_blocking_op_agent_leaves_no_blocking_op_undone() {
     let (queues, counter) = BlockingWorker::new();
@@ -426,8 +427,8 @@ impl Agent for PanickingAgent {
     }
 }
 
-/// A park without sockets is not cut to a millisecond, so that an idle client polls at its
-/// configured interval instead of a thousand times per second.
+/// A thread without sockets must park for the full requested time, not just a millisecond, so that
+/// an idle client polls at its configured interval instead of a thousand times per second.
 pub(crate) fn a_thread_without_sockets_parks_as_long_as_it_likes(make: Make) {
     const PARK_NS: i64 = 20_000_000;
     let (log, _lines) = unbounded();

@@ -11,8 +11,9 @@ use crate::explore;
 /// Sends more messages than the buffer holds while a receiver reads. Each arrives intact and in
 /// order, or the receiver gets a `Lapped` error.
 ///
-/// Fails if the tail intent is stored after the record, if either fence is removed, if the tail is
-/// relaxed, or if the copy is not validated.
+/// Fails if the transmitter announces a write (the tail intent) only after the record, if the
+/// transmitter's or the receiver's fence is removed, if the tail is relaxed, or if the receiver
+/// does not validate its copy.
 #[test]
 fn messages_are_whole_and_in_order_or_the_receiver_is_told() {
     explore(3, || {

@@ -16,7 +16,8 @@ fn manager() -> CountersManager {
 
 /// A reader that sees a counter as allocated also sees its type, key and label.
 ///
-/// Fails if the state is relaxed, or stored before the label.
+/// Fails if the counter's allocation state is accessed with relaxed ordering, or stored before the
+/// label.
 #[test]
 fn an_allocated_counter_is_complete() {
     explore(3, || {
@@ -68,7 +69,7 @@ fn a_reused_id_is_never_taken_for_its_last_counter() {
 
 /// A reader of a counter's value also sees what the owner stored before it.
 ///
-/// Fails if the value is relaxed.
+/// Fails if the value is accessed with relaxed ordering.
 #[test]
 fn a_value_brings_what_was_stored_before_it() {
     explore(3, || {
@@ -91,7 +92,7 @@ fn a_value_brings_what_was_stored_before_it() {
 
 /// During an append, a reader sees either the old or the new label.
 ///
-/// Fails if the length is relaxed, or stored before the bytes.
+/// Fails if the label's length is accessed with relaxed ordering, or stored before its bytes.
 #[test]
 fn an_appended_label_is_read_without_or_with_what_was_appended() {
     explore(3, || {

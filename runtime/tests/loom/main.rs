@@ -3,8 +3,8 @@
 //! --test loom`.
 //!
 //! The models run the production code over a region of loom's atomics (`mem/model.rs`). Each model
-//! was seen to fail when a memory ordering or the order of stores in that code was changed, and its
-//! comment says which.
+//! was seen to fail when a memory ordering or the order of stores in that code was changed. A
+//! comment's "Fails if" paragraph lists those changes.
 #![cfg(loom)]
 #![expect(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 

@@ -109,7 +109,8 @@ fn unblocking_never_takes_a_message_for_a_header() {
         let mut consumer = mpsc::Consumer::open(region.clone()).unwrap();
         let producer = mpsc::Producer::open(region.clone()).unwrap();
         let writing = thread::spawn(move || {
-            // The write fails if the claim was unblocked meanwhile.
+            // The write may fail, if `unblock` has turned its claim into padding meanwhile. Both
+            // results are valid.
             let _ = producer.write(1, &message(1));
         });
         consumer.unblock();

@@ -111,8 +111,9 @@ fn a_slow_receiver_is_told_and_goes_on_with_what_comes() {
 
 #[test]
 fn a_receiver_one_lap_behind_to_the_byte_is_not_lapped_until_the_next_intent() {
-    // 01 §4.3: a record is valid while cursor + capacity > tail intent. With capacity 128, the
-    // record at 0 is intact while the tail intent is at most 127.
+    // A record is intact while its position plus the capacity exceeds the tail intent, the position
+    // up to which the transmitter may have written (01 §4.3). With capacity 128, the record at 0 is
+    // intact while the tail intent is at most 127.
     let (region, mut transmitter, mut receiver) = pair(128);
     for n in 1..=7 {
         transmitter.transmit(n, &[n as u8; 8]).unwrap();

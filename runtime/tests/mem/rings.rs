@@ -48,7 +48,7 @@ fn bytes(region: &Region, offset: usize, len: usize) -> Vec<u8> {
 
 #[test]
 fn a_record_has_its_length_type_and_message_at_their_offsets() {
-    // 01 §3.1: the length includes the header but not the alignment padding.
+    // A record's length includes its header but not its alignment padding (01 §3.1).
     let (region, producer, _) = many(1024);
     producer.write(7, b"hello").unwrap();
     assert_eq!(i32_at(&region, 0), 13);
@@ -237,7 +237,8 @@ fn the_handler_decides_what_becomes_of_a_message() {
 
 #[test]
 fn commits_up_to_the_physical_end_stop_there() {
-    // 01 §3.3: after a commit, the read is still limited by the end of the buffer.
+    // A read whose handler returns `Action::Commit` must still stop at the end of the buffer
+    // (01 §3.3).
     let (_, producer, mut consumer) = many(64);
     for n in 1..=4 {
         producer.write(n, &[0xEE; 8]).unwrap();
@@ -324,8 +325,8 @@ fn unblocks_a_claim_whose_header_was_never_written_once_a_later_one_is_seen() {
 
 #[test]
 fn unblocks_a_claim_that_reaches_the_physical_end() {
-    // A dead producer's claim ends exactly at the end of the buffer (01 §3.5). Aeron's ring buffer
-    // stays blocked in this case.
+    // A dead producer's claim ends exactly at the end of the buffer (01 §3.5). `unblock` must skip
+    // the claim, although Aeron's ring buffer stays blocked in this case.
     let (region, producer, mut consumer) = many(64);
     producer.write(1, &[1; 8]).unwrap();
     producer.write(1, &[1; 8]).unwrap();
@@ -341,7 +342,8 @@ fn unblocks_a_claim_that_reaches_the_physical_end() {
 #[test]
 fn unblocks_a_claim_that_was_to_go_on_at_the_start() {
     // A producer's claim wraps to index 0, and the producer dies before padding the end of the
-    // buffer (01 §3.5). Aeron's ring buffer stays blocked in this case.
+    // buffer (01 §3.5). `unblock` must skip the claim, although Aeron's ring buffer stays blocked
+    // in this case.
     let (region, producer, mut consumer) = many(128);
     for _ in 0..7 {
         producer.write(1, &[1; 8]).unwrap();

@@ -1,4 +1,4 @@
-//! A seed replays exactly, in this process and in another.
+//! Tests that a simulation's seed replays exactly, in this process and in another.
 
 use std::process::Command;
 
@@ -8,7 +8,9 @@ use crate::scenario::{Scenario, settings};
 
 const SEEDS: u64 = 20;
 
-/// Returns the hash of a run in which record stores are killed at random steps and restarted.
+/// Returns the hash of a run in which the agents that write received records to a file are killed
+/// at random points and restarted. If `flip` is set, one bit of the record with that number is
+/// flipped.
 fn hash_of_run(seed: u64, flip: Option<u32>) -> u64 {
     let mut scenario = Scenario::new(settings(seed), Durability::Taken, flip);
     let mut rng = fastrand::Rng::with_seed(seed);

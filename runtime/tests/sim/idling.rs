@@ -1,4 +1,5 @@
-//! Tests that the rest of the simulation keeps running while an agent's callback idles.
+//! Tests that the rest of the simulation keeps running while an agent's callback idles, which means
+//! that it waits in a loop inside one duty cycle.
 
 use crossbeam_channel::{Sender, unbounded};
 use taranis_runtime::{

@@ -1,4 +1,5 @@
-//! Kills, restarts and power cuts.
+//! Tests of simulated kills, restarts and power cuts. A record store is a test agent that writes
+//! the records it receives to a file and acknowledges them.
 
 use std::{collections::BTreeSet, path::Path};
 
@@ -16,8 +17,9 @@ use crate::{
     script::{SECOND_NS, Script, at, bind, ip, start},
 };
 
-/// Kills a record store after `steps` steps and lets in-flight datagrams arrive. Returns the number
-/// of records that it acknowledged and the number in its file.
+/// Kills a record store after `steps` simulator steps, which end at duty cycles and between I/O
+/// operations, and lets in-flight datagrams arrive. Returns the number of records that it
+/// acknowledged and the number in its file.
 fn kill_and_count(scenario: &mut Scenario, store: usize, steps: u64) -> (u32, u32) {
     let process = scenario.record_stores[store];
     scenario.simulation.act(Act::KillAfter(process, steps));

@@ -63,7 +63,8 @@ impl Agent for Consumer {
 /// The request count that makes a consumer bind a socket, which is a blocking operation.
 const BIND: i64 = 1_000;
 
-/// Returns an invoker on a real backend, whose agents have started.
+/// Returns an invoker that runs `consumers` on a real I/O backend. It has already run one cycle,
+/// which starts the agents that the scheduler picks.
 fn invoker(consumers: &[&Consumer], scheduler: impl Scheduler + 'static) -> Invoker {
     let backends = Backends::choose(BackendChoice::Plain).unwrap();
     let agents = consumers.iter().map(|one| Box::new((*one).clone()) as _);
@@ -126,7 +127,8 @@ fn an_unfair_scheduler_can_neither_park_over_work_nor_prevent_a_stop() {
     let mut invoker = invoker(&[&consumer], Unfair);
     consumer.requests.fetch_add(1);
     assert_eq!(duty_cycles_of_ten(&mut invoker, &consumer), 0);
-    // The first park starts the agent, and the second runs it.
+    // Before it parks, the runtime runs each ready agent that the scheduler left out. The first
+    // call thus starts the agent, and the second gives it a duty cycle.
     invoker.park(u64::MAX).unwrap();
     invoker.park(u64::MAX).unwrap();
     assert_eq!(consumer.requests.load_acquire(), 0);

@@ -49,7 +49,8 @@ fn whoever_worked_wakes_whoever_waits() {
     }
 }
 
-/// A player that moves but reports no work does not wake the other thread, so the game stalls.
+/// With a planted bug, a player moves but reports no work, so it does not wake the other thread.
+/// The simulator must expose this by stalling the game.
 #[test]
 fn a_missed_ring_is_a_stall() {
     for seed in 0..20 {

@@ -17,7 +17,8 @@ impl<T> Adding<T> {
     /// polled again.
     ///
     /// # Errors
-    /// As [`Pending::poll`].
+    /// The request's error from the driver or the client conductor, or `ClientError::Closed` if the
+    /// client is closed.
     pub fn poll(mut self) -> Result<Self, ClientError> {
         self.poll_mut()?;
         Ok(self)
@@ -26,7 +27,8 @@ impl<T> Adding<T> {
     /// Polls for the driver's response, and returns the resource if it is ready.
     ///
     /// # Errors
-    /// As [`Pending::poll`]. Discard `self` after an error.
+    /// The request's error from the driver or the client conductor, or `ClientError::Closed` if the
+    /// client is closed. Discard `self` after an error.
     pub fn poll_mut(&mut self) -> Result<Option<&mut T>, ClientError> {
         if let Self::Pending(pending) = self
             && let Some(added) = pending.poll()?

@@ -122,7 +122,8 @@ impl Aeron {
     /// Requests an exclusive publication, which has its own session and a single writer.
     ///
     /// # Errors
-    /// As [`Aeron::async_add_publication`].
+    /// Fails if the channel is empty or not ASCII, the client is closed, or the conductor's queue
+    /// is full.
     pub fn async_add_exclusive_publication(
         &self,
         channel: &str,
@@ -137,7 +138,8 @@ impl Aeron {
     /// unavailable.
     ///
     /// # Errors
-    /// As [`Aeron::async_add_publication`].
+    /// Fails if the channel is empty or not ASCII, the client is closed, or the conductor's queue
+    /// is full.
     pub fn async_add_subscription(
         &self,
         channel: &str,
@@ -173,7 +175,8 @@ impl Aeron {
     /// registration id already exists, the request yields that counter.
     ///
     /// # Errors
-    /// As [`Aeron::async_add_counter`].
+    /// Fails if the key or label is too long, the client is closed, or the conductor's queue is
+    /// full.
     pub fn async_add_static_counter(
         &self,
         type_id: i32,
@@ -193,7 +196,7 @@ impl Aeron {
     ///
     /// # Errors
     /// [`ClientError::DriverTooOld`] if the driver does not support the request. Choose a random id
-    /// in that case.
+    /// in that case. Also fails if the client is closed or the conductor's queue is full.
     pub fn async_next_session_id(&self, stream_id: i32) -> Result<Pending<i32>, ClientError> {
         let has = self.control_protocol_version();
         if has < SESSION_ID_PROTOCOL {
@@ -223,7 +226,7 @@ impl Aeron {
     /// Removes the counter listener with this id, if there is one.
     ///
     /// # Errors
-    /// As [`Aeron::add_counter_listener`].
+    /// Fails if the client is closed or the conductor's queue is full.
     pub fn remove_counter_listener(&self, id: i64) -> Result<(), ClientError> {
         self.link().notify(Operation::RemoveCounterListener { id })
     }

@@ -80,7 +80,7 @@ impl Client {
     /// conductor's thread.
     ///
     /// # Errors
-    /// As [`Client::launch`].
+    /// Fails if there is no driver, the settings are invalid, or the thread cannot be started.
     pub fn launch_on(
         plan: ThreadPlan,
         context: Context,
@@ -150,7 +150,7 @@ impl Client {
     /// Adds an exclusive publication, which has a single writer.
     ///
     /// # Errors
-    /// As [`Client::add_publication`].
+    /// Fails if the driver rejects the request or does not respond in time.
     pub fn add_exclusive_publication(
         &mut self,
         channel: &str,
@@ -165,7 +165,7 @@ impl Client {
     /// Adds a subscription.
     ///
     /// # Errors
-    /// As [`Client::add_publication`].
+    /// Fails if the driver rejects the request or does not respond in time.
     pub fn add_subscription(
         &mut self,
         channel: &str,
@@ -177,7 +177,7 @@ impl Client {
     /// Adds a subscription with handlers for its images.
     ///
     /// # Errors
-    /// As [`Client::add_publication`].
+    /// Fails if the driver rejects the request or does not respond in time.
     pub fn add_subscription_with(
         &mut self,
         channel: &str,
@@ -193,7 +193,8 @@ impl Client {
     /// Adds a counter.
     ///
     /// # Errors
-    /// As [`Client::add_publication`]. Also fails if the key or label is too long.
+    /// Fails if the key or label is too long, or if the driver rejects the request or does not
+    /// respond in time.
     pub fn add_counter(
         &mut self,
         type_id: i32,

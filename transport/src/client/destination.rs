@@ -35,7 +35,8 @@ macro_rules! publication_destinations {
             /// Removes a destination. Removing an unknown destination succeeds.
             ///
             /// # Errors
-            /// As `async_add_destination`.
+            /// Fails if this handle is closed, the channel is empty or not ASCII, or the
+            /// conductor's queue is full.
             pub fn async_remove_destination(
                 &self,
                 channel: &str,
@@ -52,7 +53,7 @@ macro_rules! publication_destinations {
             /// Removes a destination by its id. Removing an unknown destination succeeds.
             ///
             /// # Errors
-            /// As `async_add_destination`.
+            /// Fails if the publication is closed or the conductor's queue is full.
             pub fn async_remove_destination_by_id(
                 &self,
                 destination_id: i64,
@@ -91,7 +92,8 @@ impl Subscription {
     /// Removes a destination.
     ///
     /// # Errors
-    /// As `async_add_destination`.
+    /// Fails if this handle is closed, the channel is empty or not ASCII, or the conductor's queue
+    /// is full.
     pub fn async_remove_destination(&self, channel: &str) -> Result<Pending<()>, ClientError> {
         self.ensure_open()?;
         checked_channel(channel)?;

@@ -17,7 +17,7 @@ use crate::{
 /// The state of a driver, as found by one check of its Aeron directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DriverState {
-    /// There is no readable CnC file.
+    /// The CnC file is missing, too short for its header, or not accessible to this user.
     Absent,
     /// The CnC file is incomplete, because a driver is starting or died while starting. Retry for a
     /// while.
@@ -31,7 +31,8 @@ pub enum DriverState {
 /// Checks whether a driver is using `aeron_dir`.
 ///
 /// # Errors
-/// [`AttachError`] if the CnC file cannot be read or has an incompatible version.
+/// [`AttachError`] if the CnC file has an incompatible version, or cannot be read for a reason that
+/// `DriverState::Absent` does not cover.
 pub fn driver_state(
     names: &RegionMapper,
     aeron_dir: &Path,

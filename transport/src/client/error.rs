@@ -158,7 +158,7 @@ pub enum ClientError {
         /// The first control protocol version that supports the feature.
         needs: SemanticVersion,
     },
-    /// The driver sent a counter id that is out of range.
+    /// The driver sent a counter id that is out of range or not allocated.
     #[error("ERROR - counter id {counter_id} from the driver is not in the range 0 to {max}")]
     NoSuchCounter {
         /// The id that the driver sent.

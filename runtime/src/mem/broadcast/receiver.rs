@@ -57,8 +57,8 @@ impl Receiver {
         self.capacity
     }
 
-    /// Returns the tail word, which grows with each message, so that another thread can detect new
-    /// messages. Only the transmitter may store to it.
+    /// Returns a handle to the buffer's tail position. The tail grows with each message, so another
+    /// thread can watch it for new messages. Only the transmitter may store to it.
     pub fn tail(&self) -> Word64 {
         self.tail.clone()
     }
@@ -129,7 +129,8 @@ impl Receiver {
     /// Returns whether the record at `begin` was still intact when it was read.
     fn is_whole(&self, begin: i64) -> bool {
         // SYNC broadcast-intent: if any byte just read belongs to a later record, that record's
-        // tail intent is now visible. Pairs with the fence in `Transmitter::transmit`.
+        // tail intent (the position up to which the transmitter may have written) is now visible.
+        // Pairs with the fence in `Transmitter::transmit`.
         fence(Ordering::Acquire);
         let intent = self.tail_intent.load_acquire();
         intent.wrapping_sub(begin) < self.capacity as i64

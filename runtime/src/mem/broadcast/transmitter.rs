@@ -67,7 +67,7 @@ impl Transmitter {
 
         self.tail_intent.store_release(end);
         // SYNC broadcast-intent: a receiver that sees any byte written below also sees the tail
-        // intent. Pairs with `Receiver::is_whole`.
+        // intent, which announces how far this write reaches. Pairs with `Receiver::is_whole`.
         fence(Ordering::Release);
 
         if padding > 0 {

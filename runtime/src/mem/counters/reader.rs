@@ -40,7 +40,7 @@ impl CountersReader {
         Some(self.state_at(slot))
     }
 
-    /// The counter of that id, if it is allocated.
+    /// Returns the counter with this id, or `None` if the id is not allocated.
     pub fn get(&self, counter_id: i32) -> Option<Counter<'_>> {
         let slot = self.arrays.slot(counter_id)?;
         (self.state_at(slot) == State::Allocated).then_some(Counter {

@@ -43,11 +43,11 @@ pub const START_TIMESTAMP: Field64 = Field64(ACTIVITY_TIMESTAMP.0 + 8);
 /// The owner's process id.
 pub const PID: Field64 = Field64(START_TIMESTAMP.0 + 8);
 
-/// Activity timestamp of an owner that ended.
+/// The value of the activity timestamp after the owner has terminated.
 pub(super) const TERMINATED: i64 = -1;
 /// Activity timestamp while a new owner takes over.
 pub(super) const ACTIVATING: i64 = i64::MAX;
-/// Version of a cluster component whose start failed.
+/// The value of the version field after a cluster component has failed to start.
 pub(super) const FAILED_START: i32 = -1;
 
 /// Fields of `archive-mark.dat`.
@@ -140,8 +140,8 @@ impl Kind {
         }
     }
 
-    /// Returns whether a file with this version may be taken over: it never became ready, its owner
-    /// failed to start, or it has our major version.
+    /// Returns whether a file with this version may be taken over: it never became ready, it has
+    /// our major version, or it is a cluster file whose owner failed to start.
     pub(super) fn takes_over(self, version: i32) -> bool {
         let major = version >> 16 & 0xFF;
         match self {

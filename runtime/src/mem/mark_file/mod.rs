@@ -29,7 +29,8 @@ use super::{
 };
 use layout::{Field32, Field64, SBE_HEADER_LEN, TEMPLATE_ID};
 
-/// Access to the header fields of a mark file, in either the current or the legacy layout.
+/// Access to the header fields of a mark file, in either the current layout or the legacy one,
+/// which has no SBE header.
 #[derive(Clone, Debug)]
 struct MarkFields {
     region: Region,

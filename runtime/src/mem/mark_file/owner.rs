@@ -89,7 +89,8 @@ impl MarkFile {
             return Err(MarkFileError::Version { version, kind });
         }
         let timestamp_ms = mark.activity.load_volatile();
-        // Subtract as Java does, with wrapping. `ACTIVATING` is i64::MAX, so it is never stale.
+        // Subtract as Java does, with wrapping. During another process's takeover the timestamp is
+        // `ACTIVATING` (i64::MAX), which never looks stale.
         let age_ms = activation.owner.start_ms.wrapping_sub(timestamp_ms);
         let pid = mark.get64(PID)?;
         if age_ms < activation.timeout_ms && !mark.was_left_by(activation.previous)? {

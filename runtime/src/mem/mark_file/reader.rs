@@ -15,7 +15,8 @@ pub struct MarkFileReader {
 
 impl MarkFileReader {
     /// Opens a reader on the file in `region`. A file whose SBE header has not been written yet is
-    /// treated as having the legacy layout, so reopen the reader until the file is ready.
+    /// mistaken for the legacy layout, which has no such header, so reopen the reader until the
+    /// file is ready.
     ///
     /// # Errors
     /// [`OutOfRegion`] if the file is too short to have an activity timestamp.
@@ -77,7 +78,7 @@ impl MarkFileReader {
 /// The initialisation state of a mark file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Readiness {
-    /// The version is 0.
+    /// The file's version is still 0, so its owner has not finished writing it.
     NotInitialised,
     /// There is a version but no activity timestamp.
     NoTimestamp,

@@ -27,8 +27,9 @@ impl<'a> Claim<'a> {
         };
         let region = &ring.region;
         region.store_release32(index + LENGTH_OFFSET, -claim.record_len());
-        // SYNC ring-claimed: the negative length must be visible before any byte of the message.
-        // `unblock` scans for non-zero words and then rechecks this length.
+        // SYNC ring-claimed: the negative length must be visible before any byte of the message. To
+        // skip a dead producer's claim, the consumer's `unblock` scans for non-zero words and then
+        // rechecks this length.
         fence(Ordering::Release);
         region.store_relaxed32(index + TYPE_OFFSET, type_id);
         claim
@@ -66,7 +67,8 @@ impl<'a> Claim<'a> {
     /// Publishes the message.
     ///
     /// # Errors
-    /// [`ClaimLost`] if the consumer has unblocked the claim. The message is then not delivered.
+    /// [`ClaimLost`] if the consumer has unblocked the claim, which means that it gave up waiting
+    /// and turned the claim into padding. The message is then not delivered.
     pub fn commit(self) -> Result<(), ClaimLost> {
         let finished = self.finish();
         std::mem::forget(self);
@@ -110,10 +112,10 @@ impl Drop for Claim<'_> {
 pub(super) fn pad(ring: &Ring, index: usize, len: usize) {
     let region = &ring.region;
     region.store_release32(index + LENGTH_OFFSET, -(len as i32));
-    // SYNC ring-claimed: as in `Claim::begin`.
+    // SYNC ring-claimed: the negative length must be visible before the type, as in `Claim::begin`.
     fence(Ordering::Release);
     region.store_relaxed32(index + TYPE_OFFSET, PADDING_TYPE);
-    // SYNC ring-committed: as in `Claim::finish`.
+    // SYNC ring-committed: publishes the padding record. Pairs with the load in `Reader::read`.
     region.store_release32(index + LENGTH_OFFSET, len as i32);
 }
 

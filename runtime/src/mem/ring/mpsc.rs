@@ -42,7 +42,8 @@ impl Producer {
     /// Claims space for a message of `len` bytes, to be written in place.
     ///
     /// # Errors
-    /// The same as [`Self::write`].
+    /// `Refused` if the ring buffer is full, the type id is below 1, or `len` exceeds the maximum
+    /// message length.
     pub fn try_claim(&self, type_id: i32, len: usize) -> Result<Claim<'_>, Refused> {
         let required = claim::required(&self.ring, type_id, len)?;
         let index = self.claim(required).ok_or(Refused::Full)?;
@@ -58,7 +59,8 @@ impl Producer {
         loop {
             let tail = ring.tail.load_acquire();
             if required > ring.free(tail, head) {
-                // SYNC ring-consumed: pairs with `Batch::publish`.
+                // SYNC ring-consumed: the space below the head has been zeroed. Pairs with the
+                // consumer's store in `Batch::publish`.
                 head = ring.head.load_acquire();
                 if required > ring.free(tail, head) {
                     return None;
@@ -71,7 +73,8 @@ impl Producer {
                 (0, Some(tail_index))
             } else {
                 if required > ring.index(head) {
-                    // SYNC ring-consumed: as above.
+                    // SYNC ring-consumed: the cached head may be stale, so load the real one, as
+                    // above.
                     head = ring.head.load_acquire();
                     ring.head_cache.store_release(head);
                 }
@@ -141,7 +144,7 @@ impl Consumer {
     /// message is not counted.
     ///
     /// # Errors
-    /// The same as [`Self::read`].
+    /// `CorruptRecord` if another process corrupted the buffer. Reading may continue.
     pub fn controlled_read(
         &mut self,
         limit: usize,

@@ -14,8 +14,8 @@ use crate::{
     sim::{one_thread::OneThread, random::happens},
 };
 
-/// A shared handle to a simulated file, held by directory entries, tokens, open files and in-flight
-/// operations.
+/// A shared handle to a simulated file, held by directory entries, the results of open operations,
+/// open files and in-flight operations.
 #[derive(Clone)]
 pub(crate) struct SimFile {
     inode: Arc<OneThread<Inode>>,

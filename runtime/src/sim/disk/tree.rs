@@ -157,7 +157,8 @@ impl Tree {
         match self.nodes.get(path) {
             Some(Node::Shared(region)) => Ok(region.clone()),
             Some(Node::Directory) => Err(errno(libc::EISDIR)),
-            // Taranis never maps durable files.
+            // A durable file is one that is accessed with reads and writes, and Taranis never maps
+            // those.
             Some(Node::File(_)) => Err(errno(libc::ENODEV)),
             None => Err(errno(libc::ENOENT)),
         }

@@ -17,7 +17,8 @@ use crate::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct SocketId(pub(super) u64);
 
-/// The owning handle inside a socket token. Dropping it closes the socket.
+/// The owner of a newly bound socket, until an agent adopts the socket for I/O. Dropping it closes
+/// the socket.
 #[derive(Debug)]
 pub(crate) struct SocketHandle {
     id: SocketId,

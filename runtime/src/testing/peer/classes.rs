@@ -1,4 +1,5 @@
-//! The compiler of Java peers, and a cache that lets all tests share one compilation of each.
+//! The compiler of Java peers (programs that run Aeron for a test), and a cache that lets all tests
+//! share one compilation of each.
 
 use std::{
     env, fs,

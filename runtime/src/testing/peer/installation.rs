@@ -20,10 +20,11 @@ pub(super) struct Installation {
 }
 
 impl Installation {
-    /// Returns the installation, or reports that `user` is skipped for lack of it.
+    /// Returns the installation, or reports that `user`, the Java program that needs it, is
+    /// skipped.
     ///
     /// # Panics
-    /// If something is missing although `TARANIS_REQUIRE_PEERS` is 1.
+    /// If Java or Aeron is missing although `TARANIS_REQUIRE_PEERS` is 1.
     pub(super) fn for_use_by(user: impl fmt::Display) -> Option<&'static Self> {
         Self::find()
             .as_ref()
@@ -42,8 +43,8 @@ impl Installation {
     }
 }
 
-/// Returns whether peers run Aeron `version` or a later one. A jar without a version in its name
-/// counts as the latest.
+/// Returns whether the tests' Java programs run Aeron `version` or a later one. A jar without a
+/// version in its name counts as the latest.
 ///
 /// # Panics
 /// If `version` is not of the form `1.51.0`.
@@ -55,8 +56,9 @@ pub fn aeron_is_at_least(version: &str) -> bool {
     found.is_none_or(|found| found >= least)
 }
 
-/// Like [`aeron_is_at_least`], but reports that `feature` is skipped if Aeron is older.
-/// `TARANIS_REQUIRE_PEERS` allows this; `.ci/run full` checks that its newest Aeron skips nothing.
+/// Like [`aeron_is_at_least`], but reports that `feature` is skipped if Aeron is older. This skip
+/// is allowed even with `TARANIS_REQUIRE_PEERS=1`; `.ci/run full` checks that its newest Aeron
+/// skips nothing.
 #[doc(hidden)]
 pub fn needs_aeron(version: &str, feature: &str) -> bool {
     let is_new_enough = aeron_is_at_least(version);
@@ -138,7 +140,8 @@ pub(super) fn entries(directory: PathBuf) -> impl Iterator<Item = PathBuf> {
     entries.map(|entry| entry.path())
 }
 
-/// Chooses the jar of the wanted release, or else of the newest one that is supported.
+/// Chooses the jar of the version `wanted` from `files`. If no version is given, it chooses the
+/// newest one that is supported.
 fn choose(files: impl Iterator<Item = PathBuf>, wanted: Option<&str>) -> Result<PathBuf, String> {
     let name = wanted.unwrap_or(AERON_VERSION);
     let Some(least) = Version::parse(name) else {

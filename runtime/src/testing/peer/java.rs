@@ -1,4 +1,4 @@
-//! The command line of a Java peer.
+//! The command line of a Java peer, which is a program that runs Aeron for a test.
 
 use std::{
     env,
@@ -31,11 +31,12 @@ impl Java {
         }
     }
 
-    /// Compiles the program now, into a directory of the caller's choice. Returns `None` in the
-    /// same cases as [`Self::start`].
+    /// Compiles the program now, into a directory of the caller's choice. Returns `None` if Java or
+    /// Aeron is missing.
     ///
     /// # Panics
-    /// If something is missing although `TARANIS_REQUIRE_PEERS` is 1, or if it does not compile.
+    /// If Java or Aeron is missing although `TARANIS_REQUIRE_PEERS` is 1, or if the program does
+    /// not compile.
     pub fn compile(mut self, classes: &Path) -> Option<Self> {
         let installation = Installation::for_use_by(self.program.display())?;
         classes::compile(installation, &self.program, classes);
@@ -61,8 +62,8 @@ impl Java {
     /// `None`.
     ///
     /// # Panics
-    /// If something is missing although `TARANIS_REQUIRE_PEERS` is 1, or if the program does not
-    /// compile or start.
+    /// If Java or Aeron is missing although `TARANIS_REQUIRE_PEERS` is 1, or if the program does
+    /// not compile or start.
     pub fn start(self) -> Option<Peer> {
         let name = self.program.display().to_string();
         match Peer::start(name, self.command()?) {
@@ -74,7 +75,8 @@ impl Java {
     /// Returns the command that [`Self::start`] runs, for a test that manages the process itself.
     ///
     /// # Panics
-    /// If something is missing although `TARANIS_REQUIRE_PEERS` is 1, or if it does not compile.
+    /// If Java or Aeron is missing although `TARANIS_REQUIRE_PEERS` is 1, or if the program does
+    /// not compile.
     pub fn command(self) -> Option<Command> {
         let name = self.program.display();
         let installation = Installation::for_use_by(&name)?;

@@ -1,4 +1,5 @@
-//! Conformance tests for blocking operations, which every backend must pass.
+//! Conformance tests for blocking operations, such as opening a file, which every I/O backend must
+//! pass. The operations run either inline or in a worker agent on another thread.
 
 use std::{net::Ipv4Addr, path::PathBuf, thread};
 

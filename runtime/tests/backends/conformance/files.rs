@@ -158,7 +158,8 @@ pub(crate) fn a_released_file_has_ended_everything_staged_before(
 /// slow disk.
 fn with_slow_disk(make: Make) -> (ScriptedAgents, FsyncWorker) {
     let (nobody, counter) = BlockingWorker::new();
-    // Without the blocking worker, all other blocking operations are performed inline.
+    // Drop the worker for blocking operations such as opening a file, so that they are performed
+    // inline. Only calls that wait for the disk go to the fsync worker.
     drop(nobody);
     let (worker, counter) = counter.with_flushes();
     (ScriptedAgents::new(2, make(Some(counter))), worker)

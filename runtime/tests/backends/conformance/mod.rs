@@ -24,8 +24,8 @@ use crate::agents::{AgentEvent, Datagrams, Writer};
 /// millisecond.
 const CYCLES: usize = 20_000;
 
-/// A factory for the backend under test. Without a worker handle, blocking operations are performed
-/// inline.
+/// A factory for the backend under test. Its argument is a handle to the agent that performs
+/// blocking operations; with `None` they are performed inline.
 pub(crate) type Make = fn(Option<BlockingOpCounter>) -> BackendMaker;
 
 /// Direct access to the file system of the backend under test, bypassing the backend.

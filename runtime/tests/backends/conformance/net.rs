@@ -89,8 +89,8 @@ pub(crate) fn sends_segments_and_splits_joined_ones(make: Make) {
     );
 }
 
-/// Multicast over loopback reaches two group members that share their port with a member of another
-/// group.
+/// Three sockets share a port, and two of them join one multicast group and the third another. Each
+/// must receive only its own group's datagram.
 pub(crate) fn brings_a_group_to_its_members_alone(make: Make) {
     let mut seats = ScriptedAgents::new(1, make(None));
     let group = |last| IpAddr::from([224, 20, 30, last]);

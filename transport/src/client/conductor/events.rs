@@ -67,7 +67,7 @@ impl ConductorState {
     /// Returns the number applied.
     ///
     /// # Errors
-    /// As [`Self::on_event`].
+    /// Returns only fatal errors. Other errors go to the requester or to the error handler.
     pub(super) fn apply_deferred(&mut self, mapper: &mut Mapper<'_>) -> Result<usize, ClientError> {
         let mut done = 0;
         while let Some((type_id, message)) = self.deferred.pop_front() {
@@ -228,7 +228,8 @@ impl ConductorState {
         }
     }
 
-    /// Like [`Self::open_publication`], for an exclusive publication.
+    /// Creates the handle for an exclusive publication that the driver has added. Its registration
+    /// id must equal the request's correlation id, because it shares no log buffer.
     fn open_exclusive(
         &mut self,
         ready: &PublicationReady<'_>,
@@ -497,8 +498,8 @@ impl ConductorState {
     }
 }
 
-/// Completes the request with `made` and returns whether it succeeded. After a failure the caller
-/// must remove the publication from the driver.
+/// Completes an add-publication request with `made`, the new handle or an error, and returns
+/// whether it succeeded. After a failure the caller must remove the publication from the driver.
 fn answer<T>(reply: Reply<T>, made: Result<T, ClientError>) -> bool {
     let is_made = made.is_ok();
     match made {

@@ -48,7 +48,8 @@ impl Heartbeat {
     }
 
     /// Looks up the heartbeat counter unless it is already known, and appends the client's name and
-    /// version to its label. A Taranis driver uses the label to choose IPC window lengths.
+    /// version to its label. A Taranis driver recognises Taranis clients by this label, and chooses
+    /// IPC window lengths accordingly.
     pub(super) fn find_and_label(&mut self, counters: &CountersReader) {
         if self.counter.is_some() {
             return;

@@ -22,7 +22,7 @@ use crate::{client::error::ClientError, log::LogBuffer};
 /// mappings linger, so that the conductor normally does the unmapping rather than a polling thread.
 #[derive(Debug)]
 pub(super) struct Logs {
-    /// Mappings that were requested but not yet acquired.
+    /// Mappings that were requested but that no publication or image uses yet.
     arriving: BTreeMap<i64, Arrival>,
     in_use: BTreeMap<i64, Shared>,
     lingering: VecDeque<(i64, Region)>,
@@ -35,7 +35,8 @@ pub(super) struct Logs {
 pub(super) enum Mapper<'a> {
     /// Directly on the conductor's thread. Only its own client is delayed.
     Now(&'a RegionMapper),
-    /// Through blocking operations, for a conductor that shares its thread with other agents.
+    /// Through blocking operations that are queued and complete in a later duty cycle, for a
+    /// conductor that shares its thread with other agents.
     Later(&'a mut BlockingOps),
 }
 

@@ -126,7 +126,8 @@ enum Phase {
 }
 
 impl ClientConductor {
-    /// Creates a conductor for an attached CnC file, and the link that its handles use.
+    /// Creates a conductor for an attached CnC file, and the `Link`, the shared state through which
+    /// the client's handles submit requests to it.
     pub(super) fn new(
         context: Context,
         mut handlers: Handlers,
@@ -191,9 +192,9 @@ impl ClientConductor {
         wakers
     }
 
-    /// Runs one duty cycle, for callers that have no `Cycle`. Log buffers are mapped and unmapped
-    /// inline, which blocks briefly. When the conductor runs as an agent, it submits blocking
-    /// operations instead.
+    /// Runs one duty cycle, for callers that run the conductor directly instead of as an agent. Log
+    /// buffers are mapped and unmapped inline, which blocks briefly. When the conductor runs as an
+    /// agent, it submits blocking operations instead.
     pub fn do_cycle(&mut self, now: Now, names: &RegionMapper) -> WorkStatus {
         self.turn_with(now, Mapper::Now(names))
     }
@@ -448,7 +449,8 @@ impl ConductorState {
         COMMANDS_PER_CYCLE
     }
 
-    /// Returns the oldest request, counting the removal of a released handle as a request.
+    /// Returns the oldest request, counting the removal of a released (closed or dropped) handle's
+    /// resource as a request.
     ///
     /// Requests and released handles arrive by separate paths, but must keep their order. The
     /// request queue is therefore read after the released handles, and those are read again after a

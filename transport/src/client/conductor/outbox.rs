@@ -6,10 +6,10 @@ use crossbeam_channel::Receiver;
 
 use crate::client::link::{Operation, Request};
 
-/// Merges requests from the queue with the removals of released handles, in order of correlation
-/// id. The id is allocated when the request is made, so this preserves the application's order. An
-/// application that adds a stream's next subscription before it drops the previous one relies on
-/// that.
+/// Merges the application's queued requests with the removal commands for handles that it has
+/// closed or dropped, in order of correlation id. The id is allocated when the request is made, so
+/// this preserves the application's order. An application that adds a stream's next subscription
+/// before it drops the previous one relies on that.
 ///
 /// Only one request is taken from the queue at a time, so the queue's capacity bounds the number of
 /// waiting requests.

@@ -57,8 +57,8 @@ pub(super) struct CounterEntry {
 }
 
 impl Resources {
-    /// Removes the resources whose handles were released. Returns the removal commands to send to
-    /// the driver, each with its correlation id.
+    /// Removes the resources whose handles the application has closed or dropped. Returns the
+    /// removal commands to send to the driver, each with its correlation id.
     pub(super) fn take_released(
         &mut self,
         logs: &mut Logs,
