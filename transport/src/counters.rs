@@ -42,7 +42,8 @@ macro_rules! counter_types {
 }
 
 counter_types! {
-    /// A system counter of the driver. See [`SystemCounter`](super::SystemCounter).
+    /// One of the driver-wide counters, such as bytes sent or errors, which
+    /// [`SystemCounter`](super::SystemCounter) lists.
     SYSTEM = 0, "system counter";
     /// The position up to which a publisher may offer.
     PUBLISHER_LIMIT = 1, "pub-lmt";

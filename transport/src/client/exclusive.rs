@@ -101,15 +101,17 @@ impl ExclusivePublication {
         offered
     }
 
-    /// Returns the term space into which the next `length` bytes of frames are read. Only a
-    /// [`Loader`](super::Loader) calls this. It owns the publication, so no other append can
-    /// interfere.
+    /// Returns the term space into which the next `length` bytes of frames are read from a file.
+    /// Only a [`Loader`](super::Loader), which serves archive replays, calls this. It owns the
+    /// publication, so no other append can interfere.
     pub(super) fn room_to_load(&mut self, length: usize) -> Result<Span, Refused> {
         let limit = self.facts.open_limit()?;
         self.appender.room_to_load(length, limit)
     }
 
-    /// Publishes the frames that a [`Loader`](super::Loader) has loaded.
+    /// Makes the frames that a [`Loader`](super::Loader) has read into the term visible to
+    /// subscribers. Only frames that end within `filled` bytes and start within `wanted` bytes are
+    /// published.
     pub(super) fn publish_loaded(
         &mut self,
         first: &FirstHeader,

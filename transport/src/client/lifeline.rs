@@ -70,7 +70,8 @@ impl HandleState {
         signals.outstanding.fetch_add(1);
         self.held
             .store_release(if revoke { RELEASED_REVOKED } else { RELEASED });
-        // SYNC given-back: pairs with `Signals::released`, and publishes the stores above.
+        // SYNC given-back: pairs with `Signals::released`. A conductor that sees the new count also
+        // sees the handle's state and removal id.
         signals.released.fetch_add(1);
     }
 

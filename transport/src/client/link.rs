@@ -77,7 +77,8 @@ impl Link {
         self.send(NULL_ID, ask)
     }
 
-    /// Releases a handle. The conductor removes its resource after all earlier requests.
+    /// Closes a publication, subscription or counter handle. The conductor removes its resource
+    /// from the driver after all earlier requests.
     pub(super) fn release(&self, lifeline: &HandleState, revoke: bool) {
         lifeline.release(&self.signals, revoke, || self.cnc.next_correlation_id());
     }

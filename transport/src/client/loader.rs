@@ -31,7 +31,8 @@ impl Loader {
     /// published, and a repeated call returns the same space.
     ///
     /// # Errors
-    /// As [`ExclusivePublication::offer_block`].
+    /// `Refused` if the publication is closed or at its position limit, or if `length` does not fit
+    /// in the term.
     pub fn room(&mut self, length: usize) -> Result<Span, Refused> {
         self.publication.room_to_load(length)
     }
@@ -54,18 +55,19 @@ impl Loader {
     /// Appends a padding frame with `length` bytes after its header.
     ///
     /// # Errors
-    /// As [`ExclusivePublication::append_padding`].
+    /// `Refused` if nothing was appended, for example because the publication is closed or back
+    /// pressured, or the padding is too long.
     pub fn append_padding(&mut self, length: usize) -> Result<i64, Refused> {
         self.publication.append_padding(length)
     }
 
-    /// Returns the number of bytes left before the position limit, as
-    /// [`ExclusivePublication::available_window`] does.
+    /// Returns the number of bytes left before the position limit, which may be negative, or `None`
+    /// if the publication is closed.
     pub fn available_window(&self) -> Option<i64> {
         self.publication.available_window()
     }
 
-    /// Closes the publication and discards unsent data, as [`ExclusivePublication::revoke`] does.
+    /// Closes the publication and discards unsent data. Subscribers lose their images immediately.
     pub fn revoke(self) {
         self.publication.revoke();
     }

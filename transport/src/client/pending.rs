@@ -19,7 +19,8 @@ use super::{alarm::ConductorWaker, conductor, error::ClientError};
 pub struct Pending<T> {
     registration_id: i64,
     answer: Receiver<Result<T, ClientError>>,
-    /// A weak reference, so that an abandoned `Pending` does not keep the CnC file mapped.
+    /// Wakes the conductor's thread when the driver has sent events. The reference is weak, so that
+    /// an abandoned `Pending` does not keep the CnC file mapped.
     alarm: Weak<ConductorWaker>,
 }
 

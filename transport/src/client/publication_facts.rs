@@ -182,19 +182,22 @@ impl PublicationInfo {
             })
     }
 
-    /// Wakes any parked consumer after an offer. This also applies to a failed offer, because the
-    /// publisher may be waiting for the parked thread.
+    /// Wakes the driver's parked threads after an offer, so that they send or read the new data.
+    /// This also applies to a failed offer, because the publisher may be waiting for the parked
+    /// thread.
     #[inline]
     pub(super) fn wake_consumers(&self) {
-        // `RemoteWaker::wake` explains why a compiler fence is sufficient.
+        // A compiler fence is sufficient. A thread makes a system call between announcing that it
+        // parks and its last check for work, so the appended data is visible by then. At worst, the
+        // thread finds the data when its park times out.
         compiler_fence(Ordering::SeqCst);
         if self.sleepers.load_relaxed() != 0 {
             self.wake_parked();
         }
     }
 
-    /// Wakes the parked consumers. This function is kept out of line, so that offers stay short
-    /// when no thread is parked.
+    /// Wakes the driver's parked threads. This function is kept out of line, so that offers stay
+    /// short when no thread is parked.
     #[cold]
     fn wake_parked(&self) {
         if let Some(append_waker) = self.append_waker() {

@@ -35,15 +35,15 @@ impl SharedClient {
     /// directory is `/dev/shm/aeron-$USER`.
     ///
     /// # Errors
-    /// As [`Client::launch`].
+    /// Fails if there is no driver, the settings are invalid, or the thread cannot be started.
     pub fn from_env() -> Result<Self, ClientError> {
         Self::launch(Context::from_env(system_environment)?, Handlers::default())
     }
 
-    /// Connects as [`Client::launch`] does.
+    /// Connects to the driver, and starts the client conductor on a dedicated thread.
     ///
     /// # Errors
-    /// As [`Client::launch`].
+    /// Fails if there is no driver, the settings are invalid, or the thread cannot be started.
     pub fn launch(context: Context, handlers: Handlers) -> Result<Self, ClientError> {
         let sleep_ns = context.idle_sleep.0.unsigned_abs();
         let plan = ThreadPlan {
@@ -58,7 +58,7 @@ impl SharedClient {
     /// thread.
     ///
     /// # Errors
-    /// As [`Client::launch`].
+    /// Fails if there is no driver, the settings are invalid, or the thread cannot be started.
     pub fn launch_on(
         plan: ThreadPlan,
         context: Context,
@@ -88,7 +88,7 @@ impl SharedClient {
         Ok(Self(Arc::new(ClientThread { aeron, runners })))
     }
 
-    /// Returns the non-blocking handle.
+    /// Returns the handle that submits requests without waiting for the driver's responses.
     pub fn aeron(&self) -> &Aeron {
         &self.0.aeron
     }
@@ -96,7 +96,7 @@ impl SharedClient {
     /// Adds a concurrent publication, which several threads may share.
     ///
     /// # Errors
-    /// As [`Client::add_publication`].
+    /// Fails if the driver rejects the request or does not respond in time.
     pub fn add_publication(
         &self,
         channel: &str,
@@ -108,7 +108,7 @@ impl SharedClient {
     /// Adds an exclusive publication, which has a single writer.
     ///
     /// # Errors
-    /// As [`Client::add_exclusive_publication`].
+    /// Fails if the driver rejects the request or does not respond in time.
     pub fn add_exclusive_publication(
         &self,
         channel: &str,
@@ -120,7 +120,7 @@ impl SharedClient {
     /// Adds a subscription.
     ///
     /// # Errors
-    /// As [`Client::add_subscription`].
+    /// Fails if the driver rejects the request or does not respond in time.
     pub fn add_subscription(
         &self,
         channel: &str,
@@ -132,7 +132,7 @@ impl SharedClient {
     /// Adds a subscription with handlers for its images.
     ///
     /// # Errors
-    /// As [`Client::add_subscription_with`].
+    /// Fails if the driver rejects the request or does not respond in time.
     pub fn add_subscription_with(
         &self,
         channel: &str,
@@ -145,7 +145,8 @@ impl SharedClient {
     /// Adds a counter.
     ///
     /// # Errors
-    /// As [`Client::add_counter`].
+    /// Fails if the key or label is too long, or if the driver rejects the request or does not
+    /// respond in time.
     pub fn add_counter(
         &self,
         type_id: i32,

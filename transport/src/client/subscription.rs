@@ -332,7 +332,7 @@ impl Subscription {
     #[cold]
     fn take_changes(&mut self) {
         self.images.retain(|image| !image.is_closed());
-        // Images may still have been queued when the subscription was closed.
+        // A closed subscription must deliver nothing, so drop any images that are still queued.
         let is_polled = !self.lifeline.is_closed();
         for image in self.arrivals.try_iter() {
             if let Some(tracker) = &mut self.tracker {
@@ -426,7 +426,8 @@ mod tests {
         ImageInfo::new(facts, &log, Word64::alone(0), link())
     }
 
-    /// The conductor may close an image at any moment, even between two checks of its closed flag.
+    /// An image must be reported as unavailable even if the conductor closes it between two checks
+    /// of its closed flag.
     #[test]
     fn an_image_that_closes_while_it_is_looked_at_is_told_of() {
         let mut tracker = Tracker::default();

@@ -231,7 +231,8 @@ fn read(region: &Region, path: &Path) -> Result<CncProbe, AttachError> {
             file,
         });
     }
-    // A negative section length, or a file shorter than its sections, counts as incomplete.
+    // Treat the file as incomplete if a section length is negative, or if the file is shorter than
+    // its sections.
     let Some(sum) = header.sections_sum() else {
         return Ok(CncProbe::Short);
     };

@@ -113,7 +113,8 @@ impl NewCnc {
     pub fn ready(&self, epoch_ms: i64) {
         self.cnc.next_correlation_id();
         self.heartbeat(epoch_ms);
-        // SYNC cnc-ready: pairs with the acquire in `attach::read`.
+        // SYNC cnc-ready: pairs with the acquire in `attach::read`. A client that sees the version
+        // also sees the rest of the header.
         self.version.store_release(layout::CNC_VERSION.to_wire());
     }
 

@@ -137,7 +137,7 @@ impl Cnc {
     /// Returns the driver's last heartbeat in milliseconds since the epoch, 0 if there is none yet,
     /// or −1 if the driver has closed.
     pub fn driver_heartbeat_ms(&self) -> i64 {
-        // SYNC driver-heartbeat: pairs with the release in `NewCnc::heartbeat`.
+        // SYNC driver-heartbeat: pairs with the release in `DriverHeartbeat::beat`.
         self.heartbeat.load_acquire()
     }
 }

@@ -146,7 +146,7 @@ error_codes! {
     UnknownCommandTypeId = 6, "UNKNOWN_COMMAND_TYPE_ID", "unknown command type id";
     /// The command is shorter than its fields require.
     MalformedCommand = 7, "MALFORMED_COMMAND", "malformed command";
-    /// This code is reserved.
+    /// The operation is not supported. This code is reserved.
     NotSupported = 8, "NOT_SUPPORTED", "not supported";
     /// A hostname could not be resolved.
     UnknownHost = 9, "UNKNOWN_HOST", "unknown host";
@@ -158,7 +158,7 @@ error_codes! {
     StorageSpace = 12, "STORAGE_SPACE", "insufficient storage space";
     /// A subscriber rejected the image of this publication.
     ImageRejected = 13, "IMAGE_REJECTED", "image rejected";
-    /// This code is reserved.
+    /// The publication was revoked. This code is reserved.
     PublicationRevoked = 14, "PUBLICATION_REVOKED", "publication revoked";
 }
 

@@ -121,7 +121,8 @@ mod commands {
                         let readable = (len >= 16).then_some(77);
                         assert_eq!(refused.correlation_id(), readable, "{command:?} at {len}");
                     }
-                    // A truncated message is accepted only if it was padded or has an older form.
+                    // A truncated message may decode in two cases only: `REMOVE_PUBLICATION` in its
+                    // older form without flags, and `REJECT_IMAGE` without its padding.
                     Ok(shorter) => match command.body {
                         CommandBody::RemovePublication { .. } => assert_eq!(len, 24),
                         CommandBody::RejectImage { reason, .. } => {
@@ -351,7 +352,8 @@ mod events {
             for len in 0..buffer.len() {
                 match Event::decode(type_id, &buffer[..len]) {
                     Err(malformed) => assert_eq!(malformed.len, len),
-                    // ON_PUBLICATION_ERROR is padded for C clients.
+                    // `ON_PUBLICATION_ERROR` is padded for C clients, so it still decodes if only
+                    // padding is cut off.
                     Ok(Some(Event::PublicationError(error))) => {
                         assert!(len >= 68 + error.text.len())
                     }

@@ -273,7 +273,8 @@ pub(crate) enum ToReceiver {
     RemoveImage {
         correlation_id: i64,
     },
-    /// Clears a session's dispatcher state, so that the session can be set up again (03 §4.2).
+    /// Makes the receiver forget that a session's image is being created or is cooling down, so
+    /// that the session can be set up again (03 §4.2).
     Forget {
         endpoint: ReceiveEndpointId,
         stream_id: i32,

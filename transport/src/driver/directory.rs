@@ -70,11 +70,11 @@ pub enum DirectoryError {
     },
 }
 
-/// The process of claiming a directory that is new or whose driver is dead.
+/// The process of taking over a directory that is new or whose driver is dead.
 ///
 /// If another driver is still initialising its CnC file, the caller polls for up to the driver
 /// timeout. Each poll performs blocking file operations, so this type is meant for startup code.
-/// Drivers that claim the same directory at the same moment detect each other only through the
+/// Drivers that take over the same directory at the same moment detect each other only through the
 /// directory's lock ([`Self::locked`]).
 #[derive(Debug)]
 pub struct Takeover {
@@ -208,9 +208,9 @@ fn at(path: &Path) -> impl FnOnce(io::Error) -> DirectoryError {
     }
 }
 
-/// Removes the log buffers and wake-up files of a driver whose agents have stopped. Aeron's
-/// conductor also removes its log buffers when it closes. Clients that still map a buffer keep its
-/// memory.
+/// Removes the log buffers of a driver whose agents have stopped, and the files through which
+/// clients woke its threads. Aeron's conductor also removes its log buffers when it closes. Clients
+/// that still map a buffer keep its memory.
 ///
 /// # Errors
 /// Returns [`DirectoryError::File`] if a file cannot be removed.
@@ -335,8 +335,8 @@ mod tests {
         for (pid, start_ms, is_taken) in [(77, 0, true), (78, 0, false), (77, 1, false)] {
             for deletes in [false, true] {
                 let _cnc = left_behind(&dir, NOW.epoch_ms());
-                // The file's creator held the lock, and so did a later process that died before
-                // creating a file.
+                // The lock had two earlier holders: the process under test, and a later one that
+                // died before it created a CnC file.
                 let later = Owner {
                     pid: 79,
                     start_ms: 2,

@@ -180,7 +180,8 @@ impl ReceiverImageState {
     /// Returns the reported gap, if one was published since the last call.
     pub(crate) fn take_gap(&mut self) -> Option<Gap> {
         let [place, length] = self.gap.take()?;
-        // Both halves were 32-bit values when they were packed.
+        // The term id, term offset and length were all `i32` when they were packed, so the casts
+        // are lossless.
         Some(Gap {
             term_id: (place >> 32) as i32,
             term_offset: place as i32,
@@ -228,7 +229,7 @@ impl ReceiverImageState {
 }
 
 fn window_update_of([position, window]: [i64; 2]) -> WindowUpdate {
-    // The window was a 32-bit value when it was packed.
+    // The window was an `i32` when it was published, so the cast is lossless.
     WindowUpdate {
         position,
         window: window as i32,

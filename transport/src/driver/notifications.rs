@@ -23,7 +23,8 @@ struct Bitmap {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Notifier(Option<(Notifications, usize)>);
 
-/// Returns the bit that stands for a stream.
+/// Returns the bit for the stream with this registration or correlation id. There are 4,096 bits,
+/// so several streams may share one.
 pub(crate) fn bit_of(id: i64) -> usize {
     id as usize % (WORD_BITS * WORD_BITS)
 }
@@ -61,7 +62,7 @@ impl Notifier {
             return;
         };
         let word = bit / WORD_BITS;
-        // SYNC notification: pairs with `take`.
+        // SYNC notification: pairs with `take`, so that the notified agent sees the changed state.
         if bitmap.words[word].fetch_or(1 << (bit % WORD_BITS)) == 0 {
             bitmap.summary.fetch_or(1 << word);
         }

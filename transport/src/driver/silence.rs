@@ -34,7 +34,8 @@ impl IntervalTimer {
     }
 }
 
-/// Returns whether a peer that was last active at `last_activity_ns` counts as silent.
+/// Returns whether a peer that was last active at `last_activity_ns` has been silent for more than
+/// the destination timeout of 5 s.
 pub(crate) fn is_silent(last_activity_ns: i64, now_ns: i64) -> bool {
     now_ns > last_activity_ns.saturating_add(DESTINATION_TIMEOUT_NS)
 }

@@ -186,7 +186,7 @@ impl MediaDriver {
             suffixes: CanonicalSuffixes::default(),
             next_session_id: rng.i32(..),
             next_endpoint_id: 0,
-            // Receiver id 0 is the wildcard in RTT measurements.
+            // Start above 0, because an RTTM frame with receiver id 0 addresses all receivers.
             next_receiver_id: rng.i64(1..),
             notifications: AgentNotifications::of(&visits, &sender, &receiver),
             to_sender: sender_near.outbox,

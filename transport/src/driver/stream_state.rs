@@ -139,7 +139,8 @@ impl SenderState {
         }
     }
 
-    /// Notifies the conductor that the unicast receiver has signalled end of stream.
+    /// Records that the unicast receiver has signalled end of stream. The conductor reads this in
+    /// its periodic check of lingering publications.
     pub(crate) fn set_unicast_eos(&self) {
         self.unicast_eos.store_release(1);
     }

@@ -397,7 +397,8 @@ const fn aligned(length: i32) -> Option<i32> {
     }
 }
 
-/// The frames of a datagram; see [`DataDatagram::frames`].
+/// An iterator over the complete data and padding frames of a datagram, which
+/// [`DataDatagram::frames`] returns.
 #[derive(Debug, Clone)]
 pub struct DataFrames<'a> {
     bytes: &'a [u8],

@@ -14,7 +14,8 @@ macro_rules! field {
                     "the field ends beyond its frame"
                 )
             };
-            // The assertion makes the default unreachable.
+            // The compile-time assertion above guarantees that the bytes exist, so the fallback
+            // value 0 is never used.
             frame
                 .get(AT..)
                 .and_then(<[u8]>::first_chunk)

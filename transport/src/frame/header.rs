@@ -50,7 +50,7 @@ pub(super) const TOO_SMALL_TO_ENCODE: Invalid =
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(i16)]
 pub enum FrameType {
-    /// Padding to the end of a term.
+    /// Padding, which subscribers skip, such as the unused end of a term.
     Pad = 0x00,
     /// Data, or a heartbeat.
     Data = 0x01,

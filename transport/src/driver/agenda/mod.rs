@@ -30,8 +30,8 @@ use taranis_runtime::{
 
 use super::notifications::{Notifications, bit_of};
 
-/// The maximum number of housekeeping visits (those that `wake_all` requests) per duty cycle. The
-/// limit keeps them from delaying streams that have data.
+/// The maximum number of housekeeping visits per duty cycle. Those are the visits that `wake_all`
+/// or an expired deadline causes. The limit keeps them from delaying streams that have data.
 const BACKLOG_SLICE: usize = 16;
 /// The number of streams that may be polled in each cycle, however long they have been idle.
 const ALWAYS_POLLED: usize = 8;
@@ -44,7 +44,8 @@ const RECENT_NS: i64 = 100_000_000;
 pub(crate) enum Next {
     /// The stream needs a visit in the next duty cycle.
     Busy,
-    /// In the next duty cycle, before all other streams. The caller must end this cycle's visits.
+    /// The stream must be visited first in the next duty cycle. The caller must end this cycle's
+    /// visits.
     First,
     /// The stream needs no visit until something wakes it.
     Rest,
@@ -54,7 +55,8 @@ pub(crate) enum Next {
     Gone,
 }
 
-/// The shared words whose change wakes a resting stream.
+/// The integers in shared memory, such as log tails and subscriber positions, whose change wakes a
+/// resting stream. Each is stored with the value that was last seen.
 #[derive(Debug, Default)]
 pub(crate) struct Watches(Vec<(Word64, i64)>);
 
@@ -78,7 +80,8 @@ impl Watches {
 struct Entry {
     id: i64,
     watches: Watches,
-    /// The time of this stream's valid item in the deadline heap, or `i64::MAX`.
+    /// The earliest time for which this stream has requested a visit, or `i64::MAX` if there is
+    /// none. Its items in the deadline heap with any other time are stale.
     deadline_ns: i64,
     /// When a watched word last changed. It is `None` unless the stream is in `recent`.
     changed_ns: Option<i64>,
@@ -94,7 +97,8 @@ pub(crate) struct Agenda {
     indexes: IdMap<usize>,
     /// The streams to visit in the next duty cycle.
     busy: VecDeque<i64>,
-    /// The streams that `wake_all` has queued for a housekeeping visit.
+    /// The streams that wait for a housekeeping visit, because of `wake_all` or an expired
+    /// deadline.
     backlog: VecDeque<i64>,
     deadlines: BinaryHeap<Reverse<(i64, i64)>>,
     notifications: Notifications,
@@ -102,7 +106,8 @@ pub(crate) struct Agenda {
     by_bit: BTreeSet<(usize, i64)>,
     /// The indexes of the streams that are polled in each cycle.
     recent: Vec<usize>,
-    /// `None` if the streams watch no words.
+    /// The time between polls of two idle streams in the sweep, or `None` to disable the sweep
+    /// because the streams watch no words.
     sweep_ns_per_stream: Option<i64>,
     swept_ns: i64,
     sweep_index: usize,
@@ -200,13 +205,14 @@ impl Agenda {
         !self.busy.is_empty() || self.has_backlog()
     }
 
-    /// Returns whether any visits that `wake_all` requested are still outstanding. The thread must
-    /// not park until they are done.
+    /// Returns whether any stream still waits for a housekeeping visit. The thread must not park
+    /// until those visits are done.
     pub(crate) fn has_backlog(&self) -> bool {
         !self.backlog.is_empty()
     }
 
-    /// Polls, and returns the number of visits that this duty cycle should make.
+    /// Collects the streams that need a visit, and returns how many times this duty cycle should
+    /// call `visit_next`.
     pub(crate) fn begin_visits(&mut self, probe: Probe) -> usize {
         self.poll(probe);
         for _ in 0..BACKLOG_SLICE.min(self.backlog.len()) {

@@ -7,7 +7,8 @@ use super::*;
 const SWEEP_NS: i64 = 32;
 const STREAMS: i64 = 1_000;
 
-/// An agenda with streams that each watch one word.
+/// An agenda, the scheduler under test, with streams that each wake when one shared integer
+/// changes.
 struct Fixture {
     agenda: Agenda,
     words: Vec<Word64>,

@@ -64,7 +64,8 @@ pub(crate) struct MapNetwork {
     endpoint: SendEndpointId,
 }
 
-/// An add-publication command that waits for another client's pending publication.
+/// An add-publication command that waits until another client's publication has been created,
+/// because it would share that publication or conflict with it. The command then runs again.
 #[derive(Debug)]
 pub(crate) struct AddAgain {
     add: AddPublication,

@@ -44,8 +44,8 @@ struct ClientCounter {
 }
 
 impl Client {
-    /// Returns whether the label of the client's heartbeat counter identifies it as a Taranis
-    /// client.
+    /// Returns whether the client uses this library (Taranis) rather than Aeron's, judging by the
+    /// version text in the label of its heartbeat counter.
     pub(super) fn is_ours(&mut self, counters: &DriverCounters) -> bool {
         self.is_ours = self.is_ours || counters.label_has(self.heartbeat.id, OUR_COMMIT);
         self.is_ours

@@ -141,8 +141,9 @@ impl ConductorTables {
             .push_back(BlockingOp::Free { region });
     }
 
-    /// Returns whether the conductor may take another client command, which requires room in each
-    /// queue for the most that one command can produce.
+    /// Returns whether the conductor may take another client command. The queues to the sender, to
+    /// the receiver and for blocking operations must each have room for all that one command can
+    /// produce.
     pub(super) fn has_room(&self) -> bool {
         self.to_sender.has_room()
             && self.to_receiver.has_room()

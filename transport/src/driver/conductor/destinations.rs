@@ -292,7 +292,8 @@ impl ConductorTables {
             "rcv-local-sockaddr",
             endpoint.status.id,
             &bound,
-            // Java's consensus module finds a destination's port by the subscription's id.
+            // Register the counter under the subscription's id, not the destination's, because
+            // Aeron's Java consensus module looks up the bound port by that id.
             subscription_id,
         )?;
         let wanted = *endpoint.receive_buffer.get_or_insert(granted);

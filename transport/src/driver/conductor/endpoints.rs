@@ -191,8 +191,8 @@ impl ConductorTables {
         }
     }
 
-    /// Counts a subscription to a stream, or to one of its sessions, on an endpoint. The receiver
-    /// is notified of the first one.
+    /// Counts a subscription to a stream, or to one of its sessions, on an endpoint. On the first
+    /// one, the receiver is told to accept that stream or session.
     pub(super) fn add_interest(
         &mut self,
         id: ReceiveEndpointId,
@@ -245,8 +245,8 @@ impl ConductorTables {
         let Some(endpoint) = self.receive_endpoints.get_mut(id.0) else {
             return;
         };
-        // A response subscription that still waits for its session id has not registered an
-        // interest yet, but needs the endpoint.
+        // A response subscription is not counted in `interests` until it learns its session id, but
+        // it already needs the endpoint.
         let is_here =
             |one: &Subscription| matches!(one.kind, SubscriptionKind::Network(at) if at == id);
         if endpoint.is_unused() && !self.subscriptions.iter().any(is_here) && !endpoint.is_closing {

@@ -85,7 +85,8 @@ impl DriverConductor {
                 correlation_id,
                 ticket,
             }),
-            // The queue of blocking operations is full. The next SETUP tries again.
+            // The queue of blocking operations is full, so give up on this image. The sender's next
+            // SETUP requests it again.
             Err(_) => self.core.forget(&request),
         }
     }
@@ -107,8 +108,8 @@ impl DriverConductor {
         1
     }
 
-    /// Discards completions that nothing waits for, and counts the failed ones as log buffers that
-    /// could not be freed.
+    /// Discards the results of blocking operations that nothing waits for, such as the unmapping of
+    /// a log buffer. Failed ones are counted as log buffers that could not be freed.
     pub(super) fn discard_unawaited_completions(&mut self) {
         let looked_up = self.core.look_ups.in_progress.as_ref();
         let looked_up = looked_up.map(|name| name.ticket);
@@ -181,7 +182,8 @@ impl ConductorTables {
                 destination,
             } => self.on_silent(PeerOwner::Control(endpoint, destination)),
             FromReceiver::Problem(text) => self.record_problem(&text),
-            // `take_events` handles this event itself, because it needs the `Cycle`.
+            // `take_events` handles this event itself, because it must submit a blocking operation
+            // to map the image's log buffer.
             FromReceiver::CreateImage(_) => {}
         }
     }

@@ -48,7 +48,7 @@ pub(crate) struct Gossip {
     bootstrap_rounds: IntervalTimer,
     neighbors: AllocatedCounter,
     cache_entries: AllocatedCounter,
-    /// The tickets of sends that have not completed yet.
+    /// The ids (tickets) of the gossip sends that have not completed yet.
     sent: Vec<Ticket>,
     failures: SendFailures,
 }

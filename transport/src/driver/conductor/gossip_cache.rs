@@ -242,7 +242,8 @@ mod tests {
         assert_eq!(one.neighbors().collect::<Vec<_>>(), [at(3), at(2)]);
         assert_eq!(one.address_of("driver1"), Some(at(1).ip()), "its own");
 
-        // The first driver has died. The entries that the others forward do not keep it alive.
+        // The first driver now falls silent. Its name must expire, even though the other two keep
+        // forwarding it to each other.
         for now_ns in (2..12).map(|now| now * SECOND) {
             gossip_to(&two, &mut three, now_ns);
             gossip_to(&three, &mut two, now_ns);

@@ -136,7 +136,7 @@ impl PublicationImage {
     }
 
     /// Updates the rebuild position, gaps and window of a live image that has subscribers. Adds
-    /// their positions to `watches`, so that the image is visited again when one moves.
+    /// their position counters to `watches`, so that the conductor calls this again when one moves.
     pub(super) fn visit(
         &mut self,
         watches: &mut Watches,
@@ -152,8 +152,8 @@ impl PublicationImage {
         Visited {
             work,
             due_ns: self.loss.due_ns(),
-            // A congestion window changes with time alone, so such an image must be visited in
-            // every duty cycle.
+            // A congestion window can change with time alone, so an image with CUBIC must be
+            // updated in every duty cycle.
             is_unwatched: self.counters.congestion.is_some(),
         }
     }
@@ -206,7 +206,8 @@ impl PublicationImage {
 }
 
 impl ConductorTables {
-    /// Advances the lifecycle of each image, in reverse order. Runs once per timer interval.
+    /// Advances the lifecycle of each image, from the last in the table to the first. Runs once per
+    /// timer interval.
     pub(super) fn check_images(&mut self) {
         let ids: Vec<i64> = self.images.keys().collect();
         for id in ids.into_iter().rev() {

@@ -12,8 +12,8 @@ use super::{
 };
 use crate::{driver::agenda::Watches, uri::PublicationParams};
 
-/// The length up to which a term counts as short. A publisher can fill half of such a term before
-/// another thread completes a duty cycle.
+/// The limit on the enlarged window of `own_window`, in bytes. In terms up to this length, a
+/// publisher can fill half a term before the conductor's thread completes a duty cycle.
 const SHORT_TERM: i64 = 1 << 20;
 
 /// An IPC publication. Subscribers read its log buffer directly, and their positions limit the
@@ -94,9 +94,9 @@ impl IpcPublication {
             .unwrap_or(self.consumed)
     }
 
-    /// Removes a subscriber and returns the counter to free, as [`Subscribers::remove`] does. The
-    /// consumed position is updated first, so that a later subscriber does not read the same data
-    /// again.
+    /// Removes a subscriber. Returns `None` if it was not one, and otherwise the id of its position
+    /// counter, unless that was already freed. The consumed position is updated first, so that a
+    /// later subscriber does not read the same data again.
     pub(crate) fn remove_subscriber(&mut self, subscription_id: i64) -> Option<Option<i32>> {
         let position = self.log.producer_position();
         if let Some(furthest) = self.subscribers.max_working(position) {
@@ -118,8 +118,8 @@ impl IpcPublication {
         self.log.status.set_connected(true);
     }
 
-    /// Updates an active publication. Adds its log tail and subscriber positions to `watches`, so
-    /// that it is visited again when one of them moves.
+    /// Updates the limit of an active publication. Adds its log tail and subscriber positions to
+    /// `watches`, so that the conductor calls this again when one of them moves.
     pub(super) fn visit(&mut self, watches: &mut Watches) -> Visited {
         if self.state != State::Active {
             return Visited::default();
@@ -178,9 +178,10 @@ impl IpcPublication {
     }
 }
 
-/// Returns the publication window for Taranis clients. Unless the window was configured smaller, a
-/// short term is used in full. With only half of it, publishers would spend most of their time
-/// waiting for the conductor's next duty cycle.
+/// Returns the window of a publication that only clients of this library (Taranis) hold. Unless the
+/// window was configured, it grows from half a term to a whole term, up to `SHORT_TERM`. With only
+/// half of a short term, publishers would spend most of their time waiting for the conductor's next
+/// duty cycle.
 fn own_window(params: &PublicationParams) -> i64 {
     let (window, term_length) = (window(params), i64::from(params.term_length.value));
     if params.window_length.is_explicit || window < term_length / 2 {
@@ -243,8 +244,8 @@ impl ConductorTables {
         Ok(())
     }
 
-    /// Advances the lifecycle of each IPC publication, in reverse order. Runs once per timer
-    /// interval.
+    /// Advances the lifecycle of each IPC publication, from the last in the table to the first.
+    /// Runs once per timer interval.
     pub(super) fn check_ipc(&mut self) {
         // Recompute the windows, because a client identifies itself as a Taranis client only after
         // its first command, which may already have added a publication.

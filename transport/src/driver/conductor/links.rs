@@ -39,7 +39,8 @@ struct Stream<'a> {
 const IPC_CHANNEL: &[u8] = b"aeron:ipc";
 
 impl ConductorTables {
-    /// Links a source to all matching subscriptions, when it is new or its cool-down has ended.
+    /// Links a source to all matching subscriptions. Called when the source is new, or when a
+    /// rejected IPC publication accepts subscribers again.
     pub(super) fn link_all(&mut self, source: Source) {
         for at in 0..self.subscriptions.len() {
             if self.wants(&self.subscriptions[at], source) {

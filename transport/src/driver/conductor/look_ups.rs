@@ -20,7 +20,7 @@ pub(crate) struct LookUps {
     hosts: VecDeque<String>,
     pub(super) in_progress: Option<PendingLookup>,
     next_ns: i64,
-    /// The tickets of abandoned lookups, whose results are no longer awaited.
+    /// The ids (tickets) of abandoned lookups, whose results are no longer awaited.
     given_up: Vec<Ticket>,
     /// The tracker that publishes lookup times in the system counters.
     time: StallTracker,
@@ -162,6 +162,7 @@ mod tests {
     }
 
     /// If the driver runs on a single thread, a lookup stalls the driver and all of its clients.
+    /// After such a stall of 5 s, the next lookup must wait for minutes.
     #[test]
     fn a_look_up_that_holds_the_driver_up_is_rare() {
         let next_ns = begun().next_after(5_000 * MS);

@@ -85,7 +85,8 @@ pub struct DriverConductor {
     wake_slots: WakeSlots,
     event_log: Option<EventLogReader>,
     image_work: Vec<ImageWork>,
-    /// An image request that waits until an entry of `image_work` has finished.
+    /// A request for an image that cannot start until one of the images in `image_work` has its log
+    /// buffer mapped.
     next_image: Option<Box<ImageRequest>>,
     completions: Vec<Completion>,
     next_timer_ns: i64,
@@ -397,8 +398,8 @@ impl Agent for DriverConductor {
         self.stall.measure(cycle.now.mono_ns);
         self.completions.extend(cycle.mail.take_completions());
         let mut work = self.on_timer(cycle.waker_registry);
-        // After a command has finished, the commands that waited for it run before a new one
-        // starts.
+        // If a command has just advanced and others are still in progress, take no new command in
+        // this cycle, so that those that waited for it run first.
         work += match self.work_on_commands(cycle) {
             done if done > 0 && !self.order.in_progress.is_empty() => done,
             done => done + self.take_command(cycle),
@@ -413,7 +414,7 @@ impl Agent for DriverConductor {
         let (visited, due_ns) = self.visits.run(&mut self.core, cycle.probe());
         work += visited;
         self.flush(cycle);
-        // Discard the completions that nothing waits for.
+        // Drop the results of blocking operations that nothing waits for, such as unmapping a log.
         self.discard_unawaited_completions();
         if has_changed_tables {
             let mut clients = self.core.clients.keys();

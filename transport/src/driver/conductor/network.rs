@@ -108,8 +108,8 @@ impl NetworkPublication {
         self.shared.sent_position()
     }
 
-    /// Updates an active publication. Adds its log tail and spy positions to `watches`, so that it
-    /// is visited again when one of them moves.
+    /// Updates the limit of an active publication. Adds its log tail and spy positions to
+    /// `watches`, so that the conductor calls this again when one of them moves.
     pub(super) fn visit(&mut self, watches: &mut Watches) -> Visited {
         if self.state != State::Active {
             return Visited::default();
@@ -260,8 +260,8 @@ impl ConductorTables {
         Ok(())
     }
 
-    /// Advances the lifecycle of each network publication, in reverse order. Runs once per timer
-    /// interval.
+    /// Advances the lifecycle of each network publication, from the last in the table to the first.
+    /// Runs once per timer interval.
     pub(super) fn check_network(&mut self) {
         let ids: Vec<i64> = self.network.keys().collect();
         for id in ids.into_iter().rev() {

@@ -21,8 +21,8 @@ const COMMANDS_MAX: usize = 1_024;
 /// The commands that were read from the to-driver ring and have not been answered yet.
 #[derive(Debug, Default)]
 pub(super) struct CommandScheduler {
-    /// The commands that wait for a blocking operation or a pending publication, at most one per
-    /// client.
+    /// The commands that wait for a blocking operation, or for another client's publication to be
+    /// created. Each client has at most one.
     pub(super) in_progress: VecDeque<PendingCommand>,
     /// The deferred commands, which have not started yet, by client id.
     held: IdMap<VecDeque<DeferredCommand>>,

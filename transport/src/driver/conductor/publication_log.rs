@@ -41,7 +41,8 @@ pub(crate) struct PublicationLog {
 }
 
 impl PublicationLog {
-    /// Wraps a newly initialised log buffer. Both counters must hold `start`.
+    /// Wraps a newly initialised log buffer. The `pub-pos` and `pub-lmt` counters must already hold
+    /// `start`, the initial position.
     pub(crate) fn new(
         path: PathBuf,
         mut log: LogBuffer,
@@ -129,7 +130,8 @@ impl PublicationLog {
         self.holders > 0
     }
 
-    /// Removes a holder, which may revoke the publication. Returns whether no holder is left.
+    /// Removes one client registration, and marks the publication as revoked if `revoke` is set.
+    /// Returns whether no registration is left.
     pub(super) fn release(&mut self, revoke: bool) -> bool {
         if revoke {
             self.status.set_publication_revoked();
@@ -146,9 +148,9 @@ impl PublicationLog {
         self.status.set_connected(false);
     }
 
-    /// Adds the active term's tail to `watches`, so that the next claim causes a visit by the
-    /// conductor. Returns `false` if the term is full, because the next claim then changes another
-    /// tail.
+    /// Adds the active term's tail counter to `watches`, the values that the conductor polls, so
+    /// that it notices the next claim. Returns `false` if the term is full, because the next claim
+    /// then changes another term's tail.
     pub(super) fn watch(&self, watches: &mut Watches) -> bool {
         self.tails.watch(|tail| watches.add(tail)).is_some()
     }

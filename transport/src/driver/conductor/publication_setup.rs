@@ -358,7 +358,8 @@ impl ConductorTables {
                 connected: is_connected(&channel),
             },
         };
-        // A multicast socket has joined its group, so the group's name is not re-resolved.
+        // Only a single unicast address is tracked for re-resolution. A multicast socket has
+        // already joined its group, and a response channel replies to whoever asks.
         let follows = matches!(target, SendTarget::One { .. })
             && !channel.is_multicast()
             && !channel.uri.has_control_mode_response();

@@ -245,7 +245,8 @@ impl ConductorTables {
                 let warning =
                     format!("{text}\nThe destination will receive data once its name resolves.");
                 self.reply.warn(now_ms, &warning);
-                // Use a placeholder address. Only its port is used.
+                // Continue with the wildcard address as a placeholder. Only the destination's port
+                // is used until its name resolves.
                 step.found(Ipv4Addr::UNSPECIFIED.into());
                 let purpose = Purpose::AddLostDestination { publication_id };
                 self.next_name(request, purpose, step.names, step.resolved)

@@ -39,7 +39,8 @@ pub(crate) enum Handshake {
 pub(crate) enum Responses {
     Unwanted,
     Wanted,
-    /// The sender is being notified of the response publication with this registration id.
+    /// The driver is repeating RSP_SETUP to the image's sender, to announce the response
+    /// publication with this registration id.
     Offered(i64),
 }
 
@@ -214,8 +215,8 @@ pub(super) fn role_of(params: &PublicationParams) -> Role {
     })
 }
 
-/// Gives a prototype publication the smallest log buffer, whatever its channel specifies. A
-/// prototype only keeps the response socket open between clients.
+/// Gives a prototype publication (`response-correlation-id=prototype`) the smallest log buffer,
+/// whatever its channel specifies. A prototype only keeps the response socket open between clients.
 pub(super) fn shrink_prototype(params: &mut PublicationParams) {
     if params.is_response && params.response_correlation == ResponseCorrelation::Prototype {
         let longest = max_message_length(TERM_MIN_LENGTH);

@@ -143,8 +143,8 @@ impl Subscriber {
 }
 
 impl Subscribers {
-    /// Adds the positions of the subscribers that limit the stream to `watches`, so that the
-    /// conductor visits the stream when one of them moves.
+    /// Adds the position counters of the subscribers that limit the stream to `watches`, which the
+    /// conductor polls to learn that the stream needs an update.
     pub(super) fn watch(&self, watches: &mut Watches) {
         for subscriber in self.list.iter().filter(|one| one.is_working()) {
             watches.add(&subscriber.position.word);

@@ -19,7 +19,8 @@ pub(crate) struct Subscription {
     pub(crate) channel: String,
     pub(crate) params: SubscriptionParams,
     pub(crate) kind: SubscriptionKind,
-    /// The state of the response handshake, present with `control-mode=response`.
+    /// The progress in learning the session id of the server's response publication. It is `None`
+    /// unless the channel has `control-mode=response`.
     pub(crate) handshake: Option<Handshake>,
     /// Whether linking to a matching stream failed because no position counter was free.
     pub(crate) lacks_link: bool,
@@ -34,8 +35,8 @@ pub(crate) enum SubscriptionKind {
 }
 
 impl Subscription {
-    /// Returns whether the subscription registers an interest with the receiver. A response
-    /// subscription does so only after its handshake.
+    /// Returns whether the receiver must accept packets for this subscription. For a response
+    /// subscription, that begins only once it has learned its session id.
     fn has_interest(&self) -> bool {
         matches!(self.handshake, None | Some(Handshake::Complete))
     }
@@ -47,7 +48,8 @@ impl Subscription {
 }
 
 impl ConductorTables {
-    /// Registers a subscription, responds to the client, and then links the existing sources.
+    /// Registers a subscription, responds to the client, and then gives the subscription an image
+    /// of each matching stream that already exists.
     pub(super) fn register_subscription(
         &mut self,
         subscription: Subscription,

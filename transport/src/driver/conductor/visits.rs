@@ -19,7 +19,8 @@ const SWEEP_NS: i64 = 512;
 #[derive(Debug)]
 pub(crate) struct Visits(Agenda);
 
-/// The pending notifications of each of the driver's agents.
+/// The bitmaps through which the driver's agents tell each other which streams have changed, one
+/// for each agent that is told.
 #[derive(Debug)]
 pub(crate) struct AgentNotifications {
     pub(crate) conductor: Notifications,
@@ -85,7 +86,8 @@ pub(super) struct Visited {
     pub(super) work: usize,
     /// The time at which an image's gap must next be reported, if it has one.
     pub(super) due_ns: Option<i64>,
-    /// Whether the stream depends on something that cannot wake it, so that it must be polled.
+    /// Whether the stream can change without a notification or a write to a polled counter, so that
+    /// it needs a visit in every duty cycle.
     pub(super) is_unwatched: bool,
 }
 

@@ -70,8 +70,8 @@ pub(crate) enum Progress {
     Waits(CommandStep, BlockingOp),
     /// The command resumes when the log buffer has been mapped.
     Maps(CommandStep, NewLog),
-    /// The command resumes when the pending publication with this id has been created or has
-    /// failed.
+    /// The command resumes when the publication with this id, whose log buffer is still being
+    /// mapped, has been created or has failed.
     Follows(CommandStep, i64),
 }
 
@@ -90,9 +90,9 @@ pub(crate) struct PendingCommand {
 pub(crate) enum WaitReason {
     /// The command waits for room in the queue of blocking operations, to submit this operation.
     Room(BlockingOp),
-    /// The completion of a blocking operation.
+    /// The command waits for the result of the blocking operation with this id.
     Outcome(Ticket),
-    /// The creation or failure of the pending publication with this id.
+    /// The command waits until the publication with this id has been created or has failed.
     Promise(i64),
 }
 

@@ -6,7 +6,7 @@ use crate::command::{CommandCode, EventCode};
 
 macro_rules! events {
     ($($variant:ident = $id:literal $name:literal $(in $command:ident)? $(out $answer:ident)?;)*) => {
-        /// A kind of event.
+        /// A kind of event in the driver's event log, numbered as in Aeron.
         #[derive(Clone, Copy, Debug)]
         pub(in crate::driver) enum Code {
             $($variant = $id,)*

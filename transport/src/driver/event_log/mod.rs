@@ -52,7 +52,7 @@ enum Body {
     },
 }
 
-/// An event of a publication in the sender.
+/// A retransmission or a flow control change of one publication, as logged by the sender.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum StreamEvent {
     Resend {

@@ -257,7 +257,8 @@ mod tests {
         assert!(!group.has_required());
     }
 
-    /// The limit is frozen while a new receiver that requested a SETUP joins (03 §3.5).
+    /// When a new receiver requests a SETUP, the sender limit must stay frozen until it joins or
+    /// the receiver timeout expires (03 §3.5).
     #[test]
     fn the_limit_is_held_while_a_newcomer_joins() {
         let mut group = group(0);

@@ -140,9 +140,10 @@ fn a_retransmission_that_begins_with_a_known_frame_leaves_a_gap() {
     assert_eq!(reachable(&image, image.highest()), [[0; 32]]);
 }
 
-/// A late datagram that begins inside a gap that was filled with padding is dropped, even though it
-/// extends past the gap. A subscriber waits at the end of the padding. During a copy, it could see
-/// a new frame's length there while the payload is still that of an old frame.
+/// A late datagram that begins inside a gap that was filled with padding must be dropped, even
+/// though it extends past the gap. A subscriber waits at the end of the padding. If the datagram
+/// were copied, the subscriber could see a new frame's length there while the payload is still that
+/// of an old frame.
 #[test]
 fn a_late_datagram_that_begins_inside_a_filled_gap_is_not_copied() {
     let mut image = image_at(1024, false);

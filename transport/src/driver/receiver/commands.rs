@@ -224,7 +224,7 @@ impl Receiver {
             endpoint,
             destination,
         });
-        // An endpoint without sockets gets no completion, so it is closed already.
+        // An endpoint without sockets has nothing to wait for, so report it to the conductor now.
         self.report_closed();
     }
 

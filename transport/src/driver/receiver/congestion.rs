@@ -1,6 +1,7 @@
 //! Congestion control, which sets the receiver window of an image (spec 03 §5).
 //!
-//! This module does no I/O. The conductor runs it once per duty cycle for each image.
+//! This module does no I/O. The conductor runs it once per duty cycle for each image that uses
+//! CUBIC.
 
 use taranis_runtime::config::{Nanos, Setting};
 

@@ -27,7 +27,8 @@ enum State {
     InitInProgress,
     /// The session has the image with this correlation id.
     Active(i64),
-    /// The session's image was removed without an end of stream.
+    /// The session's image was removed without an end of stream. Its frames are dropped until the
+    /// conductor ends the cool-down.
     CoolDown,
 }
 
@@ -43,7 +44,8 @@ pub(super) enum OnData {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum OnSetup {
     Drop,
-    /// The session already has this image, whose connection is to be refreshed.
+    /// The session already has the image with this correlation id, which must record that its
+    /// sender is still alive.
     Refresh(i64),
     Create,
     /// The stream has reached its session limit.
@@ -60,7 +62,7 @@ impl Dispatcher {
         match interest.states.get(&session_id) {
             Some(State::Active(image)) => OnData::Insert(*image),
             Some(_) => OnData::Drop,
-            // A finished stream must not start again.
+            // Request no SETUP for a stream that has already ended, or it would get a new image.
             None if is_end => OnData::Drop,
             None if interest.wants(session_id) => {
                 interest.states.insert(session_id, State::PendingSetup);

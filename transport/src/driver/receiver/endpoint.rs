@@ -113,14 +113,15 @@ impl Endpoint {
         let request = self.setup_request(stream_id, session_id);
         for destination in &self.destinations.list {
             if let Some(ReceiveControl::Explicit(address)) = destination.control {
-                // The periodic announcement makes up for a lost request.
+                // A failed send is harmless, because the periodic announcement also asks the sender
+                // for a SETUP.
                 let _ = net.send_copy(destination.socket, request.frame(), Some(address));
             }
         }
     }
 
-    /// Expires the SETUP requests that were not answered, and repeats announcements. Called in each
-    /// duty cycle.
+    /// Expires the SETUP requests that were not answered, and repeats this receiver's announcements
+    /// to explicit control addresses. The receiver calls this periodically.
     pub(super) fn check_pending(&mut self, net: &mut NetOut, now_ns: i64) {
         let dispatcher = &mut self.dispatcher;
         self.pending.retain(|pending| {
@@ -158,8 +159,8 @@ impl Endpoint {
         self.announce(net, at, now_ns);
     }
 
-    /// Announces this receiver to an explicit control address, so that a sender with dynamic
-    /// control mode adds it as a destination.
+    /// Announces this receiver to an explicit control address, with a status message that requests
+    /// a SETUP. A sender with dynamic control mode then adds the receiver as a destination.
     fn announce(&mut self, net: &mut NetOut, at: usize, now_ns: i64) {
         let request = self.setup_request(0, 0);
         let destination = &mut self.destinations.list[at];

@@ -208,9 +208,9 @@ impl Image {
         self.show_transports(now_ns);
     }
 
-    /// Processes a data, padding or heartbeat datagram (03 §4.6). `datagram` is the first of the
-    /// coalesced `run`, and the datagrams that continue it in the term are inserted together with
-    /// it.
+    /// Processes a data, padding or heartbeat datagram (03 §4.6). `datagram` is the first in `run`,
+    /// a buffer of datagrams that the kernel has coalesced. Those that continue it in the term are
+    /// inserted together with it.
     pub(super) fn receive(
         &mut self,
         datagram: &DataDatagram<'_>,
@@ -405,8 +405,8 @@ impl Image {
         }
     }
 
-    /// Sends RSP_SETUP if it is due. It has its own timer, because the status message timeout never
-    /// expires on a busy stream.
+    /// Sends RSP_SETUP, which announces the response session id, if it is due. It has its own
+    /// timer, because the status message timeout never expires on a busy stream.
     fn send_response_setup(
         &mut self,
         control_sender: &mut ControlSender<'_>,

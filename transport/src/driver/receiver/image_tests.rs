@@ -53,7 +53,8 @@ pub(super) fn source(destination: i64) -> SocketAddr {
     SocketAddr::from(([10, 0, 0, 1], 1_000 + destination as u16))
 }
 
-/// Returns the shared state and the seed for an image on `log`. `words` holds its two counters.
+/// Returns the conductor's handle to a new image on `log`, and the data from which the receiver
+/// creates that image. `words` holds its `rcv-hwm` and `rcv-naks-sent` counters.
 pub(super) fn seed(
     log: Region,
     words: &Region,

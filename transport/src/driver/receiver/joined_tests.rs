@@ -33,7 +33,7 @@ fn next() -> impl Strategy<Value = Next> {
     ]
 }
 
-/// Returns the datagrams for a plan, in order of arrival.
+/// Returns the datagrams that a sequence of wire events produces, in order of arrival.
 fn wire(plan: &[Next]) -> Vec<Vec<u8>> {
     let (mut position, mut wire) = (0, Vec::<Vec<u8>>::new());
     let mut frame = |length: usize| {

@@ -1,6 +1,6 @@
 //! The loss detector, which decides when to send a NAK for a gap in an image (spec 03 §4.8).
 //!
-//! This module does no I/O. The conductor runs it once per duty cycle for each image.
+//! This module does no I/O. The conductor runs it after each gap scan of an image.
 
 use taranis_runtime::cycle::Rng;
 

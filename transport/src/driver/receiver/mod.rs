@@ -107,8 +107,8 @@ impl Receiver {
             images: IdMap::new(),
             closing: Vec::new(),
             stamped: None,
-            // No client writes state that the receiver must poll, so the agenda's sweep over idle
-            // images is turned off.
+            // `None` turns off the polling of idle images. The conductor notifies the receiver of
+            // their changes, and no client writes state that the receiver reads.
             agenda: Agenda::new(None),
             endpoint_check_ns: i64::MIN,
             failures: SendFailures::new(),
@@ -389,8 +389,9 @@ impl Receiver {
         work
     }
 
-    /// Expires unanswered SETUP requests and repeats announcements on every endpoint. Their
-    /// timeouts are a second long, so a check about every `TICK_NS` is enough.
+    /// Expires unanswered SETUP requests on every endpoint, and repeats its announcements to
+    /// explicit control addresses. Both timeouts are a second long, so a check about every
+    /// `TICK_NS` (25 ms) is enough.
     fn check_endpoints(&mut self, net: &mut NetOut, now_ns: i64) {
         if now_ns >= self.endpoint_check_ns {
             self.endpoint_check_ns = now_ns + TICK_NS / 2;
@@ -423,7 +424,7 @@ impl Agent for Receiver {
         self.take_completions(cycle);
         let mut work = self.take_commands(cycle);
         if work > 0 {
-            // A command may concern any image or endpoint.
+            // A command may have changed any image or endpoint, so check all of them again.
             self.agenda.wake_all();
             self.endpoint_check_ns = now_ns;
         }
@@ -523,7 +524,8 @@ mod tests {
         }
     }
 
-    /// A client can corrupt a log buffer before the receiver attaches to it.
+    /// A client can corrupt a log buffer before the receiver attaches to it. The receiver must
+    /// report the error, and the session's next SETUP must request a new image.
     #[test]
     fn a_session_whose_log_was_spoilt_may_be_set_up_again() {
         let (mut receiver, near, socket) = receiver();
@@ -548,8 +550,8 @@ mod tests {
     fn setups_are_forgotten_while_the_conductor_has_enough_to_read() {
         let (mut receiver, near, socket) = receiver();
         let datagram = datagram(socket);
-        // Another event that is buffered in the same duty cycle does not cause the SETUP to be
-        // dropped.
+        // An unrelated event that is still buffered must not make the queue look full, which would
+        // drop the SETUP.
         receiver
             .queues
             .outbox

@@ -1,8 +1,8 @@
 //! The tracking of an image's rebuild position, and of the position and window to advertise to the
 //! sender as subscribers consume data (spec 03 §4.7).
 //!
-//! The conductor runs this once per duty cycle for each image. It accesses the log buffer but does
-//! no I/O.
+//! The conductor runs this for an image whenever data has arrived or a subscriber has moved. It
+//! accesses the log buffer but does no I/O.
 //!
 //! Space does not have to be cleaned before it is advertised, because the
 //! [`Inserter`](crate::log::Inserter) deals with the stale data from the previous rotation as

@@ -425,8 +425,8 @@ fn an_error_of_a_live_receiver_is_reported_once() {
     assert_eq!(report.destination_registration_id, -1);
 }
 
-/// A remote host that repeatedly connects and sends errors cannot queue them faster than the
-/// conductor reads them.
+/// A remote host that repeatedly connects and sends errors must not grow the sender's memory. Its
+/// errors are ignored while the conductor's queue is full.
 #[test]
 fn errors_are_left_aside_while_the_conductor_has_enough_to_read() {
     let mut bench = Bench::new();
@@ -490,8 +490,8 @@ fn a_turn_that_fills_the_queue_counts_as_work() {
     assert_eq!(held_io.net.remaining(), 0);
 }
 
-/// Returns the session ids of the SETUP frames of three duty cycles, in each of which the send queue
-/// has room for four datagrams.
+/// Returns the session ids of the SETUP frames sent in three duty cycles. In each cycle, the send
+/// queue has room for four datagrams.
 fn setups_sent(streams: i32, destinations: u16, step_ns: i64) -> Vec<i32> {
     const ROOM: usize = 4;
     let (_near, far) = queues();
@@ -552,11 +552,13 @@ fn streams_that_found_the_queue_full_come_first_in_the_next_turn() {
 
 #[test]
 fn a_stream_with_more_destinations_than_the_room_left_does_not_starve() {
-    // New streams stay busy, because they repeat their SETUP every 2 ms.
+    // Both streams have a SETUP due in every cycle, because new streams repeat it every 2 ms. Only
+    // one fits in the queue with its three destinations, so they must take turns.
     assert_eq!(setups_sent(2, 3, 3_000_000), [0, 0, 0, 1, 1, 1, 0, 0, 0]);
 }
 
-/// Any remote host can use source port 0, and every send to that port fails.
+/// A status message from source port 0 must not add a dynamic destination. Any remote host can use
+/// that port, and every send to it fails.
 #[test]
 fn nobody_is_learned_who_listens_at_no_port() {
     let mut held_io = HeldNet::new();

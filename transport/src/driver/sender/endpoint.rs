@@ -121,8 +121,9 @@ impl Endpoint {
         matches!(self.targets, Targets::One { .. })
     }
 
-    /// Queues a datagram, or several of `segment` bytes each, for every recipient. Passes each
-    /// send's ticket to `on_ticket`, and returns the number of sends.
+    /// Queues a datagram, or several of `segment` bytes each, for every recipient. Passes the id
+    /// (ticket) of each send to `on_ticket`, so that its completion can be matched. Returns the
+    /// number of sends.
     pub(super) fn send(
         &mut self,
         net: &mut NetOut,

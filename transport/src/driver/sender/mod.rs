@@ -334,7 +334,8 @@ impl Sender {
                 if let Some(due_ns) = stream.next_due_ns() {
                     wake.at(due_ns);
                 }
-                // A stream with many destinations needs room for all of them at once.
+                // A stream needs room in the send queue for all of its destinations at once. If
+                // earlier streams left too little, it goes first in the next duty cycle.
                 is_crowded_out = next.is_err() && before < room && net.remaining() == before;
                 next.unwrap_or(if is_crowded_out {
                     Next::First

@@ -197,7 +197,8 @@ mod tests {
         };
         assert_eq!(retransmits.due(5), Some(left));
         assert_eq!(retransmits.on_nak(0..32, 5), OnNak::Ignored);
-        // Padding can take the position beyond the NAKed range.
+        // A position beyond the NAKed range, which padding can cause, must complete the
+        // retransmission.
         retransmits.sent(1_300, 5);
         assert_eq!(due(&mut retransmits, 6), None);
     }

@@ -201,7 +201,8 @@ mod tests {
             let (datagrams, _) = cut_all(&scanner, end, window);
             for (at, (position, length)) in datagrams.iter().enumerate() {
                 prop_assert!(*length <= MTU);
-                // A scan of exactly that length finds frames that fill the datagram.
+                // The datagram must end on a frame boundary, so a scan limited to its length must
+                // return exactly that length.
                 let found = scanner.scan(*position, *length);
                 let Available::Bytes { length: filled, padding } = found else {
                     panic!("{found:?}");

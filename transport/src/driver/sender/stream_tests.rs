@@ -386,7 +386,8 @@ fn padding_travels_as_its_header_and_the_position_moves_past_it() {
     fixture.sent_turn(0);
     fixture.receive_status(0, start, 0);
     fixture.publish(1, 400);
-    // The second message does not fit in the term.
+    // The second message does not fit in the term, so the first attempt pads the term and fails.
+    // The retry goes into the next term.
     assert!(fixture.appender.offer(&[1; 800], i64::MAX).is_err());
     fixture.publish(1, 800);
     let sends = fixture.sent_turn(0);

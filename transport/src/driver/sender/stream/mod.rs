@@ -75,7 +75,8 @@ pub(super) struct Stream {
     setup_is_asked: bool,
     last_setup_ns: i64,
     begun_ns: i64,
-    /// The time until which a group's SETUPs continue, even if a receiver has already answered.
+    /// The time until which a multicast or multi-destination publication keeps sending SETUPs, even
+    /// if a receiver has already answered.
     gathers_until_ns: i64,
     last_sent_ns: i64,
     last_data_ns: i64,

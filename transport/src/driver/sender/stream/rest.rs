@@ -38,9 +38,9 @@ impl Stream {
     }
 
     /// Returns whether the stream can send a frame now, or as soon as a publisher commits its
-    /// claim. Also adds the log's tail counter to `watches`, so that the next claim wakes the
-    /// stream. That is skipped if the window is used up or too many sends are in flight, because
-    /// only a status message or a completed send can then let the stream continue.
+    /// claim. Also adds the log's tail counter to `watches`, which the sender polls, so that it
+    /// notices the next claim. That is skipped if the window is used up or too many sends are in
+    /// flight, because only a status message or a completed send can then let the stream continue.
     fn may_send_soon(&self, watches: &mut Watches) -> bool {
         let window = self.limit - self.next;
         if window <= 0 || !self.flights.has_room() {
