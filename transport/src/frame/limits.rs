@@ -29,11 +29,14 @@ pub const SETUP_INTERVAL_NS: i64 = 100_000_000;
 pub const HEARTBEAT_INTERVAL_NS: i64 = 100_000_000;
 /// How long a receiver waits for a SETUP frame that it requested.
 pub const PENDING_SETUP_TIMEOUT_NS: i64 = 1_000_000_000;
-/// The inactivity timeout of a destination or connection.
+/// How long a destination, or a peer that an image hears from, may be silent before it counts as
+/// inactive.
 pub const DESTINATION_TIMEOUT_NS: i64 = 5_000_000_000;
-/// A receiver drains an ended stream for this many status message timeouts.
+/// The grace period of an image whose stream has ended, as a multiple of the status message
+/// timeout.
 pub const EOS_STATUS_MESSAGE_MULTIPLE: i64 = 5;
-/// The maximum value of the `max-resend` parameter. The minimum is 1.
+/// The maximum value of the channel parameter `max-resend`, which limits concurrent
+/// retransmissions. The minimum is 1.
 pub const MAX_RESEND_MAX: u32 = 256;
 /// The longest text of an ERR frame.
 pub const MAX_ERROR_TEXT_LENGTH: usize = 1_023;

@@ -1,9 +1,9 @@
 //! The wire format of Aeron's UDP protocol, with a validated type for each kind of frame (03 §1).
 //!
 //! [`Frame::decode`] takes a received datagram and returns either a typed frame or the rule that
-//! the datagram breaks ([`Invalid`]). Every frame type has an `encode` method, which writes the
-//! exact wire format and rejects values that a peer would reject. This module does not allocate,
-//! panic or use sockets.
+//! the datagram breaks ([`Invalid`]). Frames are written by their `encode` methods (RES frames by
+//! `ResolutionWriter`), which produce the exact wire format and reject values that a peer would
+//! reject. This module does not allocate, panic or use sockets.
 //!
 //! ```text
 //!   datagram ──► BaseHeader

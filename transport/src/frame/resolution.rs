@@ -40,7 +40,7 @@ const TYPE_NAME_TO_IP6: i8 = 2;
 const _: () = assert!(ADDRESS + 4 == NAME_LENGTH_V4 && NAME_LENGTH_V4 + 2 == ENTRY_HEADER_V4);
 const _: () = assert!(ADDRESS + 16 == NAME_LENGTH_V6 && NAME_LENGTH_V6 + 2 == ENTRY_HEADER_V6);
 
-/// The maximum name length that is encoded, which is the most that the Java driver accepts.
+/// The longest name that an entry is encoded with, in bytes. The Java driver accepts no longer one.
 const MAX_NAME_LENGTH: usize = 512;
 
 /// A resolution frame; its entries are checked as they are read.
@@ -169,7 +169,8 @@ impl ResolutionEntry<'_> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum EntryFault {
-    /// The entry is malformed or truncated. The driver counts this in "Invalid packets".
+    /// The entry is malformed or truncated. The driver counts this in its "Invalid packets"
+    /// counter.
     #[error(transparent)]
     Invalid(Invalid),
     /// The entry has an unknown address type. The driver logs this.

@@ -94,7 +94,8 @@ impl Setup {
     }
 
     /// Decodes the fields after the base header. The frame length is not checked against the
-    /// packet, because secure transports announce a larger one (03 §1.11.2 rule 1).
+    /// packet, because with an encrypted transport the frame length can exceed the packet's
+    /// (03 §1.11.2 rule 1).
     pub(super) fn from_packet(base: BaseHeader, packet: &[u8]) -> Result<Self, Invalid> {
         let Some(frame) = packet.first_chunk::<{ Self::LENGTH }>() else {
             return Err(Invalid::because("a SETUP must have at least 40 bytes"));

@@ -43,12 +43,12 @@ const _: () = assert!(GROUP_TAG + 8 == StatusMessage::LENGTH_WITH_GROUP_TAG);
 /// The optional group tag at the end of a status message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum GroupTag {
-    /// The frame has 36 bytes, so the receive endpoint has no group tag.
+    /// The frame has 36 bytes and carries no group tag.
     Absent,
     /// The frame has 44 bytes and ends with this group tag.
     Present(i64),
-    /// The frame has neither 36 nor 44 bytes. It is treated as untagged, and tagged flow control
-    /// logs it. This variant cannot be encoded.
+    /// The frame has neither 36 nor 44 bytes. Flow control treats it as untagged. This variant
+    /// cannot be encoded.
     OddLength,
 }
 

@@ -82,7 +82,8 @@ impl Producer {
         Ok(framed_length(length, self.max_payload) as i32)
     }
 
-    /// Returns the term space for a claim, which must fit in one frame.
+    /// Returns the term space for a `try_claim` of `length` payload bytes, or an error if they do
+    /// not fit in one frame.
     #[inline]
     pub(super) fn claim_room(&self, length: usize) -> Result<i32, Refused> {
         self.one_frame_room(length, self.max_payload)
@@ -97,7 +98,9 @@ impl Producer {
         Ok(frame_room(length))
     }
 
-    /// Returns the error for a producer that has reached its position limit (02 §4.6).
+    /// Returns the error for an offer of `length` bytes by a producer that has reached the
+    /// publisher limit: the maximum position is exceeded, or else it is back pressured or not
+    /// connected (02 §4.6).
     #[cold]
     pub(super) fn at_limit(&self, position: i64, length: usize) -> Refused {
         let room = (length as i64).saturating_add(2 * i64::from(HEADER_LENGTH) - 1)
@@ -217,7 +220,7 @@ impl Producer {
     /// Writes and commits the next fragment of a message.
     ///
     /// # Safety
-    /// As [`Producer::write`].
+    /// The caller must have exclusive access to the unwritten space that `at` covers.
     #[inline]
     unsafe fn write_frame(
         &self,
@@ -251,8 +254,8 @@ impl Producer {
     }
 }
 
-/// The unwritten remainder of a claim. If a reserved value supplier panics, dropping this pads the
-/// remainder so that readers can skip it.
+/// The part of a message's reserved space that has not been written yet. If a reserved value
+/// supplier panics, dropping this guard pads that part so that readers can skip it.
 struct UnwrittenGuard<'a> {
     producer: &'a Producer,
     term: Term<'a>,

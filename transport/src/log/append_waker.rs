@@ -1,12 +1,12 @@
-//! The wake-up (`AppendWaker`) that follows an append.
+//! The wake-up (`AppendWaker`) that follows an append, for a driver whose idle threads are parked.
 //!
-//! For a network publication it wakes a parked driver to send the data. For an IPC publication the
-//! driver has nothing to send, so it wakes the readers that share the driver's threads.
+//! For a network publication it wakes the driver to send the data. For an IPC publication the
+//! driver has nothing to send, so it wakes only those driver threads that also run subscribers.
 
 use taranis_runtime::wakers::RemoteWaker;
 
 /// Wakes a parked driver to send appended data. For IPC, where the driver has nothing to send, it
-/// wakes the readers that share the driver's threads.
+/// wakes only those driver threads that also run subscribers.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct AppendWaker<'a> {
     pub(crate) remote_waker: &'a RemoteWaker,

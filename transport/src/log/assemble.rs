@@ -121,7 +121,8 @@ impl Assembler {
         self.builders.clear();
     }
 
-    /// Returns the builder of the header's session. Only a message's first fragment creates one.
+    /// Returns the reassembly buffer of the header's session. Only a message's first fragment
+    /// creates one.
     fn builder(&mut self, header: &Header) -> Option<&mut Builder> {
         if header.is_begin() {
             let capacity = self.initial_capacity;

@@ -19,7 +19,9 @@ pub struct Block<'a> {
 }
 
 impl<'a> Block<'a> {
-    /// Scans at most `limit` bytes from `position`. A padding frame may exceed the limit.
+    /// Returns the block that starts at `position` and has at most `limit` bytes, though a padding
+    /// frame may exceed the limit. Returns `None` if no committed frame fits or the reader is
+    /// closed.
     #[inline]
     pub(super) fn scan(
         terms: &'a Terms,
@@ -108,13 +110,16 @@ impl<'a> Block<'a> {
     pub fn bytes(&self) -> &'a [u8] {
         let place = self.terms.shape().place(self.position);
         let term = self.terms.term(place.partition);
-        // SAFETY: `scan` saw these frames as committed, and `'a` borrows the reader, so its
-        // position cannot move past them yet.
+        // SAFETY: `scan` saw these frames as committed. `'a` borrows the `Reader` that returned
+        // this block, so its position cannot move past them yet and they cannot be cleaned.
         unsafe { term.bytes(place.offset, self.meaningful()) }
     }
 
-    /// Returns the bytes of [`Block::bytes`] as a `Span` for kernel I/O. The caller must not
-    /// advance the reader's position past them (`Reader::commit`) until the I/O has completed.
+    /// Returns the bytes of [`Block::bytes`] as a `Span`, a range of memory that can be passed to
+    /// the kernel for I/O.
+    ///
+    /// The caller must not advance the reader's position past them (`Reader::commit`) until the I/O
+    /// has completed.
     pub fn span(&self) -> Span {
         self.terms
             .span(self.position, self.meaningful())

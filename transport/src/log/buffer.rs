@@ -86,7 +86,8 @@ impl LogBuffer {
     /// bounds or position arithmetic depend on.
     ///
     /// # Errors
-    /// [`LogError`] with the invalid value and its limit.
+    /// [`LogError`] if the region is too short or a metadata field is invalid. The error gives the
+    /// value and its limit.
     pub(crate) fn attach(region: Region) -> Result<Self, LogError> {
         let (constants, shape) = Constants::attach(&region)?;
         let metadata = region.part(region.len() - METADATA_LENGTH, METADATA_LENGTH)?;
@@ -116,7 +117,8 @@ impl LogBuffer {
         &self.constants
     }
 
-    /// Returns the geometry of the log buffer.
+    /// Returns the log's term length and initial term id, with the position arithmetic based on
+    /// them.
     pub fn shape(&self) -> &Shape {
         self.terms.shape()
     }
@@ -126,7 +128,8 @@ impl LogBuffer {
         &self.region
     }
 
-    /// Returns the stream status that the driver publishes.
+    /// Returns the stream status that the driver publishes, such as the connected flag and the
+    /// end-of-stream position.
     pub fn status(&self) -> &Status {
         &self.status
     }
@@ -208,7 +211,8 @@ impl LogBuffer {
     /// Takes the receiver's handle for inserting frames.
     ///
     /// # Errors
-    /// [`LogError`] if the log is a publication's, or the inserter was already taken.
+    /// [`LogError`] if the log belongs to a publication rather than an image, or the inserter was
+    /// already taken.
     pub fn take_inserter(&mut self) -> Result<Inserter, LogError> {
         self.expect_kind(Kind::Image, "inserter")?;
         self.take("inserter")?;

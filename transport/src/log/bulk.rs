@@ -34,9 +34,9 @@ const LONG_STRETCH: usize = 4096;
 /// When zeroed space will next be written, which decides whether it should stay in the cache.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum NextUse {
-    /// Immediately, by the same thread.
+    /// The same thread writes it immediately.
     Next,
-    /// After the log has rotated back to this term.
+    /// Only after the log has rotated back to this term's partition.
     NextRound,
 }
 
@@ -45,7 +45,7 @@ impl Terms {
     /// write there.
     ///
     /// # Safety
-    /// As [`Term::zero`].
+    /// No slice of these bytes may be alive, and no other thread may write them.
     pub(super) unsafe fn zero_ahead(&self, mut from: i64, to: i64) {
         while from < to {
             let place = self.shape().place(from);
@@ -122,8 +122,8 @@ impl<'a> Term<'a> {
         }
         for (at, stripe) in (offset..).step_by(STRIPE).zip(bytes.chunks_exact(STRIPE)) {
             let (word, rest) = stripe.split_at(WORD);
-            // The store is atomic because a gap scan may read it at any time, and Relaxed because
-            // it is published later.
+            // The store is atomic because a gap scan may read the word at any time. It is Relaxed
+            // because `insert` publishes it later, with the first frame's length.
             self.word(at).store(frame_length(word), Ordering::Relaxed);
             // SAFETY: `at` is a frame offset within the term, so 28 bytes follow its frame word.
             // Before the commit, other threads read only frame words, and these bytes contain none.

@@ -22,7 +22,7 @@ pub struct Claim<'a> {
     offset: i32,
     frame_length: i32,
     end_position: i64,
-    /// Wakes the driver or the IPC readers after the commit.
+    /// Wakes a parked driver, or for IPC the parked subscribers, after the commit.
     append_waker: Option<AppendWaker<'a>>,
 }
 
@@ -47,7 +47,8 @@ impl<'a> Claim<'a> {
         }
     }
 
-    /// Sets the waker that wakes the driver or the IPC readers after the commit.
+    /// Sets the waker that wakes a parked driver, or for IPC the parked subscribers, after the
+    /// commit.
     #[inline]
     pub(crate) fn with_append_waker(mut self, append_waker: Option<AppendWaker<'a>>) -> Self {
         self.append_waker = append_waker;
@@ -180,7 +181,8 @@ pub enum Refused {
         /// The maximum length, in bytes.
         max: usize,
     },
-    /// A block does not fit into the rest of the term, or is not made of whole frames.
+    /// The frames passed to `offer_block` do not fit into the rest of the term, or their length is
+    /// 0 or not a multiple of 32.
     #[error(
         "block of {length} bytes: a block must consist of whole frames and fit in the {left} bytes left in the term"
     )]

@@ -63,7 +63,7 @@ impl Cleaner {
     }
 
     /// Offers to delegate cleaning to the [`Appender`](super::Appender) of an exclusive
-    /// publication. Call this before the log is announced.
+    /// publication. Call this before the driver tells the client about the log.
     pub fn offer_to_publisher(&mut self) {
         self.cleaning_mode.store_relaxed(OFFERED);
         self.offer = Offer::Made;
@@ -93,8 +93,9 @@ impl Cleaner {
     /// bytes zeroed.
     ///
     /// Every consumer must have passed `position`. For IPC it is the lowest consumer position. For
-    /// a network publication, which may still retransmit, it is one term less. Images need no
-    /// cleaner (see [`Inserter`](super::Inserter)).
+    /// a network publication, which may still retransmit, it is one term less. An image gets a
+    /// cleaner only if the `clean_ahead` setting is off, because its [`Inserter`](super::Inserter)
+    /// zeroes stale data itself.
     pub fn clean(&mut self, position: i64) -> i32 {
         let shape = self.terms.shape();
         let left = shape.left_in_term(self.position);
@@ -104,8 +105,9 @@ impl Cleaner {
             & !(FRAME_ALIGNMENT - 1);
         let place = shape.place(self.position);
         let term = self.terms.term(place.partition);
-        // On the first pass over a log, only the clients have these pages mapped. Loads map them in
-        // batches, whereas stores would fault on every page.
+        // On the first pass over a log, only the clients have these pages mapped. Read one word per
+        // fault-around range first: a read fault maps the whole range, whereas the stores below
+        // would fault on every page.
         let first = (place.offset + FAULT_AROUND - 1) & !(FAULT_AROUND - 1);
         for offset in (first..place.offset + length).step_by(FAULT_AROUND as usize) {
             black_box(term.frame_word(offset));
@@ -151,8 +153,9 @@ impl CleanAhead {
     /// Zeroes enough space for frames to end at `end`.
     ///
     /// # Safety
-    /// The caller must be the log's only producer, its tail must be below its limit, and `end` must
-    /// lie in the tail's term. The consumers then left these bytes more than half a term ago.
+    /// The caller must be the log's only producer, its tail must be below the publisher limit, and
+    /// `end` must lie in the tail's term. The consumers have then moved more than half a term past
+    /// the old data in these bytes.
     pub(super) unsafe fn clean(&mut self, terms: &Terms, end: i64) {
         if end <= self.free_to() {
             return;

@@ -32,8 +32,9 @@ impl ConcurrentAppender {
     /// it.
     ///
     /// # Errors
-    /// [`Refused`]. An oversized message is reported as too long only while the publication is
-    /// below its limit (05 §3.2).
+    /// [`Refused`] if the publication is at `limit` or at the maximum position, the term has to
+    /// rotate first, or the message is too long. An oversized message is reported as too long only
+    /// while the publication is below its limit (05 §3.2).
     #[inline]
     pub fn offer(&self, message: &[u8], limit: i64) -> Result<i64, Refused> {
         let length = message.len();
@@ -41,7 +42,8 @@ impl ConcurrentAppender {
             return self.offer_long(message, limit);
         }
         let room = self.reserve(length, Ok(frame_room(length)), limit)?;
-        // SAFETY: the get-and-add assigned this single-frame space exclusively to this call.
+        // SAFETY: the get-and-add on the tail in `reserve` assigned this single-frame space
+        // exclusively to this call.
         Ok(unsafe { self.producer.write_one(room, message) })
     }
 
@@ -75,8 +77,8 @@ impl ConcurrentAppender {
         let length = total_length(parts, self.max_message_length())?;
         if supplier.is_none() && length <= self.producer.max_payload() {
             let room = self.reserve(length, Ok(frame_room(length)), limit)?;
-            // SAFETY: the get-and-add assigned this single-frame space exclusively to this call,
-            // and `length` is the total length of the parts.
+            // SAFETY: the get-and-add on the tail in `reserve` assigned this single-frame space
+            // exclusively to this call, and `length` is the total length of the parts.
             return Ok(unsafe { self.producer.write_parts(room, parts, length) });
         }
         self.append(parts, length, limit, supplier)
@@ -91,7 +93,8 @@ impl ConcurrentAppender {
     pub fn try_claim(&self, length: usize, limit: i64) -> Result<Claim<'_>, Refused> {
         let room = self.producer.claim_room(length)?;
         let room = self.reserve(length, Ok(room), limit)?;
-        // SAFETY: the get-and-add assigned the space exclusively to this call.
+        // SAFETY: the get-and-add on the tail in `reserve` assigned the space exclusively to this
+        // call.
         Ok(unsafe { self.producer.claim(room, length) })
     }
 
@@ -127,13 +130,14 @@ impl ConcurrentAppender {
         supplier: Option<ReservedValueSupplier<'_>>,
     ) -> Result<i64, Refused> {
         let room = self.reserve(length, self.producer.message_room(length), limit)?;
-        // SAFETY: the get-and-add assigned the space exclusively to this call.
+        // SAFETY: the get-and-add on the tail in `reserve` assigned the space exclusively to this
+        // call.
         Ok(unsafe { self.producer.write(room, parts, length, supplier) })
     }
 
     /// Claims space with a get-and-add on the tail. Other producers may claim between the limit
-    /// check and the addition, so the limit can be overshot by one message per thread. The term
-    /// window leaves room for that.
+    /// check and the addition, so the limit can be overshot by one message per thread. The limit
+    /// stays far enough from unconsumed data to allow for that.
     #[inline]
     fn reserve(
         &self,

@@ -25,8 +25,8 @@ use super::{
 ///
 /// Each call takes the position limit, which is the value of the publisher limit counter. It must
 /// be loaded with Acquire *before* the call, because it guarantees that the space ahead has been
-/// zeroed. If the driver has delegated [cleaning](super::clean), it guarantees that this producer
-/// may zero the space.
+/// zeroed. If the driver has left the zeroing of consumed space ([cleaning](super::clean)) to this
+/// producer, the limit instead guarantees that the consumers have left that space.
 #[derive(Debug)]
 pub struct Appender {
     producer: Producer,
@@ -78,8 +78,9 @@ impl Appender {
     /// it.
     ///
     /// # Errors
-    /// [`Refused`]. An oversized message is reported as too long only while the publication is
-    /// below its limit (05 §3.2).
+    /// [`Refused`] if the publication is at `limit` or at the maximum position, the term has to
+    /// rotate first, or the message is too long. An oversized message is reported as too long only
+    /// while the publication is below its limit (05 §3.2).
     #[inline(always)]
     pub fn offer(&mut self, message: &[u8], limit: i64) -> Result<i64, Refused> {
         match self.reserve_one(message.len(), limit) {
@@ -164,8 +165,9 @@ impl Appender {
     /// current one is full.
     ///
     /// # Errors
-    /// [`Refused`], including [`Refused::BlockLength`] and [`Refused::ImproperBlock`] for an
-    /// invalid block.
+    /// [`Refused`] if the publication is at `limit` or at the maximum position. In particular,
+    /// [`Refused::BlockLength`] if the block is empty, unaligned or longer than the rest of the
+    /// term, and [`Refused::ImproperBlock`] if its first header does not match.
     pub fn offer_block(&mut self, block: &[u8], limit: i64) -> Result<i64, Refused> {
         let length = block.len();
         self.ensure_block_fits(length, limit)?;
@@ -198,8 +200,8 @@ impl Appender {
         Ok(())
     }
 
-    /// Zeroes the space needed for frames to end at offset `end` of this term. The tail must be
-    /// below the limit.
+    /// Zeroes the space needed for frames to end at offset `end` of this term, unless the driver
+    /// does the zeroing. The tail must be below the publisher limit.
     #[inline(never)]
     pub(super) fn clean_for(&mut self, end: i32) {
         let end = self.term_begin + i64::from(end);
@@ -287,7 +289,7 @@ impl Appender {
     }
 
     /// Reserves space for a single-frame message on the fast path. On `None` the caller takes the
-    /// slow path, which cleans, rotates the term or returns an error.
+    /// slow path, which fragments the message, zeroes space, rotates the term or returns an error.
     #[inline]
     fn reserve_one(&mut self, length: usize, limit: i64) -> Option<Reservation> {
         if length > self.producer.max_payload() {

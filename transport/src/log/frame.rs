@@ -143,13 +143,13 @@ impl HeaderWords {
         }
     }
 
-    /// Reads the words from a header in ordinary memory. Returns `None` if `header` is shorter than
-    /// 32 bytes.
+    /// Reads the words from a header in a byte slice, without atomics. Returns `None` if `header`
+    /// is shorter than 32 bytes.
     pub(super) fn read(header: &[u8]) -> Option<Self> {
         header.first_chunk().map(Self::of)
     }
 
-    /// Reads the words from a header in ordinary memory.
+    /// Reads the words from a header in a byte array, without atomics.
     pub(super) fn of(header: &[u8; HEADER_LENGTH as usize]) -> Self {
         let [_, _, _, _, k0, k1, k2, k3, ..] = *header;
         let word = |at: usize| {
@@ -165,16 +165,16 @@ impl HeaderWords {
     }
 }
 
-/// Reads the frame length from a header in ordinary memory. Returns 0 if `header` is shorter than 4
-/// bytes.
+/// Reads the frame length from a header in a byte slice, without atomics. Returns 0 if `header` is
+/// shorter than 4 bytes.
 pub(super) fn frame_length(header: &[u8]) -> i32 {
     header
         .first_chunk()
         .map_or(0, |bytes| i32::from_le_bytes(*bytes))
 }
 
-/// Reads the reserved value from a header in ordinary memory. Returns 0 if `header` is shorter than
-/// 32 bytes.
+/// Reads the reserved value from a header in a byte slice, without atomics. Returns 0 if `header`
+/// is shorter than 32 bytes.
 pub(super) fn reserved_value(header: &[u8]) -> i64 {
     header
         .get(24..32)
@@ -223,7 +223,7 @@ pub(super) const fn halves(word: u64) -> (i32, i32) {
 mod tests {
     use super::*;
 
-    /// Checks the framed lengths of spec 02 §4.1.
+    /// A message occupies the aligned lengths of its fragments, each with a header (02 §4.1).
     #[test]
     fn messages_take_the_room_of_their_fragments() {
         assert_eq!(framed_length(0, 1376), 0);
@@ -235,7 +235,8 @@ mod tests {
         assert_eq!(aligned(33), 64);
     }
 
-    /// Checks the header layout of spec 02 §4.1 and 03 §1.3.
+    /// The header words hold each field at the byte offset that the format specifies (02 §4.1,
+    /// 03 §1.3).
     #[test]
     fn header_words_lie_where_the_format_says() {
         let source = Source {

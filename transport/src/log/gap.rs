@@ -39,7 +39,8 @@ impl GapScanner {
         Self { terms }
     }
 
-    /// Returns the geometry of the log buffer.
+    /// Returns the log's term length and initial term id, with the position arithmetic based on
+    /// them.
     pub fn shape(&self) -> &Shape {
         self.terms.shape()
     }

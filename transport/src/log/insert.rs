@@ -11,9 +11,9 @@ use super::{
 /// The receiver's handle for writing frames into an image's terms.
 ///
 /// An image needs no separate cleaning. Beyond the furthest data received, the terms may hold stale
-/// data from the previous rotation. The inserter zeroes the frame word just after that data, so
-/// that readers stop there, and zeroes any skipped range before it is reported as missing. Memory
-/// is thus written once, shortly before it is read, and not also zeroed a term earlier.
+/// data from the previous rotation. The inserter zeroes the frame header just after the furthest
+/// data, so that readers stop there, and zeroes any skipped range before it is reported as missing.
+/// Memory is thus written once, shortly before it is read, and not also zeroed a term earlier.
 ///
 /// The caller must check for flow control overruns and underruns. It must not insert before the
 /// data that subscribers may be reading, nor over data from the previous rotation that they may
@@ -22,8 +22,9 @@ use super::{
 pub struct Inserter {
     terms: Terms,
     source: Source,
-    /// The position before which the terms hold only received data or zeros. The header at this
-    /// position is zero. `None` in a new log, which is all zeros.
+    /// The end of the furthest data that has arrived or is known to be missing. Before it the terms
+    /// hold only received data or zeros, and the header at it is zero. `None` in a new log, which
+    /// is all zeros.
     frontier: Option<i64>,
 }
 
@@ -47,7 +48,8 @@ impl Inserter {
         }
     }
 
-    /// Returns the geometry of the log buffer.
+    /// Returns the log's term length and initial term id, with the position arithmetic based on
+    /// them.
     pub fn shape(&self) -> &Shape {
         self.terms.shape()
     }
@@ -75,7 +77,8 @@ impl Inserter {
         if !self.is_untouched(position) {
             let term = self.terms.term(place.partition);
             if term.frame_word(place.offset) != 0 {
-                // The packet may end with frames that are not in the log yet. Mark them as missing.
+                // The packet may end with frames that are not in the log yet. Zero their space, so
+                // that it reads as a gap.
                 self.reach(position.saturating_add(room.min(left).into()));
                 return Inserted::Duplicate;
             }
@@ -85,8 +88,9 @@ impl Inserter {
         let end = copied.max(position.saturating_add(room.min(left).into()));
         self.extend(copied, end);
         let term = self.terms.term(place.partition);
-        // SAFETY: this is the image's only inserter, and nothing is committed at this position. The
-        // `log` module describes what happens if a sender's frames overlap.
+        // SAFETY: this is the image's only inserter, and nothing is committed at this position. A
+        // faulty sender's overlapping frames can garble a payload, but stay within bounds (see the
+        // `log` module).
         unsafe { term.insert(place.offset, packet) };
         Inserted::Copied
     }
@@ -119,7 +123,7 @@ impl Inserter {
         if end <= frontier {
             return;
         }
-        // Also zero the header that follows.
+        // Also zero the header at `end`, so that readers stop there.
         let behind = end.saturating_add(HEADER_LENGTH.into());
         // A jump of more than the log's length would zero the same memory twice, so cap the range.
         let log_length = PARTITIONS as i64 * i64::from(self.shape().term_length());

@@ -4,8 +4,8 @@ use taranis_runtime::mem::Word32;
 
 /// A flag that is set once when a publication or image is closed. Any thread may read it.
 ///
-/// A reader whose latch is closed no longer stores its position, because the position counter may
-/// have been reused.
+/// The log reader of a closed image no longer stores its position, because the driver may have
+/// reused the position counter.
 #[derive(Clone, Debug)]
 pub struct Latch(Word32);
 

@@ -95,9 +95,10 @@ pub(super) const TETHER: usize = SPIES_SIMULATE_CONNECTION + 1;
 pub(super) const IS_REVOKED: usize = TETHER + 1;
 pub(super) const LOG_KIND: usize = IS_REVOKED + 1;
 pub(super) const UNTETHERED_LINGER_TIMEOUT_NS: usize = 500;
-/// The offset of the cleaning mode field, well clear of fields that later Aeron versions may add.
+/// The offset of the cleaning mode field, which says whether the driver or an exclusive publisher
+/// zeroes consumed terms. It lies well clear of fields that later Aeron versions may add.
 pub(super) const CLEANING_MODE: usize = 2048;
-/// The offset of the first constant field.
+/// The offset of the first of the fields that never change after the log is created.
 pub(super) const CONSTANTS: usize = REGISTRATION_ID;
 /// The total length of the constant fields. Aeron leaves the rest of the section zero.
 pub(super) const CONSTANTS_LENGTH: usize = UNTETHERED_LINGER_TIMEOUT_NS + 8 - CONSTANTS;

@@ -32,7 +32,7 @@ pub struct Loaded {
 /// What follows the published frames in the loaded data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Next {
-    /// Nothing more was loaded or wanted.
+    /// No further frame was loaded, or the caller did not ask for it to be published.
     Unread,
     /// A partly loaded data frame, which occupies this many bytes in total.
     Cut(usize),
@@ -51,7 +51,8 @@ impl Appender {
     /// appended until the frames are published.
     ///
     /// # Errors
-    /// As [`Appender::offer_block`].
+    /// Fails if the publication is at `limit` or at the maximum position, or if `length` is 0, not
+    /// a multiple of 32 or longer than the rest of the term.
     pub fn room_to_load(&mut self, length: usize, limit: i64) -> Result<Span, Refused> {
         self.ensure_block_fits(length, limit)?;
         let behind_header = self.position() + i64::from(HEADER_LENGTH);
@@ -63,8 +64,8 @@ impl Appender {
     }
 
     /// Publishes the loaded data frames that lie entirely within the first `filled` bytes and start
-    /// before `wanted` bytes. They receive this log's session and stream ids. The remaining bytes
-    /// are cleared.
+    /// within the first `wanted` bytes. They receive this log's session and stream ids. The
+    /// remaining bytes are cleared.
     ///
     /// # Errors
     /// [`NoFrame`] if a header is invalid. Nothing is published in that case.

@@ -160,10 +160,11 @@ impl Constants {
         (self.mtu - HEADER_LENGTH).max(0) as usize
     }
 
-    /// Validates the term length, page size and MTU, and returns the log's geometry.
+    /// Validates the term length, page size and MTU, and returns the log's `Shape`, which does its
+    /// position arithmetic.
     ///
     /// # Errors
-    /// [`LogError`] with the invalid value and its limit.
+    /// [`LogError`] if one of the three is invalid. The error gives the value and its limit.
     pub(super) fn shape(&self) -> Result<Shape, LogError> {
         let shape = Shape::new(self.term_length, self.initial_term_id)?;
         if !(PAGE_SIZE_MIN..=PAGE_SIZE_MAX).contains(&self.page_size)
@@ -260,7 +261,8 @@ impl Constants {
     /// Reads and validates the constants of an existing log.
     ///
     /// # Errors
-    /// [`LogError`] with the invalid value and its limit.
+    /// [`LogError`] if the region is too short or a field is invalid. The error gives the value and
+    /// its limit.
     pub(super) fn attach(region: &Region) -> Result<(Self, Shape), LogError> {
         if region.len() < LOG_LENGTH_MIN {
             return Err(LogError::Length {
@@ -330,7 +332,7 @@ pub enum LogError {
         /// The minimum length, in bytes.
         min: usize,
     },
-    /// The term length is invalid. See [`BadTermLength`].
+    /// The term length is not a power of two from 64 KiB to 1 GiB.
     #[error(transparent)]
     TermLength(#[from] BadTermLength),
     /// The page size is invalid.
@@ -374,7 +376,8 @@ pub enum LogError {
         /// The stream's maximum position.
         max: i64,
     },
-    /// The requested handle does not exist for this kind of log.
+    /// The requested handle, such as an appender or an inserter, does not exist for this kind of
+    /// log.
     #[error("a log of kind {kind:?} has no {handle}")]
     WrongKind {
         /// The name of the requested handle.

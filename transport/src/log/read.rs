@@ -42,8 +42,9 @@ pub struct Reader {
     terms: Terms,
     counter: Word64,
     closed: Latch,
-    /// The end of the contiguous blocks that `block` has returned so far. All frames before it are
-    /// known to be committed, as are those before the reader's position, which may be higher.
+    /// The end of the contiguous blocks that `block` has returned so far. The publisher is known to
+    /// have committed all frames before it, and also those before the reader's position, which may
+    /// be higher.
     seen: Word64,
     strides: Strides,
 }
@@ -59,7 +60,8 @@ impl Reader {
         }
     }
 
-    /// Makes the reader wake a parked driver periodically as its position advances.
+    /// Makes the reader wake a parked driver each time it has consumed a fixed number of bytes, so
+    /// that the driver moves the window in time.
     #[must_use]
     pub fn with_remote_waker(mut self, is_ipc: bool, remote_waker: Arc<RemoteWaker>) -> Self {
         let stride = strides::stride(is_ipc, self.shape().term_length());
@@ -74,7 +76,8 @@ impl Reader {
         self.counter.load_relaxed()
     }
 
-    /// Returns the geometry of the log buffer.
+    /// Returns the log's term length and initial term id, with the position arithmetic based on
+    /// them.
     #[inline]
     pub fn shape(&self) -> &Shape {
         self.terms.shape()
@@ -175,7 +178,7 @@ impl Reader {
     /// data and padding (02 §5.4).
     ///
     /// Returns `None` if nothing is committed at `position`, the first frame is longer than
-    /// `limit`, or `position` is behind the reader or too far ahead of it.
+    /// `limit`, or `position` is behind the reader or beyond the term after the reader's.
     #[inline]
     pub fn block(&self, position: i64, limit: usize) -> Option<Block<'_>> {
         if !self.holds(position) {
@@ -190,26 +193,26 @@ impl Reader {
     }
 
     /// Advances the reader to `position`, after which earlier data may be overwritten. Does nothing
-    /// if the reader is closed, or if `position` is behind it, beyond the committed frames or too
-    /// far ahead.
+    /// if the reader is closed, or if `position` is behind it, beyond the committed frames or
+    /// beyond the next term.
     ///
-    /// Committing consecutive blocks that `block` has returned needs no further scan. Any other
+    /// Advancing past consecutive blocks that `block` has returned needs no further scan. Any other
     /// range is scanned now.
     #[inline]
     pub fn commit(&mut self, position: i64) {
         let last = position.saturating_sub(i64::from(FRAME_ALIGNMENT));
         if self.holds(last) && self.is_committed(position) && !self.closed.is_closed() {
             let before = self.position();
-            // SYNC position-consumed: pairs with the Acquire load of the counter that precedes
-            // cleaning.
+            // SYNC position-consumed: pairs with the driver's Acquire load of this counter before
+            // it zeroes consumed space.
             self.counter.store_release(position);
             self.strides.moved(before, position);
         }
     }
 
-    /// Returns the position up to which frames are known to be committed. A Relaxed load suffices,
-    /// because an outdated value is still true. Only `commit` needs the latest value, and it has an
-    /// exclusive borrow.
+    /// Returns the position up to which the publisher is known to have committed all frames. A
+    /// Relaxed load suffices, because an outdated value is still true. Only `Reader::commit` needs
+    /// the latest value, and it has an exclusive borrow.
     #[inline]
     fn seen(&self) -> i64 {
         self.seen.load_relaxed().max(self.position())
@@ -297,11 +300,11 @@ impl<'a> Progress<'a> {
     #[inline]
     fn store(&mut self) {
         let position = self.frames.position();
-        // Check for closing just before the store, because a closed reader's counter may have been
-        // reused.
+        // Check that the reader is still open just before the store, because a closed reader's
+        // counter may have been reused.
         if position > self.begin && !self.frames.closed.is_closed() {
-            // SYNC position-consumed: pairs with the Acquire load of the counter that precedes
-            // cleaning.
+            // SYNC position-consumed: pairs with the driver's Acquire load of this counter before
+            // it zeroes consumed space.
             self.counter.store_release(position);
             self.strides.moved(self.begin, position);
             self.begin = position;

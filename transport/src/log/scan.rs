@@ -40,7 +40,8 @@ impl Scanner {
         Self { terms }
     }
 
-    /// Returns the geometry of the log buffer.
+    /// Returns the log's term length and initial term id, with the position arithmetic based on
+    /// them.
     pub fn shape(&self) -> &Shape {
         self.terms.shape()
     }
@@ -91,7 +92,8 @@ impl Scanner {
         self.terms.term(place.partition).prefetch(place.offset);
     }
 
-    /// Returns the bytes to send as a `Span`, clamped to the end of the term.
+    /// Returns the bytes to send as a `Span`, a range of memory that can be passed to the kernel.
+    /// It is clamped to the end of the term.
     pub fn span(&self, position: i64, length: i32) -> Span {
         self.terms
             .span(position, length)

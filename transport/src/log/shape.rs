@@ -299,7 +299,7 @@ mod tests {
             ..ProptestConfig::default()
         })]
 
-        /// Checks the position arithmetic of spec 02 §3.4.
+        /// Shifts and masks give the same term, offset and partition as division does (02 §3.4).
         #[test]
         fn a_place_and_its_position_agree_with_division(shape in shapes(), part in 0_i64..i64::MAX) {
             let position = (part % shape.max_position()) & !31;

@@ -5,9 +5,10 @@ use std::sync::Arc;
 
 use taranis_runtime::wakers::RemoteWaker;
 
-/// Returns the number of bytes that a reader consumes between wake-ups of a parked driver: an
-/// eighth of the publisher's window. For IPC the window is at least half a term. For a network
-/// stream it is the receiver window, 128 KiB by default and at most half a term.
+/// Returns the number of bytes that a reader consumes between wake-ups of a parked driver.
+///
+/// This is at most an eighth of the default window. For IPC that window is at least half a term.
+/// For a network stream it is the receiver window: 128 KiB, or half a term if that is less.
 pub(super) fn stride(is_ipc: bool, term_length: i32) -> i32 {
     let stride = term_length / 16;
     if is_ipc {

@@ -89,7 +89,8 @@ impl Tails {
         let expected = next_id.wrapping_sub(Partition::COUNT);
         loop {
             let raw = self.raw(next);
-            // Another thread has already reset this tail. Resetting it again would corrupt it.
+            // Another thread has already reset this tail for the next term. Resetting it again
+            // would discard the claims made since.
             if raw.term_id() != expected {
                 break;
             }
@@ -115,12 +116,13 @@ impl Tails {
         self.active_term_count.store_release(next_count);
     }
 
-    /// Sets a tail in a log that is not shared yet. Announcing the log publishes the store.
+    /// Sets a tail in a log that is not shared yet. The store becomes visible when the driver tells
+    /// clients about the log.
     pub(super) fn initialise(&self, partition: Partition, tail: RawTail) {
         self.word(partition).store_relaxed(tail.0);
     }
 
-    /// Like [`Tails::initialise`], for the active term count.
+    /// Sets the active term count in a log that is not shared yet.
     pub(super) fn initialise_active_term_count(&self, term_count: i32) {
         self.active_term_count.store_relaxed(term_count);
     }

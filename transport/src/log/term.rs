@@ -3,10 +3,11 @@
 //! There are four kinds of access, and accesses of different sizes never race (see the section on
 //! soundness in the parent module):
 //!
-//! - The *frame word*, the 32 bits at every multiple of 32 bytes, is only accessed atomically.
+//! - The *frame word*, the 32 bits at every multiple of 32 bytes where a frame length can be, is
+//!   only accessed atomically.
 //! - The other header fields are atomics of fixed widths.
 //! - The payload is accessed as a slice.
-//! - Inserting and cleaning write in stripes, which keeps the access to every frame word atomic.
+//! - Inserting and cleaning overwrite whole ranges, but still store every frame word atomically.
 
 #![expect(
     clippy::disallowed_types,
@@ -151,7 +152,8 @@ impl<'a> Term<'a> {
     }
 
     /// Starts a frame by storing its negated length with Release ordering and then its header
-    /// (02 §4.4). The negative length tells the unblocker the size of the claim.
+    /// (02 §4.4). If the publisher dies before the commit, the negative length tells the driver how
+    /// much to pad.
     #[inline]
     pub(super) fn begin(self, offset: i32, length: i32, words: HeaderWords) {
         self.word(offset).store(-length, Ordering::Release);
@@ -250,8 +252,8 @@ impl<'a> Term<'a> {
     pub(super) unsafe fn payload(self, offset: i32, frame_length: i32) -> &'a [u8] {
         debug_assert_eq!(frame_length, self.clamp(offset, frame_length));
         let length = frame_length - HEADER_LENGTH;
-        // SAFETY: the caller guarantees that the header and payload lie within the term. The rest
-        // is as in `bytes`.
+        // SAFETY: the caller guarantees that the header and payload lie within the term, and that
+        // the frame is committed and not being cleaned.
         unsafe {
             slice::from_raw_parts(
                 self.frame(offset).add(HEADER_LENGTH as usize),

@@ -10,8 +10,8 @@ use taranis_runtime::mem::Region;
 
 use super::{Constants, LogBuffer, LogError};
 
-/// Creates a log in zeroed memory (see [`layout::log_length`](super::layout::log_length)), with a
-/// stream that starts at `position`.
+/// Creates a log in zeroed memory of exactly [`layout::log_length`](super::layout::log_length)
+/// bytes, with a stream that starts at `position`.
 ///
 /// # Errors
 /// [`LogError`] if a constant, the length of the memory or the position is invalid.
@@ -19,11 +19,12 @@ pub fn create(region: Region, constants: Constants, position: i64) -> Result<Log
     LogBuffer::create(region, constants, position)
 }
 
-/// Attaches to an existing log. Attach only once per role, because each attachment provides its own
-/// exclusive handles.
+/// Attaches to an existing log. Attach only once per role, such as publisher or driver, because
+/// each attachment provides its own exclusive handles.
 ///
 /// # Errors
-/// [`LogError`] with the invalid value and its limit.
+/// [`LogError`] if the region is too short or a metadata field is invalid. The error gives the
+/// value and its limit.
 pub fn attach(region: Region) -> Result<LogBuffer, LogError> {
     LogBuffer::attach(region)
 }

@@ -76,7 +76,8 @@ impl Unblocker {
     }
 
     /// Unblocks a claim whose header was never written, so that its size is unknown. It ends where
-    /// the next frame starts or, if there is none and the term was overrun, at the end of the term.
+    /// the next frame starts. Without a next frame it ends at the tail, provided that the term is
+    /// full or no publisher is left (`is_abandoned`).
     fn unblock_unwritten(&self, blocked: Place, tail_offset: i32, is_abandoned: bool) -> bool {
         let term = self.terms.term(blocked.partition);
         let mut end = blocked.offset + FRAME_ALIGNMENT;
@@ -87,7 +88,8 @@ impl Unblocker {
         if end >= tail_offset && !is_to_end && !is_abandoned {
             return false;
         }
-        // The publisher may have resumed during the scan.
+        // Scan the range again, because the publisher may have resumed writing during the first
+        // scan.
         if !self.is_still_unwritten(blocked, end) {
             return false;
         }

@@ -18,9 +18,9 @@ const QUEUE: usize = 64;
 
 /// An agent that verifies passwords for [`UserAuthenticator`]s, one per duty cycle.
 ///
-/// It skips requests whose session has been decided, and takes the newest of the others. Under
-/// overload, the client of the oldest request is about to time out or has already done so. If
-/// requests were served in order of arrival, every verdict would come too late.
+/// It skips requests whose session has already been rejected or abandoned, and takes the newest of
+/// the others. Under overload, the client of the oldest request is about to time out or has already
+/// done so. If requests were served in order of arrival, every verdict would come too late.
 #[derive(Debug)]
 pub struct PasswordWorker {
     requests: Receiver<Request>,

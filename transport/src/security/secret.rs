@@ -1,4 +1,4 @@
-//! A wrapper for sensitive settings (`Secret`), which hides the value when settings are printed.
+//! A wrapper for sensitive settings (`Secret`), which hides the value in `Debug` output.
 
 use std::fmt;
 

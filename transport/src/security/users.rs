@@ -5,8 +5,8 @@ use std::{collections::BTreeMap, str::FromStr};
 
 use bcrypt::HashParts;
 
-/// The maximum accepted bcrypt cost. It takes about a second to verify, during which other logins
-/// wait.
+/// The maximum accepted bcrypt cost. A hash of this cost takes about a second to verify, during
+/// which other logins wait.
 const COST_MAX: u32 = 14;
 
 /// A set of user names with their bcrypt password hashes.

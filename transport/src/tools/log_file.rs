@@ -73,7 +73,8 @@ impl LogFile {
         self.log.constants()
     }
 
-    /// Returns the stream status that the driver maintains in the log buffer's metadata.
+    /// Returns the stream status that the driver maintains in the log buffer's metadata, such as
+    /// the connected flag and the end-of-stream position.
     pub fn status(&self) -> &Status {
         self.log.status()
     }
@@ -133,8 +134,8 @@ impl LogFile {
         Ok((aligned, Some(frame)))
     }
 
-    /// Decodes a frame header. Cleaning may have stopped inside a payload, so a header is accepted
-    /// only if its term offset, session id and stream id match its location.
+    /// Decodes a frame header. The zeroing of consumed data may have stopped inside a payload, so a
+    /// header is accepted only if its term offset, session id and stream id match its location.
     fn frame(&self, mut bytes: [u8; HEADER], offset: usize) -> Option<LoggedFrame> {
         let word = bytes.first_chunk_mut()?;
         let length = i32::from_le_bytes(*word);

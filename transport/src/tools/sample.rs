@@ -10,9 +10,11 @@ use crate::counters::{KEY_LENGTH, StreamKey, SystemCounter, type_id};
 /// The heartbeat age above which a driver is considered dead. It equals the clients' default driver
 /// timeout (spec 02 §1.5).
 const HEARTBEAT_TIMEOUT_MS: i64 = 10_000;
-/// The maximum heartbeat age if the driver's process is not visible: three heartbeat intervals.
+/// The maximum heartbeat age if the driver's process is not visible in `/proc`: three heartbeat
+/// intervals.
 const INVISIBLE_PROCESS_TIMEOUT_MS: i64 = 3_000;
-/// The counter types whose key is a [`StreamKey`].
+/// The counter types whose key is a [`StreamKey`], which names a stream by its registration id,
+/// session id, stream id and channel.
 const STREAM_COUNTER_TYPES: [i32; 12] = [
     type_id::PUBLISHER_LIMIT,
     type_id::SENDER_POSITION,

@@ -127,8 +127,8 @@ impl Stat {
         )
     }
 
-    /// Returns whether the driver's process is visible in `/proc`. Probing the directory lock
-    /// instead could make a driver that is starting at the same moment fail.
+    /// Returns whether the driver's process is visible in `/proc`. Testing the lock that a driver
+    /// holds on its directory instead could make a driver that is starting at the same moment fail.
     fn is_process_visible(&self) -> bool {
         Path::new(&format!("/proc/{}", self.cnc.pid())).exists()
     }

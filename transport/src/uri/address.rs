@@ -95,7 +95,8 @@ impl HostPort {
     /// Parses the value of the `endpoint` or `control` parameter.
     ///
     /// # Errors
-    /// Returns [`UriError::Host`], [`UriError::Port`] or [`UriError::PortRange`].
+    /// Returns [`UriError::Host`] for a malformed host, [`UriError::Port`] for a missing or
+    /// malformed port, and [`UriError::PortRange`] for a port above 65535.
     pub fn parse(key: &'static str, text: &str) -> Result<Self, UriError> {
         let (host, port, is_bracketed) = split(key, text)?;
         let Some(port) = port.filter(|port| !port.is_empty() && port.len() <= MAX_PORT_LENGTH)
@@ -162,8 +163,8 @@ pub fn replace_port_with_wildcard(endpoint: &str) -> Option<String> {
         .map(|(host, _)| format!("{host}:0"))
 }
 
-/// Formats an address for labels and canonical forms, as `a.b.c.d:port` or as `[IPv6]:port` without
-/// a scope.
+/// Formats an address for a channel's canonical form, which identifies its endpoint:
+/// `a.b.c.d:port`, or `[IPv6]:port` without a scope.
 pub(super) fn format_address(address: SocketAddr) -> String {
     match address {
         SocketAddr::V4(address) => address.to_string(),

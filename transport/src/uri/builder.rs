@@ -140,7 +140,8 @@ impl ChannelUriBuilder {
         self.set(keys::GROUP, value)
     }
 
-    /// Sets one of the timestamp offsets.
+    /// Sets where in a frame a timestamp is written. `key` is `media-rcv-ts-offset`,
+    /// `channel-rcv-ts-offset` or `channel-snd-ts-offset`.
     #[must_use]
     pub fn timestamp_offset(self, key: &str, offset: TimestampOffset) -> Self {
         match offset {

@@ -176,8 +176,10 @@ impl UdpNames {
     /// Builds the channel from its resolved addresses and its local interface.
     ///
     /// # Errors
-    /// Returns [`UriError::Unresolved`], [`UriError::MulticastEven`] or [`UriError::ChannelTag`].
-    /// Also fails if timestamp offsets overlap, or if `ttl`, `ats` or a socket option is invalid.
+    /// Returns [`UriError::Unresolved`] if `resolved` lacks the address of a hostname,
+    /// [`UriError::MulticastEven`] for an even multicast address, and [`UriError::ChannelTag`] for
+    /// an invalid tag. Also fails if timestamp offsets overlap, or if `ttl`, `ats` or a socket
+    /// option is invalid.
     pub fn channel(
         self,
         resolved: &Resolved,

@@ -12,7 +12,8 @@ impl ChannelUri {
     /// at `position`.
     ///
     /// # Errors
-    /// Returns [`UriError::Position`] or [`UriError::TermLength`] if that argument is invalid.
+    /// Returns [`UriError::Position`] if `position` is negative or not a multiple of 32, and
+    /// [`UriError::TermLength`] unless `term_length` is a power of two from 64 KiB to 1 GiB.
     pub fn set_initial_position(
         &mut self,
         position: i64,

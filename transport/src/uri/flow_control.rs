@@ -50,8 +50,9 @@ impl FlowControl {
     /// As in Aeron, the `g:` option of `min` may include a tag, which is ignored.
     ///
     /// # Errors
-    /// Returns [`UriError::FlowControlName`], [`UriError::FlowControlNameMissing`],
-    /// [`UriError::FlowControlOption`] or [`UriError::FlowControlNumber`].
+    /// Returns [`UriError::FlowControlName`] or [`UriError::FlowControlNameMissing`] for an unknown
+    /// or missing strategy, [`UriError::FlowControlOption`] for an invalid option, and
+    /// [`UriError::FlowControlNumber`] for a number of more than 63 characters.
     pub fn parse(text: &str, channel: &ChannelUri) -> Result<Self, UriError> {
         let mut fields = text.split(',');
         let name = fields.next().unwrap_or_default();

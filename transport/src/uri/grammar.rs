@@ -105,7 +105,8 @@ impl ChannelUri {
     /// although a driver cannot open it.
     ///
     /// # Errors
-    /// Returns [`UriError::TooLong`] or [`UriError::Grammar`].
+    /// Returns [`UriError::TooLong`] for more than 4095 bytes, and [`UriError::Grammar`] for a
+    /// syntax error.
     pub fn parse(text: &str) -> Result<Self, UriError> {
         let (is_spy, uri, start) = match text.strip_prefix(SPY_PREFIX) {
             Some(uri) => (true, uri, SPY_PREFIX.len()),

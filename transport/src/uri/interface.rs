@@ -42,8 +42,8 @@ impl InterfaceSpec {
     /// Parses the value of the `interface` parameter.
     ///
     /// # Errors
-    /// Returns [`UriError::Interface`], [`UriError::Host`], [`UriError::Port`] or
-    /// [`UriError::PortRange`].
+    /// Returns [`UriError::Interface`] for a malformed name or prefix, [`UriError::Host`] for a
+    /// malformed address, and [`UriError::Port`] or [`UriError::PortRange`] for an invalid port.
     pub fn parse(text: &str) -> Result<Self, UriError> {
         match text.strip_prefix('{') {
             Some(named) => Self::parse_named(text, named),
@@ -233,8 +233,9 @@ impl InterfaceQuery {
     /// multicast-capable interfaces, the one with the longest netmask wins.
     ///
     /// # Errors
-    /// Returns [`UriError::NoMatchingInterface`], [`UriError::UnknownInterface`] or
-    /// [`UriError::NoAddressOnInterface`].
+    /// Returns [`UriError::NoMatchingInterface`] if no usable interface is in the subnet,
+    /// [`UriError::UnknownInterface`] if none has the name, and [`UriError::NoAddressOnInterface`]
+    /// if the named one has no address of the required family.
     pub fn choose(&self, up: &[InterfaceAddress]) -> Result<LocalInterface, UriError> {
         match self {
             Self::Any(address) => Ok(LocalInterface {

@@ -66,11 +66,11 @@ keys! {
     SO_TOS = "so-tos";
     /// The initial window of the receiver.
     RCV_WND = "rcv-wnd";
-    /// The offset at which the media's receive timestamp is written into a frame.
+    /// The offset in a frame at which the kernel's receive timestamp is written.
     MEDIA_RCV_TS_OFFSET = "media-rcv-ts-offset";
-    /// The offset at which the channel's receive timestamp is written into a frame.
+    /// The offset in a frame at which the driver writes the time at which it received the frame.
     CHANNEL_RCV_TS_OFFSET = "channel-rcv-ts-offset";
-    /// The offset at which the channel's send timestamp is written into a frame.
+    /// The offset in a frame at which the driver writes the time at which it sent the frame.
     CHANNEL_SND_TS_OFFSET = "channel-snd-ts-offset";
     /// The endpoint for responses. Only clients interpret it.
     RESPONSE_ENDPOINT = "response-endpoint";
@@ -86,7 +86,7 @@ keys! {
     UNTETHERED_RESTING_TIMEOUT = "untethered-resting-timeout";
     /// The maximum number of concurrent retransmissions.
     MAX_RESEND = "max-resend";
-    /// The stream id, as a hint.
+    /// A stream id that applications can carry in the URI. The driver ignores it.
     STREAM_ID = "stream-id";
     /// The length of the publication window.
     PUB_WND = "pub-wnd";

@@ -220,8 +220,8 @@ impl ChannelUri {
 
 /// Accessors for specific parameters.
 impl ChannelUri {
-    /// Returns the `control-mode`. As in Aeron, an unknown mode is treated as absent (see
-    /// [`remarks`](Self::remarks)).
+    /// Returns the `control-mode`. As in Aeron, an unknown mode is treated as absent, but
+    /// [`remarks`](Self::remarks) lists it as a possible mistake.
     #[must_use]
     pub fn control_mode(&self) -> Option<ControlMode> {
         self.get(keys::CONTROL_MODE)
@@ -278,7 +278,8 @@ impl ChannelUri {
     /// Returns `session-id`, which is a number or `tag:` followed by a publication's entity tag.
     ///
     /// # Errors
-    /// Returns [`UriError::Integer`] or [`UriError::SessionTag`].
+    /// Returns [`UriError::Integer`] if the number is not an `i32`, and [`UriError::SessionTag`] if
+    /// the tag is not an `i64`.
     pub fn session_id(&self) -> Result<Option<SessionId>, UriError> {
         let Some(value) = self.get(keys::SESSION_ID) else {
             return Ok(None);
@@ -311,7 +312,8 @@ impl ChannelUri {
     /// Returns `so-tos`, the traffic class of the channel's sockets.
     ///
     /// # Errors
-    /// Returns [`UriError::TrafficClass`] or [`UriError::Integer`].
+    /// Returns [`UriError::TrafficClass`] if the value is outside 0 to 255, and
+    /// [`UriError::Integer`] if it is not an `i32`.
     pub fn traffic_class(&self) -> Result<Option<u8>, UriError> {
         let Some(value) = self.int32(keys::SO_TOS)? else {
             return Ok(None);
@@ -382,11 +384,11 @@ impl ChannelUri {
         }
     }
 
-    /// Returns the flow control strategy (`fc`), which applies only to channels with group
-    /// semantics.
+    /// Returns the flow control strategy (`fc`), which applies only to multicast and
+    /// multi-destination channels.
     ///
     /// # Errors
-    /// Returns the errors of [`FlowControl::parse`].
+    /// Fails if the strategy name is missing or unknown, or if one of its options is invalid.
     pub fn flow_control(&self) -> Result<Option<FlowControl>, UriError> {
         self.get(keys::FC)
             .map(|options| FlowControl::parse(options, self))
@@ -421,10 +423,11 @@ impl ChannelUri {
         }
     }
 
-    /// Checks that the three timestamp offsets do not overlap.
+    /// Checks that the media receive, channel receive and channel send timestamps do not overlap.
     ///
     /// # Errors
-    /// Returns [`UriError::TimestampOverlap`] or [`UriError::TimestampOffset`].
+    /// Returns [`UriError::TimestampOverlap`] if two offsets are less than 8 bytes apart, and
+    /// [`UriError::TimestampOffset`] if one is malformed.
     pub fn check_timestamps(&self) -> Result<(), UriError> {
         let pairs = [
             (keys::MEDIA_RCV_TS_OFFSET, keys::CHANNEL_RCV_TS_OFFSET),

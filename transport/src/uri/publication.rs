@@ -23,8 +23,9 @@ pub struct PublicationDefaults {
     pub ipc_mtu_length: i32,
     /// The window for UDP (`AERON_PUBLICATION_TERM_WINDOW_LENGTH`), or 0 for half the term.
     pub window_length: i32,
-    /// The window for IPC (`AERON_IPC_PUBLICATION_TERM_WINDOW_LENGTH`). With 0, the window is half
-    /// the term, or all of a short term.
+    /// The window for IPC (`AERON_IPC_PUBLICATION_TERM_WINDOW_LENGTH`), or 0 for half the term.
+    /// With 0, the driver later widens it to a whole term of up to 1 MiB if only Taranis clients
+    /// publish.
     pub ipc_window_length: i32,
     /// How long a closed publication lingers (`AERON_PUBLICATION_LINGER_TIMEOUT`).
     pub linger_timeout_ns: i64,
@@ -58,9 +59,10 @@ impl Default for PublicationDefaults {
 pub struct UntetheredTimeouts {
     /// How long a subscription may stay behind the window limit.
     pub window_limit_ns: i64,
-    /// The time in the lingering state. In settings, `None` means the same as `window_limit_ns`.
+    /// How long the subscription lingers after it has lost its image. In the driver's settings,
+    /// `None` means the same as `window_limit_ns`.
     pub linger_ns: Option<i64>,
-    /// The time in the resting state.
+    /// How long the subscription then rests before it rejoins the stream.
     pub resting_ns: i64,
 }
 

@@ -19,7 +19,9 @@ const NOT_FOR_DESTINATIONS: [&str; 6] = [
 /// Checks that a channel is valid for a publication.
 ///
 /// # Errors
-/// Returns [`UriError::Refused`] with the reason.
+/// Returns [`UriError::Refused`] for `ats=true`, for port 0 in the endpoint of a single-destination
+/// channel, for `control` without `endpoint` or `control-mode`, and for dynamic control mode
+/// without `control`.
 pub fn check_publication(channel: &UdpChannel) -> Result<(), UriError> {
     check_security(&channel.uri)?;
     if channel.has_explicit_endpoint()
@@ -66,7 +68,7 @@ pub fn check_original_publication(channel: &UdpChannel) -> Result<(), UriError> 
 /// Checks that a channel is valid for a subscription.
 ///
 /// # Errors
-/// Returns [`UriError::Refused`] with the reason.
+/// Returns [`UriError::Refused`] for `ats=true`, or if `control` has port 0.
 pub fn check_subscription(channel: &UdpChannel) -> Result<(), UriError> {
     check_security(&channel.uri)?;
     if channel.has_explicit_control() && channel.local_control.port() == 0 {
@@ -78,7 +80,8 @@ pub fn check_subscription(channel: &UdpChannel) -> Result<(), UriError> {
 /// Checks that a URI is valid as a destination of a publication or subscription.
 ///
 /// # Errors
-/// Returns [`UriError::DestinationKey`] or [`UriError::InvalidChannel`].
+/// Returns [`UriError::DestinationKey`] for a parameter that only the parent channel may have, such
+/// as `mtu`, and [`UriError::InvalidChannel`] for `control-mode=response`.
 pub fn check_destination(uri: &ChannelUri) -> Result<(), UriError> {
     if let Some(key) = NOT_FOR_DESTINATIONS
         .into_iter()

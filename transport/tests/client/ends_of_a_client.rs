@@ -1,5 +1,5 @@
-//! Tests that however a client ends, all its handles are closed and its error handler is called
-//! once (05 §1.10, §1.11).
+//! Tests that however a client ends, all its handles are closed, and that a fatal error reaches its
+//! error handler once (05 §1.10, §1.11).
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
@@ -370,8 +370,9 @@ fn panics_when_an_image_goes() -> ImageHandlers {
     }
 }
 
-/// All handles are closed even if a handler panics while the client is closing. This covers each
-/// way in which closing can start.
+/// All handles must be closed even if a handler panics while the client is closing. The test starts
+/// the close in three ways: by closing the client, by closing its conductor, and by dropping its
+/// conductor.
 #[test]
 fn a_panic_in_a_handler_while_the_client_closes_leaves_nothing_open() {
     type End = fn(&ScriptedDriver, &Aeron, &mut Option<ClientConductor>);

@@ -103,7 +103,8 @@ fn an_agent_asks_for_images_that_came_and_went() {
     driver.turn(&mut conductor);
     let mut taken = subscription.take_image(500).unwrap();
     assert!(subscription.take_image(500).is_none());
-    // Image 500 was taken out of the subscription, and image 502 was never polled.
+    // The removal of an image must be reported even if it was taken out of the subscription (500)
+    // or was never polled (502).
     for gone in [500, 502] {
         driver.remove_image(id, gone);
     }

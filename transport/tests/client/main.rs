@@ -3,7 +3,7 @@
 //!
 //! The Java tests need Java and Aeron's jar, and are skipped with a notice without them.
 //! `TARANIS_REQUIRE_PEERS=1` turns such a skip into a failure. Each traffic test sends 100,000
-//! messages, or the number in `TARANIS_PEER_MESSAGES`.
+//! messages (10,000 in a debug build), or the number in `TARANIS_PEER_MESSAGES`.
 
 #![expect(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 

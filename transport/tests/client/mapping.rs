@@ -1,5 +1,5 @@
-//! Tests that a client conductor running as an agent maps and unmaps log buffers through blocking
-//! operations, because other agents share its thread.
+//! Tests that a client conductor running as an agent has a separate worker map and unmap its log
+//! buffers. Those operations block, and other agents share the conductor's thread.
 
 use taranis_runtime::{
     agent::Agent,
@@ -20,7 +20,7 @@ use taranis_transport::{
 use crate::{harness::until, held_files::mappings_below};
 
 const CHANNEL: &str = "aeron:ipc?term-length=64k";
-/// Enough duty cycles to complete everything that needs no blocking operation.
+/// Enough duty cycles to complete everything that does not need the worker for blocking operations.
 const ENOUGH: usize = 100;
 
 fn invoker(agents: Vec<Box<dyn Agent>>, chores: Option<BlockingOpCounter>) -> Invoker {

@@ -119,7 +119,7 @@ fn what_nobody_waits_for_any_more_is_given_back() {
 fn requests_wait_for_room_in_the_ring_and_none_is_lost() {
     let mut driver = ScriptedDriver::start();
     let (aeron, mut conductor) = driver.connect(Handlers::default());
-    // A ring buffer of 1 MiB holds eight commands of nearly 128 KiB.
+    // The to-driver ring buffer of 1 MiB holds at most eight of these commands of nearly 128 KiB.
     let channel = format!("aeron:ipc?alias={}", "x".repeat(130_000));
     let mut pending: Vec<_> = (0..20)
         .map(|stream| aeron.async_add_publication(&channel, stream).unwrap())
@@ -290,7 +290,7 @@ fn events_that_no_driver_sends_harm_nobody() {
             "the driver is to take it back"
         );
     }
-    // Send a response of the wrong type for the request.
+    // A response of the wrong type must fail only its request, and leave the client open.
     let mut pending = aeron.async_add_publication(CHANNEL, 9).unwrap();
     driver.turn(&mut conductor);
     driver.ignore();

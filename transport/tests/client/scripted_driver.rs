@@ -1,7 +1,8 @@
 //! A mock driver that tests control step by step, in virtual time and heap memory. It produces
 //! behaviour that a real driver cannot produce on demand.
 //!
-//! It serves IPC streams without cleaning terms, so a stream cannot outlast its three terms.
+//! It serves IPC streams but never cleans terms or raises a publisher limit, so a stream can carry
+//! only about two terms of data.
 
 #![expect(
     clippy::disallowed_types,

@@ -29,8 +29,8 @@ fn java_driver(fresh: &FreshDir) -> Option<Peer> {
     Some(peer)
 }
 
-/// The number of messages in runs over a path that loses 10% of its datagrams. It is small because
-/// each loss costs at least a round trip.
+/// The number of messages in runs over a path that loses 10% of its datagrams. The number is small
+/// because each loss costs at least a round trip.
 const LOSSY_MESSAGES: u32 = 2_000;
 const LOST_OF_HUNDRED: u32 = 10;
 

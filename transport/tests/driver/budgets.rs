@@ -155,8 +155,9 @@ fn empty_sockets_are_not_received_from_unless_that_is_set() {
     }
 }
 
-/// The conductor zeroes consumed terms only if `clean_ahead` is off. The test detects this by
-/// checking whether the data written two terms ago is zero.
+/// The conductor zeroes consumed terms only if the `clean_ahead` setting is off. With it on, the
+/// publisher and the receiver zero space just before they write it, so data written two terms ago
+/// must still be there.
 #[test]
 fn the_conductor_zeroes_nothing_of_an_exclusive_publication_or_an_image_unless_that_is_set() {
     for clean_ahead in [true, false] {
@@ -167,7 +168,7 @@ fn the_conductor_zeroes_nothing_of_an_exclusive_publication_or_an_image_unless_t
         let mut turns = SteppedDriver::with("budgets", settings, BackendChoice::Plain);
         let mut streams = [turns.stream("aeron:udp?endpoint=127.0.0.1:0")];
         let term = TERM_LENGTH as usize;
-        // Fill the log once, and continue to the middle of its third term.
+        // Send five and a half terms, so that the first partition holds the data of two terms ago.
         exchange(&mut turns, &mut streams, (11 * term / 2 / 1_024, |_| 992));
         while turns.turn() > 0 {}
         for folder in ["publications", "images"] {

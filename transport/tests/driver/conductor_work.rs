@@ -6,8 +6,7 @@ use taranis_transport::client::{ExclusivePublication, Subscription};
 use super::turns::{SteppedDriver, TERM_LENGTH};
 
 const MESSAGE: [u8; 1_000] = [7; 1_000];
-/// The length of each test stream, in multiples of `WINDOW`. That is half a term, the most that is
-/// in flight at a time.
+/// The length of each test stream, as a multiple of `WINDOW`, which is half a term.
 const WINDOWS: i64 = 200;
 const WINDOW: i64 = TERM_LENGTH as i64 / 2;
 
@@ -54,8 +53,8 @@ fn raising_the_limit_of_an_ipc_publication_is_work() {
     assert_eq!(needed.idle, 0, "of {}", needed.raised);
 }
 
-/// By default, the IPC publication window of a short term is the whole term. With only half of a 64
-/// KiB term, a publisher would have to stop every few microseconds.
+/// By default, the IPC publication window is the whole term for terms of up to 1 MiB. With only
+/// half of a 64 KiB term, a publisher would have to stop every few microseconds.
 #[test]
 fn a_short_term_is_used_whole_unless_somebody_wants_less() {
     let mut turns = SteppedDriver::new("ipc-window");

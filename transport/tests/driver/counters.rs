@@ -64,8 +64,8 @@ fn a_limit_that_somebody_raised_holds_no_longer_than_a_cycle() {
         });
         scribble(&world, &[type_id::PUBLISHER_LIMIT], i64::MAX);
         world.run_for(MS);
-        // No subscriber polls, so the publication can accept only its window of half a term plus
-        // what has been sent to the receiver.
+        // No subscriber polls, so once the limit is corrected the publication must accept only its
+        // window plus what has been sent to the receiver.
         let mut taken = 0;
         for _ in 0..500 {
             taken += i32::from(publication.offer(&[1; 1_000]).is_ok());

@@ -133,9 +133,9 @@ fn a_client_that_was_stopped_for_too_long_is_told_when_it_goes_on() {
     assert_eq!(world.counter(0, SystemCounter::Errors), 0);
 }
 
-/// After a step of the wall clock, the driver's heartbeat follows at once, and a freed counter is
-/// still reused only after the usual delay. Aeron clients consider a driver dead if its heartbeat
-/// is older than their timeout by the wall clock.
+/// After a step of the wall clock, the driver's heartbeat timestamp must follow at once, because
+/// Aeron clients consider a driver dead if it is older than their timeout. A freed counter must
+/// still be reused only after the usual delay.
 #[test]
 fn heartbeat_and_the_rest_of_freed_counters_follow_a_step_of_the_clock() {
     for hours in [1, -1] {

@@ -106,7 +106,8 @@ fn join(world: &mut World, receiver: usize, channel: &str) -> Subscription {
     world.answer(pending.unwrap())
 }
 
-/// Returns the value of the sender's `fc-receivers` counter.
+/// Returns the number of receivers that the sender's flow control waits for, from its
+/// `fc-receivers` counter.
 fn waited_for(nodes: &[Node]) -> Option<i64> {
     let mut counters = nodes[0].aeron.counters().iter();
     counters
@@ -129,7 +130,7 @@ fn a_group_waits_for_its_slowest_receiver_and_lets_a_silent_one_go() {
             let number = &mut group.received[at];
             group.subscriptions[at].poll(64, |_| *number += 1);
         }
-        // This wait is far longer than any status message takes.
+        // Keep offering until two seconds have passed, far longer than any status message takes.
         (nodes[0].now_ns() > 2 * SECOND).then_some(())
     });
     assert!(group.offered - begun < 200, "{}", group.offered - begun);

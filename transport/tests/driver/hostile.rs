@@ -339,8 +339,8 @@ fn naks_for_what_was_not_sent_or_is_long_gone_are_not_answered() {
 #[test]
 fn data_and_setups_that_fit_no_term_are_counted_and_dropped() {
     let mut target = target(4);
-    // Use a position ahead of the stream, so that the stream would run into a wrongly accepted
-    // frame.
+    // Use a position ahead of the stream, so that if a bad frame were wrongly accepted, the
+    // subscriber would read it and fail the test.
     let good = target.data(target.position() + 2_048);
     let mut datagrams = Vec::new();
     for (at, value) in [

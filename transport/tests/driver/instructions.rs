@@ -29,8 +29,8 @@ fn a_message_over_ipc_keeps_its_budget_of_instructions() {
     keeps_budget(false, 65);
 }
 
-/// The publisher zeroes the log ahead of itself 2 KiB at a time. The measured messages fill exactly
-/// 2 KiB, so the count per message includes an even share of that work.
+/// With `clean_ahead`, the publisher zeroes the log ahead of itself 2 KiB at a time. The measured
+/// messages fill exactly 2 KiB, so the count per message includes an even share of that work.
 #[test]
 fn a_publisher_that_cleans_keeps_its_budget_of_instructions() {
     keeps_budget(true, 85);

@@ -67,8 +67,8 @@ fn aeron_stat_prints_our_counters() {
             system.label()
         );
     }
-    // `AeronStat` must also have shown every stream and client counter. The tool has no heartbeat
-    // counter of its own at this point, so none is excluded.
+    // `AeronStat` must also have shown every other counter that our client sees, such as those of
+    // streams and clients.
     for ours in client.aeron().counters().iter() {
         assert!(
             is_shown(ours.id(), &ours.label()),

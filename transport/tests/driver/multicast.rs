@@ -62,7 +62,8 @@ fn all_members_of_a_group_get_every_message_while_datagrams_are_lost() {
     }
 }
 
-/// The default flow control strategy for multicast is `max` (03 §3.3).
+/// The default flow control strategy for multicast is `max`, so a stalled receiver must not hold up
+/// the stream (03 §3.3).
 #[test]
 fn a_group_goes_as_fast_as_its_fastest_member() {
     let mut group = Group::over(world(Settings::seeded(72), 3), FOUR, |_| FOUR.to_owned());
@@ -103,7 +104,8 @@ fn few_of_many_members_ask_for_what_all_have_lost() {
     assert!(asked < 8 * lost / 2, "{asked} NAKs of 8 for {lost} losses");
 }
 
-/// Status messages go to the control group, whose address follows the data group's (03 §6.1).
+/// Status messages go to the multicast control address, which is the data address plus one
+/// (03 §6.1).
 #[test]
 fn members_answer_to_the_group_behind_the_senders() {
     let mut line = StreamFixture::open(world(Settings::seeded(74), 2), FOUR, FOUR);

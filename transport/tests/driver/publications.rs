@@ -31,7 +31,8 @@ fn a_publication_that_began_at_a_position_is_shared_wherever_it_is() {
     assert_eq!(shared.session_id(), publication.session_id());
 }
 
-/// A client that reuses a correlation id must not make the driver leak a port.
+/// A second add command with a correlation id that is already in use must be rejected, and must
+/// leak no log buffer, counter or socket.
 #[test]
 fn a_publication_whose_correlation_id_is_taken_is_refused() {
     let mut world = World::new(Settings::seeded(2), 1, |settings| {
@@ -57,7 +58,7 @@ fn a_publication_whose_correlation_id_is_taken_is_refused() {
 }
 
 /// The window of a shared IPC publication is half a term while an Aeron client uses it, and
-/// otherwise all of this short term. Client 77 does not identify itself as a Taranis client, so it
+/// otherwise the whole 64 KiB term. Client 77 does not identify itself as a Taranis client, so it
 /// counts as an Aeron client.
 #[test]
 fn an_ipc_window_is_half_a_term_as_long_as_a_client_of_aerons_publishes() {

@@ -1,4 +1,5 @@
-//! Tests that invalid or unsupported channel parameters are rejected rather than ignored (deviation
+//! Tests how the driver rejects invalid channels, and what it records in its error log. Unlike
+//! Aeron, it rejects an invalid `cc` or `nak-delay` as soon as the channel is added (deviation
 //! D-12).
 
 use taranis_runtime::{
@@ -176,7 +177,8 @@ fn who_rejects_an_image_within_a_driver_is_in_its_error_log() {
     assert_eq!(world.counter(0, SystemCounter::Errors), 1);
 }
 
-/// A client finds the port of an added destination by the subscription's registration id (04 §3.5).
+/// The counter that holds an added destination's socket address must carry the subscription's
+/// registration id, because clients look up the port by that id (04 §3.5).
 #[test]
 fn the_address_of_an_added_way_is_its_subscriptions() {
     let mut world = World::new(Settings::seeded(10), 1, |_| {});
@@ -193,7 +195,7 @@ fn the_address_of_an_added_way_is_its_subscriptions() {
 }
 
 /// The receiver window is checked against the requested socket buffer size, not the granted one,
-/// because hosts grant less by default (03 §6.5).
+/// because default OS limits often grant less than was requested (03 §6.5).
 #[test]
 fn a_buffer_that_the_system_does_not_grant_is_no_reason_to_refuse() {
     let mut settings = Settings::seeded(8);

@@ -24,7 +24,7 @@ pub(crate) const SEED: u64 = 20_111;
 /// The time without progress after which a run fails.
 const DEADLINE: Duration = Duration::from_secs(60);
 
-/// One interoperability run. A run uses both cores, so only one runs at a time.
+/// One interoperability run. A run keeps two cores busy, so only one runs at a time.
 pub(crate) struct InteropRun {
     pub(crate) count: u32,
     begun: Instant,

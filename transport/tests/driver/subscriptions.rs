@@ -118,7 +118,8 @@ fn a_subscription_that_comes_while_an_image_is_made_has_that_one_alone() {
     for _ in 0..2 {
         line.subscription.close();
         line.subscription = subscribe(&mut line.world, 1, CHANNEL, STREAM);
-        // Wait for a heartbeat, which the sender sends every 100 ms.
+        // Wait for the sender's next heartbeat, sent every 100 ms, which makes the receiver notice
+        // the stream again.
         line.world.run_for(150 * MS);
     }
     line.world.run_for(2 * SECOND);

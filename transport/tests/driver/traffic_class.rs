@@ -1,4 +1,4 @@
-//! The channel parameter `so-tos`.
+//! Tests the channel parameter `so-tos`, which sets the IP traffic class of a channel's sockets.
 
 use std::process::Command;
 

@@ -74,7 +74,7 @@ fn bytes_after_a_control_frame_change_nothing() {
 }
 
 /// A truncated data datagram is valid only if it ends at a frame boundary. No bytes may follow the
-/// last frame.
+/// last frame, unless that frame is padding.
 #[test]
 fn a_data_datagram_ends_with_a_frame() {
     for (name, bytes) in data_datagrams() {

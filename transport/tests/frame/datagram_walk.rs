@@ -169,7 +169,8 @@ fn frames_that_lie_whole_in_the_datagram_are_listed() {
     assert_eq!(frames, [(0, 33, 1), (64, 64, 32)]);
 }
 
-/// Compares `walk` with a simple reference implementation that marks every byte of a small term.
+/// Compares `walk` with a simple reference implementation, on random datagrams near the end of a
+/// term. About half of them have one word corrupted.
 #[test]
 fn the_walk_agrees_with_a_slow_one() {
     let mut rng = fastrand::Rng::with_seed(7);

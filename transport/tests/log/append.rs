@@ -85,8 +85,9 @@ fn a_long_message_is_cut_at_max_payload() {
     }
 }
 
-/// The reserved value supplier sees each fragment's own term offset, once its payload is written
-/// (02 §4.4). Aeron's C client passes the first fragment's offset for all of them.
+/// The reserved value supplier must see each fragment's own term offset, once its payload is
+/// written (02 §4.4). This differs from Aeron's C client, which passes the first fragment's offset
+/// for all of them.
 #[test]
 fn the_supplier_sees_every_fragment_in_place() {
     for kind in PUBLICATIONS {

@@ -66,8 +66,8 @@ fn the_header_is_that_of_the_first_with_the_end_of_the_last() {
     assert_eq!(header.position, 384);
 }
 
-/// Fragments that do not continue the partial message are dropped, for each sequence in the table
-/// of spec 05 §4.5.
+/// Fragments that do not continue the partial message must be dropped. The test covers a lost first
+/// fragment, a lost middle one and a repeated first one (05 §4.5).
 #[test]
 fn fragments_that_do_not_follow_are_dropped() {
     let mut assembler = Assembler::default();

@@ -6,11 +6,11 @@ use taranis_transport::log::{Appender, Kind, LogBuffer, Refused};
 
 use crate::harness::{MAX_PAYLOAD, TERM, cases, drain, frame_bytes, frame_word, log_at, reader_at};
 
-/// Returns a log filled with words that look like frame lengths, except at `position`, and an
-/// appender that has taken over cleaning.
+/// Returns a log full of stale words that look like frame lengths, except at `position`, and an
+/// appender that has taken over from the driver the zeroing of such data.
 fn dirty(position: i64) -> (LogBuffer, Appender) {
     let mut log = log_at(Kind::Exclusive, position);
-    // Miri takes about a minute per term.
+    // Fill only 8 KiB under Miri, which takes about a minute per term.
     let length = if cfg!(miri) { 8192 } else { 3 * TERM };
     let frames = 64_i32.to_le_bytes().repeat(8);
     for at in (position + 32..position + length).step_by(32) {

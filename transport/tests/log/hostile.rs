@@ -262,7 +262,7 @@ proptest! {
     #![proptest_config(cases(300, 4))]
 
     /// Corrupts the words that another process can write: frame lengths, frame types, tails and the
-    /// term count.
+    /// term count. No operation may panic or access memory outside the log.
     #[test]
     fn scribbled_words_lead_nowhere(
         kind in kinds(),

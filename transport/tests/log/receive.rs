@@ -145,7 +145,7 @@ fn an_over_long_frame_length_ends_with_the_term() {
 }
 
 /// Loses packets around a term's end: the last data frame, the padding, the next term's first
-/// frame, and all three.
+/// frame, and all three. The gap scan must find each loss, so that resending restores the stream.
 #[test]
 #[cfg_attr(miri, ignore = "slow: whole terms, frame by frame")]
 fn losses_around_a_terms_end_are_found_and_repaired() {
@@ -451,8 +451,8 @@ proptest! {
 proptest! {
     #![proptest_config(cases(30, 1))]
 
-    /// An image has no cleaner, yet neither readers nor gap scans see data from the previous
-    /// rotation (03 §4.6, §4.8).
+    /// Even without a cleaner, an image's readers and gap scans must not see data from the previous
+    /// rotation, because the inserter zeroes it (03 §4.6, §4.8).
     #[test]
     fn a_stream_goes_round_in_terms_that_nobody_cleans(
         lengths in prop::collection::vec(0_usize..3000, 1..8),

@@ -243,7 +243,7 @@ fn with_readers_of_three_kinds(prepare: fn(&mut Cleaner)) {
             let mut timeout = WaitPolicy::new(failed);
             let mut at = 0;
             while !is_over {
-                // Read two blocks ahead, then commit both.
+                // Read two blocks ahead, then advance the reader's position past both.
                 for _ in 0..2 {
                     if let Some(block) = peeking.block(at, 4096) {
                         at = block.next_position();

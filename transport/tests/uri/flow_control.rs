@@ -1,4 +1,5 @@
-//! The `fc` parameter (04 §1.4.2).
+//! Tests the parsing of the `fc` channel parameter, which selects the flow control strategy
+//! (04 §1.4.2).
 
 use taranis_transport::uri::{ChannelUri, FlowControl, GroupOptions, UriError};
 

@@ -1,4 +1,5 @@
-//! Sizes, durations and numbers (04 §1.2, 05 §5.5).
+//! Tests the parsing and formatting of sizes, durations and numbers in channel URIs (04 §1.2,
+//! 05 §5.5).
 
 use taranis_transport::uri::quantity::{
     NumberFault, format_duration_ns, format_size, parse_duration_ns, parse_integer, parse_size,
