@@ -263,8 +263,8 @@ fn a_descriptor_message_has_the_entrys_length_and_the_asking_sessions_ids() {
     );
 }
 
-/// A damaged file is rejected with an error that gives the offset and the expected value. No input
-/// makes the decoder panic.
+/// Damage is reported with its cause, and with an entry's offset where there is one. No input makes
+/// the decoder panic.
 #[test]
 fn damaged_files_are_refused() {
     let mut twin = CatalogAndFile::new(2048, Some(Checksum::Crc32));

@@ -21,8 +21,7 @@ fn fixture(mode: WriteMode, start: i64) -> RecorderFixture {
     fixture
 }
 
-/// The recorded position advances when a write completes, never when it is submitted (design.md,
-/// "What the kernel holds").
+/// The recorded position advances when a write completes, never when it is submitted.
 #[test]
 fn a_position_keeps_still_while_completions_are_withheld() {
     for mode in MODES {
@@ -66,7 +65,7 @@ fn a_write_that_completes_early_waits_for_those_before_it() {
 }
 
 /// The last partial page is written from a buffer that is zeroed beyond the position, with one
-/// write per page at a time (design.md, "Archive writes").
+/// write per page at a time.
 #[test]
 fn direct_writes_are_whole_pages_zero_beyond_the_position() {
     let start = 5 * 1024;
@@ -246,8 +245,7 @@ fn a_failed_write_ends_the_recording_at_what_is_recorded() {
     }
 }
 
-/// At most four writes are in flight (design.md, "Archive writes", which allows two to four writes
-/// and 128 KiB per duty cycle).
+/// At most four writes are in flight.
 #[test]
 fn writes_are_bounded() {
     for mode in MODES {
@@ -266,7 +264,7 @@ fn writes_are_bounded() {
     }
 }
 
-/// The data path does not allocate (design.md, "Rules that keep it true").
+/// The data path does not allocate.
 #[test]
 fn taking_writing_and_completing_allocate_nothing() {
     for checksum in [None, Some(Checksum::Crc32c)] {

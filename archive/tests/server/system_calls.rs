@@ -1,5 +1,5 @@
 //! Uses strace to check the system calls of a new recording, and of its extension after a restart
-//! (design.md, "Archive writes").
+//!.
 use std::{
     collections::BTreeMap,
     env, fs,
@@ -193,8 +193,7 @@ fn names_a_segment(line: &str) -> bool {
         .any(|part| matches!(SegmentName::parse(part), Ok(Some(_))))
 }
 
-/// A direct recording writes its segments only through io_uring, bypassing the page cache (06 §3,
-/// design.md).
+/// A direct recording writes its segments only through io_uring, bypassing the page cache (06 §3).
 #[test]
 fn a_direct_recording_makes_no_plain_write_to_a_segment() {
     for mode in ["direct", "snapshot"] {

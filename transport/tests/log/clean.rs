@@ -6,8 +6,8 @@ use taranis_transport::log::{Appender, Kind, LogBuffer, Refused};
 
 use crate::harness::{MAX_PAYLOAD, TERM, cases, drain, frame_bytes, frame_word, log_at, reader_at};
 
-/// Returns a log full of stale words that look like frame lengths, except at `position`, and an
-/// appender that has taken over from the driver the zeroing of such data.
+/// Returns a log with stale frame lengths everywhere except at `position`, and an appender that
+/// zeroes them instead of the driver.
 fn dirty(position: i64) -> (LogBuffer, Appender) {
     let mut log = log_at(Kind::Exclusive, position);
     // Fill only 8 KiB under Miri, which takes about a minute per term.

@@ -76,7 +76,8 @@ impl Sends {
         mem::swap(&mut self.small, small);
     }
 
-    /// Returns the buffer of copied frames to the agent's queue.
+    /// Gives the agent back the buffer that holds the small payloads, which were copied when they
+    /// were queued.
     pub(super) fn end(&mut self, small: &mut Vec<u8>) {
         mem::swap(&mut self.small, small);
     }

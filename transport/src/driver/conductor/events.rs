@@ -108,8 +108,8 @@ impl DriverConductor {
         1
     }
 
-    /// Discards the results of blocking operations that nothing waits for, such as the unmapping of
-    /// a log buffer. Failed ones are counted as log buffers that could not be freed.
+    /// Discards the results that nothing waits for. A failure counts as a log buffer that could not
+    /// be freed, unless it is of an abandoned name lookup.
     pub(super) fn discard_unawaited_completions(&mut self) {
         let looked_up = self.core.look_ups.in_progress.as_ref();
         let looked_up = looked_up.map(|name| name.ticket);
