@@ -54,10 +54,10 @@ impl FrameCheck {
     pub(crate) fn turn(
         &mut self,
         files: &mut FileOps,
-        chores: &mut BlockingOps,
+        blocking_ops: &mut BlockingOps,
     ) -> Option<Result<bool, String>> {
         match &mut self.state {
-            State::Open(ticket @ None) => *ticket = chores.ask(self.open.clone()).ok(),
+            State::Open(ticket @ None) => *ticket = blocking_ops.ask(self.open.clone()).ok(),
             State::Read(file, ticket @ None) => {
                 let span = self.buffer.span(0, HEADER);
                 let span = span.expect("the buffer has a header's length");

@@ -305,7 +305,7 @@ impl CatalogFile {
     pub fn work(
         &mut self,
         files: &mut FileOps,
-        chores: &mut BlockingOps,
+        blocking_ops: &mut BlockingOps,
     ) -> Result<usize, CatalogWriteFailed> {
         match &mut self.state {
             State::Failed(failed) => return Err(*failed),
@@ -316,10 +316,10 @@ impl CatalogFile {
                 }
             }
             State::Renaming(ticket @ None, _) => {
-                *ticket = chores.ask(rename_in(&self.directory)).ok();
+                *ticket = blocking_ops.ask(rename_in(&self.directory)).ok();
                 return Ok(1);
             }
-            State::Idle => return Ok(self.begin(files, chores)),
+            State::Idle => return Ok(self.begin(files, blocking_ops)),
             State::Clearing(..)
             | State::Creating(..)
             | State::Renaming(Some(_), _)
@@ -334,13 +334,13 @@ impl CatalogFile {
         &mut self,
         completion: Completion,
         files: &mut FileOps,
-        chores: &mut BlockingOps,
+        blocking_ops: &mut BlockingOps,
     ) -> Option<Completion> {
         if self.ticket() != Some(completion.ticket) {
             return Some(completion);
         }
         let state = mem::replace(&mut self.state, State::Idle);
-        self.state = self.next(state, completion.outcome, files, chores);
+        self.state = self.next(state, completion.outcome, files, blocking_ops);
         None
     }
 
@@ -357,7 +357,7 @@ impl CatalogFile {
         }
     }
 
-    fn begin(&mut self, files: &mut FileOps, chores: &mut BlockingOps) -> usize {
+    fn begin(&mut self, files: &mut FileOps, blocking_ops: &mut BlockingOps) -> usize {
         self.state = match self.queue.pop_front() {
             Some(Step::Write {
                 at,
@@ -391,7 +391,7 @@ impl CatalogFile {
                         files.release(file);
                     }
                     let path = self.directory.join(REWRITTEN_NAME);
-                    match chores.ask(BlockingOp::Unlink { path }) {
+                    match blocking_ops.ask(BlockingOp::Unlink { path }) {
                         Ok(ticket) => State::Clearing(ticket, length),
                         Err(_) => self.refuse(room, TOO_MANY_FILES),
                     }
@@ -423,7 +423,7 @@ impl CatalogFile {
         state: State,
         outcome: Outcome,
         files: &mut FileOps,
-        chores: &mut BlockingOps,
+        blocking_ops: &mut BlockingOps,
     ) -> State {
         match (state, outcome) {
             (State::Writing(mut writing), Outcome::Moved(count)) => match writing.moved(count) {
@@ -449,7 +449,7 @@ impl CatalogFile {
             (State::Reserving(_, end), other) => {
                 self.refuse(Room::Here { end }, failure_of(&other))
             }
-            (State::Clearing(_, length), Outcome::Done) => self.create(length, chores),
+            (State::Clearing(_, length), Outcome::Done) => self.create(length, blocking_ops),
             (State::Creating(_, length), Outcome::File(token)) => match files.adopt(token) {
                 Ok(file) => {
                     self.spare = Some((file, length));
@@ -463,7 +463,7 @@ impl CatalogFile {
             (State::Filling(mut writing), Outcome::Moved(count)) => match writing.moved(count) {
                 Moved::All => {
                     self.reserved = writing.region.len() as u64;
-                    let ticket = chores.ask(rename_in(&self.directory)).ok();
+                    let ticket = blocking_ops.ask(rename_in(&self.directory)).ok();
                     State::Renaming(ticket, writing.file)
                 }
                 Moved::Part => State::Filling(writing),
@@ -481,13 +481,13 @@ impl CatalogFile {
         }
     }
 
-    fn create(&mut self, length: u64, chores: &mut BlockingOps) -> State {
+    fn create(&mut self, length: u64, blocking_ops: &mut BlockingOps) -> State {
         let blocking_op = BlockingOp::OpenFile {
             path: self.directory.join(REWRITTEN_NAME),
             access: FileAccess::Buffered,
             opening: Opening::New { len: length },
         };
-        match chores.ask(blocking_op) {
+        match blocking_ops.ask(blocking_op) {
             Ok(ticket) => State::Creating(ticket, length),
             Err(_) => self.refuse(Room::NewFile { length }, TOO_MANY_FILES),
         }

@@ -240,12 +240,12 @@ impl ConductorState {
             sealer,
             ..
         } = self;
-        let (mail, files, chores) = (&mut *cycle.mail, &mut *cycle.files, &mut *cycle.chores);
+        let (mail, files, blocking_ops) = (&mut *cycle.mail, &mut *cycle.files, &mut *cycle.chores);
         let mut count = 0;
         let mut has_late_failure = recorder.take_late_failure();
         for completion in mail.take_completions() {
             count += 1;
-            let mut left = file.take(completion, files, chores);
+            let mut left = file.take(completion, files, blocking_ops);
             left = left.and_then(|completion| recorder.ended(completion, files));
             left = left.and_then(|completion| replayer.ended(completion, files));
             for replay in replays.iter_mut() {

@@ -215,7 +215,7 @@ impl Removal {
     }
 
     /// Advances the removal. `may_begin` is whether it no longer has to wait for other operations.
-    fn turn(&mut self, may_begin: bool, chores: &mut BlockingOps) -> RemovalStatus {
+    fn turn(&mut self, may_begin: bool, blocking_ops: &mut BlockingOps) -> RemovalStatus {
         match &mut self.state {
             State::Waiting if may_begin => self.state = State::Zeroing(None),
             State::Zeroing(ticket @ None) => match self.doomed.tail {
@@ -227,13 +227,13 @@ impl Removal {
                         at,
                         durability,
                     };
-                    *ticket = chores.ask(blocking_op).ok();
+                    *ticket = blocking_ops.ask(blocking_op).ok();
                 }
                 None => self.state = State::Listing(None),
             },
             State::Listing(ticket @ None) => {
                 let path = self.directory.clone();
-                *ticket = chores.ask(BlockingOp::ReadDirectory { path }).ok();
+                *ticket = blocking_ops.ask(BlockingOp::ReadDirectory { path }).ok();
             }
             State::Counted => {
                 self.state = State::Deleting(None);
@@ -249,16 +249,16 @@ impl Removal {
         RemovalStatus::Worked(1)
     }
 
-    fn delete_next(&mut self, chores: &mut BlockingOps) {
+    fn delete_next(&mut self, blocking_ops: &mut BlockingOps) {
         let Some(path) = self.files.front().cloned() else {
             return;
         };
         if self.files.len() > 1 || !is_segment(&path) {
-            self.state = State::Deleting(chores.ask(BlockingOp::Unlink { path }).ok());
+            self.state = State::Deleting(blocking_ops.ask(BlockingOp::Unlink { path }).ok());
             return;
         }
         let to = deleted_name(&path);
-        if let Ok(ticket) = chores.ask(BlockingOp::Rename { from: path, to }) {
+        if let Ok(ticket) = blocking_ops.ask(BlockingOp::Rename { from: path, to }) {
             self.state = State::Renaming(ticket);
         }
     }
@@ -347,7 +347,7 @@ impl ConductorState {
         Err(Refusal::generic(words))
     }
 
-    pub(super) fn turn_removals(&mut self, chores: &mut BlockingOps) -> usize {
+    pub(super) fn turn_removals(&mut self, blocking_ops: &mut BlockingOps) -> usize {
         let mut work = 0;
         let mut at = 0;
         while at < self.removals.len() {
@@ -356,7 +356,7 @@ impl ConductorState {
             let may_begin = self.file.is_written(removal.known)
                 && !is_behind_another
                 && !self.sealer.is_trimming(removal.recording_id);
-            match removal.turn(may_begin, chores) {
+            match removal.turn(may_begin, blocking_ops) {
                 RemovalStatus::Worked(done) => work += done,
                 RemovalStatus::Counted => {
                     if let RemovalWaiter::Cut(asked) | RemovalWaiter::Purged(asked) = removal.then {
@@ -374,14 +374,14 @@ impl ConductorState {
             }
             at += 1;
         }
-        self.delete_next(chores);
+        self.delete_next(blocking_ops);
         work
     }
 
     /// Deletes one file at a time across all removals, because the creation of a recorder's next
     /// segment file waits in the same queue as the deletions. The removal with the fewest files
     /// left goes first, so that an extension does not wait for another recording's files.
-    fn delete_next(&mut self, chores: &mut BlockingOps) {
+    fn delete_next(&mut self, blocking_ops: &mut BlockingOps) {
         let mut removals = self.removals.iter();
         if removals.any(|one| matches!(one.state, State::Deleting(Some(_)) | State::Renaming(_))) {
             return;
@@ -390,7 +390,7 @@ impl ConductorState {
         let deleting =
             removals.filter(|one| matches!(one.state, State::Deleting(_)) && !one.files.is_empty());
         if let Some(next) = deleting.min_by_key(|one| one.files.len()) {
-            next.delete_next(chores);
+            next.delete_next(blocking_ops);
         }
     }
 

@@ -35,12 +35,12 @@ impl DirectorySync {
     pub(super) fn work(
         &mut self,
         newest: impl FnOnce() -> PathBuf,
-        chores: &mut BlockingOps,
+        blocking_ops: &mut BlockingOps,
     ) -> usize {
         if self.unsynced == 0 || self.under_way.is_some() {
             return 0;
         }
-        let asked = chores.ask(BlockingOp::sync_name(newest()));
+        let asked = blocking_ops.ask(BlockingOp::sync_name(newest()));
         self.under_way = asked.ok().map(|ticket| (ticket, self.unsynced));
         usize::from(self.under_way.is_some())
     }

@@ -126,7 +126,7 @@ impl SegmentOpener {
 
     /// Submits the pending open operation, or a directory sync for new files. Returns the work
     /// count.
-    pub(super) fn work(&mut self, directory: &Path, chores: &mut BlockingOps) -> usize {
+    pub(super) fn work(&mut self, directory: &Path, blocking_ops: &mut BlockingOps) -> usize {
         let name = |base| SegmentName {
             recording_id: self.recording_id,
             base,
@@ -144,12 +144,12 @@ impl SegmentOpener {
                     }
                     Opening::Existing { .. } => name.open_in(directory, self.access),
                 };
-                *ticket = chores.ask(blocking_op).ok();
+                *ticket = blocking_ops.ask(blocking_op).ok();
                 usize::from(ticket.is_some())
             }
             State::Open(open) => {
                 let newest = name(open.base);
-                self.names.work(|| newest.path_in(directory), chores)
+                self.names.work(|| newest.path_in(directory), blocking_ops)
             }
             State::Opening { .. } | State::Closed => 0,
         }

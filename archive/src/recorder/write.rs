@@ -287,7 +287,7 @@ impl Writer {
 
     /// Opens and syncs files, and writes the partial page if no other write is in flight. Call this
     /// once at the end of each duty cycle.
-    pub fn work(&mut self, files: &mut FileOps, chores: &mut BlockingOps) -> usize {
+    pub fn work(&mut self, files: &mut FileOps, blocking_ops: &mut BlockingOps) -> usize {
         if self.failed.is_some() {
             return 0;
         }
@@ -300,7 +300,7 @@ impl Writer {
             Some(open) => work += self.write_open_page(open, files),
             None => {}
         }
-        work + self.segment.work(&self.settings.directory, chores)
+        work + self.segment.work(&self.settings.directory, blocking_ops)
     }
 
     fn is_full(&self, open: &OpenSegment) -> bool {

@@ -290,7 +290,11 @@ impl ReplaySession {
 
     /// Opens the right segment file, or reads from it once it is open, if the publication has space
     /// for the data.
-    fn read(&mut self, files: &mut FileOps, chores: &mut BlockingOps) -> Result<usize, ReplayEnd> {
+    fn read(
+        &mut self,
+        files: &mut FileOps,
+        blocking_ops: &mut BlockingOps,
+    ) -> Result<usize, ReplayEnd> {
         let length = self.length_of_read();
         if length == 0 {
             return Ok(0);
@@ -301,7 +305,7 @@ impl ReplaySession {
                 let recording_id = self.recording.id;
                 let name = SegmentName { recording_id, base };
                 let blocking_op = name.open_in(&self.settings.directory, FileAccess::Buffered);
-                if let Ok(ticket) = chores.ask(blocking_op) {
+                if let Ok(ticket) = blocking_ops.ask(blocking_op) {
                     self.segment = Segment::Opening { base, ticket };
                 }
             }

@@ -179,9 +179,12 @@ fn deliver_completion(
     outcome: Outcome,
 ) {
     let completion = Completion { ticket, outcome };
-    let HeldQueues { files, chores } = queues;
-    assert!(file.take(completion, files, chores).is_none());
-    file.work(files, chores).ok();
+    let HeldQueues {
+        files,
+        chores: blocking_ops,
+    } = queues;
+    assert!(file.take(completion, files, blocking_ops).is_none());
+    file.work(files, blocking_ops).ok();
 }
 
 /// Each write starts only after the previous one has completed, so a crash leaves a prefix of the

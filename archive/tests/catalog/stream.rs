@@ -212,8 +212,11 @@ impl RecorderFixture {
             self.expected_content.append(&piece, block.bytes());
             self.writer.take(&piece, &mut self.queues.files);
         }
-        let HeldQueues { files, chores } = &mut self.queues;
-        self.writer.work(files, chores);
+        let HeldQueues {
+            files,
+            chores: blocking_ops,
+        } = &mut self.queues;
+        self.writer.work(files, blocking_ops);
         self.hold();
         self.do_blocking_ops();
     }

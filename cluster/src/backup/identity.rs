@@ -57,12 +57,12 @@ impl BackupIdentity {
     pub(super) fn work(
         &mut self,
         operations: &mut FileOps,
-        chores: &mut BlockingOps,
+        blocking_ops: &mut BlockingOps,
     ) -> Result<(), WriteFailed> {
         let Some(files) = &mut self.files else {
             return Ok(());
         };
-        files.work(operations, chores)?;
+        files.work(operations, blocking_ops)?;
         if let Some(identity) = self.identity
             && files.is_idle()
         {
@@ -75,10 +75,10 @@ impl BackupIdentity {
         &mut self,
         completion: Completion,
         operations: &mut FileOps,
-        chores: &mut BlockingOps,
+        blocking_ops: &mut BlockingOps,
     ) {
         if let Some(files) = &mut self.files {
-            files.take(completion, operations, chores);
+            files.take(completion, operations, blocking_ops);
         }
     }
 }

@@ -19,13 +19,16 @@ const SECTOR: u64 = 512;
 
 /// A file whose writes are driven by an agent's duty cycle.
 pub(crate) trait AsyncFile {
-    fn work(&mut self, files: &mut FileOps, chores: &mut BlockingOps)
-    -> Result<usize, WriteFailed>;
+    fn work(
+        &mut self,
+        files: &mut FileOps,
+        blocking_ops: &mut BlockingOps,
+    ) -> Result<usize, WriteFailed>;
     fn take(
         &mut self,
         completion: Completion,
         files: &mut FileOps,
-        chores: &mut BlockingOps,
+        blocking_ops: &mut BlockingOps,
     ) -> Option<Completion>;
 }
 
@@ -33,18 +36,18 @@ impl<D> AsyncFile for FileWriter<D> {
     fn work(
         &mut self,
         files: &mut FileOps,
-        chores: &mut BlockingOps,
+        blocking_ops: &mut BlockingOps,
     ) -> Result<usize, WriteFailed> {
-        self.work(files, chores)
+        self.work(files, blocking_ops)
     }
 
     fn take(
         &mut self,
         completion: Completion,
         files: &mut FileOps,
-        chores: &mut BlockingOps,
+        blocking_ops: &mut BlockingOps,
     ) -> Option<Completion> {
-        self.take(completion, files, chores)
+        self.take(completion, files, blocking_ops)
     }
 }
 
@@ -94,24 +97,30 @@ impl Bench {
         loop {
             file.work(&mut self.queues.files, &mut self.queues.chores)
                 .unwrap();
-            let mut chores = self.queues.take_blocking_ops();
+            let mut blocking_ops = self.queues.take_blocking_ops();
             let mut ops = self.queues.take_file_ops();
             ops.retain(|op| !matches!(op, HeldOp::Adopt { .. }));
-            assert!(chores.len() + ops.len() <= 1, "one operation at a time");
-            if chores.is_empty() && ops.is_empty() {
+            assert!(
+                blocking_ops.len() + ops.len() <= 1,
+                "one operation at a time"
+            );
+            if blocking_ops.is_empty() && ops.is_empty() {
                 return None;
             }
             if told == crash_point.after {
                 return Some(ops.pop().map_or(0, |op| self.tear(&op, crash_point.torn)));
             }
-            let (ticket, outcome) = match (chores.pop(), ops.pop()) {
+            let (ticket, outcome) = match (blocking_ops.pop(), ops.pop()) {
                 (Some((ticket, blocking_op)), _) => (ticket, self.blocking_op(blocking_op)),
                 (_, Some(op)) => self.whole(&op),
                 (None, None) => return None,
             };
-            let HeldQueues { files, chores } = &mut self.queues;
+            let HeldQueues {
+                files,
+                chores: blocking_ops,
+            } = &mut self.queues;
             let completion = Completion { ticket, outcome };
-            assert!(file.take(completion, files, chores).is_none());
+            assert!(file.take(completion, files, blocking_ops).is_none());
             told += 1;
         }
     }

@@ -148,7 +148,7 @@ impl<D> FileWriter<D> {
     pub(crate) fn work(
         &mut self,
         files: &mut FileOps,
-        chores: &mut BlockingOps,
+        blocking_ops: &mut BlockingOps,
     ) -> Result<usize, WriteFailed> {
         match mem::replace(&mut self.state, State::Idle) {
             State::Failed(failed) => {
@@ -159,9 +159,9 @@ impl<D> FileWriter<D> {
                 self.state = State::Busy(doing, Some(ticket));
                 Ok(0)
             }
-            State::Busy(doing, None) => Ok(self.start_operation(doing, files, chores)),
+            State::Busy(doing, None) => Ok(self.start_operation(doing, files, blocking_ops)),
             State::Idle => match self.next_step() {
-                Some(doing) => Ok(self.start_operation(doing, files, chores)),
+                Some(doing) => Ok(self.start_operation(doing, files, blocking_ops)),
                 None => Ok(0),
             },
         }
@@ -172,13 +172,13 @@ impl<D> FileWriter<D> {
         &mut self,
         completion: Completion,
         files: &mut FileOps,
-        chores: &mut BlockingOps,
+        blocking_ops: &mut BlockingOps,
     ) -> Option<Completion> {
         match mem::replace(&mut self.state, State::Idle) {
             State::Busy(doing, Some(ticket)) if ticket == completion.ticket => {
                 match self.next(doing, completion.outcome, files) {
-                    Ok(Some(doing)) => _ = self.start_operation(doing, files, chores),
-                    Ok(None) => self.step_done(files, chores),
+                    Ok(Some(doing)) => _ = self.start_operation(doing, files, blocking_ops),
+                    Ok(None) => self.step_done(files, blocking_ops),
                     Err(failed) => self.state = State::Failed(failed),
                 }
                 None
@@ -194,9 +194,9 @@ impl<D> FileWriter<D> {
         &mut self,
         doing: Operation,
         files: &mut FileOps,
-        chores: &mut BlockingOps,
+        blocking_ops: &mut BlockingOps,
     ) -> usize {
-        let ticket = self.ask(&doing, files, chores);
+        let ticket = self.ask(&doing, files, blocking_ops);
         self.state = State::Busy(doing, ticket);
         usize::from(ticket.is_some())
     }
@@ -205,7 +205,7 @@ impl<D> FileWriter<D> {
         &self,
         doing: &Operation,
         files: &mut FileOps,
-        chores: &mut BlockingOps,
+        blocking_ops: &mut BlockingOps,
     ) -> Option<Ticket> {
         let blocking_op = match doing {
             Operation::Write(transfer) | Operation::Fill(transfer) => return transfer.stage(files),
@@ -223,7 +223,7 @@ impl<D> FileWriter<D> {
                 to: self.path.clone(),
             },
         };
-        chores.ask(blocking_op).ok()
+        blocking_ops.ask(blocking_op).ok()
     }
 
     fn replacement(&self) -> PathBuf {
@@ -304,10 +304,10 @@ impl<D> FileWriter<D> {
         })
     }
 
-    fn step_done(&mut self, files: &mut FileOps, chores: &mut BlockingOps) {
+    fn step_done(&mut self, files: &mut FileOps, blocking_ops: &mut BlockingOps) {
         self.complete_finished_jobs();
         if let Some(doing) = self.next_step() {
-            self.start_operation(doing, files, chores);
+            self.start_operation(doing, files, blocking_ops);
         }
     }
 

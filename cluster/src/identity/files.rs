@@ -116,11 +116,11 @@ impl IdentityFiles {
     pub(crate) fn work(
         &mut self,
         files: &mut FileOps,
-        chores: &mut BlockingOps,
+        blocking_ops: &mut BlockingOps,
     ) -> Result<usize, WriteFailed> {
         let mut work = 0;
         for (at, copy) in self.copies.iter_mut().enumerate() {
-            work += copy.writer.work(files, chores)?;
+            work += copy.writer.work(files, blocking_ops)?;
             if let Some(content) = copy.writer.next_done() {
                 copy.content = content;
                 if at == CLUSTER {
@@ -134,7 +134,7 @@ impl IdentityFiles {
             let image = content.encode().into_bytes();
             let writer = &mut self.copies[at].writer;
             writer.stage([Step::Replace { image }], Some(content));
-            work += writer.work(files, chores)?;
+            work += writer.work(files, blocking_ops)?;
         }
         Ok(work)
     }
@@ -144,10 +144,12 @@ impl IdentityFiles {
         &mut self,
         completion: Completion,
         files: &mut FileOps,
-        chores: &mut BlockingOps,
+        blocking_ops: &mut BlockingOps,
     ) -> Option<Completion> {
         let mut copies = self.copies.iter_mut();
-        copies.try_fold(completion, |it, copy| copy.writer.take(it, files, chores))
+        copies.try_fold(completion, |it, copy| {
+            copy.writer.take(it, files, blocking_ops)
+        })
     }
 }
 

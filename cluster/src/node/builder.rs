@@ -55,7 +55,7 @@ pub struct NodeBuilder {
     pub(super) halt: Halt,
     pub(crate) departure: crate::module::Departure,
     pub(super) agents: Agents,
-    pub(super) chores: BlockingOpCounter,
+    pub(super) blocking_ops: BlockingOpCounter,
     /// The driver's directory, and whether to delete it after the driver has stopped.
     pub(super) driver_directory: Option<(PathBuf, bool)>,
     /// The archive's directory, if this process runs an archive.
@@ -125,8 +125,8 @@ impl NodeBuilder {
 
     /// Creates a builder without components or signal handlers in the given environment.
     pub(crate) fn within(environment: Environment, halt: Halt) -> Self {
-        let (worker, chores) = BlockingWorker::new();
-        let (resolver, chores) = chores.with_resolver();
+        let (worker, blocking_ops) = BlockingWorker::new();
+        let (resolver, blocking_ops) = blocking_ops.with_resolver();
         Self {
             halt,
             departure: crate::module::Departure::default(),
@@ -134,7 +134,7 @@ impl NodeBuilder {
                 ("chores", Box::new(worker)),
                 ("resolver", Box::new(resolver)),
             ],
-            chores,
+            blocking_ops,
             driver_directory: None,
             archive_directory: None,
             driver_heartbeat: None,
@@ -209,9 +209,9 @@ impl NodeBuilder {
         if self.agents.iter().any(|(role, _)| *role == ROLE) {
             return;
         }
-        let (worker, chores) = self.chores.clone().with_flushes();
+        let (worker, blocking_ops) = self.blocking_ops.clone().with_flushes();
         self.agents.push((ROLE, Box::new(worker)));
-        self.chores = chores;
+        self.blocking_ops = blocking_ops;
     }
 
     /// Sets the access control of the consensus module that [`Self::add_member`] adds later. It

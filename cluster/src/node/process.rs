@@ -46,7 +46,7 @@ pub enum ThreadingMode {
 /// The number of threads that a message passes through in [`ThreadingMode::Dedicated`].
 const DEDICATED_THREADS: usize = 6;
 /// The roles of the agents that may block: the workers for blocking operations in general
-/// (`chores`), for name lookups (`resolver`) and for fsync (`flushes`).
+/// (`blocking_ops`), for name lookups (`resolver`) and for fsync (`flushes`).
 const HELPERS: [&str; 3] = ["chores", "resolver", "flushes"];
 
 impl ThreadingMode {
@@ -526,7 +526,7 @@ mod tests {
     /// uses the sender's.
     #[test]
     fn cores_and_idling_follow_the_roles() {
-        let (backoff, chores) = (
+        let (backoff, blocking_ops) = (
             IdleStrategy::BACKOFF,
             IdleStrategy::Sleeping { park_ns: 1_000_000 },
         );
@@ -534,8 +534,8 @@ mod tests {
         assert_eq!(
             threads("dedicated"),
             [
-                thread("aeron-md-nra", 4, chores),
-                thread("name-resolver", 4, chores),
+                thread("aeron-md-nra", 4, blocking_ops),
+                thread("name-resolver", 4, blocking_ops),
                 thread("conductor", 1, backoff),
                 thread("sender", 2, IdleStrategy::BusySpin),
                 thread("receiver", 3, backoff),
@@ -548,8 +548,8 @@ mod tests {
         assert_eq!(
             threads("SHARED_NETWORK"),
             [
-                thread("aeron-md-nra", 4, chores),
-                thread("name-resolver", 4, chores),
+                thread("aeron-md-nra", 4, blocking_ops),
+                thread("name-resolver", 4, blocking_ops),
                 thread("conductor", 1, backoff),
                 thread("sender,receiver", 2, IdleStrategy::Yielding),
                 thread("flushes", 4, backoff),
@@ -562,10 +562,10 @@ mod tests {
             threads("SHARED"),
             [
                 thread("driver", 1, IdleStrategy::NoOp),
-                thread("aeron-md-nra", 4, chores),
+                thread("aeron-md-nra", 4, blocking_ops),
                 thread("flushes", 4, backoff),
                 thread("node", 5, backoff),
-                thread("name-resolver", 4, chores),
+                thread("name-resolver", 4, blocking_ops),
             ]
         );
         assert_eq!(threads("ONE_CORE"), [thread("node", 1, IdleStrategy::NoOp)]);

@@ -12,7 +12,11 @@ const IDLE: IdleStrategy = IdleStrategy::Sleeping {
 };
 
 /// Adds `count` spare resolver threads, if the layout has a separate thread for name resolution.
-pub(super) fn add_spares(groups: &mut Vec<AgentGroup>, chores: &BlockingOpCounter, count: u8) {
+pub(super) fn add_spares(
+    groups: &mut Vec<AgentGroup>,
+    blocking_ops: &BlockingOpCounter,
+    count: u8,
+) {
     let Some(first) = groups.iter().find(|it| it.thread.name == "name-resolver") else {
         return;
     };
@@ -22,7 +26,7 @@ pub(super) fn add_spares(groups: &mut Vec<AgentGroup>, chores: &BlockingOpCounte
         core: first.thread.core,
         idle: IDLE,
     };
-    let workers = (0..count).filter_map(|_| chores.spare_resolver());
+    let workers = (0..count).filter_map(|_| blocking_ops.spare_resolver());
     groups.extend(workers.map(|worker| AgentGroup {
         thread: thread.clone(),
         agents: vec![(ROLE, Box::new(worker))],

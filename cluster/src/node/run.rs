@@ -67,7 +67,7 @@ pub struct Running {
     backends: Backends,
     make_scheduler: Option<SchedulerFactory>,
     wakers: Wakers,
-    chores: BlockingOpCounter,
+    blocking_ops: BlockingOpCounter,
     driver_directory: Option<(PathBuf, bool)>,
     /// The directory locks. Every thread holds a reference to them, because a stalled thread that
     /// was abandoned at shutdown may still write to the directories.
@@ -131,7 +131,7 @@ impl NodeBuilder {
         self.locks.iter().for_each(DirectoryLock::settle);
         let mut groups = process.place(self.agents, pin::allowed_cores())?;
         if self.driver_directory.is_some() {
-            resolvers::add_spares(&mut groups, &self.chores, process.spare_resolvers);
+            resolvers::add_spares(&mut groups, &self.blocking_ops, process.spare_resolvers);
         }
         let wakers = if process.bells {
             Wakers::new()
@@ -165,7 +165,7 @@ impl NodeBuilder {
             }),
             make_scheduler: self.make_scheduler,
             wakers,
-            chores: self.chores,
+            blocking_ops: self.blocking_ops,
             driver_directory: self.driver_directory,
             locks: Arc::new(self.locks),
             driver_heartbeat: self.driver_heartbeat,
@@ -303,8 +303,10 @@ impl Running {
             .map(height)
             .min();
         let layer = ABOVE_DRIVER.len() - lowest.unwrap_or(0);
-        let chores = Some(self.chores.clone());
-        let backend = self.backends.maker(RegionMapper::of_files(), chores)?;
+        let blocking_ops = Some(self.blocking_ops.clone());
+        let backend = self
+            .backends
+            .maker(RegionMapper::of_files(), blocking_ops)?;
         let has_driver = agents.iter().any(|(role, _)| *role == "conductor");
         let agents = agents.into_iter().map(|(_, agent)| agent).collect();
         let halt = self.layers[layer].halt.clone();

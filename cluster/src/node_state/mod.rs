@@ -253,18 +253,18 @@ impl NodeState {
     pub(crate) fn work(
         &mut self,
         files: &mut FileOps,
-        chores: &mut BlockingOps,
+        blocking_ops: &mut BlockingOps,
     ) -> Result<usize, WriteFailed> {
-        self.writer.work(files, chores)
+        self.writer.work(files, blocking_ops)
     }
 
     pub(crate) fn take(
         &mut self,
         completion: Completion,
         files: &mut FileOps,
-        chores: &mut BlockingOps,
+        blocking_ops: &mut BlockingOps,
     ) -> Option<Completion> {
-        self.writer.take(completion, files, chores)
+        self.writer.take(completion, files, blocking_ops)
     }
 
     /// Returns a step that writes `bytes` in place, or that creates the whole file if it is

@@ -227,18 +227,18 @@ impl RecordingLog {
     pub(crate) fn work(
         &mut self,
         files: &mut FileOps,
-        chores: &mut BlockingOps,
+        blocking_ops: &mut BlockingOps,
     ) -> Result<usize, WriteFailed> {
-        self.writer.work(files, chores)
+        self.writer.work(files, blocking_ops)
     }
 
     pub(crate) fn take(
         &mut self,
         completion: Completion,
         files: &mut FileOps,
-        chores: &mut BlockingOps,
+        blocking_ops: &mut BlockingOps,
     ) -> Option<Completion> {
-        self.writer.take(completion, files, chores)
+        self.writer.take(completion, files, blocking_ops)
     }
 
     fn steps_of(&mut self, change: Change, stamp: Stamp) -> Vec<Step> {

@@ -103,7 +103,7 @@ impl Backends {
 
     /// Returns a function that creates one thread's backend. The ring is created now, so that a
     /// refusal is known immediately, and is bound to the thread that calls the function. If
-    /// `chores` is `None`, blocking operations are performed inline.
+    /// `blocking_ops` is `None`, blocking operations are performed inline.
     ///
     /// # Errors
     /// [`RingRefused`] for [`BackendChoice::Ring`] if the kernel refuses a further ring, for
@@ -111,16 +111,16 @@ impl Backends {
     pub fn maker(
         &self,
         names: RegionMapper,
-        chores: Option<BlockingOpCounter>,
+        blocking_ops: Option<BlockingOpCounter>,
     ) -> Result<BackendMaker, RingRefused> {
         let asking = self.asking;
         let Some(ring) = self.next_ring()? else {
             return Ok(Box::new(move || {
-                Box::new(PlainBackend::new(names, chores).asking(asking))
+                Box::new(PlainBackend::new(names, blocking_ops).asking(asking))
             }));
         };
         Ok(Box::new(move || {
-            let backend = RingBackend::new(ring, names, chores).map(|it| it.asking(asking));
+            let backend = RingBackend::new(ring, names, blocking_ops).map(|it| it.asking(asking));
             Box::new(backend.expect("a ring that was granted and not enabled can be enabled"))
         }))
     }

@@ -22,7 +22,7 @@ pub struct IoQueues {
     pub(crate) mail: CompletionQueue,
     pub(crate) net: NetOut,
     pub(crate) files: FileOps,
-    pub(crate) chores: BlockingOps,
+    pub(crate) blocking_ops: BlockingOps,
     pub(crate) wake: Wake,
     pub(crate) waker_registry: WakerRegistry,
     pub(crate) heartbeats: Heartbeats,
@@ -39,7 +39,7 @@ impl IoQueues {
             mail: CompletionQueue::default(),
             net: NetOut::of(agent),
             files: FileOps::of(agent),
-            chores: BlockingOps::of(agent),
+            blocking_ops: BlockingOps::of(agent),
             wake: Wake::default(),
             waker_registry: WakerRegistry::default(),
             heartbeats: Heartbeats::default(),
@@ -64,7 +64,7 @@ impl IoQueues {
             net: &mut self.net,
             files: &mut self.files,
             names: &self.names,
-            chores: &mut self.chores,
+            chores: &mut self.blocking_ops,
             rng: &mut self.rng,
             wake: &mut self.wake,
             waker_registry: &self.waker_registry,
@@ -78,7 +78,7 @@ impl IoQueues {
 
     /// Returns whether all submission queues are empty.
     pub(crate) fn is_empty(&self) -> bool {
-        self.net.is_empty() && self.files.is_empty() && self.chores.is_empty()
+        self.net.is_empty() && self.files.is_empty() && self.blocking_ops.is_empty()
     }
 }
 

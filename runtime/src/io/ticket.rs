@@ -106,10 +106,10 @@ mod tests {
             generation: 65_535,
         };
         let mut net = Tickets::of(agent, Lane::Net);
-        let mut chores = Tickets::of(agent, Lane::BlockingOps);
+        let mut blocking_ops = Tickets::of(agent, Lane::BlockingOps);
         net.next = u32::MAX;
         for _ in 0..3 {
-            let (sent, done) = (net.issue(), chores.issue());
+            let (sent, done) = (net.issue(), blocking_ops.issue());
             assert_eq!(Ticket::from_bits(sent.to_bits()), sent);
             assert_eq!(Ticket::from_bits(done.to_bits()), done);
             assert_ne!(sent, done);

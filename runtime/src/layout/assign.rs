@@ -253,10 +253,10 @@ mod tests {
         let order = ["sender", "receiver", "conductor"]
             .map(str::to_owned)
             .to_vec();
-        let chores = ("aeron-md-nra".to_owned(), vec!["chores".to_owned()]);
+        let blocking_ops = ("aeron-md-nra".to_owned(), vec!["chores".to_owned()]);
         assert_eq!(
             by_thread(&layout, &driver),
-            [("driver".to_owned(), order), chores]
+            [("driver".to_owned(), order), blocking_ops]
         );
     }
 

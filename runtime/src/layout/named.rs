@@ -18,7 +18,7 @@ impl Layout {
     /// stalls the whole node only with `one-core`.
     pub fn named(name: &str, idle: IdleStrategy) -> Option<Self> {
         let with_idle = |name: &str, roles: &[&str]| thread(name, roles, idle);
-        let chores = || thread("aeron-md-nra", &["chores", "signals*"], BLOCKING_OPS_IDLE);
+        let blocking_ops = || thread("aeron-md-nra", &["chores", "signals*"], BLOCKING_OPS_IDLE);
         let resolver = || {
             thread(
                 "name-resolver",
@@ -29,7 +29,7 @@ impl Layout {
         let flushes = || thread("flushes", &["flushes", "marks"], IdleStrategy::BACKOFF);
         let threads = match name.to_ascii_lowercase().replace('_', "-").as_str() {
             "dedicated" => vec![
-                chores(),
+                blocking_ops(),
                 resolver(),
                 with_idle("conductor", &["conductor"]),
                 with_idle("sender", &["sender"]),
@@ -41,7 +41,7 @@ impl Layout {
                 with_idle("application", &["*"]),
             ],
             "shared-network" => vec![
-                chores(),
+                blocking_ops(),
                 resolver(),
                 with_idle("conductor", &["conductor"]),
                 with_idle("sender,receiver", &["sender", "receiver"]),

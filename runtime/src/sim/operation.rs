@@ -156,7 +156,7 @@ impl WorldState {
                 | BlockingOp::CreateDirectory { .. }
                 | BlockingOp::ZeroFrom { .. }),
             ) => {
-                if self.random.chores.bool() {
+                if self.random.blocking_ops.bool() {
                     // The process is dead, so the result is not reported.
                     let _ = self.blocking_op(operation.process, blocking_op);
                 }

@@ -15,7 +15,7 @@ pub(super) struct Streams {
     /// Completion times of file operations, and the effects of kills and power failures on writes.
     pub(super) disk: Rng,
     /// Delays of blocking operations.
-    pub(super) chores: Rng,
+    pub(super) blocking_ops: Rng,
     /// The order and duration of duty cycles.
     pub(super) schedule: Rng,
 }
@@ -26,7 +26,7 @@ impl Streams {
             seed,
             network: stream(seed, "network"),
             disk: stream(seed, "disk"),
-            chores: stream(seed, "chores"),
+            blocking_ops: stream(seed, "chores"),
             schedule: stream(seed, "schedule"),
         }
     }

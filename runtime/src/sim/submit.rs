@@ -51,7 +51,7 @@ impl WorldState {
                 self.file_op(thread, agent, op);
             }
         }
-        for (ticket, blocking_op) in queues.chores.staged.drain(..) {
+        for (ticket, blocking_op) in queues.blocking_ops.staged.drain(..) {
             if self.survives_step(thread) {
                 self.submit_blocking_op(thread, ticket, blocking_op);
             }
@@ -385,7 +385,7 @@ impl WorldState {
         } else {
             self.settings.chore
         };
-        let delay = takes.draw(&mut self.random.chores);
+        let delay = takes.draw(&mut self.random.blocking_ops);
         let from_ns = match blocking_op {
             BlockingOp::OpenFile { .. }
             | BlockingOp::Rename { .. }

@@ -81,7 +81,7 @@ impl ThreadIo {
         let io = self.agent(queues.agent);
         std::mem::swap(&mut queues.mail, &mut io.inbox);
         queues
-            .chores
+            .blocking_ops
             .ended(std::mem::take(&mut io.blocking_ops_ended));
     }
 

@@ -120,9 +120,9 @@ impl HeldQueues {
 
     /// Takes the queued blocking operations in order, and counts them as completed.
     pub fn take_blocking_ops(&mut self) -> Vec<(Ticket, BlockingOp)> {
-        let chores: Vec<_> = self.chores.staged.drain(..).collect();
-        self.chores.ended(chores.len());
-        chores
+        let blocking_ops: Vec<_> = self.chores.staged.drain(..).collect();
+        self.chores.ended(blocking_ops.len());
+        blocking_ops
     }
 }
 

@@ -13,8 +13,8 @@ use crate::{
     threads, wakers,
 };
 
-fn make(chores: Option<BlockingOpCounter>) -> BackendMaker {
-    Box::new(|| Box::new(PlainBackend::new(RegionMapper::of_files(), chores)))
+fn make(blocking_ops: Option<BlockingOpCounter>) -> BackendMaker {
+    Box::new(|| Box::new(PlainBackend::new(RegionMapper::of_files(), blocking_ops)))
 }
 
 conforms!(super::make);

@@ -20,13 +20,13 @@ use crate::{
 
 const PAGE: usize = 4096;
 
-fn make(chores: Option<BlockingOpCounter>) -> BackendMaker {
-    sized(RingSizes::default(), chores)
+fn make(blocking_ops: Option<BlockingOpCounter>) -> BackendMaker {
+    sized(RingSizes::default(), blocking_ops)
 }
 
-fn sized(sizes: RingSizes, chores: Option<BlockingOpCounter>) -> BackendMaker {
+fn sized(sizes: RingSizes, blocking_ops: Option<BlockingOpCounter>) -> BackendMaker {
     let ring = DormantRing::create(sizes).unwrap();
-    Box::new(|| Box::new(RingBackend::new(ring, RegionMapper::of_files(), chores).unwrap()))
+    Box::new(|| Box::new(RingBackend::new(ring, RegionMapper::of_files(), blocking_ops).unwrap()))
 }
 
 /// Returns whether `io_uring` is available, and reports the reason if it is not.
@@ -41,7 +41,7 @@ conforms!(super::make, super::SYSTEM, super::is_here);
 mod small {
     use super::*;
 
-    fn make(chores: Option<BlockingOpCounter>) -> BackendMaker {
+    fn make(blocking_ops: Option<BlockingOpCounter>) -> BackendMaker {
         let sizes = RingSizes {
             entries: 4,
             completions: 4,
@@ -49,7 +49,7 @@ mod small {
             polls: 1,
             files: 2,
         };
-        sized(sizes, chores)
+        sized(sizes, blocking_ops)
     }
 
     conforms!(super::make, super::SYSTEM, super::is_here);

@@ -13,11 +13,15 @@ use crate::script::{SECOND_NS, Script, at, bind, ip, start};
 
 /// Submits blocking operations in one duty cycle. Returns the outcomes that arrive within ten
 /// seconds, in order of completion.
-fn outcomes(simulation: &mut Simulation, host: HostId, chores: Vec<BlockingOp>) -> Vec<Outcome> {
+fn outcomes(
+    simulation: &mut Simulation,
+    host: HostId,
+    blocking_ops: Vec<BlockingOp>,
+) -> Vec<Outcome> {
     let (tx, rx) = unbounded();
-    let mut chores = Some(chores);
+    let mut blocking_ops = Some(blocking_ops);
     let agent = Script::agent(move |cycle| {
-        for blocking_op in chores.take().into_iter().flatten() {
+        for blocking_op in blocking_ops.take().into_iter().flatten() {
             cycle.chores.ask(blocking_op).unwrap();
         }
         for completion in cycle.mail.take_completions() {
@@ -40,8 +44,8 @@ fn a_slow_name_server_holds_up_no_other_blocking_op() {
     let unknown = BlockingOp::Resolve {
         host: "nobody".to_owned(),
     };
-    let chores = vec![unknown, BlockingOp::CreateDirectory { path }];
-    let outcomes = outcomes(&mut simulation, host, chores);
+    let blocking_ops = vec![unknown, BlockingOp::CreateDirectory { path }];
+    let outcomes = outcomes(&mut simulation, host, blocking_ops);
     assert!(
         matches!(outcomes[..], [Outcome::Done, Outcome::Failed(_)]),
         "{outcomes:?}"
@@ -56,9 +60,9 @@ fn a_machine_that_moved_has_its_new_address_alone_and_its_name_leads_there() {
     let lookup = BlockingOp::Resolve {
         host: "host1".to_owned(),
     };
-    let chores = vec![lookup, bind(at(1, 7)), bind(at(9, 7))];
+    let blocking_ops = vec![lookup, bind(at(1, 7)), bind(at(9, 7))];
     let [mut found, mut refused, mut bound] = [false; 3];
-    for outcome in outcomes(&mut simulation, hosts[0], chores) {
+    for outcome in outcomes(&mut simulation, hosts[0], blocking_ops) {
         match outcome {
             Outcome::Addresses(addresses) => found = addresses == [ip(9)],
             Outcome::Failed(failure) => refused = failure.errno == libc::EADDRNOTAVAIL,

@@ -23,10 +23,10 @@ const CHANNEL: &str = "aeron:ipc?term-length=64k";
 /// Enough duty cycles to complete everything that does not need the worker for blocking operations.
 const ENOUGH: usize = 100;
 
-fn invoker(agents: Vec<Box<dyn Agent>>, chores: Option<BlockingOpCounter>) -> Invoker {
+fn invoker(agents: Vec<Box<dyn Agent>>, blocking_ops: Option<BlockingOpCounter>) -> Invoker {
     Invoker::new(
         agents,
-        Box::new(move || Box::new(PlainBackend::new(RegionMapper::of_files(), chores))),
+        Box::new(move || Box::new(PlainBackend::new(RegionMapper::of_files(), blocking_ops))),
         Rng::with_seed(1),
         Halt::new(),
         Box::new(|agent, fault| panic!("{agent}: {fault}")),
@@ -70,9 +70,9 @@ fn a_conductor_maps_and_unmaps_logs_in_no_turn_of_its_own() {
     let (aeron, conductor) = until("there is a driver", || {
         connect.poll(Now::read(), &names).unwrap()
     });
-    let (worker, chores) = BlockingWorker::new();
+    let (worker, blocking_ops) = BlockingWorker::new();
     let mut worker = invoker(vec![Box::new(worker)], None);
-    let mut client = invoker(vec![Box::new(conductor)], Some(chores));
+    let mut client = invoker(vec![Box::new(conductor)], Some(blocking_ops));
     let mut others = move || {
         for _ in 0..ENOUGH {
             driver.cycle().unwrap();

@@ -170,19 +170,19 @@ impl Garbage {
         &mut self,
         completion: Completion,
         files: &mut FileOps,
-        chores: &mut BlockingOps,
+        blocking_ops: &mut BlockingOps,
     ) -> Option<Completion> {
         match &mut self.writer {
-            Some(writer) => writer.take(completion, files, chores),
+            Some(writer) => writer.take(completion, files, blocking_ops),
             None => Some(completion),
         }
     }
 
     /// Continues to write the file. A failure does not stop the node, because a full disk must not
     /// keep it from deleting recordings, and an outdated file is harmless.
-    pub(crate) fn work(&mut self, files: &mut FileOps, chores: &mut BlockingOps) {
+    pub(crate) fn work(&mut self, files: &mut FileOps, blocking_ops: &mut BlockingOps) {
         if let Some(writer) = &mut self.writer
-            && let Err(failed) = writer.work(files, chores)
+            && let Err(failed) = writer.work(files, blocking_ops)
         {
             tracing::warn!("{failed}; unused recordings may remain if this process is killed");
             self.writer = None;

@@ -19,7 +19,7 @@ use crate::{
 /// operations, even if one worker does both, so that neither link waits for the other's results.
 #[derive(Debug)]
 pub(crate) struct BlockingOpLink {
-    chores: WorkerLink,
+    blocking_ops: WorkerLink,
     lookups: WorkerLink,
 }
 
@@ -45,18 +45,18 @@ impl BlockingOpLink {
     /// Creates the links. Without a worker handle (`counter`), operations are performed inline on
     /// the calling thread.
     pub(crate) fn new(counter: Option<BlockingOpCounter>) -> Self {
-        let (chores, lookups) = counter
-            .map(|counter| (counter.chores, counter.lookups))
+        let (blocking_ops, lookups) = counter
+            .map(|counter| (counter.blocking_ops, counter.lookups))
             .unzip();
         Self {
-            chores: WorkerLink::new(chores),
+            blocking_ops: WorkerLink::new(blocking_ops),
             lookups: WorkerLink::new(lookups),
         }
     }
 
     /// Sets the waker with which the workers are woken.
     pub(crate) fn set_waker(&mut self, waker: &Rc<Waker>) {
-        self.chores.waker = Some(Rc::clone(waker));
+        self.blocking_ops.waker = Some(Rc::clone(waker));
         self.lookups.waker = Some(Rc::clone(waker));
     }
 
@@ -64,7 +64,7 @@ impl BlockingOpLink {
         for (ticket, blocking_op) in staged.drain(..) {
             let worker = match blocking_op {
                 BlockingOp::Resolve { .. } => &mut self.lookups,
-                _ => &mut self.chores,
+                _ => &mut self.blocking_ops,
             };
             worker.take(ticket, blocking_op);
         }
@@ -72,7 +72,7 @@ impl BlockingOpLink {
 
     /// Sends the queued requests, and passes each available result to `deliver`.
     pub(crate) fn turn(&mut self, mut deliver: impl FnMut(Ticket, Outcome)) {
-        self.chores.turn(&mut deliver);
+        self.blocking_ops.turn(&mut deliver);
         self.lookups.turn(&mut deliver);
     }
 }

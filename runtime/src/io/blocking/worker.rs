@@ -51,7 +51,7 @@ pub struct BlockingWorker {
 /// optional DNS and fsync workers.
 #[derive(Clone, Debug)]
 pub struct BlockingOpCounter {
-    pub(super) chores: Address,
+    pub(super) blocking_ops: Address,
     /// The worker for DNS lookups.
     pub(super) lookups: Address,
     /// The DNS worker's request queue, if lookups have their own worker. The reference is weak, so
@@ -94,10 +94,10 @@ struct PendingBind {
 impl BlockingWorker {
     /// Creates the worker, and the handle with which backends send it requests.
     pub fn new() -> (Self, BlockingOpCounter) {
-        let (queues, chores) = Self::named("aeron-md-nra");
-        let lookups = chores.clone();
+        let (queues, blocking_ops) = Self::named("aeron-md-nra");
+        let lookups = blocking_ops.clone();
         let counter = BlockingOpCounter {
-            chores,
+            blocking_ops,
             lookups,
             resolver: Weak::new(),
             flushes: None,
@@ -330,10 +330,10 @@ mod tests {
     };
 
     /// Sends operations to a worker, and returns the receiver for its replies.
-    fn ask<const N: usize>(queues: &Address, chores: [BlockingOp; N]) -> Receiver<Reply> {
+    fn ask<const N: usize>(queues: &Address, blocking_ops: [BlockingOp; N]) -> Receiver<Reply> {
         let (reply, replies) = unbounded();
         let mut tickets = Tickets::of(AGENT, Lane::BlockingOps);
-        for blocking_op in chores {
+        for blocking_op in blocking_ops {
             queues
                 .requests
                 .send(Request::new(tickets.issue(), blocking_op, &reply))
@@ -354,7 +354,7 @@ mod tests {
         let (mut queues, counter) = BlockingWorker::new();
         let local = held.local_address();
         let replies = ask(
-            &counter.chores,
+            &counter.blocking_ops,
             [BlockingOp::Bind { local, options }, look_up()],
         );
         assert_eq!([queues.turn(0), queues.turn(0), queues.turn(0)], [1, 1, 0]);
@@ -429,7 +429,7 @@ mod tests {
             len,
             pages: Pages::Populated,
         };
-        let replies = ask(&counter.chores, lengths.map(create));
+        let replies = ask(&counter.blocking_ops, lengths.map(create));
         let mut made = Vec::new();
         while queues.turn(0) > 0 {
             while let Ok(Reply::Done(_, Outcome::Region(region))) = replies.try_recv() {

@@ -38,7 +38,7 @@ pub(crate) const RECEIVE_BUFFERS: usize = 256;
 /// agent's duty cycle, and receives at the start of each loop iteration.
 pub struct PlainBackend {
     names: RegionMapper,
-    chores: BlockingOpLink,
+    blocking_ops: BlockingOpLink,
     blocking_ops_under_way: usize,
     flushes: FlushLink,
     agents: Vec<AgentIo>,
@@ -63,16 +63,16 @@ pub(crate) struct AgentIo {
 }
 
 impl PlainBackend {
-    /// Creates a backend for the calling thread. If `chores` is `None`, blocking operations are
+    /// Creates a backend for the calling thread. If `blocking_ops` is `None`, blocking operations are
     /// performed inline.
-    pub fn new(names: RegionMapper, chores: Option<BlockingOpCounter>) -> Self {
+    pub fn new(names: RegionMapper, blocking_ops: Option<BlockingOpCounter>) -> Self {
         let pool = (0..RECEIVE_BUFFERS)
             .map(|_| vec![0; RECEIVE_BUFFER_BYTES].into_boxed_slice())
             .collect();
         Self {
             names,
-            flushes: FlushLink::new(chores.as_ref()),
-            chores: BlockingOpLink::new(chores),
+            flushes: FlushLink::new(blocking_ops.as_ref()),
+            blocking_ops: BlockingOpLink::new(blocking_ops),
             blocking_ops_under_way: 0,
             agents: Vec::new(),
             pool,
@@ -107,12 +107,12 @@ impl PlainBackend {
 
     fn blocking_ops_turn(&mut self) {
         let Self {
-            chores,
+            blocking_ops,
             blocking_ops_under_way,
             agents,
             ..
         } = self;
-        chores.turn(|ticket, outcome| {
+        blocking_ops.turn(|ticket, outcome| {
             *blocking_ops_under_way -= 1;
             if let Some(io) = post(agents, ticket, outcome) {
                 io.blocking_ops_ended += 1;
@@ -178,9 +178,9 @@ impl Backend for PlainBackend {
             &mut io.inbox,
             &mut self.work,
         );
-        if !queues.chores.is_empty() {
-            self.blocking_ops_under_way += queues.chores.staged.len();
-            self.chores.take(&mut queues.chores.staged);
+        if !queues.blocking_ops.is_empty() {
+            self.blocking_ops_under_way += queues.blocking_ops.staged.len();
+            self.blocking_ops.take(&mut queues.blocking_ops.staged);
             // Send the blocking operations to their worker now, because this may be the thread's
             // last duty cycle.
             self.blocking_ops_turn();
@@ -214,7 +214,7 @@ impl Backend for PlainBackend {
         let io = &mut self.agents[at];
         std::mem::swap(&mut queues.mail, &mut io.inbox);
         queues
-            .chores
+            .blocking_ops
             .ended(std::mem::take(&mut io.blocking_ops_ended));
     }
 
@@ -249,7 +249,7 @@ impl Backend for PlainBackend {
         // seen when the park times out.
         waker.gate_descriptor().map(|fd| self.watch.hear(fd));
         if self.has_waker {
-            self.chores.set_waker(waker);
+            self.blocking_ops.set_waker(waker);
             self.flushes.set_waker(waker);
         }
         self.has_waker

@@ -70,7 +70,7 @@ use crate::{
 /// ```
 pub struct RingBackend {
     names: RegionMapper,
-    chores: BlockingOpLink,
+    blocking_ops: BlockingOpLink,
     blocking_ops_under_way: usize,
     agents: Vec<AgentIo>,
     shared: ManuallyDrop<SharedWithKernel>,
@@ -114,7 +114,7 @@ struct AgentIo {
 }
 
 impl RingBackend {
-    /// Creates the backend and binds `ring` to the calling thread. If `chores` is `None`, blocking
+    /// Creates the backend and binds `ring` to the calling thread. If `blocking_ops` is `None`, blocking
     /// operations are performed inline.
     ///
     /// # Errors
@@ -122,14 +122,14 @@ impl RingBackend {
     pub fn new(
         ring: DormantRing,
         names: RegionMapper,
-        chores: Option<BlockingOpCounter>,
+        blocking_ops: Option<BlockingOpCounter>,
     ) -> std::io::Result<Self> {
-        let files = Files::new(ring.sizes.transfers, FlushLink::new(chores.as_ref()));
+        let files = Files::new(ring.sizes.transfers, FlushLink::new(blocking_ops.as_ref()));
         let ring = Ring::start(ring)?;
         let capacity = ring.round_capacity();
         Ok(Self {
             names,
-            chores: BlockingOpLink::new(chores),
+            blocking_ops: BlockingOpLink::new(blocking_ops),
             blocking_ops_under_way: 0,
             agents: Vec::new(),
             shared: ManuallyDrop::new(SharedWithKernel {
@@ -173,12 +173,12 @@ impl RingBackend {
 
     fn blocking_ops_turn(&mut self) {
         let Self {
-            chores,
+            blocking_ops,
             blocking_ops_under_way,
             agents,
             ..
         } = self;
-        chores.turn(|ticket, outcome| {
+        blocking_ops.turn(|ticket, outcome| {
             *blocking_ops_under_way -= 1;
             if let Some(io) = post(agents, ticket, outcome) {
                 io.blocking_ops_ended += 1;
@@ -364,9 +364,9 @@ impl Backend for RingBackend {
         }
         ring.flush();
         self.settle();
-        if !queues.chores.is_empty() {
-            self.blocking_ops_under_way += queues.chores.staged.len();
-            self.chores.take(&mut queues.chores.staged);
+        if !queues.blocking_ops.is_empty() {
+            self.blocking_ops_under_way += queues.blocking_ops.staged.len();
+            self.blocking_ops.take(&mut queues.blocking_ops.staged);
             // Send the blocking operations to their worker now, because this may be the thread's
             // last duty cycle.
             self.blocking_ops_turn();
@@ -391,7 +391,9 @@ impl Backend for RingBackend {
         }
         queues.mail.recycle(self.shared.receives.pool());
         mem::swap(&mut queues.mail, &mut io.inbox);
-        queues.chores.ended(mem::take(&mut io.blocking_ops_ended));
+        queues
+            .blocking_ops
+            .ended(mem::take(&mut io.blocking_ops_ended));
     }
 
     fn has_ended(&self, queues: &IoQueues) -> bool {
@@ -436,7 +438,7 @@ impl Backend for RingBackend {
             self.shared.ring.hear(fd);
         }
         self.shared.files.set_waker(waker);
-        self.chores.set_waker(waker);
+        self.blocking_ops.set_waker(waker);
         self.has_waker = true;
         true
     }

@@ -64,7 +64,7 @@ pub(crate) fn no_blocking_op_is_lost_when_the_desk_ends(make: Make) {
     let (path, file) = (directory.path.clone(), directory.path.join("file"));
     let tickets = seats.turn(0, move |cycle| {
         let opening = Opening::New { len: 1 };
-        let chores = [
+        let blocking_ops = [
             BlockingOp::CreateDirectory { path },
             BlockingOp::OpenFile {
                 path: file.clone(),
@@ -73,7 +73,7 @@ pub(crate) fn no_blocking_op_is_lost_when_the_desk_ends(make: Make) {
             },
             BlockingOp::Unlink { path: file },
         ];
-        chores.map(|blocking_op| cycle.chores.ask(blocking_op).unwrap())
+        blocking_ops.map(|blocking_op| cycle.chores.ask(blocking_op).unwrap())
     });
     seats.cycle();
     let halt = Halt::new();

@@ -82,10 +82,10 @@ impl Logs {
                 self.arriving.insert(id, Arrival::Here(region));
                 true
             }
-            Mapper::Later(chores) => {
+            Mapper::Later(blocking_ops) => {
                 let path = path.to_owned();
                 // If too many operations are in flight, a later duty cycle retries.
-                if let Ok(ticket) = chores.ask(BlockingOp::OpenShared { path }) {
+                if let Ok(ticket) = blocking_ops.ask(BlockingOp::OpenShared { path }) {
                     self.arriving.insert(id, Arrival::Mapping(ticket));
                 }
                 false
@@ -94,7 +94,11 @@ impl Logs {
     }
 
     /// Collects the completions of the blocking operations that map and pre-touch log buffers.
-    pub(super) fn take_arrivals(&mut self, mail: &mut CompletionQueue, chores: &mut BlockingOps) {
+    pub(super) fn take_arrivals(
+        &mut self,
+        mail: &mut CompletionQueue,
+        blocking_ops: &mut BlockingOps,
+    ) {
         for arrival in self.arriving.values_mut() {
             let (Arrival::Mapping(ticket) | Arrival::Touching(ticket, _)) = arrival else {
                 continue;
@@ -104,7 +108,7 @@ impl Logs {
             };
             *arrival = match (&*arrival, outcome) {
                 (Arrival::Mapping(_), Outcome::Region(region)) if self.pre_touch => {
-                    Arrival::touching(region, chores)
+                    Arrival::touching(region, blocking_ops)
                 }
                 (Arrival::Mapping(_), Outcome::Region(region)) => Arrival::Here(Ok(region)),
                 (Arrival::Touching(_, region), _) => Arrival::Here(Ok(region.clone())),
@@ -160,9 +164,9 @@ impl Logs {
             && *until_ns <= now_ns
             && let Some((_, region)) = self.lingering.pop_front()
         {
-            if let Mapper::Later(chores) = mapper {
+            if let Mapper::Later(blocking_ops) = mapper {
                 // If too many operations are in flight, the region is dropped on this thread.
-                let _ = chores.ask(BlockingOp::Free { region });
+                let _ = blocking_ops.ask(BlockingOp::Free { region });
             }
         }
     }
@@ -180,9 +184,9 @@ impl Logs {
 }
 
 impl Arrival {
-    fn touching(region: Region, chores: &mut BlockingOps) -> Self {
+    fn touching(region: Region, blocking_ops: &mut BlockingOps) -> Self {
         let its = region.clone();
-        match chores.ask(BlockingOp::Touch { region: its }) {
+        match blocking_ops.ask(BlockingOp::Touch { region: its }) {
             Ok(ticket) => Self::Touching(ticket, region),
             // If too many operations are in flight, skip pre-touching and take the page faults
             // later.
