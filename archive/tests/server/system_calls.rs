@@ -1,5 +1,4 @@
-//! Uses strace to check the system calls of a new recording, and of its extension after a restart
-//!.
+//! Uses strace to check the system calls of a new recording, and of its extension after a restart.
 use std::{
     collections::BTreeMap,
     env, fs,

@@ -285,8 +285,8 @@ impl Member {
     }
 
     /// Marks this member as leaving while its services still run. A leader that can still commit
-    /// begins a final transfer. Without a successor, that only lets the services finish, and
-    /// clients resend their requests after the restart.
+    /// begins a final transfer. If there is no successor, the transfer only waits for the services
+    /// to process the log, and clients resend unanswered requests once this member has restarted.
     pub(super) fn begin_to_leave(&mut self) {
         let can_commit = self.settings.members.len() == 1 || self.hears_others();
         if self.leads() && can_commit && self.control.is_active() && self.control.transfer.is_none()
