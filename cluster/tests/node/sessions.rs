@@ -62,8 +62,9 @@ fn a_silent_client_is_closed_one_that_keeps_alive_is_kept_and_one_too_many_is_re
     let driver = ClientDriver::start("node-sessions");
     let client = driver.client();
     let context = || context(&nodes.ingress_endpoints);
-    let mut lively = connect(&client, context()).unwrap();
-    let mut silent = connect(&client, context()).unwrap();
+    let admitted =
+        || connect(&client, context()).unwrap_or_else(|error| panic!("{error}\n{}", nodes.logs()));
+    let (mut lively, mut silent) = (admitted(), admitted());
     let refused = connect(&client, context()).unwrap_err();
     let ClusterError::Refused { detail } = refused else {
         panic!("{refused}");
@@ -90,7 +91,7 @@ fn a_silent_client_is_closed_one_that_keeps_alive_is_kept_and_one_too_many_is_re
 
     // The active session is still open, and there is room for a new one.
     assert_eq!(lively.state(), State::Connected);
-    let third = connect(&client, context()).unwrap();
+    let third = admitted();
     third.close(Now::read());
     assert_eq!(nodes.counter(leader, CLUSTER_CLIENT_TIMEOUTS), Some(1));
     lively.close(Now::read());
