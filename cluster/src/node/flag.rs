@@ -4,7 +4,7 @@ use std::str::FromStr;
 
 use taranis_runtime::config::{ConfigError, Settings, nearest};
 
-use super::settings::SECTIONS;
+use super::settings::sections;
 
 /// A setting given on the command line.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,7 +39,10 @@ impl Flag {
             return Err(ConfigError::BadValue {
                 place: "--set".to_owned(),
                 value: format!("`{text}`"),
-                allowed: format!("section.key=value, with section {}", SECTIONS.join(" or ")),
+                allowed: format!(
+                    "section.key=value, with section {}",
+                    sections().join(" or ")
+                ),
             });
         };
         let spelling = format!("--set {section}.{key}");

@@ -15,6 +15,7 @@
 //! be driven by the caller's loop. The components reach the outside world only through an
 //! environment, which is either the operating system or a simulated host (`sim`).
 
+mod added_sections;
 mod aeron_forms;
 mod agents;
 mod archive_settings;
@@ -37,10 +38,13 @@ mod session_capacity;
 mod settings;
 mod stat;
 mod toml_text;
+mod tuning;
 mod variables;
 
 pub use crate::compat::node::*;
 pub use crate::members::{BadMembers, Member, Members};
+#[doc(hidden)]
+pub use added_sections::added_section_rows;
 pub use aeron_forms::IdleArgs;
 pub use archive_settings::{ArchiveAccess, ArchiveSection};
 pub use builder::NodeBuilder;

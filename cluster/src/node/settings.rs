@@ -15,6 +15,7 @@ use taranis_runtime::{
 use taranis_transport::{client::Context, driver::DriverSettings};
 
 use super::{
+    added_sections::AddedSections,
     aeron_forms::with_normalised_values,
     archive_settings::ArchiveSection,
     cluster_settings::ClusterSettings,
@@ -34,7 +35,15 @@ const DRIVER: &str = "driver";
 const ARCHIVE: &str = "archive";
 const CLUSTER: &str = "cluster";
 const BACKUP: &str = "backup";
-pub(super) const SECTIONS: [&str; 5] = [PROCESS, DRIVER, ARCHIVE, CLUSTER, BACKUP];
+
+/// Returns the names of all sections.
+pub(super) fn sections() -> Vec<&'static str> {
+    [
+        &[PROCESS, DRIVER, ARCHIVE, CLUSTER, BACKUP],
+        AddedSections::NAMES,
+    ]
+    .concat()
+}
 
 /// All settings of a process, with one field for each section of the TOML file.
 ///
@@ -51,6 +60,7 @@ pub struct NodeSettings {
     pub cluster: ClusterSettings,
     /// The `[backup]` section: the cluster backup.
     pub backup: BackupContext,
+    pub(crate) added: AddedSections,
     origins: Origins,
     /// Whether `AERON_THREADING_MODE` is `INVOKER`, which runs as `SHARED`.
     is_invoker: bool,
@@ -63,6 +73,7 @@ impl PartialEq for NodeSettings {
             && self.archive == other.archive
             && self.cluster == other.cluster
             && self.backup == other.backup
+            && self.added == other.added
     }
 }
 
@@ -267,6 +278,7 @@ impl NodeSettings {
         toml_text::section(ARCHIVE, &self.archive, &mut text);
         toml_text::section(CLUSTER, &self.cluster, &mut text);
         toml_text::section(BACKUP, &self.backup, &mut text);
+        self.added.write_toml(&mut text);
         text
     }
 
@@ -324,6 +336,7 @@ impl NodeSettings {
         file.take(ARCHIVE, &mut self.archive);
         self.cluster.by_both_names(|both| file.take(CLUSTER, both));
         file.take(BACKUP, &mut self.backup);
+        self.added.take_toml(&mut file);
         self.origins.take_file(path, &file);
         let duplicates = duplicate_keys(path, file.taken());
         [file.finish(), duplicates].concat()
@@ -350,6 +363,7 @@ impl NodeSettings {
         faults.extend(apply_env(&mut self.archive, lookup));
         faults.extend(self.cluster.by_both_names(|both| apply_env(both, lookup)));
         faults.extend(apply_env(&mut self.backup, lookup));
+        faults.extend(self.added.take_env(&mut self.origins, lookup));
         faults
     }
 
@@ -360,12 +374,13 @@ impl NodeSettings {
             ARCHIVE => (ARCHIVE, take(&mut self.archive, flag)?),
             CLUSTER => (CLUSTER, self.cluster.by_both_names(|it| take(it, flag))?),
             BACKUP => (BACKUP, take(&mut self.backup, flag)?),
-            section => {
-                return Err(ConfigError::UnknownKey {
+            section => self
+                .added
+                .take_flag(flag)?
+                .ok_or_else(|| ConfigError::UnknownKey {
                     place: flag.spelling.clone(),
-                    nearest: nearest(section, SECTIONS).map(str::to_owned),
-                });
-            }
+                    nearest: nearest(section, sections()).map(str::to_owned),
+                })?,
         };
         self.origins.take_flag(section, key, flag);
         Ok(())

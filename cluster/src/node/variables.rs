@@ -7,8 +7,8 @@ use taranis_runtime::config::{ConfigError, Row, Settings, nearest};
 use taranis_transport::driver::DriverSettings;
 
 use super::{
-    archive_settings::ArchiveSection, cluster_settings::ClusterSettings, error::NodeError,
-    process::Process, renamed::RenamedSection,
+    added_sections::added_section_rows, archive_settings::ArchiveSection,
+    cluster_settings::ClusterSettings, error::NodeError, process::Process, renamed::RenamedSection,
 };
 use crate::backup::BackupContext;
 
@@ -147,6 +147,7 @@ fn rows() -> impl Iterator<Item = &'static Row> {
         BackupContext::rows(),
     ]
     .into_iter()
+    .chain(added_section_rows().into_iter().map(|(_, rows)| rows))
     .flatten()
 }
 

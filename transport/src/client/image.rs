@@ -89,6 +89,13 @@ impl Image {
         self.info.position()
     }
 
+    /// Returns whether a poll would advance the image. It takes a few loads, and suits
+    /// [`Agent::has_work`](taranis_runtime::agent::Agent::has_work).
+    #[inline]
+    pub fn has_data(&self) -> bool {
+        self.reader.has_frame()
+    }
+
     /// Returns the position after everything that the publisher has appended or claimed, for IPC
     /// and spy images. Returns `None` for a UDP image or a closed image.
     ///

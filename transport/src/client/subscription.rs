@@ -156,6 +156,22 @@ impl Subscription {
             .sum()
     }
 
+    /// Returns whether a poll would advance an image, or the set of images has changed since the
+    /// last poll, or [`Subscription::next_image_change`] has a change to report. It suits
+    /// [`Agent::has_work`](taranis_runtime::agent::Agent::has_work).
+    #[inline]
+    pub fn has_work(&mut self) -> bool {
+        self.has_image_changes() || self.images.iter().any(Image::has_data)
+    }
+
+    /// Returns whether the set of images has changed since the last poll, or
+    /// [`Subscription::next_image_change`] has a change to report.
+    #[inline]
+    pub fn has_image_changes(&self) -> bool {
+        let mut tracker = self.tracker.iter();
+        self.changes.load_acquire() != self.seen || tracker.any(|it| !it.unreported.is_empty())
+    }
+
     /// Returns the current images.
     #[inline]
     pub fn images(&mut self) -> &mut [Image] {

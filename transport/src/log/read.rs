@@ -90,6 +90,12 @@ impl Reader {
         self.closed.is_closed()
     }
 
+    /// Returns whether a frame, which may be padding, is committed at the reader's position.
+    #[inline]
+    pub(crate) fn has_frame(&self) -> bool {
+        self.frames().committed().is_some()
+    }
+
     /// Passes at most `limit` fragments to the handler and returns their number.
     ///
     /// The position is stored once, at the end. If the handler panics, the position is still stored

@@ -8,7 +8,10 @@ use taranis::{
     cluster::{ClusterContext, ServiceContext, backup::BackupContext},
     config::{Row, Settings, system_environment},
     driver::DriverSettings,
-    node::{ArchiveSection, ClusterSettings, NodeSettings, Process, with_current_names},
+    node::{
+        ArchiveSection, ClusterSettings, NodeSettings, Process, added_section_rows,
+        with_current_names,
+    },
 };
 
 const REGENERATE: &str = "UPDATE_DOCS=1 cargo test --workspace --test user settings_page";
@@ -42,14 +45,15 @@ work](configuration.md#renamed-settings), and the fields of the Rust structs kee
 |---|---|---|
 ";
 
-fn sections() -> [(&'static str, &'static [Row]); 5] {
-    [
+fn sections() -> Vec<(&'static str, &'static [Row])> {
+    let public = vec![
         ("process", Process::rows()),
         ("driver", DriverSettings::rows()),
         ("archive", ArchiveSection::rows()),
         ("cluster", ClusterSettings::rows()),
         ("backup", BackupContext::rows()),
-    ]
+    ];
+    [public, added_section_rows()].concat()
 }
 
 /// Formats Markdown for a table cell: on one line, without links to Rust items, and with nothing
