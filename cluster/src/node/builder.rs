@@ -70,6 +70,8 @@ pub struct NodeBuilder {
     /// The locks on the directories in use. They are held until the node has stopped.
     pub(super) locks: Vec<DirectoryLock>,
     pub(super) make_scheduler: Option<super::run::SchedulerFactory>,
+    /// How long the kernel busy-polls the driver's sockets.
+    pub(super) busy_poll: std::time::Duration,
     environment: Environment,
     /// The access control for the next archive and the next consensus module to be added.
     archive_guards: AccessControl,
@@ -142,6 +144,7 @@ impl NodeBuilder {
             signals: None,
             locks: Vec::new(),
             make_scheduler: None,
+            busy_poll: std::time::Duration::ZERO,
             environment,
             archive_guards: AccessControl::default(),
             cluster_guards: AccessControl::default(),
@@ -178,6 +181,12 @@ impl NodeBuilder {
             agents::driver(settings, &mut self.environment, on_terminate)?;
         self.driver_heartbeat = Some(driver_heartbeat);
         self.agents.extend(made);
+        self.busy_poll = settings
+            .added
+            .tuning
+            .socket_busy_poll
+            .try_into()
+            .unwrap_or_default();
         self.driver_directory = Some((directory, settings.driver.dir_delete_on_shutdown));
         Ok(())
     }

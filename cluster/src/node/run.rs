@@ -158,11 +158,13 @@ impl NodeBuilder {
             departure: self.departure,
             ending: None,
             unclean: Arc::default(),
-            backends: Backends::choose(process.io.0)?.asking(if process.ask_first {
-                Asking::First
-            } else {
-                Asking::Never
-            }),
+            backends: Backends::choose(process.io.0)?
+                .asking(if process.ask_first {
+                    Asking::First
+                } else {
+                    Asking::Never
+                })
+                .busy_polling(self.busy_poll),
             make_scheduler: self.make_scheduler,
             wakers,
             blocking_ops: self.blocking_ops,

@@ -52,7 +52,8 @@ impl Agents<'_> {
         if slot.life != Lifecycle::Working || slot.progress.has_just_started {
             return true;
         }
-        if !slot.progress.has_completions {
+        // A delivery also reclaims the buffers of the previous one.
+        if !slot.progress.has_completions && (group.has_deliveries || !queues.mail.is_empty()) {
             group.backend.deliver(queues);
             slot.progress.has_completions = !queues.mail.is_empty();
         }

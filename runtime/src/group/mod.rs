@@ -63,10 +63,21 @@ pub(crate) struct AgentGroup {
     clock: CycleClock,
     /// The highest level of activity in this cycle.
     activity: Activity,
-    /// Whether this cycle is the last one before a park, unless it finds work.
-    is_about_to_wait: bool,
-    /// Whether the thread parks after this cycle if it finds no work.
-    may_park_next: bool,
+    next_cycle: NextCycle,
+    /// Whether the backend may hold datagrams or completions for any agent.
+    has_deliveries: bool,
+}
+
+/// The purpose of the next cycle.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum NextCycle {
+    #[default]
+    Ordinary,
+    /// The thread parks after the cycle if it finds no work.
+    BeforePark {
+        /// Whether the sockets must be polled, although a datagram would end the park.
+        polls_sockets: bool,
+    },
 }
 
 /// The level of activity in a cycle. Any activity may create more work, on this or another thread.
@@ -161,8 +172,8 @@ impl AgentGroup {
             wait_policy: WaitPolicy::default(),
             clock,
             activity: Activity::Nothing,
-            is_about_to_wait: false,
-            may_park_next: false,
+            next_cycle: NextCycle::Ordinary,
+            has_deliveries: true,
         }
     }
 
@@ -217,13 +228,16 @@ impl AgentGroup {
 
     /// Collects completions, and lets the scheduler run the agents. Returns their work count.
     fn round(&mut self, turns: Turns, halt: &Halt, on_fault: &mut FaultHandler) -> usize {
-        if mem::take(&mut self.is_about_to_wait) {
-            self.backend.collect_before_park();
-        } else {
-            self.backend.collect();
+        let purpose = mem::take(&mut self.next_cycle);
+        match purpose {
+            NextCycle::BeforePark {
+                polls_sockets: false,
+            } => self.backend.collect_before_park(),
+            _ => self.backend.collect(),
         }
+        self.has_deliveries = self.backend.has_deliveries();
         self.now = self.backend.now();
-        let may_park = mem::take(&mut self.may_park_next);
+        let may_park = purpose != NextCycle::Ordinary;
         let depth = if may_park || self.audits {
             Depth::Thorough
         } else {
@@ -291,7 +305,10 @@ impl AgentGroup {
         // An audit runs an agent that reported no work, to verify the report. The agent must see
         // the same completions and time as when it reported, so neither is refreshed.
         let is_audit = depth == Depth::Audit;
-        if !mem::take(&mut slot.progress.has_completions) && !is_audit {
+        if !mem::take(&mut slot.progress.has_completions)
+            && !is_audit
+            && (self.has_deliveries || !queues.mail.is_empty())
+        {
             self.backend.deliver(&mut queues);
         }
         let had_completions = !queues.mail.is_empty();
@@ -335,6 +352,7 @@ impl AgentGroup {
         let has_staged = !queues.is_empty();
         if has_staged {
             self.backend.submit(&mut queues);
+            self.has_deliveries = self.backend.has_deliveries();
         }
         let has_ended = has_staged && self.is_whole_node && self.backend.has_ended(&queues);
         let activity = match had_completions {
@@ -352,6 +370,7 @@ impl AgentGroup {
         slot.agent = Some(agent);
         if next == Lifecycle::Gone {
             self.backend.retire(*queues);
+            self.has_deliveries = true;
         } else {
             slot.queues = Some(queues);
         }

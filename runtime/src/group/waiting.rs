@@ -5,7 +5,7 @@
 
 use std::{rc::Rc, thread};
 
-use super::{Activity, AgentGroup, Slot, Turns};
+use super::{Activity, AgentGroup, NextCycle, Slot, Turns};
 use crate::{
     halt::Halt,
     idle::WakeReason,
@@ -145,11 +145,11 @@ impl AgentGroup {
             };
         };
         waker.announce();
-        self.may_park_next = true;
         // The final cycle before a park may skip polling the sockets. A thread that runs all agents
         // of a node announces a park after every cycle, however, and may never park while I/O keeps
         // arriving. In that case it must still poll its sockets.
-        self.is_about_to_wait = !self.is_whole_node || self.activity != Activity::Completion;
+        let polls_sockets = self.is_whole_node && self.activity == Activity::Completion;
+        self.next_cycle = NextCycle::BeforePark { polls_sockets };
         let cycled = self.cycle(Turns::All, halt, on_fault);
         ParkCheck {
             cycled,

@@ -42,6 +42,12 @@ pub trait Backend {
     /// and reclaims the buffers of the previous delivery.
     fn deliver(&mut self, queues: &mut IoQueues);
 
+    /// Returns whether [`Self::deliver`] may have something for any agent. The answer must hold
+    /// until the next call that takes the backend mutably, other than `now` and `deliver`.
+    fn has_deliveries(&self) -> bool {
+        true
+    }
+
     /// Returns whether any of the agent's operations has already completed after [`Self::submit`].
     fn has_ended(&self, _queues: &IoQueues) -> bool {
         false

@@ -29,6 +29,16 @@ impl Burst {
         self.asked
     }
 
+    /// Returns whether a receive of the last batch found no datagram.
+    pub(super) fn has_emptied_socket(&self) -> bool {
+        self.filled < self.asked
+    }
+
+    /// Forgets the last batch, because the socket is polled from now on.
+    pub(super) fn reset(&mut self) {
+        *self = Self::default();
+    }
+
     /// Records that a receive returned data.
     pub(super) fn came(&mut self) {
         self.filled += 1;

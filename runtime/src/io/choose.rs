@@ -1,11 +1,15 @@
 //! Selects a thread's I/O backend. The automatic choice is `io_uring` if the kernel allows it, and
 //! plain system calls otherwise.
 
-use std::sync::{Arc, OnceLock};
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use super::{
     backend::Asking,
     blocking::BlockingOpCounter,
+    busy_poll::BusyPoll,
     plain::PlainBackend,
     uring::{DormantRing, RingBackend, RingRefused, RingSizes},
 };
@@ -42,6 +46,7 @@ pub struct Backends {
     /// logged.
     refusal: Arc<OnceLock<RingRefused>>,
     asking: Asking,
+    busy_poll: BusyPoll,
 }
 
 impl Backends {
@@ -54,6 +59,7 @@ impl Backends {
             choice,
             refusal: Arc::default(),
             asking: Asking::First,
+            busy_poll: BusyPoll::default(),
         };
         backends.next_ring()?;
         Ok(backends)
@@ -86,6 +92,16 @@ impl Backends {
         Self { asking, ..self }
     }
 
+    /// Sets how long the kernel polls the network card's queues before a receive finds a socket
+    /// empty or a thread sleeps (`SO_BUSY_POLL`). With zero, the system's settings apply.
+    #[must_use]
+    pub fn busy_polling(self, duration: Duration) -> Self {
+        Self {
+            busy_poll: BusyPoll::new(duration),
+            ..self
+        }
+    }
+
     /// Returns `io_uring` or `plain`: the kind of the next backend.
     pub fn kind(&self) -> &'static str {
         if self.uses_rings() {
@@ -113,14 +129,19 @@ impl Backends {
         names: RegionMapper,
         blocking_ops: Option<BlockingOpCounter>,
     ) -> Result<BackendMaker, RingRefused> {
-        let asking = self.asking;
+        let (asking, busy_poll) = (self.asking, self.busy_poll.clone());
         let Some(ring) = self.next_ring()? else {
             return Ok(Box::new(move || {
-                Box::new(PlainBackend::new(names, blocking_ops).asking(asking))
+                Box::new(
+                    PlainBackend::new(names, blocking_ops)
+                        .asking(asking)
+                        .busy_polling(busy_poll),
+                )
             }));
         };
         Ok(Box::new(move || {
-            let backend = RingBackend::new(ring, names, blocking_ops).map(|it| it.asking(asking));
+            let backend = RingBackend::new(ring, names, blocking_ops)
+                .map(|it| it.asking(asking).busy_polling(busy_poll));
             Box::new(backend.expect("a ring that was granted and not enabled can be enabled"))
         }))
     }

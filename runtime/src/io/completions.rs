@@ -1,7 +1,7 @@
 //! An agent's completion queue (`CompletionQueue`), which holds the datagrams and completions that
 //! have arrived since its last duty cycle.
 
-use std::{fmt, net::SocketAddr, vec::Drain};
+use std::{fmt, net::SocketAddr, ops::Range, vec::Drain};
 
 use super::{
     blocking::Entry,
@@ -183,7 +183,8 @@ pub(crate) struct Received {
     pub(crate) socket: Socket,
     pub(crate) from: SocketAddr,
     pub(crate) buffer: ReceiveBuffer,
-    pub(crate) len: usize,
+    /// The range of `buffer` that holds the datagrams.
+    pub(crate) payload: Range<usize>,
     /// The length of each datagram except the last, or `None` for a single datagram.
     pub(crate) segment: Option<u16>,
     pub(crate) arrived_ns: Option<i64>,
@@ -198,11 +199,12 @@ pub(crate) const RECEIVE_BUFFER_BYTES: usize = 65_536;
 
 impl Received {
     fn run(&self) -> Run<'_> {
+        let bytes = &self.buffer[self.payload.clone()];
         Run {
             socket: self.socket,
             from: self.from,
-            bytes: &self.buffer[..self.len],
-            segment: self.segment.map_or(self.len, usize::from),
+            bytes,
+            segment: self.segment.map_or(bytes.len(), usize::from),
         }
     }
 }
@@ -212,7 +214,9 @@ impl fmt::Debug for Received {
         write!(
             f,
             "Received({} bytes from {} on {:?})",
-            self.len, self.from, self.socket
+            self.payload.len(),
+            self.from,
+            self.socket
         )
     }
 }

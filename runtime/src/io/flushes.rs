@@ -21,6 +21,7 @@ use super::{
 use crate::{
     agent::{Agent, Fault, WorkStatus},
     cycle::Cycle,
+    scheduler::Probe,
     wakers::{WakeTarget, Waker},
 };
 
@@ -96,6 +97,10 @@ impl Agent for FsyncWorker {
     fn on_start(&mut self, cycle: &mut Cycle<'_>) -> Result<(), Fault> {
         self.wake_target.take(cycle.waker_registry);
         Ok(())
+    }
+
+    fn has_work(&mut self, _probe: Probe) -> bool {
+        !self.requests.is_empty()
     }
 
     fn do_work(&mut self, _cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {

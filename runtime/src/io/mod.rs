@@ -17,6 +17,7 @@ pub mod backend;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod blocking;
 mod burst;
+mod busy_poll;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod choose;
 #[cfg_attr(not(clippy), doc(hidden))]

@@ -71,6 +71,18 @@ impl SocketToken {
         Ok(socket.set_tos_v4(class.into())?)
     }
 
+    /// Sets how long a receive call polls the network card's queue when the socket is empty
+    /// (`SO_BUSY_POLL`). This does not block. The simulated network has no such queue.
+    ///
+    /// # Errors
+    /// Returns the operating system's error if it rejects the socket option.
+    pub(crate) fn set_busy_poll(&self, micros: u32) -> io::Result<()> {
+        match &self.source {
+            SocketSource::Os(fd) => SockRef::from(fd).set_busy_poll(micros),
+            SocketSource::Simulated(_) => Ok(()),
+        }
+    }
+
     /// Returns the bound address, including the port that the system chose for port 0.
     pub fn local_address(&self) -> SocketAddr {
         self.local

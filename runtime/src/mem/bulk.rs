@@ -100,6 +100,12 @@ pub fn prefetch(word: &AtomicI32) {
     wide::prefetch(word);
 }
 
+/// Like [`prefetch`], for a cache line that this thread is about to write.
+#[inline]
+pub fn prefetch_for_write(word: &AtomicI32) {
+    wide::prefetch_for_write(word);
+}
+
 /// Splits `words` into those before the first [`wide::UNIT`] boundary, whole units, and the rest.
 #[inline]
 fn cut(words: &[AtomicI32]) -> [&[AtomicI32]; 3] {
@@ -152,6 +158,8 @@ mod wide {
     }
 
     pub(super) fn prefetch(_: &AtomicI32) {}
+
+    pub(super) fn prefetch_for_write(_: &AtomicI32) {}
 }
 
 /// Aligned 16-byte accesses.
@@ -190,6 +198,14 @@ mod wide {
     pub(super) fn prefetch(word: &AtomicI32) {
         // SAFETY: every x86-64 has the instruction.
         unsafe { _mm_prefetch::<_MM_HINT_T0>(word.as_ptr().cast()) }
+    }
+
+    #[inline]
+    pub(super) fn prefetch_for_write(word: &AtomicI32) {
+        // SAFETY: a processor that lacks the instruction treats it as a no-op.
+        unsafe {
+            asm!("prefetchw [{}]", in(reg) word.as_ptr(), options(nostack, preserves_flags, readonly))
+        }
     }
 
     #[inline]

@@ -119,6 +119,12 @@ macro_rules! word {
                 raises
             }
 
+            /// Returns whether both handles refer to the same word of the same mapping.
+            #[inline]
+            pub fn is_same(&self, other: &Self) -> bool {
+                std::ptr::eq(self.word(), other.word())
+            }
+
             #[inline]
             fn word(&self) -> &$atomic {
                 self.0.get()

@@ -466,7 +466,7 @@ fn joined(socket: Socket, packets: &[Packet]) -> Received {
     Received {
         socket,
         from: first.from,
-        len: bytes.len(),
+        payload: 0..bytes.len(),
         buffer: bytes.into_boxed_slice(),
         // The cast cannot truncate, because a datagram is shorter than 64 KiB.
         segment: (packets.len() > 1).then_some(first.bytes.len() as u16),

@@ -62,12 +62,34 @@ fn the_ring_carries_datagrams_in_a_bounded_number_of_calls() {
     }
     let work = conformance::carries_datagrams_in_order(make(None));
     assert_eq!(work.datagrams_sent, 1_000);
-    assert_eq!(work.ring_sends, 1_000);
+    // Only a duty cycle with at most four sends bypasses the ring.
+    assert!(work.ring_sends > 900, "{work:?}");
     assert_eq!(work.ring_receives, work.receives);
     assert_eq!(work.copied_bytes, 500 * 4);
     // At most eight datagrams are in flight, so a loop iteration sends and receives about eight
     // with two system calls. The limit of 700 allows for half that rate.
     assert!(work.system_calls < 700, "{work:?}");
+}
+
+#[test]
+fn a_few_single_datagrams_bypass_the_ring() {
+    if !is_here() {
+        return;
+    }
+    let mut seats = ScriptedAgents::new(1, make(None));
+    let (from, _) = seats.bind(0, Interest::SendOnly);
+    let (_, to) = seats.bind(0, Interest::Receive);
+    for (count, through_ring) in [(1, 0), (4, 0), (5, 5)] {
+        let before = seats.work();
+        let tickets = seats.turn(0, move |cycle| {
+            let mut send = |_| cycle.net.send_copy(from, b"few", Some(to)).unwrap();
+            (0..count).map(&mut send).collect::<Vec<_>>()
+        });
+        for ticket in tickets {
+            assert_eq!(seats.moved(0, ticket), Ok(3));
+        }
+        assert_eq!(seats.work().ring_sends - before.ring_sends, through_ring);
+    }
 }
 
 /// Each duty cycle sends more datagrams than an agent can receive in one, so the sockets stay busy.

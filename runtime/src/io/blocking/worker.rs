@@ -12,6 +12,7 @@ use crate::{
     io::{
         completions::Outcome, flushes::Request as FlushRequest, socket::IoFailure, ticket::Ticket,
     },
+    scheduler::Probe,
     wakers::WakeTarget,
 };
 
@@ -207,6 +208,10 @@ impl Agent for BlockingWorker {
     fn on_start(&mut self, cycle: &mut Cycle<'_>) -> Result<(), Fault> {
         self.wake_target.take(cycle.waker_registry);
         Ok(())
+    }
+
+    fn has_work(&mut self, _probe: Probe) -> bool {
+        !self.requests.is_empty() || !self.fillings.is_empty()
     }
 
     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {

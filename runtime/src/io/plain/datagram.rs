@@ -102,6 +102,18 @@ impl Message {
         Ok((from, self.joined()))
     }
 
+    /// Takes the address and the control messages of a receive that has stored them elsewhere.
+    pub(crate) fn load(&mut self, address: &[u8], control: &[u8]) {
+        // SAFETY: the storage is larger than any IP address, and valid for any bytes.
+        let name = unsafe { self.name.view_as::<[u8; size_of::<libc::sockaddr_in6>()]>() };
+        let address = &address[..address.len().min(name.len())];
+        name[..address.len()].copy_from_slice(address);
+        self.header.msg_namelen = address.len() as _;
+        let control = &control[..control.len().min(size_of::<Control>())];
+        self.control.0[..control.len()].copy_from_slice(control);
+        self.header.msg_controllen = control.len() as _;
+    }
+
     fn put_segment(&mut self, segment: u16) {
         self.header.msg_control = (&raw mut self.control).cast();
         // SAFETY: pure arithmetic on a constant length.
@@ -156,7 +168,8 @@ impl Message {
     }
 }
 
-/// Makes a non-blocking `sendmsg` call. The arguments are those of [`Message::outgoing`].
+/// Sends without blocking. The arguments are those of [`Message::outgoing`]. A single datagram uses
+/// `sendto`, which spares the kernel from copying a header.
 ///
 /// # Safety
 /// `bytes` must be valid for reading `len` bytes during the call. Other threads may change them.
@@ -170,7 +183,13 @@ pub(crate) unsafe fn send(
     let header = message.outgoing(bytes, len, segment, to);
     // SAFETY: the header points into `message`, which does not move during the call, and to the
     // caller's bytes.
-    let sent = unsafe { libc::sendmsg(fd, header, SEND_FLAGS) };
+    let sent = unsafe {
+        let (name, name_len) = ((*header).msg_name.cast(), (*header).msg_namelen);
+        match segment {
+            None => libc::sendto(fd, bytes.cast(), len, SEND_FLAGS, name, name_len),
+            Some(_) => libc::sendmsg(fd, header, SEND_FLAGS),
+        }
+    };
     usize::try_from(sent).map_err(|_| io::Error::last_os_error())
 }
 

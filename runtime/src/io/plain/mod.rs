@@ -19,6 +19,7 @@ use self::{
 use super::{
     backend::{Asking, Backend, IoWork, park_ns},
     blocking::{BlockingOpCounter, BlockingOpLink},
+    busy_poll::BusyPoll,
     completions::{CompletionQueue, Outcome, RECEIVE_BUFFER_BYTES, ReceiveBuffer},
     flushes::FlushLink,
     queues::IoQueues,
@@ -51,6 +52,7 @@ pub struct PlainBackend {
     /// Whether the thread's waker is attached, so that other threads can end a park.
     has_waker: bool,
     clocks: Clocks,
+    busy_poll: BusyPoll,
 }
 
 /// The backend's state for one agent.
@@ -81,6 +83,7 @@ impl PlainBackend {
             first: 0,
             has_waker: false,
             clocks: Clocks::new(),
+            busy_poll: BusyPoll::default(),
         }
     }
 
@@ -89,6 +92,11 @@ impl PlainBackend {
     pub fn asking(mut self, asking: Asking) -> Self {
         self.watch.asking = asking;
         self
+    }
+
+    /// Makes receives poll the network card's queues.
+    pub(super) fn busy_polling(self, busy_poll: BusyPoll) -> Self {
+        Self { busy_poll, ..self }
     }
 
     fn agent(&mut self, agent: AgentId) -> usize {
@@ -169,6 +177,7 @@ impl Backend for PlainBackend {
     fn submit(&mut self, queues: &mut IoQueues) {
         let at = self.agent(queues.agent);
         let io = &mut self.agents[at];
+        self.busy_poll.apply_to_adopted(&queues.net);
         let net = (queues.agent.slot, &mut queues.net);
         let (watch, work) = (&mut self.watch, &mut self.work);
         io.sockets.perform(net, &mut io.inbox, watch, work);
@@ -218,6 +227,10 @@ impl Backend for PlainBackend {
             .ended(std::mem::take(&mut io.blocking_ops_ended));
     }
 
+    fn has_deliveries(&self) -> bool {
+        self.agents.iter().any(|io| !io.inbox.is_empty())
+    }
+
     fn has_ended(&self, queues: &IoQueues) -> bool {
         let mut agents = self.agents.iter();
         agents.any(|io| io.agent == queues.agent && !io.inbox.is_empty())
@@ -234,7 +247,7 @@ impl Backend for PlainBackend {
     }
 
     fn park(&mut self, max_ns: u64) {
-        if self.agents.iter().any(|io| !io.inbox.is_empty()) {
+        if self.has_deliveries() {
             return;
         }
         let all_end_it = self.watch.is_empty() || self.has_waker && self.watch.sees_all();

@@ -276,7 +276,7 @@ impl OpenSocket {
                         socket: self.handle,
                         from,
                         buffer,
-                        len,
+                        payload: 0..len,
                         segment,
                         arrived_ns: message.arrived_ns(),
                     });

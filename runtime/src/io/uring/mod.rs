@@ -4,8 +4,8 @@
 //!   reports the reason if it is not.
 //! - `net`, `send` and `receive` handle datagrams, which the kernel processes inline
 //!   (`MSG_DONTWAIT`). One `io_uring_enter` submits all sends of an agent's duty cycle, and one
-//!   submits all receives of a loop iteration. Polls are armed only when the thread is about to
-//!   park.
+//!   submits all receives of a loop iteration. An empty socket has a multishot receive
+//!   instead, which uses the buffers of `provided`.
 //! - `files` handles reads and direct writes, which complete asynchronously.
 //!
 //! The backend starts no threads, not even kernel workers. An operation that would need a kernel
@@ -14,6 +14,7 @@
 mod files;
 mod net;
 mod probe;
+mod provided;
 mod receive;
 mod ring;
 mod send;
@@ -32,6 +33,7 @@ pub use self::probe::{DormantRing, RingRefused, RingSizes};
 use self::{
     files::{AgentFiles, Files},
     net::AgentSockets,
+    provided::PROVIDED_BUFFERS,
     receive::Receives,
     ring::Ring,
     send::Sends,
@@ -39,6 +41,7 @@ use self::{
 use super::{
     backend::{Asking, Backend, IoWork, LONGEST_PARK_NS, park_ns},
     blocking::{BlockingOpCounter, BlockingOpLink},
+    busy_poll::BusyPoll,
     completions::{CompletionQueue, Outcome, Received},
     flushes::FlushLink,
     plain::net::RECEIVES_PER_AGENT,
@@ -81,17 +84,9 @@ pub struct RingBackend {
     /// Whether the thread's waker is attached, so that other threads can end a park.
     has_waker: bool,
     clocks: Clocks,
-    /// The number of loop iterations since the last park.
-    turns_awake: usize,
-    /// Whether a socket gets an `io_uring` poll after its receives, and is then skipped until the
-    /// poll fires. This is off for a thread that has a single socket and never parks, which sees a
-    /// datagram sooner by trying to receive in every iteration.
-    asks_first: bool,
     asking: Asking,
+    busy_poll: BusyPoll,
 }
-
-/// The number of loop iterations without a park after which a thread counts as never parking.
-const TURNS_AWAKE: usize = 64;
 
 /// The ring, and all memory that the kernel may touch.
 struct SharedWithKernel {
@@ -142,8 +137,7 @@ impl RingBackend {
             first: 0,
             has_waker: false,
             clocks: Clocks::new(),
-            turns_awake: 0,
-            asks_first: false,
+            busy_poll: BusyPoll::default(),
             asking: Asking::First,
         })
     }
@@ -152,6 +146,15 @@ impl RingBackend {
     #[must_use]
     pub fn asking(mut self, asking: Asking) -> Self {
         self.asking = asking;
+        self
+    }
+
+    /// Makes receives and waits poll the network card's queues.
+    pub(super) fn busy_polling(mut self, busy_poll: BusyPoll) -> Self {
+        busy_poll.apply("io_uring waits", |micros| {
+            self.shared.ring.busy_poll(micros)
+        });
+        self.busy_poll = busy_poll;
         self
     }
 
@@ -186,7 +189,7 @@ impl RingBackend {
         });
     }
 
-    /// Reaps the ring's completions, and passes those of file transfers to their agents.
+    /// Reaps the ring's completions, and passes datagrams and file transfers to their agents.
     fn settle(&mut self) {
         let Self {
             agents,
@@ -194,8 +197,16 @@ impl RingBackend {
             work,
             ..
         } = self;
-        let SharedWithKernel { ring, files, .. } = &mut **shared;
+        let SharedWithKernel {
+            ring,
+            files,
+            receives,
+            ..
+        } = &mut **shared;
         ring.reap();
+        if !ring.arrivals.is_empty() {
+            post_arrivals(ring, agents, receives, work);
+        }
         files.settle(ring, work, &mut |ticket, outcome| {
             post(agents, ticket, outcome);
         });
@@ -232,9 +243,9 @@ impl RingBackend {
     /// the ring, and as several otherwise.
     fn receive(&mut self) {
         let (first, count) = (self.first, self.agents.len());
-        self.turns_awake = self.turns_awake.saturating_add(1);
-        self.asks_first = self.asking == Asking::First
-            && (self.turns_awake < TURNS_AWAKE || self.receiving() > 1);
+        if self.are_all_armed() {
+            return;
+        }
         for at in (0..count).map(|step| (first + step) % count) {
             let slots = self.agents[at].sockets.slots();
             let start = first.wrapping_add(self.agents[at].sockets.lead);
@@ -248,11 +259,43 @@ impl RingBackend {
         }
         self.finish_receives();
         self.first = first.wrapping_add(1);
+        if self.asking == Asking::First {
+            for io in &mut self.agents {
+                for slot in 0..io.sockets.slots() {
+                    io.sockets.arm_if_empty(slot, &mut self.shared.ring);
+                }
+            }
+        }
+        self.shared.ring.flush();
+        self.settle();
+    }
+
+    fn are_all_armed(&self) -> bool {
+        self.shared.ring.armed() == self.receiving()
+    }
+
+    /// Replaces the provided buffers that the kernel has used, unless that could take an agent
+    /// beyond its limit of receives.
+    fn provide_buffers(&mut self) {
+        let SharedWithKernel { ring, receives, .. } = &mut *self.shared;
+        let has_room = |io: &AgentIo| io.inbox.receives() + PROVIDED_BUFFERS <= RECEIVES_PER_AGENT;
+        if let Some(provided) = &mut ring.provided
+            && !provided.is_full()
+            && self.agents.iter().all(has_room)
+        {
+            provided.refill(receives.pool());
+        }
     }
 
     /// Queues receives on one socket, within the limits for one duty cycle. Returns `false` if the
     /// agent has reached those limits.
     fn ask(&mut self, at: usize, slot: usize) -> bool {
+        // An earlier round may have reaped the last datagrams of this socket's multishot receive.
+        // They must be delivered before those that are received now.
+        if !self.shared.ring.arrivals.is_empty() {
+            let SharedWithKernel { ring, receives, .. } = &mut *self.shared;
+            post_arrivals(ring, &mut self.agents, receives, &mut self.work);
+        }
         let ring = &self.shared.ring;
         let sockets = &mut self.agents[at].sockets;
         let Some((count, target)) = sockets.receives(slot, self.first, ring) else {
@@ -268,10 +311,6 @@ impl RingBackend {
             self.agents[at].asked += 1;
             let SharedWithKernel { ring, receives, .. } = &mut *self.shared;
             receives.ask(at, slot, target, ring);
-        }
-        if self.asks_first {
-            let ring = &mut self.shared.ring;
-            self.agents[at].sockets.arm_one(slot, ring);
         }
         true
     }
@@ -313,7 +352,7 @@ impl RingBackend {
                 socket,
                 from,
                 buffer: asked.buffer,
-                len,
+                payload: 0..len,
                 segment,
                 arrived_ns: message.arrived_ns(),
             });
@@ -360,7 +399,8 @@ impl Backend for RingBackend {
             files.perform(&mut queues.files, held, ring, work, &mut post);
         }
         if !queues.net.is_empty() {
-            sockets.perform(&mut queues.net, sends, ring, inbox, work);
+            self.busy_poll.apply_to_adopted(&queues.net);
+            sockets.perform((queues.agent, &mut queues.net), sends, ring, inbox, work);
         }
         ring.flush();
         self.settle();
@@ -375,12 +415,11 @@ impl Backend for RingBackend {
 
     fn collect(&mut self) {
         self.blocking_ops_turn();
-        // The kernel may have deferred the completions of polls that fired.
+        self.provide_buffers();
+        // The kernel defers multishot receives until the thread enters the ring.
         self.shared.ring.flush();
         self.settle();
         self.receive();
-        self.shared.ring.flush();
-        self.settle();
     }
 
     fn deliver(&mut self, queues: &mut IoQueues) {
@@ -394,6 +433,10 @@ impl Backend for RingBackend {
         queues
             .blocking_ops
             .ended(mem::take(&mut io.blocking_ops_ended));
+    }
+
+    fn has_deliveries(&self) -> bool {
+        self.agents.iter().any(|io| !io.inbox.is_empty())
     }
 
     fn has_ended(&self, queues: &IoQueues) -> bool {
@@ -411,13 +454,15 @@ impl Backend for RingBackend {
 
     fn park(&mut self, max_ns: u64) {
         self.settle();
-        if self.agents.iter().any(|io| !io.inbox.is_empty()) {
+        if self.has_deliveries() {
             return;
         }
-        let ring = &mut self.shared.ring;
+        self.provide_buffers();
         let mut all_end_it = self.has_waker;
-        for io in &self.agents {
-            all_end_it &= io.sockets.arm(ring);
+        if !self.are_all_armed() {
+            for io in &self.agents {
+                all_end_it &= io.sockets.arm(&mut self.shared.ring);
+            }
         }
         let is_quiet = self.blocking_ops_under_way == 0
             && self.shared.files.is_quiet()
@@ -426,7 +471,6 @@ impl Backend for RingBackend {
         ring.arm_wakers();
         ring.wait(park_ns(max_ns, is_quiet));
         self.work.parks += 1;
-        self.turns_awake = 0;
     }
 
     fn hear(&mut self, waker: &Rc<Waker>) -> bool {
@@ -475,6 +519,31 @@ impl Drop for RingBackend {
         }
         drop(ring);
         files.abandon();
+    }
+}
+
+/// Passes the datagrams of multishot receives to their agents. It drops those of closed sockets.
+fn post_arrivals(
+    ring: &mut Ring,
+    agents: &mut [AgentIo],
+    receives: &mut Receives,
+    work: &mut IoWork,
+) {
+    let Some(provided) = &mut ring.provided else {
+        return;
+    };
+    for (agent, socket, buffer) in ring.arrivals.drain(..) {
+        let owner = agents
+            .iter_mut()
+            .find(|io| io.agent == agent && io.sockets.holds(socket));
+        match (provided.take(buffer, socket), owner) {
+            (Ok(received), Some(io)) => {
+                work.receives += 1;
+                work.ring_receives += 1;
+                io.inbox.push_datagram(received);
+            }
+            (Ok(Received { buffer, .. }) | Err(buffer), _) => receives.pool().push(buffer),
+        }
     }
 }
 

@@ -13,6 +13,7 @@ use crate::io::{
     net::{NetOp, NetOut},
     plain::datagram::prepare_arrivals,
     socket::{Interest, Socket, SocketToken},
+    ticket::AgentId,
 };
 
 /// The sockets of one agent, by the slots of their handles.
@@ -23,6 +24,10 @@ pub(super) struct AgentSockets {
     /// receives first. It grows when the agent reaches its receive limit, so that no socket starves
     /// while more sockets are busy than one duty cycle can serve.
     pub(super) lead: usize,
+    /// The number of sockets that receive.
+    receiving: usize,
+    /// The slots of the sockets whose send mode has changed in this duty cycle.
+    with_failures: Vec<u16>,
 }
 
 pub(super) struct OpenSocket {
@@ -30,7 +35,7 @@ pub(super) struct OpenSocket {
     pub(super) target: Target,
     /// Whether the kernel accepts `UDP_SEGMENT` for this socket's route.
     pub(super) segments: bool,
-    pub(super) send_mode: SendMode,
+    send_mode: SendMode,
     interest: Interest,
     /// The slot of the socket's `io_uring` poll, which fires when a datagram arrives. It is `None`
     /// if the socket only sends or all slots are taken.
@@ -55,15 +60,17 @@ impl AgentSockets {
     /// Performs all queued network operations. The sends have completed when this returns.
     pub(super) fn perform(
         &mut self,
-        net: &mut NetOut,
+        (agent, net): (AgentId, &mut NetOut),
         sends: &mut Sends,
         ring: &mut Ring,
         inbox: &mut CompletionQueue,
         work: &mut IoWork,
     ) {
         sends.begin(&mut net.small);
-        for socket in self.open.iter_mut().flatten() {
-            socket.send_mode = SendMode::Linked;
+        for slot in self.with_failures.drain(..) {
+            if let Some(socket) = &mut self.open[usize::from(slot)] {
+                socket.send_mode = SendMode::Linked;
+            }
         }
         for op in net.staged.drain(..) {
             match op {
@@ -71,7 +78,7 @@ impl AgentSockets {
                     socket,
                     token,
                     interest,
-                } => self.adopt(socket, token, interest, ring),
+                } => self.adopt((agent, socket), token, interest, ring),
                 NetOp::Send(send) => {
                     debug_assert_eq!(self.get(send.socket.slot).handle, send.socket, "adopted");
                     sends.add(send);
@@ -102,7 +109,7 @@ impl AgentSockets {
     }
 
     /// Returns the number of receives to queue for the socket in `slot`, and its ring target.
-    /// Returns `None` if the socket only sends, or is empty because its poll has not fired.
+    /// Returns `None` if the socket only sends, or its poll is armed.
     pub(super) fn receives(
         &mut self,
         slot: usize,
@@ -125,17 +132,35 @@ impl AgentSockets {
 
     /// Returns the number of sockets that receive.
     pub(super) fn receiving(&self) -> usize {
-        let open = self.open.iter().flatten();
-        open.filter(|socket| socket.interest == Interest::Receive)
-            .count()
+        self.receiving
     }
 
-    /// Arms the poll of the socket in `slot`. The poll is queued after this iteration's receives,
-    /// so it fires only if more datagrams remain or arrive.
-    pub(super) fn arm_one(&self, slot: usize, ring: &mut Ring) {
-        if let Some(socket) = &self.open[slot]
+    /// Returns whether `socket` is still open.
+    pub(super) fn holds(&self, socket: Socket) -> bool {
+        let open = self.open.get(usize::from(socket.slot));
+        open.and_then(Option::as_ref)
+            .is_some_and(|open| open.handle == socket)
+    }
+
+    /// Returns how the socket in `slot` performs its remaining sends of this duty cycle.
+    pub(super) fn send_mode(&mut self, slot: u16) -> SendMode {
+        self.get(slot).send_mode
+    }
+
+    /// Changes the send mode of the socket in `slot` until the end of this duty cycle.
+    pub(super) fn set_send_mode(&mut self, slot: u16, mode: SendMode) {
+        if std::mem::replace(&mut self.get(slot).send_mode, mode) == SendMode::Linked {
+            self.with_failures.push(slot);
+        }
+    }
+
+    /// Arms the poll of the socket in `slot` if its receives have emptied it.
+    pub(super) fn arm_if_empty(&mut self, slot: usize, ring: &mut Ring) {
+        if let Some(socket) = &mut self.open[slot]
             && let Some(poll) = &socket.poll
+            && socket.burst.has_emptied_socket()
         {
+            socket.burst.reset();
             ring.arm(poll, socket.target);
         }
     }
@@ -158,16 +183,24 @@ impl AgentSockets {
             .expect("handles are only issued for adopted sockets")
     }
 
-    fn adopt(&mut self, handle: Socket, token: SocketToken, interest: Interest, ring: &mut Ring) {
+    fn adopt(
+        &mut self,
+        (agent, handle): (AgentId, Socket),
+        token: SocketToken,
+        interest: Interest,
+        ring: &mut Ring,
+    ) {
         let fd = token.source.into_os();
         let poll = match interest {
             Interest::Receive => {
                 prepare_arrivals(fd.as_raw_fd(), token.is_offloaded, token.times_arrivals);
-                ring.take_poll()
+                self.receiving += 1;
+                ring.take_poll((agent, handle))
             }
             Interest::SendOnly => None,
         };
         let slot = usize::from(handle.slot);
+        self.with_failures.reserve(slot + 1);
         if self.open.len() <= slot {
             self.open.resize_with(slot + 1, || None);
         }
@@ -189,6 +222,7 @@ impl AgentSockets {
         let Some(mut socket) = self.open[slot].take() else {
             return;
         };
+        self.receiving -= usize::from(socket.interest == Interest::Receive);
         if let Some(poll) = socket.poll.take() {
             ring.give_back_poll(poll);
         }

@@ -3,7 +3,10 @@
 
 use io_uring::opcode;
 
-use super::ring::{Ring, Target, entry};
+use super::{
+    provided::{PREFIX_BYTES, PROVIDED_BUFFERS},
+    ring::{Ring, Target, entry},
+};
 use crate::io::{
     completions::{RECEIVE_BUFFER_BYTES, ReceiveBuffer},
     plain::{
@@ -34,8 +37,8 @@ pub(super) struct PendingReceive {
 
 impl Receives {
     pub(super) fn new(round_capacity: usize) -> Self {
-        let pool = (0..RECEIVE_BUFFERS)
-            .map(|_| vec![0; RECEIVE_BUFFER_BYTES].into_boxed_slice())
+        let pool = (0..RECEIVE_BUFFERS + PROVIDED_BUFFERS)
+            .map(|_| vec![0; PREFIX_BYTES + RECEIVE_BUFFER_BYTES].into_boxed_slice())
             .collect();
         Self {
             pool,

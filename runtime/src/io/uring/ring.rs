@@ -15,8 +15,14 @@ use io_uring::{
     types::{self, CancelBuilder, SubmitArgs},
 };
 
-use super::probe::{DormantRing, RingSizes};
-use crate::pin::present_mask;
+use super::{
+    probe::{DormantRing, RingSizes},
+    provided::{GROUP, ProvidedBuffers},
+};
+use crate::{
+    io::{socket::Socket, ticket::AgentId},
+    pin::present_mask,
+};
 
 /// How often `io_uring_enter` is tried while the kernel has no memory for requests, before the ring
 /// counts as broken.
@@ -29,7 +35,8 @@ const TRIES: usize = 10_000;
 /// - A *round* is a batch of operations that the kernel performs inline (`MSG_DONTWAIT`,
 ///   cancellations). [`Self::finish_round`] returns when all have completed, so the kernel uses
 ///   their memory only until then.
-/// - *Polls* of sockets, which point to no memory.
+/// - *Polls* of sockets. A poll is a multishot receive into [provided buffers](ProvidedBuffers) if
+///   there are any, and otherwise only reports that the socket is readable.
 /// - Multishot polls of the thread's *wakers*, which stay armed.
 /// - File *transfers*, which complete asynchronously. The caller keeps their memory alive.
 ///
@@ -44,6 +51,11 @@ pub(super) struct Ring {
     registered: Registered,
     round: Round,
     polls: Polls,
+    /// The buffers for multishot receives, or `None` if the kernel has refused them. This field is
+    /// dropped after `uring`.
+    pub(super) provided: Option<ProvidedBuffers>,
+    /// The reaped completions of multishot receives: the owner, the socket and the buffer's id.
+    pub(super) arrivals: Vec<(AgentId, Socket, u16)>,
     wakers: Vec<WakerPoll>,
     /// The number of file transfers whose completions have not been reaped.
     transfers: usize,
@@ -107,6 +119,7 @@ struct Round {
 /// [`RingSizes::polls`].
 struct Polls {
     armed: Vec<bool>,
+    owners: Vec<(AgentId, Socket)>,
     armed_count: usize,
     free: Vec<u32>,
 }
@@ -143,10 +156,16 @@ impl Ring {
         };
         let polls = Polls {
             armed: Vec::new(),
+            owners: Vec::new(),
             armed_count: 0,
             free: Vec::new(),
         };
+        let provided = ProvidedBuffers::register(&uring)
+            .inspect_err(|error| tracing::debug!("multishot receives are not available: {error}"))
+            .ok();
         Ok(Self {
+            provided,
+            arrivals: Vec::with_capacity(super::provided::PROVIDED_BUFFERS),
             uring,
             sizes,
             owner: thread::current().id(),
@@ -267,13 +286,21 @@ impl Ring {
     }
 
     /// Allocates a slot for a socket's poll, or returns `None` if all are in use.
-    pub(super) fn take_poll(&mut self) -> Option<PollSlot> {
-        let Polls { armed, free, .. } = &mut self.polls;
+    pub(super) fn take_poll(&mut self, owner: (AgentId, Socket)) -> Option<PollSlot> {
+        let Polls {
+            armed,
+            owners,
+            free,
+            ..
+        } = &mut self.polls;
         if free.is_empty() && armed.len() < self.sizes.polls {
             free.push(armed.len() as u32);
             armed.push(false);
+            owners.push(owner);
         }
-        free.pop().map(PollSlot)
+        let slot = free.pop()?;
+        owners[slot as usize] = owner;
+        Some(PollSlot(slot))
     }
 
     /// Cancels a poll, waits until it has released its socket, and frees its slot.
@@ -289,7 +316,8 @@ impl Ring {
         self.polls.free.push(slot);
     }
 
-    /// Returns whether a poll is armed and has not fired yet.
+    /// Returns whether a poll is armed. The socket then needs no other receives, and must get none,
+    /// because they could overtake its multishot receive.
     pub(super) fn is_armed(&self, poll: &PollSlot) -> bool {
         self.polls.armed[poll.0 as usize]
     }
@@ -302,10 +330,22 @@ impl Ring {
         }
         self.polls.armed[slot] = true;
         self.polls.armed_count += 1;
-        let events = libc::POLLIN as u32;
-        let entry = entry!(target, fd => opcode::PollAdd::new(fd, events).build());
-        // SAFETY: a poll points to no memory.
+        let entry = match self.provided.as_ref().and_then(ProvidedBuffers::layout) {
+            Some(layout) => {
+                entry!(target, fd => opcode::RecvMsgMulti::new(fd, layout, GROUP).build())
+            }
+            None => entry!(target, fd => opcode::PollAdd::new(fd, libc::POLLIN as u32).build()),
+        };
+        // SAFETY: the entry points at most to the memory of `self.provided`, which `Drop` leaks
+        // while a poll is armed.
         unsafe { self.push(entry.user_data(POLL | u64::from(poll.0))) };
+    }
+
+    /// Makes a wait poll the network card's queues for `micros` before it sleeps. This needs Linux
+    /// 6.9.
+    pub(super) fn busy_poll(&mut self, micros: u32) -> io::Result<()> {
+        let mut napi = types::Napi::new().set_busy_poll_timeout(micros);
+        self.uring.submitter().register_napi(&mut napi)
     }
 
     /// Adds a waker's descriptor, so that a write to it ends a wait.
@@ -363,8 +403,14 @@ impl Ring {
                     self.round.left -= 1;
                 }
                 POLL => {
-                    self.polls.armed[index as usize] = false;
-                    self.polls.armed_count -= 1;
+                    if let Some(buffer) = cqueue::buffer_select(completion.flags()) {
+                        let (agent, socket) = self.polls.owners[index as usize];
+                        self.arrivals.push((agent, socket, buffer));
+                    }
+                    if !cqueue::more(completion.flags()) {
+                        self.polls.armed[index as usize] = false;
+                        self.polls.armed_count -= 1;
+                    }
                 }
                 WAKER => {
                     self.wakers[index as usize].armed = cqueue::more(completion.flags());
@@ -403,7 +449,6 @@ impl Ring {
     }
 
     /// Returns the number of armed socket polls.
-    #[cfg(test)]
     pub(super) fn armed(&self) -> usize {
         self.polls.armed_count
     }
@@ -453,6 +498,15 @@ impl Ring {
             }
         }
         broken(&io::Error::from_raw_os_error(libc::EAGAIN));
+    }
+}
+
+impl Drop for Ring {
+    /// Closing a ring does not wait, so an armed multishot receive may still write to its buffers.
+    fn drop(&mut self) {
+        if self.polls.armed_count > 0 {
+            std::mem::forget(self.provided.take());
+        }
     }
 }
 

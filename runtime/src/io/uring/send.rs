@@ -1,6 +1,8 @@
 //! Submits the sends that an agent queued in one duty cycle. A *round* is one batch of them, which
 //! is submitted to the ring together and then waited for.
 //!
+//! A few single datagrams are sent with `sendto` instead, which is faster than the ring.
+//!
 //! Sends on the same socket are linked, so the kernel starts each one only after the previous one
 //! has succeeded. A full socket buffer (`EAGAIN`) therefore fails all later sends too, and the
 //! datagrams sent are a prefix of those queued. Without links, buffer space that became free
@@ -27,6 +29,9 @@ use crate::io::{
     socket::IoFailure,
 };
 
+/// The largest number of single datagrams that are sent without the ring.
+const FEW_SENDS: usize = 4;
+
 /// The sends of one duty cycle and their message headers. The value is reused for each duty cycle.
 ///
 /// # Soundness
@@ -41,6 +46,8 @@ pub(super) struct Sends {
     pieces: Vec<Piece>,
     /// The messages that remain for the next round.
     left: Vec<Piece>,
+    /// Whether the staged sends are few enough to be sent without the ring.
+    are_few: bool,
 }
 
 struct QueuedSend {
@@ -68,6 +75,7 @@ impl Sends {
             staged: Vec::new(),
             pieces: Vec::new(),
             left: Vec::new(),
+            are_few: false,
         }
     }
 
@@ -98,6 +106,8 @@ impl Sends {
         inbox: &mut CompletionQueue,
         work: &mut IoWork,
     ) {
+        self.are_few = self.staged.len() <= FEW_SENDS
+            && self.staged.iter().all(|it| it.send.segment.is_none());
         for at in 0..self.staged.len() {
             let send = &self.staged[at].send;
             let (len, copied) = match &send.payload {
@@ -191,7 +201,6 @@ impl Sends {
         sockets: &mut AgentSockets,
         work: &mut IoWork,
     ) {
-        let socket = sockets.get(piece.socket);
         if let Ok(sent) = usize::try_from(result) {
             let step = piece.segment.map_or(piece.len, usize::from).max(1);
             work.datagrams_sent += piece.len.div_ceil(step).max(1) as u64;
@@ -203,15 +212,15 @@ impl Sends {
             // retried.
             libc::ECANCELED => self.keep(piece, sockets, work),
             libc::EAGAIN => {
-                socket.send_mode = SendMode::Refused;
+                sockets.set_send_mode(piece.socket, SendMode::Refused);
                 self.staged[piece.send].fail(libc::EAGAIN);
             }
             errno if piece.segment.is_some() && refuses_segments(errno) => {
-                socket.segments = false;
+                sockets.get(piece.socket).segments = false;
                 self.keep(piece, sockets, work);
             }
             errno => {
-                socket.send_mode = SendMode::OneByOne;
+                sockets.set_send_mode(piece.socket, SendMode::OneByOne);
                 self.staged[piece.send].fail(errno);
             }
         }
@@ -220,21 +229,21 @@ impl Sends {
     /// Handles a piece that the ring did not send. The piece fails, is split into segments, is sent
     /// now with a plain system call, or waits for the next round.
     fn keep(&mut self, piece: Piece, sockets: &mut AgentSockets, work: &mut IoWork) {
-        let socket = sockets.get(piece.socket);
+        let mode = sockets.send_mode(piece.socket);
         let staged = &mut self.staged[piece.send];
-        if socket.send_mode == SendMode::Refused {
+        if mode == SendMode::Refused {
             staged.fail(libc::EAGAIN);
         }
         if staged.failure.is_some() {
             return;
         }
         match piece.segment {
-            Some(segment) if !socket.segments => {
+            Some(segment) if !sockets.get(piece.socket).segments => {
                 for part in piece.parts(segment) {
                     self.keep(part, sockets, work);
                 }
             }
-            _ if socket.send_mode == SendMode::OneByOne => self.send_now(piece, sockets, work),
+            _ if self.are_few || mode == SendMode::OneByOne => self.send_now(piece, sockets, work),
             _ => self.left.push(piece),
         }
     }

@@ -472,14 +472,43 @@ fn a_datagram_ends_a_park() {
     from.send_to(b"wake", &address.into()).unwrap();
     backend.park(1_000_000);
     backend.settle();
-    assert_eq!(
-        backend.shared.ring.armed(),
-        0,
-        "the poll fired, and ended the park"
-    );
+    assert!(backend.has_deliveries(), "the datagram ended the park");
+    let calls = backend.work().system_calls;
     backend.collect();
     backend.deliver(&mut queues);
     assert_eq!(queues.mail.datagrams().count(), 1);
+    assert_eq!(backend.work().system_calls, calls, "it came with the park");
+    assert_eq!(backend.shared.ring.armed(), 1, "the receive stays armed");
+}
+
+/// A burst uses up the provided buffers, so its datagrams arrive partly by the multishot receive and
+/// partly in batches.
+#[test]
+fn bursts_of_any_length_arrive_in_order() {
+    let Some(mut backend) = ring() else { return };
+    let mut queues = queues(AGENT);
+    let (from, to) = (udp(), udp());
+    let (source, address) = (from.local_address(), to.local_address());
+    turn(&mut backend, &mut queues, |cycle| {
+        cycle.net.adopt(to, Interest::Receive).unwrap();
+        cycle.net.adopt(udp(), Interest::Receive).unwrap();
+    });
+    let from = socket2::Socket::from(from.source.into_os());
+    for burst in 0..=4 * PROVIDED_BUFFERS {
+        let sent: Vec<_> = (0..burst).map(|at| vec![at as u8; at * 7]).collect();
+        for datagram in &sent {
+            from.send_to(datagram, &address.into()).unwrap();
+        }
+        let mut arrived = Vec::new();
+        while arrived.len() < burst {
+            backend.park(1_000_000);
+            backend.collect();
+            backend.deliver(&mut queues);
+            assert!(queues.mail.datagrams().all(|it| it.from == source));
+            arrived.extend(queues.mail.datagrams().map(|it| it.bytes.to_vec()));
+        }
+        assert_eq!(arrived, sent);
+    }
 }
 
 #[test]

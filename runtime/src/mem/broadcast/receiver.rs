@@ -68,6 +68,12 @@ impl Receiver {
         self.lapped
     }
 
+    /// Returns whether [`Self::receive`] would find a message or an error.
+    #[inline]
+    pub fn has_message(&self) -> bool {
+        self.tail.load_relaxed().wrapping_sub(self.next) > 0
+    }
+
     /// Passes the type id and bytes of the next message, if any, to `handler`. Returns whether
     /// there was a message.
     ///

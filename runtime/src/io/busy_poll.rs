@@ -1,0 +1,102 @@
+//! Socket busy polling, with which the kernel polls a network card's queue on the receiving thread
+//! instead of waiting for the card's interrupt.
+
+use std::{
+    io,
+    sync::{Arc, Once},
+    time::Duration,
+};
+
+use super::{
+    net::{NetOp, NetOut},
+    socket::Interest,
+};
+
+/// How long the kernel polls. The default leaves the system's settings in effect.
+#[derive(Clone, Debug, Default)]
+pub(super) struct BusyPoll(Option<(u32, Arc<Once>)>);
+
+impl BusyPoll {
+    pub(super) fn new(duration: Duration) -> Self {
+        let micros = u32::try_from(duration.as_nanos().div_ceil(1_000)).unwrap_or(u32::MAX);
+        Self((micros > 0).then(|| (micros, Arc::new(Once::new()))))
+    }
+
+    /// Enables busy polling on the receiving sockets that an agent is about to adopt.
+    #[inline]
+    pub(super) fn apply_to_adopted(&self, net: &NetOut) {
+        if self.0.is_none() {
+            return;
+        }
+        for op in &net.staged {
+            if let NetOp::Adopt {
+                token,
+                interest: Interest::Receive,
+                ..
+            } = op
+            {
+                self.apply("a socket", |micros| token.set_busy_poll(micros));
+            }
+        }
+    }
+
+    /// Calls `enable` with the duration in microseconds. Only the first refusal of a node is logged.
+    pub(super) fn apply(&self, what: &str, enable: impl FnOnce(u32) -> io::Result<()>) {
+        if let Some((micros, warning)) = &self.0
+            && let Err(error) = enable(*micros)
+        {
+            warning.call_once(|| {
+                tracing::warn!(
+                    "the kernel refuses busy polling of {micros} µs for {what}: {error}; it needs \
+                     CONFIG_NET_RX_BUSY_POLL, and Linux 6.9 for io_uring"
+                );
+            });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::Ipv4Addr;
+
+    use socket2::SockRef;
+
+    use super::*;
+    use crate::{
+        cycle::Rng,
+        io::{AgentId, IoQueues, SocketOptions, plain::bind::bind, socket::SocketSource},
+        mem::RegionMapper,
+    };
+
+    #[test]
+    #[cfg_attr(miri, ignore = "binds sockets")]
+    fn only_receiving_sockets_poll_and_for_whole_microseconds() {
+        let agent = AgentId {
+            slot: 0,
+            generation: 0,
+        };
+        let mut queues = IoQueues::of(agent, RegionMapper::of_files(), Rng::new());
+        let sockets = [Interest::Receive, Interest::SendOnly].map(|interest| {
+            let token = bind((Ipv4Addr::LOCALHOST, 0).into(), &SocketOptions::UNICAST).unwrap();
+            let SocketSource::Os(fd) = &token.source else {
+                panic!("the socket is real");
+            };
+            let socket = fd.try_clone().unwrap();
+            queues.net.adopt(token, interest).unwrap();
+            socket
+        });
+        let micros = || {
+            sockets
+                .each_ref()
+                .map(|it| SockRef::from(it).busy_poll().ok())
+        };
+        let before = micros();
+        let busy_poll = BusyPoll::new(Duration::from_nanos(49_001));
+        busy_poll.apply_to_adopted(&queues.net);
+        let is_refused = busy_poll
+            .0
+            .is_some_and(|(_, warning)| warning.is_completed());
+        let receiving = if is_refused { before[0] } else { Some(50) };
+        assert_eq!(micros(), [receiving, before[1]]);
+    }
+}
