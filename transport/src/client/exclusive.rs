@@ -5,6 +5,7 @@ use std::ops::Deref;
 use taranis_runtime::mem::Span;
 
 use super::publication_facts::PublicationInfo;
+use crate::counters::type_id;
 use crate::log::{
     Appender, Claim, Fragment, Refused, ReservedValueSupplier,
     load::{FirstHeader, Loaded, NoFrame},
@@ -66,6 +67,55 @@ impl ExclusivePublication {
         offered
     }
 
+    /// Appends the first messages of `messages`, each as a message of its own, and returns how many
+    /// it has appended. That is at least one unless `messages` is empty. Offer the rest again.
+    ///
+    /// A batch of short messages costs much less than an offer for each. Subscribers of any kind
+    /// can read it, and [`Block::fragments`](crate::log::Block::fragments) reads it fastest.
+    ///
+    /// ```no_run
+    /// # use taranis_transport::client::{ExclusivePublication, Refused};
+    /// # fn send(publication: &mut ExclusivePublication, ticks: &[[u8; 32]]) -> Result<(), Refused> {
+    /// let mut sent = 0;
+    /// while sent < ticks.len() {
+    ///     match publication.offer_batch(&ticks[sent..]) {
+    ///         Ok(count) => sent += count,
+    ///         Err(refused) if refused.is_temporary() => std::hint::spin_loop(),
+    ///         Err(refused) => return Err(refused),
+    ///     }
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// As [`ExclusivePublication::offer`] for the first message.
+    #[inline]
+    pub fn offer_batch(&mut self, messages: &[impl AsRef<[u8]>]) -> Result<usize, Refused> {
+        let limit = self.facts.open_limit()?;
+        let offered = self.appender.offer_batch(messages, limit);
+        self.facts.wake_consumers();
+        offered
+    }
+
+    /// Sets whether messages are padded to datagrams of equal length while the driver's sender is
+    /// behind. It is off by default, and has no effect on IPC.
+    ///
+    /// A Taranis driver sends equal datagrams in large batches, which multiplies the throughput of
+    /// messages that differ in length. The padding takes space on the network, in the stream's
+    /// positions and in recordings: about 30% more for lengths that are spread over one MTU.
+    /// Subscribers skip it, also those of Aeron's drivers.
+    pub fn set_datagram_padding(&mut self, is_on: bool) {
+        let link = self.facts.link();
+        let counter = || {
+            link.counters
+                .find(type_id::SENDER_POSITION, self.registration_id())
+        };
+        let counter_id = is_on.then(counter).flatten();
+        let sender_position = counter_id.and_then(|id| link.cnc.counter_value(id));
+        self.appender.pad_datagrams(sender_position);
+    }
+
     /// Claims space for a single-frame message, to be written in place. Dropping the claim without
     /// committing aborts it.
     ///
@@ -74,8 +124,7 @@ impl ExclusivePublication {
     #[inline]
     pub fn try_claim(&mut self, length: usize) -> Result<Claim<'_>, Refused> {
         let limit = self.facts.open_limit()?;
-        let claim = self.appender.try_claim(length, limit)?;
-        Ok(claim.with_append_waker(self.facts.append_waker()))
+        self.facts.waking(self.appender.try_claim(length, limit))
     }
 
     /// Appends a padding frame with `length` bytes after its header. Subscribers skip padding.

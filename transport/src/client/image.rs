@@ -96,6 +96,11 @@ impl Image {
         self.reader.has_frame()
     }
 
+    /// Returns whether the driver's receiver writes the image, and not a local publisher.
+    pub(super) fn is_received(&self) -> bool {
+        self.tails.is_none()
+    }
+
     /// Returns the position after everything that the publisher has appended or claimed, for IPC
     /// and spy images. Returns `None` for a UDP image or a closed image.
     ///

@@ -32,6 +32,7 @@ mod driver_check;
 mod error;
 mod exclusive;
 mod image;
+mod image_set;
 mod lifeline;
 mod link;
 mod loader;
@@ -57,6 +58,8 @@ pub use driver_check::{DriverState, driver_state, request_driver_termination};
 pub use error::{ClientError, ConfigError};
 pub use exclusive::ExclusivePublication;
 pub use image::{Image, ImageHandler, ImageHandlers, ImageInfo};
+#[doc(hidden)]
+pub use image_set::ImageSet;
 pub use loader::Loader;
 pub use pending::Pending;
 pub use publication::Publication;

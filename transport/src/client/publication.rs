@@ -72,8 +72,8 @@ impl Publication {
     /// As [`Publication::offer`].
     #[inline]
     pub fn try_claim(&self, length: usize) -> Result<Claim<'_>, Refused> {
-        let claim = self.appender.try_claim(length, self.facts.open_limit()?)?;
-        Ok(claim.with_append_waker(self.facts.append_waker()))
+        let claim = self.appender.try_claim(length, self.facts.open_limit()?);
+        self.facts.waking(claim)
     }
 
     /// Returns the position after everything that any publisher has appended or claimed, or `None`

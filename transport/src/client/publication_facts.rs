@@ -1,12 +1,9 @@
 //! The ids, position limit and status that concurrent and exclusive publications have in common
 //! (`PublicationInfo`).
 
-use std::sync::{
-    Arc,
-    atomic::{Ordering, compiler_fence},
-};
+use std::sync::Arc;
 
-use taranis_runtime::{mem::Word64, wakers::RemoteWaker};
+use taranis_runtime::mem::Word64;
 
 use super::{
     error::ClientError,
@@ -14,7 +11,7 @@ use super::{
     link::{Link, Stream},
     status::{self, ChannelStatus},
 };
-use crate::log::{LogBuffer, Refused, Shape, Status, append_waker::AppendWaker};
+use crate::log::{Claim, LogBuffer, Refused, Shape, Status, append_waker::AppendWaker};
 
 /// The prefix of IPC channels, which is also the source identity of IPC images.
 pub(super) const IPC: &str = "aeron:ipc";
@@ -29,11 +26,7 @@ pub struct PublicationInfo {
     limit: Word64,
     lifeline: HandleState,
     link: Arc<Link>,
-    /// Wakes the driver to send appended data or, for IPC, the readers that share the driver's
-    /// threads.
-    remote_waker: Option<Arc<RemoteWaker>>,
-    /// Zero while none of the threads that `remote_waker` would wake is parked.
-    sleepers: Word64,
+    append_waker: AppendWaker,
     is_ipc: bool,
 }
 
@@ -57,18 +50,28 @@ impl PublicationInfo {
         link: Arc<Link>,
     ) -> Self {
         let is_ipc = ids.stream.channel.starts_with(IPC);
-        let remote_waker = link.remote_waker.clone();
-        let sleepers = remote_waker
-            .as_ref()
-            .map(|remote_waker| remote_waker.sleepers(is_ipc));
+        let extension = link.cnc.extension().filter(|_| !is_ipc);
+        let sender = extension.map(|it| {
+            it.sender_notifications
+                .notifier(ids.original_registration_id)
+        });
+        let notice = log.append_notice().clone();
+        if sender.is_some() && ids.registration_id == ids.original_registration_id {
+            notice.offer();
+        }
+        let append_waker = AppendWaker::new(
+            notice,
+            sender.unwrap_or_default(),
+            link.remote_waker.clone(),
+            is_ipc,
+        );
         Self {
             ids,
             shape: *log.shape(),
             status: log.status().clone(),
             limit,
             lifeline,
-            remote_waker,
-            sleepers: sleepers.unwrap_or_else(|| Word64::alone(0)),
+            append_waker,
             is_ipc,
             link,
         }
@@ -170,39 +173,20 @@ impl PublicationInfo {
         Ok(self.limit.load_acquire())
     }
 
-    /// Returns the waker to call after an append, or `None` if this client has no means of waking
-    /// the driver.
+    /// Makes a claim wake the driver when it ends, or wakes the driver now if it was refused.
     #[inline]
-    pub(super) fn append_waker(&self) -> Option<AppendWaker<'_>> {
-        self.remote_waker
-            .as_deref()
-            .map(|remote_waker| AppendWaker {
-                remote_waker,
-                is_ipc: self.is_ipc,
-            })
+    pub(super) fn waking<'a>(
+        &'a self,
+        claim: Result<Claim<'a>, Refused>,
+    ) -> Result<Claim<'a>, Refused> {
+        let claim = claim.inspect_err(|_| self.wake_consumers())?;
+        Ok(claim.with_append_waker(&self.append_waker))
     }
 
-    /// Wakes the driver's parked threads after an offer, so that they send or read the new data.
-    /// This also applies to a failed offer, because the publisher may be waiting for the parked
-    /// thread.
+    /// Makes sure that the driver notices an offer.
     #[inline]
     pub(super) fn wake_consumers(&self) {
-        // A compiler fence is sufficient. A thread makes a system call between announcing that it
-        // parks and its last check for work, so the appended data is visible by then. At worst, the
-        // thread finds the data when its park times out.
-        compiler_fence(Ordering::SeqCst);
-        if self.sleepers.load_relaxed() != 0 {
-            self.wake_parked();
-        }
-    }
-
-    /// Wakes the driver's parked threads. This function is kept out of line, so that offers stay
-    /// short when no thread is parked.
-    #[cold]
-    fn wake_parked(&self) {
-        if let Some(append_waker) = self.append_waker() {
-            append_waker.wake_consumers();
-        }
+        self.append_waker.wake_consumers();
     }
 
     /// Closes the publication. Only the first call has an effect.

@@ -260,6 +260,7 @@ fn read(region: &Region, path: &Path) -> Result<CncProbe, AttachError> {
         sections,
         correlation,
         heartbeat,
+        extension: super::Extension::find(region, lengths),
     })))
 }
 

@@ -99,6 +99,7 @@ impl NewCnc {
                 sections,
                 correlation,
                 heartbeat,
+                extension: super::Extension::create(region, lengths),
             },
         })
     }

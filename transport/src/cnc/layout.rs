@@ -14,7 +14,8 @@
 //! 48      4       file page size
 //! 52      76      unused, zero
 //! 128             the sections: to-driver ring, to-clients broadcast, counters metadata,
-//!                 counters values, error log; then padding to a whole page
+//!                 counters values, error log; then padding to a whole page, which may hold the
+//!                 Taranis extension (`extension.rs`)
 //! ```
 //!
 //! | word | only writer | ordering | readers |

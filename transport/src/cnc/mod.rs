@@ -6,9 +6,12 @@
 //! regions: the to-driver ring buffer, the to-clients broadcast buffer, the counters' metadata, the
 //! counters' values and the error log.
 
+pub(crate) mod arrivals;
 pub mod attach;
 pub mod create;
+mod extension;
 pub mod layout;
+pub(crate) mod notifications;
 mod version;
 
 pub use crate::compat::{attach::*, create::*};
@@ -19,7 +22,7 @@ pub use create::{DriverHeartbeat, NewCnc};
 pub use layout::{Lengths, LengthsRefused};
 pub use version::SemanticVersion;
 
-use layout::Section;
+use self::{extension::Extension, layout::Section};
 
 /// The name of the CnC file in the Aeron directory.
 pub const CNC_FILE: &str = "cnc.dat";
@@ -38,6 +41,7 @@ pub struct Cnc {
     sections: Sections,
     correlation: Word64,
     heartbeat: Word64,
+    extension: Option<Extension>,
 }
 
 #[derive(Clone, Debug)]
@@ -69,6 +73,10 @@ impl Cnc {
             error_log: part(Section::ErrorLog)?,
         };
         Ok((sections, correlation, heartbeat))
+    }
+
+    pub(crate) fn extension(&self) -> Option<&Extension> {
+        self.extension.as_ref()
     }
 
     /// Returns the version of the file's format.

@@ -1,11 +1,14 @@
-//! Notifications between the driver's agents, which say that the shared state of a stream has
-//! changed. They spare each agent from polling that state for every stream.
+//! Notifications to one of the driver's agents, which say that the shared state of a stream has
+//! changed. They spare the agent from polling that state for every stream. The sender's are in the
+//! CnC file, so that publishers can set them too.
 
 use std::sync::Arc;
 
-use taranis_runtime::mem::Word64;
+use taranis_runtime::mem::{OutOfRegion, Region, Word64};
 
 const WORD_BITS: usize = u64::BITS as usize;
+/// The offset of the lower level, which leaves the upper level a cache line of its own.
+const WORDS_AT: usize = 64;
 
 /// One agent's pending notifications, as a bitmap with two levels. Any thread may set a bit, and
 /// the agent takes them. Streams whose ids have the same [`bit_of`] are notified together.
@@ -16,7 +19,7 @@ pub(crate) struct Notifications(Arc<Bitmap>);
 struct Bitmap {
     /// The bitmap's upper level. Bit `i` is set if `words[i]` may be non-zero.
     summary: Word64,
-    words: [Word64; WORD_BITS],
+    words: Box<[Word64]>,
 }
 
 /// Notifies one agent about one stream. The default does nothing.
@@ -31,14 +34,21 @@ pub(crate) fn bit_of(id: i64) -> usize {
 
 impl Default for Notifications {
     fn default() -> Self {
-        Self(Arc::new(Bitmap {
-            summary: Word64::alone(0),
-            words: std::array::from_fn(|_| Word64::alone(0)),
-        }))
+        Self::at(&Region::heap(Self::LENGTH), 0).expect("the region has the bitmap's length")
     }
 }
 
 impl Notifications {
+    pub(super) const LENGTH: usize = WORDS_AT + 8 * WORD_BITS;
+
+    pub(super) fn at(region: &Region, offset: usize) -> Result<Self, OutOfRegion> {
+        let words = (0..WORD_BITS).map(|at| region.word64(offset + WORDS_AT + 8 * at));
+        Ok(Self(Arc::new(Bitmap {
+            summary: region.word64(offset)?,
+            words: words.collect::<Result<_, _>>()?,
+        })))
+    }
+
     pub(crate) fn notifier(&self, id: i64) -> Notifier {
         Notifier(Some((self.clone(), bit_of(id))))
     }
@@ -63,9 +73,9 @@ impl Notifier {
         };
         let word = bit / WORD_BITS;
         // SYNC notification: pairs with `take`, so that the notified agent sees the changed state.
-        if bitmap.words[word].fetch_or(1 << (bit % WORD_BITS)) == 0 {
-            bitmap.summary.fetch_or(1 << word);
-        }
+        // Both levels are always set, so a publisher that dies between them hides no later bit.
+        bitmap.words[word].fetch_or(1 << (bit % WORD_BITS));
+        bitmap.summary.fetch_or(1 << word);
     }
 }
 

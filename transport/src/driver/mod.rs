@@ -29,7 +29,6 @@ pub(crate) mod image_state;
 mod interceptors;
 mod name_settings;
 mod network_counters;
-mod notifications;
 pub(crate) mod receiver;
 mod send_failures;
 mod sender;
@@ -40,6 +39,7 @@ pub(crate) mod stream_state;
 mod tap;
 mod timestamps;
 
+use crate::cnc::notifications;
 pub use conductor::{DriverConductor, TerminationValidator, ports::PortRange};
 pub use context::{DriverSettings, TerminationRule};
 #[cfg_attr(not(clippy), doc(hidden))]

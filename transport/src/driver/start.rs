@@ -149,13 +149,17 @@ impl MediaDriver {
         let commands = Consumer::open(cnc.cnc().to_driver().clone()).map_err(layout::<BadRing>)?;
         let (sender_near, sender_queues) = queues::<ToSender, FromSender>();
         let (receiver_near, receiver_queues) = queues::<ToReceiver, FromReceiver>();
-        let (sender, receiver) = create_network(
+        let (mut sender, mut receiver) = create_network(
             &settings,
             &counters,
             &reply.events,
             sender_queues,
             receiver_queues,
         )?;
+        if let Some(extension) = cnc.cnc().extension() {
+            sender.share_notifications(extension.sender_notifications.clone());
+            receiver.arrivals = Some(extension.arrivals.clone());
+        }
         let stall = StallTracker::new(
             counters.system_word(SystemCounter::ConductorMaxCycleTime),
             counters.system_word(SystemCounter::ConductorCycleTimeThresholdExceeded),

@@ -130,6 +130,14 @@ impl Producer {
         term.publish(offset, frame_length);
     }
 
+    /// Writes and commits a filler frame over claimed space.
+    pub(super) fn fill(&self, partition: Partition, term_id: i32, offset: i32, frame_length: i32) {
+        self.terms
+            .term(partition)
+            .set_reserved(offset, super::filler::FILLER);
+        self.pad(partition, term_id, offset, frame_length);
+    }
+
     /// Writes the header of a single frame and returns a `Claim` for its payload.
     ///
     /// # Safety

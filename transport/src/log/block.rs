@@ -3,7 +3,7 @@
 use taranis_runtime::mem::Span;
 
 use super::{
-    frame::{self, HEADER_LENGTH, TYPE_PAD, aligned, halves},
+    frame::{self, Fragment, HEADER_LENGTH, Header, HeaderWords, TYPE_PAD, aligned, halves},
     latch::Latch,
     term::Terms,
 };
@@ -107,12 +107,47 @@ impl<'a> Block<'a> {
     }
 
     /// Returns the frames including their headers. For a padding frame it returns only the header.
+    #[inline]
     pub fn bytes(&self) -> &'a [u8] {
         let place = self.terms.shape().place(self.position);
         let term = self.terms.term(place.partition);
         // SAFETY: `scan` saw these frames as committed. `'a` borrows the `Reader` that returned
         // this block, so its position cannot move past them yet and they cannot be cleaned.
         unsafe { term.bytes(place.offset, self.meaningful()) }
+    }
+
+    /// Returns the block's fragments, of which padding has none. A message longer than one frame is
+    /// not reassembled.
+    ///
+    /// This is the fastest way to read many short messages, because the block is known to be
+    /// complete, and no fragment needs synchronisation of its own.
+    #[inline]
+    pub fn fragments(&self) -> impl Iterator<Item = Fragment<'a>> + use<'a> {
+        let mut rest = if self.is_padding { &[] } else { self.bytes() };
+        let mut position = self.position;
+        std::iter::from_fn(move || {
+            let header = rest.first_chunk()?;
+            // Another process may have changed the length since the scan.
+            let frame_length = frame::frame_length(header);
+            let payload = rest.get(HEADER_LENGTH as usize..usize::try_from(frame_length).ok()?)?;
+            rest = rest.get(aligned(frame_length) as usize..)?;
+            position = position.wrapping_add(aligned(frame_length).into());
+            let words = HeaderWords::of(header);
+            let (term_offset, session_id) = halves(words.offset_session);
+            let (stream_id, term_id) = halves(words.stream_term);
+            let header = Header {
+                frame_length,
+                flags: frame::flags_of(words.kind),
+                frame_type: frame::type_of(words.kind),
+                term_offset,
+                session_id,
+                stream_id,
+                term_id,
+                reserved_value: frame::reserved_value(header),
+                position,
+            };
+            Some(Fragment { header, payload })
+        })
     }
 
     /// Returns the bytes of [`Block::bytes`] as a `Span`, a range of memory that can be passed to
@@ -126,6 +161,7 @@ impl<'a> Block<'a> {
             .expect("a block lies inside its term")
     }
 
+    #[inline]
     fn meaningful(&self) -> i32 {
         if self.is_padding {
             HEADER_LENGTH

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use taranis_runtime::mem::{Region, Word64};
 
 use super::{
+    append_notice::AppendNotice,
     clean::Cleaner,
     concurrent::ConcurrentAppender,
     exclusive::Appender,
@@ -51,6 +52,10 @@ pub struct LogBuffer {
 }
 
 impl LogBuffer {
+    pub(crate) fn append_notice(&self) -> &AppendNotice {
+        &self.status.append_notice
+    }
+
     /// Initialises a new log in zeroed memory of exactly [`log_length`] bytes (02 §3.3), which must
     /// not be shared yet. A publication starts at `position`. For an image, `position` only has to
     /// be valid for the stream.

@@ -67,6 +67,25 @@ impl<'a> Term<'a> {
         bulk::prefetch(self.word(offset));
     }
 
+    /// Prefetches the cache line at `offset`, which this thread is about to write.
+    #[inline]
+    pub(super) fn prefetch_for_write(self, offset: i32) {
+        bulk::prefetch_for_write(self.word(offset));
+    }
+
+    /// Zeroes the last 32 bytes of the frame at `offset`, if its payload does not fill them.
+    ///
+    /// # Safety
+    /// As [`Term::payload_mut`]. The payload must not have been written yet.
+    #[inline]
+    pub(super) unsafe fn zero_alignment(self, offset: i32, frame_length: i32) {
+        if frame_length % FRAME_ALIGNMENT != 0 {
+            let last = self.frame(offset + (frame_length & !(FRAME_ALIGNMENT - 1)));
+            // SAFETY: these bytes lie within the term, and belong to the caller's frame.
+            unsafe { last.write_bytes(0, STRIPE) };
+        }
+    }
+
     /// Copies whole frames to `offset`. It writes everything after the first header, then that
     /// header, and finally the first frame's length with Release ordering. Bytes beyond the term's
     /// end or after the last multiple of 32 are not copied.

@@ -23,7 +23,7 @@ pub struct Claim<'a> {
     frame_length: i32,
     end_position: i64,
     /// Wakes a parked driver, or for IPC the parked subscribers, after the commit.
-    append_waker: Option<AppendWaker<'a>>,
+    append_waker: Option<&'a AppendWaker>,
 }
 
 impl<'a> Claim<'a> {
@@ -50,8 +50,8 @@ impl<'a> Claim<'a> {
     /// Sets the waker that wakes a parked driver, or for IPC the parked subscribers, after the
     /// commit.
     #[inline]
-    pub(crate) fn with_append_waker(mut self, append_waker: Option<AppendWaker<'a>>) -> Self {
-        self.append_waker = append_waker;
+    pub(crate) fn with_append_waker(mut self, append_waker: &'a AppendWaker) -> Self {
+        self.append_waker = Some(append_waker);
         self
     }
 
@@ -149,6 +149,9 @@ impl Drop for Claim<'_> {
     fn drop(&mut self) {
         self.set_frame_type(TYPE_PAD);
         self.term.publish(self.offset, self.frame_length);
+        if let Some(append_waker) = self.append_waker {
+            append_waker.wake_consumers();
+        }
     }
 }
 

@@ -150,6 +150,20 @@ impl CleanAhead {
         self.zero_to = self.zero_to.max(position);
     }
 
+    /// Records that frames have been written up to `end`, and zeroes only the header after them.
+    ///
+    /// # Safety
+    /// As [`Self::clean`].
+    #[inline]
+    pub(super) unsafe fn end_data_at(&mut self, terms: &Terms, end: i64) {
+        if end <= self.free_to() {
+            return;
+        }
+        self.zero_to = end + i64::from(HEADER_LENGTH);
+        // SAFETY: as in `clean`.
+        unsafe { terms.zero_ahead(end, self.zero_to.min(terms.shape().max_position())) };
+    }
+
     /// Zeroes enough space for frames to end at `end`.
     ///
     /// # Safety

@@ -8,6 +8,7 @@ use super::{
     assemble::ImageAssembler,
     claim::{Claim, Refused},
     clean::CleanAhead,
+    filler::Filler,
     frame::{
         FRAME_ALIGNMENT, Fragment, HEADER_LENGTH, HeaderWords, Source, TYPE_DATA, frame_length,
         type_of,
@@ -36,8 +37,10 @@ pub struct Appender {
     term_begin: i64,
     offset: i32,
     ahead: CleanAhead,
-    /// The highest offset at which a frame can end within this term and within zeroed space.
+    /// The highest offset at which a frame can end within this term and within zeroed space, and
+    /// without need for a filler frame.
     free_to: i32,
+    filler: Option<Filler>,
 }
 
 impl Appender {
@@ -71,6 +74,7 @@ impl Appender {
             offset,
             ahead: CleanAhead::new(cleaning_mode, shape.position(term_id, offset)),
             free_to: 0,
+            filler: None,
         })
     }
 
@@ -209,6 +213,44 @@ impl Appender {
         unsafe { self.ahead.clean(&self.producer.terms, end) };
         let free_to = self.ahead.free_to() - self.term_begin;
         self.free_to = free_to.min(self.shape().term_length().into()) as i32;
+        if let Some(filler) = &self.filler {
+            self.free_to = self
+                .free_to
+                .min(filler.datagram_end((end - self.term_begin) as i32));
+        }
+    }
+
+    /// Records that frames have been written up to offset `end` of this term, and makes readers
+    /// stop there. The tail must be below the publisher limit.
+    #[inline]
+    pub(super) fn end_data_at(&mut self, end: i32) {
+        let end = self.term_begin + i64::from(end);
+        // SAFETY: this is the only producer, its tail is below its limit, and `end` is in its term.
+        unsafe { self.ahead.end_data_at(&self.producer.terms, end) };
+    }
+
+    /// Starts to append filler frames while the sender's position is behind, or stops with `None`.
+    pub(crate) fn pad_datagrams(&mut self, sender_position: Option<Word64>) {
+        let mtu = HEADER_LENGTH + self.max_payload_length() as i32;
+        self.filler = sender_position.map(|position| Filler::new(mtu, position));
+        self.free_to = 0;
+    }
+
+    pub(super) fn pads_datagrams(&self) -> bool {
+        self.filler.is_some()
+    }
+
+    /// Appends a filler frame if one should precede `room` bytes of frames.
+    fn fill_datagram(&mut self, room: i32) {
+        let Some(filler) = &self.filler else { return };
+        let offset = self.offset;
+        let length = filler.length_before(room, offset, self.position());
+        if length > 0 && length + room <= self.shape().term_length() - offset {
+            self.clean_for(offset + length);
+            self.advance(offset + length);
+            self.producer
+                .fill(self.partition, self.term_id, offset, length);
+        }
     }
 
     /// Records that this term has been written or zeroed up to offset `end`.
@@ -350,7 +392,8 @@ impl Appender {
             return Err(self.producer.at_limit(position, length));
         }
         let room = room?;
-        let offset = self.offset;
+        self.fill_datagram(room);
+        let (offset, position) = (self.offset, self.position());
         let end = offset + room;
         if end > self.free_to {
             self.clean_for(end.min(self.shape().term_length()));

@@ -150,6 +150,7 @@ impl HeaderWords {
     }
 
     /// Reads the words from a header in a byte array, without atomics.
+    #[inline]
     pub(super) fn of(header: &[u8; HEADER_LENGTH as usize]) -> Self {
         let [_, _, _, _, k0, k1, k2, k3, ..] = *header;
         let word = |at: usize| {
@@ -167,6 +168,7 @@ impl HeaderWords {
 
 /// Reads the frame length from a header in a byte slice, without atomics. Returns 0 if `header` is
 /// shorter than 4 bytes.
+#[inline]
 pub(super) fn frame_length(header: &[u8]) -> i32 {
     header
         .first_chunk()
@@ -175,6 +177,7 @@ pub(super) fn frame_length(header: &[u8]) -> i32 {
 
 /// Reads the reserved value from a header in a byte slice, without atomics. Returns 0 if `header`
 /// is shorter than 32 bytes.
+#[inline]
 pub(super) fn reserved_value(header: &[u8]) -> i64 {
     header
         .get(24..32)

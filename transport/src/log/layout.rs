@@ -21,6 +21,7 @@
 //!        spies simulate connection  tether  (u8 each)
 //!   496  revoked (u8)   497  log kind (u8)   500  untethered linger (i64, at a multiple of 4 only)
 //!   2048 cleaning mode (i32): a Taranis extension, 0 in Aeron's logs
+//!   2052 append notice (i32): likewise
 //! ```
 //!
 //! The table lists the writers and readers of each metadata field. `SYNC` labels mark the paired
@@ -35,6 +36,7 @@
 //! | active transport count | driver, images only | Release | clients, Acquire |
 //! | revoked (low byte of the word at 496) | driver | Release | clients and sender, Acquire |
 //! | cleaning mode | driver, before the log is announced; then its only publisher, once | Relaxed | both |
+//! | append notice | see `append_notice.rs` | Relaxed, compare-and-set | publishers and sender |
 //! | all others | driver, before the log is announced | ordered by the announcement | all |
 
 use super::shape::PARTITIONS;
@@ -98,6 +100,8 @@ pub(super) const UNTETHERED_LINGER_TIMEOUT_NS: usize = 500;
 /// The offset of the cleaning mode field, which says whether the driver or an exclusive publisher
 /// zeroes consumed terms. It lies well clear of fields that later Aeron versions may add.
 pub(super) const CLEANING_MODE: usize = 2048;
+/// The offset of the sender's request for a notification of the next append.
+pub(super) const APPEND_NOTICE: usize = CLEANING_MODE + 4;
 /// The offset of the first of the fields that never change after the log is created.
 pub(super) const CONSTANTS: usize = REGISTRATION_ID;
 /// The total length of the constant fields. Aeron leaves the rest of the section zero.

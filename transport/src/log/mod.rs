@@ -20,7 +20,8 @@
 //! | `layout`, `metadata`, `status` | field offsets and writers; the validated constant fields; the fields that change |
 //! | `frame`, `term`, `bulk` | the frame header; all raw access to the terms' bytes |
 //! | `tail` | a publication's tail counters, and term rotation |
-//! | `claim`, `append`, `concurrent`, `exclusive` | producing |
+//! | `claim`, `append`, `concurrent`, `exclusive`, `batch`, `filler` | producing |
+//! | `append_waker`, `append_notice` | telling an idle driver about an append |
 //! | `load` | reading frames from a file into a term |
 //! | `read`, `block`, `assemble` | consuming |
 //! | `scan`, `gap`, `insert`, `unblock`, `clean` | the driver's operations |
@@ -83,8 +84,10 @@
 )]
 
 mod append;
+pub(crate) mod append_notice;
 pub(crate) mod append_waker;
 pub mod assemble;
+mod batch;
 pub mod block;
 pub mod buffer;
 mod bulk;
@@ -92,6 +95,7 @@ pub mod claim;
 pub mod clean;
 pub mod concurrent;
 pub mod exclusive;
+mod filler;
 pub mod frame;
 pub mod gap;
 pub mod insert;

@@ -4,6 +4,7 @@
 use taranis_runtime::mem::Span;
 
 use super::{
+    filler::FILLER,
     frame::{self, HEADER_LENGTH, TYPE_PAD, aligned},
     shape::Shape,
     term::Terms,
@@ -50,6 +51,13 @@ impl Scanner {
     /// and the window) or the end of the term.
     #[inline]
     pub fn scan(&self, position: i64, limit: i32) -> Available {
+        self.scan_datagram(position, limit).0
+    }
+
+    /// Like [`Self::scan`], and also returns whether the frames end with a filler frame. Such a
+    /// frame is sent in full if it fits, and ends its datagram.
+    #[inline]
+    pub(crate) fn scan_datagram(&self, position: i64, limit: i32) -> (Available, bool) {
         let place = self.shape().place(position);
         let term = self.terms.term(place.partition);
         let limit = limit.min(self.shape().term_length() - place.offset);
@@ -61,10 +69,14 @@ impl Scanner {
             };
             let is_padding = frame::type_of(term.kind(offset)) == TYPE_PAD;
             let room = aligned(frame_length);
+            if is_padding && length + room <= limit && term.reserved(offset) == FILLER {
+                let length = length + room;
+                return (Available::Bytes { length, padding: 0 }, true);
+            }
             let to_send = if is_padding { HEADER_LENGTH } else { room };
             if length + to_send > limit {
                 if length == 0 {
-                    return Available::TooLong { length: to_send };
+                    return (Available::TooLong { length: to_send }, false);
                 }
                 break;
             }
@@ -72,15 +84,15 @@ impl Scanner {
             // A padding frame that is only a header is sent in full, so the scan continues past it.
             if room > to_send {
                 let padding = room - to_send;
-                return Available::Bytes { length, padding };
+                return (Available::Bytes { length, padding }, false);
             }
             let end = place.offset + limit;
             length = term.skip_equal_frames(offset + room, frame_length, end) - place.offset;
         }
         if length == 0 {
-            Available::Nothing
+            (Available::Nothing, false)
         } else {
-            Available::Bytes { length, padding: 0 }
+            (Available::Bytes { length, padding: 0 }, false)
         }
     }
 

@@ -3,7 +3,7 @@
 
 use taranis_runtime::mem::{OutOfRegion, Region, Word32, Word64};
 
-use super::layout;
+use super::{append_notice::AppendNotice, layout};
 
 /// A read-only view of the stream status that the driver publishes in the log's metadata. It may be
 /// used from any thread.
@@ -13,6 +13,7 @@ pub struct Status {
     is_connected: Word32,
     active_transport_count: Word32,
     revoked: Word32,
+    pub(super) append_notice: AppendNotice,
 }
 
 impl Status {
@@ -22,6 +23,7 @@ impl Status {
             is_connected: metadata.word32(layout::IS_CONNECTED)?,
             active_transport_count: metadata.word32(layout::ACTIVE_TRANSPORT_COUNT)?,
             revoked: metadata.word32(layout::IS_REVOKED)?,
+            append_notice: AppendNotice::new(metadata.word32(layout::APPEND_NOTICE)?),
         })
     }
 

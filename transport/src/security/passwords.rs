@@ -8,6 +8,7 @@ use taranis_runtime::{
     agent::{Agent, Fault, WorkStatus},
     cycle::Cycle,
     idmap::IdMap,
+    scheduler::Probe,
 };
 
 use super::{Authenticator, Users, Verdict};
@@ -80,6 +81,10 @@ impl PasswordWorker {
 impl Agent for PasswordWorker {
     fn name(&self) -> &str {
         "passwords"
+    }
+
+    fn has_work(&mut self, _probe: Probe) -> bool {
+        !self.requests.is_empty() || !self.waiting.is_empty()
     }
 
     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {

@@ -22,7 +22,7 @@ const MANUAL: &str = "aeron:udp?control-mode=manual|term-length=1m";
 const WAY: &str = "aeron:udp?endpoint=127.0.0.1:0";
 
 /// Starts a Java driver in its own directory, with a Java client attached.
-fn java_driver(fresh: &FreshDir) -> Option<Peer> {
+pub(crate) fn java_driver(fresh: &FreshDir) -> Option<Peer> {
     let dir = fresh.join("driver");
     let mut peer = Peer::java("tests/peers/DriverPeer.java", &[dir.to_str().unwrap()])?;
     peer.ready(TIMEOUT).unwrap();
@@ -191,7 +191,7 @@ fn each_driver_answers_the_other_over_a_response_channel() {
 
 /// Starts a lossy relay to the endpoint of `channel`, if loss is requested. Returns the channel to
 /// publish on, and the relay.
-fn over(channel: &str, lost_of_hundred: Option<u32>) -> (String, Option<Relay>) {
+pub(crate) fn over(channel: &str, lost_of_hundred: Option<u32>) -> (String, Option<Relay>) {
     let Some(lost) = lost_of_hundred else {
         return (channel.to_owned(), None);
     };
@@ -260,7 +260,7 @@ fn java_sends(
     Some((bytes, counts(&client)))
 }
 
-fn end(relay: Option<Relay>) {
+pub(crate) fn end(relay: Option<Relay>) {
     if let Some(relay) = relay {
         assert!(relay.end() > 0, "the relay dropped nothing");
     }

@@ -103,6 +103,33 @@ fn messages_of_any_length_save_every_second_send() {
 }
 
 #[test]
+fn padded_messages_of_any_length_share_their_sends_like_equal_ones() {
+    let mut turns = SteppedDriver::with_terms("budgets", TERM_LENGTH);
+    let mut streams = [turns.stream("aeron:udp?endpoint=127.0.0.1:0")];
+    streams[0].0.set_datagram_padding(true);
+    let work = exchange(
+        &mut turns,
+        &mut streams,
+        (10_000, |number| 32 + number * 7_919 % 1_345),
+    );
+    say(&format!("{work:?}"));
+    assert!(work.system_calls <= 200, "{work:?}");
+}
+
+#[test]
+fn a_sender_that_keeps_up_gets_no_padding() {
+    let mut turns = SteppedDriver::new("budgets");
+    let (mut publication, mut subscription) = turns.stream("aeron:udp?endpoint=127.0.0.1:0");
+    publication.set_datagram_padding(true);
+    for number in 1..=20 {
+        assert_eq!(publication.offer(&[7; 992]), Ok(number * 1_024));
+        while subscription.poll(1, |_| {}) == 0 {
+            turns.turn();
+        }
+    }
+}
+
+#[test]
 fn without_offload_each_datagram_leaves_and_arrives_by_itself() {
     for work in costs(1, false, |_| 1_344) {
         assert!(work.receives >= 1_000, "{work:?}");

@@ -158,7 +158,7 @@ fn a_thousand_idle_streams_cost_few_instructions_and_little_latency() {
     let alone_ns = one.latency_ns(0);
     for stream in [999, 20, 500] {
         let (first_ns, second_ns) = (many.latency_ns(stream), many.latency_ns(stream));
-        assert!(first_ns <= 40_000, "{first_ns}");
+        assert!(first_ns <= 2 * alone_ns, "{first_ns} and {alone_ns}");
         assert!(second_ns <= 2 * alone_ns, "{second_ns} and {alone_ns}");
     }
 }

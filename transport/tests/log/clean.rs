@@ -8,7 +8,7 @@ use crate::harness::{MAX_PAYLOAD, TERM, cases, drain, frame_bytes, frame_word, l
 
 /// Returns a log with stale frame lengths everywhere except at `position`, and an appender that
 /// zeroes them instead of the driver.
-fn dirty(position: i64) -> (LogBuffer, Appender) {
+pub(crate) fn dirty(position: i64) -> (LogBuffer, Appender) {
     let mut log = log_at(Kind::Exclusive, position);
     // Fill only 8 KiB under Miri, which takes about a minute per term.
     let length = if cfg!(miri) { 8192 } else { 3 * TERM };

@@ -6,6 +6,7 @@
 mod allocation;
 mod append;
 mod assemble;
+mod batch;
 mod clean;
 mod harness;
 mod hostile;

@@ -382,6 +382,7 @@ impl ConductorState {
         let held = image.info().clone_strong();
         entry.images.insert(event.correlation_id, held);
         entry.feed.push(image);
+        self.resources.has_backlog |= entry.feed.has_backlog();
         self.handlers.available_image(&mut entry.handlers, &info);
     }
 

@@ -39,6 +39,7 @@ use taranis_runtime::{
         counters::CountersReader,
         ring::{self, mpsc},
     },
+    scheduler::Probe,
     wakers::{RemoteWaker, WakerRegistry, Wakers},
 };
 
@@ -291,6 +292,19 @@ impl Agent for ClientConductor {
         true
     }
 
+    fn has_work(&mut self, probe: Probe) -> bool {
+        let (core, signals) = (&self.core, &self.core.link.signals);
+        self.events.has_message()
+            || !core.outbox.is_empty()
+            || signals.released() != core.released
+            || signals.is_asked_to_close()
+            || core.phase != Phase::Running
+            || !core.deferred.is_empty()
+            || core.resources.has_backlog
+            || core.refusals.is_due(probe.now.mono_ns)
+            || probe.now.mono_ns >= core.liveness.next_poll_ns()
+    }
+
     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         let turn = self.turn_in(cycle);
         let next_ns = self.core.liveness.next_poll_ns();
@@ -382,7 +396,10 @@ impl ConductorState {
             }
         }
         self.logs.expire(now.mono_ns, mapper);
+        // The checks themselves are not work, or each would wake the node's other threads.
+        let mut failed = 0;
         for request in self.awaited.overdue(now.mono_ns) {
+            failed += 1;
             let correlation_id = request.correlation_id;
             let timeout_ms = self.context.driver_timeout.0;
             request.ask.fail(ClientError::NoResponse {
@@ -390,7 +407,7 @@ impl ConductorState {
                 timeout_ms,
             });
         }
-        Ok(1)
+        Ok(failed)
     }
 
     fn liveness_error(&self, failure: LivenessFailure) -> ClientError {

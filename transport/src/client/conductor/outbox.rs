@@ -32,6 +32,10 @@ impl Outbox {
         }
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.head.is_none() && self.others.is_empty() && self.requests.is_empty()
+    }
+
     pub(super) fn push(&mut self, request: Request) {
         self.others.insert(request.correlation_id, request);
     }

@@ -53,13 +53,17 @@ impl ErrorBackoff {
         });
     }
 
+    /// Returns whether the delay of an error has elapsed.
+    pub(super) fn is_due(&self, now_ns: i64) -> bool {
+        self.delayed
+            .front()
+            .is_some_and(|delayed| now_ns >= delayed.until_ns)
+    }
+
     /// Delivers the errors whose delay has elapsed, and returns their number.
     pub(super) fn deliver_due(&mut self, now_ns: i64) -> usize {
         let mut delivered = 0;
-        while self
-            .delayed
-            .front()
-            .is_some_and(|delayed| now_ns >= delayed.until_ns)
+        while self.is_due(now_ns)
             && let Some(delayed) = self.delayed.pop_front()
         {
             delayed.request.ask.fail(delayed.error);

@@ -30,6 +30,8 @@ pub(super) struct Resources {
     /// Static counters are never removed from the driver. Their handles only need to be closed with
     /// the client.
     pub(super) static_counters: Vec<HandleState>,
+    /// Whether a subscription may have images that did not fit into its queue.
+    pub(super) has_backlog: bool,
 }
 
 #[derive(Debug)]
@@ -130,10 +132,15 @@ impl Resources {
 
     /// Moves backlogged images into their subscriptions' queues. Returns the number moved.
     pub(super) fn feed_pollers(&mut self) -> usize {
-        self.subscriptions
-            .values_mut()
-            .map(|entry| entry.feed.flush())
-            .sum()
+        if !std::mem::take(&mut self.has_backlog) {
+            return 0;
+        }
+        let mut moved = 0;
+        for entry in self.subscriptions.values_mut() {
+            moved += entry.feed.flush();
+            self.has_backlog |= entry.feed.has_backlog();
+        }
+        moved
     }
 }
 
@@ -191,6 +198,10 @@ impl Feed {
     pub(super) fn push(&mut self, image: Image) {
         self.backlog.push_back(image);
         self.flush();
+    }
+
+    pub(super) fn has_backlog(&self) -> bool {
+        !self.backlog.is_empty()
     }
 
     /// Drops closed images from the backlog, so that they do not keep their log buffers mapped.

@@ -10,12 +10,13 @@
 //! | A deadline | Heartbeats and status messages | In each cycle, with one comparison |
 //! | [`Watches`] | Words that clients write: log tails and subscriber positions | See below |
 //!
-//! Clients do not say which stream they have written to, so their words must be polled. Streams
-//! that changed recently are polled in each cycle. The others are swept at a fixed rate per stream,
+//! Streams whose words changed recently are polled in each cycle. After that, a Taranis publisher is
+//! asked to send a notification instead. The remaining streams are swept at a fixed rate per stream,
 //! and all of them before the thread parks.
 
 #[cfg(test)]
 mod tests;
+mod watches;
 
 use std::{
     cmp::Reverse,
@@ -24,10 +25,10 @@ use std::{
 
 use taranis_runtime::{
     idmap::IdMap,
-    mem::Word64,
     scheduler::{Depth, Probe},
 };
 
+pub(crate) use self::watches::Watches;
 use super::notifications::{Notifications, bit_of};
 
 /// The maximum number of housekeeping visits per duty cycle. Those are the visits that `wake_all`
@@ -38,6 +39,25 @@ const ALWAYS_POLLED: usize = 8;
 /// The idle time after which a stream is no longer polled in each cycle, but only by the slower
 /// sweep. This applies only beyond `ALWAYS_POLLED` streams.
 const RECENT_NS: i64 = 100_000_000;
+/// How long a stream is still polled after a notification was requested. A write that missed the
+/// request is visible long before then.
+const NOTICE_GRACE_NS: i64 = 1_000_000;
+/// The maximum number of streams that a quick check sweeps, so that the sweep after a long system
+/// call does not delay a message.
+const SWEEP_SLICE: usize = 16;
+
+/// How the agenda finds out that a stream's watched words have changed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Polling {
+    /// The sweep polls them.
+    Swept,
+    /// Each cycle polls them. They last changed at this time.
+    Recent(i64),
+    /// Each cycle polls them until this time, because a notification has just been requested.
+    Requested(i64),
+    /// Their writer sends a notification.
+    Notified,
+}
 
 /// When a stream needs its next visit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,27 +75,6 @@ pub(crate) enum Next {
     Gone,
 }
 
-/// The integers in shared memory, such as log tails and subscriber positions, whose change wakes a
-/// resting stream. Each is stored with the value that was last seen.
-#[derive(Debug, Default)]
-pub(crate) struct Watches(Vec<(Word64, i64)>);
-
-impl Watches {
-    /// Watches a word, and returns its value. A visit must call this before it acts on the word, or
-    /// it may miss a change.
-    pub(crate) fn add(&mut self, word: &Word64) -> i64 {
-        let value = word.load_acquire();
-        self.0.push((word.clone(), value));
-        value
-    }
-
-    fn have_changed(&self) -> bool {
-        self.0
-            .iter()
-            .any(|(word, seen)| word.load_relaxed() != *seen)
-    }
-}
-
 #[derive(Debug)]
 struct Entry {
     id: i64,
@@ -83,8 +82,7 @@ struct Entry {
     /// The earliest time for which this stream has requested a visit, or `i64::MAX` if there is
     /// none. Its items in the deadline heap with any other time are stale.
     deadline_ns: i64,
-    /// When a watched word last changed. It is `None` unless the stream is in `recent`.
-    changed_ns: Option<i64>,
+    polling: Polling,
     is_busy: bool,
     is_in_backlog: bool,
 }
@@ -111,6 +109,12 @@ pub(crate) struct Agenda {
     sweep_ns_per_stream: Option<i64>,
     swept_ns: i64,
     sweep_index: usize,
+    /// The number of streams that are `Polling::Notified`.
+    notified: usize,
+    /// The time of the last poll.
+    now_ns: i64,
+    /// The depth of the last poll, if it found work for a duty cycle that has not begun yet.
+    polled: Option<Depth>,
 }
 
 impl Agenda {
@@ -128,11 +132,18 @@ impl Agenda {
             sweep_ns_per_stream,
             swept_ns: 0,
             sweep_index: 0,
+            notified: 0,
+            now_ns: 0,
+            polled: None,
         }
     }
 
     pub(crate) fn notifications(&self) -> &Notifications {
         &self.notifications
+    }
+
+    pub(crate) fn set_notifications(&mut self, notifications: Notifications) {
+        self.notifications = notifications;
     }
 
     /// Adds a stream, which is visited in the next duty cycle. A known stream is left as it is.
@@ -146,7 +157,7 @@ impl Agenda {
             id,
             watches: Watches::default(),
             deadline_ns: i64::MAX,
-            changed_ns: None,
+            polling: Polling::Swept,
             is_busy: false,
             is_in_backlog: false,
         });
@@ -165,7 +176,8 @@ impl Agenda {
             return;
         };
         self.by_bit.remove(&(bit_of(id), id));
-        self.entries.swap_remove(index);
+        let removed = self.entries.swap_remove(index);
+        self.notified -= usize::from(removed.polling == Polling::Notified);
         self.recent.retain(|recent| *recent != index);
         if let Some(moved) = self.entries.get(index) {
             self.indexes.insert(moved.id, index);
@@ -194,15 +206,18 @@ impl Agenda {
     /// Checks notifications, deadlines and watched words, and returns whether any stream needs a
     /// visit.
     pub(crate) fn poll(&mut self, probe: Probe) -> bool {
+        self.now_ns = probe.now.mono_ns;
         self.poll_notifications();
         self.poll_deadlines(probe.now.mono_ns);
         self.poll_recent(probe.now.mono_ns);
         if let Some(ns_per_stream) = self.sweep_ns_per_stream
-            && self.recent.len() < self.entries.len()
+            && self.recent.len() + self.notified < self.entries.len()
         {
             self.sweep(probe, ns_per_stream);
         }
-        !self.busy.is_empty() || self.has_backlog()
+        let has_work = !self.busy.is_empty() || self.has_backlog();
+        self.polled = has_work.then_some(probe.depth);
+        has_work
     }
 
     /// Returns whether any stream still waits for a housekeeping visit. The thread must not park
@@ -214,7 +229,10 @@ impl Agenda {
     /// Collects the streams that need a visit, and returns how many times this duty cycle should
     /// call `visit_next`.
     pub(crate) fn begin_visits(&mut self, probe: Probe) -> usize {
-        self.poll(probe);
+        if self.polled.is_none_or(|depth| depth < probe.depth) {
+            self.poll(probe);
+        }
+        self.polled = None;
         for _ in 0..BACKLOG_SLICE.min(self.backlog.len()) {
             let index = self.backlog.pop_front().and_then(|id| self.indexes.get(id));
             if let Some(entry) = index.map(|index| &mut self.entries[*index]) {
@@ -234,13 +252,22 @@ impl Agenda {
     /// queue, so none starves when a duty cycle stops early.
     pub(crate) fn visit_next(&mut self, visit: impl FnOnce(i64, &mut Watches) -> Next) {
         let index = self.busy.pop_front().and_then(|id| self.indexes.get(id));
-        let Some(entry) = index.map(|index| &mut self.entries[*index]) else {
+        let Some(&index) = index else {
             return;
         };
+        let entry = &mut self.entries[index];
         let id = entry.id;
         entry.is_busy = false;
-        entry.watches.0.clear();
-        match visit(id, &mut entry.watches) {
+        let next = visit(id, &mut entry.watches);
+        let was_notified = entry.polling == Polling::Notified;
+        if entry.watches.end_visit() || was_notified && !entry.watches.awaits_notice() {
+            if was_notified || entry.polling == Polling::Swept {
+                self.recent.push(index);
+            }
+            self.notified -= usize::from(was_notified);
+            entry.polling = Polling::Recent(self.now_ns);
+        }
+        match next {
             Next::Busy => entry.make_busy(&mut self.busy),
             Next::First => {
                 entry.is_busy = true;
@@ -284,15 +311,16 @@ impl Agenda {
         let mut at = 0;
         while let Some(index) = self.recent.get(at) {
             let entry = &mut self.entries[*index];
-            if entry.is_busy || entry.watches.have_changed() {
-                entry.changed_ns = Some(now_ns);
+            if entry.watches.have_changed() {
+                entry.polling = Polling::Recent(now_ns);
                 entry.make_busy(&mut self.busy);
-            } else if self.recent.len() > ALWAYS_POLLED
-                && entry.changed_ns.is_some_and(|ns| now_ns - ns > RECENT_NS)
-            {
-                entry.changed_ns = None;
-                self.recent.swap_remove(at);
-                continue;
+            } else if self.recent.len() > ALWAYS_POLLED {
+                entry.polling = entry.polling_when_idle(now_ns);
+                if matches!(entry.polling, Polling::Swept | Polling::Notified) {
+                    self.notified += usize::from(entry.polling == Polling::Notified);
+                    self.recent.swap_remove(at);
+                    continue;
+                }
             }
             at += 1;
         }
@@ -301,20 +329,22 @@ impl Agenda {
     fn sweep(&mut self, probe: Probe, ns_per_stream: i64) {
         let (now_ns, count) = (probe.now.mono_ns, self.entries.len());
         let due = match probe.depth {
-            Depth::Quick => (now_ns - self.swept_ns).max(0) / ns_per_stream,
-            _ => i64::MAX,
+            Depth::Quick => {
+                SWEEP_SLICE.min(((now_ns - self.swept_ns).max(0) / ns_per_stream) as usize)
+            }
+            _ => count,
         };
         if due == 0 {
             return;
         }
         self.swept_ns = now_ns;
-        for _ in 0..count.min(due as usize) {
+        for _ in 0..count.min(due) {
             self.sweep_index += 1;
             if self.sweep_index >= count {
                 self.sweep_index = 0;
             }
             let entry = &mut self.entries[self.sweep_index];
-            if entry.changed_ns.is_some() {
+            if entry.polling != Polling::Swept {
                 continue;
             }
             let has_changed = entry.watches.have_changed();
@@ -322,14 +352,37 @@ impl Agenda {
                 entry.make_busy(&mut self.busy);
             }
             if has_changed || self.recent.len() < ALWAYS_POLLED {
-                entry.changed_ns = Some(now_ns);
-                self.recent.push(self.sweep_index);
+                entry.polling = Polling::Recent(now_ns);
+            } else if entry.watches.request_notice() {
+                entry.polling = Polling::Requested(now_ns + NOTICE_GRACE_NS);
+            } else {
+                continue;
             }
+            self.recent.push(self.sweep_index);
         }
     }
 }
 
 impl Entry {
+    /// Returns how a stream that is polled in each cycle, and has not changed, is polled from now on.
+    fn polling_when_idle(&self, now_ns: i64) -> Polling {
+        match self.polling {
+            Polling::Recent(changed_ns) if now_ns - changed_ns > RECENT_NS => {
+                match self.watches.request_notice() {
+                    true => Polling::Requested(now_ns + NOTICE_GRACE_NS),
+                    false => Polling::Swept,
+                }
+            }
+            Polling::Requested(until_ns) if now_ns >= until_ns => {
+                match self.watches.awaits_notice() {
+                    true => Polling::Notified,
+                    false => Polling::Recent(now_ns),
+                }
+            }
+            polling => polling,
+        }
+    }
+
     fn make_busy(&mut self, busy: &mut VecDeque<i64>) {
         if !self.is_busy {
             self.is_busy = true;

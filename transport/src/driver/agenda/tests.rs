@@ -1,8 +1,12 @@
 //! Tests of which streams an agenda visits, and when.
 
-use taranis_runtime::{clock::Now, mem::Region};
+use taranis_runtime::{
+    clock::Now,
+    mem::{Region, Word32, Word64},
+};
 
 use super::*;
+use crate::log::append_notice::AppendNotice;
 
 const SWEEP_NS: i64 = 32;
 const STREAMS: i64 = 1_000;
@@ -12,6 +16,8 @@ const STREAMS: i64 = 1_000;
 struct Fixture {
     agenda: Agenda,
     words: Vec<Word64>,
+    /// The requests for notifications, if the writers of the words send any.
+    notices: Vec<AppendNotice>,
     now_ns: i64,
 }
 
@@ -24,6 +30,7 @@ impl Fixture {
             words: (0..STREAMS as usize)
                 .map(|at| region.word64(8 * at).unwrap())
                 .collect(),
+            notices: Vec::new(),
             now_ns: 0,
         };
         (0..STREAMS).for_each(|id| fixture.agenda.add(id));
@@ -47,6 +54,7 @@ impl Fixture {
         for _ in 0..self.agenda.begin_visits(Probe::new(now, depth)) {
             self.agenda.visit_next(|id, watches| {
                 watches.add(&self.words[id as usize]);
+                watches.notice = self.notices.get(id as usize).cloned();
                 visited.push(id);
                 next(id)
             });
@@ -93,6 +101,53 @@ fn a_notification_wakes_its_stream_at_once() {
     let mut fixture = Fixture::idle();
     fixture.agenda.notifications().notifier(640).notify();
     assert_eq!(fixture.cycle(0, Depth::Quick), [640]);
+}
+
+#[test]
+fn streams_whose_writers_notify_are_not_swept_until_the_offer_is_withdrawn() {
+    let mut fixture = Fixture::idle();
+    fixture.notices = (0..STREAMS)
+        .map(|_| AppendNotice::new(Word32::alone(0)))
+        .collect();
+    fixture.notices.iter().for_each(AppendNotice::offer);
+    (0..STREAMS).for_each(|id| fixture.agenda.wake(id));
+    fixture.cycle(0, Depth::Quick);
+    fixture.cycle(0, Depth::Thorough);
+    // This write has missed the request.
+    fixture.write(300);
+    assert_eq!(fixture.cycle(NOTICE_GRACE_NS, Depth::Quick), [300]);
+    let agenda = &fixture.agenda;
+    assert_eq!(
+        (agenda.recent.len(), agenda.notified),
+        (ALWAYS_POLLED, 1_000 - ALWAYS_POLLED)
+    );
+
+    fixture.write(500);
+    assert_eq!(fixture.cycle(0, Depth::Thorough), []);
+    assert!(fixture.notices[500].take_request());
+    fixture.notices[600].withdraw();
+    for id in [500, 600] {
+        fixture.agenda.notifications().notifier(id).notify();
+        assert_eq!(fixture.cycle(0, Depth::Quick), [id]);
+        fixture.write(id);
+        assert_eq!(fixture.cycle(0, Depth::Quick), [id]);
+    }
+    fixture.cycle(2 * RECENT_NS, Depth::Quick);
+    fixture.write(600);
+    assert_eq!(fixture.cycle(0, Depth::Thorough), [600]);
+}
+
+/// Heartbeats visit an idle stream about as often as it would stop being polled.
+#[test]
+fn visits_that_find_no_change_do_not_keep_a_stream_polled() {
+    let mut fixture = Fixture::idle();
+    (0..STREAMS).for_each(|id| fixture.write(id));
+    fixture.cycle(0, Depth::Thorough);
+    for _ in 0..3 {
+        (0..STREAMS).for_each(|id| fixture.agenda.wake(id));
+        fixture.cycle(RECENT_NS / 2, Depth::Quick);
+    }
+    assert_eq!(fixture.agenda.recent.len(), ALWAYS_POLLED);
 }
 
 #[test]

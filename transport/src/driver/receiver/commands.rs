@@ -232,7 +232,8 @@ impl Receiver {
         let (endpoint, id) = (seed.endpoint, seed.correlation_id);
         let (stream_id, session_id) = (seed.stream_id, seed.session_id);
         match Image::new(seed, now_ns) {
-            Ok(image) => {
+            Ok(mut image) => {
+                image.journal = self.arrivals.clone().map(|journal| (journal, id));
                 self.images.for_each_mut(|_, other| {
                     let is_same = (other.endpoint, other.stream_id, other.session_id)
                         == (endpoint, stream_id, session_id);

@@ -32,6 +32,8 @@ pub(super) struct Image {
     pub(super) endpoint: ReceiveEndpointId,
     pub(super) session_id: i32,
     pub(super) stream_id: i32,
+    /// The journal in which new data is noted, and the image's correlation id.
+    pub(super) journal: Option<(crate::cnc::arrivals::ArrivalJournal, i64)>,
     inserter: Inserter,
     gaps: GapScanner,
     status: StatusWriter,
@@ -128,6 +130,7 @@ impl Image {
             stream_id: seed.stream_id,
             over_run_position: join + i64::from(log.shape().term_length() / 2),
             inserter: log.take_inserter()?,
+            journal: None,
             gaps: log.gap_scanner(),
             status,
             state: seed.state,
@@ -298,6 +301,9 @@ impl Image {
             }
         }
         self.state.set_complete(self.complete);
+        if let Some((journal, correlation_id)) = &self.journal {
+            journal.note(*correlation_id);
+        }
     }
 
     fn on_heartbeat(

@@ -80,6 +80,7 @@ pub struct Receiver {
     stall: StallTracker,
     rounds: IntervalTimer,
     pub(super) tap: Tap,
+    pub(super) arrivals: Option<crate::cnc::arrivals::ArrivalJournal>,
 }
 
 /// Sockets that are being closed, and the endpoint or destination to report once they are.
@@ -116,6 +117,7 @@ impl Receiver {
             stall,
             rounds,
             tap: Tap::default(),
+            arrivals: None,
         }
     }
 

@@ -55,8 +55,8 @@ const COMMANDS_PER_CYCLE: usize = 4;
 const FLIGHTS_RESERVED: usize = 4096;
 /// The maximum time that a closing sender spends on sending the remaining data.
 const CLOSE_NS: i64 = 500_000_000;
-/// The interval at which the sender polls the next idle publication for new data. With 1,000 idle
-/// publications, a new message waits at most 32 µs.
+/// The interval at which the sender polls the next idle publication whose publishers send no
+/// notifications. With 1,000 of those, a new message waits about 32 µs for an idle sender.
 const SWEEP_NS: i64 = 32;
 
 /// The driver's sender agent, which transmits network publications and handles status messages and
@@ -119,6 +119,11 @@ impl Sender {
 
     pub(crate) fn notifications(&self) -> &Notifications {
         self.agenda.notifications()
+    }
+
+    /// Takes notifications from shared memory, where publishers can set them too.
+    pub(crate) fn share_notifications(&mut self, notifications: Notifications) {
+        self.agenda.set_notifications(notifications);
     }
 
     fn take_completions(&mut self, cycle: &mut Cycle<'_>) {

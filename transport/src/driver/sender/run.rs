@@ -4,7 +4,8 @@
 //! cost of one, provided that all but the last have the same length. A datagram holds whole frames,
 //! so consecutive datagrams rarely have the same length when message sizes vary. However, the last
 //! datagram may be shorter, and a datagram need not be filled. A send therefore carries at least
-//! two datagrams whenever a frame fits after the first one.
+//! two datagrams whenever a frame fits after the first one. A publisher can also make its datagrams
+//! equal, with filler frames.
 
 use crate::log::{Available, Scanner};
 
@@ -56,7 +57,8 @@ pub(super) fn cut(
     (mtu, datagrams_max): (i32, i32),
 ) -> RunScan {
     let window = i32::try_from(window).unwrap_or(i32::MAX);
-    let (length, padding) = match scanner.scan(position, window.min(mtu)) {
+    let (first, mut has_filler) = scanner.scan_datagram(position, window.min(mtu));
+    let (length, padding) = match first {
         Available::Bytes { length, padding } => (length, padding),
         Available::TooLong { .. } => return RunScan::TooLong,
         Available::Nothing => return RunScan::Nothing,
@@ -68,7 +70,8 @@ pub(super) fn cut(
     };
     // The first datagram sets the segment length. If it is half an MTU or less, the run ends with
     // it, because later frames are better sent in full-length datagrams.
-    let is_worth_it = length > mtu / 2;
+    // The same holds for the rest of a filled datagram, which full-length ones follow.
+    let is_worth_it = length > mtu / 2 && (length == mtu || !has_filler);
     let bytes_max = window.min(BYTES_MAX);
     let datagrams_max = datagrams_max.min(SEGMENTS_MAX);
     let left = scanner.shape().left_in_term(position);
@@ -82,13 +85,19 @@ pub(super) fn cut(
         let at = position + i64::from(run.length);
         scanner.prefetch(at + i64::from(DATAGRAMS_AHEAD * length));
         let limit = length.min(bytes_max - run.length);
+        let (found, ends_with_filler) = scanner.scan_datagram(at, limit);
         let Available::Bytes {
             length: next,
             padding,
-        } = scanner.scan(at, limit)
+        } = found
         else {
             break;
         };
+        has_filler |= ends_with_filler;
+        // Leave a filled datagram whole, or the next run would begin with its short rest.
+        if has_filler && limit < length {
+            break;
+        }
         run.length += next;
         run.padding = padding;
         // `length` is at most 65,000, so the cast is lossless.
@@ -234,6 +243,21 @@ mod tests {
             datagrams.len() * 4 < before * 5,
             "{} datagrams, not {before}",
             datagrams.len()
+        );
+    }
+
+    #[test]
+    fn filled_datagrams_leave_in_long_runs() {
+        let (scanner, mut appender) = log();
+        appender.pad_datagrams(Some(taranis_runtime::mem::Word64::alone(0)));
+        let mut random = fastrand::Rng::with_seed(1);
+        while appender.position() < i64::from(TERM) * 2 {
+            publish(&mut appender, random.usize(..3_000));
+        }
+        let (datagrams, runs) = cut_all(&scanner, appender.position(), i64::MAX);
+        assert!(
+            runs <= 10 && datagrams.len() > 90,
+            "{runs} sends for {datagrams:?}"
         );
     }
 

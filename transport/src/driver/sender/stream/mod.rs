@@ -27,7 +27,9 @@ use crate::{
         Heartbeat, Setup, StatusMessage, StreamState,
         limits::{HEARTBEAT_INTERVAL_NS, SETUP_INTERVAL_NS},
     },
-    log::{Available, LogBuffer, LogError, Scanner, Shape, Status, Tails},
+    log::{
+        Available, LogBuffer, LogError, Scanner, Shape, Status, Tails, append_notice::AppendNotice,
+    },
 };
 
 /// The maximum number of data sends per publication and duty cycle, so that no publication starves
@@ -50,6 +52,7 @@ pub(super) struct Stream {
     pub(super) audience: Audience,
     scanner: Scanner,
     tails: Tails,
+    notice: AppendNotice,
     status: Status,
     mtu: i32,
     initial_term_id: i32,
@@ -123,6 +126,7 @@ impl Stream {
             initial_term_id: constants.initial_term_id,
             scanner: log.scanner(),
             tails: log.tails()?,
+            notice: log.append_notice().clone(),
             status: log.status().clone(),
             state: seed.state,
             counters: seed.counters,
@@ -341,6 +345,10 @@ impl Stream {
             if !self.flights.has_room() || self.next - begin >= BYTES_PER_CYCLE {
                 break;
             }
+            if self.awaits_window(window) {
+                self.note_limit(true, out.system);
+                break;
+            }
             let run = match run::cut(&self.scanner, self.next, window, (self.mtu, i32::MAX)) {
                 RunScan::Run(run) => run,
                 RunScan::TooLong => {
@@ -366,6 +374,12 @@ impl Stream {
             self.last_sent_ns = now_ns;
         }
         Ok(self.next > begin)
+    }
+
+    /// Returns whether `window` is too small for a datagram that the publisher has filled up.
+    /// Splitting it would cost two more sends.
+    fn awaits_window(&self, window: i64) -> bool {
+        window < i64::from(self.mtu) && self.scanner.scan_datagram(self.next, self.mtu).1
     }
 
     /// Queues `run`, a batch of datagrams that begins at `position`, once per destination. Returns

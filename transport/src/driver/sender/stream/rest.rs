@@ -25,6 +25,7 @@ impl Stream {
         now_ns: i64,
     ) -> Result<Next, Full> {
         let before = self.next;
+        watches.notice.get_or_insert_with(|| self.notice.clone());
         self.turn(endpoint, out, now_ns)?;
         let is_busy = self.next != before
             || self.retransmits.is_pending()
@@ -43,7 +44,7 @@ impl Stream {
     /// flight, because only a status message or a completed send can then let the stream continue.
     fn may_send_soon(&self, watches: &mut Watches) -> bool {
         let window = self.limit - self.next;
-        if window <= 0 || !self.flights.has_room() {
+        if window <= 0 || self.awaits_window(window) || !self.flights.has_room() {
             return false;
         }
         let claimed = self.tails.watch(|tail| watches.add(tail));
