@@ -28,6 +28,12 @@ impl Burst {
 
     /// Returns the number of fragments that this duty cycle may process.
     pub(super) fn begin(&mut self, now_ns: i64) -> usize {
+        self.adapt(now_ns);
+        self.share.min(self.most)
+    }
+
+    /// Adapts the limit to the duration of the last duty cycle, which has ended by `now_ns`.
+    pub(super) fn adapt(&mut self, now_ns: i64) {
         if let Some((began_ns, taken)) = self.last.take() {
             let took_ns = now_ns.saturating_sub(began_ns);
             if took_ns > TARGET_CYCLE_NS {
@@ -40,7 +46,6 @@ impl Burst {
             }
             self.share = self.share.min(self.most.max(MIN_FRAGMENTS));
         }
-        self.share.min(self.most)
     }
 
     /// Records the number of fragments that the duty cycle processed.

@@ -6,6 +6,7 @@ use taranis_runtime::{
     clock::Now,
     cycle::Cycle,
     halt::Halt,
+    scheduler::Probe,
 };
 use taranis_transport::client::Aeron;
 
@@ -469,6 +470,16 @@ impl Agent for ServiceContainer {
             mark.keep_up(cycle.heartbeats);
         }
         Ok(())
+    }
+
+    fn has_work(&mut self, probe: Probe) -> bool {
+        if let Some(counters) = &mut self.counters {
+            counters.on_duty_cycle(probe.now.mono_ns);
+        }
+        match &mut self.stage {
+            Stage::Running(running) => running.has_work(probe.now.mono_ns),
+            _ => true,
+        }
     }
 
     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {

@@ -247,6 +247,11 @@ impl JoinedLog {
         };
     }
 
+    /// Returns whether a poll would advance, or the log has ended.
+    pub(super) fn has_work(&self, committed: Committed) -> bool {
+        self.image.position() < committed.position() && self.image.has_data() || self.is_done()
+    }
+
     /// Returns whether the log has ended. Call it after a poll that found nothing.
     pub(super) fn is_done(&self) -> bool {
         self.image.is_closed()

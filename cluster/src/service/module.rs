@@ -97,6 +97,10 @@ impl ModuleProxy {
         self.next_ack_id = self.next_ack_id.saturating_add(1);
     }
 
+    pub(super) fn has_unsent_acks(&self) -> bool {
+        !self.unsent.is_empty()
+    }
+
     /// Sends as many queued acks as the publication accepts. Returns whether the queue is empty.
     pub(super) fn flush(&mut self) -> Result<bool, ContainerError> {
         while let Some(ack) = self.unsent.front() {
@@ -229,6 +233,10 @@ pub(super) struct Join {
 pub(super) struct ControlAdapter(Subscription);
 
 impl ControlAdapter {
+    pub(super) fn has_work(&mut self) -> bool {
+        self.0.has_work()
+    }
+
     /// Returns the fragment count and the next command, if any. It reads at most one message, so
     /// that each command is handled before the next is decoded.
     pub(super) fn poll(&mut self) -> Result<(usize, Option<ControlCommand>), ContainerError> {

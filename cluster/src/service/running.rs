@@ -108,6 +108,30 @@ impl Running {
         is_reading && !self.snapshots.is_taking()
     }
 
+    /// Returns whether a duty cycle might find work. This is exact only while the container reads
+    /// the live log and does nothing else.
+    pub(super) fn has_work(&mut self, now_ns: i64) -> bool {
+        let (Log::Joined(log), Some(committed)) = (&self.log, self.commit.read()) else {
+            return true;
+        };
+        let node = &self.node;
+        let has_work = log.has_work(committed)
+            || self.control.has_work()
+            || !self.only_reads()
+            || self.next_join.is_some()
+            || self.termination.is_some()
+            || self.requested_ack.is_some()
+            || node.snapshot_request.is_some()
+            || !node.faults.is_empty()
+            || node.module.has_unsent_acks()
+            || node.aeron.is_closed();
+        if !has_work {
+            // The idle time that follows must not count as the duration of the last callbacks.
+            self.burst.adapt(now_ns);
+        }
+        has_work
+    }
+
     /// Runs one duty cycle and returns the work count.
     pub(super) fn work(
         &mut self,

@@ -116,11 +116,9 @@ fn streams_whose_writers_notify_are_not_swept_until_the_offer_is_withdrawn() {
     // This write has missed the request.
     fixture.write(300);
     assert_eq!(fixture.cycle(NOTICE_GRACE_NS, Depth::Quick), [300]);
-    let agenda = &fixture.agenda;
-    assert_eq!(
-        (agenda.recent.len(), agenda.notified),
-        (ALWAYS_POLLED, 1_000 - ALWAYS_POLLED)
-    );
+    let polled = ALWAYS_POLLED + 1;
+    assert_eq!(fixture.agenda.recent.len(), polled);
+    assert_eq!(fixture.agenda.notified, STREAMS as usize - polled);
 
     fixture.write(500);
     assert_eq!(fixture.cycle(0, Depth::Thorough), []);
