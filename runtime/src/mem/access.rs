@@ -10,9 +10,26 @@ use super::{
     atomic::{AtomicI32, Ordering},
     bulk,
     region::{OutOfRegion, Region},
+    word::{Word32, Word64},
 };
 
 impl Region {
+    /// Returns a handle to the 32-bit word at `offset`, whose bounds are checked only here.
+    ///
+    /// # Errors
+    /// [`OutOfRegion`] when the word is misaligned or out of bounds.
+    pub fn word32(&self, offset: usize) -> Result<Word32, OutOfRegion> {
+        self.pin32(offset).map(Word32)
+    }
+
+    /// Returns a handle to the 64-bit word at `offset`, whose bounds are checked only here.
+    ///
+    /// # Errors
+    /// [`OutOfRegion`] when the word is misaligned or out of bounds.
+    pub fn word64(&self, offset: usize) -> Result<Word64, OutOfRegion> {
+        self.pin64(offset).map(Word64)
+    }
+
     /// Copies bytes out of the region with relaxed 32-bit atomic loads. A concurrent writer is safe
     /// but may tear the result, so validate it afterwards.
     ///

@@ -8,7 +8,7 @@ use std::fmt;
 
 use super::{
     atomic::{AtomicI32, AtomicI64, Ordering},
-    region::{OutOfRegion, Pinned32, Pinned64, Region},
+    region::{Pinned32, Pinned64, Region},
 };
 
 /// The size of two cache lines, because processors prefetch the adjacent line.
@@ -21,7 +21,7 @@ macro_rules! word {
         /// The address was checked against the region when the handle was created, and the
         /// handle keeps the region alive.
         #[derive(Clone)]
-        pub struct $name($pinned);
+        pub struct $name(pub(super) $pinned);
 
         impl $name {
             /// Allocates a standalone word on the heap, for sharing between threads of this
@@ -146,24 +146,6 @@ word! {
 word! {
     /// A 64-bit word of a region.
     Word64, pin64, Pinned64, AtomicI64, i64
-}
-
-impl Region {
-    /// A handle on the 32-bit word at `offset`, checked once here.
-    ///
-    /// # Errors
-    /// [`OutOfRegion`] when the word is misaligned or out of bounds.
-    pub fn word32(&self, offset: usize) -> Result<Word32, OutOfRegion> {
-        self.pin32(offset).map(Word32)
-    }
-
-    /// A handle on the 64-bit word at `offset`, checked once here.
-    ///
-    /// # Errors
-    /// [`OutOfRegion`] when the word is misaligned or out of bounds.
-    pub fn word64(&self, offset: usize) -> Result<Word64, OutOfRegion> {
-        self.pin64(offset).map(Word64)
-    }
 }
 
 #[cfg(test)]

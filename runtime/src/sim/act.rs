@@ -30,30 +30,30 @@ pub enum Act {
     StepEpoch(HostId, i64),
 }
 
-impl WorldState {
-    pub(super) fn act(&mut self, act: Act) {
-        match act {
-            Act::Kill(process) => self.kill(process),
-            Act::KillAfter(process, steps) => self.process_mut(process).steps_left = Some(steps),
-            Act::Stop(process) => {
-                self.note(process, "stop", 0);
-                let halt = &self.process(process).halt;
+impl Act {
+    pub(super) fn apply(self, world: &mut WorldState) {
+        match self {
+            Self::Kill(process) => world.kill(process),
+            Self::KillAfter(process, steps) => world.process_mut(process).steps_left = Some(steps),
+            Self::Stop(process) => {
+                world.note(process, "stop", 0);
+                let halt = &world.process(process).halt;
                 halt.request("simulation", "asked to stop");
             }
-            Act::Stall(process, ns) => {
-                self.note(process, "stall", ns);
-                let until = self.now_ns.saturating_add(ns);
-                self.process_mut(process).stalled_until_ns = until;
+            Self::Stall(process, ns) => {
+                world.note(process, "stall", ns);
+                let until = world.now_ns.saturating_add(ns);
+                world.process_mut(process).stalled_until_ns = until;
             }
-            Act::Cut(from, to) => self.network.set_cut(from, to, true),
-            Act::Heal(from, to) => self.network.set_cut(from, to, false),
-            Act::CutPower(host) => {
-                for process in self.processes_of(host) {
-                    self.kill(process);
+            Self::Cut(from, to) => world.network.set_cut(from, to, true),
+            Self::Heal(from, to) => world.network.set_cut(from, to, false),
+            Self::CutPower(host) => {
+                for process in world.processes_of(host) {
+                    world.kill(process);
                 }
-                self.lose_power(host);
+                world.lose_power(host);
             }
-            Act::StepEpoch(host, by_ns) => self.host_mut(host).epoch_base_ns += by_ns,
+            Self::StepEpoch(host, by_ns) => world.host_mut(host).epoch_base_ns += by_ns,
         }
     }
 }

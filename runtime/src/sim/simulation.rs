@@ -152,7 +152,7 @@ impl Simulation {
 
     /// Applies an external action immediately.
     pub fn act(&mut self, act: Act) {
-        self.world.with(|world| world.act(act));
+        self.world.with(|world| act.apply(world));
         self.sweep();
     }
 

@@ -246,7 +246,7 @@ impl WorldState {
                 Event::Arrive(packet) => self.arrive(packet),
                 Event::Refuse(socket) => self.network.refuse(socket),
                 Event::Finish(operation) => self.finish(operation),
-                Event::Act(act) => self.act(act),
+                Event::Act(act) => act.apply(self),
             }
         }
         self.now_ns = self.now_ns.max(until_ns);

@@ -15,7 +15,7 @@ use std::{
     thread,
 };
 
-use super::{RingBackend, RingSizes};
+use super::{RingBackend, RingSizes, provided::PROVIDED_BUFFERS};
 use crate::{
     cycle::{Cycle, Rng},
     io::{
