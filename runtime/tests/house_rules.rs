@@ -5,6 +5,7 @@
 #![expect(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
 use std::{
+    collections::{BTreeMap, BTreeSet},
     fs,
     path::{Path, PathBuf},
 };
@@ -173,5 +174,98 @@ fn sources_leave_nothing_undone() {
                 assert!(!text.contains(word), "{name} contains {word}");
             }
         }
+    }
+}
+
+/// The number of files over which the methods of one type may be spread.
+const FILES_PER_TYPE: usize = 3;
+/// The consensus state machine is exempt. Its files are the rules of one function.
+const ELECTION: &str = "cluster/src/election/";
+
+/// Returns the name of the type that a line declares.
+fn declared_type(line: &str) -> Option<&str> {
+    let declaration = match line.split_once(' ') {
+        Some((visibility, rest)) if visibility.starts_with("pub") => rest
+            .split_once(") ")
+            .filter(|_| visibility == "pub(in")
+            .map_or(rest, |it| it.1),
+        _ => line,
+    };
+    let rest =
+        (declaration.strip_prefix("struct ")).or_else(|| declaration.strip_prefix("enum "))?;
+    rest.split(|c: char| !c.is_alphanumeric()).next()
+}
+
+/// Returns the name of the type for which a line opens an inherent `impl` block.
+fn implemented_type(line: &str) -> Option<&str> {
+    let rest = line.strip_prefix("impl")?;
+    let rest = if rest.starts_with('<') {
+        rest.split_once("> ")?.1
+    } else {
+        rest.strip_prefix(' ')?
+    };
+    let path = rest
+        .split(['<', ' '])
+        .next()
+        .filter(|_| !rest.contains(" for "))?;
+    path.rsplit("::").next()
+}
+
+/// Returns the types with methods in too many files. An `impl` block belongs to the nearest type of
+/// its name.
+fn spread_types(texts: &[(String, String)]) -> Vec<String> {
+    let lines = || {
+        texts
+            .iter()
+            .flat_map(|(file, text)| text.lines().map(move |line| (&**file, line)))
+    };
+    let mut declarations: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for (file, line) in lines() {
+        if let Some(name) = declared_type(line) {
+            declarations.entry(name).or_default().push(file);
+        }
+    }
+    let mut files: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
+    for (file, name) in lines().filter_map(|(file, line)| Some((file, implemented_type(line)?))) {
+        let shared = |home: &&&str| {
+            home.split('/')
+                .zip(file.split('/'))
+                .take_while(|(a, b)| a == b)
+                .count()
+        };
+        let home = declarations
+            .get(name)
+            .and_then(|homes| homes.iter().max_by_key(shared));
+        files
+            .entry((name, home.copied().unwrap_or(file)))
+            .or_default()
+            .insert(file);
+    }
+    files.retain(|(_, home), files| files.len() > FILES_PER_TYPE && !home.starts_with(ELECTION));
+    files
+        .iter()
+        .map(|((name, home), files)| format!("{name} of {home}: {files:?}"))
+        .collect()
+}
+
+#[test]
+fn no_type_has_methods_in_more_than_three_files() {
+    let made_up = |last: &str| {
+        let texts = [
+            (
+                "a/mod.rs",
+                "pub(in crate::a) struct Big<T> {\nimpl<T: Clone> Big<T> {",
+            ),
+            ("a/one.rs", "impl Big<u8> {"),
+            ("a/two.rs", "impl super::Big<i8> {"),
+            ("a/three.rs", last),
+        ];
+        spread_types(&texts.map(|(file, text)| (file.to_owned(), text.to_owned()))).len()
+    };
+    assert_eq!(made_up("impl Big<()> {"), 1);
+    assert_eq!(made_up("impl Drop for Big<()> {"), 0);
+    assert_eq!(made_up("enum Big {\nimpl Big {"), 0);
+    for crate_name in CRATES {
+        assert_eq!(spread_types(&sources(crate_name)), [""; 0]);
     }
 }
