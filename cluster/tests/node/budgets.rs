@@ -11,7 +11,7 @@ use taranis_runtime::{
     clock::Now,
     invoker::CycleStatus,
     io::IoWork,
-    testing::{FreshDir, skip::say},
+    testing::{CountingScheduler, FreshDir, skip::say},
 };
 use taranis_transport::client::{Client, Context, Handlers};
 
@@ -34,10 +34,11 @@ const ROLES: [&str; 6] = [
 ];
 const BIDS: i64 = 301;
 
-fn invoked(nodes: &Nodes, id: usize) -> Invoked {
+fn invoked(nodes: &Nodes, id: usize, scheduler: CountingScheduler) -> Invoked {
     let files = [nodes.config(id).to_owned()];
     let settings = NodeSettings::load(&files, |_| None, &[]).unwrap();
-    let parts = NodeBuilder::for_member(&settings, Auction::new()).unwrap();
+    let mut parts = NodeBuilder::for_member(&settings, Auction::new()).unwrap();
+    parts.set_scheduler(move || scheduler.clone());
     parts.invoke(&settings.process, &ROLES).unwrap()
 }
 
@@ -69,13 +70,16 @@ fn turn_until<T>(members: &mut [Invoked], mut there: impl FnMut() -> Option<T>) 
     }
 }
 
-/// Returns the total datagrams, system calls and io_uring entries of all members so far.
-fn spent(members: &[Invoked]) -> [u64; 3] {
+/// Returns the total datagrams, system calls, io_uring entries, duty cycles and empty duty cycles of all members so far.
+fn spent(members: &[Invoked], scheduler: &CountingScheduler) -> [u64; 5] {
+    let [duty_cycles, empty] = scheduler.counts();
     let sum = |of: fn(IoWork) -> u64| members.iter().map(|it| of(it.io_work().unwrap().1)).sum();
     [
         sum(|it| it.datagrams_sent),
         sum(|it| it.system_calls),
         sum(|it| it.ring_entries),
+        duty_cycles,
+        empty,
     ]
 }
 
@@ -91,16 +95,19 @@ fn a_bid_costs_three_members_seven_datagrams() {
         &[&LONG_TIMEOUTS[..], &shared].concat(),
     );
     let dir = FreshDir::in_shm("node-budgets-client");
-    let mut members: Vec<_> = (0..3).map(|id| invoked(&nodes, id)).collect();
+    let scheduler = CountingScheduler::default();
+    let mut members: Vec<_> = (0..3)
+        .map(|id| invoked(&nodes, id, scheduler.clone()))
+        .collect();
     let client = client_beside(&mut members, &dir.join("driver"));
     let mut connect = Connect::new(context(&nodes.ingress_endpoints), Now::read()).unwrap();
     let session = turn_until(&mut members, || {
         connect.poll(client.aeron(), Now::read()).unwrap()
     });
     let mut requester = Requester::from(session);
-    let mut costs = [const { Vec::new() }; 3];
+    let mut costs = [const { Vec::new() }; 5];
     for id in 0..BIDS {
-        let before = spent(&members[..3]);
+        let before = spent(&members[..3], &scheduler);
         let bid = Bid {
             id,
             customer_id: 1,
@@ -110,19 +117,21 @@ fn a_bid_costs_three_members_seven_datagrams() {
         turn_until(&mut members, || {
             requester.poll(Now::read()).unwrap().map(|_| ())
         });
-        for (at, after) in spent(&members[..3]).into_iter().enumerate() {
+        for (at, after) in spent(&members[..3], &scheduler).into_iter().enumerate() {
             costs[at].push(after - before[at]);
         }
     }
     // Periodic heartbeats add to the cost of some bids, so take the 10th percentile.
-    let [datagrams, calls, entries] = costs.map(|mut costs| {
+    let [datagrams, calls, entries, duty_cycles, empty] = costs.map(|mut costs| {
         costs.sort_unstable();
         costs[costs.len() / 10]
     });
     say(&format!(
-        "a bid: {datagrams} datagrams, {calls} system calls, {entries} ring entries"
+        "a bid: {datagrams} datagrams, {calls} system calls, {entries} ring entries, \
+         {duty_cycles} duty cycles, {empty} of them empty"
     ));
     assert!((3..=7).contains(&datagrams), "{datagrams}");
+    assert!(duty_cycles <= 40 && empty <= 20, "{duty_cycles}, {empty}");
     // Without io_uring every duty cycle makes a system call, and the number of cycles depends on
     // timing.
     if members[0].io_work().unwrap().0 == "io_uring" {

@@ -6,6 +6,7 @@
 
 pub mod alloc;
 pub mod dir;
+mod duty_cycles;
 pub mod forgetful;
 pub mod held;
 #[cfg(target_os = "linux")]
@@ -24,6 +25,8 @@ pub mod waiting;
 pub use crate::compat::waiting::*;
 pub use alloc::{CountingAllocator, allocations};
 pub use dir::FreshDir;
+#[doc(hidden)]
+pub use duty_cycles::CountingScheduler;
 #[cfg(target_os = "linux")]
 pub use instructions::instructions;
 pub use ports::free_ports;

@@ -130,6 +130,25 @@ impl IdleDriver {
         Some(counts[1] / 10)
     }
 
+    /// Returns the duty cycles, empty duty cycles, system calls and datagrams of one message. It
+    /// takes the medians of several messages, because some coincide with a heartbeat.
+    fn cost_of_message(&mut self) -> [u64; 4] {
+        let spent = |turns: &SteppedDriver| {
+            let ([all, empty], io) = (turns.scheduler.counts(), turns.work());
+            [all, empty, io.system_calls, io.datagrams_sent]
+        };
+        let mut costs = [const { Vec::new() }; 4];
+        for _ in 0..21 {
+            let before = spent(&self.turns);
+            self.latency_ns(0);
+            self.turns.cycle_driver();
+            for (at, after) in spent(&self.turns).into_iter().enumerate() {
+                costs[at].push(after - before[at]);
+            }
+        }
+        costs.map(|mut costs| *costs.select_nth_unstable(10).1)
+    }
+
     /// Returns the virtual time that a message takes through a stream.
     fn latency_ns(&mut self, stream: usize) -> i64 {
         let (publication, subscription) = &mut self.streams[stream];
@@ -154,6 +173,18 @@ fn a_thousand_idle_streams_cost_few_instructions_and_little_latency() {
             assert!(of_many <= of_one * 3 / 2, "{of_many} and {of_one}");
         }
         None => left_out("no process may be stepped through"),
+    }
+    for cost in [one.cost_of_message(), many.cost_of_message()] {
+        say(&format!(
+            "duty cycles, empty ones, system calls and datagrams per message: {cost:?}"
+        ));
+        let budget = [5, 3, 6, 1];
+        assert!(
+            cost.iter()
+                .zip(budget)
+                .all(|(cost, most)| (1..=most).contains(cost)),
+            "{cost:?}"
+        );
     }
     let alone_ns = one.latency_ns(0);
     for stream in [999, 20, 500] {

@@ -10,7 +10,7 @@ use taranis_runtime::{
     invoker::{BackendMaker, CycleStatus, Invoker},
     io::{BackendChoice, Backends, IoWork},
     mem::{FileRegions, RegionMapper},
-    testing::{FreshDir, allocations},
+    testing::{CountingScheduler, FreshDir, allocations},
 };
 use taranis_transport::{
     client::{
@@ -34,6 +34,7 @@ pub(crate) struct SteppedDriver {
     client: Option<(Aeron, ClientConductor)>,
     /// The number of allocations that the sender and the receiver have made.
     pub(crate) allocated: u64,
+    pub(crate) scheduler: CountingScheduler,
     turns: u32,
     streams: i32,
     fresh: FreshDir,
@@ -82,6 +83,9 @@ impl SteppedDriver {
         let seeds = (clock(), Rng::new());
         let driver =
             MediaDriver::new(settings, &dir, &FileRegions, seeds, Box::new(|_| false)).unwrap();
+        let scheduler = CountingScheduler::default();
+        let invoker =
+            |agents, backend| invoker(agents, backend).with_scheduler(Box::new(scheduler.clone()));
         let mut turns = Self {
             network: invoker(
                 vec![Box::new(driver.sender), Box::new(driver.receiver)],
@@ -90,6 +94,7 @@ impl SteppedDriver {
             conductor: invoker(vec![Box::new(driver.conductor)], backend()),
             client: None,
             allocated: 0,
+            scheduler: scheduler.clone(),
             turns: 0,
             streams: 0,
             fresh,
