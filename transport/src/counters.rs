@@ -29,15 +29,18 @@ pub const CHANNEL_CLOSING: i64 = 2;
 pub const CHANNEL_ERRORED: i64 = -1;
 
 macro_rules! counter_types {
-    ($($(#[$doc:meta])* $name:ident = $id:literal, $label:literal;)*) => {
+    ($($(#[doc = $doc:literal])* $name:ident = $id:literal, $label:literal;)*) => {
         /// Counter type ids (spec 02 §7.2).
         pub mod type_id {
-            $($(#[$doc])* pub const $name: i32 = $id;)*
+            $($(#[doc = $doc])* pub const $name: i32 = $id;)*
         }
 
         /// All known counter types. Each entry is a type id with the prefix of its labels, or with
         /// a description if the labels have no common prefix.
         pub const COUNTER_TYPES: &[(i32, &str)] = &[$(($id, $label),)*];
+
+        /// The description of each entry of [`COUNTER_TYPES`].
+        pub(crate) const COUNTER_DESCRIPTIONS: &[&str] = &[$(concat!($($doc),*),)*];
     };
 }
 

@@ -18,6 +18,18 @@ use std::{
 /// # Errors
 /// Any I/O error from the operating system.
 pub fn free_bytes(path: &Path) -> io::Result<u64> {
+    bytes_of(path, |system| system.f_bavail)
+}
+
+/// The size in bytes of the file system that `path` is on, or `u64::MAX` if it has no size.
+///
+/// # Errors
+/// Any I/O error from the operating system.
+pub fn total_bytes(path: &Path) -> io::Result<u64> {
+    bytes_of(path, |system| system.f_blocks)
+}
+
+fn bytes_of(path: &Path, blocks: fn(&libc::statvfs) -> u64) -> io::Result<u64> {
     let path = CString::new(path.as_os_str().as_bytes())?;
     let mut system = MaybeUninit::<libc::statvfs>::zeroed();
     // SAFETY: the path is NUL-terminated, the kernel fills the structure, and all zeros is a valid
@@ -31,7 +43,7 @@ pub fn free_bytes(path: &Path) -> io::Result<u64> {
     if system.f_blocks == 0 {
         return Ok(u64::MAX);
     }
-    Ok(system.f_bavail.saturating_mul(system.f_frsize))
+    Ok(blocks(&system).saturating_mul(system.f_frsize))
 }
 
 /// Returns the size of a huge page if `path` is on hugetlbfs. The length of each file there must be
