@@ -1,74 +1,226 @@
 //! The export of counters in the Prometheus text format, version 0.0.4.
+//!
+//! A counter's metric name is derived from its type. Some released names break Prometheus' naming
+//! rules. They are deprecated, and each has a replacement that follows the rules.
 
-use std::{collections::BTreeMap, fmt::Write as _};
+use std::{collections::BTreeMap, fmt};
+
+use prometheus_client::{
+    collector::Collector,
+    encoding::{DescriptorEncoder, MetricEncoder, NoLabelSet, prometheus_text},
+    metrics::MetricType,
+    registry::Registry,
+};
 
 use super::{
     printable,
     sample::{Life, Reading, Sample},
 };
-use crate::counters::{COUNTER_TYPES, SystemCounter, type_id};
+use crate::counters::{COUNTER_DESCRIPTIONS, COUNTER_TYPES, SystemCounter, type_id};
 
-/// Formats all counters in `sample`, plus the `aeron_up` gauge. The counters are exported as
-/// untyped, because Aeron does not record whether a counter is monotonic.
+/// The deprecated name of the counters whose type is not one of Aeron's.
+const OTHER: &str = "aeron_counter";
+
+/// The names and values of a series' labels.
+pub type Labels = Vec<(&'static str, String)>;
+
+/// Formats all counters in `sample`, plus the `aeron_up` gauge, with the deprecated names.
 pub fn text(sample: &Sample) -> String {
-    // The format requires all lines of a metric to be adjacent.
-    let mut families: BTreeMap<String, Vec<String>> = BTreeMap::new();
-    for counter in &sample.counters {
-        let (words, labels) = series(counter);
-        let family = families.entry(name(words)).or_default();
-        family.push(format!("{labels} {}", counter.value));
-    }
-    let up = u8::from(sample.life == Life::Alive);
-    let mut text = format!("# TYPE aeron_up gauge\naeron_up {up}\n");
-    for (name, lines) in families {
-        // Writing to a `String` cannot fail.
-        let _ = writeln!(text, "# TYPE {name} untyped");
-        for line in lines {
-            let _ = writeln!(text, "{name}{line}");
-        }
-    }
-    text
+    let mut metrics = Metrics::default();
+    metrics.add_counters(sample, Names::All);
+    metrics.into_text()
 }
 
-/// Returns the text from which a counter's metric name is derived, and its Prometheus labels. The
-/// name comes from the counter's type, because counter labels contain versions and thresholds.
-fn series(counter: &Reading) -> (&'static str, String) {
+/// The choice of metric names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Names {
+    /// The current and the deprecated names.
+    All,
+    /// Only the names that follow Prometheus' naming rules.
+    Current,
+}
+
+/// The value of one series. It also determines the metric's type.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub enum Value {
+    /// A gauge with an integer value.
+    Gauge(i64),
+    /// A gauge in seconds, given in nanoseconds.
+    Nanos(i64),
+    /// A count that only grows. The metric's name gets the suffix `_total`.
+    Total(i64),
+    /// A value without a type.
+    Untyped(i64),
+    /// A histogram.
+    Histogram {
+        /// The sum of all observations.
+        sum: f64,
+        /// The upper bound of each bucket, and the number of observations in that bucket alone.
+        buckets: Vec<(f64, u64)>,
+    },
+}
+
+/// The metrics of one scrape, ordered by name.
+#[derive(Debug, Default)]
+pub struct Metrics(BTreeMap<(String, bool), Family>);
+
+#[derive(Debug)]
+struct Family {
+    help: String,
+    kind: MetricType,
+    series: Vec<(Labels, Value)>,
+}
+
+impl Metrics {
+    /// Adds a series. The first series of a metric determines its help text and type.
+    pub fn add(&mut self, name: &str, help: &str, labels: Labels, value: Value) {
+        let kind = value.kind();
+        // A total's full name has a suffix, so it may share `name` with another metric.
+        let key = (name.to_owned(), kind == MetricType::Counter);
+        let family = self.0.entry(key).or_insert_with(|| Family {
+            help: help.to_owned(),
+            kind,
+            series: Vec::new(),
+        });
+        // The format has an escape for the line feed, but none for other control characters.
+        let printable = |(name, text): (_, String)| (name, printable::lines(&text));
+        let labels = labels.into_iter().map(printable).collect();
+        family.series.push((labels, value));
+    }
+
+    /// Adds all counters in `sample`, and the `aeron_up` gauge.
+    pub fn add_counters(&mut self, sample: &Sample, names: Names) {
+        let up = Value::Gauge((sample.life == Life::Alive).into());
+        let help = "Whether the driver's heartbeat is recent.";
+        self.add("aeron_up", help, Labels::new(), up);
+        for counter in &sample.counters {
+            self.add_counter(counter, names);
+        }
+    }
+
+    fn add_counter(&mut self, counter: &Reading, names: Names) {
+        let (name, help, labels) = describe(counter);
+        let Some((current, value)) = replacement(&name, counter.value) else {
+            // Prometheus allows the type `counter` only for names that end with `_total`.
+            return self.add(&name, &help, labels, Value::Gauge(counter.value));
+        };
+        if names == Names::All {
+            // Only histograms, summaries and untyped metrics may have the suffix `_count`.
+            let (suffix, value) = match value {
+                Value::Total(count) => ("_total", Value::Untyped(count)),
+                _ => ("", Value::Gauge(counter.value)),
+            };
+            let help = format!("{help} Deprecated: use {current}{suffix}.");
+            self.add(&name, &help, labels.clone(), value);
+        }
+        self.add(&current, &help, labels, value);
+    }
+
+    /// Formats the metrics.
+    pub fn into_text(self) -> String {
+        let (mut registry, mut text) = (Registry::default(), String::new());
+        registry.register_collector(Box::new(self));
+        // Writing to a `String` cannot fail.
+        let _ = prometheus_text::encode(&mut text, &registry);
+        text
+    }
+}
+
+impl Collector for Metrics {
+    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
+        for ((name, _), family) in &self.0 {
+            let mut metric = encoder.encode_descriptor(name, &family.help, None, family.kind)?;
+            for (labels, value) in &family.series {
+                value.encode(metric.encode_family(labels)?)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Value {
+    fn kind(&self) -> MetricType {
+        match self {
+            Self::Gauge(_) | Self::Nanos(_) => MetricType::Gauge,
+            Self::Total(_) => MetricType::Counter,
+            Self::Untyped(_) => MetricType::Unknown,
+            Self::Histogram { .. } => MetricType::Histogram,
+        }
+    }
+
+    fn encode(&self, mut to: MetricEncoder<'_>) -> fmt::Result {
+        match self {
+            Self::Gauge(value) | Self::Untyped(value) => to.encode_gauge(value),
+            Self::Nanos(ns) => to.encode_gauge(&(*ns as f64 / 1e9)),
+            Self::Total(count) => {
+                to.encode_counter::<NoLabelSet, u64, u64>(&u64::try_from(*count).unwrap_or(0), None)
+            }
+            Self::Histogram { sum, buckets } => {
+                let count = buckets.iter().map(|(_, count)| count).sum();
+                to.encode_histogram::<NoLabelSet>(*sum, count, buckets, None)
+            }
+        }
+    }
+}
+
+/// Returns the name and the value that replace a deprecated name.
+fn replacement(name: &str, value: i64) -> Option<(String, Value)> {
+    if let Some(stem) = name.strip_suffix("_in_ns") {
+        Some((format!("{stem}_seconds"), Value::Nanos(value)))
+    } else if let Some(stem) = name.strip_suffix("_count") {
+        Some((stem.to_owned(), Value::Total(value)))
+    } else if name == OTHER {
+        Some(("aeron_custom_value".to_owned(), Value::Gauge(value)))
+    } else {
+        let stem = name.strip_suffix("_counter")?;
+        Some((format!("{stem}_value"), Value::Gauge(value)))
+    }
+}
+
+/// Returns a counter's released metric name, its help text and its labels. The name comes from the
+/// counter's type, because counter labels contain versions and thresholds.
+fn describe(counter: &Reading) -> (String, String, Labels) {
     let Reading { id, type_id, .. } = *counter;
     let system = SystemCounter::ALL.iter().find(|it| it.id() == id);
     if let Some(system) = system.filter(|_| type_id == type_id::SYSTEM) {
-        return (system.label(), String::new());
+        let help = format!("The driver's system counter {id}: {}.", system.label());
+        return (name(system.label()), help, Labels::new());
     }
-    let labels = match counter.stream() {
-        Some(key) => format!(
-            r#"registration_id="{}",session_id="{}",stream_id="{}",channel="{}""#,
-            key.registration_id,
-            key.session_id,
-            key.stream_id,
-            escaped(counter.channel())
-        ),
-        None => format!(r#"type_id="{type_id}",label="{}""#, escaped(&counter.label)),
+    let mut labels = vec![("id", id.to_string())];
+    match counter.stream() {
+        Some(key) => labels.extend([
+            ("registration_id", key.registration_id.to_string()),
+            ("session_id", key.session_id.to_string()),
+            ("stream_id", key.stream_id.to_string()),
+            ("channel", counter.channel().to_owned()),
+        ]),
+        None => labels.extend([
+            ("type_id", type_id.to_string()),
+            ("label", counter.label.clone()),
+        ]),
+    }
+    let mut known = COUNTER_TYPES.iter().zip(COUNTER_DESCRIPTIONS);
+    let Some(((_, words), help)) = known.find(|((known, _), _)| *known == type_id) else {
+        let help = "A counter whose type is not one of Aeron's.";
+        return (OTHER.to_owned(), help.to_owned(), labels);
     };
-    let known = COUNTER_TYPES.iter().find(|(known, _)| *known == type_id);
     let words = match type_id {
         // The CUBIC round-trip time and window counters share a type id.
         type_id::PER_IMAGE if counter.label.starts_with("rcv-cc-cubic-rtt") => "rcv-cc-cubic-rtt",
         type_id::PER_IMAGE if counter.label.starts_with("rcv-cc-cubic-wnd") => "rcv-cc-cubic-wnd",
-        _ => known.map_or("counter", |(_, words)| words),
+        _ => words,
     };
-    (words, format!(r#"{{id="{id}",{labels}}}"#))
+    let help = match type_id {
+        type_id::SYSTEM => "A system counter of a newer driver.",
+        _ => help.trim(),
+    };
+    (name(words), help.to_owned(), labels)
 }
 
 fn name(words: &str) -> String {
     let words = words.split_once(',').map_or(words, |(first, _)| first);
     let words = words.replace(|it: char| !it.is_ascii_alphanumeric(), "_");
     format!("aeron_{}", words.to_ascii_lowercase())
-}
-
-/// Escapes a label value. Most control characters are replaced with spaces, because the format has
-/// an escape only for the line feed.
-fn escaped(text: &str) -> String {
-    printable::lines(text)
-        .replace('\\', r"\\")
-        .replace('"', r#"\""#)
-        .replace('\n', r"\n")
 }
