@@ -33,7 +33,7 @@ pub(super) enum ModuleState {
 const TOGGLE_INACTIVE: i64 = 0;
 /// The type id of the counter of cases in which a service's output or state differed between
 /// members. Aeron has no such counter.
-const DIFFERENCES: i32 = 2_101;
+pub(crate) const DIFFERENCES: i32 = 2_101;
 /// The type id of the counter of committed bytes that a follower lacks, which is 0 while it keeps
 /// up. Aeron has no such counter.
 pub(crate) const FOLLOWER_LAG: i32 = 2_110;

@@ -20,6 +20,7 @@ use super::{
     running_clock::RunningClock,
     sessions::{Ingress, SessionRole, Sessions, Time},
     snapshot_install::SnapshotInstaller,
+    statistics::Statistics,
     tasks::{Catchups, Progress, Task},
     term_history_check::Check,
 };
@@ -60,6 +61,7 @@ pub(super) struct Member {
     pub(super) counters: ModuleCounters,
     pub(super) sessions: Sessions,
     pub(super) control: Control,
+    statistics: Statistics,
     /// Whether the member's first election has finished.
     pub(super) has_settled: bool,
     /// Whether the cluster is shutting down and this member has completed its part.
@@ -139,6 +141,7 @@ impl Member {
         Self {
             bound: Committed::told(parts.node.applied, recorded),
             orphans: OrphanSearch::new(&parts.node.context),
+            statistics: Statistics::new(&parts.node.aeron, &parts.node.context, now_ns),
             node: parts.node,
             clock: RunningClock::new(now_ns, parts.settings.leader_heartbeat_interval_ns),
             peers: parts.peers,
@@ -208,6 +211,8 @@ impl Member {
         self.has_ended = self.work_on_termination()?;
         work += self.node.services.poll(&mut self.node.faults);
         self.collect_faults();
+        let log = self.node.log.publisher.as_ref().filter(|_| self.leads());
+        (self.statistics).on_duty_cycle(log.map(|it| it.position()), self.bound, cycle.now);
         work += std::mem::take(&mut self.performed) + self.wake_other_agents();
         match self.fatal.take() {
             Some(fatal) => Err(fatal),
@@ -353,6 +358,7 @@ impl Member {
         node.log.settle_changes(report);
         node.log.reach_followers(now_ns, is_there, report);
         self.watch_lag();
+        (self.statistics).publish(self.node.now, &self.common, &self.files.log);
         self.introduce(cycle)?;
         self.compare_services()?;
         self.answer_tools();

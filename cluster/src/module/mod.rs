@@ -93,6 +93,7 @@ mod snapshot_install;
 mod snapshot_requests;
 mod standby;
 mod start;
+pub(crate) mod statistics;
 mod tail_probe;
 mod tasks;
 mod term_history_check;
