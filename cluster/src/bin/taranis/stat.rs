@@ -5,12 +5,12 @@ use std::{io, path::PathBuf, process::ExitCode, time::Duration};
 
 use clap::Args;
 use taranis_cluster::{
-    node::{Flag, NodeError, NodeSettings, StatView},
+    node::{Flag, NodeError, NodeSettings, StatView, metrics_of},
     operator::{Cell, Table},
 };
 use taranis_runtime::{clock::Now, config::system_environment, mem::RegionMapper};
 use taranis_transport::tools::{
-    prometheus,
+    prometheus::Names,
     sample::{Life, Reading, Sample},
     stat,
 };
@@ -32,6 +32,9 @@ pub(crate) struct Stat {
     /// Print the output in the Prometheus text format.
     #[arg(long, conflicts_with_all = ["json", "watch"])]
     prometheus: bool,
+    /// Leave out the deprecated metric names, which break Prometheus' naming rules.
+    #[arg(long, requires = "prometheus")]
+    no_deprecated: bool,
 }
 
 impl Stat {
@@ -39,7 +42,12 @@ impl Stat {
         self.look.show(&|stat, mut sample| {
             sample.counters.retain(|counter| self.wants(counter));
             if self.prometheus {
-                prometheus::text(&sample)
+                let names = if self.no_deprecated {
+                    Names::Current
+                } else {
+                    Names::All
+                };
+                metrics_of(sample, names).into_text()
             } else if self.look.json {
                 crate::json::table(&table(sample.counters))
             } else {

@@ -1,0 +1,218 @@
+//! The `taranis_cluster_*` metrics, which are derived from the counters of each consensus module on
+//! a driver. A metric whose counter is missing, as some are on a Java member, is left out.
+
+use taranis_transport::{
+    counters::type_id,
+    tools::{
+        prometheus::{Labels, Metrics, Value},
+        sample::{Reading, Sample},
+    },
+};
+
+use crate::{
+    election::{Code, Role},
+    module::{
+        counters::DIFFERENCES,
+        statistics::{
+            BOUNDS_NS, HEARTBEAT, IMPAIRED, Key, LATENCY_BUCKET, LATENCY_SUM, MEMBER_LAG,
+            MEMBER_SILENCE, SNAPSHOT_POSITION, SNAPSHOT_TIME, UNKNOWN,
+        },
+    },
+};
+
+/// A metric's name after `taranis_cluster_`, its help text, the type of the counter that it shows,
+/// and the conversion of that counter's value.
+type Row = (&'static str, &'static str, i32, fn(i64) -> Value);
+
+/// The metrics with one series for the member itself.
+const OWN: [Row; 8] = [
+    (
+        "commit_position_bytes",
+        "The log position up to which this member has committed.",
+        type_id::COMMIT_POSITION,
+        Value::Gauge,
+    ),
+    (
+        "divergences",
+        "How often this member has found that a service differs between members.",
+        DIFFERENCES,
+        Value::Total,
+    ),
+    (
+        "elections",
+        "The elections that this member has begun, including the one at its start.",
+        type_id::ELECTION_COUNT,
+        Value::Total,
+    ),
+    (
+        "errors",
+        "The errors and warnings of the consensus module.",
+        type_id::CONSENSUS_MODULE_ERRORS,
+        Value::Total,
+    ),
+    (
+        "impaired",
+        "Whether this member is new or may have lost data, and has yet to catch up.",
+        IMPAIRED,
+        Value::Gauge,
+    ),
+    (
+        "in_election",
+        "Whether this member is in an election, which includes a catch-up.",
+        type_id::ELECTION_STATE,
+        |code| Value::Gauge((code != Code::Closed as i64).into()),
+    ),
+    (
+        "snapshots",
+        "The snapshots that this member has taken since its start.",
+        type_id::SNAPSHOT_COUNT,
+        Value::Total,
+    ),
+    (
+        "term",
+        "The leadership term id.",
+        type_id::LEADERSHIP_TERM_ID,
+        Value::Gauge,
+    ),
+];
+
+/// The metrics with one series for each other member. Only the leader knows their values.
+const OF_OTHERS: [Row; 2] = [
+    (
+        "member_lag_bytes",
+        "The committed bytes that a member has not reported to the leader as recorded.",
+        MEMBER_LAG,
+        Value::Gauge,
+    ),
+    (
+        "member_silence_seconds",
+        "The time since the leader last heard from a member.",
+        MEMBER_SILENCE,
+        from_millis,
+    ),
+];
+
+/// Returns whether a counter exists only for monitoring. An application may use the same type ids.
+pub(super) fn is_statistic(counter: &Reading) -> bool {
+    (HEARTBEAT..=LATENCY_BUCKET).contains(&counter.type_id) && counter.label.starts_with("Cluster ")
+}
+
+/// Adds the metrics of every consensus module in the sample.
+pub(super) fn add(metrics: &mut Metrics, sample: &Sample) {
+    let modules = sample.of_type(type_id::CONSENSUS_MODULE_STATE);
+    for key in modules.filter_map(|it| Key::decode(&it.key)) {
+        let cluster_id = key.cluster_id;
+        Member { sample, cluster_id }.add_to(metrics);
+    }
+}
+
+/// The counters of one consensus module.
+struct Member<'a> {
+    sample: &'a Sample,
+    cluster_id: i32,
+}
+
+impl Member<'_> {
+    fn add_to(&self, metrics: &mut Metrics) {
+        let mut add = |name: &str, help, member_id: Option<i64>, value| {
+            let mut labels: Labels = vec![("cluster_id", self.cluster_id.to_string())];
+            labels.extend(member_id.map(|id| ("member_id", id.to_string())));
+            metrics.add(&format!("taranis_cluster_{name}"), help, labels, value);
+        };
+        for (name, help, type_id, convert) in OF_OTHERS {
+            for (key, value) in self.counters(type_id).filter(|(_, it)| *it != UNKNOWN) {
+                add(name, help, Some(key.parameter), convert(value));
+            }
+        }
+        let own = OWN.map(|(name, help, of, convert)| (name, help, self.value(of).map(convert)));
+        let heartbeat = self.counters(HEARTBEAT).next();
+        let member_id = heartbeat.map(|(key, _)| key.member_id.into());
+        for (name, help, value) in own.into_iter().chain(self.derived()) {
+            if let Some(value) = value {
+                add(name, help, member_id, value);
+            }
+        }
+    }
+
+    /// Returns the metrics that depend on more than one counter.
+    fn derived(&self) -> [(&'static str, &'static str, Option<Value>); 5] {
+        let others = self.counters(MEMBER_LAG).count() as i64;
+        [
+            (
+                "commit_latency_seconds",
+                "The time from a sampled append to its commit on the leader.",
+                self.commit_latency(),
+            ),
+            (
+                "leader",
+                "Whether this member is the elected leader.",
+                self.leads().map(|leads| Value::Gauge(leads.into())),
+            ),
+            (
+                "log_since_snapshot_bytes",
+                "The committed log after the latest snapshot, which a restart has to replay.",
+                self.log_since_snapshot().map(Value::Gauge),
+            ),
+            (
+                "members",
+                "The number of members in this member's settings.",
+                self.value(HEARTBEAT).map(|_| Value::Gauge(1 + others)),
+            ),
+            (
+                "snapshot_age_seconds",
+                "The age of this member's latest snapshot. It is absent if there is none.",
+                self.snapshot_age_ms().map(from_millis),
+            ),
+        ]
+    }
+
+    fn leads(&self) -> Option<bool> {
+        let is_elected = self.value(type_id::ELECTION_STATE)? == Code::Closed as i64;
+        let role = self.value(type_id::CLUSTER_NODE_ROLE)?;
+        Some(is_elected && role == i64::from(Role::Leader.code()))
+    }
+
+    fn log_since_snapshot(&self) -> Option<i64> {
+        let commit = self.value(type_id::COMMIT_POSITION)?;
+        Some(commit.saturating_sub(self.value(SNAPSHOT_POSITION)?).max(0))
+    }
+
+    fn snapshot_age_ms(&self) -> Option<i64> {
+        let taken_ms = self.value(SNAPSHOT_TIME).filter(|ms| *ms > 0)?;
+        // The timestamp comes from the leader, whose clock may be ahead of this machine's.
+        Some((self.sample.at.epoch_ms() - taken_ms).max(0))
+    }
+
+    fn commit_latency(&self) -> Option<Value> {
+        let bucket = |bound_ns: &i64| {
+            let mut all = self.counters(LATENCY_BUCKET);
+            let (_, count) = all.find(|(key, _)| key.parameter == *bound_ns)?;
+            let bound = match *bound_ns {
+                i64::MAX => f64::INFINITY,
+                ns => ns as f64 / 1e9,
+            };
+            // Any client can write a counter, so limit it to a value whose sum cannot overflow.
+            Some((bound, count.clamp(0, 1 << 58).unsigned_abs()))
+        };
+        Some(Value::Histogram {
+            sum: self.value(LATENCY_SUM)? as f64 / 1e9,
+            buckets: BOUNDS_NS.iter().map(bucket).collect::<Option<_>>()?,
+        })
+    }
+
+    /// Returns the keys and values of this module's counters of a type. The keys of Aeron's types
+    /// have only the cluster id.
+    fn counters(&self, type_id: i32) -> impl Iterator<Item = (Key, i64)> {
+        let all = self.sample.of_type(type_id);
+        all.filter_map(|it| Some((Key::decode(&it.key)?, it.value)))
+            .filter(|(key, _)| key.cluster_id == self.cluster_id)
+    }
+
+    fn value(&self, type_id: i32) -> Option<i64> {
+        self.counters(type_id).next().map(|(_, value)| value)
+    }
+}
+
+fn from_millis(ms: i64) -> Value {
+    Value::Nanos(ms.saturating_mul(1_000_000))
+}
