@@ -30,6 +30,7 @@ use super::{
     directories::{LockedDirectory, Role, hold},
     environment::Environment,
     error::NodeError,
+    metrics::Component,
     settings::{NodeSettings, ProcessRole},
 };
 use crate::{
@@ -60,6 +61,8 @@ pub struct NodeBuilder {
     pub(super) driver_directory: Option<(PathBuf, bool)>,
     /// The archive's directory, if this process runs an archive.
     archive_directory: Option<PathBuf>,
+    /// The components that `/readyz` waits for.
+    pub(super) components: Vec<Component>,
     /// A handle for updating the driver's heartbeat before the driver runs, and later while its
     /// thread is stalled.
     pub(super) driver_heartbeat: Option<DriverHeartbeat>,
@@ -139,6 +142,7 @@ impl NodeBuilder {
             blocking_ops,
             driver_directory: None,
             archive_directory: None,
+            components: Vec::new(),
             driver_heartbeat: None,
             marks: Vec::new(),
             signals: None,
@@ -202,6 +206,7 @@ impl NodeBuilder {
         Role::Archive.check(&*self.environment.disk, &settings.archive.storage.dir)?;
         let before = self.hold(&settings.archive.storage.dir)?;
         self.archive_directory = Some(settings.archive.storage.dir.clone());
+        self.components.push(Component::archive(settings));
         self.add_flushes();
         let guards = std::mem::take(&mut self.archive_guards);
         let guards =
@@ -337,6 +342,7 @@ impl NodeBuilder {
     ) -> Result<(), NodeError> {
         Role::Cluster.check(&*self.environment.disk, &settings.cluster.context.dir)?;
         let before = self.hold(&settings.cluster.context.dir)?;
+        self.components.push(Component::member(settings));
         match settings.cluster.parts.module {
             ModuleChoice::Own => self.add_module(settings, before)?,
             ModuleChoice::None => {}
@@ -405,6 +411,7 @@ impl NodeBuilder {
         Role::Cluster.check(&*self.environment.disk, &settings.cluster.context.dir)?;
         let before = self.hold(&settings.cluster.context.dir)?;
         self.add_flushes();
+        self.components.push(Component::backup(settings));
         let name = format!("cluster-backup-{}", settings.cluster.context.cluster_id);
         let connected = self.connect(settings, &name)?;
         let identity = IdentityFiles::open(

@@ -52,6 +52,8 @@ pub use cluster_settings::{ClusterSettings, MemberComponents, ModuleChoice, Serv
 pub use error::NodeError;
 pub use flag::Flag;
 pub use invoked::Invoked;
+#[doc(hidden)]
+pub use metrics::metrics_of;
 pub use process::{Io, Process, ThreadingMode};
 pub use properties::Properties;
 #[doc(hidden)]

@@ -147,7 +147,7 @@ impl NodeBuilder {
             );
         }
         let metrics = match &self.driver_directory {
-            Some((directory, _)) => metrics::serve(process, directory)?,
+            Some((directory, _)) => metrics::serve(process, directory, &self.components)?,
             None => None,
         };
         let mut running = Running {
