@@ -1,7 +1,7 @@
 //! The `taranis top` command, an interactive terminal monitor for a driver or a whole node.
 //!
 //! ```text
-//!   two samples ──► Picture ──────────► View ─────────────────────► lines ──► Terminal
+//!   two samples ──► Picture ──────────► View ─────────────────────► frame ──► Terminal
 //!                   (heading, panes)    (pane, sort order, filter, size)
 //! ```
 
@@ -82,7 +82,7 @@ impl Top {
     fn watch(&self, mut view: View, mut picture: Picture, mut last: Sample) -> io::Result<()> {
         let signals = Signals::take_over()?;
         let mut terminal = Terminal::enter()?;
-        let (mut looked_ns, mut drawn_for) = (last.at.mono_ns, None);
+        let (mut looked_ns, mut is_drawn) = (last.at.mono_ns, false);
         while signals.raised().is_none() {
             let now_ns = Now::read().mono_ns;
             if now_ns - looked_ns >= self.interval.0 {
@@ -90,18 +90,18 @@ impl Top {
                     Ok(next) => picture = next,
                     Err(error) => picture.mark_stale(&error),
                 }
-                (looked_ns, drawn_for) = (now_ns, None);
+                (looked_ns, is_drawn) = (now_ns, false);
             }
-            let size = Terminal::size();
-            if drawn_for.replace(size) != Some(size) {
-                terminal.draw(&view.screen(&picture, size), size.0)?;
+            if terminal.follow_resize()? || !is_drawn {
+                terminal.draw(|frame| view.render(&picture, frame))?;
+                is_drawn = true;
             }
             let wait_ns = POLL_INTERVAL_NS.min(self.interval.0 - (now_ns - looked_ns));
             if let Some(key) = terminal.key(Duration::from_nanos(wait_ns.unsigned_abs())) {
                 if view.press(key, &picture).is_break() {
                     break;
                 }
-                drawn_for = None;
+                is_drawn = false;
             }
         }
         Ok(())

@@ -2,6 +2,7 @@
 
 use std::{cmp::Reverse, fmt::Display};
 
+use ratatui::text::Line;
 use taranis_transport::tools::stat::grouped;
 
 use crate::stat::has;
@@ -9,25 +10,10 @@ use crate::stat::has;
 /// The maximum width of a text column other than the last, in characters.
 const WIDTH_MAX: usize = 40;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Style {
-    Plain,
-    Alarm,
-    Bar,
-}
-
-#[derive(Clone, Debug)]
-pub(super) struct Line {
-    pub(super) text: String,
-    pub(super) style: Style,
-}
-
-impl Line {
-    pub(super) fn new(style: Style, text: &str) -> Self {
-        // Any client can write labels, so remove characters that would control the terminal.
-        let text = text.trim_end().replace(char::is_control, " ");
-        Self { text, style }
-    }
+/// Returns a line of text. Any client can write labels, so this removes the characters that would
+/// control the terminal.
+pub(super) fn line(text: &str) -> Line<'static> {
+    Line::from(text.trim_end().replace(char::is_control, " "))
 }
 
 /// A cell of a row. Numbers sort in descending order, and texts sort alphabetically.
@@ -78,7 +64,7 @@ pub(super) struct Pane {
 
 impl Pane {
     /// Returns the header line, followed by a line for each row that contains `filter`.
-    pub(super) fn lines(&self, order: Order, filter: &str) -> Vec<Line> {
+    pub(super) fn lines(&self, order: Order, filter: &str) -> Vec<Line<'static>> {
         let is_wanted = |row: &&Vec<Field>| row.iter().any(|it| has(&it.text, Some(filter)));
         let mut rows: Vec<_> = self.rows.iter().filter(is_wanted).collect();
         if let Some(column) = order.column {
@@ -115,11 +101,6 @@ impl Pane {
                 });
             }
         }
-        let style = |at| if at == 0 { Style::Bar } else { Style::Plain };
-        lines
-            .iter()
-            .enumerate()
-            .map(|(at, text)| Line::new(style(at), text))
-            .collect()
+        lines.iter().map(|text| line(text)).collect()
     }
 }

@@ -3,6 +3,7 @@
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
+use ratatui::{style::Style, text::Line};
 use taranis_cluster::{
     command_line::{bytes, time},
     node::NodeError,
@@ -18,13 +19,15 @@ use taranis_transport::{
     },
 };
 
-use super::pane::{Field, Line, Pane, Style};
+use super::pane::{self, Field, Pane};
 
 pub(super) const PANES: usize = 5;
+/// The style of a line in the heading that needs attention.
+const ALARM: Style = Style::new().red().bold();
 
 #[derive(Debug)]
 pub(super) struct Picture {
-    pub(super) heading: Vec<Line>,
+    pub(super) heading: Vec<Line<'static>>,
     /// The panes, in the order of their tabs. The counters pane is last.
     pub(super) panes: [Pane; PANES],
 }
@@ -46,7 +49,7 @@ impl Picture {
 
     /// Marks the display as stale, and shows the error that prevented a refresh.
     pub(super) fn mark_stale(&mut self, error: &NodeError) {
-        self.heading[0] = Line::new(Style::Alarm, &format!("STALE    {error}"));
+        self.heading[0] = pane::line(&format!("STALE    {error}")).style(ALARM);
     }
 }
 
@@ -77,11 +80,11 @@ impl Change<'_> {
         self.rate(is_same.then_some(before.value), counter.value)
     }
 
-    fn heading(&self) -> Vec<Line> {
+    fn heading(&self) -> Vec<Line<'static>> {
         let now = self.now;
         let line = |part: &str, is_well: bool, text: &str| {
-            let style = if is_well { Style::Plain } else { Style::Alarm };
-            Line::new(style, &format!("{part:<8} {text}"))
+            let style = if is_well { Style::new() } else { ALARM };
+            pane::line(&format!("{part:<8} {text}")).style(style)
         };
         let count = |counter| Field::count(now.system(counter).map(|it| it.value)).text;
         let rate = |counter| flow(now.system(counter).and_then(|it| self.rate_of(it))).text;

@@ -3,18 +3,27 @@
 
 use std::ops::ControlFlow;
 
+use ratatui::{
+    Frame,
+    layout::{Constraint, Layout},
+    style::Style,
+    text::Line,
+    widgets::{Paragraph, Tabs},
+};
 use termion::event::Key;
 
 use super::{
-    pane::{Line, Order, Style},
+    pane::{Order, line},
     picture::{PANES, Picture},
 };
 
 /// The number of characters by which an arrow key scrolls horizontally.
-const STEP: usize = 16;
+const STEP: u16 = 16;
 /// The lines reserved for the tabs, the column headers, two rows and the key help. In a short
 /// window the heading is cut to make room, down to its first line.
-const RESERVED_LINES: usize = 5;
+const RESERVED_LINES: u16 = 5;
+/// The style of the column headers and of the key help.
+const BAR: Style = Style::new().reversed();
 
 #[derive(Debug, Default)]
 pub(super) struct View {
@@ -24,7 +33,7 @@ pub(super) struct View {
     is_typing: bool,
     /// The scroll offsets: the rows hidden above the window, and the characters hidden to its left.
     top: usize,
-    left: usize,
+    left: u16,
     /// The number of rows that fitted on the last screen.
     room: usize,
 }
@@ -60,7 +69,7 @@ impl View {
             Key::PageUp => self.top = self.top.saturating_sub(self.room),
             Key::PageDown => self.top += self.room,
             Key::Left => self.left = self.left.saturating_sub(STEP),
-            Key::Right => self.left += STEP,
+            Key::Right => self.left = self.left.saturating_add(STEP),
             _ => {}
         }
         ControlFlow::Continue(())
@@ -70,59 +79,48 @@ impl View {
         (self.pane, self.top, self.left) = (pane % PANES, 0, 0);
     }
 
-    /// Renders one line for each line of the window, and clamps the scroll offsets to the content.
-    pub(super) fn screen(
-        &mut self,
-        picture: &Picture,
-        (width, height): (usize, usize),
-    ) -> Vec<Line> {
-        let mut lines = picture.heading.clone();
-        lines.push(Line::new(Style::Plain, ""));
-        lines.truncate(height.saturating_sub(RESERVED_LINES).max(1));
-        lines.push(self.tabs(picture, width));
-        let table = picture.panes[self.pane].lines(self.orders[self.pane], &self.filter);
-        let (heads, rows) = table.split_at(1);
-        let widest = table.iter().map(|line| line.text.chars().count()).max();
-        self.room = height.saturating_sub(lines.len() + 2);
+    /// Renders the window, and clamps the scroll offsets to the content.
+    pub(super) fn render(&mut self, picture: &Picture, frame: &mut Frame<'_>) {
+        let window = frame.area();
+        // An empty line follows the heading.
+        let wanted = u16::try_from(picture.heading.len() + 1).unwrap_or(u16::MAX);
+        let [heading, tabs, heads, body, keys] = window.layout(&Layout::vertical([
+            Constraint::Length(wanted.min(window.height.saturating_sub(RESERVED_LINES).max(1))),
+            Constraint::Length(1),
+            Constraint::Length(1),
+            Constraint::Fill(1),
+            Constraint::Length(1),
+        ]));
+        let mut rows = picture.panes[self.pane].lines(self.orders[self.pane], &self.filter);
+        let widest = rows.iter().map(Line::width).max().unwrap_or(0);
+        let hidden = widest.saturating_sub(window.width.into());
+        self.left = self.left.min(hidden.try_into().unwrap_or(u16::MAX));
+        let head = Paragraph::new(rows.remove(0)).style(BAR);
+        self.room = body.height.into();
         self.top = self.top.min(rows.len().saturating_sub(self.room));
-        self.left = self.left.min(widest.unwrap_or(0).saturating_sub(width));
-        lines.extend(
-            heads
-                .iter()
-                .chain(rows.iter().skip(self.top).take(self.room))
-                .map(|line| Line {
-                    text: line.text.chars().skip(self.left).collect(),
-                    style: line.style,
-                }),
-        );
-        lines.resize(height.saturating_sub(1), Line::new(Style::Plain, ""));
-        lines.push(self.keys(rows.len()));
-        lines
+        frame.render_widget(Paragraph::new(picture.heading.clone()), heading);
+        frame.render_widget(self.tabs(picture, window.width), tabs);
+        frame.render_widget(head.scroll((0, self.left)), heads);
+        frame.render_widget(self.keys(rows.len()), keys);
+        let shown = Paragraph::new(rows.split_off(self.top));
+        frame.render_widget(shown.scroll((0, self.left)), body);
     }
 
-    /// Renders the tabs of all panes, or only the selected tab if they do not fit.
-    fn tabs(&self, picture: &Picture, width: usize) -> Line {
-        let tab = |at: usize| {
-            let (open, close) = if at == self.pane {
-                ('[', ']')
-            } else {
-                (' ', ' ')
-            };
+    /// Returns the tabs of all panes, or only the selected tab if they do not fit.
+    fn tabs(&self, picture: &Picture, width: u16) -> Tabs<'static> {
+        let titles: [String; PANES] = std::array::from_fn(|at| {
             let pane = &picture.panes[at];
-            format!("{open}{} {}({}){close}", at + 1, pane.name, pane.rows.len())
+            format!(" {} {}({}) ", at + 1, pane.name, pane.rows.len())
+        });
+        let tabs = if titles.concat().len() <= width.into() {
+            Tabs::new(titles).select(self.pane)
+        } else {
+            Tabs::new([titles[self.pane].clone()])
         };
-        let all: String = (0..PANES).map(tab).collect();
-        Line::new(
-            Style::Plain,
-            &if all.len() <= width {
-                all
-            } else {
-                tab(self.pane)
-            },
-        )
+        tabs.padding("", "").divider("").highlight_style(BAR.bold())
     }
 
-    fn keys(&self, rows: usize) -> Line {
+    fn keys(&self, rows: usize) -> Line<'static> {
         let Self {
             filter, top, room, ..
         } = self;
@@ -135,16 +133,13 @@ impl View {
                 "q quit  /{filter}  s sort  r reverse  Tab next  arrows scroll  {first}-{last} of {rows}"
             )
         };
-        Line::new(Style::Bar, &text)
+        line(&text).style(BAR)
     }
 
     /// Renders all panes as plain text, except the counters, which `taranis stat` prints.
     pub(super) fn page(&self, picture: &Picture) -> String {
-        let text = |lines: &[Line]| {
-            lines
-                .iter()
-                .flat_map(|line| [&line.text, "\n"])
-                .collect::<String>()
+        let text = |lines: &[Line<'_>]| -> String {
+            lines.iter().map(|line| format!("{line}\n")).collect()
         };
         let [panes @ .., _counters] = &picture.panes;
         let tables = panes
@@ -162,6 +157,8 @@ impl View {
 
 #[cfg(test)]
 mod tests {
+    use ratatui::{Terminal, backend::TestBackend, buffer::Cell};
+
     use super::{
         super::pane::{Field, Pane},
         *,
@@ -177,9 +174,17 @@ mod tests {
                 .into(),
         };
         Picture {
-            heading: vec![Line::new(Style::Plain, "driver"); 3],
+            heading: vec![line("driver"); 3],
             panes: ["a", "b", "c", "d", "e"].map(pane),
         }
+    }
+
+    fn screen(view: &mut View, picture: &Picture, (width, height): (u16, u16)) -> Vec<String> {
+        let mut terminal = Terminal::new(TestBackend::new(width, height)).unwrap();
+        let drawn = terminal.draw(|frame| view.render(picture, frame)).unwrap();
+        let text = |cells: &[Cell]| cells.iter().map(Cell::symbol).collect::<String>();
+        let lines = drawn.buffer.content.chunks(width.into()).map(text);
+        lines.map(|line| line.trim_end().to_owned()).collect()
     }
 
     #[test]
@@ -195,8 +200,8 @@ mod tests {
             for key in keys.chars() {
                 assert!(view.press(Key::Char(key), &picture).is_continue());
             }
-            let screen = view.screen(&picture, (80, 24));
-            assert_eq!([6, 7, 8].map(|at| &screen[at].text), expected, "{keys}");
+            let screen = screen(&mut view, &picture, (80, 24));
+            assert_eq!([6, 7, 8].map(|at| &screen[at]), expected, "{keys}");
         }
         assert!(view.press(Key::Char('q'), &picture).is_break());
     }
@@ -208,10 +213,10 @@ mod tests {
             for key in [Key::Down, Key::Down, Key::PageDown, Key::Right] {
                 assert!(view.press(key, &picture).is_continue());
             }
-            let screen = view.screen(&picture, (height, height));
-            assert_eq!(screen.len(), height);
+            let screen = screen(&mut view, &picture, (height, height));
+            assert_eq!(screen.len(), usize::from(height));
             assert_eq!(
-                screen.iter().any(|line| line.text.ends_with("Quiet")),
+                screen.iter().any(|line| line.ends_with("Quiet")),
                 height >= 5
             );
         }
