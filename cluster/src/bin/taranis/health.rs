@@ -8,7 +8,7 @@ use taranis_cluster::{
     node::NodeError,
     operator::{Cell, Condition, Table},
 };
-use taranis_transport::tools::sample::Life;
+use taranis_transport::tools::sample::{Life, Sample};
 
 use crate::stat::{DriverDirFlag, confirmed_sample};
 
@@ -31,32 +31,7 @@ pub(crate) struct Health {
 impl Health {
     pub(crate) fn run(self) -> Result<ExitCode, NodeError> {
         let sample = confirmed_sample(&self.place.open()?);
-        let lives = sample.life == Life::Alive;
-        let parts = Condition::all_of(&sample);
-        let mut table = Table::new(&["part", "healthy", "state"]);
-        let mut are_healthy = true;
-        let mut add = |part: &str, is_healthy: bool, state: &str| {
-            are_healthy &= is_healthy;
-            table.add(vec![
-                Cell::Text(part.to_owned()),
-                Cell::Is(is_healthy),
-                Cell::Text(state.to_owned()),
-            ]);
-        };
-        add(
-            "driver",
-            lives,
-            &format!("{}, pid {}", sample.life, sample.pid),
-        );
-        for it in &parts {
-            add(it.part, lives && it.is_healthy, &it.state);
-        }
-        for expected in &self.expect {
-            let is_it = |it: &Condition| it.part == expected || it.leads && expected == "leader";
-            if !parts.iter().any(is_it) {
-                add(expected, false, "there is none on this driver");
-            }
-        }
+        let (table, are_healthy) = report(&sample, &self.expect);
         crate::CLI.print(&if self.json {
             crate::json::table(&table)
         } else {
@@ -64,4 +39,35 @@ impl Health {
         })?;
         Ok(ExitCode::from(u8::from(!are_healthy)))
     }
+}
+
+/// Returns a row for the driver and for each component, and whether all of them are healthy.
+pub(crate) fn report(sample: &Sample, expect: &[String]) -> (Table, bool) {
+    let lives = sample.life == Life::Alive;
+    let parts = Condition::all_of(sample);
+    let mut table = Table::new(&["part", "healthy", "state"]);
+    let mut are_healthy = true;
+    let mut add = |part: &str, is_healthy: bool, state: &str| {
+        are_healthy &= is_healthy;
+        table.add(vec![
+            Cell::Text(part.to_owned()),
+            Cell::Is(is_healthy),
+            Cell::Text(state.to_owned()),
+        ]);
+    };
+    add(
+        "driver",
+        lives,
+        &format!("{}, pid {}", sample.life, sample.pid),
+    );
+    for it in &parts {
+        add(it.part, lives && it.is_healthy, &it.state);
+    }
+    for expected in expect {
+        let is_it = |it: &Condition| it.part == expected || it.leads && expected == "leader";
+        if !parts.iter().any(is_it) {
+            add(expected, false, "there is none on this driver");
+        }
+    }
+    (table, are_healthy)
 }

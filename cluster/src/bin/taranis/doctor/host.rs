@@ -1,0 +1,74 @@
+//! Access to what the kernel says about a host in `/proc` and `/sys`.
+
+use std::{
+    collections::BTreeSet,
+    fs,
+    path::{Path, PathBuf},
+};
+
+pub(super) struct Host {
+    root: PathBuf,
+}
+
+impl Host {
+    /// Creates the view of a host whose `proc` and `sys` are in `root`.
+    pub(super) fn new(root: impl Into<PathBuf>) -> Self {
+        Self { root: root.into() }
+    }
+
+    /// Returns the trimmed text of a file, whose path is relative to the root.
+    pub(super) fn read(&self, file: &str) -> Option<String> {
+        let text = fs::read_to_string(self.root.join(file)).ok()?;
+        Some(text.trim().to_owned())
+    }
+
+    /// Returns the cores in a file with a list such as `0-3,6`. A missing file lists none.
+    pub(super) fn cores(&self, file: &str) -> BTreeSet<usize> {
+        let range = |text: &str| {
+            let (first, last) = text.split_once('-').unwrap_or((text, text));
+            Some(first.parse::<u16>().ok()?..=last.parse().ok()?)
+        };
+        let list = self.read(file).unwrap_or_default();
+        let ranges = list.split(',').filter_map(range);
+        ranges.flatten().map(usize::from).collect()
+    }
+
+    /// Returns the type of the file system that a canonical path is on.
+    pub(super) fn file_system(&self, path: &Path) -> Option<String> {
+        let mounts = self.read("proc/self/mounts")?;
+        let covering = mounts.lines().filter_map(|line| {
+            let mut fields = line.split(' ').skip(1);
+            let point = fields.next()?.replace(r"\040", " ");
+            path.starts_with(&point)
+                .then_some((point.len(), fields.next()?))
+        });
+        // Of several mounts on one point, the last one is visible.
+        let (_, kind) = covering.max_by_key(|(length, _)| *length)?;
+        Some(kind.to_owned())
+    }
+
+    /// Creates a host with the given files, in a directory that lasts as long as the second result.
+    #[cfg(test)]
+    pub(super) fn with(files: &[(&str, &str)]) -> (Self, taranis_runtime::testing::FreshDir) {
+        let root = taranis_runtime::testing::FreshDir::on_disk("doctor-host");
+        for (file, text) in files {
+            let path = root.join(file);
+            fs::create_dir_all(path.parent().unwrap()).unwrap();
+            fs::write(path, format!("{text}\n")).unwrap();
+        }
+        (Self::new(root.path()), root)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_innermost_and_latest_mount_counts() {
+        let mounts = "a / ext4 rw\nb /dev/shm tmpfs rw\nc /a\\040b xfs rw\nd /a\\040b nfs rw";
+        let (host, _root) = Host::with(&[("proc/self/mounts", mounts)]);
+        let kinds = ["/dev/shm/x", "/dev/shmx", "/a b"].map(|it| host.file_system(Path::new(it)));
+        assert_eq!(kinds.map(Option::unwrap), ["tmpfs", "ext4", "nfs"]);
+    }
+}

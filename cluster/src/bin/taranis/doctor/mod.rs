@@ -1,0 +1,164 @@
+//! The `taranis doctor` command, which checks a host for low-latency use.
+
+mod cpu;
+mod host;
+mod network;
+mod storage;
+
+use std::{fmt::Write as _, process::ExitCode};
+
+use clap::Args;
+use taranis_cluster::{
+    node::{NodeError, NodeSettings},
+    operator::{Cell, Table},
+};
+use taranis_transport::{
+    tools::printable,
+    uri::{ChannelUri, quantity::parse_size},
+};
+
+use crate::settings::SettingsFlags;
+use host::Host;
+
+/// Check this host for low-latency use, and say what to change.
+///
+/// It checks isolated cores, the CPU governor, the clock source, socket buffer limits, io_uring,
+/// shared memory and the fsync time. Give it the node's settings to check the cores, sizes and
+/// directories that they name. It changes nothing, and exits with status 1 if a check fails.
+#[derive(Debug, Args)]
+#[command(after_help = "Example: taranis doctor --config node.toml")]
+pub(crate) struct Doctor {
+    #[command(flatten)]
+    settings: SettingsFlags,
+    /// Print the output as JSON.
+    #[arg(long)]
+    json: bool,
+    /// Exit with status 1 after a warning too.
+    #[arg(long)]
+    strict: bool,
+}
+
+impl Doctor {
+    pub(crate) fn run(self) -> Result<ExitCode, NodeError> {
+        let Some(settings) = self.settings.load_unchecked()? else {
+            return Ok(ExitCode::SUCCESS);
+        };
+        let report = Report::of(&settings);
+        crate::CLI.print(&if self.json {
+            crate::json::table(&report.to_table())
+        } else {
+            report.to_text()
+        })?;
+        let fails = report.count(Status::Fail) > 0 || self.strict && report.count(Status::Warn) > 0;
+        Ok(ExitCode::from(u8::from(fails)))
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Status {
+    Ok,
+    /// The host does not reveal what the check needs.
+    Unknown,
+    /// A node runs, but more slowly or less safely than it could.
+    Warn,
+    /// A node with these settings does not work.
+    Fail,
+}
+
+impl Status {
+    const fn name(self) -> &'static str {
+        match self {
+            Self::Ok => "ok",
+            Self::Unknown => "unknown",
+            Self::Warn => "warn",
+            Self::Fail => "fail",
+        }
+    }
+
+    fn because(self, found: impl Into<String>, advice: impl Into<String>) -> Finding {
+        Finding {
+            status: self,
+            found: found.into(),
+            advice: Some(advice.into()),
+        }
+    }
+}
+
+/// The result of one check.
+#[derive(Debug)]
+struct Finding {
+    status: Status,
+    found: String,
+    /// What to change. Only a check that passes has none.
+    advice: Option<String>,
+}
+
+impl Finding {
+    fn ok(found: impl Into<String>) -> Self {
+        Self {
+            status: Status::Ok,
+            found: found.into(),
+            advice: None,
+        }
+    }
+}
+
+/// The findings of all checks, with the checks' names.
+pub(crate) struct Report(Vec<(&'static str, Finding)>);
+
+impl Report {
+    /// Runs all checks on this host.
+    pub(crate) fn of(settings: &NodeSettings) -> Self {
+        let (host, threads) = (Host::new("/"), cpu::Threads::of(settings));
+        Self(vec![
+            ("isolated-cores", cpu::isolation(&host, &threads)),
+            ("governor", cpu::governor(&host, &threads)),
+            ("clock-source", cpu::clock_source(&host)),
+            ("socket-buffers", network::socket_buffers(&host, settings)),
+            ("io-uring", network::io_uring(settings)),
+            ("shared-memory", storage::shared_memory(&host, settings)),
+            ("fsync", storage::fsync(&host, settings)),
+        ])
+    }
+
+    fn count(&self, status: Status) -> usize {
+        self.0.iter().filter(|(_, it)| it.status == status).count()
+    }
+
+    pub(crate) fn to_text(&self) -> String {
+        let mut text = String::new();
+        for (check, it) in &self.0 {
+            // Writing to a `String` cannot fail.
+            let _ = writeln!(text, "{:<8} {check:<15} {}", it.status.name(), it.found);
+            if let Some(advice) = &it.advice {
+                let _ = writeln!(text, "{:8} -> {advice}", "");
+            }
+        }
+        let counts = [Status::Ok, Status::Unknown, Status::Warn, Status::Fail]
+            .map(|status| format!("{} {}", self.count(status), status.name()));
+        printable::lines(&format!("{text}\n{}\n", counts.join(", ")))
+    }
+
+    fn to_table(&self) -> Table {
+        let mut table = Table::new(&["check", "status", "found", "advice"]);
+        for (check, it) in &self.0 {
+            table.add(vec![
+                Cell::Text((*check).to_owned()),
+                Cell::Text(it.status.name().to_owned()),
+                Cell::Text(it.found.clone()),
+                it.advice.clone().map_or(Cell::Nothing, Cell::Text),
+            ]);
+        }
+        table
+    }
+}
+
+/// Returns the largest value of a size parameter in a member's log and ingress channels. It is 0 if
+/// the settings are not a member's.
+fn channel_size(settings: &NodeSettings, key: &str) -> u64 {
+    let module = &settings.cluster.context;
+    let size = |channel: &String| parse_size(ChannelUri::parse(channel).ok()?.get(key)?);
+    let channels = [&module.log_channel, &module.ingress_channel];
+    let largest = channels.into_iter().filter_map(size).max();
+    largest.filter(|_| module.members.is_some()).unwrap_or(0)
+}

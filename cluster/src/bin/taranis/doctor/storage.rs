@@ -1,0 +1,185 @@
+//! The checks of the file systems: the driver's shared memory, and the archive's disk.
+
+use std::{
+    fs, io,
+    os::unix::fs::FileExt as _,
+    path::{self, Path, PathBuf},
+    process,
+};
+
+use taranis_cluster::{
+    command_line::{bytes, time},
+    node::NodeSettings,
+};
+use taranis_runtime::{clock::Now, mem::space};
+use taranis_transport::uri::keys;
+
+use super::{Finding, Status, channel_size, host::Host};
+
+/// The types of the file systems that keep their files only in memory.
+const IN_MEMORY: [&str; 3] = ["tmpfs", "hugetlbfs", "ramfs"];
+/// The number of term buffers in a log buffer.
+const TERMS: u64 = 3;
+const MS: u64 = 1_000_000;
+/// The measurement ends after this many syncs, or after this time.
+const SYNCS: usize = 21;
+const SYNCS_MAX_NS: i64 = 2_000_000_000;
+
+/// Returns the canonical path of a directory, or of its nearest ancestor if it does not exist yet.
+fn existing(directory: &Path) -> PathBuf {
+    let absolute = path::absolute(directory).unwrap_or_else(|_| directory.to_owned());
+    let found = absolute.ancestors().find_map(|it| it.canonicalize().ok());
+    found.unwrap_or(absolute)
+}
+
+pub(super) fn shared_memory(host: &Host, settings: &NodeSettings) -> Finding {
+    let (directory, driver) = (existing(&settings.aeron_dir()), &settings.driver);
+    let place = directory.display();
+    let free = match space::free_bytes(&directory) {
+        Ok(free) => free,
+        Err(error) => {
+            let advice = "Run this command as the node's user.";
+            return Status::Unknown.because(format!("{place}: {error}"), advice);
+        }
+    };
+    // A member's own IPC streams have short terms.
+    let other_term = match settings.cluster.context.members {
+        Some(_) => channel_size(settings, keys::TERM_LENGTH),
+        None => driver.ipc_term_buffer_length.0,
+    };
+    let largest = TERMS.saturating_mul(driver.term_buffer_length.0.max(other_term));
+    judge_memory(&directory, host.file_system(&directory), free, largest)
+}
+
+/// Judges a driver's file system by the length of the largest log buffer.
+fn judge_memory(directory: &Path, kind: Option<String>, free: u64, largest: u64) -> Finding {
+    let place = directory.display();
+    let room = match free {
+        u64::MAX => "no size limit".to_owned(),
+        _ => format!("{} free", bytes(free)),
+    };
+    let found = format!(
+        "{place} has {room}, and a log buffer takes up to {}",
+        bytes(largest)
+    );
+    // After an election, the old log buffer lingers beside the new one.
+    let needed = largest.saturating_mul(2);
+    if free < needed {
+        let status = if free < largest {
+            Status::Fail
+        } else {
+            Status::Warn
+        };
+        let advice = format!(
+            "Provide at least {} (mount -o remount,size=SIZE, or a container's --shm-size), or \
+             shorten the terms.",
+            bytes(needed)
+        );
+        return status.because(found, advice);
+    }
+    match kind {
+        Some(kind) if !IN_MEMORY.contains(&kind.as_str()) => Status::Warn.because(
+            format!("{place} is on {kind}, where write-back stalls the log buffers"),
+            "Set driver.dir to a directory in /dev/shm.",
+        ),
+        _ => Finding::ok(found),
+    }
+}
+
+pub(super) fn fsync(host: &Host, settings: &NodeSettings) -> Finding {
+    let storage = &settings.archive.storage;
+    let directory = existing(&storage.dir);
+    let place = directory.display();
+    let kind = host.file_system(&directory);
+    if let Some(kind) = kind.filter(|kind| IN_MEMORY.contains(&kind.as_str())) {
+        return Status::Warn.because(
+            format!("{place} is on {kind}, so recordings do not survive a reboot"),
+            "Set archive.dir and cluster.dir to directories on a disk.",
+        );
+    }
+    match measure(&directory) {
+        Ok(times_ns) => judge_syncs(&directory, times_ns, storage.file_sync_level),
+        Err(error) => Status::Unknown.because(
+            format!("{place}: {error}"),
+            "Run this command as the node's user, with its archive.dir.",
+        ),
+    }
+}
+
+/// Returns the times of appending a page to a file and syncing it. There is at least one.
+fn measure(directory: &Path) -> io::Result<Vec<u64>> {
+    let path = directory.join(format!(".taranis-doctor-{}", process::id()));
+    let file = fs::OpenOptions::new()
+        .write(true)
+        .create_new(true)
+        .open(&path)?;
+    // Unlink the file at once, so that an interrupted run leaves nothing behind.
+    fs::remove_file(&path)?;
+    let (page, start_ns, mut times_ns) = ([0x5a; 4_096], Now::read().mono_ns, Vec::new());
+    loop {
+        let before_ns = Now::read().mono_ns;
+        file.write_all_at(&page, (times_ns.len() * page.len()) as u64)?;
+        file.sync_data()?;
+        let after_ns = Now::read().mono_ns;
+        times_ns.push(after_ns.abs_diff(before_ns));
+        if times_ns.len() == SYNCS || after_ns - start_ns >= SYNCS_MAX_NS {
+            return Ok(times_ns);
+        }
+    }
+}
+
+fn judge_syncs(directory: &Path, mut times_ns: Vec<u64>, sync_level: u32) -> Finding {
+    times_ns.sort_unstable();
+    let (median, longest) = (times_ns[times_ns.len() / 2], times_ns[times_ns.len() - 1]);
+    let found = format!(
+        "median {}, longest {} in {}",
+        time(median),
+        time(longest),
+        directory.display()
+    );
+    let (limit_ns, waiter) = match sync_level {
+        0 => (10 * MS, "Every election waits"),
+        _ => (MS, "At this archive.file_sync_level, every commit waits"),
+    };
+    if median <= limit_ns {
+        return Finding::ok(found);
+    }
+    let advice = format!(
+        "{waiter} for a sync. Use a disk that needs at most {}, such as a local SSD with \
+         power-loss protection.",
+        time(limit_ns)
+    );
+    Status::Warn.because(found, advice)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn shared_memory_must_hold_two_log_buffers() {
+        for (kind, free, status) in [
+            ("tmpfs", 191, Status::Fail),
+            ("tmpfs", 383, Status::Warn),
+            ("tmpfs", 384, Status::Ok),
+            ("hugetlbfs", u64::MAX, Status::Ok),
+            ("ext4", 384, Status::Warn),
+        ] {
+            let finding = judge_memory(Path::new("/a"), Some(kind.to_owned()), free, 192);
+            assert_eq!(finding.status, status, "{finding:?}");
+        }
+    }
+
+    #[test]
+    fn the_limit_of_the_median_depends_on_the_sync_level() {
+        for (median, level, status) in [
+            (MS, 1, Status::Ok),
+            (2 * MS, 1, Status::Warn),
+            (2 * MS, 0, Status::Ok),
+            (11 * MS, 0, Status::Warn),
+        ] {
+            let finding = judge_syncs(Path::new("/a"), vec![900 * MS, 1, median], level);
+            assert_eq!(finding.status, status, "{finding:?}");
+        }
+    }
+}
