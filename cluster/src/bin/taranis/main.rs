@@ -11,7 +11,9 @@ mod archive_tool;
 mod backup;
 mod bid;
 mod cluster;
+mod debug_bundle;
 mod demo;
+mod doctor;
 mod driver;
 mod errors;
 mod health;
@@ -70,7 +72,9 @@ enum Sub {
     Backup(backup::Backup),
     Cluster(cluster::Cluster),
     Completions(manual::Completions),
+    DebugBundle(debug_bundle::DebugBundle),
     Demo(demo::Demo),
+    Doctor(doctor::Doctor),
     Driver(driver::Driver),
     Errors(errors::Errors),
     Health(health::Health),
@@ -99,11 +103,13 @@ fn main() -> ExitCode {
         Sub::Backup(backup) => backup.run(),
         Sub::Cluster(cluster) => cluster.run(),
         Sub::Completions(completions) => completions.run(),
+        Sub::DebugBundle(bundle) => bundle.run(),
         Sub::Demo(demo) => {
             let done = demo.run();
             drop(log);
             return CLI.report_result(done, DemoError::is_config_error);
         }
+        Sub::Doctor(doctor) => doctor.run(),
         Sub::Driver(driver) => driver.run(),
         Sub::Errors(errors) => errors.run(),
         Sub::Health(health) => health.run(),

@@ -72,6 +72,18 @@ impl SettingsFlags {
         Ok(Some(settings))
     }
 
+    /// Loads the settings of a process that this command only inspects, so they are not checked
+    /// against each other or against this host. With `--print-config`, it acts as [`Self::load`].
+    pub(crate) fn load_unchecked(&self) -> Result<Option<NodeSettings>, NodeError> {
+        if self.print_config {
+            return self.load(ProcessRole::Driver);
+        }
+        let properties = Properties::load(&self.define, &self.properties)?;
+        let lookup = |name: &str| properties.get(name).or_else(|| system_environment(name));
+        let settings = NodeSettings::load(&self.config, lookup, &self.flags()?);
+        settings.map(Some).map_err(|error| properties.place(error))
+    }
+
     fn flags(&self) -> Result<Vec<Flag>, NodeError> {
         let set = self.set.iter().map(|text| Flag::parse(text));
         let mut flags = set
