@@ -1,0 +1,259 @@
+# Run with: promtool test rules alerts.test.yml
+rule_files: [alerts.yml]
+evaluation_interval: 1m
+
+tests:
+  - name: a failed scrape or a dead driver, but no other job
+    interval: 1m
+    input_series:
+      - series: 'up{job="taranis", instance="a"}'
+        values: 1x4 0x9
+      - series: 'up{job="taranis", instance="b"}'
+        values: 1x14
+      - series: 'aeron_up{job="taranis", instance="b"}'
+        values: 1x4 0x9
+      - series: 'up{job="other", instance="x"}'
+        values: 0x14
+    alert_rule_test:
+      - {eval_time: 5m, alertname: TaranisDown, exp_alerts: []}
+      - eval_time: 7m
+        alertname: TaranisDown
+        exp_alerts:
+          - exp_labels: {severity: warning, job: "taranis", instance: "a"}
+            exp_annotations:
+              summary: "a does not answer, or its driver has stopped."
+              action: Read the process's log, and start it again.
+          - exp_labels: {severity: warning, job: "taranis", instance: "b"}
+            exp_annotations:
+              summary: "b does not answer, or its driver has stopped."
+              action: Read the process's log, and start it again.
+
+  - name: a long wait, but not a short one
+    interval: 1m
+    input_series:
+      - series: 'taranis_ready{job="taranis", instance="a"}'
+        values: 0x9
+      - series: 'taranis_ready{job="taranis", instance="b"}'
+        values: 0x3 1 0x4
+    alert_rule_test:
+      - {eval_time: 4m, alertname: TaranisNotReady, exp_alerts: []}
+      - eval_time: 6m
+        alertname: TaranisNotReady
+        exp_alerts:
+          - exp_labels: {severity: warning, job: "taranis", instance: "a"}
+            exp_annotations:
+              summary: "a has not been ready for 5 minutes."
+              action: Get /readyz, which says why.
+
+  - name: not a change of leader, but the loss of the last one
+    interval: 1m
+    input_series:
+      - series: 'taranis_cluster_leader{job="taranis", instance="a", cluster_id="0", member_id="0"}'
+        values: 1 1 0x7
+      - series: 'taranis_cluster_leader{job="taranis", instance="b", cluster_id="0", member_id="1"}'
+        values: 0 0 1 1 0x5
+    alert_rule_test:
+      - {eval_time: 3m, alertname: TaranisNoLeader, exp_alerts: []}
+      - eval_time: 5m
+        alertname: TaranisNoLeader
+        exp_alerts:
+          - exp_labels: {severity: critical, job: "taranis", cluster_id: "0"}
+            exp_annotations:
+              summary: "Cluster taranis has no leader."
+              action: Make sure that a majority of the members run and can reach each other.
+
+  - name: all members have stopped
+    interval: 1m
+    input_series:
+      - series: 'taranis_cluster_leader{job="taranis", instance="a", cluster_id="0", member_id="0"}'
+        values: 1 1 stale
+    alert_rule_test:
+      - {eval_time: 1m, alertname: TaranisNoLeader, exp_alerts: []}
+      - eval_time: 20m
+        alertname: TaranisNoLeader
+        exp_alerts:
+          - exp_labels: {severity: critical, job: "taranis", cluster_id: "0"}
+            exp_annotations:
+              summary: "Cluster taranis has no leader."
+              action: Make sure that a majority of the members run and can reach each other.
+
+  - name: two of three members, and a backup does not count
+    interval: 1m
+    input_series:
+      - series: 'taranis_cluster_members{job="taranis", instance="a", cluster_id="0", member_id="0"}'
+        values: 3x19
+      - series: 'taranis_cluster_members{job="taranis", instance="b", cluster_id="0", member_id="1"}'
+        values: 3x19
+      - series: 'taranis_cluster_members{job="taranis", instance="c", cluster_id="0", member_id="2"}'
+        values: 3x19
+      - series: 'taranis_ready{job="taranis", instance="a"}'
+        values: 1x19
+      - series: 'taranis_ready{job="taranis", instance="b"}'
+        values: 1x19
+      - series: 'taranis_ready{job="taranis", instance="c"}'
+        values: 1x9 0x9
+      - series: 'taranis_ready{job="taranis", instance="backup"}'
+        values: 1x19
+      - series: 'taranis_cluster_members{job="single", instance="a", cluster_id="0"}'
+        values: 1x19
+      - series: 'taranis_ready{job="single", instance="a"}'
+        values: 1x19
+    alert_rule_test:
+      - {eval_time: 9m, alertname: TaranisNoRedundancy, exp_alerts: []}
+      - eval_time: 16m
+        alertname: TaranisNoRedundancy
+        exp_alerts:
+          - exp_labels: {severity: critical, job: "taranis", cluster_id: "0"}
+            exp_annotations:
+              summary: "Cluster taranis cannot lose another member: 2 are ready."
+              action: Restore the missing members before any other maintenance.
+
+  - name: only the silent member
+    interval: 1m
+    input_series:
+      - series: 'taranis_cluster_member_silence_seconds{job="taranis", instance="a", cluster_id="0", member_id="1"}'
+        values: 0.2x5
+      - series: 'taranis_cluster_member_silence_seconds{job="taranis", instance="a", cluster_id="0", member_id="2"}'
+        values: 0 0 60+60x3
+    alert_rule_test:
+      - {eval_time: 1m, alertname: TaranisMemberSilent, exp_alerts: []}
+      - eval_time: 3m
+        alertname: TaranisMemberSilent
+        exp_alerts:
+          - exp_labels: {severity: warning, job: "taranis", instance: "a", cluster_id: "0", member_id: "2"}
+            exp_annotations:
+              summary: "The leader of taranis does not hear member 2."
+              action: Check that member's process, and its network path to the leader.
+
+  - name: a lasting lag, but not a burst
+    interval: 1m
+    input_series:
+      - series: 'taranis_cluster_member_lag_bytes{job="taranis", instance="a", cluster_id="0", member_id="1"}'
+        values: 0 33554432 0 0 33554432
+      - series: 'taranis_cluster_member_lag_bytes{job="taranis", instance="a", cluster_id="0", member_id="2"}'
+        values: 0 33554432x3
+    alert_rule_test:
+      - {eval_time: 2m, alertname: TaranisMemberLagging, exp_alerts: []}
+      - eval_time: 4m
+        alertname: TaranisMemberLagging
+        exp_alerts:
+          - exp_labels: {severity: warning, job: "taranis", instance: "a", cluster_id: "0", member_id: "2"}
+            exp_annotations:
+              summary: "Member 2 of taranis is 32MiB behind."
+              action: Check that member's disk, network and services with taranis top.
+
+  - name: many elections, but not a restart
+    interval: 1m
+    input_series:
+      - series: 'taranis_cluster_elections_total{job="taranis", instance="a", cluster_id="0", member_id="0"}'
+        values: 1x15 2+1x5
+      - series: 'taranis_cluster_elections_total{job="taranis", instance="b", cluster_id="0", member_id="1"}'
+        values: 40x15 1x5
+    alert_rule_test:
+      - {eval_time: 17m, alertname: TaranisFrequentElections, exp_alerts: []}
+      - eval_time: 21m
+        alertname: TaranisFrequentElections
+        exp_alerts:
+          - exp_labels: {severity: warning, job: "taranis", instance: "a", cluster_id: "0", member_id: "0"}
+            exp_annotations:
+              summary: "a has begun more than 4 elections in 15 minutes."
+              action: Look in the members' logs for the reasons, and for long duty cycles.
+
+  - name: a tenth of the commits become slow
+    interval: 1m
+    input_series:
+      - series: 'taranis_cluster_commit_latency_seconds_bucket{job="taranis", instance="a", cluster_id="0", member_id="0", le="0.1"}'
+        values: 0+100x10 1090+90x10
+      - series: 'taranis_cluster_commit_latency_seconds_bucket{job="taranis", instance="a", cluster_id="0", member_id="0", le="1.0"}'
+        values: 0+100x21
+      - series: 'taranis_cluster_commit_latency_seconds_bucket{job="taranis", instance="a", cluster_id="0", member_id="0", le="+Inf"}'
+        values: 0+100x21
+    alert_rule_test:
+      - {eval_time: 10m, alertname: TaranisSlowCommits, exp_alerts: []}
+      - eval_time: 20m
+        alertname: TaranisSlowCommits
+        exp_alerts:
+          - exp_labels: {severity: warning, job: "taranis", instance: "a", cluster_id: "0", member_id: "0"}
+            exp_annotations:
+              summary: "The 99th percentile of commit latency on a is above 100 ms."
+              action: Run taranis doctor on each member, and look for retransmits.
+
+  - name: a single difference
+    interval: 1m
+    input_series:
+      - series: 'taranis_cluster_divergences_total{job="taranis", instance="a", cluster_id="0", member_id="0"}'
+        values: 0x4 1x4
+    alert_rule_test:
+      - {eval_time: 4m, alertname: TaranisServiceDiverged, exp_alerts: []}
+      - eval_time: 5m
+        alertname: TaranisServiceDiverged
+        exp_alerts:
+          - exp_labels: {severity: critical, job: "taranis", instance: "a", cluster_id: "0", member_id: "0"}
+            exp_annotations:
+              summary: "a has found that a service differs between members."
+              action: Run taranis cluster errors, which names the member and the log positions.
+
+  - name: a long log or an old snapshot, but not an idle cluster
+    interval: 1m
+    input_series:
+      - series: 'taranis_cluster_log_since_snapshot_bytes{job="taranis", instance="a", cluster_id="0", member_id="0"}'
+        values: 32212254720x20
+      - series: 'taranis_cluster_log_since_snapshot_bytes{job="taranis", instance="b", cluster_id="0", member_id="1"}'
+        values: 2097152x20
+      - series: 'taranis_cluster_snapshot_age_seconds{job="taranis", instance="b", cluster_id="0", member_id="1"}'
+        values: 200000+60x20
+      - series: 'taranis_cluster_log_since_snapshot_bytes{job="taranis", instance="c", cluster_id="0", member_id="2"}'
+        values: 96x20
+      - series: 'taranis_cluster_snapshot_age_seconds{job="taranis", instance="c", cluster_id="0", member_id="2"}'
+        values: 200000+60x20
+    alert_rule_test:
+      - {eval_time: 14m, alertname: TaranisSnapshotOverdue, exp_alerts: []}
+      - eval_time: 16m
+        alertname: TaranisSnapshotOverdue
+        exp_alerts:
+          - exp_labels: {severity: warning, job: "taranis", instance: "a", cluster_id: "0", member_id: "0"}
+            exp_annotations:
+              summary: "a has no recent snapshot, and would replay 30GiB."
+              action: Run taranis cluster snapshot, or set cluster.snapshot_interval.
+          - exp_labels: {severity: warning, job: "taranis", instance: "b", cluster_id: "0", member_id: "1"}
+            exp_annotations:
+              summary: "b has no recent snapshot, and would replay 2MiB."
+              action: Run taranis cluster snapshot, or set cluster.snapshot_interval.
+
+  - name: less than a tenth is free
+    interval: 1m
+    input_series:
+      - series: 'taranis_disk_size_bytes{job="taranis", instance="a", directory="archive"}'
+        values: 100x19
+      - series: 'taranis_disk_free_bytes{job="taranis", instance="a", directory="archive"}'
+        values: 11x9 5x9
+    alert_rule_test:
+      - {eval_time: 9m, alertname: TaranisDiskLow, exp_alerts: []}
+      - eval_time: 16m
+        alertname: TaranisDiskLow
+        exp_alerts:
+          - exp_labels: {severity: warning, job: "taranis", instance: "a", directory: "archive"}
+            exp_annotations:
+              summary: "The archive directory of a has 5% free."
+              action: Add space, or set cluster.snapshots_kept so that the log is purged.
+
+  - name: a disk that fills, but not one that stays as full
+    interval: 1m
+    input_series:
+      - series: 'taranis_disk_size_bytes{job="taranis", instance="a", directory="archive"}'
+        values: 1000x60
+      - series: 'taranis_disk_free_bytes{job="taranis", instance="a", directory="archive"}'
+        values: 450-2x60
+      - series: 'taranis_disk_size_bytes{job="taranis", instance="b", directory="archive"}'
+        values: 1000x60
+      - series: 'taranis_disk_free_bytes{job="taranis", instance="b", directory="archive"}'
+        values: 200x60
+    alert_rule_test:
+      - {eval_time: 25m, alertname: TaranisDiskFilling, exp_alerts: []}
+      - eval_time: 60m
+        alertname: TaranisDiskFilling
+        exp_alerts:
+          - exp_labels: {severity: critical, job: "taranis", instance: "a", directory: "archive"}
+            exp_annotations:
+              summary: "The archive of a will fill its disk within 4 hours."
+              action: Add space, or set cluster.snapshots_kept so that the log is purged.

@@ -1,0 +1,107 @@
+# Alert rules for Taranis. They tell clusters apart by the labels "job" and "cluster_id".
+groups:
+  - name: taranis
+    rules:
+      - alert: TaranisDown
+        expr: up{job=~"taranis.*"} == 0 or aeron_up == 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} does not answer, or its driver has stopped."
+          action: Read the process's log, and start it again.
+
+      - alert: TaranisNotReady
+        expr: taranis_ready == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has not been ready for 5 minutes."
+          action: Get /readyz, which says why.
+
+      # The range keeps the alert firing for an hour after the last member has stopped answering.
+      - alert: TaranisNoLeader
+        expr: >-
+          max by (job, cluster_id) (max_over_time(taranis_cluster_leader[1h]))
+          unless on (job, cluster_id) taranis_cluster_leader == 1
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "Cluster {{ $labels.job }} has no leader."
+          action: Make sure that a majority of the members run and can reach each other.
+
+      - alert: TaranisNoRedundancy
+        expr: >-
+          count by (job, cluster_id) (taranis_cluster_members and on (job, instance) taranis_ready == 1)
+          <= floor(max by (job, cluster_id) (taranis_cluster_members > 2) / 2) + 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "Cluster {{ $labels.job }} cannot lose another member: {{ $value }} are ready."
+          action: Restore the missing members before any other maintenance.
+
+      - alert: TaranisMemberSilent
+        expr: taranis_cluster_member_silence_seconds > 30
+        for: 30s
+        labels: {severity: warning}
+        annotations:
+          summary: "The leader of {{ $labels.job }} does not hear member {{ $labels.member_id }}."
+          action: Check that member's process, and its network path to the leader.
+
+      - alert: TaranisMemberLagging
+        expr: taranis_cluster_member_lag_bytes > 16 * 1024 * 1024
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Member {{ $labels.member_id }} of {{ $labels.job }} is {{ $value | humanize1024 }}B behind."
+          action: Check that member's disk, network and services with taranis top.
+
+      - alert: TaranisFrequentElections
+        expr: increase(taranis_cluster_elections_total[15m]) > 4
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has begun more than 4 elections in 15 minutes."
+          action: Look in the members' logs for the reasons, and for long duty cycles.
+
+      - alert: TaranisSlowCommits
+        expr: histogram_quantile(0.99, rate(taranis_cluster_commit_latency_seconds_bucket[5m])) > 0.1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The 99th percentile of commit latency on {{ $labels.instance }} is above 100 ms."
+          action: Run taranis doctor on each member, and look for retransmits.
+
+      - alert: TaranisServiceDiverged
+        expr: increase(taranis_cluster_divergences_total[1h]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has found that a service differs between members."
+          action: Run taranis cluster errors, which names the member and the log positions.
+
+      - alert: TaranisSnapshotOverdue
+        expr: >-
+          taranis_cluster_log_since_snapshot_bytes > 20 * 1024 ^ 3
+          or taranis_cluster_log_since_snapshot_bytes > 1024 ^ 2
+          and taranis_cluster_snapshot_age_seconds > 2 * 86400
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has no recent snapshot, and would replay {{ $value | humanize1024 }}B."
+          action: Run taranis cluster snapshot, or set cluster.snapshot_interval.
+
+      - alert: TaranisDiskLow
+        expr: taranis_disk_free_bytes / taranis_disk_size_bytes < 0.1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.directory }} directory of {{ $labels.instance }} has {{ $value | humanizePercentage }} free."
+          action: Add space, or set cluster.snapshots_kept so that the log is purged.
+
+      - alert: TaranisDiskFilling
+        expr: >-
+          predict_linear(taranis_disk_free_bytes{directory="archive"}[1h], 4 * 3600) < 0
+          and taranis_disk_free_bytes / taranis_disk_size_bytes < 0.4
+        for: 15m
+        labels: {severity: critical}
+        annotations:
+          summary: "The archive of {{ $labels.instance }} will fill its disk within 4 hours."
+          action: Add space, or set cluster.snapshots_kept so that the log is purged.
