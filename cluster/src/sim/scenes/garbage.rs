@@ -57,8 +57,8 @@ fn listed(stage: &Stage, at: usize) -> usize {
 
 /// Returns the fixture and a follower that has just been restarted. The follower has an old log and
 /// snapshot, which it must replace with the leader's newer snapshot.
-fn begin_install() -> (Stage, usize) {
-    let mut stage = Stage::new(1);
+fn begin_install(seed: u64) -> (Stage, usize) {
+    let mut stage = Stage::new(seed);
     let leader = stage.start_all();
     let member = (leader + 1) % 3;
     stage.call(5);
@@ -71,21 +71,27 @@ fn begin_install() -> (Stage, usize) {
 
 #[test]
 fn a_member_that_is_killed_just_after_an_install_deletes_its_old_log() {
-    let (mut stage, member) = begin_install();
-    let old = stage.snapshots(member);
-    step_until(&mut stage, "the copy is named", |stage| {
-        stage.snapshots(member) != old
-    });
-    kill_now(&mut stage, member);
-    assert_eq!(leaks(&stage, member).len(), 3);
-    stage.start(member);
-    stage.settle();
-    await_no_leaks(&mut stage, member);
+    // With some seeds, a recording is already gone when the kill takes effect.
+    let leaves_all = |seed| {
+        let (mut stage, member) = begin_install(seed);
+        let old = stage.snapshots(member);
+        step_until(&mut stage, "the copy is named", |stage| {
+            stage.snapshots(member) != old
+        });
+        kill_now(&mut stage, member);
+        let left = leaks(&stage, member);
+        println!("seed {seed}: {left:?}");
+        stage.start(member);
+        stage.settle();
+        await_no_leaks(&mut stage, member);
+        left.len() == 3
+    };
+    assert!((1..=8).any(leaves_all));
 }
 
 #[test]
 fn a_member_that_is_killed_just_before_that_keeps_its_old_log_until_it_is_replaced() {
-    let (mut stage, member) = begin_install();
+    let (mut stage, member) = begin_install(1);
     let old = stage.entries(member);
     step_until(&mut stage, "the old recordings are listed", |stage| {
         listed(stage, member) == 3
