@@ -4,12 +4,14 @@
 //! invalid input names the input and the allowed values, and suggests a correction if one is known.
 //! Start with [`CliOutput`], which formats a command's messages and chooses its exit status.
 
+mod columns;
 mod figures;
 mod flags;
 mod output;
 mod result_file;
 
 pub use crate::compat::command_line::*;
+pub(crate) use columns::columns;
 pub use figures::{bytes, grouped, time};
 pub use flags::number;
 pub use output::{CliOutput, OutputError, write_and_flush};

@@ -1,8 +1,8 @@
 //! The tables in which tools report on a cluster, formatted as text or as JSON.
 
-use std::fmt::Write as _;
-
 use serde_core::{Serialize, Serializer};
+
+use crate::command_line::columns;
 
 /// A table with named columns.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,24 +57,7 @@ impl Table {
     pub fn to_text(&self) -> String {
         let heads = self.heads.iter().map(|head| (*head).to_owned()).collect();
         let cells = |row: &Vec<Cell>| row.iter().map(Cell::to_text).collect();
-        let lines: Vec<Vec<String>> = std::iter::once(heads)
-            .chain(self.rows.iter().map(cells))
-            .collect();
-        let width = |column: usize| {
-            let of_column = lines.iter().filter_map(|line| line.get(column));
-            of_column.map(String::len).max().unwrap_or(0)
-        };
-        let widths: Vec<usize> = (0..self.heads.len()).map(width).collect();
-        let mut text = String::new();
-        for line in &lines {
-            let mut row = String::new();
-            for (cell, width) in line.iter().zip(&widths) {
-                // Writing into a string does not fail.
-                let _ = write!(row, "{cell:<width$}  ");
-            }
-            text.push_str(row.trim_end());
-            text.push('\n');
-        }
+        let mut text = columns(std::iter::once(heads).chain(self.rows.iter().map(cells)));
         for cell in self.rows.iter().flatten() {
             if let Cell::Rows(table) = cell
                 && !table.rows.is_empty()

@@ -5,7 +5,7 @@ use taranis_archive::{
     codecs::{RecordingState, catalog::RecordingDescriptor},
     tool::{ArchiveTool, CleanupSummary, Finding, LoggedError},
 };
-use taranis_cluster::operator::is_warning;
+use taranis_cluster::operator::{Cell, Table, is_warning};
 
 type Entry<'a> = (RecordingState, RecordingDescriptor<'a>);
 
@@ -42,22 +42,21 @@ pub(super) fn number(number: impl Into<Value>) -> Report {
 }
 
 pub(super) fn list(entries: &[Entry<'_>]) -> Report {
-    let mut text =
-        "      id state            start           stop      stream     session channel\n"
-            .to_owned();
+    let mut table = Table::new(&[
+        "id", "state", "start", "stop", "stream", "session", "channel",
+    ]);
     for (state, one) in entries {
-        text += &format!(
-            "{:>8} {:<7} {:>14} {:>14} {:>11} {:>11} {}\n",
-            one.recording_id,
-            name(*state),
-            one.start_position,
-            one.stop_position,
-            one.stream_id,
-            one.session_id,
-            one.original_channel.replace(char::is_control, " ")
-        );
+        table.add(vec![
+            Cell::Number(one.recording_id),
+            Cell::Text(name(*state).to_owned()),
+            Cell::Number(one.start_position),
+            Cell::Number(one.stop_position),
+            Cell::Number(one.stream_id.into()),
+            Cell::Number(one.session_id.into()),
+            Cell::Text(one.original_channel.to_owned()),
+        ]);
     }
-    Report::of(text, entries.iter().map(entry).collect())
+    Report::of(table.to_text(), entries.iter().map(entry).collect())
 }
 
 pub(super) fn describe(tool: &ArchiveTool<'_>, entries: &[Entry<'_>], now_ms: i64) -> Report {
