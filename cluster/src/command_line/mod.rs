@@ -8,6 +8,7 @@ mod columns;
 mod figures;
 mod flags;
 mod output;
+mod progress;
 mod result_file;
 
 pub use crate::compat::command_line::*;
@@ -15,4 +16,5 @@ pub(crate) use columns::columns;
 pub use figures::{bytes, grouped, time};
 pub use flags::number;
 pub use output::{CliOutput, OutputError, write_and_flush};
+pub use progress::Progress;
 pub use result_file::ResultFile;

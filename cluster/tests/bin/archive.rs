@@ -1,6 +1,6 @@
 //! Tests of `taranis archive`, with its own driver or an external one, and of its subcommands.
 
-use std::fs;
+use std::{fs, process::Command};
 
 use taranis_archive::{
     catalog::{Catalog, NewRecording},
@@ -8,7 +8,10 @@ use taranis_archive::{
     codecs::SourceLocation,
     segment::Geometry,
 };
-use taranis_runtime::{pin, testing::FreshDir};
+use taranis_runtime::{
+    pin,
+    testing::{FreshDir, skip::left_out},
+};
 use taranis_transport::log::Shape;
 
 use crate::harness::{DriverProcess, output, text, until};
@@ -159,6 +162,30 @@ fn its_commands_look_at_any_time_and_change_only_what_no_archive_uses() {
     tool("compact --yes", 0);
     assert!(!disk.join("0-0.rec").exists());
     assert_eq!(tool("list --all --json", 0), "[]\n");
+}
+
+#[test]
+fn verify_shows_its_progress_on_a_terminal_and_erases_it_before_the_result() {
+    let disk = FreshDir::on_disk("bin-archive-progress");
+    let mut process = start("bin-archive-progress", &disk);
+    record(&process);
+    process.kill();
+    let list = text(&output(&["archive", "list", disk.path().to_str().unwrap()]).stdout);
+    assert!(
+        list.starts_with("id  state  start  stop  stream  session"),
+        "{list}"
+    );
+    let mut script = Command::new("script");
+    script.args(["-qec", r#""$TARANIS" archive verify "$DIR""#, "/dev/null"]);
+    script
+        .env_clear()
+        .env("TARANIS", env!("CARGO_BIN_EXE_taranis"));
+    let Ok(shown) = script.env("DIR", disk.path()).output() else {
+        return left_out("there is no `script` to give it a terminal");
+    };
+    let shown = text(&shown.stdout);
+    assert!(shown.contains(" s] verifying 0-0.rec: "), "{shown:?}");
+    assert!(shown.contains("\r\x1b[K(recordingId=0) OK"), "{shown:?}");
 }
 
 #[test]

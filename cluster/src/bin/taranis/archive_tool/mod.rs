@@ -2,6 +2,7 @@
 //! `taranis archive verify`.
 
 mod dump;
+mod progress;
 mod report;
 
 use std::{error::Error, num::NonZeroU64, path::PathBuf, process::ExitCode};
@@ -23,7 +24,10 @@ use taranis_runtime::{
 };
 use taranis_transport::tools::printable;
 
-use self::report::Report;
+use self::{
+    progress::{Reading, WatchedDisk},
+    report::Report,
+};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Tool {
@@ -183,11 +187,13 @@ impl Tool {
                     checksum,
                     cut_torn_tail,
                 };
-                of.place.work(!dry_run, |tool| {
+                of.place.read(!dry_run, |tool, reading| {
+                    reading.begin("verifying", tool, of.id, all_segments)?;
                     Ok(report::findings(&tool.verify(asked, now_ms)?))
                 })
             }
-            Self::Checksum { of, checksum } => of.place.work(true, |tool| {
+            Self::Checksum { of, checksum } => of.place.read(true, |tool, reading| {
+                reading.begin("checksumming", tool, of.id, true)?;
                 Ok(report::checksummed(&tool.checksum(checksum, of.id)?))
             }),
             Self::MarkValid(Recording { place, id }) => place.work(true, |tool| {
@@ -230,14 +236,26 @@ impl ArchiveDirFlags {
         writes: bool,
         work: impl FnOnce(&mut ArchiveTool<'_>) -> Result<Report, ToolError>,
     ) -> CommandResult {
-        let mut disk = OsDisk;
+        self.read(writes, |tool, _| work(tool))
+    }
+
+    /// Like `work`, for a subcommand that shows its progress.
+    fn read(
+        &self,
+        writes: bool,
+        work: impl FnOnce(&mut ArchiveTool<'_>, &Reading) -> Result<Report, ToolError>,
+    ) -> CommandResult {
+        let reading = Reading::default();
+        let mut disk = WatchedDisk(&reading);
         // Open the catalog before locking, so that no lock file is left in an unrelated directory.
         let mut tool = ArchiveTool::open(&mut disk, &FileRegions, &self.archive_dir)?;
         let held = writes.then(|| self.lock()).transpose()?;
         if let Some((me, lock)) = &held {
             tool = tool.take_over((*me, lock.previous()))?;
         }
-        self.print_report(work(&mut tool)?)
+        let report = work(&mut tool, &reading)?;
+        reading.end();
+        self.print_report(report)
     }
 
     fn migrate(&self, consent: &Consent) -> CommandResult {
