@@ -72,6 +72,12 @@ impl Member {
         let (leadership_term_id, log_position, heard_ns) = if member.id == self.node.own.id {
             let rank = self.common.rank(recorded);
             (rank.term, rank.position, Some(now.mono_ns))
+        } else if let State::Closed(Closed::Follower(following)) = &self.state
+            && member.id == self.leader()
+        {
+            // A leader sends its followers no log position, only its commit position.
+            let position = following.told.unwrap_or(following.base);
+            (following.term, position, Some(following.heard_ns))
         } else {
             let heard = self.common.evidence_of(member.id);
             heard.map_or((NEVER, NEVER, None), |it| {
