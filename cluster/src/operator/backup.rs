@@ -2,14 +2,15 @@
 
 use std::path::Path;
 
-use taranis_transport::counters::type_id;
+use taranis_transport::{counters::type_id, tools::stat::grouped};
 
 use super::{
     counters::View,
     error::OperatorError,
     table::{Cell, Table},
+    vitals::Streams,
 };
-use crate::backup::BackupState;
+use crate::{backup::BackupState, command_line::bytes};
 
 const HEADS: [&str; 5] = [
     "state",
@@ -35,6 +36,27 @@ impl Backup {
     pub fn find(aeron_dir: &Path, cluster_id: Option<i32>) -> Result<Self, OperatorError> {
         let view = View::open_by(type_id::BACKUP_STATE, aeron_dir, cluster_id)?;
         Ok(Self { view })
+    }
+
+    /// Describes what the backup is doing, or returns `None` if it is in the state `BACKING_UP`.
+    pub fn progress(&self) -> Option<String> {
+        let (view, streams) = (&self.view, Streams::default());
+        let state = view.state();
+        Some(
+            match (
+                view.snapshot_bytes(streams),
+                view.recorded_position(streams),
+            ) {
+                _ if state == BackupState::BackingUp as i64 => return None,
+                (Some(count), _) => {
+                    format!("copying a snapshot: {} so far", bytes(count.unsigned_abs()))
+                }
+                (None, Some(position)) => {
+                    format!("copying the log: at position {}", grouped(position))
+                }
+                (None, None) => "waiting for a member".to_owned(),
+            },
+        )
     }
 
     /// Returns the backup's current state and progress.

@@ -15,12 +15,17 @@ use taranis_transport::{
     counters::type_id,
 };
 
-use super::{CLOSED, error::OperatorError, outcome::CounterReading};
-use crate::module::{ORDER_OUTCOME, OrderOutcome};
+use super::{
+    CLOSED,
+    error::OperatorError,
+    outcome::CounterReading,
+    vitals::{Streams, Vitals},
+};
+use crate::module::{ORDER_OUTCOME, OrderOutcome, counters::FOLLOWER_LAG};
 
 /// The leader's value of the node role counter (type 201), and the value of the election state
 /// counter (type 207) once the election is closed.
-const LEADER: i64 = 2;
+pub(crate) const LEADER: i64 = 2;
 const ELECTED: i64 = 17;
 
 /// The heartbeat age at which a driver is considered dead.
@@ -74,18 +79,32 @@ impl View {
         let (values, metadata) = (cnc.counters_values(), cnc.counters_metadata());
         let counters =
             CountersReader::open(values.clone(), metadata.clone()).map_err(|_| missing())?;
+        let view = Self::among(counters, state, aeron_dir, cluster_id);
+        view.ok_or_else(|| OperatorError::NoMember {
+            aeron_dir: aeron_dir.to_owned(),
+            cluster_id,
+        })
+    }
+
+    /// Finds a consensus module among mapped counters, once it has added its outcome counter.
+    pub(super) fn of_member_among(counters: &CountersReader, cluster_id: i32) -> Option<Self> {
+        let state = type_id::CONSENSUS_MODULE_STATE;
+        let view = Self::among(counters.clone(), state, Path::new(""), Some(cluster_id))?;
+        view.outcome.is_some().then_some(view)
+    }
+
+    fn among(
+        counters: CountersReader,
+        state: i32,
+        aeron_dir: &Path,
+        cluster_id: Option<i32>,
+    ) -> Option<Self> {
         let found = counters
             .iter()
             .filter(|counter| counter.type_id() == state)
             .map(|counter| (counter.id(), cluster_of(&counter.key())))
             .find(|(_, of)| cluster_id.is_none_or(|wanted| wanted == *of));
-        let state = found.and_then(|(id, of)| Some((counters.readable(id)?, of)));
-        let Some((state, cluster_id)) = state else {
-            return Err(OperatorError::NoMember {
-                aeron_dir: aeron_dir.to_owned(),
-                cluster_id,
-            });
-        };
+        let (state, cluster_id) = found.and_then(|(id, of)| Some((counters.readable(id)?, of)))?;
         let mut view = Self {
             aeron_dir: aeron_dir.to_owned(),
             counters,
@@ -94,7 +113,42 @@ impl View {
             outcome: None,
         };
         view.outcome = (view.find(ORDER_OUTCOME)).and_then(|id| view.counters.readable(id));
-        Ok(view)
+        Some(view)
+    }
+
+    pub(super) fn vitals(&self, streams: Streams) -> Vitals {
+        Vitals {
+            role: self.value(type_id::CLUSTER_NODE_ROLE),
+            state: self.state(),
+            election: self.election(),
+            term: self.term(),
+            commit_position: self.commit_position(),
+            lag: self.value(FOLLOWER_LAG),
+            recorded_position: self.recorded_position(streams),
+            snapshot_bytes: self.snapshot_bytes(streams),
+        }
+    }
+
+    /// Returns the position of the log recording that is being written.
+    pub(super) fn recorded_position(&self, streams: Streams) -> Option<i64> {
+        self.recording_positions(&[streams.log]).max()
+    }
+
+    /// Returns the total length of the snapshot recordings that are being written.
+    pub(super) fn snapshot_bytes(&self, streams: Streams) -> Option<i64> {
+        let positions = self.recording_positions(&streams.snapshots);
+        positions.reduce(i64::saturating_add)
+    }
+
+    /// Returns the positions of the active recordings of these streams. A counter's label begins
+    /// with `rec-pos:`, the recording id, the session id and the stream id.
+    fn recording_positions(&self, streams: &[i32]) -> impl Iterator<Item = i64> {
+        let all = self.counters.iter();
+        let recordings = all.filter(|one| one.type_id() == type_id::RECORDING_POSITION);
+        recordings.filter_map(move |one| {
+            let stream_id = one.label().split(' ').nth(3)?.parse().ok()?;
+            streams.contains(&stream_id).then(|| one.value())
+        })
     }
 
     /// Reads the counters that show an admin command's progress. The order matters. The module
@@ -217,7 +271,7 @@ impl View {
     }
 }
 
-pub(super) fn role_name(role: i64) -> &'static str {
+pub(crate) fn role_name(role: i64) -> &'static str {
     match role {
         LEADER => "LEADER",
         1 => "CANDIDATE",

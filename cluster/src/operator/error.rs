@@ -142,7 +142,54 @@ pub enum OperatorError {
         /// The node's cluster directory.
         cluster_dir: PathBuf,
     },
+    /// No member has sent its status to a remote tool.
+    #[error("{}{}", endpoints.join("\n"), if *is_silent { SILENCE } else { "" })]
+    #[non_exhaustive]
+    NoAnswer {
+        /// Each endpoint that was tried, and what happened.
+        endpoints: Vec<String>,
+        /// Whether nothing is known about the cause.
+        is_silent: bool,
+    },
+    /// No leader has answered a remote tool, so the command was not run.
+    #[error("no leader has answered within {waited_ms} ms, so nothing was done: {members}")]
+    #[non_exhaustive]
+    NoLeader {
+        /// The time waited, in milliseconds.
+        waited_ms: i64,
+        /// A description of the members that are not healthy.
+        members: String,
+    },
+    /// A member has refused a remote command, or the command has failed there.
+    #[error("{endpoint}: {why}")]
+    #[non_exhaustive]
+    Remote {
+        /// The member's ingress endpoint.
+        endpoint: String,
+        /// The member's explanation.
+        why: String,
+    },
+    /// The cluster has no member with this id.
+    #[error("there is no member {id}; the members are {members:?}")]
+    #[non_exhaustive]
+    UnknownMember {
+        /// The id that was given.
+        id: i32,
+        /// The ids of all members.
+        members: Vec<i32>,
+    },
+    /// A signal has ended the wait for a cluster.
+    #[error("interrupted by {signal}; a command that was already sent is not cancelled")]
+    #[non_exhaustive]
+    Interrupted {
+        /// The name of the signal.
+        signal: &'static str,
+    },
 }
+
+/// The possible reasons why a member does not answer a remote tool.
+const SILENCE: &str = "\nexpected the ingress endpoint of a running member that can send UDP to \
+    this machine; Java members and older releases do not answer";
 
 /// Returns a function that wraps an error in `OperatorError::File` for the given path.
 pub(super) fn of_file<E>(path: &Path) -> impl FnOnce(E) -> OperatorError

@@ -65,9 +65,14 @@ pub struct Control {
 impl Default for Control {
     /// Returns Aeron's defaults.
     fn default() -> Self {
-        let context = ModuleContext::default();
+        Self::of(&ModuleContext::default())
+    }
+}
+
+impl Control {
+    pub(crate) fn of(context: &ModuleContext) -> Self {
         Self {
-            channel: context.control_channel,
+            channel: context.control_channel.clone(),
             module_stream_id: context.consensus_module_stream_id,
             service_stream_id: context.service_stream_id,
         }
@@ -191,7 +196,7 @@ impl Members {
         told.collect::<Vec<_>>().join(", ")
     }
 
-    fn of(answer: &ClusterMembersExtendedResponse<'_>) -> Self {
+    pub(crate) fn of(answer: &ClusterMembersExtendedResponse<'_>) -> Self {
         let mut table = Table::new(&HEADS);
         for member in &answer.active_members {
             let heard_ns = member.time_of_last_append_ns;

@@ -16,27 +16,33 @@ mod files;
 mod members;
 mod node_orders;
 mod outcome;
+mod pending;
 mod plan;
 mod stopped;
 mod table;
 mod transfer;
+mod vitals;
 
 use std::{path::Path, thread, time::Duration};
 
-use taranis_runtime::clock::Now;
+use taranis_runtime::{clock::Now, mem::counters::CountersReader};
 
 pub use crate::compat::operator::*;
-use crate::election::Code;
+use crate::{command_line::Progress, election::Code};
 pub use backup::Backup;
 pub use condition::Condition;
 use counters::View;
+pub(crate) use counters::{LEADER, role_name};
 pub use error::OperatorError;
 pub use error_logs::{ErrorLogs, is_warning};
 pub use files::recording_log;
 pub use members::{Control, Members};
+pub(crate) use pending::{PendingOrder, PendingTransfer};
 pub use plan::recovery_plan;
 pub use stopped::StoppedNode;
 pub use table::{Cell, Table};
+use vitals::Vitals;
+pub(crate) use vitals::{Streams, progress_of};
 
 /// The interval between polls while waiting for a result.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -66,7 +72,16 @@ pub enum AdminCommand {
 }
 
 impl AdminCommand {
-    const fn toggle(self) -> i64 {
+    pub(crate) const ALL: [Self; 6] = [
+        Self::Snapshot,
+        Self::Suspend,
+        Self::Resume,
+        Self::Shutdown,
+        Self::Abort,
+        Self::StandbySnapshot,
+    ];
+
+    pub(crate) const fn toggle(self) -> i64 {
         match self {
             Self::Suspend => SUSPEND_TOGGLE,
             Self::Resume => 3,
@@ -118,6 +133,20 @@ impl Member {
         Ok(Self {
             view: View::open(aeron_dir, cluster_id)?,
         })
+    }
+
+    /// Finds the consensus module among the counters that an Aeron client has mapped.
+    pub(crate) fn among(counters: &CountersReader, cluster_id: i32) -> Option<Self> {
+        let view = View::of_member_among(counters, cluster_id)?;
+        Some(Self { view })
+    }
+
+    pub(crate) fn snapshots(&self) -> i64 {
+        self.view.snapshots()
+    }
+
+    pub(crate) fn vitals(&self, streams: Streams) -> Vitals {
+        self.view.vitals(streams)
     }
 
     /// Returns whether the member is the leader and its election has completed.
@@ -178,31 +207,50 @@ impl Member {
     /// # Errors
     /// [`OperatorError`] if the command is rejected, fails or times out.
     pub fn order(&self, order: AdminCommand, timeout: Duration) -> Result<String, OperatorError> {
-        if !self.leads() {
-            return Err(OperatorError::NotLeader {
-                aeron_dir: self.view.aeron_dir.clone(),
-            });
-        }
-        self.check_state(order.name(), order.needs())?;
-        let before = self.view.read_counters();
-        let toggle = match order {
-            AdminCommand::Resume if self.view.toggle() == SUSPEND_TOGGLE => SUSPEND_TOGGLE,
-            _ => NEUTRAL,
-        };
-        if !self.view.set_toggle(toggle, order.toggle()) {
-            return Err(OperatorError::Busy {
-                order: order.name(),
-                toggle: self.view.toggle(),
-            });
-        }
-        let began = Now::read();
+        self.order_showing(order, timeout, None)
+    }
+
+    /// Like [`Self::order`], but shows the command's progress on standard error.
+    ///
+    /// # Errors
+    /// As [`Self::order`].
+    pub fn order_with_progress(
+        &self,
+        order: AdminCommand,
+        timeout: Duration,
+    ) -> Result<String, OperatorError> {
+        self.order_showing(order, timeout, Some(Progress::start()))
+    }
+
+    fn order_showing(
+        &self,
+        order: AdminCommand,
+        timeout: Duration,
+        mut progress: Option<Progress>,
+    ) -> Result<String, OperatorError> {
+        self.check_leads()?;
+        let (began_ns, mut written) = (Now::read().mono_ns, None);
+        let pending = PendingOrder::begin(self, order, began_ns)?;
         loop {
-            if let Some(done) = self.view.read_counters().outcome_of(order, &before) {
-                let took_ms = (Now::read().mono_ns - began.mono_ns) / 1_000_000;
-                return done.map(|what| format!("{what} after {took_ms} ms"));
+            if let Some(done) = pending.poll(self, Now::read().mono_ns) {
+                return done;
             }
-            wait(order.name(), began.mono_ns, timeout)?;
+            if let Some(progress) = &mut progress {
+                progress.update(|| {
+                    written = written.max(self.view.snapshot_bytes(Streams::default()));
+                    progress_of(order.name(), written)
+                });
+            }
+            wait(order.name(), began_ns, timeout)?;
         }
+    }
+
+    fn check_leads(&self) -> Result<(), OperatorError> {
+        if self.leads() {
+            return Ok(());
+        }
+        let aeron_dir = self.view.aeron_dir.clone();
+        Err(OperatorError::NotLeader { aeron_dir })
     }
 
     fn check_state(&self, order: &'static str, needed: i64) -> Result<(), OperatorError> {
@@ -230,7 +278,7 @@ fn wait(order: &'static str, began_ns: i64, timeout: Duration) -> Result<(), Ope
     Ok(())
 }
 
-fn state_name(state: i64) -> &'static str {
+pub(crate) fn state_name(state: i64) -> &'static str {
     const NAMES: [&str; 7] = [
         "INIT",
         "ACTIVE",

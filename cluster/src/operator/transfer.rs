@@ -5,14 +5,12 @@ use std::time::Duration;
 use taranis_runtime::clock::Now;
 
 use super::{
-    ACTIVE, Member, NEUTRAL,
+    ACTIVE, Member,
     error::OperatorError,
     members::{Control, MembersQueryClient},
+    pending::{PendingTransfer, TRANSFER},
     wait,
 };
-use crate::module::transfer_toggle;
-
-const ORDER: &str = "TRANSFER";
 
 impl Member {
     /// Transfers the leadership from this member to the member `to`, or to any member that has the
@@ -28,50 +26,18 @@ impl Member {
         control: &Control,
         timeout: Duration,
     ) -> Result<i32, OperatorError> {
-        if !self.leads() {
-            let aeron_dir = self.view.aeron_dir.clone();
-            return Err(OperatorError::NotLeader { aeron_dir });
-        }
-        self.check_state(ORDER, ACTIVE)?;
+        self.check_leads()?;
+        self.check_state(TRANSFER, ACTIVE)?;
         // Connect only once: connecting takes CPU time from the members during the transfer.
         let mut query_client = MembersQueryClient::connect(&self.view.aeron_dir, control)?;
-        let members = query_client.ask(timeout)?;
-        if let Some(why) = members.objection(to) {
-            return Err(OperatorError::NotTransferred { to, why });
-        }
-        if !self.view.set_toggle(NEUTRAL, transfer_toggle(to)) {
-            let toggle = self.view.toggle();
-            return Err(OperatorError::Busy {
-                order: ORDER,
-                toggle,
-            });
-        }
+        let mut pending = PendingTransfer::begin(self, to, &query_client.ask(timeout)?)?;
         let began_ns = Now::read().mono_ns;
-        while self.leads() {
-            if self.view.toggle() == NEUTRAL {
-                // The member has reset its control toggle and still appears to lead, so report the
-                // transfer as failed. This can rarely be wrong: the member may have stepped down
-                // between the reads of its role and of the toggle, with another command arriving
-                // since.
-                let why = query_client.ask(timeout)?.describe_progress(to);
-                return Err(OperatorError::NotTransferred { to, why });
-            }
-            wait(ORDER, began_ns, timeout)?;
-        }
         loop {
-            let leader = query_client.ask(timeout)?.leader;
-            match (leader, to) {
-                (Some(leader), _) if leader == members.member_id => {
-                    let why = format!("member {leader} was elected again");
-                    return Err(OperatorError::NotTransferred { to, why });
-                }
-                (Some(leader), Some(wanted)) if leader != wanted => {
-                    let why = format!("member {leader} was elected");
-                    return Err(OperatorError::NotTransferred { to, why });
-                }
-                (Some(leader), _) => return Ok(leader),
-                (None, _) => wait(ORDER, began_ns, timeout)?,
+            let members = |_| query_client.ask(timeout).map(Some);
+            if let Some(leader) = pending.poll(self, Now::read().mono_ns, members)? {
+                return Ok(leader);
             }
+            wait(TRANSFER, began_ns, timeout)?;
         }
     }
 }

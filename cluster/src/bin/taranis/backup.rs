@@ -1,12 +1,19 @@
 //! The `taranis backup` command, which copies the snapshots and the log of a running cluster.
 
-use std::process::ExitCode;
+use std::{process::ExitCode, thread, time::Duration};
 
 use clap::Args;
-use taranis_cluster::node::{NodeBuilder, NodeError, ProcessRole};
+use taranis_cluster::{
+    command_line::Progress,
+    node::{NodeBuilder, NodeError, NodeSettings, ProcessRole, Running},
+    operator,
+};
 use taranis_runtime::config::Setting;
 
 use crate::settings::SettingsFlags;
+
+/// The interval between looks at the backup's counters.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Back up a running cluster's snapshots and log until SIGTERM, SIGINT or a client stops it.
 ///
@@ -40,8 +47,29 @@ impl Backup {
             settings.process.threading_mode.show(),
             running.backend()
         ));
+        show_progress(&running, &settings);
         let reason = running.wait()?;
         crate::CLI.print_info(&format!("backup ended: {} {}\n", reason.by, reason.why));
         Ok(ExitCode::SUCCESS)
+    }
+}
+
+/// Shows what the backup is copying whenever it does not follow the log, until the process stops.
+fn show_progress(running: &Running, settings: &NodeSettings) {
+    let (aeron_dir, cluster_id) = (settings.aeron_dir(), settings.cluster.context.cluster_id);
+    let (mut backup, mut progress, mut has_caught_up) = (None, None, false);
+    while running.reason().is_none() {
+        backup = backup.or_else(|| operator::Backup::find(&aeron_dir, Some(cluster_id)).ok());
+        match backup.as_ref().map(operator::Backup::progress) {
+            Some(Some(text)) => progress.get_or_insert_with(Progress::start).update(|| text),
+            Some(None) => {
+                progress = None;
+                if !std::mem::replace(&mut has_caught_up, true) {
+                    crate::CLI.note("the backup follows the cluster's log");
+                }
+            }
+            None => {}
+        }
+        thread::park_timeout(POLL_INTERVAL);
     }
 }

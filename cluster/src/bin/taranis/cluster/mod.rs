@@ -3,6 +3,8 @@
 mod files;
 mod look;
 mod order;
+mod remote;
+mod status;
 mod transfer;
 
 use std::{path::PathBuf, process::ExitCode, time::Duration};
@@ -16,7 +18,9 @@ use taranis_runtime::config::system_environment;
 
 /// Administer a cluster: send commands to its leader, inspect members and repair their files.
 #[derive(Debug, Args)]
-#[command(after_help = "Example: taranis cluster snapshot --dir /dev/shm/aeron-0")]
+#[command(
+    after_help = "Examples:\n  taranis cluster status --endpoints 10.0.0.1:9002\n  taranis cluster snapshot --endpoints 10.0.0.1:9002 --user ann\n  taranis cluster snapshot --dir /dev/shm/aeron-0"
+)]
 pub(crate) struct Cluster {
     #[command(subcommand)]
     sub: Sub,
@@ -24,21 +28,23 @@ pub(crate) struct Cluster {
 
 #[derive(Debug, Subcommand)]
 enum Sub {
+    /// Show the role, position and health of every member, from any machine.
+    Status(status::Status),
     /// Take a snapshot on all nodes, from which they can restart.
-    Snapshot(order::CommandTarget),
+    Snapshot(order::LeaderTarget),
     /// Stop accepting messages from clients.
-    Suspend(order::CommandTarget),
+    Suspend(order::LeaderTarget),
     /// Resume a suspended cluster.
-    Resume(order::CommandTarget),
+    Resume(order::LeaderTarget),
     /// Transfer the leadership to another member, for example before stopping or upgrading this
     /// node.
     Transfer(transfer::Transfer),
     /// Take a snapshot on all nodes, and then stop them.
-    Shutdown(order::CommandTarget),
+    Shutdown(order::LeaderTarget),
     /// Stop all nodes without taking a snapshot.
-    Abort(order::CommandTarget),
+    Abort(order::LeaderTarget),
     /// Take a snapshot on standby nodes only.
-    StandbySnapshot(order::CommandTarget),
+    StandbySnapshot(order::LeaderTarget),
     /// Make one node copy the latest snapshot that a standby node has announced to it.
     ReplicateStandbySnapshot(order::CommandTarget),
     /// Make one node invalidate the snapshots that are missing from its archive.
@@ -101,6 +107,7 @@ impl Node {
 impl Cluster {
     pub(crate) fn run(self) -> Result<ExitCode, NodeError> {
         match self.sub {
+            Sub::Status(status) => status.run(),
             Sub::Snapshot(leader) => leader.order(AdminCommand::Snapshot),
             Sub::Suspend(leader) => leader.order(AdminCommand::Suspend),
             Sub::Resume(leader) => leader.order(AdminCommand::Resume),

@@ -3,13 +3,13 @@
 
 use std::{process::ExitCode, time::Duration};
 
-use clap::Args;
+use clap::{ArgGroup, Args};
 use taranis_cluster::{
     node::NodeError,
     operator::{AdminCommand, Cell, Member, OperatorError},
 };
 
-use super::Node;
+use super::{Node, remote::RemoteFlags};
 
 /// The flags of subcommands that send an admin command to a node.
 #[derive(Debug, Args)]
@@ -21,20 +21,39 @@ pub(super) struct CommandTarget {
     json: bool,
 }
 
-impl CommandTarget {
-    /// Sends a cluster-wide admin command to the leader.
-    pub(super) fn order(self, order: AdminCommand) -> Result<ExitCode, NodeError> {
-        self.give(|leader, timeout| leader.order(order, timeout))
-    }
+/// The flags of subcommands that send an admin command to the leader, locally or over the network.
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("target").args(["dir", "endpoints"])))]
+pub(super) struct LeaderTarget {
+    #[command(flatten)]
+    local: CommandTarget,
+    #[command(flatten)]
+    remote: RemoteFlags,
+}
 
+impl LeaderTarget {
+    /// Sends a cluster-wide admin command to the leader, and prints the result.
+    pub(super) fn order(self, order: AdminCommand) -> Result<ExitCode, NodeError> {
+        let Self { local, remote } = self;
+        if !remote.has_endpoints() {
+            return local.give(|leader, timeout| leader.order_with_progress(order, timeout));
+        }
+        let mut remote = remote.connect(local.node.cluster_id)?;
+        local.print(&remote.order(order, local.node.timeout())?)
+    }
+}
+
+impl CommandTarget {
     /// Runs an admin command on the node, and prints the result.
     pub(super) fn give<T: AsRef<str>>(
         self,
         order: impl FnOnce(&Member, Duration) -> Result<T, OperatorError>,
     ) -> Result<ExitCode, NodeError> {
         let member = Member::find(&self.node.dir()?, self.node.cluster_id)?;
-        let done = order(&member, self.node.timeout())?;
-        let done = done.as_ref();
+        self.print(order(&member, self.node.timeout())?.as_ref())
+    }
+
+    fn print(&self, done: &str) -> Result<ExitCode, NodeError> {
         crate::CLI.print(&if self.json {
             crate::json::line(&Cell::Fields(vec![("done", Cell::Text(done.to_owned()))]))
         } else {

@@ -2,30 +2,47 @@
 
 use std::process::ExitCode;
 
-use clap::Args;
+use clap::{ArgGroup, Args};
 use taranis_cluster::{
     node::NodeError,
     operator::{Cell, Member},
 };
 
-use super::look::Members;
+use super::{look::Members, remote::RemoteFlags};
 
 /// The flags of `taranis cluster transfer`.
 #[derive(Debug, Args)]
+#[command(group(ArgGroup::new("target").args(["dir", "endpoints"])))]
 pub(super) struct Transfer {
     /// The id of the new leader. Default: any member that has the whole log.
     #[arg(long, value_name = "ID")]
     to: Option<i32>,
+    /// Transfer only if this member leads, and otherwise just print the leader. Use it before
+    /// stopping that member.
+    #[arg(
+        long,
+        value_name = "ID",
+        requires = "endpoints",
+        conflicts_with = "dir"
+    )]
+    from: Option<i32>,
     #[command(flatten)]
     leader: Members,
+    #[command(flatten)]
+    remote: RemoteFlags,
 }
 
 impl Transfer {
     /// Transfers the leadership, and prints the new leader.
     pub(super) fn run(self) -> Result<ExitCode, NodeError> {
         let Members { node, .. } = &self.leader;
-        let member = Member::find(&node.dir()?, node.cluster_id)?;
-        let leader = member.transfer(self.to, &self.leader.control(), node.timeout())?;
+        let leader = if self.remote.has_endpoints() {
+            let mut remote = self.remote.connect(node.cluster_id)?;
+            remote.transfer(self.from, self.to, node.timeout())?
+        } else {
+            let member = Member::find(&node.dir()?, node.cluster_id)?;
+            member.transfer(self.to, &self.leader.control(), node.timeout())?
+        };
         if self.leader.json {
             let fields = vec![("leader", Cell::Number(leader.into()))];
             crate::CLI.print(&crate::json::line(&Cell::Fields(fields)))?;

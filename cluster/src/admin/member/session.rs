@@ -1,0 +1,204 @@
+//! One remote tool's session with a member: its login, its requests and its reply stream.
+
+use taranis_runtime::{clock::Now, sbe::Message as _};
+use taranis_transport::client::{
+    Aeron, ClientError, ExclusivePublication, ImageInfo, RetriedRequest,
+};
+
+use super::{
+    access::{Access, Login},
+    commands::Commands,
+    local::Local,
+    membership::Demand,
+};
+use crate::admin::{
+    MS, channel_to,
+    messages::{Command, Query, Refusal},
+};
+
+/// How long a session lasts without a request, and how long its reply stream may take to connect.
+const TIMEOUT_NS: i64 = 5_000 * MS;
+/// The minimum interval between the answers in a session.
+const ANSWER_INTERVAL_NS: i64 = 20 * MS;
+/// The number of characters of a user name that are logged.
+const NAME_MAX: usize = 64;
+
+pub(super) struct Session {
+    /// The correlation id of the image of requests.
+    pub(super) id: i64,
+    pub(super) token: i64,
+    challenge: i64,
+    login: Login,
+    reply_channel: String,
+    request: RetriedRequest<ExclusivePublication>,
+    replies: Option<ExclusivePublication>,
+    /// The time of the last request that arrived while the reply stream was connected.
+    heard_ns: i64,
+    next_answer_ns: i64,
+    /// The time of the oldest unanswered query.
+    asked_ns: Option<i64>,
+    owes_outcome: bool,
+    is_refusal_logged: bool,
+    commands: Commands,
+}
+
+impl Session {
+    pub(super) fn open(
+        image: &ImageInfo,
+        query: &Query<'_>,
+        (login, challenge): (Login, i64),
+        now_ns: i64,
+    ) -> Self {
+        // The driver, not the request, says where the query came from.
+        let source = image.source_identity();
+        let host = source.rsplit_once(':').map_or(source, |(host, _)| host);
+        Self {
+            id: image.correlation_id(),
+            token: query.token,
+            challenge,
+            login,
+            reply_channel: channel_to(&format!("{host}:{}", query.reply_port)),
+            request: RetriedRequest::unsent(),
+            replies: None,
+            heard_ns: now_ns,
+            next_answer_ns: now_ns,
+            asked_ns: Some(now_ns),
+            owes_outcome: false,
+            is_refusal_logged: false,
+            commands: Commands::new(format!("{} at {source}", user_of(query.credentials))),
+        }
+    }
+
+    pub(super) fn on_query(&mut self, now_ns: i64) {
+        self.asked_ns.get_or_insert(now_ns);
+        if self.is_connected() {
+            self.heard_ns = now_ns;
+        }
+    }
+
+    pub(super) fn on_command(&mut self, command: &Command, access: &Access, now_ns: i64) {
+        if command.challenge == self.challenge {
+            let objection = access.objection(self.login);
+            self.commands.take(command, objection, now_ns);
+            (self.owes_outcome, self.heard_ns) = (true, now_ns);
+        }
+    }
+
+    pub(super) const fn commands(&self) -> &Commands {
+        &self.commands
+    }
+
+    /// Returns a key by which the least important session sorts first.
+    pub(super) fn importance(&self) -> (bool, bool, i64) {
+        let is_admin = self.login == Login::Admin;
+        (is_admin, self.is_connected(), self.heard_ns)
+    }
+
+    pub(super) fn has_expired(&self, now_ns: i64) -> bool {
+        now_ns - self.heard_ns > TIMEOUT_NS && !self.commands.is_running()
+    }
+
+    /// Returns whether the session waits for something that wakes no agent.
+    pub(super) fn is_busy(&self) -> bool {
+        self.asked_ns.is_some() || self.owes_outcome || self.commands.is_running()
+    }
+
+    /// Returns what the session needs from the consensus module.
+    pub(super) fn demand(&self) -> Option<Demand> {
+        let may_read = matches!(self.login, Login::Admin | Login::Reader) && self.is_connected();
+        let asked_ns = self.asked_ns.filter(|_| may_read);
+        let of_report = asked_ns.map(Local::demand_of_report);
+        self.commands.demand().or(of_report)
+    }
+
+    /// Advances the running command.
+    pub(super) fn run_command(&mut self, local: &Local, now_ns: i64) {
+        if self.commands.poll(local, now_ns) {
+            (self.owes_outcome, self.heard_ns) = (true, now_ns);
+        }
+    }
+
+    /// Adds the reply stream.
+    pub(super) fn connect(&mut self, aeron: &Aeron, stream_id: i32) -> Result<(), ClientError> {
+        if self.replies.is_none() {
+            let send = || aeron.async_add_exclusive_publication(&self.reply_channel, stream_id);
+            self.replies = self.request.poll(send)?;
+        }
+        Ok(())
+    }
+
+    /// Checks the password and sends the answers that are due. Returns their number.
+    ///
+    /// Nothing happens before the reply stream is connected, which shows that a tool listens there.
+    pub(super) fn answer(&mut self, access: &mut Access, local: &Local, now: Now) -> usize {
+        if !self.is_connected() || now.mono_ns < self.next_answer_ns {
+            return 0;
+        }
+        self.login = access.poll(self.id, self.login, now.epoch_ms());
+        let mut sent = 0;
+        if self.owes_outcome {
+            let outcome = self.commands.outcome(self.token);
+            sent += outcome.map_or(0, |outcome| self.send(&outcome));
+            self.owes_outcome = false;
+        }
+        if let Some(answer) = self
+            .asked_ns
+            .and_then(|at| self.answer_to_query(at, local, now))
+        {
+            sent += self.send(&answer);
+            self.asked_ns = None;
+        }
+        if sent > 0 {
+            self.next_answer_ns = now.mono_ns + ANSWER_INTERVAL_NS;
+        }
+        sent
+    }
+
+    fn answer_to_query(&mut self, asked_ns: i64, local: &Local, now: Now) -> Option<Vec<u8>> {
+        let token = self.token;
+        match self.login {
+            Login::CheckingAdmins | Login::CheckingReaders => None,
+            Login::Admin | Login::Reader => local.report((token, self.challenge), asked_ns, now),
+            Login::Refused(why) => {
+                if !std::mem::replace(&mut self.is_refusal_logged, true) {
+                    tracing::warn!(
+                        "admin login from {}: refused: {why}",
+                        self.commands.sender()
+                    );
+                }
+                let text = why.as_bytes();
+                Some(Refusal { token, text }.to_vec())
+            }
+        }
+    }
+
+    fn is_connected(&self) -> bool {
+        self.replies.as_ref().is_some_and(|it| it.is_connected())
+    }
+
+    /// Offers a message once. The tool repeats its request if the offer fails.
+    fn send(&mut self, message: &[u8]) -> usize {
+        let replies = self.replies.as_mut();
+        usize::from(replies.is_some_and(|replies| replies.offer(message).is_ok()))
+    }
+}
+
+/// Returns the user that credentials claim, quoted for the log. It never includes the password.
+fn user_of(credentials: &[u8]) -> String {
+    match String::from_utf8_lossy(credentials).split_once(':') {
+        Some((name, _)) => format!("user {:?}", name.chars().take(NAME_MAX).collect::<String>()),
+        None => "an anonymous user".to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_log_gets_no_password_and_no_control_character() {
+        assert_eq!(user_of(b"ann:se:cret"), "user \"ann\"");
+        assert_eq!(user_of(b"secret"), "an anonymous user");
+        assert_eq!(user_of(b"a\n\x1b:x"), r#"user "a\n\u{1b}""#);
+    }
+}

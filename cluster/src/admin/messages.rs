@@ -1,0 +1,156 @@
+//! The messages between a remote tool and a member's admin agent. Aeron has none of them.
+//!
+//! A session is one image of queries. The tool chooses a random `token` for it, which every message
+//! in either direction carries. The member chooses a random `challenge`, which a command must
+//! repeat, so a command is valid in only one session.
+
+use taranis_runtime::sbe::{self, Group};
+
+use crate::{codecs::CLUSTER, operator::AdminCommand};
+
+sbe::messages! {
+    schema CLUSTER;
+
+    /// A request for a [`Report`]. The first one opens the session, and only its port and its
+    /// credentials are used.
+    Query<'a> = 1040, block 14 {
+        token: i64,
+        /// If this is set, members of other clusters do not answer.
+        cluster_id: Option<i32>,
+        /// The port to answer to. The host is always the one that the query came from.
+        reply_port: u16,
+        ;
+        credentials: &'a [u8],
+    }
+
+    /// A member's state, and what it knows about the other members.
+    Report<'a> = 1041, block 104 {
+        token: i64,
+        challenge: i64,
+        cluster_id: i32,
+        member_id: i32,
+        /// The values of the role, module state and election state counters (08 §6.1).
+        role: i64,
+        state: i64,
+        election: i64,
+        leadership_term_id: i64,
+        commit_position: i64,
+        /// The position of the log recording that is being written, if there is one.
+        recorded_position: Option<i64>,
+        /// The value of the follower lag counter, which is 0 while a follower keeps up.
+        lag: i64,
+        /// The length so far of a snapshot that is being taken or installed.
+        snapshot_bytes: Option<i64>,
+        /// The log position and the age of the newest complete snapshot.
+        snapshot_position: Option<i64>,
+        snapshot_age_ms: Option<i64>,
+        ;
+        members: Group<'a, Peer<'a>>,
+        version: &'a str,
+    }
+
+    /// An admin command. The tool repeats it until it has the result. A member runs it only if its
+    /// id is higher than all earlier ones in the session.
+    Command = 1042, block 40 {
+        token: i64,
+        challenge: i64,
+        command_id: i64,
+        timeout_ms: i64,
+        /// The code of an [`Action`].
+        code: i32,
+        /// The successor in a leadership transfer.
+        to: Option<i32>,
+    }
+
+    /// The result of a [`Command`].
+    Outcome<'a> = 1043, block 24 {
+        token: i64,
+        command_id: i64,
+        verdict: Verdict,
+        /// The new leader after a leadership transfer.
+        leader_member_id: Option<i32>,
+        ;
+        text: &'a [u8],
+    }
+
+    /// The answer to a [`Query`] in a session whose login has failed.
+    Refusal<'a> = 1044, block 8 {
+        token: i64,
+        ;
+        text: &'a [u8],
+    }
+
+    /// The end of a session.
+    Goodbye = 1045, block 8 {
+        token: i64,
+    }
+}
+
+sbe::entries! {
+    /// A member, as the sender of a [`Report`] sees it.
+    Peer<'a>, block 36 {
+        leadership_term_id: Option<i64>,
+        log_position: Option<i64>,
+        /// The time since the sender last heard this member's position.
+        silent_ms: Option<i64>,
+        member_id: i32,
+        /// Whether that time is short, compared with the heartbeat interval.
+        is_in_contact: bool,
+        leads: bool,
+        ;
+        ingress_endpoint: &'a str,
+    }
+}
+
+sbe::enums! {
+    /// How a command has ended.
+    pub enum Verdict {
+        /// The command has taken effect.
+        Done = 0,
+        /// The command was refused, has failed, or has timed out.
+        Failed = 1,
+        /// The member does not lead, and has done nothing. The command may be sent elsewhere.
+        NotLeader = 2,
+    }
+}
+
+/// What a [`Command`] asks for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Action {
+    Order(AdminCommand),
+    /// A leadership transfer to this member, or to any.
+    Transfer(Option<i32>),
+}
+
+/// The code of a leadership transfer. The other commands have the values of the control toggle.
+const TRANSFER: i32 = 100;
+
+impl Action {
+    /// Returns the action of a command, or `None` if this release does not know it.
+    pub(super) fn of(command: &Command) -> Option<Self> {
+        let orders = AdminCommand::ALL.into_iter().map(Self::Order);
+        let mut all = orders.chain([Self::Transfer(command.to)]);
+        all.find(|action| action.code() == command.code)
+    }
+
+    pub(super) const fn code(self) -> i32 {
+        match self {
+            Self::Order(order) => order.toggle() as i32,
+            Self::Transfer(_) => TRANSFER,
+        }
+    }
+
+    pub(super) const fn successor(self) -> Option<i32> {
+        match self {
+            Self::Order(_) => None,
+            Self::Transfer(to) => to,
+        }
+    }
+
+    pub(super) const fn name(self) -> &'static str {
+        match self {
+            Self::Order(order) => order.name(),
+            Self::Transfer(_) => "TRANSFER",
+        }
+    }
+}

@@ -1,0 +1,34 @@
+//! Remote administration: the status of a cluster, and admin commands, from any machine.
+//!
+//! ```text
+//!   Remote ── Query, Command ──► ingress endpoint ──► AdminAgent ──► counters, control toggle,
+//!   (private driver)             (admin.stream_id)        │          membership query
+//!      ▲                                                  │
+//!      └────────── Report, Outcome, Refusal ──────────────┘ to the host that the query came from
+//! ```
+//!
+//! Each member runs an agent that answers for that member alone, so the status needs no leader. The
+//! agent reaches its consensus module by the same means as [`operator`](crate::operator). Start
+//! with [`Remote`], on which the `--endpoints` flag of `taranis cluster` is built.
+
+mod member;
+mod messages;
+mod remote;
+mod settings;
+
+pub(crate) use member::{Access, AdminAgent};
+pub use remote::{ClusterStatus, Remote, RemoteContext, parse_endpoint};
+pub(crate) use settings::AdminSettings;
+
+/// The environment variable from which `taranis cluster` takes `NAME:PASSWORD`.
+pub const CREDENTIALS_VARIABLE: &str = "TARANIS_ADMIN_CREDENTIALS";
+
+/// The term length of both streams, which is the smallest that Aeron allows.
+const TERM_LENGTH: i32 = 65_536;
+/// One millisecond in nanoseconds.
+const MS: i64 = 1_000_000;
+
+/// Returns the channel on which either side sends to `endpoint`.
+fn channel_to(endpoint: &str) -> String {
+    format!("aeron:udp?endpoint={endpoint}|term-length={TERM_LENGTH}|mtu=1408|linger=0|alias=admin")
+}

@@ -1,0 +1,76 @@
+//! A small media driver in a private temporary directory, so that a tool needs no running driver.
+
+use std::{
+    fs::{self, DirBuilder},
+    os::unix::fs::DirBuilderExt as _,
+    path::PathBuf,
+};
+
+use taranis_runtime::config::Bytes;
+use taranis_transport::client::{Aeron, Client, Context, Handlers};
+
+use super::random;
+use crate::node::{NodeBuilder, NodeError, NodeSettings, Running, ThreadingMode};
+
+/// A driver and its only client. The fields are dropped in the order in which they must end.
+pub(super) struct PrivateDriver {
+    client: Client,
+    _running: Running,
+    _directory: Directory,
+}
+
+/// A directory that only its owner can enter, and that is deleted on drop.
+struct Directory(PathBuf);
+
+impl PrivateDriver {
+    /// Starts the driver. It ignores the environment, whose variables may describe a node on the
+    /// same machine, with ports and cores that are taken.
+    pub(super) fn start() -> Result<Self, NodeError> {
+        let directory = Directory::create()?;
+        let mut settings = NodeSettings::default();
+        settings.process.threading_mode = ThreadingMode::Shared;
+        settings.process.spare_resolvers = 4;
+        settings.driver.dir = Some(directory.0.join("driver"));
+        settings.driver.counters_buffer_length = Bytes(1 << 20);
+        settings.driver.low_file_store_warning_threshold = Bytes(0);
+        let mut builder = NodeBuilder::without_signals();
+        builder.add_driver(&settings)?;
+        let running = builder.run(&settings.process)?;
+        Ok(Self {
+            client: Client::launch(Context::new(settings.aeron_dir()), Handlers::default())?,
+            _running: running,
+            _directory: directory,
+        })
+    }
+
+    pub(super) fn aeron(&self) -> &Aeron {
+        self.client.aeron()
+    }
+}
+
+impl Directory {
+    /// Creates the directory in the system's temporary directory. A container's `/dev/shm` is often
+    /// small, and its node needs the space, so that is only the second choice.
+    fn create() -> Result<Self, NodeError> {
+        let create_in = |parent: PathBuf| {
+            let path = parent.join(format!("taranis-admin-{:016x}", random()));
+            let created = DirBuilder::new().mode(0o700).create(&path);
+            created.map(|()| Self(path))
+        };
+        let parent = std::env::temp_dir();
+        create_in(parent.clone()).or_else(|cause| {
+            create_in("/dev/shm".into()).map_err(|_| NodeError::System {
+                what: format!("a temporary directory in {}", parent.display()),
+                cause,
+            })
+        })
+    }
+}
+
+impl Drop for Directory {
+    fn drop(&mut self) {
+        if let Err(error) = fs::remove_dir_all(&self.0) {
+            tracing::warn!("{}: {error}", self.0.display());
+        }
+    }
+}

@@ -1,0 +1,158 @@
+//! A remote tool's session with one member.
+
+use std::net::SocketAddr;
+
+use taranis_runtime::sbe::{Decode as _, Message as _};
+use taranis_transport::client::{Aeron, ClientError, ExclusivePublication, RetriedRequest};
+
+use super::{RemoteContext, random, replies::Replies};
+use crate::admin::{
+    MS, channel_to,
+    messages::{Goodbye, Outcome, Query, Refusal, Report},
+};
+
+/// The interval between queries, which also keep the session open.
+pub(super) const QUERY_INTERVAL_NS: i64 = 250 * MS;
+/// The age at which an answer no longer describes a member.
+const STALE_NS: i64 = 3_000 * MS;
+/// The pause after the driver has refused the publication, for example for an unknown hostname.
+const RETRY_NS: i64 = 2_000 * MS;
+
+pub(super) struct Link {
+    pub(super) endpoint: String,
+    pub(super) token: i64,
+    request: RetriedRequest<ExclusivePublication>,
+    requests: Option<ExclusivePublication>,
+    next_ns: i64,
+    /// Why the driver has refused the publication.
+    failure: Option<String>,
+    /// The last report or refusal, and when it arrived.
+    answer: Option<(Vec<u8>, i64)>,
+    outcome: Vec<u8>,
+}
+
+impl Link {
+    pub(super) fn new(endpoint: &str) -> Self {
+        Self {
+            endpoint: endpoint.to_owned(),
+            token: random(),
+            request: RetriedRequest::unsent(),
+            requests: None,
+            next_ns: i64::MIN,
+            failure: None,
+            answer: None,
+            outcome: Vec::new(),
+        }
+    }
+
+    pub(super) fn report(&self) -> Option<Report<'_>> {
+        Report::decode(&self.answer.as_ref()?.0).ok()
+    }
+
+    pub(super) fn outcome(&self) -> Option<Outcome<'_>> {
+        Outcome::decode(&self.outcome).ok()
+    }
+
+    /// Returns why the member has refused the login, or why it cannot be addressed.
+    pub(super) fn problem(&self) -> Option<String> {
+        let refusal = self.answer.as_ref().map(|(it, _)| Refusal::decode(it));
+        match refusal {
+            Some(Ok(refusal)) => Some(format!("login refused: {}", printable(refusal.text))),
+            _ => self.failure.clone(),
+        }
+    }
+
+    pub(super) fn is_refused(&self) -> bool {
+        let answer = self.answer.as_ref();
+        answer.is_some_and(|(answer, _)| Refusal::decode(answer).is_ok())
+    }
+
+    /// Drops the last report, because the member has contradicted it.
+    pub(super) fn forget_report(&mut self) {
+        self.answer = None;
+    }
+
+    /// Keeps a message if it belongs to this session.
+    pub(super) fn on_message(&mut self, message: &[u8], now_ns: i64) {
+        if Report::decode(message).is_ok_and(|it| it.token == self.token)
+            || Refusal::decode(message).is_ok_and(|it| it.token == self.token)
+        {
+            self.answer = Some((message.to_vec(), now_ns));
+        } else if Outcome::decode(message).is_ok_and(|it| it.token == self.token) {
+            self.outcome = message.to_vec();
+        }
+    }
+
+    /// Connects, and sends a query when one is due.
+    ///
+    /// # Errors
+    /// Fails if this machine cannot receive answers.
+    pub(super) fn poll(
+        &mut self,
+        aeron: &Aeron,
+        context: &RemoteContext,
+        replies: &mut Replies,
+        now_ns: i64,
+    ) -> Result<(), ClientError> {
+        self.answer.take_if(|(_, at_ns)| now_ns - *at_ns > STALE_NS);
+        if now_ns < self.next_ns {
+            return Ok(());
+        }
+        let Some(requests) = &self.requests else {
+            self.connect(aeron, context, now_ns);
+            return Ok(());
+        };
+        let Some(local) = requests.local_socket_addresses().pop() else {
+            return Ok(());
+        };
+        let Some(reply_port) = replies.port(aeron, context, local.starts_with('['))? else {
+            return Ok(());
+        };
+        let query = Query {
+            token: self.token,
+            cluster_id: context.cluster_id,
+            reply_port,
+            credentials: context.credentials.as_bytes(),
+        };
+        if self.send(&query.to_vec()) {
+            self.next_ns = now_ns + QUERY_INTERVAL_NS;
+        }
+        Ok(())
+    }
+
+    /// Offers a message, and returns whether it was accepted.
+    pub(super) fn send(&mut self, message: &[u8]) -> bool {
+        let requests = self.requests.as_mut();
+        requests.is_some_and(|requests| requests.offer(message).is_ok())
+    }
+
+    /// Ends the session, and returns whether there was one to end.
+    pub(super) fn say_goodbye(&mut self) -> bool {
+        self.send(&Goodbye { token: self.token }.to_vec())
+    }
+
+    fn connect(&mut self, aeron: &Aeron, context: &RemoteContext, now_ns: i64) {
+        let send = || {
+            let mut channel = channel_to(&self.endpoint);
+            // A member answers to the address that the query came from.
+            let host = context.reply_endpoint.map(|endpoint| endpoint.ip());
+            if let Some(host) = host.filter(|host| !host.is_unspecified()) {
+                channel += &format!("|control={}", SocketAddr::new(host, 0));
+            }
+            aeron.async_add_exclusive_publication(&channel, context.stream_id)
+        };
+        match self.request.poll(send) {
+            Ok(None) => {}
+            Ok(requests) => (self.requests, self.failure) = (requests, None),
+            Err(error) => {
+                self.failure = Some(printable(error.to_string().as_bytes()));
+                (self.request, self.next_ns) = (RetriedRequest::unsent(), now_ns + RETRY_NS);
+            }
+        }
+    }
+}
+
+/// Converts text from the network into one line that cannot control a terminal.
+pub(super) fn printable(text: &[u8]) -> String {
+    String::from_utf8_lossy(text).replace(char::is_control, " ")
+}

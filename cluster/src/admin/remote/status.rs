@@ -1,0 +1,440 @@
+//! The status of a whole cluster, which is put together from the members' reports.
+
+use taranis_transport::tools::stat::grouped;
+
+use crate::{
+    admin::messages::{Peer, Report},
+    command_line::bytes,
+    election::Code,
+    operator::{self, Cell, OperatorError, Table},
+};
+
+const TEXT_HEADS: [&str; 10] = [
+    "id", "endpoint", "role", "term", "commit", "lag", "contact", "snapshot", "version", "health",
+];
+const DATA_HEADS: [&str; 15] = [
+    "id",
+    "endpoint",
+    "answers",
+    "role",
+    "leadership_term_id",
+    "commit_position",
+    "lag_bytes",
+    "last_contact_ms",
+    "snapshot_position",
+    "snapshot_age_ms",
+    "snapshot_bytes",
+    "version",
+    "healthy",
+    "health",
+    "detail",
+];
+
+/// What a tool has heard from one member.
+pub(super) struct Sighting<'a> {
+    pub(super) id: i32,
+    pub(super) endpoint: &'a str,
+    pub(super) report: Option<Report<'a>>,
+    /// Why there is no report, if that is known.
+    pub(super) problem: Option<String>,
+}
+
+/// The status of every member of a cluster.
+#[derive(Clone, Debug)]
+pub struct ClusterStatus {
+    members: Vec<MemberStatus>,
+    leader: Option<i32>,
+    is_complete: bool,
+}
+
+#[derive(Clone, Debug)]
+struct MemberStatus {
+    id: i32,
+    endpoint: String,
+    role: Option<&'static str>,
+    term: Option<i64>,
+    commit_position: Option<i64>,
+    lag: Option<i64>,
+    last_contact_ms: Option<i64>,
+    snapshot_position: Option<i64>,
+    snapshot_age_ms: Option<i64>,
+    snapshot_bytes: Option<i64>,
+    /// The member's version, if it answers.
+    version: Option<String>,
+    health: Health,
+}
+
+/// A word that scripts may rely on, and details for people.
+#[derive(Clone, Debug)]
+struct Health {
+    word: &'static str,
+    detail: String,
+}
+
+/// The words for members that count towards a majority and keep up with the leader.
+const HEALTHY: [&str; 3] = ["ok", "suspended", "taking snapshot"];
+
+impl Health {
+    fn new(word: &'static str, detail: &str) -> Self {
+        let detail = detail.to_owned();
+        Self { word, detail }
+    }
+
+    fn is_healthy(&self) -> bool {
+        HEALTHY.contains(&self.word)
+    }
+
+    fn to_text(&self) -> String {
+        match &*self.detail {
+            "" => self.word.to_owned(),
+            detail => format!("{}: {detail}", self.word),
+        }
+    }
+}
+
+fn is_elected(report: &Report<'_>) -> bool {
+    report.election == Code::Closed as i64
+}
+
+fn peer<'a>(report: &Report<'a>, id: i32) -> Option<Peer<'a>> {
+    report.members.into_iter().find(|peer| peer.member_id == id)
+}
+
+/// Returns the id of the leader with the highest term that a member is or is in contact with.
+fn leader_of(reports: &[Report<'_>]) -> Option<i32> {
+    let elected = reports.iter().filter(|report| is_elected(report));
+    let claims = elected.filter_map(|report| {
+        if report.role == operator::LEADER {
+            return Some((report.leadership_term_id, report.member_id));
+        }
+        let mut peers = report.members.into_iter();
+        let leader = peers.find(|peer| peer.leads && peer.is_in_contact)?;
+        // A member that answers knows better than its followers whether it leads.
+        let answers = reports.iter().any(|it| it.member_id == leader.member_id);
+        (!answers).then_some((report.leadership_term_id, leader.member_id))
+    });
+    claims.max().map(|(_, id)| id)
+}
+
+impl ClusterStatus {
+    pub(super) fn of(sightings: &[Sighting<'_>]) -> Self {
+        let reports: Vec<_> = sightings.iter().filter_map(|it| it.report).collect();
+        let leader = leader_of(&reports);
+        let member = |sighting| MemberStatus::of(sighting, &reports, leader);
+        Self {
+            members: sightings.iter().map(member).collect(),
+            leader,
+            is_complete: (sightings.iter()).all(|it| it.report.is_some() || it.problem.is_some()),
+        }
+    }
+
+    /// Returns whether every member is healthy, which implies that one of them leads.
+    pub fn is_healthy(&self) -> bool {
+        self.members.iter().all(|it| it.health.is_healthy())
+    }
+
+    /// Returns whether no member's answer is outstanding.
+    pub(super) const fn is_complete(&self) -> bool {
+        self.is_complete
+    }
+
+    pub(super) const fn leader(&self) -> Option<i32> {
+        self.leader
+    }
+
+    pub(super) fn check_member(&self, id: i32) -> Result<(), OperatorError> {
+        let members: Vec<_> = self.members.iter().map(|it| it.id).collect();
+        if members.contains(&id) {
+            Ok(())
+        } else {
+            Err(OperatorError::UnknownMember { id, members })
+        }
+    }
+
+    /// Describes the members that are not healthy, in one line.
+    pub(super) fn summary(&self) -> String {
+        let unhealthy = self.members.iter().filter(|it| !it.health.is_healthy());
+        let texts = unhealthy.map(|it| format!("member {} ({})", it.id, it.health.to_text()));
+        let summary = texts.collect::<Vec<_>>().join(", ");
+        summary.replace(char::is_control, " ")
+    }
+
+    /// Formats the status as a table for people.
+    pub fn to_text(&self) -> String {
+        let mut table = Table::new(&TEXT_HEADS);
+        let text = |text: Option<String>| text.map_or(Cell::Nothing, Cell::Text);
+        for member in &self.members {
+            let snapshot = member.snapshot_position.zip(member.snapshot_age_ms);
+            table.add(vec![
+                Cell::Number(member.id.into()),
+                Cell::Text(member.endpoint.clone()),
+                text(member.role.map(str::to_owned)),
+                member.term.map_or(Cell::Nothing, Cell::Number),
+                text(member.commit_position.map(grouped)),
+                text(member.lag.map(size)),
+                text(member.last_contact_ms.map(ago)),
+                text(snapshot.map(|(at, age_ms)| format!("{} ({})", grouped(at), ago(age_ms)))),
+                text(member.version.clone()),
+                Cell::Text(member.health.to_text()),
+            ]);
+        }
+        table.to_text()
+    }
+
+    /// Returns the status as a table of plain values, for programs.
+    pub fn to_table(&self) -> Table {
+        let mut table = Table::new(&DATA_HEADS);
+        let number = |number: Option<i64>| number.map_or(Cell::Nothing, Cell::Number);
+        let text = |text: Option<&str>| text.map_or(Cell::Nothing, |it| Cell::Text(it.to_owned()));
+        for member in &self.members {
+            table.add(vec![
+                Cell::Number(member.id.into()),
+                text(Some(&member.endpoint)),
+                Cell::Is(member.version.is_some()),
+                text(member.role),
+                number(member.term),
+                number(member.commit_position),
+                number(member.lag),
+                number(member.last_contact_ms),
+                number(member.snapshot_position),
+                number(member.snapshot_age_ms),
+                number(member.snapshot_bytes),
+                text(member.version.as_deref()),
+                Cell::Is(member.health.is_healthy()),
+                text(Some(member.health.word)),
+                text(Some(&member.health.detail)),
+            ]);
+        }
+        table
+    }
+}
+
+impl MemberStatus {
+    fn of(sighting: &Sighting<'_>, reports: &[Report<'_>], leader: Option<i32>) -> Self {
+        let (id, report) = (sighting.id, sighting.report.as_ref());
+        let others = reports.iter().filter(|it| it.member_id != id);
+        // The freshest thing that another member has heard from this one.
+        let heard = (others.filter_map(|it| peer(it, id)))
+            .filter(|peer| peer.silent_ms.is_some())
+            .min_by_key(|peer| peer.silent_ms);
+        let in_contact = heard.filter(|peer| peer.is_in_contact);
+        let of_leader = reports.iter().find(|it| Some(it.member_id) == leader);
+        // The leader's figure for a follower is from the same moment as its commit position.
+        let acknowledged = of_leader.and_then(|it| peer(it, id)?.log_position);
+        let position = match report {
+            _ if leader == Some(id) => of_leader.map(|it| it.commit_position),
+            Some(report) if is_elected(report) => acknowledged.or(Some(report.commit_position)),
+            Some(report) => Some(position_reached(report)),
+            None => acknowledged,
+        };
+        let target = of_leader.map(|it| it.commit_position);
+        let lag = (target.zip(position)).map(|(to, at)| to.saturating_sub(at).max(0));
+        let role = match report {
+            Some(report) => Some(operator::role_name(report.role)),
+            None if leader == Some(id) => Some("LEADER"),
+            None => in_contact.and(leader).map(|_| "FOLLOWER"),
+        };
+        let health = match (report, &sighting.problem) {
+            (Some(report), _) => health_of(report, leader, target),
+            (None, Some(problem)) => Health::new("no answer", problem),
+            (None, None) if in_contact.is_some() => {
+                Health::new("no answer", "but in contact (Java or an older release?)")
+            }
+            (None, None) => Health::new("unreachable", ""),
+        };
+        Self {
+            id,
+            endpoint: sighting.endpoint.to_owned(),
+            role,
+            term: (report.map(|it| it.leadership_term_id))
+                .or_else(|| in_contact?.leadership_term_id.filter(|term| *term >= 0)),
+            commit_position: report.map(|it| it.commit_position),
+            lag,
+            last_contact_ms: heard.and_then(|peer| peer.silent_ms),
+            snapshot_position: report.and_then(|it| it.snapshot_position),
+            snapshot_age_ms: report.and_then(|it| it.snapshot_age_ms),
+            snapshot_bytes: report.and_then(|it| it.snapshot_bytes),
+            version: report.map(|it| it.version.to_owned()),
+            health,
+        }
+    }
+}
+
+/// Returns how far a member in an election has come. It applies nothing while it copies the log.
+fn position_reached(report: &Report<'_>) -> i64 {
+    let is_copying = report.election == Code::FollowerLogReplication as i64;
+    let copied = report.recorded_position.filter(|_| is_copying);
+    copied.unwrap_or(0).max(report.commit_position)
+}
+
+/// Judges a member that answers. `target` is the leader's commit position.
+fn health_of(report: &Report<'_>, leader: Option<i32>, target: Option<i64>) -> Health {
+    let mut codes = Code::ALL.into_iter();
+    let election = codes.find(|code| *code as i64 == report.election);
+    let so_far = report
+        .snapshot_bytes
+        .map(|it| format!("{} so far", size(it)));
+    let state = operator::state_name(report.state);
+    match election {
+        Some(Code::Closed) => {}
+        Some(Code::Init) if state == "INIT" => return Health::new("starting", ""),
+        Some(Code::FollowerLogReplication) if so_far.is_some() => {
+            return Health::new("installing snapshot", &so_far.unwrap_or_default());
+        }
+        Some(
+            Code::FollowerLogReplication
+            | Code::FollowerReplay
+            | Code::FollowerCatchupInit
+            | Code::FollowerCatchupAwait
+            | Code::FollowerCatchup,
+        ) => return Health::new("catching up", &progress(position_reached(report), target)),
+        Some(Code::LeaderReplay) => {
+            return Health::new("catching up", &progress(report.commit_position, None));
+        }
+        _ => return Health::new("electing", election.map_or("", Code::name)),
+    }
+    let mut peers = report.members.into_iter();
+    let has_lost_leader = peers.any(|it| it.leads && it.silent_ms.is_some() && !it.is_in_contact);
+    let is_deposed = report.role == operator::LEADER && leader != Some(report.member_id);
+    match state {
+        "QUITTING" | "TERMINATING" | "CLOSED" => Health::new("stopping", ""),
+        _ if is_deposed => Health::new("electing", "another member leads a later term"),
+        _ if has_lost_leader || leader.is_none() => Health::new("no leader", ""),
+        _ if report.lag > 0 => Health::new("lagging", &format!("{} behind", size(report.lag))),
+        "SUSPENDED" => Health::new("suspended", ""),
+        _ if state == "SNAPSHOT" || so_far.is_some() => {
+            Health::new("taking snapshot", &so_far.unwrap_or_default())
+        }
+        "ACTIVE" => Health::new("ok", ""),
+        _ => Health::new("starting", ""),
+    }
+}
+
+fn progress(position: i64, target: Option<i64>) -> String {
+    match target.filter(|target| *target > 0) {
+        Some(target) => {
+            let position = position.clamp(0, target);
+            let percent = i128::from(position) * 100 / i128::from(target);
+            format!("{percent}%, {} to go", size(target - position))
+        }
+        None => format!("at position {}", grouped(position)),
+    }
+}
+
+fn size(count: i64) -> String {
+    match count {
+        ..=0 => "0".to_owned(),
+        count => bytes(count.unsigned_abs()),
+    }
+}
+
+fn ago(ms: i64) -> String {
+    match ms {
+        ..1_000 => format!("{ms} ms ago"),
+        1_000..120_000 => format!("{} s ago", ms / 1_000),
+        120_000..7_200_000 => format!("{} min ago", ms / 60_000),
+        _ => format!("{} h ago", ms / 3_600_000),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const fn heard(member_id: i32, log_position: i64, silent_ms: i64) -> Peer<'static> {
+        Peer {
+            leadership_term_id: Some(3),
+            log_position: Some(log_position),
+            silent_ms: Some(silent_ms),
+            member_id,
+            is_in_contact: silent_ms < 1_000,
+            leads: member_id == 0,
+            ingress_endpoint: "",
+        }
+    }
+
+    fn report<'a>(member_id: i32, election: Code, peers: &'a [Peer<'a>]) -> Report<'a> {
+        Report {
+            token: 0,
+            challenge: 0,
+            cluster_id: 0,
+            member_id,
+            role: if member_id == 0 { operator::LEADER } else { 0 },
+            state: 1,
+            election: election as i64,
+            leadership_term_id: 3,
+            commit_position: 4_000,
+            recorded_position: None,
+            lag: 0,
+            snapshot_bytes: None,
+            snapshot_position: None,
+            snapshot_age_ms: None,
+            members: peers.into(),
+            version: "1.2.3",
+        }
+    }
+
+    fn status(reports: [Option<Report<'_>>; 3]) -> ClusterStatus {
+        let sighting = |(id, report)| Sighting {
+            id,
+            endpoint: "h:1",
+            report,
+            problem: None,
+        };
+        ClusterStatus::of(&(0..).zip(reports).map(sighting).collect::<Vec<_>>())
+    }
+
+    #[test]
+    fn a_member_that_only_the_leader_hears_differs_from_one_that_nobody_hears() {
+        let peers = [heard(1, 4_000, 80), heard(2, 1_000, 7_000)];
+        let status = status([Some(report(0, Code::Closed, &peers)), None, None]);
+        assert_eq!(
+            status.to_text(),
+            "id  endpoint  role      term  commit  lag      contact    snapshot  version  health\n\
+             0   h:1       LEADER    3     4,000   0        -          -         1.2.3    ok\n\
+             1   h:1       FOLLOWER  3     -       0        80 ms ago  -         -        \
+             no answer: but in contact (Java or an older release?)\n\
+             2   h:1       -         -     -       3.00 kB  7 s ago    -         -        \
+             unreachable\n"
+        );
+        assert!(!status.is_healthy());
+    }
+
+    #[test]
+    fn a_member_shows_how_far_it_has_copied_the_snapshot_and_the_log() {
+        let copying = |id| Report {
+            commit_position: 0,
+            ..report(id, Code::FollowerLogReplication, &[])
+        };
+        let (mut one, mut other) = (copying(1), copying(2));
+        (one.snapshot_bytes, other.recorded_position) = (Some(2_500_000), Some(1_000));
+        let status = status([Some(report(0, Code::Closed, &[])), Some(one), Some(other)]);
+        assert_eq!(
+            status.summary(),
+            "member 1 (installing snapshot: 2.50 MB so far), \
+             member 2 (catching up: 25%, 3.00 kB to go)"
+        );
+    }
+
+    #[test]
+    fn followers_name_a_silent_leader_only_while_they_hear_it() {
+        for (silent_ms, leader) in [(100, Some(0)), (5_000, None)] {
+            let peers = [heard(0, 4_000, silent_ms)];
+            let status = status([None, Some(report(1, Code::Closed, &peers)), None]);
+            assert_eq!(status.leader(), leader);
+            assert_eq!(status.members[1].health.is_healthy(), leader.is_some());
+        }
+    }
+
+    #[test]
+    fn the_leader_of_an_earlier_term_is_not_healthy() {
+        let later = Report {
+            role: operator::LEADER,
+            leadership_term_id: 4,
+            ..report(1, Code::Closed, &[])
+        };
+        let status = status([Some(report(0, Code::Closed, &[])), Some(later), None]);
+        assert_eq!(status.leader(), Some(1));
+        assert!(!status.members[0].health.is_healthy());
+    }
+}

@@ -1,0 +1,40 @@
+//! Builds the agent that serves a member's remote administration.
+
+use taranis_runtime::config::ConfigError;
+use taranis_transport::{client::Aeron, security::AccessControl};
+
+use super::{agents::Agents, builder::NodeBuilder, error::NodeError, settings::NodeSettings};
+use crate::admin::{Access, AdminAgent};
+
+/// Returns the admin agent of a consensus module, or nothing if it is disabled. `aeron` and
+/// `of_clients` are the module's client and access control.
+pub(super) fn agent(
+    builder: &mut NodeBuilder,
+    settings: &NodeSettings,
+    aeron: &Aeron,
+    of_clients: &AccessControl,
+) -> Result<Agents, NodeError> {
+    let (admin, cluster) = (&settings.added.admin, &settings.cluster);
+    if !builder.serves_admin || !admin.enabled {
+        return Ok(Vec::new());
+    }
+    if admin.stream_id == cluster.context.ingress_stream_id {
+        return Err(NodeError::Settings(vec![ConfigError::Contradiction(
+            format!(
+                "admin.stream_id=`{}` is invalid; expected other than cluster.ingress_stream_id",
+                admin.stream_id
+            ),
+        )]));
+    }
+    let mut users = |section, file| {
+        let guards = builder.with_users(AccessControl::default(), section, file);
+        guards.map(|guards| guards.authenticator)
+    };
+    let access = Access {
+        admins: users("admin", admin.users.as_deref())?,
+        readers: users("cluster", cluster.parts.users.as_deref())?,
+        is_status_private: of_clients.authenticator.is_some(),
+    };
+    let agent = AdminAgent::new(aeron.clone(), &cluster.context, admin.stream_id, access);
+    Ok(vec![(AdminAgent::ROLE, Box::new(agent))])
+}

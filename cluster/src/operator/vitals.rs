@@ -1,0 +1,53 @@
+//! The figures that show how far a member or a backup has come.
+
+use crate::{
+    command_line::bytes,
+    module::ModuleContext,
+    snapshot::{MODULE_STREAM, SERVICE_STREAM},
+};
+
+/// The counter values of a member that remote tools show.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Vitals {
+    pub(crate) role: i64,
+    pub(crate) state: i64,
+    pub(crate) election: i64,
+    pub(crate) term: i64,
+    pub(crate) commit_position: i64,
+    pub(crate) lag: i64,
+    /// The position of the log recording that is being written.
+    pub(crate) recorded_position: Option<i64>,
+    /// The total length of the snapshot recordings that are being written.
+    pub(crate) snapshot_bytes: Option<i64>,
+}
+
+/// The stream ids by which a node's recordings are told apart. A copy keeps its source's stream id.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Streams {
+    pub(super) log: i32,
+    pub(super) snapshots: [i32; 2],
+}
+
+impl Streams {
+    pub(crate) fn of(context: &ModuleContext) -> Self {
+        let defaults = [SERVICE_STREAM, MODULE_STREAM];
+        Self {
+            log: context.log_stream_id,
+            snapshots: defaults.map(|id| context.snapshot_stream_id.unwrap_or(id)),
+        }
+    }
+}
+
+impl Default for Streams {
+    fn default() -> Self {
+        Self::of(&ModuleContext::default())
+    }
+}
+
+/// Describes a running admin command, of whose snapshot the leader has written this many bytes.
+pub(crate) fn progress_of(order: &str, snapshot_bytes: Option<i64>) -> String {
+    match snapshot_bytes.map(|count| bytes(count.unsigned_abs())) {
+        Some(written) => format!("{order} is in progress: {written} of the snapshot written"),
+        None => format!("{order} is in progress"),
+    }
+}
