@@ -71,6 +71,8 @@
 // Internal modules are hidden from the documentation. They stay visible to Clippy, because the lint
 // `missing_docs` skips hidden items.
 #[cfg_attr(not(clippy), doc(hidden))]
+pub mod admin;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod auction;
 pub mod backup;
 pub mod client;

@@ -61,5 +61,6 @@ macro_rules! added_sections {
 }
 
 added_sections! {
+    admin: crate::admin::AdminSettings,
     tuning: super::tuning::TuningSettings,
 }

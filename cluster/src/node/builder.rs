@@ -83,6 +83,8 @@ pub struct NodeBuilder {
     /// The queue of the password verification worker. It is created when the first users file is
     /// loaded.
     passwords: Option<PasswordQueue>,
+    /// Whether a member gets an admin agent. A simulated member has no remote tools to serve.
+    pub(super) serves_admin: bool,
 }
 
 impl NodeBuilder {
@@ -108,7 +110,9 @@ impl NodeBuilder {
 
     /// Creates a builder without components, for an application that handles signals itself.
     pub fn without_signals() -> Self {
-        Self::within(Environment::of_system(), Halt::new())
+        let mut parts = Self::within(Environment::of_system(), Halt::new());
+        parts.serves_admin = true;
+        parts
     }
 
     /// Creates a builder for a complete cluster member: a driver, an archive, a consensus module
@@ -154,6 +158,7 @@ impl NodeBuilder {
             cluster_guards: AccessControl::default(),
             credential_overrides: CredentialOverrides::default(),
             passwords: None,
+            serves_admin: false,
         }
     }
 
@@ -298,7 +303,7 @@ impl NodeBuilder {
     }
 
     /// Adds an authenticator for the users in `file`, unless the application has set its own.
-    fn with_users(
+    pub(super) fn with_users(
         &mut self,
         mut guards: AccessControl,
         section: &str,
@@ -368,6 +373,7 @@ impl NodeBuilder {
         let connected = self.connect(settings, &name)?;
         let guards = std::mem::take(&mut self.cluster_guards);
         let guards = self.with_users(guards, "cluster", settings.cluster.parts.users.as_deref())?;
+        let admin = super::admin::agent(self, settings, &connected.0, &guards)?;
         let settings = settings.filled();
         let files = ModuleFiles::open_with_archive(
             &mut *self.environment.disk,
@@ -384,6 +390,7 @@ impl NodeBuilder {
             &self.credential_overrides,
         )?;
         self.add_marked(made);
+        self.agents.extend(admin);
         Ok(())
     }
 

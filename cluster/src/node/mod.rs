@@ -16,6 +16,7 @@
 //! environment, which is either the operating system or a simulated host (`sim`).
 
 mod added_sections;
+mod admin;
 mod aeron_forms;
 mod agents;
 mod archive_settings;

@@ -102,7 +102,7 @@ impl fmt::Display for UnusedVariable {
 pub fn unused_variables(names: Vec<String>) -> Result<Vec<UnusedVariable>, NodeError> {
     let known: Vec<_> = rows()
         .filter_map(|row| row.env)
-        .chain([MAX_SESSIONS.0])
+        .chain([MAX_SESSIONS.0, crate::admin::CREDENTIALS_VARIABLE])
         .collect();
     let is_ours = |name: &String| name.starts_with("AERON_") || name.starts_with("TARANIS_");
     let unused = names
