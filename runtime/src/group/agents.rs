@@ -49,7 +49,7 @@ impl Agents<'_> {
         let (Some(agent), Some(queues)) = (&mut slot.agent, &mut slot.queues) else {
             return false;
         };
-        if slot.life != Lifecycle::Working || slot.progress.has_just_started {
+        if slot.life != Lifecycle::Working || slot.progress.lacks_deadline {
             return true;
         }
         // A delivery also reclaims the buffers of the previous one.

@@ -119,9 +119,9 @@ struct Progress {
     /// Whether the agent's completion queue holds entries that it has not seen. The flag is cleared
     /// when the agent runs.
     has_completions: bool,
-    /// Whether the agent's first duty cycle is next. The first duty cycle always runs, so that the
-    /// agent can set a deadline.
-    has_just_started: bool,
+    /// Whether the agent has just started or returned an error. Its next duty cycle then runs in
+    /// any case, so that the agent can set a deadline.
+    lacks_deadline: bool,
     /// Whether the scheduler has run the agent in this cycle, or found that it has no work.
     is_served: bool,
 }
@@ -345,6 +345,7 @@ impl AgentGroup {
             // After a simulated kill, the queued I/O is discarded and the agent is dropped.
             return StepResult::default();
         }
+        let has_failed = result.is_err();
         let (next, work) = self.handle_result(agent.name(), life, result, halt, on_fault);
         if next == Lifecycle::Gone {
             self.close(&mut *agent, &mut queues);
@@ -365,7 +366,7 @@ impl AgentGroup {
             self.wake_others();
         }
         let slot = &mut self.slots[at];
-        slot.progress.has_just_started = life == Lifecycle::New;
+        slot.progress.lacks_deadline = life == Lifecycle::New || has_failed;
         slot.life = next;
         slot.agent = Some(agent);
         if next == Lifecycle::Gone {

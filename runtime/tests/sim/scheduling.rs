@@ -48,6 +48,9 @@ impl Agent for Consumer {
 
     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         self.duty_cycles.fetch_add(1);
+        if self.requests.compare_and_set(FAIL, 0) {
+            return Err(Fault::count("a planned error"));
+        }
         if let Some(deadline_ns) = self.deadline_ns {
             cycle.wake.at(deadline_ns);
         }
@@ -62,6 +65,8 @@ impl Agent for Consumer {
 
 /// The request count that makes a consumer bind a socket, which is a blocking operation.
 const BIND: i64 = 1_000;
+/// The request count that makes a consumer return an error before it sets its deadline.
+const FAIL: i64 = 2_000;
 
 /// Returns an invoker that runs `consumers` on a real I/O backend. It has already run one cycle,
 /// which starts the agents that the scheduler picks.
@@ -73,7 +78,7 @@ fn invoker(consumers: &[&Consumer], scheduler: impl Scheduler + 'static) -> Invo
         backends.maker(RegionMapper::of_files(), None).unwrap(),
         Rng::new(),
         Halt::with_wakers(&Wakers::new()),
-        Box::new(|agent, fault| panic!("{agent}: {fault}")),
+        Box::new(|_, fault| assert_eq!(fault.to_string(), "a planned error")),
     )
     .with_scheduler(Box::new(scheduler));
     invoker.cycle().unwrap();
@@ -103,6 +108,15 @@ fn the_default_scheduler_runs_an_agent_only_for_work_completions_and_deadlines()
     assert_eq!(duty_cycles_of_ten(&mut invoker, &idle), 1);
     idle.requests.fetch_add(BIND);
     assert_eq!(duty_cycles_of_ten(&mut invoker, &idle), 2);
+}
+
+#[test]
+fn an_agent_keeps_its_deadline_after_an_error() {
+    let mut due = Consumer::new();
+    due.deadline_ns = Some(0);
+    let mut invoker = invoker(&[&due], ReadyDriven::default());
+    due.requests.fetch_add(FAIL);
+    assert_eq!(duty_cycles_of_ten(&mut invoker, &due), 10);
 }
 
 #[test]
