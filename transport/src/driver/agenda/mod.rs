@@ -45,6 +45,9 @@ const NOTICE_GRACE_NS: i64 = 1_000_000;
 /// The maximum number of streams that a quick check sweeps, so that the sweep after a long system
 /// call does not delay a message.
 const SWEEP_SLICE: usize = 16;
+/// The time between two checks from which the thread is taken to have slept. The sweep then catches
+/// up at once.
+const SLEEP_NS: i64 = 50_000;
 
 /// How the agenda finds out that a stream's watched words have changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -328,10 +331,10 @@ impl Agenda {
 
     fn sweep(&mut self, probe: Probe, ns_per_stream: i64) {
         let (now_ns, count) = (probe.now.mono_ns, self.entries.len());
-        let due = match probe.depth {
-            Depth::Quick => {
-                SWEEP_SLICE.min(((now_ns - self.swept_ns).max(0) / ns_per_stream) as usize)
-            }
+        let elapsed_ns = (now_ns - self.swept_ns).max(0);
+        let due = match (probe.depth, (elapsed_ns / ns_per_stream) as usize) {
+            (Depth::Quick, due) if elapsed_ns < SLEEP_NS => due.min(SWEEP_SLICE),
+            (Depth::Quick, due) => due,
             _ => count,
         };
         if due == 0 {

@@ -80,6 +80,13 @@ fn a_write_to_an_idle_stream_is_found_within_one_sweep_and_the_next_one_at_once(
 }
 
 #[test]
+fn a_thread_that_sleeps_between_its_cycles_sweeps_all_streams_each_time() {
+    let mut fixture = Fixture::idle();
+    fixture.write(900);
+    assert_eq!(fixture.cycle(1_000_000, Depth::Quick), [900]);
+}
+
+#[test]
 fn no_write_is_missed_before_the_thread_parks() {
     let mut fixture = Fixture::idle();
     fixture.write(500);
