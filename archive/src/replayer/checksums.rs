@@ -2,7 +2,10 @@
 //! (07 §7.3).
 
 use taranis_runtime::mem::Span;
-use taranis_transport::log::{frame::aligned, load::FirstHeader};
+use taranis_transport::log::{
+    frame::aligned,
+    load::{FirstHeader, is_filler},
+};
 
 use crate::{
     checksum::Checksum,
@@ -57,8 +60,12 @@ impl Checksums {
         self.room.take()?.read(rest);
         let mut offset = 0;
         while (offset as i64) < wanted {
-            let header = FrameHeader::read(&frames[offset..]).filter(|one| !one.is_padding)?;
+            let header = FrameHeader::read(frames.get(offset..)?)?;
             let length = usize::try_from(aligned(header.length)).ok()?;
+            if header.is_padding {
+                offset += (length >= HEADER && is_filler(&frames[offset..])).then_some(length)?;
+                continue;
+            }
             let computed = self.checksum.of(frames[offset..].get(HEADER..length)?);
             if computed != header.session_id {
                 return Some(Mismatch {

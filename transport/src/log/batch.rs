@@ -100,8 +100,7 @@ impl Drop for Batch<'_> {
     fn drop(&mut self) {
         if self.end > self.start {
             self.appender.end_data_at(self.end);
-            self.appender.advance(self.end);
-            self.appender.term().publish(self.start, self.first_length);
+            self.appender.publish_written(self.first_length, self.end);
         }
     }
 }

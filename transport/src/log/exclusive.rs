@@ -230,7 +230,7 @@ impl Appender {
     }
 
     /// Starts to append filler frames while the sender's position is behind, or stops with `None`.
-    pub(crate) fn pad_datagrams(&mut self, sender_position: Option<Word64>) {
+    pub fn pad_datagrams(&mut self, sender_position: Option<Word64>) {
         let mtu = HEADER_LENGTH + self.max_payload_length() as i32;
         self.filler = sender_position.map(|position| Filler::new(mtu, position));
         self.free_to = 0;
@@ -262,6 +262,18 @@ impl Appender {
     pub(super) fn advance(&mut self, end: i32) {
         self.move_tail(end);
         self.offset = end;
+    }
+
+    /// Publishes the frames that have been written from the tail up to offset `end`. The first of
+    /// them is complete except for its length.
+    #[inline]
+    pub(super) fn publish_written(&mut self, first_length: i32, end: i32) {
+        let start = self.offset;
+        // If the publisher dies after it has moved the tail, the driver pads exactly this frame.
+        // Without a length, it would take the payload for the next header.
+        self.term().publish(start, -first_length);
+        self.advance(end);
+        self.term().publish(start, first_length);
     }
 
     pub(super) fn terms(&self) -> &Terms {

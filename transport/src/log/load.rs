@@ -10,6 +10,7 @@ use super::{
     bulk::NextUse,
     claim::Refused,
     exclusive::Appender,
+    filler::FILLER,
     frame::{
         FRAME_ALIGNMENT, HEADER_LENGTH, HeaderWords, TYPE_DATA, TYPE_PAD, aligned, frame_length,
         halves, reserved_value, type_of,
@@ -23,7 +24,7 @@ pub type FirstHeader = [u8; HEADER_LENGTH as usize];
 /// The result of publishing loaded frames.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Loaded {
-    /// The number of bytes published, all of them complete data frames.
+    /// The number of bytes published, all of them complete data or filler frames.
     pub length: usize,
     /// What follows the published frames. Those bytes have been cleared from the term.
     pub next: Next,
@@ -44,6 +45,13 @@ pub enum Next {
 /// position. It holds that frame's byte offset from the first frame. Nothing was published.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NoFrame(pub usize);
+
+/// Returns whether `frame` begins with the header of a filler frame. Unlike other padding, such a
+/// frame is published together with the data around it.
+pub fn is_filler(frame: &[u8]) -> bool {
+    HeaderWords::read(frame).is_some_and(|words| type_of(words.kind) == TYPE_PAD)
+        && reserved_value(frame) == FILLER
+}
 
 impl Appender {
     /// Returns the term space for the next `length` bytes of frames, excluding the first frame's
@@ -92,11 +100,10 @@ impl Appender {
         let (length, next) = adopted?;
         if length > 0 {
             self.clean_for(offset + length);
-            self.advance(offset + length);
             let term = self.term();
             term.set_reserved(offset, reserved_value(first));
             term.store_words(offset, self.own_words(HeaderWords::of(first), offset));
-            term.publish(offset, frame_length(first));
+            self.publish_written(frame_length(first), offset + length);
         }
         let length = length as usize;
         Ok(Loaded { length, next })
@@ -118,7 +125,13 @@ impl Appender {
                 return Err(no_frame);
             }
             let room = aligned(length);
-            if type_of(words.kind) == TYPE_PAD {
+            // A padded stream has a filler frame in each datagram, so these must not end a read.
+            let reserved = if at == 0 {
+                reserved_value(first)
+            } else {
+                term.reserved(offset + at)
+            };
+            if type_of(words.kind) == TYPE_PAD && (reserved != FILLER || room > filled - at) {
                 return Ok((at, Next::Padding(room as usize)));
             }
             if room > filled - at {
@@ -147,7 +160,9 @@ impl Appender {
     fn is_of_place(&self, words: HeaderWords, offset: i32) -> bool {
         let (term_offset, _) = halves(words.offset_session);
         let (_, term_id) = halves(words.stream_term);
-        type_of(words.kind) == TYPE_DATA && term_offset == offset && term_id == self.term_id()
+        [TYPE_DATA, TYPE_PAD].contains(&type_of(words.kind))
+            && term_offset == offset
+            && term_id == self.term_id()
     }
 }
 

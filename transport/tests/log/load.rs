@@ -109,3 +109,30 @@ fn what_is_no_frame_of_this_place_is_refused_and_taken_out() {
         Err(Refused::BlockLength { length: 33, .. })
     ));
 }
+
+#[test]
+fn filler_frames_do_not_end_a_load() {
+    let mut source = log(Kind::Exclusive);
+    let mut from = source.take_appender().unwrap();
+    from.pad_datagrams(Some(crate::harness::counter(i64::MIN)));
+    for n in 0..3 {
+        from.offer(&[n; 992], i64::MAX).unwrap();
+    }
+    let bytes = frame_bytes(&source, 0, 2 * 1_408 + 1_024);
+    // The second part begins with a filler frame.
+    for split in [bytes.len(), 1_024] {
+        let mut target = log(Kind::Exclusive);
+        let mut to = target.take_appender().unwrap();
+        for part in [&bytes[..split], &bytes[split..]]
+            .into_iter()
+            .filter(|it| !it.is_empty())
+        {
+            let whole = Loaded {
+                length: part.len(),
+                next: Next::Unread,
+            };
+            assert_eq!(load(&mut to, part, 9_999), Ok(whole));
+        }
+        assert_eq!(frame_bytes(&target, 0, bytes.len()), bytes);
+    }
+}
