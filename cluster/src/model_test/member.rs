@@ -87,6 +87,20 @@ pub(crate) struct Member {
 }
 
 impl Member {
+    /// Creates a member that has an empty disk and has never run.
+    pub(crate) fn new(index: usize, settings: Settings) -> Self {
+        Self {
+            index,
+            settings,
+            disk: Disk::default(),
+            process: None,
+            copies: Vec::new(),
+            life: 0,
+            asleep_until: 0,
+            archive_owner: None,
+        }
+    }
+
     pub(crate) fn start(&mut self, now_ns: i64) {
         let recovered = self.disk.recover();
         let (common, state) = Common::start(&self.settings, recovered, now_ns);

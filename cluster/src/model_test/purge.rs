@@ -25,19 +25,26 @@ pub(crate) struct SnapshotInstall {
     due: u64,
 }
 
-impl World {
+/// The random purges of the members' logs.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Purges {
+    /// A member purges its log once in this many rounds. 0 means never.
+    pub(crate) one_in: u64,
+}
+
+impl Purges {
     /// Purges the log of member `index` at random, unless another member is copying from it.
-    pub(crate) fn purge(&mut self, index: usize) {
-        let is_read = self.is_copied_from(index);
-        let is_up = self.members[index].process.is_some();
-        if is_up && !is_read && self.rng.one_in(self.purge_one_in) {
-            self.purge_now(index);
+    pub(crate) fn work(self, world: &mut World, index: usize) {
+        let is_read = Self::is_copied_from(world, index);
+        let is_up = world.members[index].process.is_some();
+        if is_up && !is_read && world.rng.one_in(self.one_in) {
+            Self::purge_now(world, index);
         }
     }
 
-    pub(crate) fn purge_now(&mut self, index: usize) {
-        let planted = self.planted == Some(Planted::PurgesApplied);
-        let member = &mut self.members[index];
+    pub(crate) fn purge_now(world: &mut World, index: usize) {
+        let planted = world.planted == Some(Planted::PurgesApplied);
+        let member = &mut world.members[index];
         let applied = member.process.as_ref().map_or(0, |process| process.applied);
         let before = member.disk.log.start;
         member.disk.purge();
@@ -46,32 +53,46 @@ impl World {
         }
         let start = member.disk.log.start;
         if start > before {
-            self.note(index, &format!("purges its log up to {start}"));
-            self.step(index, Input::Purged(start));
+            world.note(index, &format!("purges its log up to {start}"));
+            world.step(index, Input::Purged(start));
         }
     }
 
-    fn is_copied_from(&self, source: usize) -> bool {
+    fn is_copied_from(world: &World, source: usize) -> bool {
         let copies = |member: &Member| member.copies.iter().any(|copy| copy.source == source);
-        let id = self.members[source].settings.member_id;
+        let id = world.members[source].settings.member_id;
         let restores = |member: &Member| {
             let process = member.process.as_ref();
             let restoring = process.and_then(|process| process.restoring);
             restoring.is_some_and(|restoring| restoring.leader == id)
         };
-        let mut members = self.members.iter();
+        let mut members = world.members.iter();
         members.any(|member| copies(member) || restores(member))
     }
 
-    pub(crate) fn request_snapshot_install(
-        &mut self,
-        index: usize,
-        ticket: Ticket,
-        from: (i32, i64),
-    ) {
-        let due = self.round + 2 + self.rng.below(8) + self.archive_delay();
-        if let Some(process) = &mut self.members[index].process {
-            process.restoring = Some(SnapshotInstall {
+    /// Erases the disk of a member whose purged log has no usable snapshot, as an operator would.
+    /// Reports a safety violation, unless a simulated power loss has cut the log back to before its
+    /// newest snapshot.
+    pub(crate) fn wipe_if_unstartable(world: &mut World, index: usize) {
+        let member = &mut world.members[index];
+        let start = member.disk.log.start;
+        if start == 0 || member.disk.snapshot().is_some() {
+            return;
+        }
+        let is_torn = member.disk.is_torn();
+        member.disk = Disk::default();
+        if !is_torn {
+            let member = member.settings.member_id;
+            world.history.broken(Violation::Purged { member, start });
+        }
+    }
+}
+
+impl SnapshotInstall {
+    pub(crate) fn request(world: &mut World, index: usize, ticket: Ticket, from: (i32, i64)) {
+        let due = world.round + 2 + world.rng.below(8) + world.archive_delay();
+        if let Some(process) = &mut world.members[index].process {
+            process.restoring = Some(Self {
                 ticket,
                 leader: from.0,
                 committed: from.1,
@@ -82,55 +103,38 @@ impl World {
 
     /// Completes a snapshot install that is due: atomically replaces the member's log, and restarts
     /// its process.
-    pub(crate) fn work_on_restoring(&mut self, index: usize) {
-        let process = self.members[index].process.as_ref();
+    pub(crate) fn work(world: &mut World, index: usize) {
+        let process = world.members[index].process.as_ref();
         let Some(restoring) = process.and_then(|process| process.restoring) else {
             return;
         };
         let is_leader = |member: &Member| member.settings.member_id == restoring.leader;
-        let Some(source) = self.members.iter().position(is_leader) else {
+        let Some(source) = world.members.iter().position(is_leader) else {
             return;
         };
-        let is_up = self.network.is_up(source, index) && self.network.is_up(index, source);
-        if self.round < restoring.due || !is_up || self.members[source].process.is_none() {
+        let is_up = world.network.is_up(source, index) && world.network.is_up(index, source);
+        if world.round < restoring.due || !is_up || world.members[source].process.is_none() {
             return;
         }
-        if self.members[source].refuses(&self.members[index]) {
+        if world.members[source].refuses(&world.members[index]) {
             return;
         }
-        let planted = self.planted == Some(Planted::TakesUncommitted);
-        let source = &self.members[source].disk;
-        let own = &self.members[index].disk;
+        let planted = world.planted == Some(Planted::TakesUncommitted);
+        let source = &world.members[source].disk;
+        let own = &world.members[index].disk;
         let replaced = own.replaced_by(source, planted);
         let Some(disk) = replaced.filter(|disk| disk.log.end() >= restoring.committed) else {
-            if let Some(process) = &mut self.members[index].process {
+            if let Some(process) = &mut world.members[index].process {
                 process.restoring = None;
             }
-            self.step(index, Input::Done(restoring.ticket, Outcome::Failed));
+            world.step(index, Input::Done(restoring.ticket, Outcome::Failed));
             return;
         };
-        self.note(index, &format!("has the snapshot @{}", disk.log.end()));
-        self.kill(index, false);
-        self.members[index].disk = disk;
-        self.replaced += 1;
-        self.start(index);
-    }
-
-    /// Erases the disk of a member whose purged log has no usable snapshot, as an operator would.
-    /// Reports a safety violation, unless a simulated power loss has cut the log back to before its
-    /// newest snapshot.
-    pub(crate) fn wipe_if_unstartable(&mut self, index: usize) {
-        let member = &mut self.members[index];
-        let start = member.disk.log.start;
-        if start == 0 || member.disk.snapshot().is_some() {
-            return;
-        }
-        let is_torn = member.disk.is_torn();
-        member.disk = Disk::default();
-        if !is_torn {
-            let member = member.settings.member_id;
-            self.history.broken(Violation::Purged { member, start });
-        }
+        world.note(index, &format!("has the snapshot @{}", disk.log.end()));
+        world.kill(index, false);
+        world.members[index].disk = disk;
+        world.replaced += 1;
+        world.start(index);
     }
 }
 

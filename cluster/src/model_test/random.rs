@@ -11,6 +11,7 @@ use super::audit::Audit;
 use super::disk::Disk;
 use super::fault_schedule;
 use super::history::Violation;
+use super::transfer::LeadershipTransfer;
 use super::world::{Edge, World};
 use crate::election::Code;
 use crate::rules::Rules;
@@ -148,7 +149,7 @@ fn walk(
     if plan.java != Java::Nobody {
         // Java members cannot install a snapshot, so they could not recover from a purge (09 §19.4
         // S).
-        world.purge_one_in = 0;
+        world.purges.one_in = 0;
     }
     if world.rng.one_in(2) {
         give_initial_logs(&mut world);
@@ -281,7 +282,7 @@ impl Faults {
         world.replay_speed = draw([64, 16, 4, 1]);
         world.append_one_in = draw([2, 3, 6, 20]);
         world.snapshot_one_in = draw([0, 2, 8, 30]);
-        world.purge_one_in = draw([0, 1, 10, 60]);
+        world.purges.one_in = draw([0, 1, 10, 60]);
         if plan.planted.is_some() {
             // Make archives stall and leaders fall silent often, because those faults expose the
             // injected bugs.
@@ -328,7 +329,7 @@ impl Faults {
             wipe(world, any);
         }
         if world.rng.one_in(self.transfer) {
-            world.begin_transfer();
+            LeadershipTransfer::begin(world);
         }
         self.ambush(world);
     }

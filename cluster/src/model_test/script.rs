@@ -22,6 +22,7 @@
 
 use super::history::Violation;
 use super::network::Filter;
+use super::purge::Purges;
 use super::show;
 use super::snapshot::ServiceState;
 use super::solo::disk_of;
@@ -172,7 +173,7 @@ impl ScriptRunner {
             }
             "kill" => self.world.kill(index, false),
             "snapshot" => self.world.keep_snapshot(index),
-            "purge" => self.world.purge_now(index),
+            "purge" => Purges::purge_now(&mut self.world, index),
             _ => self.world.wipe(index),
         }
     }

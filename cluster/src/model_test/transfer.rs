@@ -2,7 +2,7 @@
 //! (spec 09 §19.4).
 
 use super::world::World;
-use crate::election::{Input, Reason};
+use crate::election::Input;
 
 /// The number of rounds after which a leader abandons a transfer and resumes appending.
 const TIMEOUT: u64 = 10;
@@ -14,42 +14,37 @@ pub(crate) struct LeadershipTransfer {
     until: u64,
 }
 
-impl World {
+impl LeadershipTransfer {
     /// Starts a transfer on every established leader, either to a random member or to any that is
     /// ready.
-    pub(crate) fn begin_transfer(&mut self) {
-        let members = self.members.len();
-        let to =
-            (self.rng.one_in(2)).then(|| self.members[self.rng.index(members)].settings.member_id);
-        let until = self.round + TIMEOUT;
-        let leads = |index: &usize| matches!(self.members[*index].is_settled(), Some((_, true)));
+    pub(crate) fn begin(world: &mut World) {
+        let members = world.members.len();
+        let to = (world.rng.one_in(2))
+            .then(|| world.members[world.rng.index(members)].settings.member_id);
+        let until = world.round + TIMEOUT;
+        let leads = |index: &usize| matches!(world.members[*index].is_settled(), Some((_, true)));
         let leaders: Vec<usize> = (0..members).filter(leads).collect();
         for index in leaders {
-            self.note(index, "is to hand over");
-            if let Some(process) = &mut self.members[index].process {
-                process.handing_over = Some(LeadershipTransfer { to, until });
+            world.note(index, "is to hand over");
+            if let Some(process) = &mut world.members[index].process {
+                process.handing_over = Some(Self { to, until });
             }
         }
     }
 
     /// Runs one round of the leadership transfer of member `index`, if it has one.
-    pub(crate) fn hand_over(&mut self, index: usize) {
-        let leads = matches!(self.members[index].is_settled(), Some((_, true)));
-        let log_position = self.members[index].disk.log.end();
-        let Some(process) = &mut self.members[index].process else {
+    pub(crate) fn work(world: &mut World, index: usize) {
+        let leads = matches!(world.members[index].is_settled(), Some((_, true)));
+        let log_position = world.members[index].disk.log.end();
+        let Some(process) = &mut world.members[index].process else {
             return;
         };
-        let round = self.round;
+        let round = world.round;
         process
             .handing_over
             .take_if(|it| !leads || round >= it.until);
-        if let Some(LeadershipTransfer { to, .. }) = process.handing_over {
-            self.step(index, Input::HandOver { to, log_position });
+        if let Some(Self { to, .. }) = process.handing_over {
+            world.step(index, Input::HandOver { to, log_position });
         }
-    }
-
-    /// Counts a nomination if it resulted from a leadership transfer.
-    pub(crate) fn count_transfers(&mut self, reason: Reason) {
-        self.transfers += u64::from(reason == Reason::Called);
     }
 }

@@ -9,9 +9,11 @@ use super::disk::{Block, Disk, TERM_EVENT_LENGTH};
 use super::history::History;
 use super::member::{BlockingOp, LogReplay, Member};
 use super::network::{InFlight, Network};
+use super::purge::{Purges, SnapshotInstall};
 use super::rng::Rng;
+use super::transfer::LeadershipTransfer;
 use crate::election::{
-    Closed, Code, Effect, Effects, Input, Outcome, Packet, Settings, State, Ticket, To,
+    Closed, Code, Effect, Effects, Input, Outcome, Packet, Reason, Settings, State, Ticket, To,
 };
 use crate::rules::Rules;
 use crate::term_history::TermEvent;
@@ -44,8 +46,7 @@ pub(crate) struct World {
     /// The number of snapshots written. `restored` counts the processes that started from one.
     pub(crate) snapshots: u64,
     pub(crate) restored: u64,
-    /// A member purges its log once in this many rounds. 0 means never.
-    pub(crate) purge_one_in: u64,
+    pub(crate) purges: Purges,
     /// The number of times that a member has installed its leader's snapshot.
     pub(crate) replaced: u64,
     /// The number of candidacies that resulted from a leadership transfer.
@@ -80,16 +81,7 @@ impl World {
             live_join_window: 1 << 20,
             ..Settings::new(id, ids.clone())
         };
-        let member = |(index, &id): (usize, &i32)| Member {
-            index,
-            settings: settings(id),
-            disk: Disk::default(),
-            process: None,
-            copies: Vec::new(),
-            life: 0,
-            asleep_until: 0,
-            archive_owner: None,
-        };
+        let member = |(index, &id): (usize, &i32)| Member::new(index, settings(id));
         Self {
             members: ids.iter().enumerate().map(member).collect(),
             network: Network::new(members),
@@ -104,7 +96,7 @@ impl World {
             snapshot_one_in: 0,
             snapshots: 0,
             restored: 0,
-            purge_one_in: 0,
+            purges: Purges::default(),
             replaced: 0,
             transfers: 0,
             planted: None,
@@ -128,7 +120,7 @@ impl World {
         let now_ns = self.now_ns();
         if self.members[index].process.is_none() {
             self.end_copies_of_previous_process(index);
-            self.wipe_if_unstartable(index);
+            Purges::wipe_if_unstartable(self, index);
             self.members[index].start(now_ns);
             self.restore(index);
         }
@@ -189,10 +181,10 @@ impl World {
             self.consume(index);
             self.take_snapshots(index);
             self.write_snapshots(index);
-            self.purge(index);
-            self.work_on_restoring(index);
+            self.purges.work(self, index);
+            SnapshotInstall::work(self, index);
             self.step(index, Input::Tick);
-            self.hand_over(index);
+            LeadershipTransfer::work(self, index);
             self.append_as_leader(index);
         }
     }
@@ -239,7 +231,7 @@ impl World {
             Effect::Enter { from, to, reason } => {
                 self.entered(index, from, to, reason.text());
                 if to == Code::Nominate {
-                    self.count_transfers(reason);
+                    self.transfers += u64::from(reason == Reason::Called);
                 }
             }
             Effect::Send { to, message } => self.send(index, to, Packet::new(&message)),
@@ -300,7 +292,7 @@ impl World {
             committed,
         } = *effect
         {
-            self.request_snapshot_install(index, ticket, (leader, committed));
+            SnapshotInstall::request(self, index, ticket, (leader, committed));
         }
         let Some(process) = &mut self.members[index].process else {
             return;

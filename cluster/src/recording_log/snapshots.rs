@@ -4,14 +4,22 @@
 //! module's entry is written last and invalidated first, so a valid one implies that the other
 //! entries exist.
 
+use std::ops::Range;
+
 use taranis_runtime::io::Durability;
 
 use super::{
-    PendingWrite, RecordingLog,
-    layout::{self, Entry, Kind, NO_SERVICE},
+    PendingWrite, RecordingLog, Stamp, content_from_entries, entry_of,
+    layout::{self, Content, Entry, Kind, NO_SERVICE},
+    retention::Expiry,
+    standby::StandbyEntries,
     write,
 };
-use crate::{file_writer::Step, snapshot::At};
+use crate::{
+    file_writer::Step,
+    snapshot::At,
+    term_history::{PlannedHistory, TermHistory},
+};
 
 /// One of the recordings that make up a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,7 +86,7 @@ impl RecordingLog {
         }
     }
 
-    pub(super) fn set_of(&self, module: &Entry, services: usize) -> Option<SnapshotSet> {
+    fn set_of(&self, module: &Entry, services: usize) -> Option<SnapshotSet> {
         let part = |service_id| {
             let is_its = |entry: &&Entry| {
                 entry.is_valid
@@ -203,6 +211,90 @@ impl RecordingLog {
         steps.sort_by_key(|(service_id, _)| *service_id);
         let steps: Vec<Step> = steps.into_iter().map(|(_, step)| step).collect();
         self.writer.stage(steps, None);
+    }
+}
+
+/// Standby snapshots, and the removal of snapshots. These changes replace the file atomically, so a
+/// crash leaves either the old file or the new one.
+impl RecordingLog {
+    /// Adds entries for parts of standby snapshots, replacing earlier entries for the same parts.
+    /// It writes a new file, because an entry with its endpoint may be longer than a sector.
+    pub(crate) fn write_standby_snapshot(&mut self, parts: &[Entry]) {
+        self.content = StandbyEntries(&self.content.entries).with(parts);
+        let steps = vec![self.whole_file()];
+        self.writer.stage(steps, None);
+    }
+
+    /// Returns each standby archive's endpoint with its newest snapshot that covers all `services`,
+    /// newest first. Snapshots that are not newer than this node's own are omitted.
+    pub(crate) fn standby_snapshots(&self, services: usize) -> Vec<(String, SnapshotSet)> {
+        let own = self
+            .snapshots(services)
+            .first()
+            .map(|set| set.at.log_position);
+        StandbyEntries(&self.content.entries).newest(own, |module| self.set_of(module, services))
+    }
+
+    /// Returns the recording ids of the valid and invalid snapshots taken before `log_position`,
+    /// except those that another entry still refers to.
+    pub(crate) fn recordings_before(&self, log_position: i64) -> Vec<i64> {
+        self.recordings_within(&(i64::MIN..log_position))
+    }
+
+    /// Like `recordings_before`, but for the snapshots within a range of log positions.
+    pub(crate) fn recordings_within(&self, stretch: &Range<i64>) -> Vec<i64> {
+        Expiry::of(&self.content, stretch).recordings()
+    }
+
+    /// Whether any entry, valid or not, refers to this recording of the member's own archive.
+    pub(crate) fn names(&self, recording_id: i64) -> bool {
+        let mut entries = self.content.entries.iter();
+        entries.any(|entry| {
+            entry.recording_id == recording_id
+                && !matches!(entry.kind, Kind::StandbySnapshot { .. })
+        })
+    }
+
+    /// Removes the entries of all snapshots taken before `log_position`, including standby
+    /// snapshots.
+    pub(crate) fn forget_before(&mut self, log_position: i64) {
+        self.forget_within(&(i64::MIN..log_position));
+    }
+
+    /// Removes the entries of all snapshots within a range of log positions, including standby
+    /// snapshots.
+    pub(crate) fn forget_within(&mut self, stretch: &Range<i64>) {
+        self.content = Expiry::of(&self.content, stretch).remainder();
+        let steps = vec![self.whole_file()];
+        self.writer.stage(steps, None);
+    }
+
+    /// Replaces all entries with another member's snapshot and the terms of the log that continues
+    /// from it. [`Self::has_written_snapshots`] reports when the write has completed. `base` is the
+    /// base position of the snapshot's term, and `stamp` has the log's new recording id.
+    pub(crate) fn take_over(&mut self, set: &SnapshotSet, base: i64, stamp: Stamp) {
+        let last_term = self.planned.entries().last().map_or(-1, |last| last.term);
+        let term = (set.at.leadership_term_id, base);
+        self.planned = PlannedHistory::of_snapshot(term, set.at.log_position, last_term);
+        let terms = self.planned.entries().iter();
+        self.content = content_from_entries(terms.map(|term| entry_of(term, stamp, (0, 0))));
+        self.write_anew_with(set);
+    }
+
+    /// Replaces all entries with a snapshot at position 0. The result is the same as when an
+    /// operator starts a new log from a snapshot (seeds it).
+    pub(crate) fn take_seed(&mut self, set: &SnapshotSet) {
+        self.planned = TermHistory::default().planned();
+        self.content = Content::default();
+        self.write_anew_with(set);
+    }
+
+    fn write_anew_with(&mut self, set: &SnapshotSet) {
+        // Add the snapshot's entries in memory only. The new file below includes them.
+        drop(self.steps_of_snapshot(set));
+        let steps = vec![self.whole_file()];
+        self.snapshots_under_way += 1;
+        self.writer.stage(steps, Some(PendingWrite::Snapshot));
     }
 }
 

@@ -4,40 +4,37 @@
 use std::cmp::Reverse;
 
 use super::{
-    RecordingLog, SnapshotSet, content_from_entries,
-    layout::{Entry, Kind, NO_SERVICE},
+    SnapshotSet, content_from_entries,
+    layout::{Content, Entry, Kind, NO_SERVICE},
 };
 
-impl RecordingLog {
-    /// Adds entries for parts of standby snapshots, replacing earlier entries for the same parts.
-    /// It writes a new file, because an entry with its endpoint may be longer than a sector.
-    pub(crate) fn write_standby_snapshot(&mut self, parts: &[Entry]) {
+/// The standby snapshots among a recording log's entries.
+pub(super) struct StandbyEntries<'a>(pub(super) &'a [Entry]);
+
+impl StandbyEntries<'_> {
+    /// Returns the content with `parts` added. They replace earlier entries for the same parts.
+    pub(super) fn with(&self, parts: &[Entry]) -> Content {
         let is_replaced = |old: &Entry| {
             let of = |entry: &Entry| (entry.place(), entry.service_id);
             parts
                 .iter()
                 .any(|new| new.kind == old.kind && of(new) == of(old))
         };
-        let kept = self.content.entries.iter().filter(|old| !is_replaced(old));
-        self.content = content_from_entries(kept.chain(parts).cloned());
-        let steps = vec![self.whole_file()];
-        self.writer.stage(steps, None);
+        let kept = self.0.iter().filter(|old| !is_replaced(old));
+        content_from_entries(kept.chain(parts).cloned())
     }
 
-    /// Returns each standby archive's endpoint with its newest snapshot that covers all `services`,
-    /// newest first. Snapshots that are not newer than this node's own are omitted.
-    pub(crate) fn standby_snapshots(&self, services: usize) -> Vec<(String, SnapshotSet)> {
-        let own = self
-            .snapshots(services)
-            .first()
-            .map(|set| set.at.log_position);
-        let entries = self.content.entries.iter();
-        let mut sets: Vec<(String, SnapshotSet)> = entries
+    /// Returns each standby archive's endpoint with its newest snapshot after the position `own`,
+    /// newest first. `set_of` completes a consensus module's entry to a snapshot.
+    pub(super) fn newest(
+        &self,
+        own: Option<i64>,
+        set_of: impl Fn(&Entry) -> Option<SnapshotSet>,
+    ) -> Vec<(String, SnapshotSet)> {
+        let mut sets: Vec<(String, SnapshotSet)> = (self.0.iter())
             .filter(|entry| entry.service_id == NO_SERVICE && Some(entry.log_position) > own)
             .filter_map(|module| match &module.kind {
-                Kind::StandbySnapshot { endpoint } => {
-                    Some((endpoint.clone(), self.set_of(module, services)?))
-                }
+                Kind::StandbySnapshot { endpoint } => Some((endpoint.clone(), set_of(module)?)),
                 Kind::Term | Kind::Snapshot => None,
             })
             .collect();

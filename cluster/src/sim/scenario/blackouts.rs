@@ -79,61 +79,69 @@ impl MemberSamples {
     }
 }
 
-impl Scenario<'_> {
+impl Blackout {
     /// Cuts the power while the client sends requests (bids) up to a total of `bids`, then restarts
     /// the machines one by one.
-    pub(super) fn black_out(&mut self, blackout: Blackout, bids: usize) -> Result<(), SimError> {
-        let (leader, follower) = self.leader_and_follower()?;
-        let spared = if self.rng.bool() { leader } else { follower };
-        let spared = (blackout == Blackout::Majority && leader != follower).then_some(spared);
-        let mut down: Vec<_> = (0..self.options.members)
+    pub(super) fn inject(self, scenario: &mut Scenario<'_>, bids: usize) -> Result<(), SimError> {
+        let (leader, follower) = scenario.leader_and_follower()?;
+        let spared = if scenario.rng.bool() {
+            leader
+        } else {
+            follower
+        };
+        let spared = (self == Self::Majority && leader != follower).then_some(spared);
+        let mut down: Vec<_> = (0..scenario.options.members)
             .filter(|member| Some(*member) != spared)
             .collect();
-        let answered = self.rng.usize(self.answered.min(bids)..=bids);
-        self.let_send(bids);
-        self.wait_for_bids("bids before a blackout", answered)?;
-        self.cut_power(&down)?;
-        if self.plan.sync_level() == 0 && spared != Some(leader) {
-            self.forget_unwritten(spared);
+        let answered = scenario.rng.usize(scenario.answered.min(bids)..=bids);
+        scenario.let_send(bids);
+        scenario.wait_for_bids("bids before a blackout", answered)?;
+        Self::cut_power(scenario, &down)?;
+        if scenario.plan.sync_level() == 0 && spared != Some(leader) {
+            Self::forget_unwritten(scenario, spared);
         }
         for member in &down {
-            self.observer.on_kill(*member);
+            scenario.observer.on_kill(*member);
         }
-        self.rng.shuffle(&mut down);
+        scenario.rng.shuffle(&mut down);
         for member in down {
-            let until_ns = self.simulation.now_ns() + self.rng.u64(1..DOWN_NS);
-            self.pass_until(until_ns)?;
-            self.start(member)?;
+            let until_ns = scenario.simulation.now_ns() + scenario.rng.u64(1..DOWN_NS);
+            scenario.pass_until(until_ns)?;
+            scenario.start(member)?;
         }
         Ok(())
     }
 
     /// Cuts the power of these members, either simultaneously or within a few milliseconds.
-    fn cut_power(&mut self, members: &[usize]) -> Result<(), SimError> {
-        let within_ns = if self.rng.bool() { POWER_WITHIN_NS } else { 1 };
+    fn cut_power(scenario: &mut Scenario<'_>, members: &[usize]) -> Result<(), SimError> {
+        let within_ns = if scenario.rng.bool() {
+            POWER_WITHIN_NS
+        } else {
+            1
+        };
         for member in members {
-            let machine = &mut self.machines[*member];
-            machine.lose_power_after(&mut self.simulation, self.rng.u64(0..within_ns));
+            let machine = &mut scenario.machines[*member];
+            machine.lose_power_after(&mut scenario.simulation, scenario.rng.u64(0..within_ns));
             machine.process = None;
         }
-        self.pass_until(self.simulation.now_ns() + within_ns)
+        scenario.pass_until(scenario.simulation.now_ns() + within_ns)
     }
 
     /// Tells the invariant checks and the client to forget what a power failure may lose if members
     /// do not fsync. The cluster must still have what the member that kept its power (`spared`)
     /// committed, and what any kernel had time to write back.
-    fn forget_unwritten(&mut self, spared: Option<usize>) {
-        let written = self
+    fn forget_unwritten(scenario: &mut Scenario<'_>, spared: Option<usize>) {
+        let written = scenario
             .history
             .members
             .iter()
             .filter_map(|notes| notes.written);
-        let spared = spared.and_then(|member| self.observer.shown(member));
+        let spared = spared.and_then(|member| scenario.observer.shown(member));
         let kept = written
             .chain(spared)
             .max_by_key(|shown| shown.commit_position);
-        self.observer.rules.forget_after(kept);
-        self.order(ClientCommand::KeepOnly(
+        scenario.observer.rules.forget_after(kept);
+        scenario.order(ClientCommand::KeepOnly(
             kept.map_or(0, |kept| kept.service.count),
         ));
     }

@@ -60,31 +60,36 @@ impl Cut {
             Self::ToLeader => vec![(follower, leader)],
         }
     }
-}
 
-impl Scenario<'_> {
     /// Cuts links, waits until a total of `bids` client requests is answered despite that, and
     /// restores the links.
-    pub(super) fn cut_links(&mut self, cut: Cut, bids: usize) -> Result<(), SimError> {
-        let (leader, follower) = self.leader_and_follower()?;
-        let directions = cut.directions(leader, follower, self.machines.len());
-        self.observer.rules.release_leader();
-        self.act_on(&directions, Act::Cut);
-        if matches!(cut, Cut::Leader | Cut::Deposed) {
-            self.observer.rules.depose(Some((leader, self.allowed)));
+    pub(super) fn inject(self, scenario: &mut Scenario<'_>, bids: usize) -> Result<(), SimError> {
+        let (leader, follower) = scenario.leader_and_follower()?;
+        let directions = self.directions(leader, follower, scenario.machines.len());
+        scenario.observer.rules.release_leader();
+        Self::act_on(scenario, &directions, Act::Cut);
+        if matches!(self, Self::Leader | Self::Deposed) {
+            scenario
+                .observer
+                .rules
+                .depose(Some((leader, scenario.allowed)));
         }
-        let until_ns = self.simulation.now_ns() + self.rng.u64(LASTS_NS);
-        self.serve("bids answered while links are cut", bids)?;
-        self.pass_until(until_ns)?;
-        self.observer.rules.depose(None);
-        self.act_on(&directions, Act::Heal);
-        self.wait_for_all("all members to be back after links were cut")
+        let until_ns = scenario.simulation.now_ns() + scenario.rng.u64(LASTS_NS);
+        scenario.serve("bids answered while links are cut", bids)?;
+        scenario.pass_until(until_ns)?;
+        scenario.observer.rules.depose(None);
+        Self::act_on(scenario, &directions, Act::Heal);
+        scenario.wait_for_all("all members to be back after links were cut")
     }
 
-    fn act_on(&mut self, directions: &[(usize, usize)], act: fn(HostId, HostId) -> Act) {
+    fn act_on(
+        scenario: &mut Scenario<'_>,
+        directions: &[(usize, usize)],
+        act: fn(HostId, HostId) -> Act,
+    ) {
         for (from, to) in directions {
-            let act = act(self.machines[*from].host, self.machines[*to].host);
-            self.simulation.act(act);
+            let act = act(scenario.machines[*from].host, scenario.machines[*to].host);
+            scenario.simulation.act(act);
         }
     }
 }

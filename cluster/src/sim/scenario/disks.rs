@@ -51,81 +51,81 @@ pub(super) fn faults_of(seed: u64, member: usize) -> DiskFaults {
     DiskFaults::seeded(seed.wrapping_add(member as u64))
 }
 
-impl Scenario<'_> {
+impl DiskFaultKind {
     /// Injects a fault into the disk of the leader or a follower, requests a snapshot, and lets the
     /// client send requests up to a total of `bids`. A stall ends by itself. Other faults are
     /// cleared only after all those requests are answered.
-    pub(super) fn inject_disk_fault(
-        &mut self,
-        trouble: DiskFaultKind,
-        bids: usize,
-    ) -> Result<(), SimError> {
-        let (leader, follower) = self.leader_and_follower()?;
-        let member = if self.rng.bool() { leader } else { follower };
-        let (host, lasts_ns) = (self.machines[member].host, self.rng.u64(LASTS_NS));
-        let until_ns = self.simulation.now_ns() + lasts_ns;
-        self.supervised = Some(SupervisedMember {
+    pub(super) fn inject(self, scenario: &mut Scenario<'_>, bids: usize) -> Result<(), SimError> {
+        let (leader, follower) = scenario.leader_and_follower()?;
+        let member = if scenario.rng.bool() {
+            leader
+        } else {
+            follower
+        };
+        let (host, lasts_ns) = (scenario.machines[member].host, scenario.rng.u64(LASTS_NS));
+        let until_ns = scenario.simulation.now_ns() + lasts_ns;
+        scenario.supervised = Some(SupervisedMember {
             member,
             restart_ns: None,
         });
-        self.observer.rules.release_leader();
-        self.begin_disk_fault(trouble, member, lasts_ns);
-        self.let_send(bids);
-        self.observer.order_snapshot();
-        self.wait_for_bids("bids answered while a disk is in trouble", bids)?;
-        self.pass_until(until_ns)?;
-        self.simulation.set_disk_full(host, false);
-        self.simulation
-            .set_disk_faults(host, faults_of(self.options.seed, member));
+        scenario.observer.rules.release_leader();
+        self.begin(scenario, member, lasts_ns);
+        scenario.let_send(bids);
+        scenario.observer.order_snapshot();
+        scenario.wait_for_bids("bids answered while a disk is in trouble", bids)?;
+        scenario.pass_until(until_ns)?;
+        scenario.simulation.set_disk_full(host, false);
+        scenario
+            .simulation
+            .set_disk_faults(host, faults_of(scenario.options.seed, member));
         // Wait before ending the supervision, because disk operations that were in flight may still
         // fail and stop the member.
-        self.pass_until(self.simulation.now_ns() + RESTART_NS)?;
-        self.wait_for_all("all members to be back after a disk was in trouble")?;
-        self.supervised = None;
+        scenario.pass_until(scenario.simulation.now_ns() + RESTART_NS)?;
+        scenario.wait_for_all("all members to be back after a disk was in trouble")?;
+        scenario.supervised = None;
         Ok(())
     }
 
-    fn begin_disk_fault(&mut self, trouble: DiskFaultKind, member: usize, lasts_ns: u64) {
-        let machine = &self.machines[member];
-        match trouble {
-            DiskFaultKind::Slow | DiskFaultKind::Frozen => {
-                self.simulation.stall_disk(machine.host, lasts_ns);
-                if let Some(process) = machine.process.filter(|_| trouble == DiskFaultKind::Frozen)
-                {
-                    self.simulation.act(Act::Stall(process, lasts_ns));
+    fn begin(self, scenario: &mut Scenario<'_>, member: usize, lasts_ns: u64) {
+        let machine = &scenario.machines[member];
+        match self {
+            Self::Slow | Self::Frozen => {
+                scenario.simulation.stall_disk(machine.host, lasts_ns);
+                if let Some(process) = machine.process.filter(|_| self == Self::Frozen) {
+                    scenario.simulation.act(Act::Stall(process, lasts_ns));
                 }
             }
-            DiskFaultKind::Full => self.simulation.set_disk_full(machine.host, true),
-            DiskFaultKind::FailedSyncs => {
+            Self::Full => scenario.simulation.set_disk_full(machine.host, true),
+            Self::FailedSyncs => {
                 let faults = DiskFaults {
-                    failed_syncs_ppm: self.rng.u32(FAILED_SYNCS_PPM),
-                    ..faults_of(self.options.seed, member)
+                    failed_syncs_ppm: scenario.rng.u32(FAILED_SYNCS_PPM),
+                    ..faults_of(scenario.options.seed, member)
                 };
-                self.simulation.set_disk_faults(machine.host, faults);
+                scenario.simulation.set_disk_faults(machine.host, faults);
             }
         }
     }
+}
 
+impl SupervisedMember {
     /// Restarts the member with the faulty disk some time after it has exited or failed to start.
-    pub(super) fn supervise(&mut self) -> Result<(), SimError> {
-        let Some(SupervisedMember { member, restart_ns }) = self.supervised else {
-            return Ok(());
-        };
-        let now_ns = self.simulation.now_ns();
+    pub(super) fn supervise(self, scenario: &mut Scenario<'_>) -> Result<(), SimError> {
+        let Self { member, restart_ns } = self;
+        let now_ns = scenario.simulation.now_ns();
         let is_down = match restart_ns {
             Some(restart_ns) if now_ns < restart_ns => return Ok(()),
-            Some(_) => match self.start(member) {
+            Some(_) => match scenario.start(member) {
                 Err(SimError::Start { .. }) => true,
                 started => started.map(|()| false)?,
             },
-            None => !self.machines[member].is_alive(&self.simulation),
+            None => !scenario.machines[member].is_alive(&scenario.simulation),
         };
         if is_down {
-            self.machines[member].process = None;
-            self.observer.on_kill(member);
+            scenario.machines[member].process = None;
+            scenario.observer.on_kill(member);
         }
         let restart_ns = is_down.then_some(now_ns + RESTART_NS);
-        self.supervised = Some(SupervisedMember { member, restart_ns });
+        scenario.supervised = Some(Self { member, restart_ns });
         Ok(())
     }
 }

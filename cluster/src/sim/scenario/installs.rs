@@ -31,83 +31,94 @@ pub(in crate::sim) enum SlowInstall {
     WithElections,
 }
 
-impl Scenario<'_> {
+/// The state of a slow install while it runs.
+struct Installation {
+    member: usize,
+    /// The number of leadership transfers that are still to come.
+    transfers: usize,
+    /// The number of installed snapshots whose loading has been slowed down.
+    loaded: usize,
+    interval_ns: u64,
+    /// The time of the next snapshot.
+    snapshot_ns: u64,
+    /// The leader that was asked for a snapshot, and its snapshot count before that request.
+    taking: Option<(usize, i64)>,
+}
+
+impl SlowInstall {
     /// Starts a member whose disk has been emptied, and has the cluster take snapshots until that
     /// member has caught up.
-    pub(super) fn install_slowly(
-        &mut self,
-        member: usize,
-        install: SlowInstall,
-    ) -> Result<(), SimError> {
-        let delay_ns = self.rng.u64(DELAY_NS);
-        self.set_delay(member, Delay::between(delay_ns, delay_ns));
-        self.start(member)?;
-        self.installs = 0;
-        let mut transfers = match install {
-            SlowInstall::WithOneLeader => 0,
-            SlowInstall::WithElections => TRANSFERS,
-        };
-        let (goal, mut loaded) = (self.answered as i64, 0);
-        let interval_ns = self.rng.u64(SNAPSHOT_INTERVAL_NS);
-        let mut snapshot_ns = self.simulation.now_ns();
-        // The leader that was asked for a snapshot, and its snapshot count before that request.
-        let mut taking = None;
-        self.observer.rules.release_leader();
-        self.wait(
-            "a member to install a snapshot over a slow link",
-            |scenario| {
-                if std::mem::replace(&mut loaded, scenario.installs) < scenario.installs {
-                    scenario.load_slowly(member);
-                }
-                if scenario.simulation.now_ns() >= snapshot_ns
-                    && let Some(leader) = scenario.observer.order_snapshot()
-                {
-                    snapshot_ns = scenario.simulation.now_ns() + interval_ns;
-                    taking = scenario.snapshots_of(leader).map(|before| (leader, before));
-                }
-                if let Some((leader, before)) = taking
-                    && transfers > 0
-                    && scenario.snapshots_of(leader) > Some(before)
-                    && scenario.observer.order_transfer(None).is_some()
-                {
-                    (taking, transfers) = (None, transfers - 1);
-                    let stall_ns = scenario.rng.u64(PURGE_NS);
-                    let host = scenario.machines[leader].host;
-                    scenario.simulation.stall_disk(host, stall_ns);
-                }
-                let shown = scenario.observer.shown(member);
-                shown.is_some_and(|shown| shown.is_settled() && shown.service.count >= goal)
+    pub(super) fn inject(self, scenario: &mut Scenario<'_>, member: usize) -> Result<(), SimError> {
+        let delay_ns = scenario.rng.u64(DELAY_NS);
+        scenario.set_delay(member, Delay::between(delay_ns, delay_ns));
+        scenario.start(member)?;
+        scenario.installs = 0;
+        let mut installation = Installation {
+            member,
+            transfers: match self {
+                Self::WithOneLeader => 0,
+                Self::WithElections => TRANSFERS,
             },
-        )?;
-        self.set_delay(member, configs::world(self.options.seed).link.delay);
-        if install == SlowInstall::WithOneLeader && self.installs > 1 {
-            let broken = format!("member {member} installed {} snapshots", self.installs);
+            loaded: 0,
+            interval_ns: scenario.rng.u64(SNAPSHOT_INTERVAL_NS),
+            snapshot_ns: scenario.simulation.now_ns(),
+            taking: None,
+        };
+        let goal = scenario.answered as i64;
+        scenario.observer.rules.release_leader();
+        let what = "a member to install a snapshot over a slow link";
+        scenario.wait(what, |scenario| {
+            installation.load_slowly(scenario);
+            installation.order_snapshot(scenario);
+            installation.order_transfer(scenario);
+            let shown = scenario.observer.shown(member);
+            shown.is_some_and(|shown| shown.is_settled() && shown.service.count >= goal)
+        })?;
+        scenario.set_delay(member, configs::world(scenario.options.seed).link.delay);
+        if self == Self::WithOneLeader && scenario.installs > 1 {
+            let broken = format!("member {member} installed {} snapshots", scenario.installs);
             return Err(SimError::Broken(vec![broken]));
         }
         Ok(())
     }
+}
 
-    fn snapshots_of(&mut self, member: usize) -> Option<i64> {
-        self.observer.shown(member).map(|shown| shown.snapshots)
-    }
-
-    /// Stalls the process, as if a service were loading its snapshot on the node's only thread.
-    fn load_slowly(&mut self, member: usize) {
-        if let Some(process) = self.machines[member].process {
-            let loading_ns = self.rng.u64(LOADING_NS);
-            self.simulation.act(Act::Stall(process, loading_ns));
+impl Installation {
+    /// Stalls the process after each install, as if a service were loading its snapshot on the
+    /// node's only thread.
+    fn load_slowly(&mut self, scenario: &mut Scenario<'_>) {
+        if std::mem::replace(&mut self.loaded, scenario.installs) < scenario.installs
+            && let Some(process) = scenario.machines[self.member].process
+        {
+            let loading_ns = scenario.rng.u64(LOADING_NS);
+            scenario.simulation.act(Act::Stall(process, loading_ns));
         }
     }
 
-    /// Sets the delay between a member and the other members.
-    pub(super) fn set_delay(&mut self, member: usize, delay: Delay) {
-        let mut link = configs::world(self.options.seed).link;
-        link.delay = delay;
-        let host = self.machines[member].host;
-        for other in (0..self.options.members).filter(|other| *other != member) {
-            let other = self.machines[other].host;
-            self.simulation.set_link(host, other, link.clone());
-            self.simulation.set_link(other, host, link.clone());
+    fn order_snapshot(&mut self, scenario: &mut Scenario<'_>) {
+        if scenario.simulation.now_ns() >= self.snapshot_ns
+            && let Some(leader) = scenario.observer.order_snapshot()
+        {
+            self.snapshot_ns = scenario.simulation.now_ns() + self.interval_ns;
+            self.taking = snapshots_of(scenario, leader).map(|before| (leader, before));
         }
     }
+
+    /// Transfers the leadership once the leader has taken its snapshot, and stalls its disk.
+    fn order_transfer(&mut self, scenario: &mut Scenario<'_>) {
+        if let Some((leader, before)) = self.taking
+            && self.transfers > 0
+            && snapshots_of(scenario, leader) > Some(before)
+            && scenario.observer.order_transfer(None).is_some()
+        {
+            (self.taking, self.transfers) = (None, self.transfers - 1);
+            let stall_ns = scenario.rng.u64(PURGE_NS);
+            let host = scenario.machines[leader].host;
+            scenario.simulation.stall_disk(host, stall_ns);
+        }
+    }
+}
+
+fn snapshots_of(scenario: &mut Scenario<'_>, member: usize) -> Option<i64> {
+    scenario.observer.shown(member).map(|shown| shown.snapshots)
 }

@@ -1,50 +1,59 @@
 //! Fault injection that kills and restarts the leader and then a follower.
 
-use super::{POWER_WITHIN_NS, Scenario};
-use crate::sim::{
-    error::SimError,
-    plan::{Plan, Power},
+use super::{
+    Scenario,
+    purges::{self, DisturbedInstall},
 };
+use crate::sim::{error::SimError, plan::Plan};
 
-/// A process is killed within this many of its simulation steps.
-const KILL_WITHIN: u64 = 400;
+/// The kills of a run, which are timed by the number of answered bids (client requests).
+pub(super) struct Kills {
+    leader_at: usize,
+    follower_at: usize,
+    /// The number of bids that the client may send before the second kill.
+    sent_before_second: usize,
+}
 
-impl Scenario<'_> {
+impl Kills {
+    pub(super) fn of(plan: &Plan) -> Self {
+        let [leader_at, follower_at] = plan.kills_at;
+        Self {
+            leader_at,
+            follower_at,
+            sent_before_second: plan.sent_before[1],
+        }
+    }
+
     /// Kills and restarts the leader and then a follower. Returns the failover time in nanoseconds.
-    pub(super) fn kill_one_by_one(&mut self) -> Result<u64, SimError> {
-        let Plan {
-            kills_at: [leader_at, follower_at],
-            sent_before: [_, before_second],
-            ..
-        } = self.plan;
-        self.wait_for_bids("bids before the first kill", leader_at)?;
+    pub(super) fn inject(&self, scenario: &mut Scenario<'_>) -> Result<u64, SimError> {
+        scenario.wait_for_bids("bids before the first kill", self.leader_at)?;
         // Wait for all members before any kill, because a member that has never followed a leader
         // cannot vote in the next election (09 §19.4 D).
-        self.wait("all members to follow", |scenario| {
+        scenario.wait("all members to follow", |scenario| {
             scenario.all(|shown| shown.is_settled())
         })?;
-        if self.plan.has_transfer {
-            self.transfer()?;
+        if scenario.plan.has_transfer {
+            Self::transfer(scenario)?;
         }
         // The leader is killed during or after this snapshot.
-        self.wait("a leader that takes a snapshot", |scenario| {
+        scenario.wait("a leader that takes a snapshot", |scenario| {
             scenario.observer.order_snapshot().is_some()
         })?;
-        let failover_ns = self.kill_leader(before_second)?;
-        self.wait_for_bids("bids before the second kill", follower_at)?;
-        self.take_snapshot()?;
-        if self.plan.has_purges {
-            self.purge_logs()?;
+        let failover_ns = self.kill_leader(scenario)?;
+        scenario.wait_for_bids("bids before the second kill", self.follower_at)?;
+        scenario.take_snapshot()?;
+        if scenario.plan.has_purges {
+            purges::purge_logs(scenario)?;
         }
-        self.kill_follower()?;
+        Self::kill_follower(scenario)?;
         Ok(failover_ns)
     }
 
     /// Transfers leadership, and waits until the client knows the new leader and all members follow
     /// it.
-    fn transfer(&mut self) -> Result<(), SimError> {
-        let (before, heard) = (self.observer.leader(), self.leader_events);
-        self.wait("a leader that hands over", |scenario| {
+    fn transfer(scenario: &mut Scenario<'_>) -> Result<(), SimError> {
+        let (before, heard) = (scenario.observer.leader(), scenario.leader_events);
+        scenario.wait("a leader that hands over", |scenario| {
             let leader = scenario.observer.leader();
             if leader == before {
                 // A leader whose transfer fails remains leader, so the request can be repeated.
@@ -52,100 +61,60 @@ impl Scenario<'_> {
             }
             leader.is_some() && leader != before && scenario.leader_events > heard
         })?;
-        self.wait("all members to follow the next leader", |scenario| {
+        scenario.wait("all members to follow the next leader", |scenario| {
             scenario.all(|shown| shown.is_settled())
         })
     }
 
     /// Kills the leader, waits until a new leader answers a bid (client request), and restarts the
     /// old one. Returns the time from the kill to that answer.
-    fn kill_leader(&mut self, sent_before_next: usize) -> Result<u64, SimError> {
-        self.wait_for_followers()?;
-        self.wait("a leader to kill", |scenario| {
+    fn kill_leader(&self, scenario: &mut Scenario<'_>) -> Result<u64, SimError> {
+        scenario.wait_for_followers()?;
+        scenario.wait("a leader to kill", |scenario| {
             scenario.observer.leader().is_some()
         })?;
-        let Some(leader) = self.observer.leader() else {
+        let Some(leader) = scenario.observer.leader() else {
             return Ok(0);
         };
-        let leaders = self.leader_events;
-        self.kill(leader)?;
-        self.let_send(sent_before_next);
-        let killed_ns = self.simulation.now_ns();
-        self.wait("a new leader", |scenario| scenario.leader_events > leaders)?;
-        let answered = self.answered;
-        self.wait("a bid answered by the new leader", |scenario| {
+        let leaders = scenario.leader_events;
+        scenario.kill(leader)?;
+        scenario.let_send(self.sent_before_second);
+        let killed_ns = scenario.simulation.now_ns();
+        scenario.wait("a new leader", |scenario| scenario.leader_events > leaders)?;
+        let answered = scenario.answered;
+        scenario.wait("a bid answered by the new leader", |scenario| {
             scenario.answered > answered
         })?;
-        let failover_ns = self.simulation.now_ns() - killed_ns;
+        let failover_ns = scenario.simulation.now_ns() - killed_ns;
         // Require the new leader to stay. Members restart from here on, but a majority always
         // follows it.
-        self.observer.rules.keep_leader();
-        self.start(leader)?;
-        self.wait_for_member(leader)?;
+        scenario.observer.rules.keep_leader();
+        scenario.start(leader)?;
+        scenario.wait_for_member(leader)?;
         Ok(failover_ns)
     }
 
-    /// Requests a cluster snapshot, and waits until the leader has taken its own.
-    pub(super) fn take_snapshot(&mut self) -> Result<(), SimError> {
-        let mut leader = None;
-        self.wait("a leader that takes a snapshot", |scenario| {
-            leader = scenario.observer.order_snapshot();
-            leader.is_some()
-        })?;
-        let taken = |scenario: &mut Self| {
-            let shown = scenario.observer.shown(leader?)?;
-            Some(shown.snapshots)
-        };
-        let before = taken(self);
-        self.wait("a snapshot", |scenario| taken(scenario) > before)
-    }
-
     /// Kills a follower and starts it again a little later.
-    fn kill_follower(&mut self) -> Result<(), SimError> {
-        self.wait("a leader", |scenario| scenario.observer.leader().is_some())?;
-        let leader = self.observer.leader();
-        let followers: Vec<_> = (0..self.options.members)
+    fn kill_follower(scenario: &mut Scenario<'_>) -> Result<(), SimError> {
+        scenario.wait("a leader", |scenario| scenario.observer.leader().is_some())?;
+        let leader = scenario.observer.leader();
+        let followers: Vec<_> = (0..scenario.options.members)
             .filter(|member| Some(*member) != leader)
             .collect();
-        let follower = followers[self.rng.usize(..followers.len())];
-        self.kill(follower)?;
-        let until_ns = self.simulation.now_ns() + self.rng.u64(0..3_000_000_000);
-        self.pass_until(until_ns)?;
-        if self.plan.has_purges {
-            self.machines[follower].wipe(&mut self.simulation);
+        let follower = followers[scenario.rng.usize(..followers.len())];
+        scenario.kill(follower)?;
+        let until_ns = scenario.simulation.now_ns() + scenario.rng.u64(0..3_000_000_000);
+        scenario.pass_until(until_ns)?;
+        if scenario.plan.has_purges {
+            scenario.machines[follower].wipe(&mut scenario.simulation);
         }
-        if let Some(install) = self.plan.slow_install {
-            return self.install_slowly(follower, install);
+        if let Some(install) = scenario.plan.slow_install {
+            return install.inject(scenario, follower);
         }
-        self.start(follower)?;
-        if self.plan.has_purges {
-            self.disturb_snapshot_install(follower)?;
+        scenario.start(follower)?;
+        if scenario.plan.has_purges {
+            DisturbedInstall { wiped: follower }.inject(scenario)?;
         }
-        self.wait_for_member(follower)
-    }
-
-    pub(super) fn kill(&mut self, member: usize) -> Result<(), SimError> {
-        let (steps, after_ns) = (
-            self.rng.u64(0..KILL_WITHIN),
-            self.rng.u64(0..POWER_WITHIN_NS),
-        );
-        let machine = &self.machines[member];
-        // A process may exit for a restart before its machine loses power. Wait for the power
-        // failure, so that it does not hit the next process.
-        let mut until_ns = 0;
-        match self.plan.power {
-            Power::OfOne => {
-                until_ns = self.simulation.now_ns() + after_ns;
-                machine.lose_power_after(&mut self.simulation, after_ns);
-            }
-            Power::Stays | Power::OfAll => machine.kill_after(&mut self.simulation, steps),
-        }
-        let process = self.machines[member].process.take();
-        self.wait("a kill", |scenario| {
-            let is_alive = process.is_some_and(|process| scenario.simulation.is_alive(process));
-            !is_alive && scenario.simulation.now_ns() >= until_ns
-        })?;
-        self.observer.on_kill(member);
-        Ok(())
+        scenario.wait_for_member(follower)
     }
 }

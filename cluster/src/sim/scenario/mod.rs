@@ -4,6 +4,7 @@
 //! a leader and of a follower, disk faults, network partitions, a power failure, and the final
 //! verification.
 
+mod actions;
 mod blackouts;
 mod cuts;
 mod disks;
@@ -33,7 +34,10 @@ use taranis_transport::cnc::{
 pub(super) use self::{
     blackouts::Blackout, cuts::Cut, disks::DiskFaultKind, installs::SlowInstall,
 };
-use self::{blackouts::History, disks::SupervisedMember};
+use self::{
+    blackouts::History, disks::SupervisedMember, kills::Kills, mistakes::Mistake,
+    overruns::Overrun, slow_purges::SlowPurge,
+};
 use super::{
     bidder::{Bidder, ClientCommand, ClientEvent},
     bug::Bug,
@@ -123,10 +127,14 @@ fn run_scenario(mut scenario: Scenario<'_>) -> Result<Outcome, SimError> {
     let (Options { bids, members, .. }, plan) = (*scenario.options, scenario.plan);
     scenario.wait("a leader", |scenario| scenario.observer.leader().is_some())?;
     let election_ns = scenario.simulation.now_ns();
-    scenario.overrun_follower()?;
-    scenario.end_election_during_purge()?;
+    if let Some(overrun) = Overrun::of(scenario.options, &plan) {
+        overrun.inject(&mut scenario)?;
+    }
+    if let Some(purge) = SlowPurge::of(scenario.options, &plan) {
+        purge.inject(&mut scenario)?;
+    }
     let failover_ns = (members > 1)
-        .then(|| scenario.kill_one_by_one())
+        .then(|| Kills::of(&plan).inject(&mut scenario))
         .transpose()?;
     let [_, sent] = plan.sent_before;
     scenario.serve("the bids from before the kills", sent)?;
@@ -134,16 +142,18 @@ fn run_scenario(mut scenario: Scenario<'_>) -> Result<Outcome, SimError> {
     // disk fault's share is large enough to fill a segment.
     let shares = |eighths: usize| sent + (bids - sent) * eighths / 8;
     if let Some(trouble) = plan.trouble.filter(|_| members > 2) {
-        scenario.inject_disk_fault(trouble, shares(5))?;
+        trouble.inject(&mut scenario, shares(5))?;
     }
     if let Some(cut) = plan.cut.filter(|_| members > 2) {
-        scenario.cut_links(cut, shares(6))?;
+        cut.inject(&mut scenario, shares(6))?;
     }
     if let Some(blackout) = plan.blackout {
         scenario.observer.rules.release_leader();
-        scenario.black_out(blackout, shares(7))?;
+        blackout.inject(&mut scenario, shares(7))?;
     }
-    scenario.remount_or_swap_disk(shares(7))?;
+    if let Some(mistake) = Mistake::of(scenario.options, &plan) {
+        mistake.inject(&mut scenario, shares(7))?;
+    }
     scenario.let_send(bids);
     scenario.wait("all bids to be answered", |scenario| {
         scenario.done.is_some()
@@ -257,7 +267,9 @@ impl<'o> Scenario<'o> {
 
     fn start(&mut self, member: usize) -> Result<(), SimError> {
         let mut settings = configs::node(&self.members, member, self.plan.threading_mode);
-        self.shorten_log_terms(&mut settings);
+        if Overrun::of(self.options, &self.plan).is_some() {
+            Overrun::shorten_log_terms(&mut settings);
+        }
         let storage = &mut settings.archive.storage;
         storage.file_sync_level = self.plan.sync_level();
         storage.catalog_file_sync_level = storage.file_sync_level;
@@ -421,7 +433,9 @@ impl<'o> Scenario<'o> {
 
     fn check_processes(&mut self) -> Result<(), SimError> {
         self.restart_after_install()?;
-        self.supervise()?;
+        if let Some(supervised) = self.supervised {
+            supervised.supervise(self)?;
+        }
         let ended = self
             .machines
             .iter()
