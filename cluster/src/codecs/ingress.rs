@@ -31,8 +31,8 @@ sbe::messages! {
         cluster_session_id: i64,
     }
 
-    /// The response to a [`Challenge`](super::egress::Challenge), with a new correlation id. Backup
-    /// sessions send it on the consensus stream.
+    /// The response to a [`Challenge`](super::egress::Challenge). The session continues under its
+    /// correlation id. Backup sessions send it on the consensus stream.
     ChallengeResponse<'a> = 8, block 16 {
         correlation_id: i64,
         cluster_session_id: i64,

@@ -17,7 +17,8 @@ use super::{
 };
 use crate::codecs::{
     CloseReason, EventCode, IngressMessage, SessionMessage, SessionMessageHeader,
-    ingress::SessionConnectRequest, resumption::ResumeToken,
+    ingress::SessionConnectRequest,
+    resumption::{self, ResumeToken},
 };
 use crate::dropped;
 
@@ -211,6 +212,9 @@ impl Sessions {
             Ok(channel) => channel.into_boxed_str(),
             Err(error) => return self.report(SessionFault::ResponseChannel(error)),
         };
+        if is_leader && self.is_repetition(request.correlation_id, image.correlation_id()) {
+            return;
+        }
         let refusal = if is_leader {
             self.refusal(request.version)
         } else {
@@ -260,6 +264,23 @@ impl Sessions {
             detail,
             since_ns: None,
         });
+    }
+
+    /// Returns whether a Taranis client repeats a connect request that this leader has accepted. If
+    /// its session is open already, the client is told so again.
+    fn is_repetition(&mut self, correlation_id: i64, image: i64) -> bool {
+        if !resumption::is_marked(correlation_id) {
+            return false;
+        }
+        let request = (correlation_id, Some(image));
+        let mut connecting = self.connecting.iter();
+        let mut is_known = connecting.any(|it| (it.correlation_id, it.ingress_image) == request);
+        self.by_id.for_each_mut(|_, session| {
+            if session.is_open() && (session.correlation_id, session.ingress_image) == request {
+                (session.unsent.open, is_known) = (true, true);
+            }
+        });
+        is_known
     }
 
     /// Returns whether another redirect or rejection may be queued for this image.
