@@ -13,6 +13,7 @@ use super::{
     context::ClusterContext,
     egress::Egress,
     error::ClusterError,
+    event::ClientEvent,
     requester::{Matcher, Requester},
     session::{ClusterSession, State},
 };
@@ -160,7 +161,7 @@ impl<'c> AeronCluster<'c> {
     ///
     /// # Errors
     /// Returns `ClusterError::NotTaken` if the message is refused permanently, for example because
-    /// it is too long. A closed session is reported as either that or [`ClusterError::Closed`].
+    /// it is too long. Returns [`ClusterError::Closed`], with the reason, if the session is closed.
     pub fn offer(
         &mut self,
         message: &[u8],
@@ -172,11 +173,10 @@ impl<'c> AeronCluster<'c> {
                     self.client.expect_answer();
                     return Ok(position);
                 }
-                Err(refused)
-                    if self.is_closed() || !(refused.is_temporary()) && self.is_connected() =>
-                {
+                Err(refused) if !refused.is_temporary() && self.is_connected() => {
                     return Err(ClusterError::NotTaken(refused));
                 }
+                // If the session is closed, the poll fails with the reason.
                 Err(_) => {
                     let polled = self.session().poll(Now::read(), &mut handler)?;
                     self.client.idle(polled);
@@ -195,10 +195,20 @@ impl<'c> AeronCluster<'c> {
     /// a new leader cannot be added, as [`ClusterSession::poll`] does.
     pub fn poll(&mut self, handler: impl FnMut(Egress<'_>)) -> Result<usize, ClusterError> {
         let polled = self.session().poll(Now::read(), handler)?;
-        if polled == 0 && self.client.invoke() == 0 {
-            std::thread::yield_now();
-        }
-        Ok(polled)
+        Ok(self.yield_if_idle(polled))
+    }
+
+    /// Like [`Self::poll`], but the event of a leader change says whether messages may have been
+    /// lost.
+    ///
+    /// # Errors
+    /// Fails like [`Self::poll`].
+    pub fn poll_events(
+        &mut self,
+        handler: impl FnMut(ClientEvent<'_>),
+    ) -> Result<usize, ClusterError> {
+        let polled = self.session().poll_events(Now::read(), handler)?;
+        Ok(self.yield_if_idle(polled))
     }
 
     /// Closes the session.
@@ -223,8 +233,11 @@ impl<'c> AeronCluster<'c> {
         }
     }
 
-    fn is_closed(&mut self) -> bool {
-        matches!(self.session().state(), State::Closed { .. })
+    fn yield_if_idle(&mut self, polled: usize) -> usize {
+        if polled == 0 && self.client.invoke() == 0 {
+            std::thread::yield_now();
+        }
+        polled
     }
 
     fn is_connected(&mut self) -> bool {

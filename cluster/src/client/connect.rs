@@ -1,22 +1,25 @@
 //! The non-blocking state machine that opens a session with a cluster (08 §4.2, §4.3).
+//!
+//! A connect request can go unanswered: a member that begins an election discards the requests that
+//! it has not read, and followers redirect clients to a dead leader until they notice its death.
+//! The request is therefore repeated, always with the same correlation id. By that id a leader
+//! recognises a repetition, and the session recognises spare sessions (`spares`).
 
 use taranis_runtime::{clock::Now, sbe::Message};
 use taranis_transport::{
-    client::{
-        Aeron, ClientError, ExclusivePublication, ImageHandlers, Pending, RetriedRequest,
-        Subscription,
-    },
-    log::{Action, Refused},
+    client::{Aeron, ClientError, ImageHandlers, Pending, RetriedRequest, Subscription},
+    log::Action,
     security::CredentialsSupplier,
     uri::{ChannelUri, Media, keys},
 };
 
 use super::{
+    contacts::Contacts,
     context::ClusterContext,
     endpoints::Endpoints,
     error::ClusterError,
-    pending_ingress::PendingIngress,
     session::{ClusterSession, SessionInfo},
+    spares::Spares,
 };
 use crate::codecs::{
     EgressMessage, EventCode,
@@ -26,13 +29,21 @@ use crate::codecs::{
 
 /// The version of the client protocol, 0.3.0 (08 §1.3).
 pub(crate) const PROTOCOL_VERSION: i32 = 3 << 8;
+/// The detail with which Aeron and Taranis refuse a session because they have too many.
+pub(super) const SESSION_LIMIT: &str = "concurrent session limit";
 /// The maximum number of fragments read in one poll.
 const FRAGMENT_LIMIT: usize = 10;
 /// The leader heartbeat timeout to assume if the cluster does not report one.
 const HEARTBEAT_TIMEOUT_NS: i64 = 10_000_000_000;
+/// The longest wait before the first repetition. Each later wait is twice as long.
+const FIRST_PATIENCE_NS: i64 = 1_000_000_000;
+const LONGEST_PATIENCE_NS: i64 = 4_000_000_000;
 
 /// A non-blocking attempt to open a session. Poll it once per duty cycle until it returns the
 /// session.
+///
+/// An unanswered request is repeated after a second, or after a quarter of the `message_timeout` if
+/// that is shorter, and then at growing intervals.
 #[derive(Debug)]
 pub struct Connect {
     context: ClusterContext,
@@ -40,40 +51,22 @@ pub struct Connect {
     credentials: Option<Box<dyn CredentialsSupplier>>,
     deadline_ns: i64,
     step: Step,
+    contacts: Contacts,
+    correlation_id: Option<i64>,
+    /// The number of requests that have no final response yet.
+    unanswered: usize,
+    patience_ns: i64,
+    repeat_ns: Option<i64>,
+    /// Whether the session limit was reported while an earlier request may have held a place.
+    has_met_limit: bool,
 }
 
 #[derive(Debug)]
 enum Step {
     Egress(RetriedRequest<Subscription>),
-    /// Adding publications to the members. The request goes to the first one that connects.
-    Ingress {
-        egress: Subscription,
-        members: Vec<PendingIngress>,
-    },
-    Request {
-        egress: Subscription,
-        ingress: Ingress,
-    },
-    Response {
-        egress: Subscription,
-        ingress: Ingress,
-        correlation_id: i64,
-    },
-    /// Sending the response to the cluster's authentication challenge.
-    AnswerChallenge {
-        egress: Subscription,
-        ingress: Ingress,
-        cluster_session_id: i64,
-        encoded_credentials: Vec<u8>,
-    },
-    /// A placeholder during a state transition, and the state after success or an error.
+    Asking(Subscription),
+    /// A placeholder during a poll, and the state after success or an error.
     Vacant,
-}
-
-/// The ingress publication on which the connect request is sent.
-#[derive(Debug)]
-struct Ingress {
-    publication: ExclusivePublication,
 }
 
 /// The cluster's response to the connect request.
@@ -87,6 +80,9 @@ enum Answer {
         cluster_session_id: i64,
         challenge: Vec<u8>,
     },
+    Refused(String),
+    /// The leader has discarded the request, because an election has begun.
+    Discarded,
 }
 
 impl Connect {
@@ -97,13 +93,21 @@ impl Connect {
     pub fn new(context: ClusterContext, now: Now) -> Result<Self, ClusterError> {
         let endpoints = Endpoints::parse(&context.ingress_endpoints)?;
         let context = context.concluded(&endpoints)?;
-        let deadline_ns = now.mono_ns.saturating_add(context.message_timeout.0);
+        let timeout_ns = context.message_timeout.0;
+        let mut contacts = Contacts::default();
+        contacts.seek_any(&endpoints);
         Ok(Self {
             context,
             endpoints,
             credentials: None,
-            deadline_ns,
+            deadline_ns: now.mono_ns.saturating_add(timeout_ns),
             step: Step::Egress(RetriedRequest::unsent()),
+            contacts,
+            correlation_id: None,
+            unanswered: 0,
+            patience_ns: FIRST_PATIENCE_NS.min(timeout_ns / 4),
+            repeat_ns: None,
+            has_met_limit: false,
         })
     }
 
@@ -133,77 +137,23 @@ impl Connect {
         if aeron.is_closed() {
             return Err(ClientError::Closed.into());
         }
-        let step = std::mem::replace(&mut self.step, Step::Vacant);
-        let waiting_for = step.waiting_for();
-        self.step = match step {
+        self.step = match std::mem::replace(&mut self.step, Step::Vacant) {
             Step::Egress(mut request) => match request.poll(|| self.add_egress(aeron))? {
-                Some(egress) => Step::Ingress {
-                    egress,
-                    members: self.members(),
-                },
+                Some(egress) => Step::Asking(egress),
                 None => Step::Egress(request),
             },
-            Step::Ingress { egress, members } => self.await_member(aeron, egress, members)?,
-            Step::Request { egress, ingress } => self.request(aeron, egress, ingress)?,
-            Step::Response {
-                mut egress,
-                ingress,
-                correlation_id,
-            } => match poll_answer(&mut egress, correlation_id)? {
-                None => Step::Response {
-                    egress,
-                    ingress,
-                    correlation_id,
-                },
-                Some(Answer::Redirect {
-                    leader_member_id,
-                    endpoints,
-                }) => self.redirect(egress, leader_member_id, &endpoints)?,
-                Some(Answer::Challenge {
-                    cluster_session_id,
-                    challenge,
-                }) => {
-                    let supplier = self.credentials.as_mut();
-                    let supplier = supplier.ok_or(ClusterError::Challenged)?;
-                    Step::AnswerChallenge {
-                        egress,
-                        ingress,
-                        cluster_session_id,
-                        encoded_credentials: supplier.on_challenge(&challenge),
-                    }
-                }
-                Some(Answer::SessionInfo(opened)) => {
-                    let both = (ingress.publication, egress);
+            Step::Asking(mut egress) => {
+                if let Some(opened) = self.ask(aeron, &mut egress, now)?
+                    && let Some(ingress) = self.contacts.take(opened.leader_member_id)
+                {
                     let settings = (self.context.clone(), self.endpoints.clone());
-                    return Ok(Some(ClusterSession::new(
-                        aeron.clone(),
-                        settings,
-                        both,
-                        opened,
-                    )));
+                    let both = (ingress, egress);
+                    let mut session = ClusterSession::new(aeron.clone(), settings, both, opened);
+                    let repeated = self.correlation_id.filter(|_| self.unanswered > 1);
+                    session.spares = repeated.map(Spares::of_request);
+                    return Ok(Some(session));
                 }
-            },
-            Step::AnswerChallenge {
-                egress,
-                ingress,
-                cluster_session_id,
-                encoded_credentials,
-            } => {
-                let correlation_id = resumption::marked(aeron.next_correlation_id());
-                let response = ChallengeResponse {
-                    correlation_id,
-                    cluster_session_id,
-                    encoded_credentials: &encoded_credentials,
-                };
-                match self.ask(egress, ingress, (correlation_id, &response.to_vec()))? {
-                    Step::Request { egress, ingress } => Step::AnswerChallenge {
-                        egress,
-                        ingress,
-                        cluster_session_id,
-                        encoded_credentials,
-                    },
-                    asked => asked,
-                }
+                Step::Asking(egress)
             }
             Step::Vacant => {
                 return Err(ClusterError::Closed {
@@ -212,11 +162,7 @@ impl Connect {
             }
         };
         if now.mono_ns > self.deadline_ns {
-            let timeout_ms = self.context.message_timeout.0 / 1_000_000;
-            return Err(ClusterError::Timeout {
-                waiting_for,
-                timeout_ms,
-            });
+            return Err(self.timeout());
         }
         Ok(None)
     }
@@ -230,62 +176,45 @@ impl Connect {
         Ok(aeron.async_add_subscription(&uri.to_string(), stream_id, ImageHandlers::default())?)
     }
 
-    fn members(&self) -> Vec<PendingIngress> {
-        if self.endpoints.is_empty() {
-            vec![PendingIngress::to(-1)]
-        } else {
-            self.endpoints.ids().map(PendingIngress::to).collect()
-        }
-    }
-
-    fn await_member(
-        &self,
-        aeron: &Aeron,
-        egress: Subscription,
-        mut members: Vec<PendingIngress>,
-    ) -> Result<Step, ClusterError> {
-        let mut left = members
-            .iter()
-            .filter(|pending_ingress| !pending_ingress.is_refused())
-            .count();
-        for pending_ingress in &mut members {
-            match pending_ingress.advance(aeron, (&self.context, &self.endpoints)) {
-                Err(error) if pending_ingress.is_refused() && left > 1 => {
-                    left -= 1;
-                    let member = pending_ingress.member_id;
-                    tracing::warn!(member, "the ingress publication was refused: {error}");
-                }
-                advanced => advanced?,
-            }
-        }
-        let is_resolved = egress.try_resolve_channel_endpoint_port().is_some();
-        let connected = members
-            .iter_mut()
-            .find(|pending_ingress| pending_ingress.is_connected());
-        Ok(
-            match connected
-                .filter(|_| is_resolved)
-                .and_then(PendingIngress::take)
-            {
-                Some(publication) => Step::Request {
-                    egress,
-                    ingress: Ingress { publication },
-                },
-                None => Step::Ingress { egress, members },
-            },
-        )
-    }
-
-    fn request(
+    /// Handles a response, or sends the request where it is due. Returns the session's ids once the
+    /// cluster has opened it.
+    fn ask(
         &mut self,
         aeron: &Aeron,
-        egress: Subscription,
-        ingress: Ingress,
-    ) -> Result<Step, ClusterError> {
-        let Some(response_channel) = egress.try_resolve_channel_endpoint_port() else {
-            return Ok(Step::Request { egress, ingress });
-        };
-        let correlation_id = resumption::marked(aeron.next_correlation_id());
+        egress: &mut Subscription,
+        now: Now,
+    ) -> Result<Option<SessionInfo>, ClusterError> {
+        if let Some(correlation_id) = self.correlation_id
+            && self.contacts.has_asked()
+            && let Some(answer) = poll_answer(egress, correlation_id)?
+        {
+            return self.on_answer(answer, correlation_id, now);
+        }
+        if self.repeat_ns.is_some_and(|at_ns| now.mono_ns >= at_ns) {
+            self.patience_ns = LONGEST_PATIENCE_NS.min(self.patience_ns.saturating_mul(2));
+            self.wait_from(now);
+            self.contacts.ask_again(&self.endpoints);
+        }
+        self.contacts
+            .advance(aeron, (&self.context, &self.endpoints))?;
+        if self.contacts.needs_request()
+            && let Some(response_channel) = egress.try_resolve_channel_endpoint_port()
+        {
+            let request = self.request(aeron, &response_channel);
+            self.contacts.queue_request(request);
+            self.unanswered += 1;
+            self.wait_from(now);
+        }
+        self.contacts.send().map_err(ClusterError::NotTaken)?;
+        Ok(None)
+    }
+
+    fn wait_from(&mut self, now: Now) {
+        self.repeat_ns = Some(now.mono_ns.saturating_add(self.patience_ns));
+    }
+
+    fn request(&mut self, aeron: &Aeron, response_channel: &str) -> Vec<u8> {
+        let next_id = || resumption::marked(aeron.next_correlation_id());
         let client_info = format!(
             "name={} version={}",
             self.context.client_name,
@@ -295,81 +224,106 @@ impl Connect {
             Some(supplier) => supplier.encoded_credentials(),
             None => self.context.credentials.as_bytes().to_vec(),
         };
-        let request = SessionConnectRequest {
-            correlation_id,
+        SessionConnectRequest {
+            correlation_id: *self.correlation_id.get_or_insert_with(next_id),
             response_stream_id: self.context.egress_stream_id,
             version: PROTOCOL_VERSION,
-            response_channel: &response_channel,
+            response_channel,
             encoded_credentials: &credentials,
             client_info: &client_info,
-        };
-        self.ask(egress, ingress, (correlation_id, &request.to_vec()))
+        }
+        .to_vec()
     }
 
-    /// Offers a message whose response will carry `correlation_id`. Returns `Step::Request` if the
-    /// offer must be retried.
-    fn ask(
-        &self,
-        egress: Subscription,
-        mut ingress: Ingress,
-        (correlation_id, message): (i64, &[u8]),
-    ) -> Result<Step, ClusterError> {
-        match ingress.publication.offer(message) {
-            Ok(_) => Ok(Step::Response {
-                egress,
-                ingress,
-                correlation_id,
-            }),
-            Err(refused) if refused.is_temporary() && ingress.publication.is_connected() => {
-                Ok(Step::Request { egress, ingress })
+    fn on_answer(
+        &mut self,
+        answer: Answer,
+        correlation_id: i64,
+        now: Now,
+    ) -> Result<Option<SessionInfo>, ClusterError> {
+        match answer {
+            Answer::SessionInfo(opened) => return Ok(Some(opened)),
+            Answer::Redirect {
+                leader_member_id,
+                endpoints,
+            } => {
+                self.endpoints = Endpoints::parse(&endpoints)?;
+                self.settle_request();
+                self.contacts.seek(leader_member_id);
+                self.wait_from(now);
             }
-            Err(refused @ Refused::MessageTooLong { .. }) => Err(ClusterError::NotTaken(refused)),
-            // The member disconnected before the request was sent. Start again with all members.
-            Err(_) => Ok(Step::Ingress {
-                egress,
-                members: self.members(),
-            }),
+            Answer::Challenge {
+                cluster_session_id,
+                challenge,
+            } => {
+                let supplier = self.credentials.as_mut().ok_or(ClusterError::Challenged)?;
+                let response = ChallengeResponse {
+                    correlation_id,
+                    cluster_session_id,
+                    encoded_credentials: &supplier.on_challenge(&challenge),
+                };
+                self.contacts.queue_for_all(&response.to_vec());
+                self.wait_from(now);
+            }
+            // The last place may have gone to an earlier request, whose session is about to open.
+            Answer::Refused(detail) if detail == SESSION_LIMIT && self.unanswered > 1 => {
+                self.has_met_limit = true;
+                self.settle_request();
+            }
+            Answer::Refused(detail) => return Err(ClusterError::Refused { detail }),
+            Answer::Discarded => {
+                self.settle_request();
+                self.contacts.seek_any(&self.endpoints);
+            }
+        }
+        Ok(None)
+    }
+
+    /// Counts a response that opens no session. The publications are kept for as long as any
+    /// request may still open one, because a session belongs to the publication of its request.
+    fn settle_request(&mut self) {
+        self.unanswered = self.unanswered.saturating_sub(1);
+        if self.unanswered == 0 {
+            self.contacts.close_asked();
         }
     }
 
-    /// Connects to the leader, using the endpoints in the redirect.
-    fn redirect(
-        &mut self,
-        egress: Subscription,
-        leader: i32,
-        endpoints: &str,
-    ) -> Result<Step, ClusterError> {
-        self.endpoints = Endpoints::parse(endpoints)?;
-        let members = vec![PendingIngress::to(leader)];
-        Ok(Step::Ingress { egress, members })
-    }
-}
-
-impl Step {
-    fn waiting_for(&self) -> &'static str {
-        match self {
-            Self::Egress(_) => "adding the egress subscription",
-            Self::Ingress { members, .. } if members.iter().any(PendingIngress::is_refused) => {
+    fn timeout(&self) -> ClusterError {
+        if self.has_met_limit {
+            let detail = SESSION_LIMIT.to_owned();
+            return ClusterError::Refused { detail };
+        }
+        let waiting_for = match self.step {
+            Step::Egress(_) => "adding the egress subscription",
+            _ if self.contacts.has_asked() => "waiting for the session event",
+            _ if self.contacts.has_refusal() => {
                 "waiting for a member to listen; the media driver refused the publication to \
                  another, and this client's log says why"
             }
-            Self::Ingress { .. } | Self::Request { .. } => "waiting for a member to listen",
-            Self::Response { .. } | Self::AnswerChallenge { .. } => "waiting for the session event",
-            Self::Vacant => "failing",
+            _ => "waiting for a member to listen",
+        };
+        ClusterError::Timeout {
+            waiting_for,
+            timeout_ms: self.context.message_timeout.0 / 1_000_000,
         }
     }
 }
 
+/// Reads the egress up to the first response to the request.
 fn poll_answer(
     egress: &mut Subscription,
     correlation_id: i64,
 ) -> Result<Option<Answer>, ClusterError> {
     let mut answer = Ok(None);
     egress.controlled_poll(FRAGMENT_LIMIT, |message| {
-        match EgressMessage::decode(message.payload) {
+        // `Break` ends only one image's poll, and another member may have responded too.
+        if !matches!(answer, Ok(None)) {
+            return Action::Abort;
+        }
+        let found = match EgressMessage::decode(message.payload) {
             Ok(EgressMessage::SessionEvent(event)) if event.correlation_id == correlation_id => {
-                answer = match event.code {
-                    EventCode::Ok => Ok(Some(Answer::SessionInfo(SessionInfo {
+                match event.code {
+                    EventCode::Ok => Answer::SessionInfo(SessionInfo {
                         cluster_session_id: event.cluster_session_id,
                         leadership_term_id: event.leadership_term_id,
                         leader_member_id: event.leader_member_id,
@@ -377,35 +331,33 @@ fn poll_answer(
                             .leader_heartbeat_timeout_ns
                             .unwrap_or(HEARTBEAT_TIMEOUT_NS),
                         image_id: message.header.session_id,
-                    }))),
-                    EventCode::Redirect => Ok(Some(Answer::Redirect {
+                    }),
+                    EventCode::Redirect => Answer::Redirect {
                         leader_member_id: event.leader_member_id,
                         endpoints: event.detail.to_owned(),
-                    })),
+                    },
                     EventCode::Error | EventCode::AuthenticationRejected => {
-                        Err(ClusterError::Refused {
-                            detail: event.detail.to_owned(),
-                        })
+                        Answer::Refused(event.detail.to_owned())
                     }
-                    EventCode::Closed => Ok(None),
-                };
-                Action::Break
+                    EventCode::Closed => Answer::Discarded,
+                }
             }
             Ok(EgressMessage::Challenge(challenge))
                 if challenge.correlation_id == correlation_id =>
             {
-                answer = Ok(Some(Answer::Challenge {
+                Answer::Challenge {
                     cluster_session_id: challenge.cluster_session_id,
                     challenge: challenge.encoded_challenge.to_vec(),
-                }));
-                Action::Break
+                }
             }
-            Ok(_) => Action::Continue,
+            Ok(_) => return Action::Continue,
             Err(malformed) => {
                 answer = Err(malformed.into());
-                Action::Break
+                return Action::Break;
             }
-        }
+        };
+        answer = Ok(Some(found));
+        Action::Break
     });
     answer
 }

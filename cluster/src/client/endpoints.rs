@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, fmt, net::SocketAddr, str::FromStr};
 use taranis_transport::uri::{ChannelUri, keys};
 
 use super::error::ClusterError;
+use crate::members::is_endpoint;
 
 /// The ingress endpoints of a cluster's members, by member id.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -35,7 +36,7 @@ impl Endpoints {
                 .trim()
                 .parse()
                 .map_err(|_| refuse("a 32-bit number as member id"))?;
-            if endpoint.is_empty() {
+            if !is_endpoint(endpoint.trim()) {
                 return Err(refuse("`host:port` after the `=`"));
             }
             members.insert(id, endpoint.trim().to_owned());
@@ -120,6 +121,10 @@ mod tests {
             ("0", "id=host:port"),
             ("x=a:1", "32-bit number"),
             ("0=", "host:port"),
+            ("0=a", "host:port"),
+            ("0=a:1,1=b:", "host:port"),
+            ("0=[::1]", "host:port"),
+            ("0=a:65536", "host:port"),
         ] {
             let error = Endpoints::parse(text).unwrap_err().to_string();
             assert!(error.contains(rule) && error.contains(text), "{error}");

@@ -8,7 +8,8 @@
 //! ```
 //!
 //! Start with [`ClusterSession`]. It never blocks, so an agent can poll it in its duty cycle.
-//! [`AeronCluster`] is a blocking wrapper around it.
+//! [`AeronCluster`] is a blocking wrapper around it. A session that has ended stays closed.
+//! [`Reconnector`] and its blocking form [`ReconnectingCluster`] open a new one instead.
 //!
 //! A successful offer does not mean that the message is committed. A message that has no response
 //! when the leader changes may be lost. [`AeronCluster::request`] and [`Requester`] resend such a
@@ -18,17 +19,24 @@
 mod admin;
 mod cluster;
 mod connect;
+#[cfg(test)]
+mod connect_tests;
+mod contacts;
 mod context;
 mod egress;
 mod endpoints;
 mod error;
+mod event;
 mod pending_ingress;
 mod poll_outcome;
+mod reconnecting;
+mod reconnector;
 mod requester;
 mod resumption;
 mod session;
 #[cfg(test)]
 mod session_tests;
+mod spares;
 mod transfer;
 
 pub use admin::AdminResponse;
@@ -39,5 +47,8 @@ pub use context::ClusterContext;
 pub use egress::Egress;
 pub use endpoints::Endpoints;
 pub use error::ClusterError;
+pub use event::{ClientEvent, Reconnection};
+pub use reconnecting::ReconnectingCluster;
+pub use reconnector::Reconnector;
 pub use requester::Requester;
 pub use session::{ClusterSession, State};

@@ -146,6 +146,16 @@ impl Requester {
         self.session.close(now);
     }
 
+    /// Returns whether the pending request has been sent, so that it may have been applied.
+    pub(super) fn is_in_flight(&self) -> bool {
+        self.answers.stage == Stage::Sent
+    }
+
+    /// Ends the pending request, so that it is neither sent again nor answered.
+    pub(super) fn abandon(&mut self) {
+        self.answers.stage = Stage::Idle;
+    }
+
     pub(super) fn answer(&self) -> &[u8] {
         &self.answers.last
     }

@@ -4,7 +4,10 @@
 use std::collections::VecDeque;
 
 use taranis_runtime::{clock::Now, sbe::Message};
-use taranis_transport::client::{Aeron, ExclusivePublication, Refused, Subscription};
+use taranis_transport::{
+    client::{Aeron, ExclusivePublication, Refused, Subscription},
+    log::Action,
+};
 
 use super::{
     admin::AdminResponse,
@@ -12,9 +15,11 @@ use super::{
     egress::Egress,
     endpoints::Endpoints,
     error::ClusterError,
+    event::{ClientEvent, EventRelay},
     pending_ingress::PendingIngress,
     poll_outcome::{Change, NewLeader, PollOutcome},
     resumption::Resumption,
+    spares::Spares,
     transfer::{NOT_CARRIED, Transfer},
 };
 use crate::codecs::{
@@ -50,6 +55,8 @@ pub struct ClusterSession {
     transfer: Transfer,
     resumption: Resumption,
     may_have_lost: bool,
+    /// Set if the connect request was repeated, and may open further sessions.
+    pub(super) spares: Option<Spares>,
     /// The last `AnswersPending` notice received, until `Requester` takes it. In this notice, a
     /// leader that steps down reports which requests are committed and must not be resent.
     pub(super) answers_pending: Option<AnswersPending>,
@@ -121,6 +128,7 @@ impl ClusterSession {
             transfer: Transfer::default(),
             resumption: Resumption::default(),
             may_have_lost: false,
+            spares: None,
             answers_pending: None,
             admin_responses: VecDeque::new(),
         }
@@ -160,7 +168,7 @@ impl ClusterSession {
     ///
     /// This is true after every leader change, except for a leadership transfer in which
     /// [`ClusterContext::carry_over`] preserved all messages. One poll reports at most one leader
-    /// change.
+    /// change. Inside a handler, use [`Self::poll_events`] and [`ClientEvent::may_have_lost`].
     pub fn may_have_lost(&self) -> bool {
         self.may_have_lost
     }
@@ -261,6 +269,22 @@ impl ClusterSession {
         self.poll_with_terms(now, |_, egress| handler(egress))
     }
 
+    /// Like [`Self::poll`], but the event of a leader change says whether messages may have been
+    /// lost, so that the handler can decide what to resend.
+    ///
+    /// # Errors
+    /// Fails like [`Self::poll`].
+    pub fn poll_events(
+        &mut self,
+        now: Now,
+        handler: impl FnMut(ClientEvent<'_>),
+    ) -> Result<usize, ClusterError> {
+        let mut relay = EventRelay::to(handler);
+        let polled = self.poll(now, |egress| relay.on_egress(egress));
+        relay.finish(self.may_have_lost);
+        polled
+    }
+
     pub(super) fn context(&self) -> &ClusterContext {
         &self.context
     }
@@ -301,6 +325,9 @@ impl ClusterSession {
         }
         self.advance(now)?;
         self.follow_transfer(polled, now);
+        if let (Some(spares), Some(ingress)) = (&mut self.spares, &mut self.ingress) {
+            spares.send(ingress);
+        }
         match poll_outcome.malformed {
             Some(error) => Err(error.into()),
             None => Ok(polled),
@@ -319,6 +346,11 @@ impl ClusterSession {
         };
         let known = &self.opened;
         let polled = (self.egress).controlled_poll(FRAGMENT_LIMIT, |message| {
+            if let Some(spares) = &mut self.spares
+                && spares.on_message(message.payload, known.cluster_session_id)
+            {
+                return Action::Continue;
+            }
             poll_outcome.on_message(&message, known, &mut self.resumption, handler)
         });
         (polled, poll_outcome)

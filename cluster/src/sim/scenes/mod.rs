@@ -7,6 +7,7 @@ mod callbacks;
 mod carrying;
 mod catch_ups;
 mod commits;
+mod connects;
 mod failovers;
 mod foreign_archives;
 mod garbage;

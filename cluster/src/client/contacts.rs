@@ -1,0 +1,158 @@
+//! The ingress publications of a client that is connecting: those that it is adding, and those on
+//! which it has sent its connect request.
+
+use std::collections::VecDeque;
+
+use taranis_transport::client::{Aeron, ExclusivePublication, Refused};
+
+use super::{
+    context::ClusterContext, endpoints::Endpoints, error::ClusterError,
+    pending_ingress::PendingIngress,
+};
+
+/// The member id that stands for the whole cluster, if the ingress channel reaches all members.
+const ANY_MEMBER: i32 = -1;
+
+/// The members that a connecting client is trying to reach, and those that it has asked.
+#[derive(Debug, Default)]
+pub(super) struct Contacts {
+    /// The first of these to connect receives a request, and the others are dropped.
+    sought: Vec<PendingIngress>,
+    asked: Vec<Asked>,
+}
+
+#[derive(Debug)]
+struct Asked {
+    member_id: i32,
+    publication: ExclusivePublication,
+    needs_request: bool,
+    unsent: VecDeque<Vec<u8>>,
+}
+
+impl Contacts {
+    /// Tries to reach any member that has not been asked.
+    pub(super) fn seek_any(&mut self, endpoints: &Endpoints) {
+        let everyone = endpoints.is_empty().then_some(ANY_MEMBER);
+        for id in endpoints.ids().chain(everyone) {
+            if !self.is_asked(id) && self.sought.iter().all(|it| it.member_id != id) {
+                self.sought.push(PendingIngress::to(id));
+            }
+        }
+    }
+
+    /// Tries to reach only this member, unless it has been asked.
+    pub(super) fn seek(&mut self, member_id: i32) {
+        self.sought.clear();
+        if !self.is_asked(member_id) {
+            self.sought.push(PendingIngress::to(member_id));
+        }
+    }
+
+    /// Makes a request due for each member that was asked and still listens, and for one other.
+    pub(super) fn ask_again(&mut self, endpoints: &Endpoints) {
+        self.asked.retain(|it| it.publication.is_connected());
+        for asked in &mut self.asked {
+            asked.needs_request = asked.unsent.is_empty();
+        }
+        self.seek_any(endpoints);
+    }
+
+    /// Adds the publications to the members that are sought.
+    ///
+    /// # Errors
+    /// Fails if the media driver has refused the last publication that could reach the cluster.
+    pub(super) fn advance(
+        &mut self,
+        aeron: &Aeron,
+        settings: (&ClusterContext, &Endpoints),
+    ) -> Result<(), ClusterError> {
+        let usable = self.sought.iter().filter(|it| !it.is_refused());
+        let mut left = usable.count() + self.asked.len();
+        for sought in &mut self.sought {
+            match sought.advance(aeron, settings) {
+                Err(error) if sought.is_refused() && left > 1 => {
+                    left -= 1;
+                    let member = sought.member_id;
+                    tracing::warn!(member, "the ingress publication was refused: {error}");
+                }
+                advanced => advanced?,
+            }
+        }
+        if let Some(reached) = self.sought.iter_mut().find(|it| it.is_connected())
+            && let Some(publication) = reached.take()
+        {
+            self.asked.push(Asked {
+                member_id: reached.member_id,
+                publication,
+                needs_request: true,
+                unsent: VecDeque::new(),
+            });
+            self.sought.clear();
+        }
+        Ok(())
+    }
+
+    pub(super) fn needs_request(&self) -> bool {
+        self.asked.iter().any(|it| it.needs_request)
+    }
+
+    /// Queues the request for one member that needs it.
+    pub(super) fn queue_request(&mut self, request: Vec<u8>) {
+        if let Some(asked) = self.asked.iter_mut().find(|it| it.needs_request) {
+            asked.needs_request = false;
+            asked.unsent.push_back(request);
+        }
+    }
+
+    /// Queues the response to a challenge, which does not name its sender. Only the sender uses it.
+    pub(super) fn queue_for_all(&mut self, message: &[u8]) {
+        for asked in &mut self.asked {
+            asked.unsent.push_back(message.to_vec());
+        }
+    }
+
+    /// Offers the queued messages.
+    ///
+    /// # Errors
+    /// Fails if a message is too long. Any other refusal leaves the message queued.
+    pub(super) fn send(&mut self) -> Result<(), Refused> {
+        for asked in &mut self.asked {
+            while let Some(message) = asked.unsent.front() {
+                match asked.publication.offer(message) {
+                    Ok(_) => drop(asked.unsent.pop_front()),
+                    Err(refused @ Refused::MessageTooLong { .. }) => return Err(refused),
+                    Err(_) => break,
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Closes the publications on which requests were sent.
+    pub(super) fn close_asked(&mut self) {
+        self.asked.clear();
+    }
+
+    /// Takes the publication to the leader that has opened the session. If that leader was never
+    /// asked, it has inherited the session and announces itself next, so any publication will do.
+    pub(super) fn take(&mut self, leader_member_id: i32) -> Option<ExclusivePublication> {
+        let mut asked = self.asked.iter();
+        let at = asked.position(|it| it.member_id == leader_member_id);
+        let at = at.or_else(|| self.asked.len().checked_sub(1))?;
+        let taken = self.asked.swap_remove(at);
+        *self = Self::default();
+        Some(taken.publication)
+    }
+
+    pub(super) fn has_asked(&self) -> bool {
+        !self.asked.is_empty()
+    }
+
+    pub(super) fn has_refusal(&self) -> bool {
+        self.sought.iter().any(PendingIngress::is_refused)
+    }
+
+    fn is_asked(&self, member_id: i32) -> bool {
+        self.asked.iter().any(|it| it.member_id == member_id)
+    }
+}

@@ -1,0 +1,293 @@
+//! A non-blocking client that opens a new session whenever its session has ended.
+
+use std::mem;
+
+use taranis_runtime::clock::Now;
+use taranis_transport::client::{Aeron, Refused};
+
+use super::{
+    connect::{Connect, SESSION_LIMIT},
+    context::ClusterContext,
+    egress::Egress,
+    error::ClusterError,
+    event::{ClientEvent, EventRelay, Reconnection},
+    requester::{Matcher, Requester},
+    session::ClusterSession,
+};
+use crate::{codecs::EventCode, login::Credentials};
+
+/// The pause between a failed attempt to connect and the next one.
+const PAUSE_NS: i64 = 250_000_000;
+
+/// A non-blocking client that connects, keeps its session alive, and opens a new one whenever the
+/// session has ended. [`ReconnectingCluster`](super::ReconnectingCluster) is its blocking form.
+///
+/// Each new session is announced with [`ClientEvent::Reconnected`] before anything is sent on it.
+/// If the media driver restarts, the Aeron client closes. Pass a new one to [`Self::poll`] then.
+#[derive(Debug)]
+pub struct Reconnector {
+    context: ClusterContext,
+    credentials: Option<Credentials>,
+    link: Link,
+    /// The pending request, kept so that it can be sent on the next session.
+    request: Vec<u8>,
+    request_deadline_ns: Option<i64>,
+    offered: u64,
+    /// The reason that the cluster gave when it closed the current session.
+    close_detail: Option<String>,
+    /// The report on the last session, until the next one is open.
+    ended: Option<Reconnection>,
+    /// Why the last attempt to connect failed.
+    last_failure: Option<ClusterError>,
+}
+
+#[derive(Debug)]
+enum Link {
+    Pausing { until_ns: i64 },
+    Connecting(Box<Connect>),
+    Open(Box<Requester>),
+}
+
+impl Reconnector {
+    /// Creates a client, which connects when it is polled.
+    ///
+    /// # Errors
+    /// Fails if a channel or the endpoints cannot be parsed, or are required but not set.
+    pub fn new(context: ClusterContext) -> Result<Self, ClusterError> {
+        let endpoints = context.ingress_endpoints.parse()?;
+        Ok(Self {
+            context: context.concluded(&endpoints)?,
+            credentials: None,
+            link: Link::Pausing { until_ns: i64::MIN },
+            request: Vec::new(),
+            request_deadline_ns: None,
+            offered: 0,
+            close_detail: None,
+            ended: None,
+            last_failure: None,
+        })
+    }
+
+    /// Authenticates each session with these credentials, which also answer challenges.
+    #[must_use]
+    pub fn with_credentials(mut self, credentials: Credentials) -> Self {
+        self.credentials = Some(credentials);
+        self
+    }
+
+    /// Returns the current session, or `None` while the client is connecting.
+    pub fn session(&mut self) -> Option<&mut ClusterSession> {
+        match &mut self.link {
+            Link::Open(requester) => Some(requester.session()),
+            Link::Pausing { .. } | Link::Connecting(_) => None,
+        }
+    }
+
+    /// Sends a message, as [`ClusterSession::offer`] does. It is never resent on a later session.
+    ///
+    /// # Errors
+    /// Returns [`Refused`]. The refusal is permanent only if the message is too long.
+    pub fn offer(&mut self, message: &[u8], now: Now) -> Result<i64, Refused> {
+        let session = self.session().ok_or(Refused::NotConnected)?;
+        match session.offer(message, now) {
+            Ok(position) => {
+                self.offered += 1;
+                Ok(position)
+            }
+            Err(Refused::Closed | Refused::MaxPositionExceeded) => Err(Refused::NotConnected),
+            refused => refused,
+        }
+    }
+
+    /// Starts a request, as [`Requester::begin`] does. Until it is answered or times out, it is
+    /// resent to each new leader and on each new session, so it may be applied twice.
+    pub fn begin(&mut self, request: &[u8], now: Now) {
+        request.clone_into(&mut self.request);
+        let timeout_ns = self.context.request_timeout.0;
+        self.request_deadline_ns = Some(now.mono_ns.saturating_add(timeout_ns));
+        if let Link::Open(requester) = &mut self.link {
+            requester.begin(request, now);
+        }
+    }
+
+    /// Does the client's work, and passes all messages and events to `handler`. Returns the
+    /// response to the pending request once it has arrived, matched as in [`Requester::poll`].
+    ///
+    /// # Errors
+    /// A request fails as in [`Requester::poll`]. Connecting fails if the cluster rejects the
+    /// credentials or the media driver refuses a channel. A timeout, a full cluster and a closed
+    /// Aeron client are not errors. The client may be polled again after any error.
+    pub fn poll(
+        &mut self,
+        aeron: &Aeron,
+        now: Now,
+        handler: impl FnMut(ClientEvent<'_>),
+    ) -> Result<Option<&[u8]>, ClusterError> {
+        self.work(aeron, now, &mut None, handler)?;
+        Ok(self.conclude(now)?.then(|| self.answer()))
+    }
+
+    /// Closes the session, if there is one.
+    pub fn close(self, now: Now) {
+        if let Link::Open(requester) = self.link {
+            requester.close(now);
+        }
+    }
+
+    /// Connects or polls the session, and returns the work count.
+    pub(super) fn work(
+        &mut self,
+        aeron: &Aeron,
+        now: Now,
+        matcher: &mut Matcher<'_>,
+        handler: impl FnMut(ClientEvent<'_>),
+    ) -> Result<usize, ClusterError> {
+        let Link::Open(requester) = &mut self.link else {
+            return self.connect(aeron, now, handler);
+        };
+        let mut relay = EventRelay::to(handler);
+        let polled = requester.work(now, matcher, |egress| {
+            if let Egress::Session { code, detail, .. } = egress
+                && code == EventCode::Closed
+            {
+                self.close_detail = Some(detail.to_owned());
+            }
+            relay.on_egress(egress);
+        });
+        relay.finish(requester.session().may_have_lost());
+        match polled {
+            Err(ClusterError::Closed { why }) => {
+                self.on_closed(why);
+                Ok(1)
+            }
+            Err(error @ ClusterError::NotTaken(_)) => {
+                self.request_deadline_ns = None;
+                Err(error)
+            }
+            polled => polled,
+        }
+    }
+
+    /// Returns whether the response has arrived. A response or an error ends the request.
+    pub(super) fn conclude(&mut self, now: Now) -> Result<bool, ClusterError> {
+        let Some(deadline_ns) = self.request_deadline_ns.take() else {
+            return Ok(false);
+        };
+        if let Link::Open(requester) = &mut self.link
+            && requester.conclude(now)?
+        {
+            return Ok(true);
+        }
+        if now.mono_ns <= deadline_ns {
+            self.request_deadline_ns = Some(deadline_ns);
+            return Ok(false);
+        }
+        self.abandon();
+        let timeout = self.context.request_timeout;
+        Err(ClusterError::Unanswered { timeout })
+    }
+
+    /// Ends the pending request, so that it is not sent any more.
+    pub(super) fn abandon(&mut self) {
+        self.request_deadline_ns = None;
+        if let Link::Open(requester) = &mut self.link {
+            requester.abandon();
+        }
+    }
+
+    pub(super) fn answer(&self) -> &[u8] {
+        match &self.link {
+            Link::Open(requester) => requester.answer(),
+            Link::Pausing { .. } | Link::Connecting(_) => &[],
+        }
+    }
+
+    /// Returns the error for a caller that gives up waiting for a session.
+    pub(super) fn timeout(&mut self, waiting_for: &'static str) -> ClusterError {
+        let waiting_for = match self.last_failure.take() {
+            Some(ClusterError::Timeout { waiting_for, .. }) => waiting_for,
+            Some(refused @ ClusterError::Refused { .. }) => return refused,
+            _ => waiting_for,
+        };
+        ClusterError::Timeout {
+            waiting_for,
+            timeout_ms: self.context.request_timeout.0 / 1_000_000,
+        }
+    }
+
+    pub(super) const fn context(&self) -> &ClusterContext {
+        &self.context
+    }
+
+    fn on_closed(&mut self, why: &str) {
+        let pausing = Link::Pausing { until_ns: i64::MIN };
+        let Link::Open(mut requester) = mem::replace(&mut self.link, pausing) else {
+            return;
+        };
+        let detail = self.close_detail.take();
+        self.ended = Some(Reconnection {
+            why: detail.map_or_else(|| why.to_owned(), |detail| format!("{why}: {detail}")),
+            old_session_id: requester.session().cluster_session_id(),
+            new_session_id: -1,
+            offered: mem::take(&mut self.offered),
+            resends_request: requester.is_in_flight(),
+        });
+    }
+
+    fn connect(
+        &mut self,
+        aeron: &Aeron,
+        now: Now,
+        mut handler: impl FnMut(ClientEvent<'_>),
+    ) -> Result<usize, ClusterError> {
+        let polled = match &mut self.link {
+            Link::Connecting(connect) => connect.poll(aeron, now),
+            Link::Pausing { until_ns } if now.mono_ns >= *until_ns && !aeron.is_closed() => {
+                let mut connect = Connect::new(self.context.clone(), now)?;
+                if let Some(credentials) = &self.credentials {
+                    connect = connect.with_credentials(credentials.supplier());
+                }
+                self.link = Link::Connecting(Box::new(connect));
+                return Ok(1);
+            }
+            Link::Pausing { .. } | Link::Open(_) => return Ok(0),
+        };
+        let session = match polled {
+            Ok(Some(session)) => session,
+            Ok(None) => return Ok(0),
+            Err(error) => {
+                let until_ns = now.mono_ns.saturating_add(PAUSE_NS);
+                self.link = Link::Pausing { until_ns };
+                if !may_pass(&error) {
+                    return Err(error);
+                }
+                self.last_failure = Some(error);
+                return Ok(0);
+            }
+        };
+        self.last_failure = None;
+        let has_request = self.request_deadline_ns.is_some();
+        if let Some(mut reconnection) = self.ended.take() {
+            reconnection.new_session_id = session.cluster_session_id();
+            reconnection.resends_request &= has_request;
+            tracing::warn!("{reconnection}");
+            handler(ClientEvent::Reconnected(&reconnection));
+        }
+        let mut requester = Box::new(Requester::from(session));
+        if has_request {
+            requester.begin(&self.request, now);
+        }
+        self.link = Link::Open(requester);
+        Ok(1)
+    }
+}
+
+/// Returns whether a failure to connect can end without a change to the client's settings.
+fn may_pass(error: &ClusterError) -> bool {
+    match error {
+        ClusterError::Timeout { .. } => true,
+        ClusterError::Refused { detail } => detail == SESSION_LIMIT,
+        ClusterError::Client(error) => error.is_fatal() || error.is_temporary(),
+        _ => false,
+    }
+}
