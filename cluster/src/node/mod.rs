@@ -10,7 +10,8 @@
 //!   SIGTERM, SIGINT, a client's request, a fault ──► Halt ──► orderly shutdown of either
 //! ```
 //!
-//! Start with [`NodeSettings`], and then read the builder, [`NodeBuilder`]. [`NodeBuilder::run`]
+//! Start with [`NodeSettings`] and [`run_member`], which runs a member until it is told to stop.
+//! For other nodes, read [`Supervisor`] and the builder, [`NodeBuilder`]. [`NodeBuilder::run`]
 //! runs all agents on threads that it starts, while [`NodeBuilder::invoke`] leaves some of them to
 //! be driven by the caller's loop. The components reach the outside world only through an
 //! environment, which is either the operating system or a simulated host (`sim`).
@@ -21,6 +22,8 @@ mod aeron_forms;
 mod agents;
 mod archive_settings;
 mod builder;
+#[cfg(test)]
+mod builder_tests;
 mod cluster_settings;
 pub(crate) mod directories;
 pub(crate) mod environment;
@@ -36,8 +39,10 @@ mod renamed;
 mod resolvers;
 mod run;
 mod session_capacity;
+mod setters;
 mod settings;
 mod stat;
+mod supervisor;
 mod toml_text;
 mod tuning;
 mod variables;
@@ -62,6 +67,7 @@ pub use renamed::with_current_names;
 pub use run::{Running, needs_restart};
 pub use settings::{NodeSettings, ProcessRole};
 pub use stat::{StatView, show_counters};
+pub use supervisor::{Supervisor, run_member};
 #[expect(deprecated, reason = "existing callers must keep compiling")]
 pub use variables::ignored_variables;
 pub use variables::{UnusedVariable, unused_variables};

@@ -342,7 +342,10 @@ impl NodeSettings {
         [file.finish(), duplicates].concat()
     }
 
-    fn take_env(&mut self, lookup: impl Fn(&str) -> Option<String> + Copy) -> Vec<ConfigError> {
+    pub(super) fn take_env(
+        &mut self,
+        lookup: impl Fn(&str) -> Option<String> + Copy,
+    ) -> Vec<ConfigError> {
         let lookup = preferring_current_variables(lookup);
         let mode = lookup("AERON_THREADING_MODE");
         self.is_invoker = mode.is_some_and(|mode| mode.trim().eq_ignore_ascii_case("INVOKER"));
@@ -389,7 +392,7 @@ impl NodeSettings {
 
 /// Logs a warning for each unused variable. Client variables are exempt, because the application
 /// may run clients as well as a node.
-fn warn_of_unused_variables() -> Result<(), NodeError> {
+pub(super) fn warn_of_unused_variables() -> Result<(), NodeError> {
     let of_clients = [Context::rows(), ClusterContext::rows()].concat();
     let mut names = system_variables();
     names.retain(|name| of_clients.iter().all(|row| row.env != Some(name)));

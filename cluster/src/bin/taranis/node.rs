@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use clap::Args;
 use taranis_cluster::{
-    node::{NodeBuilder, NodeError, NodeSettings, ProcessRole, ServiceChoice, needs_restart},
+    node::{NodeBuilder, NodeError, NodeSettings, ProcessRole, ServiceChoice, Supervisor},
     service::ClusteredService,
 };
 use taranis_runtime::{config::Setting, halt::HaltReason};
@@ -33,25 +33,18 @@ impl Node {
         let Some(settings) = self.settings.load(ProcessRole::Node)? else {
             return Ok(ExitCode::SUCCESS);
         };
-        loop {
-            let reason = run_once(&settings)?;
-            if !needs_restart(&reason) {
-                let HaltReason { by, why } = reason;
-                crate::CLI.print_info(&format!("node ended: {by} {why}\n"));
-                return Ok(ExitCode::SUCCESS);
-            }
-            tracing::info!(target: taranis_cluster::NOTICE, "node is restarting: {} {}", reason.by, reason.why);
-        }
+        let HaltReason { by, why } = Supervisor::new()?.run(|parts| run_once(parts, &settings))?;
+        crate::CLI.print_info(&format!("node ended: {by} {why}\n"));
+        Ok(ExitCode::SUCCESS)
     }
 }
 
 /// Starts a node, waits until it stops, and returns the reason.
-fn run_once(settings: &NodeSettings) -> Result<HaltReason, NodeError> {
+fn run_once(mut parts: NodeBuilder, settings: &NodeSettings) -> Result<HaltReason, NodeError> {
     let service: Option<Box<dyn ClusteredService>> = match settings.cluster.parts.service {
         ServiceChoice::Auction => Some(Box::new(Auction::new())),
         ServiceChoice::None => None,
     };
-    let mut parts = NodeBuilder::new()?;
     parts.add_driver(settings)?;
     parts.add_archive(settings)?;
     parts.add_member(settings, service)?;
