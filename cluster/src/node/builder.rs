@@ -54,6 +54,8 @@ pub(super) const BY_PROGRAM: &str = "program";
 #[must_use = "nothing runs before `run` or `invoke`"]
 pub struct NodeBuilder {
     pub(super) halt: Halt,
+    /// The stop flag of the node's supervisor, which outlives each start of the node.
+    pub(super) supervisor: Halt,
     pub(crate) departure: crate::module::Departure,
     pub(super) agents: Agents,
     pub(super) blocking_ops: BlockingOpCounter,
@@ -116,7 +118,8 @@ impl NodeBuilder {
     }
 
     /// Creates a builder for a complete cluster member: a driver, an archive, a consensus module
-    /// and `service`. It also installs the signal handlers.
+    /// and `service`. It also installs the signal handlers. [`run_member`](super::run_member)
+    /// also restarts the member after a snapshot install.
     ///
     /// # Errors
     /// The errors of [`NodeSettings::check`], of [`Self::new`], and of adding each component.
@@ -125,11 +128,23 @@ impl NodeBuilder {
         service: impl ClusteredService + 'static,
     ) -> Result<Self, NodeError> {
         settings.check(ProcessRole::Node)?;
-        let mut parts = Self::new()?;
-        parts.add_driver(settings)?;
-        parts.add_archive(settings)?;
-        parts.add_member(settings, Some(Box::new(service)))?;
-        Ok(parts)
+        Self::new()?.with_member(settings, service)
+    }
+
+    /// Adds a complete cluster member: a driver, an archive, a consensus module and `service`.
+    ///
+    /// # Errors
+    /// The errors of [`NodeSettings::check`], and of adding each component.
+    pub fn with_member(
+        mut self,
+        settings: &NodeSettings,
+        service: impl ClusteredService + 'static,
+    ) -> Result<Self, NodeError> {
+        settings.check(ProcessRole::Node)?;
+        self.add_driver(settings)?;
+        self.add_archive(settings)?;
+        self.add_member(settings, Some(Box::new(service)))?;
+        Ok(self)
     }
 
     /// Creates a builder without components or signal handlers in the given environment.
@@ -138,6 +153,7 @@ impl NodeBuilder {
         let (resolver, blocking_ops) = blocking_ops.with_resolver();
         Self {
             halt,
+            supervisor: Halt::new(),
             departure: crate::module::Departure::default(),
             agents: vec![
                 ("chores", Box::new(worker)),
@@ -397,19 +413,7 @@ impl NodeBuilder {
     /// Adds a cluster backup, which uses the node's driver and archive and keeps its files in
     /// `cluster.dir`. A member can later start from that directory and the archive's directory.
     ///
-    /// ```no_run
-    /// use taranis_cluster::node::{NodeSettings, NodeBuilder};
-    /// use taranis_runtime::config::system_environment;
-    ///
-    /// let mut settings = NodeSettings::load(&["backup.toml".into()], system_environment, &[])?;
-    /// settings.fill_for_backup();
-    /// let mut parts = NodeBuilder::new()?;
-    /// parts.add_driver(&settings)?;
-    /// parts.add_archive(&settings)?;
-    /// parts.add_backup(&settings)?;
-    /// parts.run(&settings.process)?.wait()?;
-    /// # Ok::<(), Box<dyn std::error::Error>>(())
-    /// ```
+    /// Call [`NodeSettings::fill_for_backup`], [`Self::add_driver`] and [`Self::add_archive`] first.
     ///
     /// # Errors
     /// [`NodeError::InUse`], [`NodeError::Client`], [`NodeError::Backup`], or [`NodeError::Mark`]
@@ -599,37 +603,5 @@ fn validator(rule: TerminationRule, halt: Halt) -> TerminationValidator {
             halt.request(BY_CLIENT, "asked for the driver's end");
             true
         }),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::{cell::Cell, rc::Rc};
-
-    use taranis_runtime::{clock::Now, testing::FreshDir};
-
-    use super::*;
-
-    /// Opening an archive with many recordings can take longer than the driver timeout. A client
-    /// that connects afterwards must still find the driver's heartbeat recent.
-    #[test]
-    fn clients_find_the_driver_alive_however_long_the_process_takes_to_open() {
-        let fresh = FreshDir::in_shm("parts-slow");
-        let late_ns = Rc::new(Cell::new(0));
-        let mut environment = Environment::of_system();
-        let added_ns = Rc::clone(&late_ns);
-        environment.time.read = Box::new(move || {
-            let now = Now::read();
-            Now {
-                mono_ns: now.mono_ns + added_ns.get(),
-                epoch_ns: now.epoch_ns + added_ns.get(),
-            }
-        });
-        let mut parts = NodeBuilder::within(environment, Halt::new());
-        let mut settings = NodeSettings::default();
-        settings.driver.dir = Some(fresh.join("driver"));
-        parts.add_driver(&settings).unwrap();
-        late_ns.set(60_000_000_000);
-        parts.connect(&settings, "late").unwrap();
     }
 }

@@ -59,6 +59,7 @@ pub struct Running {
     /// it stops first, even on drop.
     layers: Vec<Layer>,
     shutdown_request: Halt,
+    supervisor: Halt,
     departure: Departure,
     /// The cause of the shutdown, once the shutdown has begun.
     ending: Option<ShutdownCause>,
@@ -155,6 +156,7 @@ impl NodeBuilder {
                 .map(|_| Layer::new(&wakers, &heartbeats))
                 .collect(),
             shutdown_request: self.halt,
+            supervisor: self.supervisor,
             departure: self.departure,
             ending: None,
             unclean: Arc::default(),
@@ -371,7 +373,8 @@ impl Running {
         // exception is a consensus module that stops because a service has failed.
         let faults = self.layers.iter().rev().filter_map(Layer::fault);
         let fault = faults.min_by_key(|fault| is_loss_of_service(&fault.why));
-        let shutdown_request = self.shutdown_request.reason();
+        let shutdown_request =
+            (self.shutdown_request.reason()).or_else(|| self.supervisor.reason());
         // On a client's termination request, the driver conductor records the request and then
         // stops as if it had failed. The request therefore takes precedence.
         let asked = shutdown_request.filter(|shutdown_request| shutdown_request.by == BY_CLIENT);
@@ -462,8 +465,9 @@ fn fault_handler(
 /// Returns whether the node stopped in order to be restarted on the same directories.
 ///
 /// This happens after a snapshot install: the cluster had purged log entries that the node lacked,
-/// so the node fetched the leader's snapshot instead. `taranis node` restarts automatically. An
-/// application that embeds a node must create a new [`NodeBuilder`] with a new service instance.
+/// so the node fetched the leader's snapshot instead. [`run_member`](super::run_member) and
+/// [`Supervisor`](super::Supervisor) then start it again. An application that uses neither must
+/// create a new [`NodeBuilder`] with a new service instance.
 pub fn needs_restart(reason: &HaltReason) -> bool {
     reason.why == NEEDS_RESTART
 }

@@ -1,0 +1,191 @@
+//! Runs nodes until they are told to stop, and starts them again after a snapshot install.
+
+use std::{panic, thread};
+
+use taranis_runtime::{
+    halt::{Halt, HaltReason},
+    signals::{SignalAgent, Signals},
+};
+
+use super::{
+    builder::{BY_PROGRAM, NodeBuilder},
+    error::NodeError,
+    run::needs_restart,
+    settings::NodeSettings,
+};
+use crate::service::ClusteredService;
+
+/// Runs a cluster member until a signal, a client or its consensus module stops it, and returns the
+/// reason.
+///
+/// A member that installs its leader's snapshot must start again with an empty service. This
+/// function does that, so it calls `make_service` once for each start. For more control, use a
+/// [`Supervisor`].
+///
+/// # Errors
+/// Fails if the member cannot start, or if an error stops it.
+pub fn run_member<S: ClusteredService + 'static>(
+    settings: &NodeSettings,
+    make_service: impl FnMut() -> S,
+) -> Result<HaltReason, NodeError> {
+    Supervisor::new()?.run_member(settings, make_service)
+}
+
+/// Runs nodes until they are told to stop, and starts each again after a snapshot install.
+///
+/// A request to stop is never lost, even if it arrives between two starts of a node.
+#[derive(Clone, Debug)]
+pub struct Supervisor {
+    halt: Halt,
+    signals: Option<Signals>,
+}
+
+impl Supervisor {
+    /// Creates a supervisor whose nodes stop on SIGINT, SIGTERM and SIGHUP.
+    ///
+    /// # Errors
+    /// [`NodeError::System`] if the signal handlers cannot be installed.
+    pub fn new() -> Result<Self, NodeError> {
+        let signals = Signals::take_over().map_err(|cause| NodeError::System {
+            what: "signal handlers".to_owned(),
+            cause,
+        })?;
+        Ok(Self {
+            signals: Some(signals),
+            ..Self::without_signals()
+        })
+    }
+
+    /// Creates a supervisor for an application that handles signals itself.
+    pub fn without_signals() -> Self {
+        Self {
+            halt: Halt::new(),
+            signals: None,
+        }
+    }
+
+    /// Asks all nodes of this supervisor and of its clones to shut down in order. Any thread may
+    /// call this.
+    pub fn stop(&self, why: &str) {
+        self.halt.request(BY_PROGRAM, why);
+    }
+
+    /// Runs a complete member, as [`run_member`] does.
+    ///
+    /// # Errors
+    /// Fails if the member cannot start, or if an error stops it.
+    pub fn run_member<S: ClusteredService + 'static>(
+        &self,
+        settings: &NodeSettings,
+        mut make_service: impl FnMut() -> S,
+    ) -> Result<HaltReason, NodeError> {
+        self.run(|builder| {
+            let builder = builder.with_member(settings, make_service())?;
+            builder.run(&settings.process)?.wait()
+        })
+    }
+
+    /// Runs one member for each of `members` in this process, until all have stopped. Returns their
+    /// reasons in the same order.
+    ///
+    /// # Errors
+    /// If a member cannot start or an error stops it, the others are stopped too, and the error of
+    /// the first such member in the list is returned.
+    pub fn run_members<S: ClusteredService + 'static>(
+        &self,
+        members: &[NodeSettings],
+        make_service: impl Fn() -> S + Sync,
+    ) -> Result<Vec<HaltReason>, NodeError> {
+        let run = |settings| {
+            let run = panic::AssertUnwindSafe(|| self.run_member(settings, &make_service));
+            let ended = panic::catch_unwind(run);
+            if !matches!(ended, Ok(Ok(_))) {
+                self.stop("another member in this process has failed");
+            }
+            ended.unwrap_or_else(|payload| panic::resume_unwind(payload))
+        };
+        thread::scope(|scope| {
+            let spawn = |settings| scope.spawn(move || run(settings));
+            let threads: Vec<_> = members.iter().map(spawn).collect();
+            let ended = threads.into_iter().map(thread::ScopedJoinHandle::join);
+            ended
+                .map(|it| it.unwrap_or_else(|payload| panic::resume_unwind(payload)))
+                .collect()
+        })
+    }
+
+    /// Runs any node. `run_once` receives an empty builder, adds the components, runs them, and
+    /// returns the result of `wait`. It is called again after a snapshot install.
+    ///
+    /// ```no_run
+    /// # use taranis_cluster::{node::{NodeError, NodeSettings, Supervisor}, service::ClusteredService};
+    /// # fn run<S: ClusteredService + Default + 'static>(settings: &NodeSettings) -> Result<(), NodeError> {
+    /// let reason = Supervisor::new()?.run(|builder| {
+    ///     let builder = builder.with_member(settings, S::default())?;
+    ///     builder.invoke(&settings.process, &["consensus*"])?.wait()
+    /// })?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// Returns the first error of `run_once`.
+    pub fn run<E: From<NodeError>>(
+        &self,
+        mut run_once: impl FnMut(NodeBuilder) -> Result<HaltReason, E>,
+    ) -> Result<HaltReason, E> {
+        loop {
+            let mut builder = match self.signals {
+                Some(_) => NodeBuilder::new()?,
+                None => NodeBuilder::without_signals(),
+            };
+            // The builder sees every signal from now on, so look for earlier ones only now.
+            if let Some(signal) = self.signals.as_ref().and_then(Signals::raised) {
+                self.halt.request(SignalAgent::NAME, signal);
+            }
+            if let Some(reason) = self.halt.reason() {
+                return Ok(reason.clone());
+            }
+            builder.supervisor = self.halt.clone();
+            let reason = run_once(builder)?;
+            if !needs_restart(&reason) {
+                return Ok(reason);
+            }
+            tracing::info!(target: crate::NOTICE, "node is restarting: {} {}", reason.by, reason.why);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{module::NEEDS_RESTART, node::Process};
+
+    /// Runs an empty node that is asked to restart in its first two lives. `act` is called with the
+    /// number of each life. Returns the number of lives, and why the last one ended.
+    fn lives(act: impl Fn(&Supervisor, usize)) -> (usize, String) {
+        let (supervisor, mut lives) = (Supervisor::without_signals(), 0);
+        let reason = supervisor.run(|builder| {
+            lives += 1;
+            if lives < 3 {
+                builder.halt().request("consensus", NEEDS_RESTART);
+            }
+            let running = builder.run(&Process::default())?;
+            act(&supervisor, lives);
+            running.wait()
+        });
+        (lives, reason.unwrap().why)
+    }
+
+    #[test]
+    fn a_node_restarts_until_it_is_told_to_stop_even_while_it_restarts() {
+        for last in 1..=3 {
+            let ended = lives(|supervisor, life| {
+                if life == last {
+                    supervisor.stop("enough");
+                }
+            });
+            assert_eq!(ended, (last, "enough".to_owned()));
+        }
+    }
+}
