@@ -17,12 +17,13 @@
 //! |---|---|
 //! | `node` | Runs a driver, an archive, a consensus module and services as agents of one process, on their own threads or in the caller's loop. |
 //! | `backup` | Copies a running cluster, using its own driver and archive. Members can be started from the copy. |
+//! | `testing` | Tests an application's service on three simulated members. |
 //! | `demo` | Runs three nodes as processes, kills one, and verifies that nothing was lost. |
 //! | `sim` | Does the same on one thread in virtual time. A seed determines the run, so a failure can be reproduced. |
 //! | `model_test` | Tests the consensus core alone against a randomised model, which finds the cases where Aeron's rules lose data. |
 //!
 //! An application implements [`ClusteredService`](service::ClusteredService), so start there. The
-//! builder [`node::NodeBuilder`] runs the service as a cluster member, and [`client`] connects to
+//! function [`node::run_member`] runs the service as a cluster member, and [`client`] connects to
 //! the cluster. To study the consensus protocol, read [`rules`], then `election`,
 //! `term_history` and [`module`].
 //!
@@ -30,7 +31,7 @@
 //! use std::time::Duration;
 //!
 //! use taranis_cluster::{
-//!     node::{NodeSettings, NodeBuilder},
+//!     node::{NodeSettings, run_member},
 //!     service::{ClientSession, Cluster, ClusteredService, ServiceError},
 //! };
 //! use taranis_runtime::config::system_environment;
@@ -56,16 +57,12 @@
 //!
 //! // `taranis node --print-config` prints such a file.
 //! let settings = NodeSettings::load(&["node.toml".into()], system_environment, &[])?;
-//! let mut parts = NodeBuilder::new()?;
-//! parts.add_driver(&settings)?;
-//! parts.add_archive(&settings)?;
-//! parts.add_member(&settings, Some(Box::new(Count(0))))?;
-//! parts.run(&settings.process)?.wait()?;
+//! run_member(&settings, || Count(0))?;
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! `examples/dictionary` is a complete program with a client. `src/auction` is the service that is
-//! built into the `taranis` command, and `examples/auction` runs it in a process of its own.
+//! The crate `taranis` has complete example programs. `src/auction` is the service that is built
+//! into the `taranis` command.
 #![forbid(unsafe_code)]
 
 // Internal modules are hidden from the documentation. They stay visible to Clippy, because the lint
@@ -117,6 +114,7 @@ pub mod snapshot;
 pub mod term_history;
 #[cfg(test)]
 mod test_driver;
+pub mod testing;
 mod time_unit;
 
 pub use compat::root::*;

@@ -5,7 +5,6 @@
 //! sends the bid again. The service then responds again, but counts the bid only once.
 //!
 //! This is the service of the demo, the simulator and `taranis node`. It uses only the public API.
-//! `examples/auction` runs it in a process of its own.
 
 pub mod application;
 pub mod bid;

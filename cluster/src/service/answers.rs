@@ -5,6 +5,7 @@
 //! same digest on every member, including followers, whose messages to clients are not actually
 //! sent.
 
+use super::capture::Output;
 use crate::codecs::ClusterTimeUnit;
 
 /// The hash multiplier: an odd number whose bits are well mixed.
@@ -25,6 +26,8 @@ pub(super) struct OutputDigest {
     /// service retries them, so a retry must not be counted again.
     refused: Vec<u64>,
     refused_at: i64,
+    /// The output itself, while the test kit captures it.
+    pub(super) captured: Option<Vec<Output>>,
 }
 
 /// The digest of the output during one interval of the log.
@@ -89,6 +92,9 @@ impl OutputDigest {
         let name = digest(begun, message);
         if self.is_retry(log_position, name) {
             return name;
+        }
+        if let Some(captured) = &mut self.captured {
+            captured.extend(Output::of(to, message));
         }
         self.stretch.sent = self.stretch.sent.wrapping_add(1);
         self.stretch.digest = mix(self.stretch.digest, name);

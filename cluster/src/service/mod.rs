@@ -18,6 +18,7 @@
 //! | `container`, `running`, `burst` | The agent: its start-up stages, its duty cycle, and the limit on work per cycle |
 //! | `log`, `missed`, `commit`, `dispatch` | Joining a log, replaying a missed range, reading the commit position, and dispatching events |
 //! | `answers` | The digest of the service's output, which members compare |
+//! | `capture` | The output itself, which the test kit compares |
 //! | `panics` | The note that keeps a panic in a snapshot or digest from recurring on replay |
 //! | `module`, `recovery` | The consensus module's control streams and recovery counter |
 //! | `snapshot/` | Taking and loading snapshots of the service's state |
@@ -30,6 +31,7 @@
 
 mod answers;
 mod burst;
+mod capture;
 mod cluster;
 mod clustered_service;
 mod commit;
@@ -50,6 +52,7 @@ mod running;
 mod session;
 mod snapshot;
 
+pub(crate) use capture::Output;
 pub use cluster::Cluster;
 pub use clustered_service::{ClusteredService, Role, ServiceError};
 pub use container::ServiceContainer;

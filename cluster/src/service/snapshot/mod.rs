@@ -5,7 +5,7 @@ mod loading;
 mod pace;
 mod taking;
 
-use super::{cluster::Cluster, clustered_service::ServiceError};
+use super::{capture::Output, cluster::Cluster, clustered_service::ServiceError};
 use crate::snapshot::{Next, SnapshotError, SnapshotRecording, SnapshotReplay};
 
 pub(super) use loading::Loading;
@@ -46,6 +46,9 @@ impl SnapshotWriter<'_> {
     /// Fails if the snapshot cannot be written or the node is stopping. The callback must then
     /// return the error.
     pub fn write(&mut self, cluster: &mut Cluster<'_>, piece: &[u8]) -> Result<(), ServiceError> {
+        if let Some(captured) = &mut cluster.node.answers.captured {
+            captured.push(Output::Piece(piece.to_vec()));
+        }
         while !self.recording.offer(piece)? {
             cluster.idle()?;
         }
