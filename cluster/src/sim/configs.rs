@@ -18,7 +18,7 @@ pub(super) const AERON_DIR: &str = "/dev/shm/aeron";
 /// The directory for each machine's persistent data.
 pub(super) const DATA_DIR: &str = "/data";
 /// The number of the client's machine. The members' machines are 1, 2 and 3.
-pub(super) const CLIENT: u8 = 9;
+pub(crate) const CLIENT: u8 = 9;
 /// The port on which members receive ingress from clients.
 pub(super) const INGRESS_PORT: u16 = 20_110;
 /// The port on which members receive consensus messages.
@@ -35,7 +35,7 @@ const SEGMENT: Bytes = Bytes(512 << 10);
 
 /// Returns the simulator's settings: 1% of datagrams are lost. As in a real node, idle threads park
 /// until they are woken.
-pub(super) fn world(seed: u64) -> Settings {
+pub(crate) fn world(seed: u64) -> Settings {
     let mut settings = Settings::seeded(seed);
     settings.link.loss_ppm = 10_000;
     settings.bells = true;
@@ -62,12 +62,12 @@ fn endpoint(machine: u8, port: u16) -> String {
 }
 
 /// Returns the number of a member's machine.
-pub(super) fn machine_of(member: usize) -> u8 {
+pub(crate) fn machine_of(member: usize) -> u8 {
     u8::try_from(member + 1).unwrap_or(u8::MAX)
 }
 
 /// Returns a list of `count` members, each on its own machine.
-pub(super) fn members(count: usize) -> Members {
+pub(crate) fn members(count: usize) -> Members {
     let members = (0..count).map(|member| {
         let machine = machine_of(member);
         Member {
@@ -85,7 +85,7 @@ pub(super) fn members(count: usize) -> Members {
 }
 
 /// Returns the settings of a member with the given threading mode.
-pub(super) fn node(
+pub(crate) fn node(
     members: &Members,
     member: usize,
     threading_mode: ThreadingMode,
@@ -113,7 +113,7 @@ pub(super) fn node(
 }
 
 /// Returns the settings of a driver in a single-threaded process.
-pub(super) fn driver() -> NodeSettings {
+pub(crate) fn driver() -> NodeSettings {
     let mut settings = NodeSettings::default();
     settings.process.threading_mode = ThreadingMode::OneCore;
     settings.driver.dir = Some(AERON_DIR.into());

@@ -25,10 +25,10 @@ use crate::{
 };
 
 /// A simulated machine and its current process.
-pub(super) struct Machine {
+pub(crate) struct Machine {
     pub(super) name: String,
-    pub(super) host: HostId,
-    pub(super) process: Option<ProcessId>,
+    pub(crate) host: HostId,
+    pub(crate) process: Option<ProcessId>,
     /// The most recently started process. The next process sees it as the previous owner of the
     /// directory locks.
     before: Option<Owner>,
@@ -40,7 +40,7 @@ pub(super) struct Machine {
 }
 
 impl Machine {
-    pub(super) fn new(simulation: &mut Simulation, name: &str, number: u8) -> Self {
+    pub(crate) fn new(simulation: &mut Simulation, name: &str, number: u8) -> Self {
         Self {
             name: name.to_owned(),
             host: simulation.add_host(name, &[ip(number).into()]),
@@ -70,7 +70,7 @@ impl Machine {
 
     /// Starts the process on the files that the previous one left. `add` adds its components, and
     /// `settings` assigns them to threads.
-    pub(super) fn start(
+    pub(crate) fn start(
         &mut self,
         simulation: &mut Simulation,
         settings: &NodeSettings,
@@ -104,13 +104,13 @@ impl Machine {
         }
     }
 
-    pub(super) fn is_alive(&self, simulation: &Simulation) -> bool {
+    pub(crate) fn is_alive(&self, simulation: &Simulation) -> bool {
         self.process
             .is_some_and(|process| simulation.is_alive(process))
     }
 
     /// Returns whether the process has stopped in order to be restarted.
-    pub(super) fn needs_restart(&self) -> bool {
+    pub(crate) fn needs_restart(&self) -> bool {
         let reason = self.halt.as_ref().and_then(Halt::reason);
         reason.is_some_and(needs_restart)
     }
@@ -125,7 +125,7 @@ impl Machine {
 
     /// Deletes the archive and cluster files, as if the disk were replaced. No process may be
     /// running on the machine.
-    pub(super) fn wipe(&self, simulation: &mut Simulation) {
+    pub(crate) fn wipe(&self, simulation: &mut Simulation) {
         for directory in ["archive", "cluster"] {
             let directory = Path::new(DATA_DIR).join(directory);
             for file in simulation.list(self.host, &directory).unwrap_or_default() {
@@ -141,7 +141,7 @@ impl Machine {
     }
 
     /// Kills the process after it has run `steps` more simulation steps.
-    pub(super) fn kill_after(&self, simulation: &mut Simulation, steps: u64) {
+    pub(crate) fn kill_after(&self, simulation: &mut Simulation, steps: u64) {
         if let Some(process) = self.process {
             simulation.act(Act::KillAfter(process, steps));
         }
@@ -150,7 +150,7 @@ impl Machine {
 
 /// Adds the components of a member, as `taranis node` does: driver, archive, consensus module and
 /// service.
-pub(super) fn add_member(
+pub(crate) fn add_member(
     parts: &mut NodeBuilder,
     settings: &NodeSettings,
     service: Box<dyn ClusteredService>,

@@ -25,17 +25,17 @@ mod asking_services;
 mod backups;
 mod bidder;
 mod bug;
-mod configs;
+pub(crate) mod configs;
 mod error;
 mod extra_load;
 #[cfg(test)]
 mod fixture;
 mod leaks;
 mod linearizability;
-mod machine;
+pub(crate) mod machine;
 #[cfg(test)]
 mod moved_member;
-mod observer;
+pub(crate) mod observer;
 #[cfg(test)]
 mod odd_service;
 mod options;
@@ -58,5 +58,6 @@ pub use crate::compat::sim::*;
 pub use bug::Bug;
 pub use error::SimError;
 pub use options::Options;
+pub(crate) use scenario::text_of_panic;
 pub use scenario::{Outcome, run, run_planted};
 pub use timer_workload::{TimerWorkload, TimerWorkloadCounters, TimerWorkloadState};

@@ -35,7 +35,7 @@ const SNAPSHOT: i64 = 4;
 pub(super) const WATCHED: usize = 768;
 
 /// Reads the counters of all members.
-pub(super) struct Observer {
+pub(crate) struct Observer {
     types: CounterTypes,
     members: Vec<Option<MemberCounters>>,
     pub(super) rules: Rules,
@@ -63,15 +63,15 @@ struct Handles {
 
 /// The values of a member's counters at one moment.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct MemberState {
+pub(crate) struct MemberState {
     role: i64,
     election: i64,
-    pub(super) commit_position: i64,
-    pub(super) term: i64,
+    pub(crate) commit_position: i64,
+    pub(crate) term: i64,
     pub(super) service: ServiceState,
     pub(super) timer_workload: TimerWorkloadState,
     /// The number of snapshots taken since the member last started.
-    pub(super) snapshots: i64,
+    pub(crate) snapshots: i64,
 }
 
 impl Observer {
@@ -83,8 +83,19 @@ impl Observer {
         }
     }
 
+    /// Creates an observer for services that have no counters. It reads the commit position in
+    /// their place, so [`MemberState::service`] means nothing.
+    pub(crate) fn of_any_service(members: usize) -> Self {
+        let types = CounterTypes {
+            count: type_id::COMMIT_POSITION,
+            digest: type_id::COMMIT_POSITION,
+            position: type_id::COMMIT_POSITION,
+        };
+        Self::new(members, types)
+    }
+
     /// Opens the new CnC file of a member that has just started.
-    pub(super) fn on_start(&mut self, member: usize, names: &RegionMapper) {
+    pub(crate) fn on_start(&mut self, member: usize, names: &RegionMapper) {
         let path = Path::new(AERON_DIR).join(CNC_FILE);
         let found = match probe_cnc(names, &path) {
             Ok(CncProbe::Found(cnc)) => {
@@ -101,7 +112,7 @@ impl Observer {
     }
 
     /// Stops observing a member that was killed. Its counters still exist but are stale.
-    pub(super) fn on_kill(&mut self, member: usize) {
+    pub(crate) fn on_kill(&mut self, member: usize) {
         self.members[member] = None;
     }
 
@@ -115,7 +126,7 @@ impl Observer {
 
     /// Returns a member's counter values, or `None` if the member is down or its consensus module
     /// and service have not allocated their counters yet.
-    pub(super) fn shown(&mut self, member: usize) -> Option<MemberState> {
+    pub(crate) fn shown(&mut self, member: usize) -> Option<MemberState> {
         let types = self.types;
         let seen = self.members[member].as_mut()?;
         if seen.handles.is_none() {
@@ -154,7 +165,7 @@ impl Observer {
 
     /// Requests a cluster snapshot through the leader's control toggle, as an operator would.
     /// Returns the leader, or `None` if there is none or its toggle is busy.
-    pub(super) fn order_snapshot(&mut self) -> Option<usize> {
+    pub(crate) fn order_snapshot(&mut self) -> Option<usize> {
         self.order(SNAPSHOT)
     }
 
@@ -174,7 +185,7 @@ impl Observer {
     }
 
     /// Returns the current leader, if there is one.
-    pub(super) fn leader(&mut self) -> Option<usize> {
+    pub(crate) fn leader(&mut self) -> Option<usize> {
         (0..self.members.len()).find(|member| self.shown(*member).is_some_and(|it| it.is_leader()))
     }
 
@@ -211,7 +222,7 @@ impl MemberState {
     }
 
     /// Returns whether the member has no election in progress.
-    pub(super) fn is_settled(&self) -> bool {
+    pub(crate) fn is_settled(&self) -> bool {
         self.election == NO_ELECTION
     }
 }

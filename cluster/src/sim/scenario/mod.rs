@@ -120,7 +120,7 @@ pub fn run_planted(
     let told = catch_unwind(AssertUnwindSafe(|| {
         run_scenario(Scenario::begin(options, bug, trace)?)
     }));
-    told.unwrap_or_else(|panic| Err(SimError::Panicked(text_of(&*panic))))
+    told.unwrap_or_else(|panic| Err(SimError::Panicked(text_of_panic(&*panic))))
 }
 
 fn run_scenario(mut scenario: Scenario<'_>) -> Result<Outcome, SimError> {
@@ -166,7 +166,7 @@ fn run_scenario(mut scenario: Scenario<'_>) -> Result<Outcome, SimError> {
     scenario.conclude(election_ns, failover_ns)
 }
 
-fn text_of(panic: &(dyn Any + Send)) -> String {
+pub(crate) fn text_of_panic(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<&str>().copied();
     let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str));
     text.unwrap_or("no panic message").to_owned()

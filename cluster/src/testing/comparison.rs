@@ -1,0 +1,224 @@
+//! Compares what the instances of a service did at each log position, and explains a difference.
+
+use std::collections::BTreeMap;
+
+use super::{failure::FailureKind, recorder::SNAPSHOT_PIECES};
+use crate::service::Output;
+
+/// The number of bytes of a value that a report shows, and how many of them precede the difference.
+const EXCERPT: usize = 120;
+const LEAD_IN: usize = 40;
+
+/// One run of the service on one member.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Instance {
+    pub(super) member: usize,
+    /// The log position of the snapshot from which it started, if any.
+    pub(super) restored_at: Option<i64>,
+}
+
+/// What one instance did at one log position.
+#[derive(Clone, Debug)]
+pub(super) struct Record {
+    pub(super) instance: Instance,
+    pub(super) is_leader: bool,
+    pub(super) position: i64,
+    /// Tells apart the records of one log position. Only those with the same subject are compared.
+    pub(super) subject: &'static str,
+    pub(super) event: String,
+    pub(super) outputs: Vec<Output>,
+    pub(super) state: Option<String>,
+    pub(super) digest: Option<u64>,
+}
+
+/// The first record of a leader and of a follower at each log position.
+pub(super) struct Comparison {
+    first: BTreeMap<(i64, &'static str), Vec<Record>>,
+    compares_pieces: bool,
+}
+
+/// What differs between two records, with each side's value.
+struct Difference {
+    what: &'static str,
+    values: [String; 2],
+}
+
+impl Comparison {
+    pub(super) const fn new(compares_pieces: bool) -> Self {
+        Self {
+            first: BTreeMap::new(),
+            compares_pieces,
+        }
+    }
+
+    /// Compares a record with the earlier ones at its position.
+    ///
+    /// # Errors
+    /// Returns the kind and the explanation of a difference.
+    pub(super) fn check(&mut self, mut record: Record) -> Result<(), (FailureKind, String)> {
+        if record.subject == SNAPSHOT_PIECES {
+            if !self.compares_pieces {
+                return Ok(());
+            }
+            // The order of the pieces need not matter to the service that loads them.
+            record.outputs.sort();
+        }
+        let key = (record.position, record.subject);
+        let earlier = self.first.entry(key).or_default();
+        for first in earlier.iter() {
+            if let Some(difference) = Difference::between(first, &record) {
+                return Err(difference.explain([first, &record]));
+            }
+        }
+        if earlier.iter().all(|it| it.is_leader != record.is_leader) {
+            earlier.push(record);
+        }
+        Ok(())
+    }
+}
+
+impl Difference {
+    fn between(one: &Record, other: &Record) -> Option<Self> {
+        if let (Some(a), Some(b)) = (&one.state, &other.state)
+            && a != b
+        {
+            let from = common_length(a.as_bytes(), b.as_bytes());
+            return Some(Self {
+                what: "state",
+                values: [a, b].map(|state| quoted(state.as_bytes(), from)),
+            });
+        }
+        Self::of_outputs(one, other).or_else(|| {
+            let show = |digest: Option<u64>| digest.map(|it| format!("{it:#018x}"));
+            (one.digest != other.digest).then(|| Self {
+                what: "digest",
+                values: [one, other].map(|it| show(it.digest).unwrap_or_else(|| "none".to_owned())),
+            })
+        })
+    }
+
+    fn of_outputs(one: &Record, other: &Record) -> Option<Self> {
+        // A service may choose to respond only while its member leads.
+        let is_response = |output: &Output| matches!(output, Output::Response { .. });
+        let is_silent = |it: &Record| !it.is_leader && !it.outputs.iter().any(is_response);
+        let skips = one.is_leader != other.is_leader && (is_silent(one) || is_silent(other));
+        let [a, b] = [one, other].map(|record| {
+            let kept = record.outputs.iter();
+            let kept = kept.filter(|output| !(skips && is_response(output)));
+            kept.collect::<Vec<_>>()
+        });
+        let at = common_length(&a, &b);
+        let pair = [a.get(at).copied(), b.get(at).copied()];
+        let from = match pair {
+            [None, None] => return None,
+            [Some(a), Some(b)] => common_length(bytes_of(a), bytes_of(b)),
+            _ => 0,
+        };
+        let absent = if at == 0 { "nothing" } else { "nothing more" };
+        let is_snapshot = one.subject == SNAPSHOT_PIECES;
+        Some(Self {
+            what: if is_snapshot { "snapshot" } else { "output" },
+            values: pair.map(|it| it.map_or_else(|| absent.to_owned(), |it| describe(it, from))),
+        })
+    }
+
+    fn explain(self, records: [&Record; 2]) -> (FailureKind, String) {
+        let [one, other] = records;
+        let (kind, title, advice) = if one.instance.restored_at == other.instance.restored_at {
+            (
+                FailureKind::NonDeterminism,
+                "the service is not deterministic",
+                "Look for iteration over a HashMap, a clock, a random number, or use of the role.",
+            )
+        } else {
+            (
+                FailureKind::Snapshot,
+                "a snapshot does not restore the same state",
+                "Look for a field that the snapshot does not save, or that on_load_snapshot does \
+                 not restore.",
+            )
+        };
+        let (what, event, position) = (self.what, &other.event, other.position);
+        let mut lines = vec![
+            format!("{title}: its {what} differs"),
+            format!("  after {event}, at log position {position}"),
+        ];
+        for (record, value) in records.into_iter().zip(self.values) {
+            let history = match record.instance.restored_at {
+                Some(position) => format!("restored from the snapshot at {position}"),
+                None => "which has applied the whole log".to_owned(),
+            };
+            let member = record.instance.member;
+            lines.push(format!("  member {member}, {history}:\n      {value}"));
+        }
+        lines.push(advice.to_owned());
+        if one.subject == SNAPSHOT_PIECES {
+            let hint = "If equal states may give different bytes, call ignore_snapshot_bytes.";
+            lines.push(hint.to_owned());
+        }
+        (kind, lines.join("\n"))
+    }
+}
+
+fn common_length<T: PartialEq>(a: &[T], b: &[T]) -> usize {
+    a.iter().zip(b).take_while(|(a, b)| a == b).count()
+}
+
+fn bytes_of(output: &Output) -> &[u8] {
+    match output {
+        Output::Response { message, .. } | Output::Message(message) | Output::Piece(message) => {
+            message
+        }
+        Output::Rejection(reason) => reason.as_bytes(),
+        Output::Timer { .. } => &[],
+    }
+}
+
+fn describe(output: &Output, from: usize) -> String {
+    let text = quoted(bytes_of(output), from);
+    match output {
+        Output::Response { session_id, .. } => format!("{text} to session {session_id}"),
+        Output::Message(_) => format!("{text} to the cluster"),
+        Output::Piece(_) => format!("the piece {text}"),
+        Output::Rejection(_) => format!("the rejection {text}"),
+        Output::Timer { id, deadline } => match deadline {
+            Some(deadline) => format!("timer {id} scheduled for {deadline}"),
+            None => format!("timer {id} cancelled"),
+        },
+    }
+}
+
+/// Quotes bytes for a terminal. A long value is cut to the part around the offset `from`.
+pub(super) fn quoted(bytes: &[u8], from: usize) -> String {
+    let is_long = bytes.len() > EXCERPT;
+    let start = if is_long {
+        from.saturating_sub(LEAD_IN).min(bytes.len())
+    } else {
+        0
+    };
+    let end = bytes.len().min(start + EXCERPT);
+    let escape = |byte: &u8| match byte {
+        b'"' | b'\'' => char::from(*byte).to_string(),
+        _ => byte.escape_ascii().to_string(),
+    };
+    let text: String = bytes[start..end].iter().map(escape).collect();
+    if is_long {
+        format!("`{text}` (bytes {start} to {end} of {})", bytes.len())
+    } else {
+        format!("`{text}`")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_value_is_shown_around_its_difference_without_control_characters() {
+        let mut bytes = vec![b'a'; 1_000];
+        bytes[500] = 0x1b;
+        let text = quoted(&bytes, 500);
+        assert!(text.contains("a\\x1ba"), "{text}");
+        assert!(text.ends_with("` (bytes 460 to 580 of 1000)"), "{text}");
+    }
+}
