@@ -2,10 +2,9 @@
 use std::{error::Error, time::Duration};
 
 use taranis::cluster::{ClientSession, Cluster, ClusteredService, ServiceError};
-use taranis::node::{NodeBuilder, NodeSettings};
+use taranis::node::{NodeSettings, Supervisor};
 
-const MEMBERS: &str =
-    "cluster.members=0,localhost:9002,localhost:9003,localhost:9004,localhost:0,localhost:8010";
+const MEMBERS: &str = "0,localhost:9002,localhost:9003,localhost:9004,localhost:0,localhost:8010";
 
 struct Echo;
 
@@ -25,14 +24,17 @@ impl ClusteredService for Echo {
 }
 
 fn main() -> Result<(), Box<dyn Error>> {
-    let settings = NodeSettings::from_env(&[MEMBERS])?;
-    let mut node =
-        NodeBuilder::for_member(&settings, Echo)?.invoke(&settings.process, &["consensus*"])?;
-    let mut idle = taranis::IdleStrategy::BACKOFF;
-    while let taranis::CycleStatus::Worked(work) = node.cycle()? {
-        // Do the application's own work here.
-        idle.pause(work);
-    }
-    println!("ended by {}", node.wait()?.why);
+    let settings = NodeSettings::default().with_members(MEMBERS.parse()?);
+    let settings = settings.with_env()?;
+    let reason = Supervisor::new()?.run(|builder| {
+        let builder = builder.with_member(&settings, Echo)?;
+        let mut node = builder.invoke(&settings.process, &["consensus*"])?;
+        let mut idle = taranis::IdleStrategy::BACKOFF;
+        while let taranis::CycleStatus::Worked(work) = node.cycle()? {
+            idle.pause(work); // Do the application's own work here too.
+        }
+        Ok::<_, Box<dyn Error>>(node.wait()?)
+    })?;
+    println!("ended by {}", reason.why);
     Ok(())
 }

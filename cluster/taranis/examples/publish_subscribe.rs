@@ -2,10 +2,11 @@
 use std::{error::Error, time::Duration};
 
 use taranis::node::{NodeBuilder, NodeSettings};
-use taranis::{IdleStrategy, client::SharedClient};
+use taranis::{Bytes, IdleStrategy, client::SharedClient};
 
 fn main() -> Result<(), Box<dyn Error>> {
-    let settings = NodeSettings::from_env(&["driver.ipc_term_buffer_length=1m"])?;
+    let settings = NodeSettings::default().with_term_length(Bytes(1 << 20));
+    let settings = settings.with_env()?;
     let mut parts = NodeBuilder::without_signals();
     parts.add_driver(&settings)?;
     let driver = parts.run(&settings.process)?;

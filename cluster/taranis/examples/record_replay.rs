@@ -6,7 +6,8 @@ use taranis::node::{NodeBuilder, NodeSettings};
 use taranis::{IdleStrategy, client::SharedClient};
 
 fn main() -> Result<(), Box<dyn Error>> {
-    let settings = NodeSettings::from_env(&["archive.dir=recordings"])?;
+    let settings = NodeSettings::default().with_archive_dir("recordings");
+    let settings = settings.with_env()?;
     let mut parts = NodeBuilder::without_signals();
     parts.add_driver(&settings)?;
     parts.add_archive(&settings)?;

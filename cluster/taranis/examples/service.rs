@@ -2,10 +2,9 @@
 use std::{error::Error, time::Duration};
 
 use taranis::cluster::{ClientSession, Cluster, ClusteredService, ServiceError};
-use taranis::node::{NodeBuilder, NodeSettings};
+use taranis::node::{NodeSettings, run_member};
 
-const MEMBERS: &str =
-    "cluster.members=0,localhost:9002,localhost:9003,localhost:9004,localhost:0,localhost:8010";
+const MEMBERS: &str = "0,localhost:9002,localhost:9003,localhost:9004,localhost:0,localhost:8010";
 
 struct Count(u64);
 
@@ -27,8 +26,9 @@ impl ClusteredService for Count {
 }
 
 fn main() -> Result<(), Box<dyn Error>> {
-    let settings = NodeSettings::from_env(&[MEMBERS])?;
-    let node = NodeBuilder::for_member(&settings, Count(0))?.run(&settings.process)?;
-    println!("ended by {}", node.wait()?.why);
+    let settings = NodeSettings::default().with_members(MEMBERS.parse()?);
+    let settings = settings.with_env()?;
+    let reason = run_member(&settings, || Count(0))?;
+    println!("ended by {}", reason.why);
     Ok(())
 }

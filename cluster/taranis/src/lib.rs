@@ -7,6 +7,7 @@
 //! | `driver` | `driver`, `node` | A media driver and other components, embedded in your process | `node::NodeBuilder` |
 //! | `archive` | `archive` | A client for any Aeron archive | `archive::Archive` |
 //! | `cluster` | `cluster` | Clustered services, and a client for any Aeron cluster. Enables `driver` and `archive`. | `cluster::ClusteredService` |
+//! | `cluster` | `testing` | Tests of your service on a simulated cluster | `testing::ServiceTest` |
 //! | `cli` | `command_line` | Messages and exit statuses in the style of the `taranis` command. Depends on `clap`. | `command_line::CliOutput` |
 //!
 //! All features except `cli` are enabled by default. With no features, or with only `archive`, none
@@ -50,6 +51,8 @@
 pub use taranis_cluster::command_line;
 #[cfg(feature = "driver")]
 pub use taranis_cluster::node;
+#[cfg(feature = "cluster")]
+pub use taranis_cluster::testing;
 #[doc(hidden)]
 pub use taranis_runtime::invoker::Cycled;
 pub use taranis_runtime::{
@@ -61,7 +64,7 @@ pub use taranis_runtime::{
     idle::IdleStrategy,
     idmap::IdMap,
     invoker::CycleStatus,
-    pin,
+    pin, scheduler,
 };
 #[cfg(feature = "driver")]
 pub use taranis_transport::driver;

@@ -1,27 +1,81 @@
-//! Runs the dictionary example as a child process. That program runs the consensus module's duty
-//! cycles in its own loop.
+//! Runs a replicated dictionary whose consensus module has its duty cycles in the program's own
+//! loop.
 
-use std::{env, path::Path, thread};
+use std::{collections::BTreeMap, env, error::Error, path::Path, thread};
 
 use taranis_cluster::{
+    client::{AeronCluster, ClusterContext},
     node::{Flag, NodeBuilder, NodeSettings},
     operator::{AdminCommand, Member, OperatorError},
+    service::{ClientSession, Cluster, ClusteredService, ServiceError},
 };
 use taranis_runtime::{invoker::CycleStatus, signals, testing::FreshDir};
+use taranis_transport::client::{Client, Context, Handlers};
 
 use crate::harness::{SETTINGS, TIMEOUT, free_ports, start_child, until};
-use example::{Dictionary, ask::ask, node};
 
-#[path = "../../examples/dictionary/main.rs"]
-#[expect(dead_code, reason = "only the example program calls its `main`")]
-mod example;
+/// A service that maps words to meanings. The message `word=meaning` defines a word, and `word`
+/// looks it up. The response to both is `word=meaning`.
+#[derive(Default)]
+struct Dictionary {
+    meanings: BTreeMap<String, String>,
+}
+
+impl ClusteredService for Dictionary {
+    fn on_session_message(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        session: Option<ClientSession>,
+        _timestamp: i64,
+        message: &[u8],
+    ) -> Result<(), ServiceError> {
+        // A malformed message from a client must not stop the cluster.
+        let text = String::from_utf8_lossy(message);
+        let (word, new) = match text.split_once('=') {
+            Some((word, meaning)) => (word, Some(meaning)),
+            None => (&*text, None),
+        };
+        if let Some(meaning) = new {
+            self.meanings.insert(word.to_owned(), meaning.to_owned());
+        }
+        let meaning = self.meanings.get(word).map_or("", String::as_str);
+        if let Some(session) = session {
+            let answer = format!("{word}={meaning}");
+            session.offer_within(cluster, TIMEOUT, answer.as_bytes())?;
+        }
+        Ok(())
+    }
+}
+
+/// Sends each definition or lookup in turn, and returns the responses. A request that is unanswered
+/// when the leader changes is resent.
+fn ask(
+    aeron_dir: &str,
+    ingress_endpoints: &str,
+    words: &[&str],
+) -> Result<Vec<String>, Box<dyn Error>> {
+    let client = Client::launch(Context::new(aeron_dir), Handlers::default())?;
+    let mut cluster =
+        AeronCluster::with_client(client, ClusterContext::new(ingress_endpoints).with_env()?)?;
+    let mut answers = Vec::new();
+    for said in words {
+        let answer = cluster.request(said.as_bytes())?;
+        answers.push(String::from_utf8_lossy(answer).into_owned());
+    }
+    cluster.close();
+    Ok(answers)
+}
 
 #[test]
 #[ignore = "run by the test below, in a process of its own"]
 fn child_that_is_a_node() {
     let settings = env::var(SETTINGS).unwrap();
-    let settings: Vec<_> = settings.lines().collect();
-    node(&settings).unwrap();
+    let flags = settings.lines().map(|text| Flag::parse(text).unwrap());
+    let settings = NodeSettings::load(&[], |_| None, &flags.collect::<Vec<_>>()).unwrap();
+    let parts = NodeBuilder::for_member(&settings, Dictionary::default()).unwrap();
+    let node = parts.invoke(&settings.process, &["consensus*"]).unwrap();
+    let reason = node.wait().unwrap();
+    println!("ended by {} {}", reason.by, reason.why);
 }
 
 /// The directories and ports of a single-member cluster.
@@ -85,7 +139,6 @@ fn a_dictionary_answers_ends_when_asked_and_knows_its_words_when_it_is_back() {
         let told = String::from_utf8(output.stdout).unwrap();
         assert!(output.status.success(), "{told}");
         assert!(told.contains("ended by signals SIGTERM"), "{told}");
-        assert!(told.contains(" turns, the longest took "), "{told}");
     }
 }
 

@@ -2,23 +2,32 @@
 
 use std::{env, process::Child};
 
+use taranis_cluster::{
+    auction::Auction,
+    node::{NodeBuilder, NodeSettings},
+};
+
 use crate::{
     bidder::Bidder,
     harness::{Nodes, SETTINGS, start_child},
     snapshots::run_admin_command,
 };
-use example::serve;
-
-#[path = "../../examples/auction/main.rs"]
-#[expect(dead_code, reason = "only the example program calls its `main`")]
-mod example;
 
 #[test]
 #[ignore = "run by the test below, in a process of its own"]
 fn child_that_is_a_service() {
     let settings = env::var(SETTINGS).unwrap();
     let (aeron_dir, cluster_dir) = settings.split_once('\n').unwrap();
-    serve(aeron_dir, cluster_dir).unwrap();
+    let settings = NodeSettings::default()
+        .with_aeron_dir(aeron_dir)
+        .with_cluster_dir(cluster_dir);
+    let settings = settings.with_env().unwrap();
+    let mut parts = NodeBuilder::new().unwrap();
+    parts
+        .add_service(&settings, Box::new(Auction::new()))
+        .unwrap();
+    let reason = parts.run(&settings.process).unwrap().wait().unwrap();
+    println!("ended by {} {}", reason.by, reason.why);
 }
 
 fn start(nodes: &Nodes) -> Child {

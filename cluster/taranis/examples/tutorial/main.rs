@@ -3,6 +3,8 @@
 mod client;
 mod member;
 mod store;
+#[cfg(test)]
+mod tests;
 
 use std::{env, error::Error, process::ExitCode};
 

@@ -1,9 +1,10 @@
 //! One member of the cluster, and the admin command that takes a snapshot.
 
-use std::{error::Error, process, time::Duration};
+use std::{error::Error, path::Path, process, time::Duration};
 
+use taranis::Bytes;
 use taranis::cluster::operator::{AdminCommand, Member};
-use taranis::node::{NodeBuilder, NodeError, NodeSettings, needs_restart};
+use taranis::node::{NodeSettings, ThreadingMode, run_member};
 
 use super::store::Store;
 
@@ -13,36 +14,26 @@ const MEMBERS: &str = "\
     1,localhost:9102,localhost:9103,localhost:9104,localhost:0,localhost:9101|\
     2,localhost:9202,localhost:9203,localhost:9204,localhost:0,localhost:9201";
 
-fn settings(id: &str) -> Result<NodeSettings, NodeError> {
-    NodeSettings::from_env(&[
-        &format!("cluster.members={MEMBERS}"),
-        &format!("cluster.member_id={id}"),
-        &format!("cluster.dir=data/{id}/cluster"),
-        &format!("archive.dir=data/{id}/archive"),
-        &format!("driver.dir=/dev/shm/kv-{id}"),
+fn settings(id: &str) -> Result<NodeSettings, Box<dyn Error>> {
+    let settings = NodeSettings::default()
+        .with_members(MEMBERS.parse()?)
+        .with_member_id(id.parse()?)
+        .with_data_dir(Path::new("data").join(id))
+        .with_aeron_dir(format!("/dev/shm/kv-{id}"))
         // Notice a dead leader after 2 s instead of 10 s.
-        "cluster.leader_heartbeat_timeout=2s",
+        .with_leader_heartbeat_timeout(Duration::from_secs(2))
         // Use few threads and small buffers, because all members share one machine.
-        "process.threading_mode=SHARED",
-        "cluster.log_channel=aeron:udp?term-length=1m",
-        "driver.term_buffer_length=1m",
-        "driver.ipc_term_buffer_length=1m",
-    ])
+        .with_threading_mode(ThreadingMode::Shared)
+        .with_term_length(Bytes(1 << 20));
+    Ok(settings.with_env()?)
 }
 
 /// Runs a member until it is stopped.
 pub fn run(id: &str) -> Result<(), Box<dyn Error>> {
-    let settings = settings(id)?;
-    loop {
-        println!("member {id} is starting as process {}", process::id());
-        let node = NodeBuilder::for_member(&settings, Store::default())?.run(&settings.process)?;
-        let reason = node.wait()?;
-        // After a snapshot install, the member must start again with an empty service.
-        if !needs_restart(&reason) {
-            println!("member {id} was stopped by {}", reason.why);
-            return Ok(());
-        }
-    }
+    println!("member {id} is starting as process {}", process::id());
+    let reason = run_member(&settings(id)?, Store::default)?;
+    println!("member {id} was stopped by {}", reason.why);
+    Ok(())
 }
 
 /// Asks the leader to have every member take a snapshot.

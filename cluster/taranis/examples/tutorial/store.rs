@@ -1,6 +1,6 @@
 //! The replicated service: a key-value store.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, iter, time::Duration};
 
 use taranis::cluster::{
     ClientSession, Cluster, ClusteredService, NewLeadershipTermEvent, Rejection, ServiceError,
@@ -11,10 +11,11 @@ use taranis::cluster::{
 #[derive(Default)]
 pub struct Store {
     entries: BTreeMap<String, String>,
+    writes: u64,
 }
 
 impl ClusteredService for Store {
-    /// Applies a request: `KEY=VALUE` stores a value, and `KEY` reads one.
+    /// Applies a request: `KEY=VALUE` stores a value, `KEY` reads one, and `list` lists the keys.
     fn on_session_message(
         &mut self,
         cluster: &mut Cluster<'_>,
@@ -27,7 +28,11 @@ impl ClusteredService for Store {
         let response = match request.split_once('=') {
             Some((key, value)) => {
                 self.entries.insert(key.to_owned(), value.to_owned());
+                self.writes += 1;
                 "stored"
+            }
+            None if request == "list" => {
+                &format!("{:?} after {} writes", self.entries.keys(), self.writes)
             }
             None => self.entries.get(request).map_or("not set", String::as_str),
         };
@@ -41,7 +46,8 @@ impl ClusteredService for Store {
         // Requests that arrive while the snapshot is written change `self`, not this copy.
         let entries = self.entries.clone().into_iter();
         let pieces = entries.map(|(key, value)| format!("{key}={value}").into_bytes());
-        Ok(Snapshot::InPieces(Box::new(pieces)))
+        let writes = iter::once(self.writes.to_string().into_bytes());
+        Ok(Snapshot::InPieces(Box::new(writes.chain(pieces))))
     }
 
     fn on_load_snapshot(
@@ -50,9 +56,12 @@ impl ClusteredService for Store {
         snapshot: &mut SnapshotReader<'_>,
     ) -> Result<(), ServiceError> {
         while let Some(piece) = snapshot.read(cluster)? {
-            let entry = str::from_utf8(piece)?.split_once('=');
-            let (key, value) = entry.ok_or("an entry of the snapshot has no `=`")?;
-            self.entries.insert(key.to_owned(), value.to_owned());
+            let piece = str::from_utf8(piece)?;
+            if let Some((key, value)) = piece.split_once('=') {
+                self.entries.insert(key.to_owned(), value.to_owned());
+            } else {
+                self.writes = piece.parse()?;
+            }
         }
         println!("loaded a snapshot: {:?}", self.entries);
         Ok(())

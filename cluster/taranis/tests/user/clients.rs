@@ -3,14 +3,15 @@
 use std::{fs, thread, time::Duration};
 
 use taranis::{
+    Bytes,
     archive::{Archive, ArchiveContext, Replay, ReplayFrom, ReplayLength, SourceLocation},
     client::{Context, Handlers, Refused, SharedClient},
     cluster::{
         AeronCluster, ClientSession, Cluster, ClusterContext, ClusterError, ClusteredService,
-        ServiceError,
+        Members, ServiceError, State,
     },
-    node::{NodeBuilder, NodeSettings, Running},
-    runtime::testing::{TIMEOUT, wait_for},
+    node::{NodeBuilder, NodeSettings, Running, Supervisor, ThreadingMode},
+    runtime::testing::{TIMEOUT, free_ports, until, wait_for},
 };
 
 use crate::programs::Fixture;
@@ -193,4 +194,73 @@ fn an_archive_client_names_the_channel_that_it_lacks() {
             .to_string();
         assert!(error.starts_with(&format!("{key} is not set")), "{error}");
     }
+}
+
+#[test]
+fn an_offer_on_a_closed_session_says_why_it_closed() {
+    let place = Fixture::new("user-closed");
+    let (_node, client) = start(&place);
+    let mut cluster = connect(&client, &place, TIMEOUT);
+    client.aeron().close();
+    wait_for("the session closes", || cluster.poll(|_| {}).is_err());
+    assert!(matches!(cluster.session().state(), State::Closed { .. }));
+    let error = cluster.offer(b"1", |_| {}).unwrap_err().to_string();
+    assert!(error.contains("its Aeron client is closed"), "{error}");
+}
+
+/// Stops the members when a test fails, so that their threads can be joined.
+struct Stopper<'a>(&'a Supervisor);
+
+impl Drop for Stopper<'_> {
+    fn drop(&mut self) {
+        self.0.stop("the test is over");
+    }
+}
+
+#[test]
+fn three_members_run_in_one_process_until_they_are_told_to_stop() {
+    let place = Fixture::new("user-three");
+    let endpoints = free_ports(15)
+        .into_iter()
+        .map(|port| format!("127.0.0.1:{port}"));
+    let endpoints: Vec<_> = endpoints.collect();
+    let entries = endpoints.chunks(5).enumerate();
+    let entries: Vec<_> = entries
+        .map(|(id, own)| format!("{id},{}", own.join(",")))
+        .collect();
+    let members: Members = entries.join("|").parse().unwrap();
+    let settings = [0, 1, 2].map(|id| {
+        NodeSettings::default()
+            .with_members(members.clone())
+            .with_member_id(id)
+            .with_data_dir(place.disk.join(id.to_string()))
+            .with_aeron_dir(place.shm.join(id.to_string()))
+            .with_threading_mode(ThreadingMode::Shared)
+            .with_term_length(Bytes(1 << 20))
+    });
+    let supervisor = Supervisor::without_signals();
+    let reasons = thread::scope(|scope| {
+        let running = scope.spawn(|| supervisor.run_members(&settings, || Lengths));
+        let stopper = Stopper(&supervisor);
+        let driver = Context::new(settings[0].aeron_dir());
+        let launch = || SharedClient::launch(driver.clone(), Handlers::default()).ok();
+        let context = ClusterContext {
+            message_timeout: TIMEOUT.into(),
+            credentials: "".into(),
+            ..ClusterContext::new(members.ingress_endpoints())
+        };
+        let mut cluster = AeronCluster::with_client(until("a driver", launch), context).unwrap();
+        assert_eq!(cluster.request(b"2").unwrap(), [0; 2]);
+        cluster.close();
+        drop(stopper);
+        running.join().unwrap().unwrap()
+    });
+    let whys: Vec<_> = reasons.iter().map(|reason| &reason.why).collect();
+    assert_eq!(whys, ["the test is over"; 3]);
+
+    // A member that cannot start stops the others.
+    let failing = [settings[0].clone(), settings[1].clone().with_member_id(7)];
+    let ended = Supervisor::without_signals().run_members(&failing, || Lengths);
+    let error = ended.unwrap_err().to_string();
+    assert!(error.contains("member_id=`7`"), "{error}");
 }

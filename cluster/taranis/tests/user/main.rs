@@ -2,8 +2,10 @@
 
 mod clients;
 mod programs;
+mod reconnecting;
 mod released_paths;
 mod renamed_settings;
 mod services;
 mod settings_page;
+mod testing;
 mod tutorial;

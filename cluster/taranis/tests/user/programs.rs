@@ -13,7 +13,7 @@ use taranis::runtime::{
 /// Compiles the examples into this test program, so that they are built whichever tests are
 /// selected.
 macro_rules! programs {
-    ($($name:ident),*) => {$(
+    ($($name:ident: $lines:literal),*) => {$(
         mod $name {
             include!(concat!("../../examples/", stringify!($name), ".rs"));
 
@@ -21,14 +21,18 @@ macro_rules! programs {
             #[ignore = "run by the tests below, in a process of its own"]
             fn child() {
                 let text = include_str!(concat!("../../examples/", stringify!($name), ".rs"));
-                assert!(text.lines().count() <= 40);
+                assert!(text.lines().count() <= $lines);
                 main().unwrap();
             }
         }
     )*};
 }
 
-programs!(publish_subscribe, record_replay, service, client, own_loop);
+// Each example with its greatest length in lines. The crate's first page shows the short ones.
+programs!(
+    publish_subscribe: 40, record_replay: 40, service: 40, client: 40, own_loop: 40,
+    pinned_loop: 70, scheduler: 70, replay_merge: 70
+);
 
 /// The directories and ports of a single-member cluster.
 pub struct Fixture {
@@ -51,6 +55,10 @@ impl Fixture {
     }
 
     fn start(&self, program: &str) -> Child {
+        self.command(program).spawn().unwrap()
+    }
+
+    pub fn command(&self, program: &str) -> Command {
         let mut command = Command::new(env::current_exe().unwrap());
         signals::end_with_this_thread(&mut command);
         command
@@ -67,9 +75,8 @@ impl Fixture {
             .env("AERON_CLUSTER_MESSAGE_TIMEOUT", "1min")
             .env("AERON_CLUSTER_LOG_CHANNEL", "aeron:udp?term-length=1m")
             .env("AERON_TERM_BUFFER_LENGTH", "1m")
-            .stdout(Stdio::piped())
-            .spawn()
-            .unwrap()
+            .stdout(Stdio::piped());
+        command
     }
 }
 
@@ -95,10 +102,18 @@ fn a_message_is_recorded_and_replayed() {
 }
 
 #[test]
-fn both_nodes_answer_the_client() {
+fn a_replay_is_merged_with_the_live_stream() {
+    let place = Fixture::new("page-merge");
+    ends_saying(place.start("replay_merge"), "100 live messages in order\n");
+}
+
+#[test]
+fn every_node_answers_the_client() {
     for (program, answers) in [
         ("service", "thunder is number 1\nlightning is number 2\n"),
         ("own_loop", "thunder\nlightning\n"),
+        ("pinned_loop", "thunder\nlightning\n"),
+        ("scheduler", "thunder\nlightning\n"),
     ] {
         let place = Fixture::new(program);
         let mut node = place.start(program);

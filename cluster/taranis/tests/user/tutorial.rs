@@ -33,7 +33,7 @@ fn blocks(language: &str) -> impl Iterator<Item = &'static str> {
 #[test]
 fn the_page_shows_the_files_of_the_example() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/tutorial");
-    let names = ["store.rs", "member.rs", "client.rs", "main.rs"];
+    let names = ["store.rs", "member.rs", "client.rs", "main.rs", "tests.rs"];
     assert_eq!(fs::read_dir(&folder).unwrap().count(), names.len());
     assert_eq!(blocks("rust").count(), names.len());
     for (name, block) in names.iter().zip(blocks("rust")) {

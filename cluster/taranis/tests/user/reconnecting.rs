@@ -1,0 +1,112 @@
+//! Tests of a client that reconnects by itself to a cluster in another process.
+
+use std::{process::Child, time::Duration};
+
+use taranis::{
+    client::Context,
+    cluster::{ClientEvent, ClusterContext, ReconnectingCluster, Reconnection},
+    node::{Flag, NodeBuilder, NodeSettings, Running},
+    runtime::testing::{TIMEOUT, until, wait_for},
+};
+
+use crate::programs::Fixture;
+
+/// A node that is killed when it is dropped.
+struct Node(Child);
+
+impl Node {
+    fn start(place: &Fixture, session_timeout: &str) -> Self {
+        let mut command = place.command("service");
+        command.env("AERON_CLUSTER_SESSION_TIMEOUT", session_timeout);
+        Self(command.spawn().unwrap())
+    }
+}
+
+impl Drop for Node {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+/// Starts the client's own driver, which notices a dead leader after a second.
+fn start_driver(place: &Fixture) -> Running {
+    let flags = [
+        "driver.publication_connection_timeout=1s",
+        "driver.term_buffer_length=1m",
+        "process.threading_mode=SHARED",
+    ];
+    let settings = NodeSettings::load(&[], |_| None, &flags.map(|it| Flag::parse(it).unwrap()));
+    let settings = settings.unwrap().with_aeron_dir(place.shm.join("client"));
+    let mut builder = NodeBuilder::without_signals();
+    builder.add_driver(&settings).unwrap();
+    builder.run(&settings.process).unwrap()
+}
+
+fn connect(place: &Fixture, keep_alive_interval: Duration) -> ReconnectingCluster {
+    let context = ClusterContext {
+        keep_alive_interval: keep_alive_interval.into(),
+        request_timeout: TIMEOUT.into(),
+        new_leader_timeout: Some(Duration::from_millis(100).into()),
+        ..ClusterContext::new(&place.ingress)
+    };
+    ReconnectingCluster::connect(Context::new(place.shm.join("client")), context).unwrap()
+}
+
+fn ask(cluster: &mut ReconnectingCluster, word: &str) {
+    let is_answer = |message: &[u8]| message.starts_with(word.as_bytes());
+    cluster
+        .request_matching(word.as_bytes(), is_answer)
+        .unwrap();
+}
+
+fn poll(cluster: &mut ReconnectingCluster) -> Option<Reconnection> {
+    let mut reported = None;
+    let polled = cluster.poll(|event| {
+        if let ClientEvent::Reconnected(reconnection) = event {
+            assert_eq!(event.may_have_lost(), reconnection.offered > 0);
+            reported = Some(reconnection.clone());
+        }
+    });
+    polled.unwrap();
+    reported
+}
+
+#[test]
+fn a_silent_client_gets_a_new_session_after_its_timeout() {
+    let place = Fixture::new("reconnect-silent");
+    let (_node, _driver) = (Node::start(&place, "1s"), start_driver(&place));
+    let mut cluster = connect(&place, Duration::from_secs(3_600));
+    let reconnection = until("the session times out", || {
+        poll(&mut cluster).filter(|it| it.why.ends_with("TIMEOUT"))
+    });
+    assert_ne!(reconnection.old_session_id, reconnection.new_session_id);
+    assert_eq!(reconnection.offered, 0);
+    ask(&mut cluster, "again");
+}
+
+#[test]
+fn a_client_outlives_its_cluster_and_its_driver_and_says_what_may_be_lost() {
+    let place = Fixture::new("reconnect-restarts");
+    let (node, driver) = (Node::start(&place, "1min"), start_driver(&place));
+    let mut cluster = connect(&place, Duration::from_millis(100));
+    cluster.offer(b"before", |_| {}).unwrap();
+
+    drop(node);
+    wait_for("the session ends", || {
+        poll(&mut cluster);
+        cluster.session().is_none()
+    });
+    let _node = Node::start(&place, "1min");
+    ask(&mut cluster, "cluster");
+    let reconnection = cluster.take_reconnection().unwrap();
+    assert!(reconnection.why.contains("leader"), "{reconnection}");
+    assert!(!reconnection.resends_request, "{reconnection}");
+    assert_eq!(reconnection.offered, 1);
+    while cluster.take_reconnection().is_some() {}
+
+    driver.stop().unwrap();
+    let _driver = start_driver(&place);
+    ask(&mut cluster, "driver");
+    assert!(cluster.take_reconnection().is_some());
+}
