@@ -64,7 +64,7 @@ pub struct Connect {
 #[derive(Debug)]
 enum Step {
     Egress(RetriedRequest<Subscription>),
-    Asking(Subscription),
+    Asking(Box<Subscription>),
     /// A placeholder during a poll, and the state after success or an error.
     Vacant,
 }
@@ -139,7 +139,7 @@ impl Connect {
         }
         self.step = match std::mem::replace(&mut self.step, Step::Vacant) {
             Step::Egress(mut request) => match request.poll(|| self.add_egress(aeron))? {
-                Some(egress) => Step::Asking(egress),
+                Some(egress) => Step::Asking(Box::new(egress)),
                 None => Step::Egress(request),
             },
             Step::Asking(mut egress) => {
@@ -147,7 +147,7 @@ impl Connect {
                     && let Some(ingress) = self.contacts.take(opened.leader_member_id)
                 {
                     let settings = (self.context.clone(), self.endpoints.clone());
-                    let both = (ingress, egress);
+                    let both = (ingress, *egress);
                     let mut session = ClusterSession::new(aeron.clone(), settings, both, opened);
                     let repeated = self.correlation_id.filter(|_| self.unanswered > 1);
                     session.spares = repeated.map(Spares::of_request);

@@ -265,6 +265,30 @@ fn a_last_word_that_does_not_come_is_waited_for_a_quarter_of_a_second() {
     assert!(session.may_have_lost());
 }
 
+#[test]
+fn the_handler_of_a_leader_change_learns_whether_messages_may_be_lost() {
+    for is_transfer in [true, false] {
+        let mut world = World::with("client-may-have-lost", 2, true);
+        if is_transfer {
+            let final_notice = HandingOver {
+                cluster_session_id: ID,
+                leadership_term_id: 4,
+                ingress_position: Some(0),
+                ingress_session_id: 0,
+            };
+            world.say(0, &final_notice);
+        }
+        world.lead(1, 5);
+        let mut told = Vec::new();
+        for _ in 0..3 {
+            let session = world.requester.session();
+            let polled = session.poll_events(Now::read(), |event| told.push(event.may_have_lost()));
+            polled.unwrap();
+        }
+        assert_eq!(told, [!is_transfer]);
+    }
+}
+
 /// A fixture for requests, with a clock that the test advances.
 struct RequestFixture {
     world: World,

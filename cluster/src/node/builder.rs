@@ -413,7 +413,7 @@ impl NodeBuilder {
     /// Adds a cluster backup, which uses the node's driver and archive and keeps its files in
     /// `cluster.dir`. A member can later start from that directory and the archive's directory.
     ///
-    /// Call [`NodeSettings::fill_for_backup`], [`Self::add_driver`] and [`Self::add_archive`] first.
+    /// First call [`NodeSettings::fill_for_backup`], `add_driver` and `add_archive`.
     ///
     /// # Errors
     /// [`NodeError::InUse`], [`NodeError::Client`], [`NodeError::Backup`], or [`NodeError::Mark`]

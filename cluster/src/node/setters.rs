@@ -81,8 +81,8 @@ impl NodeSettings {
         self
     }
 
-    /// Sets the term length of the cluster's log, and the driver's defaults for UDP and IPC. It must
-    /// be a power of two from 64 KiB to 1 GiB. A message may be an eighth as long.
+    /// Sets the term length of the cluster's log, and the driver's defaults for UDP and IPC. It
+    /// must be a power of two from 64 KiB to 1 GiB. A message may be an eighth as long.
     #[must_use]
     pub fn with_term_length(mut self, length: Bytes) -> Self {
         self.driver.term_buffer_length = length;

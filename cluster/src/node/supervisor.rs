@@ -118,10 +118,10 @@ impl Supervisor {
     /// returns the result of `wait`. It is called again after a snapshot install.
     ///
     /// ```no_run
-    /// # use taranis_cluster::{node::{NodeError, NodeSettings, Supervisor}, service::ClusteredService};
-    /// # fn run<S: ClusteredService + Default + 'static>(settings: &NodeSettings) -> Result<(), NodeError> {
+    /// # use taranis_cluster::{auction::Auction, node::{NodeError, NodeSettings, Supervisor}};
+    /// # fn run(settings: &NodeSettings) -> Result<(), NodeError> {
     /// let reason = Supervisor::new()?.run(|builder| {
-    ///     let builder = builder.with_member(settings, S::default())?;
+    ///     let builder = builder.with_member(settings, Auction::new())?;
     ///     builder.invoke(&settings.process, &["consensus*"])?.wait()
     /// })?;
     /// # Ok(())
@@ -151,7 +151,8 @@ impl Supervisor {
             if !needs_restart(&reason) {
                 return Ok(reason);
             }
-            tracing::info!(target: crate::NOTICE, "node is restarting: {} {}", reason.by, reason.why);
+            let HaltReason { by, why } = reason;
+            tracing::info!(target: crate::NOTICE, "node is restarting: {by} {why}");
         }
     }
 }

@@ -13,7 +13,7 @@ const STEPS_SHOWN: usize = 20;
 pub enum FailureKind {
     /// Two instances of the service with the same history behaved differently.
     NonDeterminism,
-    /// A snapshot could not be taken, or an instance that was restored from one behaved differently.
+    /// A snapshot could not be taken, or an instance restored from one behaved differently.
     Snapshot,
     /// A member stopped or could not start, for example because a callback returned an error.
     MemberStopped,

@@ -7,7 +7,7 @@
 //! | `driver` | `driver`, `node` | A media driver and other components, embedded in your process | `node::NodeBuilder` |
 //! | `archive` | `archive` | A client for any Aeron archive | `archive::Archive` |
 //! | `cluster` | `cluster` | Clustered services, and a client for any Aeron cluster. Enables `driver` and `archive`. | `cluster::ClusteredService` |
-//! | `cluster` | `testing` | Tests of your service on a simulated cluster | `testing::ServiceTest` |
+//! | `cluster` | `testing` | A test kit for your service | `testing::ServiceTest` |
 //! | `cli` | `command_line` | Messages and exit statuses in the style of the `taranis` command. Depends on `clap`. | `command_line::CliOutput` |
 //!
 //! All features except `cli` are enabled by default. With no features, or with only `archive`, none

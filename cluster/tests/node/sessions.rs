@@ -114,6 +114,31 @@ fn a_client_that_knows_only_a_follower_is_sent_to_the_leader() {
     }
 }
 
+/// The followers redirect the second client to the dead leader until they notice its death.
+#[test]
+fn clients_from_before_and_after_the_death_of_a_leader_find_the_next_one() {
+    let mut nodes = Nodes::start("node-dead-leader", 3, &[]);
+    nodes.await_first_leader();
+    let driver = ClientDriver::start("node-dead-leader");
+    let client = driver.client();
+    let patient = ClusterContext {
+        message_timeout: TIMEOUT.into(),
+        new_leader_timeout: Some(TIMEOUT.into()),
+        ..context(&nodes.ingress_endpoints)
+    };
+    let mut before = connect(&client, patient.clone()).unwrap();
+    let leader = nodes.await_leader();
+    nodes.kill(leader);
+    let after = connect(&client, patient).unwrap();
+    assert_ne!(after.leader_member_id(), leader as i32);
+    until("the first client is told of a possible loss", || {
+        let mut may_have_lost = false;
+        let polled = before.poll_events(Now::read(), |it| may_have_lost |= it.may_have_lost());
+        polled.unwrap();
+        may_have_lost.then_some(())
+    });
+}
+
 /// The session must stay open. The client gets a new-leader event that names the same member in a
 /// new term.
 #[test]
