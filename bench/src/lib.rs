@@ -19,6 +19,7 @@ mod compat;
 mod error;
 mod floor;
 mod hgrm;
+mod json;
 mod measured;
 mod pair;
 pub mod part;

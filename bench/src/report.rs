@@ -11,6 +11,7 @@ use taranis_runtime::pin::Core;
 use crate::{
     error::BenchError,
     hgrm,
+    json::{self, Json},
     measured::{Allocated, Flow, Trips},
     picture::{self, Curve},
     settings::{Program, Settings},
@@ -128,25 +129,21 @@ impl Measurement {
         }
     }
 
-    fn json(&self) -> String {
+    /// Returns the members of the result's JSON object.
+    fn json(&self) -> Vec<(&'static str, Json)> {
         match self {
             Self::Trips(trips) => {
-                let mut text = String::from("{");
-                for (_, key, quantile) in QUANTILES {
-                    // Writing to a `String` cannot fail.
-                    let _ = write!(text, "\"{key}\":{},", trips.at(quantile));
-                }
-                let count = trips.histogram().len();
-                let _ = write!(text, "\"max\":{},\"count\":{count}}}", trips.max());
-                text
+                let at = QUANTILES.map(|(_, key, quantile)| (key, trips.at(quantile)));
+                let more = [("max", trips.max()), ("count", trips.histogram().len())];
+                let all = at.into_iter().chain(more);
+                all.map(|(key, it)| (key, json::value(it))).collect()
             }
-            Self::Flow(flow) => format!(
-                "{{\"messages_per_s\":{:.0},\"bytes_per_s\":{:.0},\"elapsed_ns\":{},\"count\":{}}}",
-                flow.messages_per_second(),
-                flow.bytes_per_second(),
-                flow.elapsed_ns,
-                flow.messages
-            ),
+            Self::Flow(flow) => vec![
+                ("messages_per_s", json::fixed(flow.messages_per_second(), 0)),
+                ("bytes_per_s", json::fixed(flow.bytes_per_second(), 0)),
+                ("elapsed_ns", json::value(flow.elapsed_ns)),
+                ("count", json::value(flow.messages)),
+            ],
         }
     }
 }
@@ -243,43 +240,34 @@ impl Report {
 
     /// Formats the report as one line of JSON. Times are in nanoseconds.
     pub fn to_json(&self) -> String {
-        let Settings {
-            program,
-            channel,
-            messages,
-            warmup,
-            size,
-            rate,
-            idle_name,
-            ..
-        } = &self.settings;
-        let null = || "null".to_owned();
-        let rate = rate.map_or_else(null, |rate| rate.to_string());
-        let cores = self
-            .cores
-            .map_or_else(null, |[near, far]| format!("[{},{}]", near.0, far.0));
-        let backend = self
-            .backend
-            .map_or_else(null, |backend| format!("\"{backend}\""));
-        let floor: Vec<_> = self.floor.iter().map(|row| self.floor_json(row)).collect();
+        let settings = &self.settings;
+        let cores = self.cores.map(|cores| cores.map(|core| core.0));
+        let floor = self.floor.iter().map(|row| self.floor_json(row));
         let Allocated { near, far, others } = self.allocated;
-        format!(
-            "{{\"program\":\"{}\",\"channel\":\"{}\",\"messages\":{messages},\"warmup\":{warmup},\"size\":{size},\
-             \"rate\":{rate},\"idle\":\"{idle_name}\",\"cores\":{cores},\"io\":{backend},\"run\":{},\"floor\":{{{}}},\
-             \"allocations\":{{\"near\":{near},\"far\":{far},\"others\":{others}}}}}\n",
-            program.name(),
-            channel.name(),
-            self.run.measurement.json(),
-            floor.join(",")
-        )
+        let allocations = [("near", near), ("far", far), ("others", others)];
+        let allocations = allocations.map(|(key, count)| (key, json::value(count)));
+        let all = json::object([
+            ("program", json::value(settings.program.name())),
+            ("channel", json::value(settings.channel.name())),
+            ("messages", json::value(settings.messages)),
+            ("warmup", json::value(settings.warmup)),
+            ("size", json::value(settings.size)),
+            ("rate", json::value(settings.rate)),
+            ("idle", json::value(&settings.idle_name)),
+            ("cores", json::value(cores)),
+            ("io", json::value(self.backend)),
+            ("run", json::object(self.run.measurement.json())),
+            ("floor", json::object(floor)),
+            ("allocations", json::object(allocations)),
+        ]);
+        format!("{all}\n")
     }
 
-    fn floor_json(&self, row: &Row) -> String {
+    fn floor_json(&self, row: &Row) -> (String, Json) {
         let ratio = self.run.measurement.ratio_to(&row.measurement);
-        let ratio = ratio.map_or_else(|| "null".to_owned(), |ratio| format!("{ratio:.3}"));
-        let mut measured = row.measurement.json();
-        measured.pop();
-        format!("\"{}\":{measured},\"ratio\":{ratio}}}", row.slug('_'))
+        let mut members = row.measurement.json();
+        members.push(("ratio", json::fixed(ratio, 3)));
+        (row.slug('_'), json::object(members))
     }
 
     /// Writes the run's latency distribution to `file`, and each baseline's to a file next to it.

@@ -69,7 +69,7 @@ fn round_trips_over_ipc_stand_beside_the_cache_line() {
     );
     let drawn = fs::read_to_string(svg).unwrap();
     assert!(
-        drawn.contains("<polyline") && drawn.contains(">taranis ipc<"),
+        drawn.contains("<polyline") && drawn.contains(">\ntaranis ipc\n<"),
         "{drawn}"
     );
     assert!(table.contains('█'), "{table}");
