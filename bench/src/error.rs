@@ -96,6 +96,9 @@ pub enum BenchError {
         /// The underlying I/O error.
         cause: io::Error,
     },
+    /// A scenario of a comparison could not be measured. The text says why.
+    #[error("{0}")]
+    Failed(String),
 }
 
 impl BenchError {

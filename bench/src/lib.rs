@@ -33,7 +33,9 @@ mod stopwatch;
 mod throughput;
 mod wire;
 
-pub use compare::{Comparison, Options as CompareOptions, row_names};
+pub use compare::{
+    Comparison, ExtraOptions as ExtraCompareOptions, Options as CompareOptions, row_names,
+};
 pub use error::BenchError;
 pub use measured::{Allocated, Flow, Trips};
 pub use report::{Measurement, Report, Row};

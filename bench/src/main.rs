@@ -1,20 +1,21 @@
 //! The `taranis-bench` command, which measures round-trip latency and throughput through a driver
 //! and compares them with the machine's baseline.
 //!
-//! The exit status is 0 if the run succeeded, 1 if it did not finish or if the sending or receiving
-//! thread allocated memory after the warm-up, and 2 for invalid flags.
+//! The exit status is 0 if the run succeeded, 1 if a measurement did not finish or if the sending
+//! or receiving thread allocated memory after the warm-up, and 2 for invalid flags.
 #![forbid(unsafe_code)]
 
 use std::{
     env,
     path::{Path, PathBuf},
     process::ExitCode,
+    time::Duration,
 };
 
 use clap::{Args, Parser, Subcommand};
 use taranis_bench::{
-    BenchError, Channel, CompareOptions, Comparison, IDLE_NAMES, MESSAGE_MAX, MESSAGE_MIN, Program,
-    Settings, part, row_names,
+    BenchError, Channel, CompareOptions, Comparison, ExtraCompareOptions, IDLE_NAMES, MESSAGE_MAX,
+    MESSAGE_MIN, Program, Settings, part, row_names,
 };
 use taranis_cluster::command_line::{CliOutput, ResultFile, number};
 use taranis_runtime::{pin::Core, signals::Signals, testing::CountingAllocator};
@@ -78,7 +79,8 @@ enum Sub {
 #[derive(Debug, Args)]
 #[expect(clippy::struct_excessive_bools, reason = "flags")]
 struct Compare {
-    /// Scenarios to run. The default is all of them. `--list` prints their names.
+    /// Scenarios to run. The default is all of them, and `targets` stands for those that have a
+    /// target. `--list` prints their names.
     rows: Vec<String>,
     /// Number of measurements per system and scenario.
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = number::<usize>(1..=1_000))]
@@ -90,6 +92,15 @@ struct Compare {
     /// TARANIS_C_DRIVER, or else target/c-driver/bin.
     #[arg(long, value_name = "DIR")]
     c: Option<PathBuf>,
+    /// An older `taranis` binary, whose drivers, archives and nodes are measured too.
+    #[arg(long, value_name = "BINARY")]
+    baseline: Option<PathBuf>,
+    /// A setting for the drivers, archives and nodes of this build, as for `taranis node`.
+    #[arg(long, value_name = "SECTION.KEY=VALUE")]
+    set: Vec<String>,
+    /// Seconds after which a warm-up or a measurement counts as failed. The run then goes on.
+    #[arg(long, value_name = "S", default_value_t = ExtraCompareOptions::default().timeout.as_secs(), value_parser = number::<u64>(1..=3_600))]
+    timeout: u64,
     /// Write every measurement as JSON.
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
@@ -230,12 +241,12 @@ fn compare(flags: Compare) -> Result<ExitCode, BenchError> {
         c: flags.c,
         signals: Some(signals),
     };
-    let run = if flags.profile {
-        Comparison::profile
-    } else {
-        Comparison::run
-    };
-    let comparison = run(&options, &mut |what| {
+    let mut extra = ExtraCompareOptions::default();
+    extra.baseline = flags.baseline;
+    extra.settings = flags.set;
+    extra.timeout = Duration::from_secs(flags.timeout);
+    extra.profiles = flags.profile;
+    let comparison = Comparison::run_with(&options, &extra, &mut |what| {
         CLI.note(&format!("comparing: {what}"))
     })?;
     CLI.print(&comparison.to_text())?;
@@ -246,7 +257,12 @@ fn compare(flags: Compare) -> Result<ExitCode, BenchError> {
         file.write(&comparison.to_json())
             .map_err(BenchError::system("--json"))?;
     }
-    Ok(ExitCode::SUCCESS)
+    match comparison.failures().len() {
+        0 => Ok(ExitCode::SUCCESS),
+        count => Err(BenchError::Failed(format!(
+            "{count} of the measurements failed"
+        ))),
+    }
 }
 
 fn measure(

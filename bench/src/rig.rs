@@ -130,6 +130,16 @@ impl Rig {
         self.stream(self.stream_id)
     }
 
+    /// Like [`Self::one_way`], but the publication sends to `channel`, from where something else
+    /// passes its datagrams on.
+    pub(crate) fn one_way_via(
+        &mut self,
+        channel: &str,
+    ) -> Result<(ExclusivePublication, Subscription), BenchError> {
+        let subscription = (self.client).add_subscription(&self.channel, self.stream_id)?;
+        self.publish_to(subscription, channel, self.stream_id)
+    }
+
     /// Creates `count` connected streams that will carry no messages. They have the minimum term
     /// length and share one endpoint. Streams that are created afterwards get new stream ids.
     pub(crate) fn idle_streams(
@@ -170,9 +180,18 @@ impl Rig {
         channel: &str,
         stream_id: i32,
     ) -> Result<(ExclusivePublication, Subscription), BenchError> {
-        let mut subscription = self.client.add_subscription(channel, stream_id)?;
+        let subscription = self.client.add_subscription(channel, stream_id)?;
         let channel = self.until(|| subscription.try_resolve_channel_endpoint_port())?;
-        let publication = self.client.add_exclusive_publication(&channel, stream_id)?;
+        self.publish_to(subscription, &channel, stream_id)
+    }
+
+    fn publish_to(
+        &mut self,
+        mut subscription: Subscription,
+        channel: &str,
+        stream_id: i32,
+    ) -> Result<(ExclusivePublication, Subscription), BenchError> {
+        let publication = self.client.add_exclusive_publication(channel, stream_id)?;
         self.until(|| {
             let is_connected = publication.is_connected() && subscription.is_connected();
             is_connected.then_some(())

@@ -3,6 +3,11 @@
 
 use crate::{error::BenchError, settings::MESSAGE_MIN};
 
+/// The length of a data frame's header, which is also the alignment of frames.
+pub(crate) const HEADER: usize = 32;
+/// The maximum length in bytes of one send that the kernel splits into datagrams (GSO).
+pub(crate) const RUN_MAX: usize = 65_507;
+
 /// One end of a bidirectional message transport.
 pub(crate) trait Wire {
     /// Sends a message and returns whether it was accepted. The caller retries a rejected message.

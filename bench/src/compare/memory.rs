@@ -17,10 +17,10 @@ use std::{
     path::Path,
 };
 
-use super::rows::Stage;
+use super::rows::{Row, Stage};
 
-/// The number of bytes to pre-fault for a driver scenario, which needs only log buffers. The next
-/// two constants are for archive and cluster scenarios, which also write recordings.
+/// The number of bytes to pre-fault for a scenario that needs only log buffers. The next two
+/// constants are for the throughput of archives and clusters, which also write recordings.
 const OF_LOGS: usize = 1 << 28;
 const OF_RECORDINGS: usize = 3 << 29;
 const OF_THREE_NODES: usize = 1 << 29;
@@ -29,14 +29,16 @@ const PIECE: usize = 1 << 20;
 /// Pre-faults and frees the memory that a measurement may need, up to a quarter of what is
 /// available. It writes a file in `folder`, because the page cache first reuses pages that belonged
 /// to a file.
-pub(super) fn touch(folder: &Path, stage: Stage) -> io::Result<()> {
+pub(super) fn touch(folder: &Path, row: &Row) -> io::Result<()> {
+    let most = match (row.stage, row.command.starts_with("throughput")) {
+        (Stage::Archives, true) => OF_RECORDINGS,
+        (Stage::Cluster(_), true) => OF_THREE_NODES,
+        // The disk activity from pre-faulting would disturb a cluster's latency.
+        (Stage::Cluster(_), false) => return Ok(()),
+        _ => OF_LOGS,
+    };
     let text = fs::read_to_string("/proc/meminfo")?;
     let bytes = available(&text).unwrap_or(0) / 4;
-    let most = match stage {
-        Stage::Drivers => OF_LOGS,
-        Stage::Archives => OF_RECORDINGS,
-        Stage::Cluster(_) => OF_THREE_NODES,
-    };
     let path = folder.join(format!("taranis-touched-{}", std::process::id()));
     let mut file = File::create(&path)?;
     fs::remove_file(&path)?;

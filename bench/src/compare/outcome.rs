@@ -1,20 +1,50 @@
 //! The results of one comparison scenario: all measurements of every system under test.
 
 use super::{
-    contender::Contender,
     rows::Row,
     sample::{Kind, Sample, merged},
+    system::Entrant,
 };
-use crate::picture::Curve;
+use crate::{error::BenchError, picture::Curve};
 
 /// The column of the results table that a system under test belongs to.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Column {
     Taranis,
+    /// An older build of Taranis.
+    Baseline,
+    /// This build without the scenario's idle streams or sessions.
+    Reference,
     C,
     Java,
-    /// The machine's baseline, without any Aeron implementation.
+    /// The machine's floor, without any Aeron implementation.
     Machine,
+}
+
+impl Column {
+    /// The columns that Taranis is divided by, in the order of the table.
+    pub(super) const OTHERS: [Self; 5] = [
+        Self::C,
+        Self::Java,
+        Self::Machine,
+        Self::Baseline,
+        Self::Reference,
+    ];
+
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Taranis => "taranis",
+            Self::Baseline => "baseline",
+            Self::Reference => "taranis with nothing idle",
+            Self::C => "C",
+            Self::Java => "Java",
+            Self::Machine => "bare machine",
+        }
+    }
+
+    pub(super) fn is_peer(self) -> bool {
+        matches!(self, Self::C | Self::Java)
+    }
 }
 
 /// The CPU time used during a measurement.
@@ -41,9 +71,18 @@ pub(super) struct Entry {
 /// The results of all systems in one scenario.
 #[derive(Clone, Debug)]
 pub(super) struct Outcome {
-    pub(super) name: &'static str,
-    pub(super) title: &'static str,
+    pub(super) row: &'static Row,
     pub(super) entries: Vec<Entry>,
+    pub(super) failures: Vec<Failure>,
+}
+
+/// A measurement that failed or timed out.
+#[derive(Clone, Debug)]
+pub(super) struct Failure {
+    pub(super) column: Column,
+    pub(super) label: &'static str,
+    /// The error, in one line.
+    pub(super) why: String,
 }
 
 /// The median, minimum and maximum of a set of values.
@@ -92,24 +131,38 @@ impl Entry {
 }
 
 impl Outcome {
-    pub(super) fn new(row: &Row) -> Self {
+    pub(super) fn new(row: &'static Row) -> Self {
         Self {
-            name: row.name,
-            title: row.title,
+            row,
             entries: Vec::new(),
+            failures: Vec::new(),
         }
     }
 
-    /// Returns the entry for `contender`, and creates it on first use.
-    pub(super) fn entry(&mut self, contender: &Contender) -> &mut Entry {
+    pub(super) fn fail(&mut self, entrant: Entrant, error: &BenchError) {
+        let text = error.to_string();
+        let lines: Vec<_> = text.lines().filter(|line| !line.is_empty()).collect();
+        self.failures.push(Failure {
+            column: entrant.column,
+            label: entrant.label,
+            why: lines.join("; "),
+        });
+    }
+
+    pub(super) fn has_failed(&self, label: &str) -> bool {
+        self.failures.iter().any(|failure| failure.label == label)
+    }
+
+    /// Returns the entry for `entrant`, and creates it on first use.
+    pub(super) fn entry(&mut self, entrant: Entrant) -> &mut Entry {
         let known = self
             .entries
             .iter()
-            .position(|entry| entry.label == contender.label);
+            .position(|entry| entry.label == entrant.label);
         let at = known.unwrap_or_else(|| {
             self.entries.push(Entry {
-                column: contender.column,
-                label: contender.label,
+                column: entrant.column,
+                label: entrant.label,
                 samples: Vec::new(),
                 system_calls: None,
             });
@@ -195,8 +248,8 @@ pub(super) mod tests {
     #[test]
     fn ours_stands_beside_the_better_of_a_column() {
         let outcome = Outcome {
-            name: "x",
-            title: "X",
+            row: &super::super::rows::ROWS[0],
+            failures: Vec::new(),
             entries: vec![
                 entry(Column::Taranis, "taranis", &[&times(1)]),
                 entry(Column::C, "slow", &[&times(90)]),

@@ -1,14 +1,11 @@
 //! CPU profiles of a system under test, sampled with `perf`.
 
-use std::{cmp::Reverse, collections::BTreeMap, process::Command};
+use std::{cmp::Reverse, collections::BTreeMap, process::Command, time::Duration};
 
 use taranis_runtime::{clock::Now, testing::peer::Peer};
 
-use super::{
-    contender::{Contender, START},
-    table::markdown,
-};
-use crate::{error::BenchError, rig::ScratchDir};
+use super::{contender::Contender, table::markdown};
+use crate::error::BenchError;
 
 /// The CPU time that one sample represents.
 const PERIOD_NS: u64 = 250_000;
@@ -36,9 +33,9 @@ impl Profile {
         title: &'static str,
         contender: &mut Contender,
         command: &str,
-        place: &ScratchDir,
+        timeout: Duration,
     ) -> Result<Self, BenchError> {
-        let file = place.join("samples");
+        let file = contender.place.join("samples");
         let pids: Vec<_> = contender.pids().iter().map(u32::to_string).collect();
         let mut record = Command::new("perf");
         record
@@ -47,11 +44,11 @@ impl Profile {
             .arg(&file)
             .args(["--", "sh", "-c", "echo READY; exec cat"]);
         let mut perf = Peer::start("perf", record)?;
-        perf.ready(START)?;
+        perf.ready(timeout)?;
         let mut from_ns = 0;
-        contender.measure(command, &mut |_| from_ns = Now::read().mono_ns)?;
+        contender.measure(command, timeout, &mut || from_ns = Now::read().mono_ns)?;
         let to_ns = Now::read().mono_ns;
-        perf.finish(START)?;
+        perf.finish(timeout)?;
         let steady = format!("{:.6},{:.6}", from_ns as f64 / 1e9, to_ns as f64 / 1e9);
         let mut script = Command::new("perf");
         script.args(["script", "-F", "pid,ip,sym", "--time", &steady, "-i"]);

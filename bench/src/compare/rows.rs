@@ -1,5 +1,16 @@
 //! The scenarios of the comparison, one for each row of its table.
 
+use super::{
+    outcome::Column::{self, Baseline, Machine, Reference},
+    system::Entrant,
+    target::{
+        Against::{BetterPeer, Nothing, PeersInEveryRound, The},
+        Bound::{AtLeast, AtMost, Below},
+        Figure::{Busiest, Cpu, P50, P99, Rate, SystemCalls},
+        Target,
+    },
+};
+
 /// A scenario, which produces one row of the comparison table.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Row {
@@ -10,9 +21,16 @@ pub(super) struct Row {
     pub(super) stage: Stage,
     /// The command for the benchmark clients. Default durations are added if it specifies none.
     pub(super) command: &'static str,
-    /// The command that measures the machine's baseline for this scenario, such as raw sockets
-    /// without Aeron, if there is one.
+    /// The command for the baseline and for Aeron's implementations, if they lack something that
+    /// `command` uses.
+    pub(super) others: Option<&'static str>,
+    /// The command that does the same work on the bare machine, in the same layout.
     pub(super) floor: Option<&'static str>,
+    /// Further measurements of this build or of the bare machine.
+    pub(super) further: &'static [Entrant],
+    pub(super) targets: &'static [Target],
+    /// What Taranis uses in this scenario besides its defaults, for the table of targets.
+    pub(super) options: &'static str,
     pub(super) metric: Metric,
     /// Whether the C and Java implementations also run this scenario.
     pub(super) has_peers: bool,
@@ -21,8 +39,12 @@ pub(super) struct Row {
 /// The server processes that a scenario needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stage {
+    /// None: the client process embeds the drivers or nodes, and invokes them.
+    Embedded,
     Drivers,
     Archives,
+    /// A cluster of one node, whose thread spins.
+    SpinningNode,
     /// A three-node cluster with the given archive file sync level.
     Cluster(u32),
 }
@@ -32,6 +54,9 @@ pub(super) enum Stage {
 pub(super) enum Metric {
     /// The throughput or latency that the client measures.
     Result,
+    /// A time that the client measures. System calls are not counted, because they belong to the
+    /// set-up or to no message.
+    Time,
     /// The CPU usage of the servers.
     Cpu,
     /// The outage that the client measures when the leader is killed.
@@ -39,7 +64,7 @@ pub(super) enum Metric {
 }
 
 impl Row {
-    const fn new(
+    pub(super) const fn new(
         name: &'static str,
         title: &'static str,
         stage: Stage,
@@ -50,15 +75,38 @@ impl Row {
             title,
             stage,
             command,
+            others: None,
             floor: None,
+            further: &[],
+            targets: &[],
+            options: "",
             metric: Metric::Result,
             has_peers: true,
         }
     }
 
-    const fn with_baseline(self, floor: &'static str) -> Self {
+    const fn with_floor(self, floor: &'static str) -> Self {
         Self {
             floor: Some(floor),
+            ..self
+        }
+    }
+
+    const fn for_others(self, command: &'static str) -> Self {
+        Self {
+            others: Some(command),
+            ..self
+        }
+    }
+
+    const fn with_further(self, further: &'static [Entrant]) -> Self {
+        Self { further, ..self }
+    }
+
+    const fn with_targets(self, options: &'static str, targets: &'static [Target]) -> Self {
+        Self {
+            targets,
+            options,
             ..self
         }
     }
@@ -75,100 +123,289 @@ impl Row {
     }
 }
 
-use Stage::{Archives, Cluster, Drivers};
+use Stage::{Archives, Cluster, Drivers, Embedded, SpinningNode};
 
-/// All scenarios. The scenario that kills a node must be the last one for its cluster.
-pub(super) const ROWS: [Row; 20] = [
+/// The scenario with messages of random sizes. Only Taranis runs the first command, so its channel
+/// may have options that the other implementations lack.
+const fn random_sizes() -> Row {
+    Row::new(
+        "udp-sizes",
+        "UDP, 32 to 1,376 B at random",
+        Drivers,
+        "throughput channel=aeron:udp?endpoint=127.0.0.1:0 size=32..1376",
+    )
+    .for_others("throughput channel=aeron:udp?endpoint=127.0.0.1:0 size=32..1376")
+    .with_floor("bare-throughput size=32..1376 window=131072")
+    .with_targets("", &[Target(Rate, AtLeast(5.0), BetterPeer)])
+}
+
+const BATCHED: &[Target] = &[Target(Rate, AtLeast(2.0), BetterPeer)];
+const BATCH_OPTIONS: &str = "batches of 64, read as blocks; the peers offer single messages";
+const BESIDE_SESSIONS: &[Target] = &[Target(P50, AtMost(1.3), The(Reference))];
+const SESSION_OPTIONS: &str = "invoked, spinning; cluster.max_sessions; terms of 64 KiB";
+const NO_OTHER_SESSION: &[Entrant] = &[Entrant {
+    column: Reference,
+    label: "taranis with no other session",
+    command: "sessions spin=true size=32",
+}];
+const SPINNING: &str = "invoked, spinning";
+
+/// All scenarios.
+pub(super) static ROWS: [Row; 33] = [
     Row::new(
         "udp-1344",
         "UDP, 1,344 B",
         Drivers,
         "throughput channel=aeron:udp?endpoint=127.0.0.1:0 size=1344",
     )
-    .with_baseline("bare-throughput size=1344"),
+    .with_floor("bare-throughput size=1344 window=131072"),
     Row::new(
         "udp-1344-2m",
         "UDP, 1,344 B, windows and buffers of 2 MiB",
         Drivers,
         "throughput channel=aeron:udp?endpoint=127.0.0.1:0|so-sndbuf=2m|so-rcvbuf=2m|rcv-wnd=2m size=1344",
     )
-    .with_baseline("bare-throughput size=1344"),
+    .with_floor("bare-throughput size=1344 window=2097152"),
+    Row::new(
+        "udp-1344-invoked",
+        "UDP, 1,344 B, a driver on each core",
+        Embedded,
+        "invoked-throughput channel=aeron:udp?endpoint=127.0.0.1:0|so-sndbuf=2m|so-rcvbuf=2m|rcv-wnd=2m size=1344 spin=true",
+    )
+    .with_floor("bare-invoked-throughput size=1344 window=2097152 spin=true")
+    .with_targets(
+        "invoked, spinning; windows and buffers of 2 MiB",
+        &[Target(Rate, AtLeast(0.85), The(Machine))],
+    ),
     Row::new(
         "udp-32",
         "UDP, 32 B",
         Drivers,
         "throughput channel=aeron:udp?endpoint=127.0.0.1:0 size=32",
     ),
-    Row::new(
-        "udp-sizes",
-        "UDP, 32 to 1,376 B at random",
-        Drivers,
-        "throughput channel=aeron:udp?endpoint=127.0.0.1:0 size=32..1376",
-    ),
+    random_sizes(),
     Row::new(
         "udp-rtt",
         "UDP round trip, 64 B",
         Drivers,
         "rtt channel=aeron:udp?endpoint=127.0.0.1:0 size=64",
     )
-    .with_baseline("bare-rtt size=64"),
+    .with_floor("bare-rtt size=64")
+    .with_targets(
+        "",
+        &[
+            Target(P50, Below(1.0), PeersInEveryRound),
+            Target(P99, Below(1.0), PeersInEveryRound),
+        ],
+    ),
     Row::new(
         "udp-rtt-invoked",
         "UDP round trip, 64 B, drivers invoked",
-        Drivers,
-        "invoked-rtt channel=aeron:udp?endpoint=127.0.0.1:0 size=64",
+        Embedded,
+        "invoked-rtt channel=aeron:udp?endpoint=127.0.0.1:0 size=64 spin=true",
     )
-    .with_baseline("bare-rtt size=64")
-    .alone(),
+    .with_floor("bare-invoked-rtt size=64 spin=true")
+    .with_targets(SPINNING, &[Target(P50, AtMost(1.6), The(Machine))]),
+    Row::new(
+        "udp-rtt-idle-streams",
+        "UDP round trip beside 1,000 idle streams",
+        Embedded,
+        "one-thread-rtt channel=aeron:udp?endpoint=127.0.0.1:0 size=64 spin=true idle=1000",
+    )
+    .with_further(&[Entrant {
+        column: Reference,
+        label: "taranis with one stream",
+        command: "one-thread-rtt channel=aeron:udp?endpoint=127.0.0.1:0 size=64 spin=true",
+    }])
+    .with_floor("bare-one-thread-rtt size=64 spin=true")
+    .with_targets(
+        "both drivers invoked on one thread",
+        &[
+            Target(P50, AtMost(1.15), The(Reference)),
+            Target(P99, AtMost(2.0), The(Reference)),
+        ],
+    ),
     Row::new(
         "udp-rtt-10000",
         "UDP round trip, 64 B, 10,000/s",
         Drivers,
         "rtt channel=aeron:udp?endpoint=127.0.0.1:0 size=64 rate=10000",
     )
-    .with_baseline("bare-rtt size=64 rate=10000"),
+    .with_floor("bare-rtt size=64 rate=10000"),
+    Row::new(
+        "udp-gaps",
+        "20 gaps at a round trip of 250 ms",
+        Drivers,
+        "gaps channel=aeron:udp?endpoint=127.0.0.1:0|term-length=4m|so-rcvbuf=2m|rcv-wnd=1m size=1344 warmup_ms=500",
+    )
+    .with_floor("bare-gaps size=1344")
+    .with_targets(
+        "a window of 1 MiB, a receive buffer of 2 MiB",
+        &[Target(P50, AtMost(1.4e9), Nothing)],
+    )
+    .with_metric(Metric::Time)
+    .alone(),
     Row::new(
         "ipc-32",
         "IPC, 32 B",
         Drivers,
         "throughput channel=aeron:ipc size=32",
     )
-    .with_baseline("bare-lines size=32 window=33554432"),
+    .with_floor("bare-lines size=32 window=33554432"),
     Row::new(
         "ipc-32-1m",
         "IPC, 32 B, terms of 1 MiB",
         Drivers,
         "throughput channel=aeron:ipc?term-length=1m size=32",
     )
-    .with_baseline("bare-lines size=32 window=524288"),
+    .with_floor("bare-lines size=32 window=524288"),
     Row::new(
         "ipc-32-64k",
         "IPC, 32 B, terms of 64 KiB",
         Drivers,
         "throughput channel=aeron:ipc?term-length=64k size=32",
     )
-    .with_baseline("bare-lines size=32 window=32768"),
+    .with_floor("bare-lines size=32 window=32768"),
+    Row::new(
+        "ipc-batch",
+        "IPC, 32 B, batched",
+        Drivers,
+        "batch-throughput channel=aeron:ipc size=32",
+    )
+    .for_others("throughput channel=aeron:ipc size=32")
+    .with_floor("bare-batches size=32 window=33554432")
+    .with_targets(BATCH_OPTIONS, BATCHED),
+    Row::new(
+        "ipc-batch-1m",
+        "IPC, 32 B, batched, terms of 1 MiB",
+        Drivers,
+        "batch-throughput channel=aeron:ipc?term-length=1m size=32",
+    )
+    .for_others("throughput channel=aeron:ipc?term-length=1m size=32")
+    .with_floor("bare-batches size=32 window=524288")
+    .with_targets(BATCH_OPTIONS, BATCHED),
+    Row::new(
+        "ipc-batch-64k",
+        "IPC, 32 B, batched, terms of 64 KiB",
+        Drivers,
+        "batch-throughput channel=aeron:ipc?term-length=64k size=32",
+    )
+    .for_others("throughput channel=aeron:ipc?term-length=64k size=32")
+    .with_floor("bare-batches size=32 window=32768")
+    .with_targets(BATCH_OPTIONS, BATCHED),
     Row::new(
         "archive-record",
         "archive: recording, 1,344 B",
         Archives,
         "throughput size=1344",
     )
-    .with_baseline("bare-writes size=1344"),
+    .with_floor("bare-writes size=1344"),
     Row::new(
         "archive-replay",
         "archive: replay, 1,344 B",
         Archives,
         "replay size=1344",
     )
-    .with_baseline("bare-reads size=1344"),
+    .with_floor("bare-reads size=1344")
+    .with_further(&[
+        Entrant {
+            column: Column::Taranis,
+            label: "taranis in place",
+            command: "replay-in-place size=1344",
+        },
+        Entrant {
+            column: Machine,
+            label: "bare mapping",
+            command: "bare-mapped-reads size=1344",
+        },
+    ])
+    .with_targets("", &[Target(Rate, AtLeast(2.0), The(Column::Java))]),
+    Row::new(
+        "node-cycle",
+        "empty cycle of a spinning node",
+        SpinningNode,
+        "node-cycles",
+    )
+    .with_floor("bare-cycles spin=true")
+    .with_targets(
+        "one thread, spinning",
+        &[Target(P50, AtMost(1.0 / 12.0), The(Baseline))],
+    )
+    .with_metric(Metric::Time),
+    Row::new(
+        "driver-cycle",
+        "empty cycle of a driver, 1,000 idle streams",
+        Embedded,
+        "driver-cycles channel=aeron:udp?endpoint=127.0.0.1:0 spin=true idle=999",
+    )
+    .with_further(&[Entrant {
+        column: Reference,
+        label: "taranis with one stream",
+        command: "driver-cycles channel=aeron:udp?endpoint=127.0.0.1:0 spin=true",
+    }])
+    .with_floor("bare-cycles spin=true")
+    .with_targets(SPINNING, &[Target(P50, AtMost(1.5), The(Reference))])
+    .with_metric(Metric::Time),
+    Row::new(
+        "member-ipc",
+        "one member on one core, IPC client on the other",
+        Embedded,
+        "one-member spin=true size=32",
+    )
+    .with_floor("bare-one-member spin=true size=32")
+    .with_targets(SPINNING, &[Target(P50, AtMost(2.0), The(Machine))]),
+    Row::new(
+        "members-one-thread",
+        "three members on one thread",
+        Embedded,
+        "three-members spin=true size=32",
+    )
+    .with_floor("bare-three-members spin=true size=32")
+    .with_targets(SPINNING, &[Target(P50, AtMost(1.35), The(Machine))]),
+    // The pause lets the second follower finish, so that it does not delay the next message.
+    Row::new(
+        "leader-own-core",
+        "leader on its own core",
+        Embedded,
+        "leader-apart spin=true size=32 pause_us=30",
+    )
+    .with_floor("bare-leader-apart spin=true size=32 pause_us=30")
+    .with_targets(SPINNING, &[Target(P50, AtMost(1.75), The(Machine))]),
+    Row::new(
+        "sessions-1000",
+        "three members on one thread, 1,000 open sessions",
+        Embedded,
+        "sessions spin=true size=32 idle=1000",
+    )
+    .with_further(NO_OTHER_SESSION)
+    .with_floor("bare-three-members spin=true size=32")
+    .with_targets(SESSION_OPTIONS, BESIDE_SESSIONS)
+    .with_metric(Metric::Time),
+    Row::new(
+        "sessions-5000",
+        "three members on one thread, 5,000 open sessions",
+        Embedded,
+        "sessions spin=true size=32 idle=5000",
+    )
+    .with_further(NO_OTHER_SESSION)
+    .with_floor("bare-three-members spin=true size=32")
+    .with_targets(SESSION_OPTIONS, BESIDE_SESSIONS)
+    .with_metric(Metric::Time),
     Row::new(
         "cluster-1000",
         "cluster, 32 B, 1,000/s",
         Cluster(0),
         "rtt rate=1000 size=32 steady_ms=2000",
     )
-    .with_baseline("hops rate=1000 size=64"),
+    .with_floor("rtt rate=1000 steady_ms=2000")
+    .with_targets(
+        "three nodes that sleep",
+        &[
+            Target(P50, AtMost(1.5), The(Machine)),
+            Target(Cpu, AtMost(1.75), The(Machine)),
+            Target(SystemCalls, AtMost(14.0), Nothing),
+        ],
+    ),
     Row::new(
         "cluster-5000",
         "cluster, 32 B, 5,000/s",
@@ -185,8 +422,10 @@ pub(super) const ROWS: [Row; 20] = [
         "cluster-cpu-idle",
         "CPU of a node without messages",
         Cluster(0),
-        "rtt rate=1 size=32 steady_ms=4000",
+        "rtt rate=1 size=32 steady_ms=3000",
     )
+    .with_floor("rtt rate=1 steady_ms=1000")
+    .with_targets("one message a second", &[Target(Busiest, AtMost(0.5), Nothing)])
     .with_metric(Metric::Cpu),
     Row::new(
         "cluster-cpu-1000",
@@ -208,7 +447,7 @@ pub(super) const ROWS: [Row; 20] = [
         Cluster(2),
         "rtt rate=1000 size=32 steady_ms=2000",
     )
-    .with_baseline("flushes"),
+    .with_floor("rtt rate=1000 steady_ms=2000"),
     Row::new(
         "durable-flood",
         "cluster on disk (level 2), 32 B, flood",

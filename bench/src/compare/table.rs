@@ -7,34 +7,40 @@ use taranis_cluster::command_line::{grouped, time};
 use super::{
     outcome::{Column, Cost, Entry, Outcome, Spread},
     sample::Kind,
+    target,
 };
+use crate::json::{self, Json};
 
-const PEERS: [(Column, &str); 3] = [
-    (Column::C, "C"),
-    (Column::Java, "Java"),
-    (Column::Machine, "bare machine"),
-];
-
-/// Formats the results table, with each system's figures and the ratio of Taranis to them.
+/// Formats the results table, with each system's figures and the ratio of Taranis to them. The
+/// columns of other builds and runs of Taranis appear only if they have entries.
 pub(super) fn figures(outcomes: &[Outcome]) -> String {
-    let mut rows = vec![["work", "taranis", "C", "Java", "bare machine"].map(str::to_owned)];
+    let is_shown = |column: &Column| {
+        let is_optional = matches!(column, Column::Baseline | Column::Reference);
+        !is_optional || outcomes.iter().any(|it| it.best(*column).is_some())
+    };
+    let others = Column::OTHERS.into_iter().filter(is_shown);
+    let columns: Vec<_> = [Column::Taranis].into_iter().chain(others).collect();
+    let heads = ["work"]
+        .into_iter()
+        .chain(columns.iter().map(|it| it.name()));
+    let mut rows = vec![heads.map(str::to_owned).collect::<Vec<_>>()];
     for outcome in outcomes {
-        let ours = outcome.best(Column::Taranis);
-        let mut row = [
-            outcome.title.to_owned(),
-            ours.map_or_else(dash, value),
-            dash(),
-            dash(),
-            dash(),
-        ];
-        for (cell, (column, _)) in row[2..].iter_mut().zip(PEERS) {
-            if let (Some(entry), Some(ratios)) = (outcome.best(column), outcome.ratios(column)) {
-                *cell = format!("{}: **{}**", value(entry), ratio(entry, ratios));
-            }
-        }
-        rows.push(row);
+        let title = [outcome.row.title.to_owned()].into_iter();
+        let cells = columns.iter().map(|column| cell(outcome, *column));
+        rows.push(title.chain(cells).collect());
     }
     markdown(&rows)
+}
+
+fn cell(outcome: &Outcome, column: Column) -> String {
+    match (outcome.best(column), outcome.ratios(column)) {
+        (Some(entry), Some(ratios)) if column != Column::Taranis => {
+            format!("{}: **{}**", value(entry), ratio(entry, ratios))
+        }
+        (Some(entry), _) => value(entry),
+        _ if outcome.failures.iter().any(|it| it.column == column) => "failed".to_owned(),
+        _ => dash(),
+    }
 }
 
 /// Formats the cost table, with each system's CPU time and system calls per message.
@@ -50,7 +56,7 @@ pub(super) fn costs(outcomes: &[Outcome]) -> String {
     ];
     let mut rows = vec![heads.map(str::to_owned)];
     for outcome in outcomes {
-        let mut title = outcome.title;
+        let mut title = outcome.row.title;
         for entry in &outcome.entries {
             let cpu = |of: fn(&Cost) -> Option<f64>| {
                 entry.cost(of).map_or_else(dash, |ns| time(ns as u64))
@@ -83,43 +89,43 @@ fn value(entry: &Entry) -> String {
     else {
         return dash();
     };
+    format_figures(kind, [first.median, second.median])
+}
+
+pub(super) fn format_figures(kind: Kind, [first, second]: [f64; 2]) -> String {
     match kind {
-        Kind::Flow => format!(
-            "{}/s, {:.0} MB/s",
-            grouped(first.median as u64),
-            second.median / 1e6
-        ),
-        Kind::Times => format!(
-            "{} / {}",
-            time(first.median as u64),
-            time(second.median as u64)
-        ),
-        Kind::Shares => format!("{:.1} %, busiest {:.1} %", first.median, second.median),
+        Kind::Flow => format!("{}/s, {:.0} MB/s", grouped(first as u64), second / 1e6),
+        Kind::Times => format!("{} / {}", time(first as u64), time(second as u64)),
+        Kind::Shares => format!("{first:.1} %, busiest {second:.1} %"),
+    }
+}
+
+pub(super) fn format_ratio(ratio: f64) -> String {
+    match ratio {
+        ..10.0 => format!("{ratio:.2}"),
+        _ => format!("{ratio:.1}"),
     }
 }
 
 /// Formats the ratios of Taranis to another system: both p50 and p99 for latency, the message rate
 /// for throughput, and the mean for CPU usage.
 fn ratio(entry: &Entry, [first, second]: [f64; 2]) -> String {
-    let shown = |ratio: f64| match ratio {
-        ..10.0 => format!("{ratio:.2}"),
-        _ => format!("{ratio:.1}"),
-    };
+    let (first, second) = (format_ratio(first), format_ratio(second));
     match entry.kind() {
-        Some(Kind::Times) => format!("{} / {} ×", shown(first), shown(second)),
-        _ => format!("{} ×", shown(first)),
+        Some(Kind::Times) => format!("{first} / {second} ×"),
+        _ => format!("{first} ×"),
     }
 }
 
 /// Formats a Markdown table, with each column padded to its widest cell.
-pub(super) fn markdown<const N: usize>(rows: &[[String; N]]) -> String {
-    let widths: [usize; N] = std::array::from_fn(|column| {
-        let cells = rows.iter().map(|row| row[column].chars().count());
-        cells.max().unwrap_or(0)
-    });
+pub(super) fn markdown(rows: &[impl AsRef<[String]>]) -> String {
+    let rows: Vec<_> = rows.iter().map(AsRef::as_ref).collect();
+    let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max();
+    let columns = rows.first().map_or(0, |heads| heads.len());
+    let widths: Vec<_> = (0..columns).filter_map(width).collect();
     let mut text = String::new();
     for (at, row) in rows.iter().enumerate() {
-        for (cell, width) in row.iter().zip(widths) {
+        for (cell, width) in row.iter().zip(&widths) {
             // Writing to a `String` cannot fail.
             let _ = write!(text, "| {cell:width$} ");
         }
@@ -135,62 +141,88 @@ pub(super) fn markdown<const N: usize>(rows: &[[String; N]]) -> String {
 }
 
 /// Formats all results as one line of JSON. Times are in nanoseconds.
-pub(super) fn json(outcomes: &[Outcome]) -> String {
-    let rows: Vec<_> = outcomes.iter().map(row_json).collect();
-    format!("{{\"rows\":{{{}}}}}\n", rows.join(","))
+pub(super) fn json(outcomes: &[Outcome], settings: &[String]) -> String {
+    let rows = outcomes.iter().map(|outcome| {
+        let entries = outcome.entries.iter().map(|it| (it.label, entry_json(it)));
+        (outcome.row.name, json::object(entries))
+    });
+    let targets = outcomes.iter().flat_map(|it| targets_json(it, settings));
+    let failures = outcomes.iter().flat_map(|outcome| {
+        outcome.failures.iter().map(|failure| {
+            json::object([
+                ("row", json::value(outcome.row.name)),
+                ("who", json::value(failure.label)),
+                ("error", json::value(&failure.why)),
+            ])
+        })
+    });
+    let all = json::object([
+        ("rows", json::object(rows)),
+        ("targets", json::value(targets.collect::<Vec<_>>())),
+        ("failures", json::value(failures.collect::<Vec<_>>())),
+    ]);
+    format!("{all}\n")
 }
 
-fn row_json(outcome: &Outcome) -> String {
-    let entries: Vec<_> = outcome.entries.iter().map(entry_json).collect();
-    format!("\"{}\":{{{}}}", outcome.name, entries.join(","))
-}
-
-fn entry_json(entry: &Entry) -> String {
+fn entry_json(entry: &Entry) -> Json {
     let names = match entry.kind() {
         Some(Kind::Times) => ["p50_ns", "p99_ns"],
         Some(Kind::Shares) => ["mean_percent", "busiest_percent"],
         _ => ["messages_per_s", "bytes_per_s"],
     };
-    let figures = names.iter().enumerate().map(|(which, name)| {
-        let values: Vec<_> = entry
-            .samples
-            .iter()
-            .map(|(sample, _)| format!("{:.1}", sample.figures[which]))
-            .collect();
-        format!("\"{name}\":[{}]", values.join(","))
+    let figures = names.into_iter().enumerate().map(|(which, name)| {
+        let samples = entry.samples.iter();
+        let values = samples.map(|(sample, _)| json::fixed(sample.figures[which], 1));
+        (name, json::value(values.collect::<Vec<_>>()))
     });
-    let number =
-        |value: Option<f64>| value.map_or_else(|| "null".to_owned(), |value| format!("{value:.2}"));
     let costs = [
         ("servers_cpu_ns", entry.cost(|cost| cost.servers_ns)),
         ("client_cpu_ns", entry.cost(|cost| cost.client_ns)),
         ("system_calls_per_1000", entry.system_calls),
     ];
-    let costs = costs.map(|(name, value)| format!("\"{name}\":{}", number(value)));
-    let all: Vec<_> = figures.chain(costs).collect();
-    format!("\"{}\":{{{}}}", entry.label, all.join(","))
+    json::object(figures.chain(costs.map(|(name, value)| (name, json::fixed(value, 2)))))
+}
+
+fn targets_json(outcome: &Outcome, settings: &[String]) -> Vec<Json> {
+    let targets = outcome.row.targets.iter().map(|target| {
+        let verdict = target.judge(outcome);
+        json::object([
+            ("row", json::value(outcome.row.name)),
+            ("target", json::value(target.describe(outcome))),
+            ("value", json::fixed(verdict.value, 3)),
+            ("verdict", json::value(verdict.describe())),
+            ("options", json::value(target::options(outcome, settings))),
+        ])
+    });
+    targets.collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::compare::outcome::tests::{entry, times};
+    use crate::compare::{
+        outcome::tests::{entry, times},
+        rows::{Row, Stage},
+    };
+
+    const FLOW: Row = Row::new("flow", "Flow", Stage::Drivers, "");
+    const TRIP: Row = Row::new("trip", "Round trip", Stage::Drivers, "");
 
     fn outcomes() -> Vec<Outcome> {
         let flow = "DONE messages=5000 bytes=160000 elapsed_ns=1000000000 total=6000";
         let half = "DONE messages=2500 bytes=80000 elapsed_ns=1000000000 total=6000";
         vec![
             Outcome {
-                name: "flow",
-                title: "Flow",
+                row: &FLOW,
+                failures: Vec::new(),
                 entries: vec![
                     entry(Column::Taranis, "taranis", &[flow]),
                     entry(Column::C, "C driver", &[half]),
                 ],
             },
             Outcome {
-                name: "trip",
-                title: "Round trip",
+                row: &TRIP,
+                failures: Vec::new(),
                 entries: vec![
                     entry(Column::Taranis, "taranis", &[&times(5)]),
                     entry(Column::Machine, "bare sockets", &[&times(4)]),
@@ -221,7 +253,7 @@ mod tests {
 
     #[test]
     fn machines_get_every_measurement() {
-        let json = json(&outcomes());
+        let json = json(&outcomes(), &[]);
         assert!(json.starts_with("{\"rows\":{\"flow\":{\"taranis\":{\"messages_per_s\":[5000.0],\"bytes_per_s\":[160000.0],"));
         assert!(json.contains("\"client_cpu_ns\":null,\"system_calls_per_1000\":1.50}"));
         assert_eq!(json.matches('{').count(), json.matches('}').count());

@@ -1,18 +1,17 @@
-//! A Taranis archive process, and a client that benchmarks recording and replay against a Taranis
-//! or Java archive.
+//! A client that benchmarks recording and replay against a Taranis or Java archive.
 
-use std::{io, path::Path, thread, time::Duration};
+use std::{path::Path, thread, time::Duration};
 
 use taranis_archive::{
     client::{Archive, ArchiveContext, Replay},
     codecs::SourceLocation,
 };
-use taranis_cluster::node::{NodeBuilder, ThreadingMode};
 use taranis_transport::client::{Client, Context, ExclusivePublication, Handlers};
 
 use super::{
-    command::{Command, Program, TimedPlan},
-    print_line,
+    command::{Program, TimedPlan},
+    in_place, print_line, serve,
+    site::Site,
     timed::MessageCount,
 };
 use crate::{
@@ -33,27 +32,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// The maximum time without progress before the measurement fails.
 const TIMEOUT_NS: u64 = 20_000_000_000;
 
-/// Runs a driver and an archive until standard input closes. The archive listens on `channel` and
-/// stores its recordings in `dir`.
-pub(super) fn archive(aeron_dir: &Path, dir: &Path, channel: &str) -> Result<(), BenchError> {
-    let mut settings = super::settings()?;
-    settings.process.threading_mode = ThreadingMode::Shared;
-    settings.driver.dir = Some(aeron_dir.to_owned());
-    dir.clone_into(&mut settings.archive.storage.dir);
-    channel.clone_into(&mut settings.archive.server.control_channel);
-    "aeron:udp?endpoint=127.0.0.1:0".clone_into(&mut settings.archive.server.replication_channel);
-    let mut parts = NodeBuilder::without_signals();
-    parts.add_driver(&settings)?;
-    parts.add_archive(&settings)?;
-    let running = parts.run(&settings.process)?;
-    print_line(&format!("READY {}", running.backend()))?;
-    io::copy(&mut io::stdin(), &mut io::sink()).map_err(BenchError::system("standard input"))?;
-    Ok(())
-}
-
 /// Runs benchmark commands against the archive on `channel` until standard input closes.
-pub(super) fn archive_client(aeron_dir: &Path, channel: &str) -> Result<(), BenchError> {
-    let launch = || Client::launch(Context::new(aeron_dir), Handlers::default());
+pub(super) fn client(site: &Site, channel: &str) -> Result<(), BenchError> {
+    let launch = || Client::launch(Context::new(&site.aeron_dir), Handlers::default());
     let (mut requests, streams) = (launch()?, launch()?);
     let context = ArchiveContext {
         control_channel: channel.to_owned(),
@@ -66,17 +47,11 @@ pub(super) fn archive_client(aeron_dir: &Path, channel: &str) -> Result<(), Benc
         clock: Stopwatch::new(),
         replay_source: None,
     };
-    print_line("READY")?;
-    for line in io::stdin().lines() {
-        let line = line.map_err(BenchError::system("standard input"))?;
-        let command = Command::parse(&line)?;
-        let result = match command.program {
-            Program::Replay => archive_client.replay(command.plan)?,
-            _ => archive_client.record(command.plan)?,
-        };
-        print_line(&format!("DONE {result}"))?;
-    }
-    Ok(())
+    serve(|command| match command.program {
+        Program::Replay => archive_client.replay(command.plan),
+        Program::ReplayInPlace => archive_client.read_in_place(&site.disk, command.plan),
+        _ => archive_client.record(command.plan),
+    })
 }
 
 struct ArchiveBenchmark<'c> {
@@ -194,10 +169,7 @@ impl ArchiveBenchmark<'_> {
 
     /// Measures the throughput of replaying a whole recording.
     fn replay(&mut self, plan: TimedPlan) -> Result<String, BenchError> {
-        let replay_source = match self.replay_source {
-            Some(replay_source) => replay_source,
-            None => self.record_replay_source(plan)?,
-        };
+        let replay_source = self.replay_source(plan)?;
         let replay = Replay {
             recording_id: replay_source.recording_id,
             position: -1,
@@ -235,8 +207,24 @@ impl ArchiveBenchmark<'_> {
         ))
     }
 
-    /// Creates the recording that replay benchmarks read.
-    fn record_replay_source(&mut self, plan: TimedPlan) -> Result<ReplaySource, BenchError> {
+    /// Measures the throughput of reading the same recording from the archive's directory.
+    fn read_in_place(&mut self, dir: &Path, plan: TimedPlan) -> Result<String, BenchError> {
+        let source = self.replay_source(plan)?;
+        print_line("STEADY")?;
+        let clock = Stopwatch::new();
+        let read = in_place::read_recording(dir, source.recording_id, source.length)?;
+        let (messages, bytes, elapsed_ns) = (read.next, read.bytes, clock.ns());
+        read.check(messages == source.messages)?;
+        Ok(format!(
+            "messages={messages} bytes={bytes} elapsed_ns={elapsed_ns} total={messages}"
+        ))
+    }
+
+    /// Returns the recording that replay benchmarks read, and creates it on first use.
+    fn replay_source(&mut self, plan: TimedPlan) -> Result<ReplaySource, BenchError> {
+        if let Some(replay_source) = self.replay_source {
+            return Ok(replay_source);
+        }
         let mut recorded = self.begin()?;
         let (mut message, mut messages) = (Message::of(plan.longest()), 0);
         while recorded.publication.position() < REPLAY_BYTES {

@@ -1,57 +1,65 @@
 //! A cluster client that runs benchmark commands against a Taranis or Java cluster.
+//!
+//! It invokes its own driver, and sleeps in that driver until a message is due or a datagram
+//! arrives. A response begins with the number of its message, both from the echo service and from
+//! the auction of `taranis node`.
 
 use std::{
     io,
-    path::Path,
+    path::PathBuf,
+    slice,
     sync::mpsc::{self, Receiver, TryRecvError},
     thread,
-    time::Duration,
 };
 
 use taranis_cluster::{
-    client::{ClusterContext, ClusterError, ClusterSession, Connect, Egress, State},
-    node::{NodeBuilder, Running, ThreadingMode},
+    client::{ClusterContext, ClusterSession, Connect, Egress, State},
+    node::Invoked,
 };
-use taranis_runtime::{
-    clock::Now,
-    config::{Bytes, Nanos},
-};
-use taranis_transport::client::{Client, Context, Handlers};
+use taranis_runtime::{clock::Now, config::Nanos, runner::end_waits_on_time};
+use taranis_transport::client::Client;
 
 use super::{
     command::{Command, Program, TimedPlan},
-    print_line,
+    invoked, node_cycles, print_line,
+    site::Site,
     timed::{MessageCount, format_latencies},
 };
 use crate::{
     error::BenchError,
     measured::Trips,
+    stopwatch::Stopwatch,
     wire::{Message, read},
 };
 
-const TERM: Bytes = Bytes(4 << 20);
 /// The timeout for the cluster to become available or to respond.
 const TIMEOUT: Nanos = Nanos(60_000_000_000);
 /// The idle time after which the session sends a keep-alive.
 const KEEP_ALIVE_NS: i64 = 1_000_000_000;
 /// The maximum number of messages sent between two polls for responses.
 const BURST: u64 = 32;
-/// The sleep time after a duty cycle without work.
-const PAUSE: Duration = Duration::from_micros(50);
+/// The same for a flood, where the messages of one duty cycle should fill a segmented send.
+const FLOOD_BURST: u64 = 640;
+/// The longest sleep between commands, and while a message is overdue.
+const PAUSE_NS: u64 = 1_000_000;
 
 struct ClusterBenchmark {
     session: ClusterSession,
     now: Now,
     last_send_ns: i64,
-    // Field order matters: the client must close while its driver is still running.
+    /// The number of the next message. The auction would take a repeated number for a duplicate.
+    next: u64,
+    cycles_file: PathBuf,
+    // Field order matters: the client must close while its driver still exists.
     _client: Client,
-    _driver: Running,
+    driver: Invoked,
 }
 
 /// Starts a driver, connects to the cluster at the ingress `endpoints`, and runs benchmark commands
 /// until standard input closes.
-pub(super) fn bidder(aeron_dir: &Path, endpoints: &str) -> Result<(), BenchError> {
-    let mut bidder = ClusterBenchmark::connect(aeron_dir, endpoints)?;
+pub(super) fn bidder(site: &Site, endpoints: &str) -> Result<(), BenchError> {
+    end_waits_on_time();
+    let mut bidder = ClusterBenchmark::connect(site, endpoints)?;
     let commands = lines()?;
     print_line("READY")?;
     loop {
@@ -62,11 +70,7 @@ pub(super) fn bidder(aeron_dir: &Path, endpoints: &str) -> Result<(), BenchError
                 print_line(&format!("DONE {result}"))?;
             }
             Err(TryRecvError::Disconnected) => break,
-            // Keep polling between commands so that the session does not time out.
-            Err(TryRecvError::Empty) => {
-                bidder.poll(|_| {})?;
-                thread::park_timeout(Duration::from_millis(5));
-            }
+            Err(TryRecvError::Empty) => bidder.keep_session()?,
         }
     }
     bidder.session.close(Now::read());
@@ -91,15 +95,9 @@ fn lines() -> Result<Receiver<String>, BenchError> {
 }
 
 impl ClusterBenchmark {
-    fn connect(aeron_dir: &Path, endpoints: &str) -> Result<Self, BenchError> {
-        let mut settings = super::settings()?;
-        settings.process.threading_mode = ThreadingMode::Shared;
-        settings.driver.dir = Some(aeron_dir.to_owned());
-        settings.driver.term_buffer_length = TERM;
-        let mut parts = NodeBuilder::without_signals();
-        parts.add_driver(&settings)?;
-        let driver = parts.run(&settings.process)?;
-        let client = Client::launch(Context::new(settings.aeron_dir()), Handlers::default())?;
+    fn connect(site: &Site, endpoints: &str) -> Result<Self, BenchError> {
+        let mut driver = invoked::driver(site, &["driver.term_buffer_length=4m"])?;
+        let client = invoked::client(site)?;
         let context = ClusterContext {
             ingress_channel: "aeron:udp?term-length=1m".to_owned(),
             ingress_endpoints: endpoints.to_owned(),
@@ -111,25 +109,32 @@ impl ClusterBenchmark {
         };
         let mut connect = Connect::new(context, Now::read())?;
         let session = loop {
-            if let Some(session) = connect.poll(client.aeron(), Now::read())? {
-                break session;
+            let polled = invoked::until("opening a session", slice::from_mut(&mut driver), || {
+                Ok(connect.poll(client.aeron(), Now::read())?)
+            });
+            // A Java cluster can be slow to start. The attempt itself ends after `TIMEOUT`.
+            if !matches!(polled, Err(BenchError::Stalled { .. })) {
+                break polled?;
             }
-            thread::park_timeout(Duration::from_millis(1));
         };
         Ok(Self {
             session,
             now: Now::read(),
             last_send_ns: 0,
+            next: 0,
+            cycles_file: node_cycles::cycles_file(&site.aeron_dir),
             _client: client,
-            _driver: driver,
+            driver,
         })
     }
 
-    /// Polls for responses, and sends a keep-alive if the session has been idle.
-    fn poll(&mut self, mut take: impl FnMut(&[u8])) -> Result<usize, ClusterError> {
+    /// Runs the driver, polls for responses, and sends a keep-alive if the session has been idle.
+    /// If there is no work, it sleeps for at most `sleep_ns`.
+    fn poll(&mut self, sleep_ns: u64, mut take: impl FnMut(&[u8])) -> Result<(), BenchError> {
+        let mut work = invoked::cycle(&mut self.driver)?;
         self.now = Now::read();
         let now = self.now;
-        let work = self.session.poll(now, |egress| {
+        work += self.session.poll(now, |egress| {
             if let Egress::Message { payload, .. } = egress {
                 take(payload);
             }
@@ -140,13 +145,23 @@ impl ClusterBenchmark {
         {
             self.last_send_ns = now.mono_ns;
         }
-        Ok(work)
+        if work == 0 && sleep_ns > 0 && self.driver.park(sleep_ns).is_err() {
+            return Err(invoked::ended(&self.driver));
+        }
+        Ok(())
     }
 
-    fn offer(&mut self, message: &[u8]) -> bool {
+    fn keep_session(&mut self) -> Result<(), BenchError> {
+        self.poll(PAUSE_NS, |_| {})
+    }
+
+    /// Offers the next message, and returns whether it was accepted.
+    fn offer(&mut self, message: &mut Message, plan: TimedPlan) -> bool {
+        let message = &message.write(self.next, 0)[..plan.size(self.next)];
         let is_taken = self.session.offer(message, self.now).is_ok();
         if is_taken {
             self.last_send_ns = self.now.mono_ns;
+            self.next += 1;
         }
         is_taken
     }
@@ -155,6 +170,10 @@ impl ClusterBenchmark {
         match command.program {
             Program::Throughput => self.flood(command.plan),
             Program::Outage => self.outage(command.plan),
+            Program::NodeCycles => {
+                let file = self.cycles_file.clone();
+                node_cycles::measure(&file, command.plan, || self.keep_session())
+            }
             _ => self.round_trips(command.plan),
         }
     }
@@ -163,107 +182,114 @@ impl ClusterBenchmark {
         print_line(&format!("STEADY {}", self.session.leader_member_id()))
     }
 
+    /// Returns a count that expects the response to the next message.
+    fn responses(&self) -> MessageCount {
+        MessageCount {
+            next: self.next,
+            bytes: 0,
+        }
+    }
+
     /// Measures latency at a fixed rate, from each message's scheduled send time to the response
     /// that follows its commit.
     fn round_trips(&mut self, plan: TimedPlan) -> Result<String, BenchError> {
-        let (start_ns, mut trips) = (Now::read().mono_ns, Trips::new());
-        let warm_ns = plan.warmup_ns;
-        let end_ns = warm_ns + plan.steady_ns;
-        let since = |now: Now| (now.mono_ns - start_ns) as u64;
-        let mut message = Message::of(plan.longest());
-        let (mut sent, mut taken, mut is_steady) = (0, MessageCount::default(), false);
+        let (mut message, mut trips) = (Message::of(plan.longest()), Trips::new());
+        let (warm_ns, end_ns) = (plan.warmup_ns, plan.warmup_ns + plan.steady_ns);
+        let (first, mut taken, mut is_steady) = (self.next, self.responses(), false);
+        let due_ns = |number: u64| plan.due_ns(number.saturating_sub(first));
+        let clock = Stopwatch::new();
         loop {
-            let now_ns = since(Now::read());
+            let now_ns = clock.ns();
             if !is_steady && now_ns >= warm_ns {
                 self.print_steady()?;
                 is_steady = true;
             }
-            if now_ns >= end_ns && sent == taken.next {
+            if now_ns >= end_ns && self.next == taken.next {
                 break;
             }
             check_timeout(now_ns, end_ns)?;
-            let mut work = 0;
-            for _ in 0..BURST {
-                let due_ns = plan.due_ns(sent);
-                if due_ns > now_ns || due_ns >= end_ns {
-                    break;
-                }
-                if !self.offer(&message.write(sent, due_ns)[..plan.size(sent)]) {
-                    break;
-                }
-                sent += 1;
-                work += 1;
-            }
-            work += self.poll(|answer| {
+            let before = self.next;
+            while self.next < before + BURST
+                && due_ns(self.next) <= now_ns.min(end_ns.saturating_sub(1))
+                && self.offer(&mut message, plan)
+            {}
+            let wake_ns = due_ns(self.next).min(if is_steady { end_ns } else { warm_ns });
+            let sleep_ns = match wake_ns.saturating_sub(now_ns) {
+                _ if self.next > before => 0,
+                0 => PAUSE_NS,
+                ns => ns,
+            };
+            self.poll(sleep_ns, |answer| {
                 taken.take(answer);
-                if let Some((_, due_ns)) = read(answer)
-                    && due_ns >= warm_ns
+                if let Some((number, _)) = read(answer)
+                    && due_ns(number) >= warm_ns
                 {
-                    trips.record(since(Now::read()) - due_ns);
+                    trips.record(clock.ns().saturating_sub(due_ns(number)));
                 }
             })?;
-            if work == 0 {
-                thread::park_timeout(PAUSE);
-            }
         }
-        let elapsed_ns = since(Now::read()) - warm_ns;
+        let (sent, elapsed_ns) = (self.next - first, clock.ns() - warm_ns);
         Ok(format_latencies(&trips, sent, elapsed_ns))
     }
 
     /// Measures the maximum throughput, counting the messages that get a response.
     fn flood(&mut self, plan: TimedPlan) -> Result<String, BenchError> {
-        let start_ns = Now::read().mono_ns;
-        let end_ns = plan.warmup_ns + plan.steady_ns;
+        let (clock, end_ns) = (Stopwatch::new(), plan.warmup_ns + plan.steady_ns);
         let mut message = Message::of(plan.longest());
-        let (mut sent, mut taken, mut steady) = (0, MessageCount::default(), None);
+        let (first, mut taken, mut steady) = (self.next, self.responses(), None);
         let mut result = None;
         // Drain the remaining responses so that the next command starts with none in flight.
-        while result.is_none() || taken.next < sent {
-            let now_ns = (Now::read().mono_ns - start_ns) as u64;
+        while result.is_none() || taken.next < self.next {
+            let now_ns = clock.ns();
             check_timeout(now_ns, end_ns)?;
             match steady {
                 None if now_ns >= plan.warmup_ns => {
                     self.print_steady()?;
-                    steady = Some((taken, now_ns));
+                    steady = Some((taken.next, now_ns));
                 }
                 Some((before, since_ns)) if now_ns >= end_ns && result.is_none() => {
-                    let before: MessageCount = before;
+                    let messages: u64 = taken.next - before;
                     result = Some(format!(
-                        "messages={} bytes={} elapsed_ns={}",
-                        taken.next - before.next,
-                        taken.bytes - before.bytes,
+                        "messages={messages} bytes={} elapsed_ns={}",
+                        messages * plan.longest() as u64,
                         now_ns - since_ns
                     ));
                 }
                 _ => {}
             }
-            let before = sent;
+            let before = self.next;
             while result.is_none()
-                && sent < before + BURST
-                && self.offer(&message.write(sent, 0)[..plan.size(sent)])
-            {
-                sent += 1;
-            }
-            let work = self.poll(|answer| {
+                && self.next < before + FLOOD_BURST
+                && self.offer(&mut message, plan)
+            {}
+            let sleep_ns = if self.next > before { 0 } else { PAUSE_NS };
+            self.poll(sleep_ns, |answer| {
                 taken.take(answer);
             })?;
-            if work == 0 && sent == before {
-                thread::park_timeout(PAUSE);
-            }
+            // One poll reads only a few of the responses that a duty cycle has received.
+            while self.take_responses(&mut taken)? > 0 {}
         }
-        Ok(format!("{} total={sent}", result.unwrap_or_default()))
+        let total = self.next - first;
+        Ok(format!("{} total={total}", result.unwrap_or_default()))
+    }
+
+    fn take_responses(&mut self, taken: &mut MessageCount) -> Result<usize, BenchError> {
+        Ok(self.session.poll(self.now, |egress| {
+            if let Egress::Message { payload, .. } = egress {
+                taken.take(payload);
+            }
+        })?)
     }
 
     /// Measures the longest gap between responses while the parent process kills the leader.
     /// Messages that were offered to the dead leader are not resent.
     fn outage(&mut self, plan: TimedPlan) -> Result<String, BenchError> {
-        let start_ns = Now::read().mono_ns;
-        let end_ns = plan.warmup_ns + plan.steady_ns;
+        let (clock, end_ns) = (Stopwatch::new(), plan.warmup_ns + plan.steady_ns);
         let mut message = Message::of(plan.longest());
         let (mut sent, mut is_steady) = (0, false);
         let (mut last_ns, mut longest_ns, mut answers) = (0, 0, 0_u64);
         loop {
-            let now_ns = (Now::read().mono_ns - start_ns) as u64;
+            let now_ns = clock.ns();
             if !is_steady && now_ns >= plan.warmup_ns {
                 self.print_steady()?;
                 is_steady = true;
@@ -273,11 +299,17 @@ impl ClusterBenchmark {
                 break;
             }
             check_timeout(now_ns, end_ns)?;
-            if plan.due_ns(sent) <= now_ns && self.offer(message.write(sent, 0)) {
+            let before = self.next;
+            if plan.due_ns(sent) <= now_ns && self.offer(&mut message, plan) {
                 sent += 1;
             }
             let mut is_answered = false;
-            let work = self.poll(|_| is_answered = true)?;
+            let sleep_ns = match plan.due_ns(sent).saturating_sub(now_ns) {
+                0 if self.next > before => 0,
+                0 => PAUSE_NS,
+                ns => ns,
+            };
+            self.poll(sleep_ns, |_| is_answered = true)?;
             if is_answered {
                 let gap_ns = now_ns - last_ns;
                 if is_steady && answers > 0 {
@@ -285,9 +317,6 @@ impl ClusterBenchmark {
                 }
                 last_ns = now_ns;
                 answers += 1;
-            }
-            if work == 0 {
-                thread::park_timeout(PAUSE);
             }
         }
         Ok(format!(

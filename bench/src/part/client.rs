@@ -1,13 +1,14 @@
-//! A Taranis client that runs benchmark commands against a driver.
-
-use std::{io, path::Path};
+//! A client process that runs benchmark commands against a driver, on components that it embeds, or
+//! on the bare machine.
 
 use taranis_runtime::idle::IdleStrategy;
 
 use super::{
-    bare, bare_file,
+    bare, batch,
     command::{Command, Program},
-    invoked, print_line,
+    gaps, members, serve,
+    site::Site,
+    streams,
     timed::{self, MessageCount},
 };
 use crate::{
@@ -20,46 +21,63 @@ use crate::{
     wire::Message,
 };
 
-/// Runs benchmark commands against the driver in `dir` until standard input closes.
-pub(super) fn client(dir: &Path) -> Result<(), BenchError> {
-    print_line("READY")?;
-    for line in io::stdin().lines() {
-        let line = line.map_err(BenchError::system("standard input"))?;
-        let result = measure(dir, &Command::parse(&line)?)?;
-        print_line(&format!("DONE {result}"))?;
-    }
-    Ok(())
+/// Runs benchmark commands until standard input closes.
+pub(super) fn client(site: &Site) -> Result<(), BenchError> {
+    serve(|command| measure(site, command))
 }
 
-fn measure(dir: &Path, command: &Command) -> Result<String, BenchError> {
-    let pair = Pair {
+fn measure(site: &Site, command: &Command) -> Result<String, BenchError> {
+    let pair = &Pair {
         cores: command.cores,
-        idle: IdleStrategy::Yielding,
+        // Two threads that spin on one core would each wait for a whole time slice.
+        idle: match command.cores {
+            Some(_) if command.spins => IdleStrategy::NoOp,
+            _ => IdleStrategy::Yielding,
+        },
         clock: Stopwatch::new(),
         watch: &|| Ok(()),
     };
-    let attach = || Rig::attach(dir, (command.channel.clone(), command.stream), pair.clock);
+    let (plan, disk) = (command.plan, &site.disk);
+    let stream = (command.channel.clone(), command.stream);
+    let attach = || Rig::attach(&site.aeron_dir, stream, pair.clock);
     match command.program {
-        Program::Throughput => throughput(&pair, command, &mut attach()?),
+        Program::Throughput => throughput(pair, command, &mut attach()?),
+        Program::BatchThroughput => batch::throughput(pair, plan, &mut attach()?),
         Program::RoundTrip => {
             let mut rig = attach()?;
             let (near, far) = rig.wires()?;
-            timed::round_trips(&pair, command.plan, || Ok(near), || Ok(far))
+            timed::round_trips(pair, plan, || Ok(near), || Ok(far))
         }
-        Program::Hops => bare::hops(command.plan),
-        Program::Flushes => bare_file::flushes(dir, command.plan),
-        Program::Outage | Program::Replay => {
-            let refused = "outage and replay: this client has no cluster or archive";
-            Err(BenchError::Settings(refused.to_owned()))
-        }
-        Program::Invoked => invoked::round_trips(&pair, dir, command),
-        Program::BareThroughput => bare::throughput(&pair, command.plan),
-        Program::BareLines => bare::lines(&pair, command.plan, command.window),
-        Program::BareWrites => bare_file::writes(dir, command.plan),
-        Program::BareReads => bare_file::reads(dir, command.plan),
-        Program::BareRoundTrip => {
+        Program::Gaps => gaps::through_driver(site, command),
+        Program::InvokedRoundTrip => streams::round_trips(pair, site, command),
+        Program::InvokedThroughput => streams::throughput(pair, site, command),
+        Program::OneThreadRoundTrip => streams::round_trips_on_one_thread(pair, site, command),
+        Program::DriverCycles => streams::empty_cycles(pair, site, command),
+        Program::OneMember => members::one_member(pair, site, plan),
+        Program::ThreeMembers => members::on_one_thread(pair, site, plan),
+        Program::LeaderApart => members::leader_apart(pair, site, plan),
+        Program::Sessions => members::beside_sessions(pair, site, command),
+        Program::BareThroughput => bare::flow::through_one_thread(pair, command),
+        Program::BareInvokedThroughput => bare::flow::core_to_core(pair, command),
+        Program::BareLines => bare::lines::one_by_one(pair, plan, command.window),
+        Program::BareBatches => bare::lines::in_batches(pair, plan, command.window),
+        Program::BareWrites => bare::file::writes(disk, plan),
+        Program::BareReads => bare::file::reads(disk, plan),
+        Program::BareMappedReads => bare::file::mapped_reads(disk, plan),
+        Program::BareRoundTrip => bare::trips::through_one_thread(pair, plan),
+        Program::BareInvokedRoundTrip => {
             let (near, far) = UdpWire::pair()?;
-            timed::round_trips(&pair, command.plan, || Ok(near), || Ok(far))
+            timed::round_trips(pair, plan, || Ok(near), || Ok(far))
+        }
+        Program::BareOneThreadRoundTrip => bare::trips::on_one_thread(pair, plan),
+        Program::BareCycles => bare::trips::empty_cycles(pair, plan),
+        Program::BareGaps => gaps::on_bare_sockets(plan),
+        Program::BareOneMember => bare::trips::one_member(pair, disk, plan),
+        Program::BareThreeMembers => bare::cluster::on_one_thread(pair, disk, plan),
+        Program::BareLeaderApart => bare::cluster::leader_apart(pair, disk, plan),
+        Program::Outage | Program::NodeCycles | Program::Replay | Program::ReplayInPlace => {
+            let refused = "this client has no cluster or archive";
+            Err(BenchError::Settings(refused.to_owned()))
         }
     }
 }
@@ -75,11 +93,7 @@ fn throughput(pair: &Pair<'_>, command: &Command, rig: &mut Rig) -> Result<Strin
         let work = subscription.poll(FRAGMENTS, |fragment| {
             is_ordered &= taken.take(fragment.payload);
         });
-        if is_ordered {
-            Ok(work)
-        } else {
-            Err(BenchError::Disordered(taken.next))
-        }
+        taken.check(is_ordered).map(|()| work)
     };
     timed::throughput(pair, plan, put, take)
 }

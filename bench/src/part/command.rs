@@ -8,43 +8,82 @@ use crate::{error::BenchError, settings::MESSAGE_MIN};
 /// The kind of benchmark to run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Program {
+    /// One-way throughput. For an archive, it is the throughput of recording.
     Throughput,
+    /// Throughput with batch offers and block reads.
+    BatchThroughput,
     RoundTrip,
-    /// Round trips between drivers in invoker mode, which run on the measuring threads.
-    Invoked,
-    /// The throughput of replaying a whole recording. For an archive, `Throughput` measures
-    /// recording.
+    /// The time of a burst over a long link with losses.
+    Gaps,
+    /// Round trips between two drivers that run on the two measuring threads.
+    InvokedRoundTrip,
+    InvokedThroughput,
+    /// Round trips between two drivers that run on the same measuring thread.
+    OneThreadRoundTrip,
+    /// The duty cycles without work of a driver.
+    DriverCycles,
+    /// The throughput of replaying a whole recording.
     Replay,
-    /// The latency of four hops between two threads that sleep until a message arrives.
-    Hops,
-    /// The latency of writing and syncing one page.
-    Flushes,
+    ReplayInPlace,
     /// The longest time without a response from a cluster.
     Outage,
-    /// The throughput of two raw sockets with segmentation and receive offload (GSO and GRO).
+    /// The duty cycles without work of a spinning node.
+    NodeCycles,
+    /// Round trips through members that run on the measuring threads, in four layouts.
+    OneMember,
+    ThreeMembers,
+    LeaderApart,
+    Sessions,
+    /// The floors of the programs above.
     BareThroughput,
-    /// Round trips between two raw sockets.
-    BareRoundTrip,
-    /// The throughput of cache lines between two cores, limited by `Command::window`.
+    BareInvokedThroughput,
     BareLines,
-    /// The throughput of plain file writes. `BareReads` measures reads.
+    BareBatches,
     BareWrites,
     BareReads,
+    BareMappedReads,
+    BareRoundTrip,
+    BareInvokedRoundTrip,
+    BareOneThreadRoundTrip,
+    BareCycles,
+    BareGaps,
+    BareOneMember,
+    BareThreeMembers,
+    BareLeaderApart,
 }
 
-const PROGRAMS: [(&str, Program); 12] = [
+const PROGRAMS: [(&str, Program); 31] = [
     ("throughput", Program::Throughput),
+    ("batch-throughput", Program::BatchThroughput),
     ("rtt", Program::RoundTrip),
-    ("invoked-rtt", Program::Invoked),
+    ("gaps", Program::Gaps),
+    ("invoked-rtt", Program::InvokedRoundTrip),
+    ("invoked-throughput", Program::InvokedThroughput),
+    ("one-thread-rtt", Program::OneThreadRoundTrip),
+    ("driver-cycles", Program::DriverCycles),
     ("replay", Program::Replay),
-    ("hops", Program::Hops),
-    ("flushes", Program::Flushes),
+    ("replay-in-place", Program::ReplayInPlace),
     ("outage", Program::Outage),
+    ("node-cycles", Program::NodeCycles),
+    ("one-member", Program::OneMember),
+    ("three-members", Program::ThreeMembers),
+    ("leader-apart", Program::LeaderApart),
+    ("sessions", Program::Sessions),
     ("bare-throughput", Program::BareThroughput),
-    ("bare-rtt", Program::BareRoundTrip),
+    ("bare-invoked-throughput", Program::BareInvokedThroughput),
     ("bare-lines", Program::BareLines),
+    ("bare-batches", Program::BareBatches),
     ("bare-writes", Program::BareWrites),
     ("bare-reads", Program::BareReads),
+    ("bare-mapped-reads", Program::BareMappedReads),
+    ("bare-rtt", Program::BareRoundTrip),
+    ("bare-invoked-rtt", Program::BareInvokedRoundTrip),
+    ("bare-one-thread-rtt", Program::BareOneThreadRoundTrip),
+    ("bare-cycles", Program::BareCycles),
+    ("bare-gaps", Program::BareGaps),
+    ("bare-one-member", Program::BareOneMember),
+    ("bare-three-members", Program::BareThreeMembers),
+    ("bare-leader-apart", Program::BareLeaderApart),
 ];
 
 /// A parsed command, which describes one measurement.
@@ -58,6 +97,10 @@ pub(super) struct Command {
     pub(super) stream: i32,
     /// The maximum number of bytes in flight, for baselines that have no driver to set a window.
     pub(super) window: usize,
+    /// The number of streams or sessions that are open but carry no messages.
+    pub(super) idle: usize,
+    /// Whether the measuring threads spin instead of yielding.
+    pub(super) spins: bool,
 }
 
 /// The message sizes, duration and rate of a fixed-duration measurement.
@@ -69,6 +112,8 @@ pub(super) struct TimedPlan {
     pub(super) steady_ns: u64,
     /// The send rate in messages per second. If `None`, each message follows the previous reply.
     pub(super) rate: Option<u64>,
+    /// Without a rate, the time between a reply and the next message.
+    pub(super) pause_ns: u64,
 }
 
 impl TimedPlan {
@@ -94,6 +139,10 @@ impl TimedPlan {
         })
     }
 
+    pub(super) fn has_one_size(&self) -> bool {
+        self.sizes.0 == self.sizes.1
+    }
+
     /// Returns the maximum message length in bytes.
     pub(super) fn longest(&self) -> usize {
         self.sizes.1
@@ -117,10 +166,13 @@ impl Command {
                 warmup_ns: 500_000_000,
                 steady_ns: 2_000_000_000,
                 rate: None,
+                pause_ns: 0,
             },
             cores: None,
             stream: 1_001,
             window: 32 << 20,
+            idle: 0,
+            spins: false,
         };
         for word in words {
             let (key, value) = word.split_once('=').ok_or_else(refused)?;
@@ -142,6 +194,9 @@ impl Command {
             "warmup_ms" => self.plan.warmup_ns = ns(value)?,
             "steady_ms" => self.plan.steady_ns = ns(value)?,
             "rate" => self.plan.rate = Some(value.parse().ok().filter(|rate| *rate > 0)?),
+            "pause_us" => self.plan.pause_ns = ns(value)? / 1_000,
+            "idle" => self.idle = value.parse().ok()?,
+            "spin" => self.spins = value.parse().ok()?,
             "stream" => self.stream = value.parse().ok()?,
             "window" => self.window = value.parse().ok().filter(|window| *window >= 4_096)?,
             "cores" => {

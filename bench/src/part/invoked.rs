@@ -1,148 +1,73 @@
-//! A round-trip benchmark between two drivers in invoker mode. Each runs on a measuring thread, so
-//! messages pass between threads only over the network.
+//! Drivers and nodes whose duty cycles run on a measuring thread.
 
-use std::{path::Path, sync::mpsc, time::Duration};
+use std::{thread, time::Duration};
 
-use taranis_cluster::node::{Invoked, NodeBuilder, ThreadingMode};
-use taranis_runtime::invoker::CycleStatus;
-use taranis_transport::client::{Client, Context, Handlers, ImageHandlers, Pending};
+use taranis_cluster::node::{Invoked, NodeBuilder};
+use taranis_runtime::{halt::HaltReason, invoker::CycleStatus};
+use taranis_transport::client::{Client, Context, Handlers};
 
-use super::{command::Command, timed};
-use crate::{aeron_wire::AeronWire, error::BenchError, pair::Pair, wire::Wire};
+use super::site::{self, Site};
+use crate::{error::BenchError, stopwatch::Stopwatch};
 
-/// The timeout for receiving the other side's channel.
-const TIMEOUT: Duration = Duration::from_secs(20);
+/// The timeout for each step of a set-up.
+const TIMEOUT_NS: u64 = 20_000_000_000;
+/// The sleep of a set-up without work, which leaves the core to helper threads.
+const PAUSE: Duration = Duration::from_micros(20);
 
-/// One side of the benchmark: a driver, its client, a publication and a subscription.
-struct Side {
-    wire: AeronWire,
-    // Field order matters: the client must close while its driver still exists.
-    _client: Client,
-    driver: Invoked,
+/// Creates a driver whose conductor, sender and receiver the caller invokes. `more` adds settings.
+pub(super) fn driver(site: &Site, more: &[&str]) -> Result<Invoked, BenchError> {
+    let mut own = site::driver(&site.aeron_dir);
+    own.extend(more.iter().copied().map(str::to_owned));
+    let settings = site.settings(&own)?;
+    let mut builder = NodeBuilder::without_signals();
+    builder.add_driver(&settings)?;
+    Ok(builder.invoke(&settings.process, &["conductor", "sender", "receiver"])?)
 }
 
-pub(super) fn round_trips(
-    pair: &Pair<'_>,
-    dir: &Path,
-    command: &Command,
-) -> Result<String, BenchError> {
-    let (there, from_far) = mpsc::channel();
-    let (back, from_near) = mpsc::channel();
-    let (channel, there_id, back_id) =
-        (command.channel.as_str(), command.stream, command.stream + 1);
-    timed::round_trips(
-        pair,
-        command.plan,
-        move || {
-            Side::connect(
-                &dir.with_extension("near"),
-                channel,
-                (back_id, there_id),
-                (back, from_far),
-            )
-        },
-        move || {
-            Side::connect(
-                &dir.with_extension("far"),
-                channel,
-                (there_id, back_id),
-                (there, from_near),
-            )
-        },
-    )
+/// Connects a client to the driver of `site`.
+pub(super) fn client(site: &Site) -> Result<Client, BenchError> {
+    let context = Context::new(&site.aeron_dir);
+    Ok(Client::launch(context, Handlers::default())?)
 }
 
-impl Side {
-    /// Subscribes to one stream, exchanges channels with the other side, and publishes on the other
-    /// stream.
-    fn connect(
-        dir: &Path,
-        channel: &str,
-        (listens, speaks): (i32, i32),
-        (channel_tx, channel_rx): (mpsc::Sender<String>, mpsc::Receiver<String>),
-    ) -> Result<Self, BenchError> {
-        let mut settings = super::settings()?;
-        settings.driver.dir = Some(dir.to_owned());
-        settings.process.threading_mode = ThreadingMode::Shared;
-        let mut parts = NodeBuilder::without_signals();
-        parts.add_driver(&settings)?;
-        let mut driver = parts.invoke(&settings.process, &["*"])?;
-        let client = Client::launch(Context::new(dir), Handlers::default())?;
-        let aeron = client.aeron();
-        let subscription =
-            aeron.async_add_subscription(channel, listens, ImageHandlers::default())?;
-        let mut subscription = added(&mut driver, subscription)?;
-        let resolved = until(&mut driver, || {
-            subscription.try_resolve_channel_endpoint_port()
-        })?;
-        // If this fails, the other side has already failed and reports its own error.
-        let _ = channel_tx.send(resolved);
-        let channel = channel_rx
-            .recv_timeout(TIMEOUT)
-            .map_err(|_| BenchError::GivenUp)?;
-        let publication = aeron.async_add_exclusive_publication(&channel, speaks)?;
-        let publication = added(&mut driver, publication)?;
-        until(&mut driver, || {
-            let is_connected = publication.is_connected() && subscription.is_connected();
-            is_connected.then_some(())
-        })?;
-        Ok(Self {
-            wire: AeronWire {
-                publication,
-                subscription,
-            },
-            _client: client,
-            driver,
-        })
-    }
-}
-
-fn run_duty_cycle(driver: &mut Invoked) -> Result<usize, BenchError> {
-    match driver.cycle() {
+/// Runs one duty cycle and returns its work count.
+#[inline]
+pub(super) fn cycle(node: &mut Invoked) -> Result<usize, BenchError> {
+    match node.cycle() {
         Ok(CycleStatus::Worked(work)) => Ok(work),
-        Ok(CycleStatus::Ended) | Err(_) => Err(BenchError::GivenUp),
+        Ok(CycleStatus::Ended) | Err(_) => Err(ended(node)),
     }
 }
 
-fn until<T>(
-    driver: &mut Invoked,
-    mut condition: impl FnMut() -> Option<T>,
+/// Returns the error for a node that no longer runs.
+#[cold]
+pub(super) fn ended(node: &Invoked) -> BenchError {
+    match node.reason() {
+        Some(HaltReason { by, why }) => BenchError::DriverEnded { by, why },
+        None => BenchError::GivenUp,
+    }
+}
+
+/// Runs the duty cycles of `nodes` until `condition` returns a value. `what` names the step in the
+/// error after a timeout.
+pub(super) fn until<T>(
+    what: &'static str,
+    nodes: &mut [Invoked],
+    mut condition: impl FnMut() -> Result<Option<T>, BenchError>,
 ) -> Result<T, BenchError> {
+    let clock = Stopwatch::new();
     loop {
-        run_duty_cycle(driver)?;
-        if let Some(value) = condition() {
+        if let Some(value) = condition()? {
             return Ok(value);
         }
-    }
-}
-
-fn added<T>(driver: &mut Invoked, mut pending: Pending<T>) -> Result<T, BenchError> {
-    loop {
-        run_duty_cycle(driver)?;
-        if let Some(value) = pending.poll()? {
-            return Ok(value);
+        if clock.ns() > TIMEOUT_NS {
+            return Err(BenchError::Stalled {
+                side: what,
+                seconds: TIMEOUT_NS / 1_000_000_000,
+            });
         }
-    }
-}
-
-impl Wire for Side {
-    fn send(&mut self, message: &[u8]) -> Result<bool, BenchError> {
-        let is_taken = self.wire.send(message)?;
-        run_duty_cycle(&mut self.driver)?;
-        Ok(is_taken)
-    }
-
-    fn receive(&mut self, take: impl FnMut(&[u8])) -> Result<usize, BenchError> {
-        run_duty_cycle(&mut self.driver)?;
-        self.wire.receive(take)
-    }
-
-    fn echo(&mut self) -> Result<usize, BenchError> {
-        run_duty_cycle(&mut self.driver)?;
-        let echoed = self.wire.echo()?;
-        if echoed > 0 {
-            run_duty_cycle(&mut self.driver)?;
+        if nodes.iter_mut().map(cycle).sum::<Result<usize, _>>()? == 0 {
+            thread::park_timeout(PAUSE);
         }
-        Ok(echoed)
     }
 }

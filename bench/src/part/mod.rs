@@ -1,5 +1,5 @@
-//! The child processes of a comparison: the Taranis driver, archive and cluster node, and their
-//! clients. The clients take the same commands as those of other implementations.
+//! The child processes of a comparison: the Taranis driver, archive and cluster node, their
+//! clients, and the floors. The clients take the same commands as those of other implementations.
 //!
 //! ```text
 //!   READY                                                                  ready for commands
@@ -12,29 +12,32 @@
 
 mod archive;
 mod bare;
-mod bare_file;
+mod batch;
 mod bidder;
 mod client;
 mod command;
-mod driver;
+mod gaps;
+mod in_place;
 mod invoked;
-mod node;
+mod members;
+mod node_cycles;
+pub(crate) mod ports;
+mod servers;
+pub(crate) mod site;
+mod streams;
 mod timed;
 
-use std::{io, path::Path};
+use std::io;
 
-use taranis_cluster::{command_line::write_and_flush, node::NodeSettings};
-use taranis_runtime::config::system_environment;
+use command::Command;
+use site::{Membership, Site};
+use taranis_cluster::{auction::Auction, command_line::write_and_flush, service::ClusteredService};
 
 use crate::error::BenchError;
 
-/// Returns the default settings with `TARANIS_*` overrides, so that a setting's cost can be
-/// measured. `AERON_*` variables are ignored, because they would affect only some of the compared
-/// systems.
-fn settings() -> Result<NodeSettings, BenchError> {
-    let own = |name: &str| system_environment(name).filter(|_| name.starts_with("TARANIS_"));
-    Ok(NodeSettings::load(&[], own, &[])?)
-}
+/// The prefix of an argument that carries a setting, as in `set=driver.mtu_length=8k`.
+pub(crate) const SET: &str = "set=";
+pub(crate) use node_cycles::cycles_file;
 
 /// Runs the child process role `part` until standard input closes. The parent process passes the
 /// directories and channels in `arguments`.
@@ -42,26 +45,44 @@ fn settings() -> Result<NodeSettings, BenchError> {
 /// # Errors
 /// Returns [`BenchError`] if the role or its arguments are invalid, or if the role fails.
 pub fn take(part: &str, arguments: &[String]) -> Result<(), BenchError> {
-    let arguments: Vec<_> = arguments.iter().map(String::as_str).collect();
+    let overrides = arguments.iter().filter_map(|it| it.strip_prefix(SET));
+    let overrides: Vec<_> = overrides.map(str::to_owned).collect();
+    let site = |aeron_dir: &str, disk: &str| Site {
+        aeron_dir: aeron_dir.into(),
+        disk: disk.into(),
+        overrides: overrides.clone(),
+    };
+    let arguments = arguments.iter().filter(|it| !it.starts_with(SET));
+    let arguments: Vec<_> = arguments.map(String::as_str).collect();
+    let refused = || unknown(part, &arguments);
     match (part, &arguments[..]) {
-        ("driver", [aeron_dir]) => driver::driver(Path::new(aeron_dir)),
-        ("client", [aeron_dir]) => client::client(Path::new(aeron_dir)),
-        ("archive", [aeron_dir, dir, channel]) => {
-            archive::archive(Path::new(aeron_dir), Path::new(dir), channel)
-        }
-        ("keeper", [aeron_dir, channel]) => archive::archive_client(Path::new(aeron_dir), channel),
-        ("node", [aeron_dir, dir, member, members, sync_level]) => {
-            let numbers = member.parse().ok().zip(sync_level.parse().ok());
-            let (member, sync_level) = numbers.ok_or_else(|| unknown(part, &arguments))?;
-            let membership = node::Membership {
-                member,
-                members: (*members).to_owned(),
-                sync_level,
+        ("driver", [aeron_dir]) => servers::driver(&site(aeron_dir, aeron_dir)),
+        ("client", [aeron_dir]) => client::client(&site(aeron_dir, aeron_dir)),
+        ("client", [aeron_dir, disk]) => client::client(&site(aeron_dir, disk)),
+        ("archive", [aeron_dir, dir, channel]) => servers::archive(&site(aeron_dir, dir), channel),
+        ("keeper", [aeron_dir, channel]) => archive::client(&site(aeron_dir, aeron_dir), channel),
+        ("keeper", [aeron_dir, channel, dir]) => archive::client(&site(aeron_dir, dir), channel),
+        ("node" | "auction-node", [aeron_dir, dir, member, members, sync_level]) => {
+            let membership = Membership {
+                member: member.parse().map_err(|_| refused())?,
+                members,
+                sync_level: sync_level.parse().map_err(|_| refused())?,
             };
-            node::node(Path::new(aeron_dir), Path::new(dir), &membership)
+            let service: Box<dyn ClusteredService> = match part {
+                "node" => Box::new(servers::Echo),
+                _ => Box::new(Auction::new()),
+            };
+            servers::node(&site(aeron_dir, dir), membership, service)
         }
-        ("bidder", [aeron_dir, endpoints]) => bidder::bidder(Path::new(aeron_dir), endpoints),
-        _ => Err(unknown(part, &arguments)),
+        ("bidder", [aeron_dir, endpoints]) => {
+            bidder::bidder(&site(aeron_dir, aeron_dir), endpoints)
+        }
+        ("bare-node", [file, member, endpoints, sync_level]) => {
+            let member = member.parse().map_err(|_| refused())?;
+            bare::cluster::node(file.as_ref(), member, endpoints, *sync_level != "0")
+        }
+        ("bare-bidder", [endpoints]) => bare::cluster::bidder(endpoints),
+        _ => Err(refused()),
     }
 }
 
@@ -70,6 +91,24 @@ fn unknown(part: &str, arguments: &[&str]) -> BenchError {
         "part {part} {}: unknown part or invalid arguments",
         arguments.join(" ")
     ))
+}
+
+/// Reports that the process is ready, and then answers each command with the result of `measure`.
+fn serve(
+    mut measure: impl FnMut(&Command) -> Result<String, BenchError>,
+) -> Result<(), BenchError> {
+    print_line("READY")?;
+    for line in io::stdin().lines() {
+        let line = line.map_err(BenchError::system("standard input"))?;
+        let result = measure(&Command::parse(&line)?)?;
+        print_line(&format!("DONE {result}"))?;
+    }
+    Ok(())
+}
+
+fn wait_for_end_of_input() -> Result<(), BenchError> {
+    io::copy(&mut io::stdin(), &mut io::sink()).map_err(BenchError::system("standard input"))?;
+    Ok(())
 }
 
 /// Writes a line to standard output for the parent process.

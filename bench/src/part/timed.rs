@@ -1,20 +1,23 @@
 //! Measurements that run for a fixed duration instead of a fixed message count, so that a slow
 //! system is not measured for longer than a fast one.
 
-use std::fmt::Write as _;
+use std::{fmt::Write as _, panic, thread};
 
-use taranis_runtime::mem::Region;
+use taranis_runtime::mem::Word64;
 
 use super::{command::TimedPlan, print_line};
 use crate::{
     error::BenchError,
     measured::Trips,
     pair::{Pair, Waiter},
+    stopwatch::Stopwatch,
     wire::{Message, Wire, read},
 };
 
 /// The number of messages sent between two clock reads.
 const BURST: u64 = 64;
+/// The number of duty cycles between two clock reads.
+const CYCLES: u64 = 20;
 
 /// The number of messages and bytes transferred so far.
 #[derive(Clone, Copy, Debug, Default)]
@@ -28,10 +31,74 @@ impl MessageCount {
     /// Counts a received message and returns whether it had the expected sequence number.
     #[inline]
     pub(super) fn take(&mut self, message: &[u8]) -> bool {
-        let is_next = read(message).is_some_and(|(number, _)| number == self.next);
+        self.take_start(message, message.len())
+    }
+
+    /// Like [`Self::take`], given only the start of a message of `length` bytes.
+    #[inline]
+    pub(super) fn take_start(&mut self, start: &[u8], length: usize) -> bool {
+        let is_next = read(start).is_some_and(|(number, _)| number == self.next);
         self.next += u64::from(is_next);
-        self.bytes += message.len() as u64;
+        self.bytes += length as u64;
         is_next
+    }
+
+    /// Turns the results of [`Self::take`] into an error that names the missing message.
+    #[inline]
+    pub(super) fn check(&self, is_ordered: bool) -> Result<(), BenchError> {
+        if is_ordered {
+            Ok(())
+        } else {
+            Err(BenchError::Disordered(self.next))
+        }
+    }
+}
+
+/// The sending end of a round trip.
+pub(super) trait Pinger {
+    /// Sends a message and returns whether it was accepted.
+    fn ping(&mut self, message: &[u8]) -> Result<bool, BenchError>;
+
+    /// Passes each reply to `take` and returns the work count.
+    fn poll(&mut self, take: impl FnMut(&[u8])) -> Result<usize, BenchError>;
+}
+
+/// The far end of a round trip.
+pub(super) trait Echoer {
+    /// Does whatever work is due and returns the work count.
+    fn answer(&mut self) -> Result<usize, BenchError>;
+}
+
+impl<W: Wire> Pinger for W {
+    fn ping(&mut self, message: &[u8]) -> Result<bool, BenchError> {
+        self.send(message)
+    }
+
+    fn poll(&mut self, take: impl FnMut(&[u8])) -> Result<usize, BenchError> {
+        self.receive(take)
+    }
+}
+
+impl<W: Wire> Echoer for W {
+    fn answer(&mut self) -> Result<usize, BenchError> {
+        self.echo()
+    }
+}
+
+/// Both ends of a transport on one thread.
+pub(super) struct BothEnds<W> {
+    pub(super) near: W,
+    pub(super) far: W,
+}
+
+impl<W: Wire> Pinger for BothEnds<W> {
+    fn ping(&mut self, message: &[u8]) -> Result<bool, BenchError> {
+        self.near.send(message)
+    }
+
+    fn poll(&mut self, take: impl FnMut(&[u8])) -> Result<usize, BenchError> {
+        self.far.echo()?;
+        self.near.receive(take)
     }
 }
 
@@ -41,25 +108,39 @@ pub(super) fn throughput(
     pair: &Pair<'_>,
     plan: TimedPlan,
     mut put: impl FnMut(u64) -> Result<bool, BenchError> + Send,
-    mut take: impl FnMut(&mut MessageCount) -> Result<usize, BenchError> + Send,
+    take: impl FnMut(&mut MessageCount) -> Result<usize, BenchError> + Send,
 ) -> Result<String, BenchError> {
-    let clock = pair.clock;
-    let warm_ns = clock.ns() + plan.warmup_ns;
-    let end_ns = warm_ns + plan.steady_ns;
+    let mut next = 0;
+    let burst = move || {
+        let (mut number, end) = (next, next + BURST);
+        while number < end && put(number)? {
+            number += 1;
+        }
+        next = number;
+        // Idle after back pressure, so that the receiving thread can run.
+        Ok(usize::from(number == end))
+    };
+    flow(pair, plan, || Ok(burst), || Ok(take))
+}
+
+/// Measures the maximum one-way throughput. Each thread creates its own step, with `sender` or
+/// `receiver`, and then calls it in a loop. A step returns its work count.
+pub(super) fn flow<P, T>(
+    pair: &Pair<'_>,
+    plan: TimedPlan,
+    sender: impl FnOnce() -> Result<P, BenchError> + Send,
+    receiver: impl FnOnce() -> Result<T, BenchError> + Send,
+) -> Result<String, BenchError>
+where
+    P: FnMut() -> Result<usize, BenchError>,
+    T: FnMut(&mut MessageCount) -> Result<usize, BenchError>,
+{
+    let (clock, over) = (pair.clock, Word64::alone(0));
     let ((), result) = pair.run(
+        |waiter| repeat_until(&over, waiter, sender()?),
         |waiter| {
-            let mut number = 0;
-            while clock.ns() < end_ns {
-                let before = number;
-                while number < before + BURST && put(number)? {
-                    number += 1;
-                }
-                // Idle after back pressure, so that the receiving thread can run.
-                waiter.idle(usize::from(number == before + BURST))?;
-            }
-            Ok(())
-        },
-        |waiter| {
+            let mut take = receiver()?;
+            let warm_ns = clock.ns() + plan.warmup_ns;
             let (mut taken, mut steady) = (MessageCount::default(), None);
             loop {
                 let work = take(&mut taken)?;
@@ -69,7 +150,8 @@ pub(super) fn throughput(
                         print_line("STEADY")?;
                         steady = Some((taken, clock.ns()));
                     }
-                    Some((before, since_ns)) if now_ns >= end_ns => {
+                    Some((before, since_ns)) if now_ns >= since_ns + plan.steady_ns => {
+                        over.store_release(1); // SYNC bench-over
                         return Ok(format!(
                             "messages={} bytes={} elapsed_ns={} total={}",
                             taken.next - before.next,
@@ -87,18 +169,92 @@ pub(super) fn throughput(
     Ok(result)
 }
 
+fn repeat_until(
+    over: &Word64,
+    waiter: &mut Waiter,
+    mut step: impl FnMut() -> Result<usize, BenchError>,
+) -> Result<(), BenchError> {
+    // SYNC bench-over
+    while over.load_acquire() == 0 {
+        let work = step()?;
+        waiter.idle(work)?;
+    }
+    Ok(())
+}
+
+/// Runs `measure`, while a thread that is not pinned calls `step` in a loop and yields whenever it
+/// has no work.
+pub(super) fn with_third_thread<T>(
+    mut step: impl FnMut() -> Result<usize, BenchError> + Send,
+    measure: impl FnOnce() -> Result<T, BenchError>,
+) -> Result<T, BenchError> {
+    let over = Word64::alone(0);
+    let repeat = || {
+        // SYNC bench-over
+        while over.load_acquire() == 0 {
+            if step()? == 0 {
+                thread::yield_now();
+            }
+        }
+        Ok(())
+    };
+    thread::scope(|scope| {
+        let third = thread::Builder::new().spawn_scoped(scope, repeat);
+        let third = third.map_err(BenchError::system("thread"))?;
+        let measured = measure();
+        over.store_release(1); // SYNC bench-over
+        let repeated = third.join().unwrap_or_else(|it| panic::resume_unwind(it));
+        repeated.and(measured)
+    })
+}
+
+/// Runs `measure` on the first of the two measuring threads.
+pub(super) fn on_one_thread(
+    pair: &Pair<'_>,
+    measure: impl FnOnce(&mut Waiter) -> Result<String, BenchError> + Send,
+) -> Result<String, BenchError> {
+    pair.run(measure, |_| Ok(())).map(|(result, ())| result)
+}
+
+/// Measures the time of a duty cycle without work, as the mean of each run of such cycles.
+/// `between` runs between the timed runs.
+pub(super) fn empty_cycles(
+    plan: TimedPlan,
+    waiter: &mut Waiter,
+    mut cycle: impl FnMut() -> Result<usize, BenchError>,
+    mut between: impl FnMut() -> Result<usize, BenchError>,
+) -> Result<String, BenchError> {
+    let (clock, mut times) = (Stopwatch::new(), Trips::new());
+    let (mut is_steady, mut total) = (false, 0);
+    while clock.ns() < plan.warmup_ns + plan.steady_ns || times.histogram().is_empty() {
+        if !is_steady && clock.ns() >= plan.warmup_ns {
+            print_line("STEADY")?;
+            is_steady = true;
+        }
+        between()?;
+        let start_ns = clock.ns();
+        let work = (0..CYCLES).map(|_| cycle()).sum::<Result<usize, _>>()?;
+        let elapsed_ns = clock.ns() - start_ns;
+        if is_steady && work == 0 {
+            times.record_many(elapsed_ns / CYCLES, CYCLES);
+        }
+        total += CYCLES;
+        // Here only runs without work are progress.
+        waiter.idle(usize::from(work == 0))?;
+    }
+    Ok(format_latencies(&times, total, plan.steady_ns))
+}
+
 /// Measures round-trip latency. The sending thread creates its end of the transport by calling
 /// `near`, and the echoing thread by calling `far`. Messages are timed from their scheduled send
 /// time, even if they are sent later.
-pub(super) fn round_trips<N: Wire, F: Wire>(
+pub(super) fn round_trips<N: Pinger, F: Echoer>(
     pair: &Pair<'_>,
     plan: TimedPlan,
     near: impl FnOnce() -> Result<N, BenchError> + Send,
     far: impl FnOnce() -> Result<F, BenchError> + Send,
 ) -> Result<String, BenchError> {
-    let over = Region::heap(8)
-        .word64(0)
-        .expect("a word at 0 lies in 8 bytes");
+    let over = Word64::alone(0);
     let (result, ()) = pair.run(
         |waiter| {
             let result = near().and_then(|mut near| ping(plan, &mut near, waiter));
@@ -107,26 +263,35 @@ pub(super) fn round_trips<N: Wire, F: Wire>(
         },
         |waiter| {
             let mut far = far()?;
-            // SYNC bench-over
-            while over.load_acquire() == 0 {
-                let work = far.echo()?;
-                waiter.idle(work)?;
-            }
-            Ok(())
+            repeat_until(&over, waiter, || far.answer())
         },
     )?;
     Ok(result)
 }
 
+/// Like [`round_trips`], for a transport whose whole path runs inside the sending end's calls.
+pub(super) fn round_trips_on_one_thread<N: Pinger>(
+    pair: &Pair<'_>,
+    plan: TimedPlan,
+    near: impl FnOnce() -> Result<N, BenchError> + Send,
+) -> Result<String, BenchError> {
+    on_one_thread(pair, |waiter| ping(plan, &mut near()?, waiter))
+}
+
 /// Sends messages and times their echoes. This is the sending thread's loop in a round-trip
 /// measurement.
-fn ping(plan: TimedPlan, near: &mut impl Wire, waiter: &mut Waiter) -> Result<String, BenchError> {
+fn ping(
+    plan: TimedPlan,
+    near: &mut impl Pinger,
+    waiter: &mut Waiter,
+) -> Result<String, BenchError> {
+    let (mut message, mut trips) = (Message::of(plan.longest()), Trips::new());
     let clock = waiter.clock;
     let start_ns = clock.ns();
     let warm_ns = start_ns + plan.warmup_ns;
     let end_ns = warm_ns + plan.steady_ns;
-    let (mut message, mut trips) = (Message::of(plan.longest()), Trips::new());
     let (mut sent, mut taken, mut is_steady) = (0, MessageCount::default(), false);
+    let mut pause_end_ns = 0;
     loop {
         let now_ns = clock.ns();
         if !is_steady && now_ns >= warm_ns {
@@ -137,28 +302,28 @@ fn ping(plan: TimedPlan, near: &mut impl Wire, waiter: &mut Waiter) -> Result<St
             break;
         }
         let due_ns = match plan.rate {
-            None => (sent == taken.next).then_some(now_ns),
+            None => (sent == taken.next && now_ns >= pause_end_ns).then_some(now_ns),
             Some(_) => Some(start_ns + plan.due_ns(sent)).filter(|due_ns| now_ns >= *due_ns),
         };
         let mut work = 0;
         if let Some(due_ns) = due_ns.filter(|due_ns| *due_ns < end_ns)
-            && near.send(&message.write(sent, due_ns)[..plan.size(sent)])?
+            && near.ping(&message.write(sent, due_ns)[..plan.size(sent)])?
         {
             sent += 1;
             work += 1;
         }
         let mut is_ordered = true;
-        work += near.receive(|message| {
+        work += near.poll(|message| {
+            let now_ns = clock.ns();
+            pause_end_ns = now_ns + plan.pause_ns;
             is_ordered &= taken.take(message);
             if let Some((_, due_ns)) = read(message)
                 && due_ns >= warm_ns
             {
-                trips.record(clock.ns().saturating_sub(due_ns));
+                trips.record(now_ns.saturating_sub(due_ns));
             }
         })?;
-        if !is_ordered {
-            return Err(BenchError::Disordered(taken.next));
-        }
+        taken.check(is_ordered)?;
         waiter.idle(work)?;
     }
     Ok(format_latencies(&trips, sent, clock.ns() - warm_ns))

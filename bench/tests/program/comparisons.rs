@@ -3,10 +3,12 @@
 use std::{
     fs,
     os::unix::fs::symlink,
+    path::Path,
     process::{Command, Stdio},
+    time::Duration,
 };
 
-use taranis_runtime::testing::{FreshDir, skip::skipped};
+use taranis_runtime::testing::{FreshDir, peer::Peer, skip::skipped};
 
 use crate::text;
 
@@ -17,7 +19,7 @@ fn compared(fresh: &FreshDir, rows: &[&str], has_peers: bool) -> (String, String
     command
         .arg("compare")
         .args(rows)
-        .args(["--quick", "--rounds", "1", "--json"])
+        .args(["--quick", "--rounds", "1", "--timeout", "90", "--json"])
         .arg(&json)
         .arg("--svg")
         .arg(fresh.path())
@@ -44,14 +46,15 @@ fn drivers_are_measured_beside_bare_sockets() {
         &["udp-1344", "udp-sizes", "udp-rtt", "ipc-32-64k"],
         false,
     );
-    for title in [
-        "UDP, 1,344 B",
-        "UDP, 32 to 1,376 B at random",
-        "IPC, 32 B, terms of 64 KiB",
+    // A scenario with a target is in a third table.
+    for (title, count) in [
+        ("UDP, 1,344 B", 2),
+        ("UDP, 32 to 1,376 B at random", 3),
+        ("IPC, 32 B, terms of 64 KiB", 2),
     ] {
         assert_eq!(
             tables.matches(&format!("| {title} ")).count(),
-            2,
+            count,
             "{tables}"
         );
     }
@@ -74,6 +77,7 @@ fn an_archive_records_and_replays() {
         2,
         "{json}"
     );
+    assert!(json.contains("\"taranis in place\":{"), "{json}");
 }
 
 #[test]
@@ -88,7 +92,7 @@ fn clusters_answer_at_a_rate_in_a_flood_and_after_a_kill() {
     ];
     let (_, json) = compared(&fresh, &rows, false);
     assert_eq!(json.matches("\"taranis\":{").count(), rows.len(), "{json}");
-    assert_eq!(json.matches("\"bare machine\":{").count(), 2, "{json}");
+    assert_eq!(json.matches("\"bare machine\":{").count(), 3, "{json}");
 }
 
 #[test]
@@ -110,8 +114,8 @@ fn the_c_driver_is_found_where_the_manual_installs_it() {
     let fresh = FreshDir::on_disk("compare-c-driver");
     let folder = fresh.join("target/c-driver/bin");
     fs::create_dir_all(&folder).unwrap();
-    // `echo` stands in for the C driver. It prints its arguments instead of READY, which ends the
-    // comparison.
+    // `echo` stands in for the C driver. It prints its arguments instead of READY, which is
+    // reported as its failure.
     symlink("/bin/echo", folder.join("aeronmd")).unwrap();
     let output = Command::new(env!("CARGO_BIN_EXE_taranis-bench"))
         .args(["compare", "udp-32", "--quick", "--rounds", "1"])
@@ -125,4 +129,116 @@ fn the_c_driver_is_found_where_the_manual_installs_it() {
     let complaint = text(&output.stderr);
     let expected = "the C driver: expected a line that begins with READY, got \"--dir ";
     assert!(complaint.contains(expected), "{complaint}");
+}
+
+/// Returns the verdict on the first target of a scenario.
+fn verdict(json: &str, row: &str) -> String {
+    let json: serde_json::Value = serde_json::from_str(json).unwrap();
+    let mut targets = json["targets"].as_array().unwrap().iter();
+    let target = targets.find(|target| target["row"] == row).unwrap();
+    target["verdict"].as_str().unwrap().to_owned()
+}
+
+#[test]
+fn invoked_drivers_and_members_are_held_against_their_floors() {
+    let fresh = FreshDir::on_disk("compare-invoked");
+    let rows = [
+        "udp-rtt-invoked",
+        "udp-1344-invoked",
+        "member-ipc",
+        "members-one-thread",
+        "leader-own-core",
+    ];
+    let arguments = [&rows[..], &["--set", "driver.socket_so_rcvbuf=256k"]].concat();
+    let (tables, json) = compared(&fresh, &arguments, false);
+    assert_eq!(json.matches("\"taranis\":{").count(), rows.len(), "{json}");
+    let floors = json.matches("\"bare machine\":{").count();
+    assert_eq!(floors, rows.len(), "{json}");
+    assert!(tables.contains("| p50 ≤ 1.35 × floor "), "{tables}");
+    let options = "spinning; driver.socket_so_rcvbuf=256k";
+    assert!(tables.contains(options), "{tables}");
+}
+
+#[test]
+fn another_binary_is_measured_as_the_baseline() {
+    let taranis = Path::new(env!("CARGO_BIN_EXE_taranis-bench")).with_file_name("taranis");
+    if !taranis.exists() {
+        return skipped("the baseline needs `taranis`, which `cargo test --workspace` builds");
+    }
+    let fresh = FreshDir::on_disk("compare-baseline");
+    let rows = ["node-cycle", "ipc-batch-64k"];
+    let arguments = [&rows[..], &["--baseline", taranis.to_str().unwrap()]].concat();
+    let (_, json) = compared(&fresh, &arguments, false);
+    assert_eq!(json.matches("\"baseline\":{").count(), rows.len(), "{json}");
+    let cycle = verdict(&json, "node-cycle");
+    assert!(cycle == "met" || cycle == "missed", "{json}");
+    let batch = verdict(&json, "ipc-batch-64k");
+    assert!(batch.starts_with("not measured (without "), "{json}");
+}
+
+/// The scenarios themselves have thousands of streams and sessions, which takes a test too long.
+#[test]
+fn idle_streams_and_sessions_are_opened_before_a_measurement() {
+    let udp = "channel=aeron:udp?endpoint=127.0.0.1:0";
+    for command in [
+        format!("one-thread-rtt {udp} idle=20"),
+        format!("driver-cycles {udp} idle=20"),
+        "sessions idle=40".to_owned(),
+    ] {
+        let (shm, disk) = (
+            FreshDir::in_shm("bench-idle"),
+            FreshDir::on_disk("bench-idle"),
+        );
+        let mut part = Command::new(env!("CARGO_BIN_EXE_taranis-bench"));
+        part.args(["part", "client"]);
+        part.args([shm.join("aeron"), disk.join("files")]);
+        let (mut client, timeout) = (
+            Peer::start("client", part).unwrap(),
+            Duration::from_secs(90),
+        );
+        client.ready(timeout).unwrap();
+        client
+            .send(&format!("{command} warmup_ms=10 steady_ms=50"))
+            .unwrap();
+        assert_eq!(client.line(timeout).unwrap(), "STEADY");
+        let result = client.line(timeout).unwrap();
+        assert!(result.starts_with("DONE messages="), "{command}: {result}");
+    }
+}
+
+#[test]
+fn a_contender_that_stalls_times_out_and_the_run_goes_on() {
+    let fresh = FreshDir::on_disk("compare-stall");
+    // The stand-ins for the C driver and client never answer. A shell writes them, because a file
+    // that this process had open for writing could be busy in another test's child.
+    let write = "printf '#!/bin/sh\\necho READY; while read x; do :; done\\n' > aeronmd; \
+                 cp aeronmd aeronc; chmod +x aeronmd aeronc";
+    let mut shell = Command::new("sh");
+    let written = shell.args(["-c", write]).current_dir(fresh.path()).status();
+    assert!(written.unwrap().success());
+    let output = Command::new(env!("CARGO_BIN_EXE_taranis-bench"))
+        .args([
+            "compare",
+            "udp-32",
+            "ipc-32-64k",
+            "--quick",
+            "--rounds",
+            "2",
+        ])
+        .args(["--timeout", "1", "--c"])
+        .arg(fresh.path())
+        .env_remove("TARANIS_REQUIRE_PEERS")
+        .env("TARANIS_AERON_JAR", "/nowhere")
+        .stdin(Stdio::null())
+        .output()
+        .unwrap();
+    let tables = text(&output.stdout);
+    assert_eq!(output.status.code(), Some(1), "{tables}");
+    for row in ["udp-32", "ipc-32-64k"] {
+        let failure = format!("Failed: {row}, C driver, C client: ");
+        let mut lines = tables.lines().filter(|line| line.starts_with(&failure));
+        let line = lines.next().unwrap();
+        assert!(line.contains("printed nothing for"), "{line}");
+        assert_eq!(lines.next(), None, "the second round must skip it");
+    }
 }

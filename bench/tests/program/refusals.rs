@@ -17,6 +17,12 @@ fn refused(arguments: &[&str], expected: &str) {
 fn flags_that_cannot_be_taken_are_named_with_what_is_allowed() {
     refused(&[], "[subcommands: rtt, throughput, compare");
     refused(&["compare", "udp"], "udp: expected one of udp-1344, ");
+    refused(&["compare", "--set", "driver.mtu_lenght=8k"], "mtu_length");
+    refused(&["compare", "--set", "mtu"], "section.key=value");
+    refused(
+        &["compare", "--baseline", "/bin/echo"],
+        "expected a `taranis` binary",
+    );
     refused(&["rtt", "--chanel", "udp"], "\ntry: --channel\n");
     refused(&["rtt", "--channel", "tcp"], "[possible values: ipc, udp]");
     refused(&["rtt", "--idle", "nap"], "busy-spin");

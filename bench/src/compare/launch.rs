@@ -1,0 +1,246 @@
+//! Starts the processes of one system under test.
+//!
+//! No two systems share a driver. A closed publication keeps its socket for some seconds, and
+//! Aeron's drivers try every socket in each duty cycle, so the client that came second would be
+//! slower for no fault of its own.
+
+use std::{path::Path, process::Command, time::Duration};
+
+use nix::{
+    sched::{CpuSet, sched_getaffinity, sched_setaffinity},
+    unistd::Pid,
+};
+use taranis_runtime::{pin, testing::peer::Peer};
+
+use super::{
+    contender::Contender,
+    programs::{self, Programs, java},
+    rows::Stage,
+    system::System,
+};
+use crate::{
+    error::BenchError,
+    part::{
+        cycles_file,
+        ports::{ClusterEndpoints, free_endpoints},
+        site::{self, Membership},
+    },
+    rig::ScratchDir,
+};
+
+const NODES: usize = 3;
+
+/// The directories and the parameters of a system that is being started.
+pub(super) struct Launch<'a> {
+    programs: &'a Programs,
+    system: System,
+    /// The settings of `--set` if the system is this build of Taranis, and otherwise none.
+    settings: &'a [String],
+    /// The timeout for each process to become ready.
+    timeout: Duration,
+    // Field order matters: the processes must end before their directories are removed.
+    servers: Vec<Peer>,
+    place: ScratchDir,
+    disk: ScratchDir,
+}
+
+fn text(path: &Path) -> String {
+    path.display().to_string()
+}
+
+impl<'a> Launch<'a> {
+    pub(super) fn new(
+        programs: &'a Programs,
+        system: System,
+        settings: &'a [String],
+        timeout: Duration,
+    ) -> Result<Self, BenchError> {
+        let is_ours = system == System::Taranis;
+        Ok(Self {
+            programs,
+            system,
+            settings: if is_ours { settings } else { &[] },
+            timeout,
+            servers: Vec::new(),
+            place: ScratchDir::make()?,
+            disk: ScratchDir::on_disk()?,
+        })
+    }
+
+    /// Starts the servers that `stage` needs and then their client, and waits until all are ready.
+    /// Returns `None` if the system is not installed.
+    pub(super) fn start(mut self, stage: Stage) -> Result<Option<Contender>, BenchError> {
+        let client = match (stage, self.system) {
+            (Stage::Cluster(sync_level), System::Machine) => Some(self.bare_cluster(sync_level)?),
+            (Stage::Embedded, _) | (_, System::Machine) => Some(self.own_client()),
+            (Stage::Drivers, _) => self.driver()?,
+            (Stage::Archives, _) => self.archive()?,
+            (Stage::Cluster(sync_level), _) => self.cluster(sync_level)?,
+            (Stage::SpinningNode, _) => self.spinning_node()?,
+        };
+        let Some(client) = client else {
+            return Ok(None);
+        };
+        // `taranis` prints no `READY`. Its clients wait for it themselves.
+        if self.system != System::Baseline {
+            for server in &mut self.servers {
+                server.ready(self.timeout)?;
+            }
+        }
+        let mut contender = Contender {
+            label: self.system.label(stage),
+            client: programs::start("the client", client)?,
+            servers: self.servers,
+            place: self.place,
+            _disk: self.disk,
+        };
+        match contender.client.ready(self.timeout) {
+            Ok(_) => Ok(Some(contender)),
+            Err(error) => Err(contender.explain(error.into())),
+        }
+    }
+
+    /// Starts a server, and returns whether there was a command for it.
+    fn serve(&mut self, name: &str, command: Option<Command>) -> Result<bool, BenchError> {
+        let server = command.map(|it| programs::start(name, it)).transpose()?;
+        Ok(server.map(|server| self.servers.push(server)).is_some())
+    }
+
+    fn own(&self, part: &str, arguments: &[&str]) -> Command {
+        self.programs.own(part, arguments, self.settings)
+    }
+
+    fn own_client(&self) -> Command {
+        let (aeron, disk) = (self.place.join("aeron"), self.disk.join("files"));
+        self.own("client", &[&text(&aeron), &text(&disk)])
+    }
+
+    fn driver(&mut self) -> Result<Option<Command>, BenchError> {
+        let aeron = self.place.join("aeron");
+        let dir = text(&aeron);
+        let (c_driver, c_client) = self.programs.c(&dir).unzip();
+        let (name, driver) = match self.system {
+            System::Baseline => {
+                let settings = site::driver(&aeron);
+                ("the driver", self.programs.baseline("driver", &settings))
+            }
+            System::C | System::COurClient => ("the C driver", c_driver),
+            System::Java | System::JavaOurClient => {
+                ("the Java driver", java(&self.place, "driver", &[&dir])?)
+            }
+            _ => ("the driver", Some(self.own("driver", &[&dir]))),
+        };
+        if !self.serve(name, driver)? {
+            return Ok(None);
+        }
+        match self.system {
+            System::C => Ok(c_client),
+            System::Java => java(&self.place, "client", &[&dir]),
+            _ => Ok(Some(self.own_client())),
+        }
+    }
+
+    fn archive(&mut self) -> Result<Option<Command>, BenchError> {
+        let (aeron, dir) = (self.place.join("aeron"), self.disk.join("archive"));
+        let channel = format!("aeron:udp?endpoint={}", free_endpoints(1)?.concat());
+        let settings = site::archive(&aeron, &dir, &channel);
+        let (aeron, dir) = (text(&aeron), text(&dir));
+        let arguments = [aeron.as_str(), &dir, &channel];
+        let archive = match self.system {
+            System::Taranis => Some(self.own("archive", &arguments)),
+            System::Baseline => self.programs.baseline("archive", &settings),
+            _ => java(&self.place, "archive", &arguments)?,
+        };
+        let client = self.own("keeper", &[&aeron, &channel, &dir]);
+        Ok(self.serve("the archive", archive)?.then_some(client))
+    }
+
+    /// Returns the command for one node. `more` adds settings to a node of Taranis.
+    fn node(
+        &self,
+        membership: Membership<'_>,
+        more: &[String],
+    ) -> Result<Option<Command>, BenchError> {
+        let (name, level) = (membership.member.to_string(), membership.sync_level);
+        let (aeron, dir) = (self.place.join(&name), self.disk.join(&name));
+        let settings = [&site::node(&aeron, &dir, membership), more].concat();
+        let baseline = self.programs.baseline("node", &settings);
+        let (aeron, dir, level) = (text(&aeron), text(&dir), level.to_string());
+        let arguments = [aeron.as_str(), &dir, &name, membership.members, &level];
+        match self.system {
+            System::Taranis => {
+                // `taranis node` has no echo service, so beside it this build runs its service too.
+                let part = baseline.map_or("node", |_| "auction-node");
+                let settings = [more, self.settings].concat();
+                Ok(Some(self.programs.own(part, &arguments, &settings)))
+            }
+            System::Baseline => Ok(baseline),
+            _ => java(&self.place, "node", &arguments),
+        }
+    }
+
+    fn bidder(&self, endpoints: &ClusterEndpoints) -> Command {
+        let aeron = text(&self.place.join("client"));
+        self.own("bidder", &[&aeron, &endpoints.ingress.join(",")])
+    }
+
+    fn cluster(&mut self, sync_level: u32) -> Result<Option<Command>, BenchError> {
+        let endpoints = ClusterEndpoints::of(NODES)?;
+        for member in 0..NODES {
+            let membership = Membership {
+                member,
+                members: &endpoints.members,
+                sync_level,
+            };
+            if !self.serve(&format!("node {member}"), self.node(membership, &[])?)? {
+                return Ok(None);
+            }
+        }
+        Ok(Some(self.bidder(&endpoints)))
+    }
+
+    /// Starts a cluster of one node, in which the cycle timer turns yielding into spinning.
+    fn spinning_node(&mut self) -> Result<Option<Command>, BenchError> {
+        let endpoints = ClusterEndpoints::of(1)?;
+        let membership = Membership {
+            member: 0,
+            members: &endpoints.members,
+            sync_level: 0,
+        };
+        let cores: Vec<_> = pin::present_cores().iter().take(2).map(|it| it.0).collect();
+        let more = [
+            "process.shared_idle_strategy=yield".to_owned(),
+            format!("process.conductor_core={}", cores.first().unwrap_or(&0)),
+        ];
+        let Some(mut node) = self.node(membership, &more)? else {
+            return Ok(None);
+        };
+        node.env("LD_PRELOAD", programs::cycle_timer(&self.disk)?)
+            .env("CYCLES_FILE", cycles_file(&self.place.join("client")));
+        // With only two cores, `AUTO` puts the node on one thread on any machine.
+        let started = on_cores(&cores, || self.serve("the node", Some(node)));
+        started.map_err(|errno| BenchError::system("CPU affinity")(errno.into()))??;
+        Ok(Some(self.bidder(&endpoints)))
+    }
+
+    fn bare_cluster(&mut self, sync_level: u32) -> Result<Command, BenchError> {
+        let endpoints = free_endpoints(NODES + 1)?.join(",");
+        let (log, level) = (text(&self.disk.join("log")), sync_level.to_string());
+        for member in 0..NODES {
+            let arguments = [log.as_str(), &member.to_string(), &endpoints, &level];
+            let node = self.own("bare-node", &arguments);
+            self.serve(&format!("node {member}"), Some(node))?;
+        }
+        Ok(self.own("bare-bidder", &[&endpoints]))
+    }
+}
+
+/// Runs `start` with this thread restricted to `cores`. Processes that it starts inherit that.
+fn on_cores<T>(cores: &[usize], start: impl FnOnce() -> T) -> nix::Result<T> {
+    let (this_thread, mut restricted) = (Pid::from_raw(0), CpuSet::new());
+    cores.iter().try_for_each(|core| restricted.set(*core))?;
+    let before = sched_getaffinity(this_thread)?;
+    sched_setaffinity(this_thread, &restricted)?;
+    let started = start();
+    sched_setaffinity(this_thread, &before).map(|()| started)
+}

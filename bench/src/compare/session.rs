@@ -1,0 +1,288 @@
+//! Runs the scenarios of a comparison. A system that fails is stopped and left out of the rest of
+//! that scenario, and all other measurements go on.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, btree_map::Entry},
+    env,
+};
+
+use taranis_runtime::pin;
+
+use super::{
+    ExtraOptions, Options, TARGETS,
+    contender::Contender,
+    launch::Launch,
+    memory,
+    outcome::{Column, Outcome},
+    profile::Profile,
+    programs::Programs,
+    rows::{Metric, ROWS, Row, Stage},
+    system::{Entrant, System},
+    table,
+};
+use crate::{error::BenchError, rig};
+
+/// The default durations of a measurement's warm-up and steady phase.
+const DEFAULT_DURATIONS: &str = "warmup_ms=250 steady_ms=500";
+const QUICK: &str = "warmup_ms=50 steady_ms=100";
+/// The command that warms up a new cluster, so that JIT compilation and page faults are not
+/// measured.
+const WARM_UP: &str = "throughput size=32 warmup_ms=0 steady_ms=1000";
+const FIRST_STREAM: i32 = 1_001;
+const STAGES: [Stage; 6] = [
+    Stage::SpinningNode,
+    Stage::Embedded,
+    Stage::Drivers,
+    Stage::Archives,
+    Stage::Cluster(0),
+    Stage::Cluster(2),
+];
+
+/// The purpose of one run of a command. Counting and profiling slow the processes down, so each
+/// has a run of its own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Pass {
+    Measure,
+    CountSystemCalls,
+    Profile,
+}
+
+pub(super) struct Session<'a> {
+    programs: Programs,
+    options: &'a Options,
+    extra: &'a ExtraOptions,
+    on_progress: &'a mut dyn FnMut(&str),
+    /// The systems of the current stage that are running.
+    running: BTreeMap<System, Contender>,
+    /// The columns whose implementation is not installed.
+    missing: BTreeSet<Column>,
+    profiles: Vec<Profile>,
+    /// The next unused stream id. Each measurement uses new streams, so that messages left over
+    /// from the previous one cannot affect it.
+    next_stream: i32,
+}
+
+impl<'a> Session<'a> {
+    pub(super) fn new(
+        options: &'a Options,
+        extra: &'a ExtraOptions,
+        on_progress: &'a mut dyn FnMut(&str),
+    ) -> Result<Self, BenchError> {
+        Ok(Self {
+            programs: Programs::new(options, extra)?,
+            options,
+            extra,
+            on_progress,
+            running: BTreeMap::new(),
+            missing: BTreeSet::new(),
+            profiles: Vec::new(),
+            next_stream: FIRST_STREAM,
+        })
+    }
+
+    /// Runs all selected scenarios. It fails only if a signal interrupts it.
+    pub(super) fn run(mut self) -> Result<(Vec<Outcome>, Vec<Profile>), BenchError> {
+        let mut all = Vec::new();
+        for stage in STAGES {
+            let rows = ROWS.iter().filter(|row| row.stage == stage);
+            let rows = rows.filter(|row| self.is_asked_for(row) || self.is_only_for_targets(row));
+            let mut outcomes: Vec<_> = rows.map(Outcome::new).collect();
+            match stage {
+                Stage::Drivers | Stage::Archives => self.side_by_side(stage, &mut outcomes)?,
+                _ => self.one_at_a_time(stage, &mut outcomes)?,
+            }
+            all.extend(outcomes);
+        }
+        Ok((all, self.profiles))
+    }
+
+    fn is_asked_for(&self, row: &Row) -> bool {
+        let asked = &self.options.rows;
+        asked.is_empty() || asked.iter().any(|name| name == row.name)
+    }
+
+    /// Returns whether a scenario runs only because of its targets. What they do not need is then
+    /// left out, to save time.
+    fn is_only_for_targets(&self, row: &Row) -> bool {
+        let wants_targets = self.options.rows.iter().any(|name| name == TARGETS);
+        wants_targets && !row.targets.is_empty() && !self.is_asked_for(row)
+    }
+
+    /// Keeps all systems running. Each sleeps while another is being measured.
+    fn side_by_side(&mut self, stage: Stage, outcomes: &mut [Outcome]) -> Result<(), BenchError> {
+        for outcome in outcomes {
+            for round in 0..self.options.rounds {
+                for system in System::all(stage, round) {
+                    self.take_turn(system, outcome, round)?;
+                }
+            }
+        }
+        self.stop_all();
+        Ok(())
+    }
+
+    /// Starts each system anew in each round, because they would compete for the cores.
+    fn one_at_a_time(&mut self, stage: Stage, outcomes: &mut [Outcome]) -> Result<(), BenchError> {
+        for round in 0..self.options.rounds {
+            if stage == Stage::Embedded {
+                for outcome in &mut *outcomes {
+                    for system in System::all(stage, round) {
+                        self.take_turn(system, outcome, round)?;
+                    }
+                }
+                continue;
+            }
+            for system in System::all(stage, round) {
+                for outcome in &mut *outcomes {
+                    self.take_turn(system, outcome, round)?;
+                }
+                self.stop_all();
+            }
+        }
+        Ok(())
+    }
+
+    fn stop_all(&mut self) {
+        while let Some((_, contender)) = self.running.pop_first() {
+            contender.stop();
+        }
+    }
+
+    /// Takes all measurements of one system in one round of a scenario, and records its failures.
+    fn take_turn(
+        &mut self,
+        system: System,
+        outcome: &mut Outcome,
+        round: usize,
+    ) -> Result<(), BenchError> {
+        let (row, column) = (outcome.row, system.column());
+        let is_needed = |column| row.targets.iter().any(|target| target.needs(column));
+        if column.is_peer() && self.is_only_for_targets(row) && !is_needed(column) {
+            return Ok(());
+        }
+        for entrant in system.entrants(row) {
+            for pass in self.passes(row, entrant, round) {
+                if self.missing.contains(&column) || outcome.has_failed(entrant.label) {
+                    break;
+                }
+                let result = self.run_pass(system, entrant, pass, outcome);
+                rig::check(self.options.signals.as_ref())?;
+                if let Err(error) = result {
+                    let error = match self.running.remove(&system) {
+                        Some(mut contender) => contender.explain(error),
+                        None => error,
+                    };
+                    (self.on_progress)(&format!("{}, {} failed: {error}", row.name, entrant.label));
+                    outcome.fail(entrant, &error);
+                }
+                // An embedded set-up needs new directories, and an outage leaves a node dead.
+                if row.stage == Stage::Embedded || row.metric == Metric::Outage {
+                    self.stop_all();
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn passes(&self, row: &Row, entrant: Entrant, round: usize) -> Vec<Pass> {
+        let mut passes = vec![Pass::Measure];
+        if round + 1 < self.options.rounds || row.metric == Metric::Outage {
+            return passes;
+        }
+        let has_target = row.targets.iter().any(|it| it.needs_system_calls());
+        if row.metric == Metric::Result && (has_target || !self.is_only_for_targets(row)) {
+            passes.push(Pass::CountSystemCalls);
+        }
+        if self.extra.profiles && entrant.label == System::Taranis.label(row.stage) {
+            passes.push(Pass::Profile);
+        }
+        passes
+    }
+
+    fn run_pass(
+        &mut self,
+        system: System,
+        entrant: Entrant,
+        pass: Pass,
+        outcome: &mut Outcome,
+    ) -> Result<(), BenchError> {
+        let (row, timeout) = (outcome.row, self.extra.timeout);
+        let (command, is_quick) = (self.command(entrant), self.options.is_quick);
+        let Some(contender) = self.contender(system, row.stage)? else {
+            return Ok(());
+        };
+        if !is_quick {
+            memory::touch(&env::temp_dir(), row).map_err(BenchError::system("memory"))?;
+        }
+        match pass {
+            Pass::Measure => {
+                let (sample, cost) = match row.metric {
+                    Metric::Outage => contender.measure_outage(&command, timeout)?,
+                    _ => contender.measure(&command, timeout, &mut || {})?,
+                };
+                let (sample, cost) = match row.metric {
+                    Metric::Cpu => sample.of_shares(cost),
+                    _ => (sample, cost),
+                };
+                let value = table::format_figures(sample.kind, sample.figures);
+                (self.on_progress)(&format!("{}, {}: {value}", row.name, entrant.label));
+                outcome.entry(entrant).samples.push((sample, cost));
+            }
+            Pass::CountSystemCalls => {
+                outcome.entry(entrant).system_calls = contender.system_calls(&command, timeout)?;
+            }
+            Pass::Profile => {
+                let profile = Profile::take(row.title, contender, &command, timeout)?;
+                self.profiles.push(profile);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the running system, and starts it if necessary. Returns `None` if it is not
+    /// installed.
+    fn contender(
+        &mut self,
+        system: System,
+        stage: Stage,
+    ) -> Result<Option<&mut Contender>, BenchError> {
+        let place = match self.running.entry(system) {
+            Entry::Occupied(running) => return Ok(Some(running.into_mut())),
+            Entry::Vacant(place) => place,
+        };
+        let (settings, timeout) = (&self.extra.settings, self.extra.timeout);
+        let launch = Launch::new(&self.programs, system, settings, timeout.saturating_mul(2))?;
+        let Some(contender) = launch.start(stage)? else {
+            if system.column() == Column::C {
+                (self.on_progress)(
+                    "skipping Aeron's C driver: it is not in target/c-driver/bin, and neither --c nor TARANIS_C_DRIVER names its folder",
+                );
+            }
+            self.missing.insert(system.column());
+            return Ok(None);
+        };
+        let contender = place.insert(contender);
+        if matches!(stage, Stage::Cluster(_)) && system != System::Machine {
+            contender.measure(WARM_UP, timeout, &mut || {})?;
+        }
+        Ok(Some(contender))
+    }
+
+    /// Returns an entrant's command with its duration, cores and stream id.
+    fn command(&mut self, Entrant { command, .. }: Entrant) -> String {
+        let (program, rest) = command.split_once(' ').unwrap_or((command, ""));
+        let cores = match pin::present_cores()[..] {
+            [near, far, ..] => format!("cores={},{}", near.0, far.0),
+            _ => String::new(),
+        };
+        let stream = self.next_stream;
+        self.next_stream += 2;
+        let quick = if self.options.is_quick { QUICK } else { "" };
+        // The command may repeat a key. The last value wins, so a scenario overrides the default
+        // durations, and `QUICK` overrides both.
+        format!("{program} {DEFAULT_DURATIONS} {rest} {cores} {quick} stream={stream}")
+            .split_whitespace()
+            .collect::<Vec<_>>()
+            .join(" ")
+    }
+}

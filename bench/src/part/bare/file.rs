@@ -1,0 +1,145 @@
+//! The floors of the disk and the page cache: file writes and reads without an archive.
+
+use std::{
+    fs::{self, File},
+    hint::black_box,
+    io::{self, Read as _, Seek as _, Write as _},
+    os::unix::fs::FileExt as _,
+    path::Path,
+};
+
+use nix::fcntl::posix_fallocate;
+use taranis_runtime::mem::RegionMapper;
+
+use crate::{
+    error::BenchError,
+    part::{command::TimedPlan, print_line},
+    stopwatch::Stopwatch,
+    wire::HEADER,
+};
+
+/// The length of each read or write in bytes.
+const BLOCK: usize = 1 << 20;
+/// The maximum file length in blocks. It limits the writeback that disturbs later measurements.
+const BLOCKS: usize = 128;
+
+/// Measures the throughput of appending blocks to a new file. The result counts the framed messages
+/// that those bytes would hold in a recording.
+pub(in crate::part) fn writes(dir: &Path, plan: TimedPlan) -> Result<String, BenchError> {
+    with_file(dir, "writes", |path| {
+        let (mut file, block) = (File::create(path)?, vec![7; BLOCK]);
+        flow(plan, BLOCKS, |_| file.write_all(&block))
+    })
+}
+
+/// Measures the throughput of reading blocks from a file that was just written. The result counts
+/// the framed messages that those bytes would hold.
+pub(in crate::part) fn reads(dir: &Path, plan: TimedPlan) -> Result<String, BenchError> {
+    with_file(dir, "reads", |path| {
+        write_blocks(path)?;
+        let (mut file, mut block) = (File::open(path)?, vec![7; BLOCK]);
+        flow(plan, usize::MAX, |count| {
+            if count % BLOCKS == 0 {
+                file.rewind()?;
+            }
+            file.read_exact(&mut block)
+        })
+    })
+}
+
+/// Measures the throughput of mapping a file that was just written, and reading the start of each
+/// framed message in it.
+pub(in crate::part) fn mapped_reads(dir: &Path, plan: TimedPlan) -> Result<String, BenchError> {
+    let framed = (plan.longest() + HEADER).next_multiple_of(HEADER);
+    with_file(dir, "mapped", |path| {
+        write_blocks(path)?;
+        let map = || RegionMapper::of_files_to_read().open(path);
+        let (mut mapping, mut word) = (map()?, [0; 8]);
+        flow(plan, usize::MAX, |count| {
+            let start = count % BLOCKS * BLOCK;
+            if start == 0 {
+                mapping = map()?;
+            }
+            for at in (start..start + BLOCK).step_by(framed) {
+                mapping.read(at, &mut word).map_err(io::Error::other)?;
+                black_box(word);
+            }
+            Ok(())
+        })
+    })
+}
+
+fn write_blocks(path: &Path) -> io::Result<()> {
+    let (mut file, block) = (File::create(path)?, vec![7; BLOCK]);
+    (0..BLOCKS).try_for_each(|_| file.write_all(&block))
+}
+
+/// A member's log: an allocated file without a name, which gets one `pwrite` per entry.
+pub(super) struct Log {
+    file: File,
+    position: u64,
+    syncs: bool,
+}
+
+impl Log {
+    /// The length of a message of 32 bytes with its session header and frame header.
+    pub(super) const ENTRY: usize = 96;
+    const LENGTH: u64 = 64 << 20;
+
+    pub(super) fn create(path: &Path, syncs: bool) -> Result<Self, BenchError> {
+        let created = File::create(path).and_then(|file| {
+            fs::remove_file(path)?;
+            posix_fallocate(&file, 0, Self::LENGTH as _)?;
+            Ok(file)
+        });
+        Ok(Self {
+            file: created.map_err(BenchError::system(path.display().to_string()))?,
+            position: 0,
+            syncs,
+        })
+    }
+
+    pub(super) fn append(&mut self, entry: &[u8; Self::ENTRY]) -> Result<(), BenchError> {
+        let mut written = self.file.write_all_at(entry, self.position % Self::LENGTH);
+        if self.syncs {
+            written = written.and_then(|()| self.file.sync_data());
+        }
+        self.position += Self::ENTRY as u64;
+        written.map_err(|cause| BenchError::system("the floor's log")(cause))
+    }
+}
+
+/// Calls `work` with each block number until the plan's duration or `most` blocks are reached, and
+/// formats the throughput.
+fn flow(
+    plan: TimedPlan,
+    most: usize,
+    mut work: impl FnMut(usize) -> io::Result<()>,
+) -> io::Result<Result<String, BenchError>> {
+    let printed = print_line("STEADY");
+    let (clock, mut count) = (Stopwatch::new(), 0);
+    while printed.is_ok() && count < most && clock.ns() < plan.steady_ns {
+        work(count)?;
+        count += 1;
+    }
+    let framed = (plan.longest() + HEADER).next_multiple_of(HEADER);
+    let messages = count * BLOCK / framed;
+    let bytes = messages * plan.longest();
+    let elapsed_ns = clock.ns();
+    Ok(printed.map(|()| {
+        format!("messages={messages} bytes={bytes} elapsed_ns={elapsed_ns} total={messages}")
+    }))
+}
+
+/// Runs `measure` with the path of a temporary file next to `dir`, and then removes the file.
+fn with_file(
+    dir: &Path,
+    extension: &str,
+    measure: impl FnOnce(&Path) -> io::Result<Result<String, BenchError>>,
+) -> Result<String, BenchError> {
+    let path = dir.with_extension(extension);
+    let measured = measure(&path);
+    // Ignore errors, because the file may never have been created.
+    let _ = fs::remove_file(&path);
+    measured.map_err(BenchError::system(path.display().to_string()))?
+}

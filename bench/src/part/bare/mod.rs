@@ -1,0 +1,31 @@
+//! The floors of a comparison. Each does the work of one scenario with raw sockets, files and
+//! shared memory, on as many threads as Taranis has there, but without a protocol.
+
+#![expect(
+    clippy::disallowed_types,
+    reason = "the floors use raw sockets, files and atomics instead of the Taranis runtime"
+)]
+
+pub(super) mod cluster;
+pub(super) mod file;
+pub(super) mod flow;
+pub(super) mod lines;
+pub(super) mod trips;
+
+use std::io;
+
+use crate::error::BenchError;
+
+/// Returns the result of a call on a non-blocking socket, or `None` if the call would block.
+pub(super) fn done<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Ok(value) => Ok(Some(value)),
+        Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+#[cold]
+pub(super) fn socket_error(cause: io::Error) -> BenchError {
+    BenchError::system("UDP socket on 127.0.0.1")(cause)
+}

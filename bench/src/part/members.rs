@@ -1,0 +1,308 @@
+//! Benchmarks of clusters whose members are invoked by the measuring threads, which spin.
+
+use std::{io, slice};
+
+use taranis_cluster::{
+    client::{ClusterContext, ClusterSession, Connect, Egress},
+    command_line::write_and_flush,
+    node::Invoked,
+};
+use taranis_runtime::{clock::Now, config::Nanos, mem::Word64};
+use taranis_transport::client::Client;
+
+use super::{
+    command::{Command, TimedPlan},
+    invoked::{self, cycle, until},
+    ports::ClusterEndpoints,
+    servers::{self, Echo},
+    site::{self, Membership, Site},
+    timed::{self, Echoer, Pinger},
+};
+use crate::{aeron_wire::taken, error::BenchError, pair::Pair};
+
+/// The roles that a message passes through. Blocking operations keep their helper threads.
+const ROLES: [&str; 6] = [
+    "conductor",
+    "sender",
+    "receiver",
+    "archive-*",
+    "consensus*",
+    "service*",
+];
+/// Member 0 leads, and nothing times out while a thread that runs several members is busy.
+const SETTINGS: [&str; 4] = [
+    "cluster.appointed_leader_id=0",
+    "cluster.session_timeout=1000s",
+    "cluster.leader_heartbeat_timeout=30s",
+    "cluster.startup_canvass_timeout=60s",
+];
+/// The client's own timeout. It is long, because the set-up has a shorter one.
+const MESSAGE_TIMEOUT: Nanos = Nanos(600_000_000_000);
+/// The maximum number of consecutive duty cycles of a node that keeps finding work.
+const CYCLES_MAX: usize = 3;
+/// The number of sessions that are being opened at the same time.
+const OPENED_TOGETHER: usize = 32;
+/// The number of opened sessions between two progress reports.
+const REPORTED_EVERY: usize = 500;
+/// The count of open sessions that says that opening them has failed.
+const FAILED: i64 = -1;
+
+/// The members' common configuration.
+struct Cluster<'a> {
+    site: &'a Site,
+    endpoints: ClusterEndpoints,
+    /// Further settings of every member.
+    more: Vec<String>,
+}
+
+impl<'a> Cluster<'a> {
+    fn new(site: &'a Site, count: usize, more: &[String]) -> Result<Self, BenchError> {
+        Ok(Self {
+            site,
+            endpoints: ClusterEndpoints::of(count)?,
+            more: [&SETTINGS.map(str::to_owned), more].concat(),
+        })
+    }
+
+    fn member(&self, member: usize) -> Result<Invoked, BenchError> {
+        let site = self.site.named(&member.to_string());
+        let membership = Membership {
+            member,
+            members: &self.endpoints.members,
+            sync_level: 0,
+        };
+        let mut own = site::node(&site.aeron_dir, &site.disk, membership);
+        own.extend_from_slice(&self.more);
+        let mut settings = site.settings(&own)?;
+        let builder = servers::member(&mut settings, Box::new(Echo))?;
+        Ok(builder.invoke(&settings.process, &ROLES)?)
+    }
+
+    /// Returns the context of a client that reaches the leader over UDP.
+    fn udp_context(&self, term_length: &str) -> ClusterContext {
+        ClusterContext {
+            ingress_channel: format!("aeron:udp?term-length={term_length}"),
+            ingress_endpoints: self.endpoints.ingress[0].clone(),
+            egress_channel: format!("aeron:udp?endpoint=127.0.0.1:0|term-length={term_length}"),
+            message_timeout: MESSAGE_TIMEOUT,
+            ..ClusterContext::default()
+        }
+    }
+
+    /// Creates a client's driver and `members` on the calling thread, and opens a session. `way`
+    /// lists the nodes in the order of a message's way: 0 is the driver, and 1 the first member.
+    fn caller(&self, members: &[usize], way: &'static [usize]) -> Result<Caller, BenchError> {
+        let site = self.site.named("client");
+        let mut nodes = vec![invoked::driver(&site, &[])?];
+        for member in members {
+            nodes.push(self.member(*member)?);
+        }
+        Caller::connect(&site, self.udp_context("1m"), nodes, way)
+    }
+
+    /// Creates a client and all three members on the calling thread.
+    fn caller_with_all(&self) -> Result<Caller, BenchError> {
+        self.caller(&[0, 1, 2], &[0, 1, 2, 3, 1])
+    }
+}
+
+/// Measures one member on one core, with an IPC client on the other.
+pub(super) fn one_member(
+    pair: &Pair<'_>,
+    site: &Site,
+    plan: TimedPlan,
+) -> Result<String, BenchError> {
+    let cluster = Cluster::new(site, 1, &["cluster.ingress_ipc_allowed=true".to_owned()])?;
+    let context = ClusterContext {
+        ingress_channel: "aeron:ipc?term-length=1m".to_owned(),
+        egress_channel: "aeron:ipc?term-length=1m".to_owned(),
+        message_timeout: MESSAGE_TIMEOUT,
+        ..ClusterContext::default()
+    };
+    let near = || Caller::connect(&site.named("0"), context, Vec::new(), &[]);
+    timed::round_trips(pair, plan, near, || cluster.member(0))
+}
+
+/// Measures three members and their client on one thread.
+pub(super) fn on_one_thread(
+    pair: &Pair<'_>,
+    site: &Site,
+    plan: TimedPlan,
+) -> Result<String, BenchError> {
+    let cluster = Cluster::new(site, 3, &[])?;
+    timed::round_trips_on_one_thread(pair, plan, || cluster.caller_with_all())
+}
+
+/// Measures a leader on its own core, with the followers and the client on the other. The client
+/// looks for its response between the followers' duty cycles.
+pub(super) fn leader_apart(
+    pair: &Pair<'_>,
+    site: &Site,
+    plan: TimedPlan,
+) -> Result<String, BenchError> {
+    let cluster = Cluster::new(site, 3, &[])?;
+    let near = || cluster.caller(&[1, 2], &[0, 1, 0, 2]);
+    timed::round_trips(pair, plan, near, || cluster.member(0))
+}
+
+/// Measures three members and their client on one thread, while the other core keeps idle sessions
+/// open over a driver of its own.
+pub(super) fn beside_sessions(
+    pair: &Pair<'_>,
+    site: &Site,
+    command: &Command,
+) -> Result<String, BenchError> {
+    let count = command.idle;
+    let cluster = Cluster::new(site, 3, &[format!("cluster.max_sessions={}", count + 1)])?;
+    let opened = Word64::alone(0);
+    let near = || {
+        let mut caller = cluster.caller_with_all()?;
+        loop {
+            // SYNC bench-sessions
+            match opened.load_acquire() {
+                FAILED => return Err(BenchError::GivenUp),
+                open if open == count as i64 => return Ok(caller),
+                _ => caller.step()?,
+            }
+        }
+    };
+    let far = || {
+        let crowd = Crowd::open(&cluster, count);
+        // SYNC bench-sessions
+        opened.store_release(crowd.as_ref().map_or(FAILED, |_| count as i64));
+        crowd
+    };
+    timed::round_trips(pair, command.plan, near, far)
+}
+
+/// The client that is measured, and the nodes that run on its thread.
+struct Caller {
+    session: ClusterSession,
+    now: Now,
+    // Field order matters: the client must close while its driver still exists.
+    _client: Client,
+    nodes: Vec<Invoked>,
+    /// The indexes of the nodes, in the order in which they run.
+    way: &'static [usize],
+    /// The current place in `way`, and the number of duty cycles that have run there.
+    place: (usize, usize),
+}
+
+impl Caller {
+    fn connect(
+        site: &Site,
+        context: ClusterContext,
+        mut nodes: Vec<Invoked>,
+        way: &'static [usize],
+    ) -> Result<Self, BenchError> {
+        let client = invoked::client(site)?;
+        let mut connect = Connect::new(context, Now::read())?;
+        let session = until("opening a session", &mut nodes, || {
+            Ok(connect.poll(client.aeron(), Now::read())?)
+        })?;
+        Ok(Self {
+            session,
+            now: Now::read(),
+            _client: client,
+            nodes,
+            way,
+            place: (0, 0),
+        })
+    }
+
+    /// Runs one duty cycle of the current node, and moves to the next node if it had no work.
+    #[inline]
+    fn step(&mut self) -> Result<(), BenchError> {
+        let (at, cycles) = self.place;
+        if let Some(node) = self.way.get(at) {
+            let is_busy = cycle(&mut self.nodes[*node])? > 0;
+            self.place = if is_busy && cycles + 1 < CYCLES_MAX {
+                (at, cycles + 1)
+            } else {
+                ((at + 1) % self.way.len(), 0)
+            };
+        }
+        Ok(())
+    }
+}
+
+impl Pinger for Caller {
+    fn ping(&mut self, message: &[u8]) -> Result<bool, BenchError> {
+        let is_taken = taken(self.session.offer(message, self.now))?;
+        if is_taken {
+            self.place = (0, 0);
+        }
+        Ok(is_taken)
+    }
+
+    fn poll(&mut self, mut take: impl FnMut(&[u8])) -> Result<usize, BenchError> {
+        self.step()?;
+        let work = self.session.poll(self.now, |egress| {
+            if let Egress::Message { payload, .. } = egress {
+                take(payload);
+            }
+        })?;
+        if work > 0 {
+            self.now = Now::read();
+        }
+        Ok(work)
+    }
+}
+
+impl Echoer for Invoked {
+    fn answer(&mut self) -> Result<usize, BenchError> {
+        cycle(self)
+    }
+}
+
+/// Sessions that send nothing. Each has its own ingress publication and egress endpoint.
+struct Crowd {
+    _sessions: Vec<ClusterSession>,
+    _client: Client,
+    driver: Invoked,
+}
+
+impl Crowd {
+    fn open(cluster: &Cluster<'_>, count: usize) -> Result<Self, BenchError> {
+        let (site, context) = (cluster.site.named("crowd"), cluster.udp_context("64k"));
+        let mut driver = invoked::driver(&site, &["driver.counters_buffer_length=16m"])?;
+        let client = invoked::client(&site)?;
+        let (mut sessions, mut opening) = (Vec::new(), Vec::new());
+        while sessions.len() < count {
+            while opening.len() < OPENED_TOGETHER.min(count - sessions.len()) {
+                opening.push(Connect::new(context.clone(), Now::read())?);
+            }
+            let opened = until("opening a session", slice::from_mut(&mut driver), || {
+                let now = Now::read();
+                for (at, connect) in opening.iter_mut().enumerate() {
+                    if let Some(session) = connect.poll(client.aeron(), now)? {
+                        return Ok(Some((at, session)));
+                    }
+                }
+                Ok(None)
+            });
+            let progress = |open| format!("{open} of {count} sessions are open");
+            let (at, session) = opened.map_err(|cause| {
+                BenchError::Failed(format!("{}; {cause}", progress(sessions.len())))
+            })?;
+            opening.remove(at);
+            sessions.push(session);
+            if sessions.len() % REPORTED_EVERY == 0 {
+                // The parent process shows these lines if it gives up waiting.
+                write_and_flush(&mut io::stderr(), &(progress(sessions.len()) + "\n"))?;
+            }
+        }
+        Ok(Self {
+            _sessions: sessions,
+            _client: client,
+            driver,
+        })
+    }
+}
+
+impl Echoer for Crowd {
+    fn answer(&mut self) -> Result<usize, BenchError> {
+        // The crowd's driver need not have work, so its idleness is no stall.
+        cycle(&mut self.driver).map(|_| 1)
+    }
+}

@@ -1,0 +1,40 @@
+//! Free ports on the loopback interface, and the member list of a cluster that uses them.
+
+use taranis_cluster::demo::ports::{PORTS_NAME, free_ports};
+
+use crate::error::BenchError;
+
+/// The number of ports per member: ingress, consensus, log, catch-up and archive.
+const PORTS_PER_MEMBER: usize = 5;
+
+/// Returns `count` free endpoints of the form `127.0.0.1:PORT`.
+pub(crate) fn free_endpoints(count: usize) -> Result<Vec<String>, BenchError> {
+    let ports = free_ports(count).map_err(BenchError::system(PORTS_NAME))?;
+    Ok(ports.iter().map(|it| format!("127.0.0.1:{it}")).collect())
+}
+
+/// Returns `channel` with `endpoint` in place of its wildcard endpoint.
+pub(super) fn with_endpoint(channel: &str, endpoint: &str) -> String {
+    channel.replacen("127.0.0.1:0", endpoint, 1)
+}
+
+/// The endpoints of a cluster on this machine.
+pub(crate) struct ClusterEndpoints {
+    /// The member list, in Aeron's format.
+    pub(crate) members: String,
+    /// Each member's ingress endpoint, as `id=host:port`.
+    pub(crate) ingress: Vec<String>,
+}
+
+impl ClusterEndpoints {
+    pub(crate) fn of(count: usize) -> Result<Self, BenchError> {
+        let (mut members, mut ingress) = (Vec::new(), Vec::new());
+        let endpoints = free_endpoints(count * PORTS_PER_MEMBER)?;
+        for (member, endpoints) in endpoints.chunks(PORTS_PER_MEMBER).enumerate() {
+            members.push(format!("{member},{}", endpoints.join(",")));
+            ingress.push(format!("{member}={}", endpoints[0]));
+        }
+        let members = members.join("|");
+        Ok(Self { members, ingress })
+    }
+}

@@ -1,0 +1,80 @@
+//! The server processes of a comparison: a Taranis driver, archive or cluster node. Each runs until
+//! its standard input closes.
+
+use std::time::Duration;
+
+use taranis_cluster::{
+    node::{NodeBuilder, NodeSettings},
+    service::{ClientSession, Cluster, ClusteredService, ServiceError},
+};
+
+use super::{
+    print_line,
+    site::{self, Site},
+    wait_for_end_of_input,
+};
+use crate::error::BenchError;
+
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A service that echoes every message.
+pub(super) struct Echo;
+
+impl ClusteredService for Echo {
+    fn on_session_message(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        session: Option<ClientSession>,
+        _timestamp: i64,
+        message: &[u8],
+    ) -> Result<(), ServiceError> {
+        if let Some(client) = session {
+            client.offer_within(cluster, TIMEOUT, message)?;
+        }
+        Ok(())
+    }
+}
+
+pub(super) fn driver(site: &Site) -> Result<(), BenchError> {
+    let settings = site.settings(&site::driver(&site.aeron_dir))?;
+    let mut builder = NodeBuilder::without_signals();
+    builder.add_driver(&settings)?;
+    run(builder, &settings)
+}
+
+/// Runs a driver, and an archive that listens on `channel`.
+pub(super) fn archive(site: &Site, channel: &str) -> Result<(), BenchError> {
+    let settings = site.settings(&site::archive(&site.aeron_dir, &site.disk, channel))?;
+    let mut builder = NodeBuilder::without_signals();
+    builder.add_driver(&settings)?;
+    builder.add_archive(&settings)?;
+    run(builder, &settings)
+}
+
+pub(super) fn node(
+    site: &Site,
+    membership: site::Membership<'_>,
+    service: Box<dyn ClusteredService>,
+) -> Result<(), BenchError> {
+    let mut settings = site.settings(&site::node(&site.aeron_dir, &site.disk, membership))?;
+    run(member(&mut settings, service)?, &settings)
+}
+
+/// Creates all components of a cluster member.
+pub(super) fn member(
+    settings: &mut NodeSettings,
+    service: Box<dyn ClusteredService>,
+) -> Result<NodeBuilder, BenchError> {
+    settings.fill_from_members();
+    let mut builder = NodeBuilder::without_signals();
+    builder.add_driver(settings)?;
+    builder.add_archive(settings)?;
+    builder.add_member(settings, Some(service))?;
+    Ok(builder)
+}
+
+fn run(builder: NodeBuilder, settings: &NodeSettings) -> Result<(), BenchError> {
+    let running = builder.run(&settings.process)?;
+    print_line(&format!("READY {}", running.backend()))?;
+    wait_for_end_of_input()
+}
