@@ -125,20 +125,6 @@ impl Row {
 
 use Stage::{Archives, Cluster, Drivers, Embedded, SpinningNode};
 
-/// The scenario with messages of random sizes. Only Taranis runs the first command, so its channel
-/// may have options that the other implementations lack.
-const fn random_sizes() -> Row {
-    Row::new(
-        "udp-sizes",
-        "UDP, 32 to 1,376 B at random",
-        Drivers,
-        "throughput channel=aeron:udp?endpoint=127.0.0.1:0 size=32..1376",
-    )
-    .for_others("throughput channel=aeron:udp?endpoint=127.0.0.1:0 size=32..1376")
-    .with_floor("bare-throughput size=32..1376 window=131072")
-    .with_targets("", &[Target(Rate, AtLeast(5.0), BetterPeer)])
-}
-
 const BATCHED: &[Target] = &[Target(Rate, AtLeast(2.0), BetterPeer)];
 const BATCH_OPTIONS: &str = "batches of 64, read as blocks; the peers offer single messages";
 const BESIDE_SESSIONS: &[Target] = &[Target(P50, AtMost(1.3), The(Reference))];
@@ -183,7 +169,15 @@ pub(super) static ROWS: [Row; 33] = [
         Drivers,
         "throughput channel=aeron:udp?endpoint=127.0.0.1:0 size=32",
     ),
-    random_sizes(),
+    Row::new(
+        "udp-sizes",
+        "UDP, 32 to 1,376 B at random",
+        Drivers,
+        "throughput channel=aeron:udp?endpoint=127.0.0.1:0 size=32..1376 pad=true",
+    )
+    .for_others("throughput channel=aeron:udp?endpoint=127.0.0.1:0 size=32..1376")
+    .with_floor("bare-throughput size=32..1376 window=131072")
+    .with_targets("set_datagram_padding", &[Target(Rate, AtLeast(5.0), BetterPeer)]),
     Row::new(
         "udp-rtt",
         "UDP round trip, 64 B",

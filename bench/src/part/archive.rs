@@ -4,13 +4,14 @@ use std::{path::Path, thread, time::Duration};
 
 use taranis_archive::{
     client::{Archive, ArchiveContext, Replay},
+    client::{ReadError, RecordingReader},
     codecs::SourceLocation,
 };
 use taranis_transport::client::{Client, Context, ExclusivePublication, Handlers};
 
 use super::{
     command::{Program, TimedPlan},
-    in_place, print_line, serve,
+    print_line, serve,
     site::Site,
     timed::MessageCount,
 };
@@ -210,11 +211,23 @@ impl ArchiveBenchmark<'_> {
     /// Measures the throughput of reading the same recording from the archive's directory.
     fn read_in_place(&mut self, dir: &Path, plan: TimedPlan) -> Result<String, BenchError> {
         let source = self.replay_source(plan)?;
+        let listed = self.archive.list_recordings(source.recording_id, 1)?;
+        let missing = || BenchError::Settings("the archive has no such recording".to_owned());
+        let failed = |error: ReadError| BenchError::Failed(error.to_string());
         print_line("STEADY")?;
         let clock = Stopwatch::new();
-        let read = in_place::read_recording(dir, source.recording_id, source.length)?;
+        let recording = listed.first().ok_or_else(missing)?;
+        let mut reader = RecordingReader::open(dir, recording, 0).map_err(failed)?;
+        reader.advance_limit(source.length).map_err(failed)?;
+        let (mut read, mut is_ordered) = (MessageCount::default(), true);
+        while !reader.is_at_limit() {
+            let polled = reader.poll(FRAGMENTS, |message| {
+                is_ordered &= read.take(message.payload)
+            });
+            polled.map_err(failed)?;
+        }
         let (messages, bytes, elapsed_ns) = (read.next, read.bytes, clock.ns());
-        read.check(messages == source.messages)?;
+        read.check(is_ordered && messages == source.messages)?;
         Ok(format!(
             "messages={messages} bytes={bytes} elapsed_ns={elapsed_ns} total={messages}"
         ))

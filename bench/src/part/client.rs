@@ -85,6 +85,7 @@ fn measure(site: &Site, command: &Command) -> Result<String, BenchError> {
 fn throughput(pair: &Pair<'_>, command: &Command, rig: &mut Rig) -> Result<String, BenchError> {
     let plan = command.plan;
     let (mut publication, mut subscription) = rig.one_way()?;
+    publication.set_datagram_padding(command.pads);
     let mut message = Message::of(plan.longest());
     let put =
         move |number| taken(publication.offer(&message.write(number, 0)[..plan.size(number)]));

@@ -101,6 +101,8 @@ pub(super) struct Command {
     pub(super) idle: usize,
     /// Whether the measuring threads spin instead of yielding.
     pub(super) spins: bool,
+    /// Whether the publisher pads its datagrams to equal length.
+    pub(super) pads: bool,
 }
 
 /// The message sizes, duration and rate of a fixed-duration measurement.
@@ -173,6 +175,7 @@ impl Command {
             window: 32 << 20,
             idle: 0,
             spins: false,
+            pads: false,
         };
         for word in words {
             let (key, value) = word.split_once('=').ok_or_else(refused)?;
@@ -196,6 +199,7 @@ impl Command {
             "rate" => self.plan.rate = Some(value.parse().ok().filter(|rate| *rate > 0)?),
             "pause_us" => self.plan.pause_ns = ns(value)? / 1_000,
             "idle" => self.idle = value.parse().ok()?,
+            "pad" => self.pads = value.parse().ok()?,
             "spin" => self.spins = value.parse().ok()?,
             "stream" => self.stream = value.parse().ok()?,
             "window" => self.window = value.parse().ok().filter(|window| *window >= 4_096)?,

@@ -17,7 +17,6 @@ mod bidder;
 mod client;
 mod command;
 mod gaps;
-mod in_place;
 mod invoked;
 mod members;
 mod node_cycles;

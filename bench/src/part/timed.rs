@@ -31,15 +31,9 @@ impl MessageCount {
     /// Counts a received message and returns whether it had the expected sequence number.
     #[inline]
     pub(super) fn take(&mut self, message: &[u8]) -> bool {
-        self.take_start(message, message.len())
-    }
-
-    /// Like [`Self::take`], given only the start of a message of `length` bytes.
-    #[inline]
-    pub(super) fn take_start(&mut self, start: &[u8], length: usize) -> bool {
-        let is_next = read(start).is_some_and(|(number, _)| number == self.next);
+        let is_next = read(message).is_some_and(|(number, _)| number == self.next);
         self.next += u64::from(is_next);
-        self.bytes += length as u64;
+        self.bytes += message.len() as u64;
         is_next
     }
 
