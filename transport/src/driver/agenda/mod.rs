@@ -200,6 +200,7 @@ impl Agenda {
 
     /// Schedules a housekeeping visit to every stream. These visits are spread over several duty
     /// cycles, at most `BACKLOG_SLICE` in each.
+    #[cfg(test)]
     pub(crate) fn wake_all(&mut self) {
         for entry in &mut self.entries {
             entry.postpone(&mut self.backlog);
@@ -221,6 +222,11 @@ impl Agenda {
         let has_work = !self.busy.is_empty() || self.has_backlog();
         self.polled = has_work.then_some(probe.depth);
         has_work
+    }
+
+    /// Returns a time that is no later than the earliest deadline of a resting stream.
+    pub(crate) fn next_deadline_ns(&self) -> Option<i64> {
+        self.deadlines.peek().map(|Reverse((due_ns, _))| *due_ns)
     }
 
     /// Returns whether any stream still waits for a housekeeping visit. The thread must not park
