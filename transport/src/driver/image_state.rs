@@ -215,6 +215,7 @@ impl ReceiverImageState {
     /// Records a measured round-trip time.
     pub(crate) fn set_round_trip_ns(&self, ns: i64) {
         self.round_trip.store_release(ns);
+        self.notifier.notify();
     }
 
     /// Returns the high-water mark, which is initially the image's join position.

@@ -10,7 +10,6 @@ use taranis_runtime::{
     clock::Now,
     config::{Bytes, ConfigError},
     cycle::Rng,
-    idmap::IdMap,
     mem::{
         OutOfRegion, Pages, RegionSource,
         broadcast::{BadBroadcast, Transmitter},
@@ -23,14 +22,18 @@ use taranis_runtime::{
 use super::{
     conductor::{
         ConductorParts, DriverConductor, TerminationValidator,
-        core::ConductorTables,
+        commands::Commands,
+        context::Context,
         counters::DriverCounters,
+        dispatch::Components,
         gossip::Gossip,
         look_ups::LookUps,
         name_table::NameTable,
+        names::Names,
         ports::Ports,
         reply::{Refusal, Reply},
-        visits::{AgentNotifications, Visits},
+        storage::LogStore,
+        visits::Visits,
     },
     context::DriverSettings,
     delegates::{FromReceiver, FromSender, Queues, ToReceiver, ToSender, queues},
@@ -46,7 +49,6 @@ use crate::{
     cnc::{CNC_FILE, NewCnc, create::DriverIdentity},
     counters::{SystemCounter, VERSION_INFO},
     loss_report::{LOSS_REPORT_FILE, LossReport},
-    uri::CanonicalSuffixes,
 };
 
 /// An error that prevents a driver from starting.
@@ -166,50 +168,29 @@ impl MediaDriver {
             settings.conductor_cycle_threshold.0.0,
         );
         cnc.ready(now.epoch_ms());
-        let visits = Visits::new();
-        let core = ConductorTables {
-            sender_ports: Ports::new(settings.sender_wildcard_port_range),
-            receiver_ports: Ports::new(settings.receiver_wildcard_port_range),
-            loss_report,
+        let names = Names::new(look_ups, gossip);
+        let components = Components::new(cnc.cnc().clone(), loss_report, names, &mut rng);
+        let context = Context {
+            logs: LogStore::new(directory.clone(), &settings, &counters),
+            ports: Ports::new(&settings),
+            visits: Visits::new(&sender, &receiver),
             settings,
-            directory: directory.clone(),
-            cnc,
+            now,
+            rng,
             counters,
             reply,
-            now,
-            clients: IdMap::new(),
-            ipc: IdMap::new(),
-            network: IdMap::new(),
-            pending_publications: IdMap::new(),
-            images: IdMap::new(),
-            subscriptions: Vec::new(),
-            send_endpoints: IdMap::new(),
-            receive_endpoints: IdMap::new(),
-            look_ups,
-            gossip,
-            suffixes: CanonicalSuffixes::default(),
-            next_session_id: rng.i32(..),
-            next_endpoint_id: 0,
-            // Start above 0, because an RTTM frame with receiver id 0 addresses all receivers.
-            next_receiver_id: rng.i64(1..),
-            notifications: AgentNotifications::of(&visits, &sender, &receiver),
             to_sender: sender_near.outbox,
             to_receiver: receiver_near.outbox,
-            unawaited_blocking_ops: std::collections::VecDeque::new(),
-            is_storage_low: false,
-            is_termination_requested: false,
-            rng,
         };
-        let ends = ConductorParts {
+        let parts = ConductorParts {
+            cnc,
             event_log,
-            commands,
             from_sender: sender_near.inbox,
             from_receiver: receiver_near.inbox,
-            visits,
             stall,
-            on_terminate,
         };
-        let conductor = DriverConductor::new(core, ends);
+        let commands = Commands::new(commands, on_terminate, now.mono_ns);
+        let conductor = DriverConductor::new(context, components, commands, parts);
         Ok(Self {
             directory,
             conductor,

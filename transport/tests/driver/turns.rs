@@ -1,6 +1,8 @@
 //! A driver and a client whose duty cycles the test runs one by one, so that it can inspect the
 //! work of each cycle.
 
+use std::path::PathBuf;
+
 use taranis_runtime::{
     agent::Agent,
     clock::Now,
@@ -135,10 +137,27 @@ impl SteppedDriver {
         self.conductor.cycle().unwrap();
     }
 
+    /// Runs one cycle of the driver's conductor alone.
+    pub(crate) fn cycle_conductor(&mut self) {
+        self.conductor.cycle().unwrap();
+    }
+
+    /// Makes a request of the client, and runs the client alone so that it writes its command.
+    pub(crate) fn ask<T>(&mut self, ask: impl FnOnce(&Aeron) -> T) -> T {
+        let (aeron, conductor) = self.client.as_mut().expect("it is connected");
+        let asked = ask(aeron);
+        conductor.do_cycle((self.clock)(), &RegionMapper::of_files());
+        asked
+    }
+
     /// Returns the contents of the only log buffer in `publications` or `images`.
     pub(crate) fn log_in(&self, folder: &str) -> Vec<u8> {
         let mut logs = std::fs::read_dir(self.fresh.join("driver").join(folder)).unwrap();
         std::fs::read(logs.next().unwrap().unwrap().path()).unwrap()
+    }
+
+    pub(crate) fn directory(&self) -> PathBuf {
+        self.fresh.join("driver")
     }
 
     /// Returns the I/O work of the sender and the receiver so far.

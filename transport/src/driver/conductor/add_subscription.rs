@@ -1,34 +1,30 @@
-//! The handling of commands that add a subscription (spec 04 §2.9).
+//! The handling of commands that add a subscription, and that add and remove its destinations
+//! (spec 04 §2.9, §2.12).
 //!
 //! An IPC subscription is added immediately, a spy once its hostnames are resolved, and a network
 //! subscription once its socket is bound.
 
-use taranis_runtime::io::{Outcome, SocketToken};
+use taranis_runtime::io::Outcome;
 
 use super::{
-    core::ConductorTables,
-    endpoints::{Destination, ReceiveEndpoint},
-    names::{PeerAddress, is_name},
+    clients::Clients,
+    context::Context,
+    receive_endpoints::ReceiveEndpoints,
     reply::Refusal,
-    resolve::{Key, Purpose},
+    resolve::{Purpose, read_channel},
     responses::Handshake,
-    subscriptions::{Subscription, SubscriptionKind},
+    sockets,
+    sources::Sources,
+    subscriptions::{Subscription, SubscriptionKind, Subscriptions, unknown_subscription},
     traffic_class,
-    work::{CommandIds, CommandStep, Progress, unexpected},
+    work::{CommandIds, CommandStep, Progress},
 };
 use crate::{
-    command::ErrorCode,
-    counters::type_id,
-    driver::{
-        delegates::{
-            ReceiveControl, ReceiveDestination, ReceiveEndpointId, ReceiveEndpointSeed, ToReceiver,
-        },
-        event_log::Code,
-        timestamps::ReceiveStamps,
-    },
+    command::{ErrorCode, Event},
+    driver::delegates::ReceiveEndpointId,
     uri::{
-        ChannelUri, ControlMode, SubscriptionParams, TimestampOffset, UdpChannel,
-        check_subscription, keys,
+        ChannelUri, ControlMode, SubscriptionParams, UdpChannel, check_destination,
+        check_subscription,
     },
 };
 
@@ -51,7 +47,7 @@ pub(crate) struct OpenReceive {
 }
 
 impl AddSubscription {
-    pub(super) fn into_subscription(self, kind: SubscriptionKind) -> Subscription {
+    fn into_subscription(self, kind: SubscriptionKind) -> Subscription {
         Subscription {
             registration_id: self.registration_id,
             client_id: self.client_id,
@@ -61,169 +57,124 @@ impl AddSubscription {
             params: self.params,
             kind,
             handshake: self.params.is_response.then_some(Handshake::Pending),
-            lacks_link: false,
         }
     }
 }
 
-impl ConductorTables {
-    pub(super) fn add_subscription(
-        &mut self,
-        request: CommandIds,
-        (stream_id, channel): (i32, &str),
-    ) -> Result<Progress, Refusal> {
-        let uri = self.read_channel(channel)?;
-        let params = SubscriptionParams::evaluate(&uri, &self.settings.subscription_defaults())?;
+/// A receive destination whose socket is being bound.
+#[derive(Debug)]
+pub(crate) struct OpenDestination {
+    endpoint: ReceiveEndpointId,
+    subscription_id: i64,
+    channel: UdpChannel,
+}
+
+/// One step of a client's command about a subscription, with the components that it involves.
+pub(super) struct SubscriptionCommand<'a> {
+    pub(super) request: CommandIds,
+    pub(super) context: &'a mut Context,
+    pub(super) clients: &'a mut Clients,
+    pub(super) subscriptions: &'a mut Subscriptions,
+    pub(super) endpoints: &'a mut ReceiveEndpoints,
+    pub(super) sources: Sources<'a>,
+}
+
+impl SubscriptionCommand<'_> {
+    pub(super) fn add(self, stream_id: i32, channel: &str) -> Result<Progress, Refusal> {
+        let uri = read_channel(self.context, channel)?;
+        let defaults = self.context.settings.subscription_defaults();
         let add = AddSubscription {
-            client_id: request.client_id,
-            registration_id: request.correlation_id,
+            client_id: self.request.client_id,
+            registration_id: self.request.correlation_id,
             stream_id,
-            params,
+            params: SubscriptionParams::evaluate(&uri, &defaults)?,
             channel: channel.to_owned(),
         };
-        if uri.is_ipc() && uri.is_spy() {
-            let text = format!("a spy requires a UDP channel, not IPC: channel={channel}");
-            return Err(Refusal::new(ErrorCode::InvalidChannel, text));
+        match (uri.is_ipc(), uri.is_spy()) {
+            (true, true) => {
+                let text = format!("a spy requires a UDP channel, not IPC: channel={channel}");
+                Err(Refusal::new(ErrorCode::InvalidChannel, text))
+            }
+            (true, false) => self.register(add, SubscriptionKind::Ipc),
+            (false, true) => Progress::resolve(&uri, Purpose::AddSpy(add)),
+            (false, false) => Progress::resolve(&uri, Purpose::AddSubscription(add)),
         }
-        if uri.is_ipc() {
-            self.register_subscription(add.into_subscription(SubscriptionKind::Ipc))?;
-            return Ok(Progress::Done);
-        }
-        let purpose = if uri.is_spy() {
-            Purpose::AddSpy(add)
-        } else {
-            Purpose::AddSubscription(add)
-        };
-        self.with_channel(request, &uri, purpose)
     }
 
     pub(super) fn add_spy(
-        &mut self,
+        self,
         add: AddSubscription,
         channel: UdpChannel,
     ) -> Result<Progress, Refusal> {
-        let kind = SubscriptionKind::Spy(Box::new(channel));
-        self.register_subscription(add.into_subscription(kind))?;
-        Ok(Progress::Done)
+        self.register(add, SubscriptionKind::Spy(Box::new(channel)))
     }
 
-    pub(super) fn add_network_subscription(
-        &mut self,
-        request: CommandIds,
+    pub(super) fn add_network(
+        self,
         add: AddSubscription,
         channel: UdpChannel,
     ) -> Result<Progress, Refusal> {
         check_subscription(&channel)?;
         check_supported(&channel.uri)?;
-        if let Some(endpoint) = self.find_receive_endpoint(&channel)? {
+        if let Some(endpoint) = self.endpoints.find(&channel)? {
             self.check_options(endpoint, &add)?;
-            if let Some(existing) = self.receive_endpoints.get(endpoint.0) {
-                for key in [keys::MEDIA_RCV_TS_OFFSET, keys::CHANNEL_RCV_TS_OFFSET] {
-                    confirm_timestamp(key, &existing.channel.uri, &channel.uri)?;
-                }
-                let has_one_socket = existing.destinations.len() == 1;
-                if has_one_socket && channel.control_mode != Some(ControlMode::Manual) {
-                    self.confirm_buffers(&existing.channel.uri, &channel.uri, false)?;
-                }
-                traffic_class::confirm(&existing.channel.uri, &channel.uri)?;
-                check_window(&add, existing.receive_buffer)?;
-            }
-            self.register_subscription(add.into_subscription(SubscriptionKind::Network(endpoint)))?;
-            return Ok(Progress::Done);
+            self.endpoints
+                .confirm(&self.context.settings, endpoint, &add, &channel)?;
+            return self.register(add, SubscriptionKind::Network(endpoint));
         }
         if channel.control_mode == Some(ControlMode::Manual) && !channel.has_explicit_endpoint() {
-            let endpoint = self.create_receive_endpoint(request, &add, channel, None)?;
-            self.register_subscription(add.into_subscription(SubscriptionKind::Network(endpoint)))?;
-            return Ok(Progress::Done);
+            let endpoint = self.endpoints.create(self.context, &add, channel, None)?;
+            return self.register(add, SubscriptionKind::Network(endpoint));
         }
-        let blocking_op = self.bind_receive(&channel, &channel.uri)?;
-        Ok(Progress::Waits(
-            CommandStep::OpenReceive(Box::new(OpenReceive { add, channel })),
-            blocking_op,
-        ))
+        let blocking_op = self.endpoints.bind(self.context, &channel, &channel.uri)?;
+        let step = CommandStep::OpenReceive(Box::new(OpenReceive { add, channel }));
+        Ok(Progress::Waits(step, blocking_op))
     }
 
-    pub(super) fn on_receive_socket(
-        &mut self,
-        request: CommandIds,
+    pub(super) fn on_socket(
+        self,
         step: OpenReceive,
         outcome: Outcome,
     ) -> Result<Progress, Refusal> {
         let OpenReceive { add, channel } = step;
-        let mut socket = match outcome {
-            Outcome::Socket(socket) => socket.offloaded(self.settings.socket_offload),
-            other => return Err(unexpected(&format!("bind: uri = {}", add.channel), &other)),
-        };
+        let what = format!("bind: uri = {}", add.channel);
+        let mut socket = sockets::bound(&self.context.settings, outcome, &what)?;
         traffic_class::apply(&mut socket, &channel.uri)?;
-        let endpoint = self.create_receive_endpoint(request, &add, channel, Some(socket))?;
-        self.register_subscription(add.into_subscription(SubscriptionKind::Network(endpoint)))?;
-        Ok(Progress::Done)
+        let endpoint = self
+            .endpoints
+            .create(self.context, &add, channel, Some(socket))?;
+        self.register(add, SubscriptionKind::Network(endpoint))
     }
 
-    fn create_receive_endpoint(
-        &mut self,
-        request: CommandIds,
-        add: &AddSubscription,
-        channel: UdpChannel,
-        socket: Option<SocketToken>,
-    ) -> Result<ReceiveEndpointId, Refusal> {
-        let id = ReceiveEndpointId(self.endpoint_id());
-        let own_tag = self.settings.receiver_group_tag;
-        let group_tag = channel.uri.group_tag()?.or(own_tag);
-        let stamps = ReceiveStamps::of(&channel.uri)?;
-        let granted = socket.as_ref().map(buffer_of);
-        let buffer = self.asked_receive_buffer(&channel.uri)?.or(granted);
-        check_window(add, buffer)?;
-        if let (Some(request), Some(granted)) = (buffer, granted) {
-            self.reply
-                .note_buffer(self.now.epoch_ms(), request, granted);
-        }
-        let (uri, asked_id) = (&add.channel, request.correlation_id);
-        let bound = socket
-            .as_ref()
-            .map_or_else(String::new, |socket| socket.local_address().to_string());
-        let mut batch = self.counters.batch(self.now.epoch_ms());
-        let status = batch.add(|counters, now_ms| {
-            let kind = (type_id::RECEIVE_CHANNEL_STATUS, "rcv-channel");
-            counters.channel(now_ms, kind, uri, &bound, asked_id)
-        })?;
-        let opened = match socket {
-            Some(socket) => {
-                let address = batch.add(|counters, now_ms| {
-                    let name = "rcv-local-sockaddr";
-                    counters.local_address(now_ms, name, status.id, &bound, asked_id)
-                })?;
-                Some((socket, address))
+    /// Registers a subscription, responds to the client, and then gives the subscription an image
+    /// of each matching stream that already exists.
+    fn register(
+        mut self,
+        add: AddSubscription,
+        kind: SubscriptionKind,
+    ) -> Result<Progress, Refusal> {
+        let subscription = add.into_subscription(kind);
+        let registered = self.clients.register(self.context, subscription.client_id);
+        let mut channel_status_id = -1;
+        if let Some(endpoint) = subscription.endpoint() {
+            channel_status_id = self.endpoints.status_id(endpoint);
+            self.endpoints.hold(endpoint);
+            if registered.is_err() {
+                self.endpoints.release(self.context, endpoint);
+            } else if subscription.has_interest() {
+                let (stream_id, session_id) = (subscription.stream_id, subscription.session_id);
+                self.endpoints
+                    .add_interest(self.context, endpoint, stream_id, session_id);
             }
-            None => None,
-        };
-        batch.keep();
-        let mut endpoint = ReceiveEndpoint::new(channel, status, buffer);
-        let destination = opened.map(|(socket, local_address)| {
-            endpoint.destinations.push(Destination {
-                registration_id: asked_id,
-                canonical_form: endpoint.channel.canonical_form.clone(),
-                control: control_of(&endpoint.channel, self.now.mono_ns),
-                local_address,
-                port: socket.local_address().port(),
-                is_closing: false,
-            });
-            new_destination(&endpoint.channel, asked_id, socket)
+        }
+        registered?;
+        self.context.reply.send(&Event::SubscriptionReady {
+            correlation_id: subscription.registration_id,
+            channel_status_id,
         });
-        let receiver_id = self.next_receiver_id;
-        self.next_receiver_id = self.next_receiver_id.wrapping_add(1);
-        let seed = ReceiveEndpointSeed {
-            id,
-            receiver_id,
-            group_tag,
-            stamps,
-            destination,
-        };
-        self.note(Code::ReceiveChannelCreation, uri);
-        self.receive_endpoints.insert(id.0, endpoint);
-        self.to_receiver
-            .send(ToReceiver::AddEndpoint(Box::new(seed)));
-        Ok(id)
+        self.subscriptions
+            .add(self.context, &mut self.sources, subscription);
+        Ok(Progress::Done)
     }
 
     /// Checks that a new subscription's options match those of existing subscriptions to the same
@@ -233,17 +184,16 @@ impl ConductorTables {
         endpoint: ReceiveEndpointId,
         add: &AddSubscription,
     ) -> Result<(), Refusal> {
-        let mut of_stream = self.subscriptions.iter().filter(|one| {
-            matches!(one.kind, SubscriptionKind::Network(id) if id == endpoint)
-                && one.stream_id == add.stream_id
-                && one.session_id == add.params.session_id
-        });
-        let Some(existing) = of_stream.next() else {
+        let alike = self
+            .subscriptions
+            .oldest_alike(endpoint, add.stream_id, add.params.session_id);
+        let Some(existing) = alike else {
             return Ok(());
         };
         let conflict = |key: &str, value: bool| {
             let text = format!(
-                "option conflicts with existing subscription: {key}={value} existingChannel={} channel={}",
+                "option conflicts with existing subscription: {key}={value} \
+                 existingChannel={} channel={}",
                 existing.channel, add.channel
             );
             Err(Refusal::invalid(text))
@@ -261,34 +211,143 @@ impl ConductorTables {
         }
         Ok(())
     }
-}
 
-/// Returns the channel's explicit control address, to which the receiver announces itself.
-pub(super) fn control_of(channel: &UdpChannel, now_ns: i64) -> Option<PeerAddress> {
-    let address = channel
-        .has_explicit_control()
-        .then_some(channel.local_control)?;
-    PeerAddress::of(&channel.uri, Key::Control, Some(address), now_ns)
-}
+    pub(super) fn remove(mut self, registration_id: i64) -> Result<Progress, Refusal> {
+        let sources = &mut self.sources;
+        if !self
+            .subscriptions
+            .remove(self.context, sources, self.endpoints, registration_id)
+        {
+            let client_id = self.request.client_id;
+            let text = format!(
+                "unknown subscription client_id={client_id} registration_id={registration_id}"
+            );
+            return Err(Refusal::new(ErrorCode::UnknownSubscription, text));
+        }
+        Ok(self.request.succeed(self.context))
+    }
 
-pub(super) fn new_destination(
-    channel: &UdpChannel,
-    registration_id: i64,
-    socket: SocketToken,
-) -> ReceiveDestination {
-    let control = if channel.is_multicast() {
-        Some(ReceiveControl::Group(channel.remote_control))
-    } else if channel.has_explicit_control() {
-        Some(ReceiveControl::Explicit(channel.local_control))
-    } else {
-        None
-    };
-    ReceiveDestination {
-        registration_id,
-        socket,
-        control,
-        is_named: channel.has_explicit_control() && is_name(&channel.uri, Key::Control),
-        ttl: channel.ttl,
+    /// Returns the receive endpoint of a subscription with `control-mode=manual`.
+    fn manual_endpoint(&self, subscription_id: i64) -> Result<ReceiveEndpointId, Refusal> {
+        let id = self.subscriptions.endpoint_of(subscription_id);
+        let id = id.ok_or_else(|| unknown_subscription(subscription_id))?;
+        match self.endpoints.channel(id) {
+            Some(channel) if channel.control_mode == Some(ControlMode::Manual) => Ok(id),
+            _ => Err(Refusal::new(
+                ErrorCode::InvalidChannel,
+                "channel does not allow manual control",
+            )),
+        }
+    }
+
+    /// Starts to add a destination. An IPC or spy destination is stored as a separate subscription
+    /// with the options of its own channel and the registration id of the parent subscription.
+    pub(super) fn add_destination(
+        self,
+        subscription_id: i64,
+        channel: &str,
+    ) -> Result<Progress, Refusal> {
+        self.manual_endpoint(subscription_id)?;
+        let uri = read_channel(self.context, channel)?;
+        if !uri.is_ipc() && !uri.is_spy() {
+            check_destination(&uri)?;
+            return Progress::resolve(&uri, Purpose::AddReceiveDestination { subscription_id });
+        }
+        let defaults = self.context.settings.subscription_defaults();
+        let params = SubscriptionParams::evaluate(&uri, &defaults)?;
+        let whole = self.subscriptions.get(subscription_id);
+        let whole = whole.ok_or_else(|| unknown_subscription(subscription_id))?;
+        let add = AddSubscription {
+            client_id: whole.client_id,
+            registration_id: subscription_id,
+            stream_id: whole.stream_id,
+            params,
+            channel: channel.to_owned(),
+        };
+        if uri.is_spy() {
+            return Progress::resolve(&uri, Purpose::AddSpyDestination(add));
+        }
+        Ok(self.add_local_destination(add, SubscriptionKind::Ipc))
+    }
+
+    pub(super) fn add_local_destination(
+        mut self,
+        add: AddSubscription,
+        kind: SubscriptionKind,
+    ) -> Progress {
+        let done = self.request.succeed(self.context);
+        self.subscriptions
+            .add(self.context, &mut self.sources, add.into_subscription(kind));
+        done
+    }
+
+    pub(super) fn open_destination(
+        self,
+        subscription_id: i64,
+        channel: UdpChannel,
+    ) -> Result<Progress, Refusal> {
+        let endpoint = self.manual_endpoint(subscription_id)?;
+        let blocking_op = self
+            .endpoints
+            .bind_destination(self.context, endpoint, &channel)?;
+        let step = OpenDestination {
+            endpoint,
+            subscription_id,
+            channel,
+        };
+        Ok(Progress::Waits(
+            CommandStep::OpenDestination(Box::new(step)),
+            blocking_op,
+        ))
+    }
+
+    pub(super) fn on_destination_socket(
+        self,
+        step: &OpenDestination,
+        outcome: Outcome,
+    ) -> Result<Progress, Refusal> {
+        let what = format!("bind: uri = {}", step.channel.uri);
+        let socket = sockets::bound(&self.context.settings, outcome, &what)?;
+        let ids = (step.subscription_id, self.request.correlation_id);
+        self.endpoints
+            .add_destination(self.context, step.endpoint, ids, &step.channel, socket)?;
+        Ok(self.request.succeed(self.context))
+    }
+
+    pub(super) fn remove_destination(
+        mut self,
+        subscription_id: i64,
+        channel: &str,
+    ) -> Result<Progress, Refusal> {
+        let uri = read_channel(self.context, channel)?;
+        if !uri.is_ipc() && !uri.is_spy() {
+            return Progress::resolve(&uri, Purpose::RemoveReceiveDestination { subscription_id });
+        }
+        if !self
+            .subscriptions
+            .has_local_destination(subscription_id, channel)
+        {
+            return Err(unknown_subscription(subscription_id));
+        }
+        let done = self.request.succeed(self.context);
+        self.subscriptions.remove_local_destination(
+            self.context,
+            &mut self.sources,
+            subscription_id,
+            channel,
+        );
+        Ok(done)
+    }
+
+    pub(super) fn close_destination(
+        self,
+        subscription_id: i64,
+        channel: &UdpChannel,
+    ) -> Result<Progress, Refusal> {
+        let endpoint = self.manual_endpoint(subscription_id)?;
+        self.endpoints
+            .remove_destination(self.context, endpoint, channel);
+        Ok(self.request.succeed(self.context))
     }
 }
 
@@ -298,43 +357,4 @@ pub(super) fn check_supported(uri: &ChannelUri) -> Result<(), Refusal> {
     uri.nak_delay_ns()?;
     uri.congestion_control()?;
     Ok(())
-}
-
-/// Checks that a channel has the same timestamp offset as the endpoint that it would share
-/// (04 §1.4). As in Aeron, the message says "subscription" even for a publication.
-pub(super) fn confirm_timestamp(
-    key: &'static str,
-    existing: &ChannelUri,
-    requested: &ChannelUri,
-) -> Result<(), Refusal> {
-    let offset = requested.timestamp_offset(key)?;
-    if offset == existing.timestamp_offset(key)? {
-        return Ok(());
-    }
-    let value = match offset {
-        None => "-1 (not specified)".to_owned(),
-        Some(TimestampOffset::Reserved) => "-8 (reserved)".to_owned(),
-        Some(TimestampOffset::Payload(offset)) => offset.to_string(),
-    };
-    Err(Refusal::invalid(format!(
-        "option conflicts with existing subscription: {key}={value} existingChannel={existing} channel={requested}"
-    )))
-}
-
-pub(super) fn buffer_of(socket: &SocketToken) -> i32 {
-    i32::try_from(socket.granted().receive_buffer_bytes).unwrap_or(i32::MAX)
-}
-
-/// Checks that the initial window fits in the requested receive buffer. The granted size is not
-/// used, because many hosts grant less and still work (03 §6.5).
-fn check_window(add: &AddSubscription, buffer: Option<i32>) -> Result<(), Refusal> {
-    let window = add.params.initial_window_length;
-    let Some(buffer) = buffer.filter(|buffer| window > *buffer) else {
-        return Ok(());
-    };
-    let text = format!(
-        "Initial window greater than SO_RCVBUF for channel: rcv-wnd={window} so-rcvbuf={buffer} channel={}",
-        add.channel
-    );
-    Err(Refusal::invalid(text))
 }

@@ -1,65 +1,80 @@
 //! The driver's record of its clients: their heartbeats, the resources they hold, and the cleanup
 //! when they close or time out (spec 04 §2.4).
 
+use std::collections::{BTreeMap, BTreeSet};
+
+use taranis_runtime::{idmap::IdMap, wakers::WakerRegistry};
+
 use super::{
-    core::ConductorTables,
-    counters::{AllocatedCounter, DriverCounters, Ids},
+    context::Context,
+    counters::{AllocatedCounter, Ids, NO_OWNER},
     reply::Refusal,
+    rounds::Rounds,
+    work::{CommandIds, Progress},
 };
 use crate::{
     command::{ErrorCode, Event},
-    counters::{OUR_COMMIT, SystemCounter, heartbeat_key, heartbeat_label, type_id},
+    counters::{SystemCounter, heartbeat_key, heartbeat_label, type_id},
 };
+
+/// The driver's clients.
+#[derive(Debug, Default)]
+pub(super) struct Clients {
+    table: IdMap<Client>,
+    rounds: Rounds,
+    /// The clients that did not send wake-ups when they were last checked.
+    strangers: BTreeSet<i64>,
+}
 
 /// A client, tracked from its first command that creates a resource.
 #[derive(Debug)]
-pub(crate) struct Client {
+struct Client {
     heartbeat: AllocatedCounter,
     /// The last value of the client's heartbeat, and the monotonic time at which it changed.
     last_beat: (i64, i64),
-    publications: Vec<PublicationLink>,
-    counters: Vec<ClientCounter>,
+    publications: Registrations<PublicationRef>,
+    counter_ids: Registrations<i32>,
     is_closed: bool,
-    is_ours: bool,
 }
 
-/// A client's reference to a publication.
-#[derive(Clone, Copy, Debug)]
-struct PublicationLink {
-    registration_id: i64,
-    publication: PublicationRef,
+/// A client's resources of one kind, by registration id. A faulty client may use an id twice, so
+/// each key also has a sequence number.
+#[derive(Debug)]
+struct Registrations<T> {
+    all: BTreeMap<(i64, u64), T>,
+    added: u64,
 }
 
 /// A publication, identified by its original registration id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum PublicationRef {
+pub(super) enum PublicationRef {
     Ipc(i64),
     Network(i64),
 }
 
-#[derive(Clone, Copy, Debug)]
-struct ClientCounter {
-    registration_id: i64,
-    counter_id: i32,
+impl<T> Registrations<T> {
+    fn new() -> Self {
+        Self {
+            all: BTreeMap::new(),
+            added: 0,
+        }
+    }
+
+    fn add(&mut self, registration_id: i64, resource: T) {
+        self.added += 1;
+        self.all.insert((registration_id, self.added), resource);
+    }
+
+    fn remove(&mut self, registration_id: i64) -> Option<T> {
+        let mut of_id = self
+            .all
+            .range((registration_id, 0)..=(registration_id, u64::MAX));
+        let key = *of_id.next()?.0;
+        self.all.remove(&key)
+    }
 }
 
 impl Client {
-    /// Returns whether the client uses this library (Taranis) rather than Aeron's, judging by the
-    /// version text in the label of its heartbeat counter.
-    pub(super) fn is_ours(&mut self, counters: &DriverCounters) -> bool {
-        self.is_ours = self.is_ours || counters.label_has(self.heartbeat.id, OUR_COMMIT);
-        self.is_ours
-    }
-
-    pub(super) fn ipc_publications(&self) -> impl Iterator<Item = i64> {
-        self.publications
-            .iter()
-            .filter_map(|link| match link.publication {
-                PublicationRef::Ipc(id) => Some(id),
-                PublicationRef::Network(_) => None,
-            })
-    }
-
     /// Returns whether the client's heartbeat has not changed for `liveness_ns`. The heartbeat is a
     /// wall-clock time and the clock can be stepped, so only changes matter, not the value.
     fn is_silent(&mut self, now_ns: i64, liveness_ns: i64) -> bool {
@@ -69,59 +84,73 @@ impl Client {
         }
         now_ns - self.last_beat.1 > liveness_ns
     }
+
+    fn free_counters(&mut self, context: &mut Context) {
+        for ((registration_id, _), counter_id) in std::mem::take(&mut self.counter_ids.all) {
+            free_counter(context, registration_id, counter_id);
+        }
+    }
 }
 
-impl ConductorTables {
-    /// Returns the client, registering it if it is new. A new client's heartbeat counter is
-    /// announced before any response to its command.
-    pub(super) fn client(&mut self, client_id: i64) -> Result<&mut Client, Refusal> {
-        if !self.clients.contains_key(client_id) {
+impl Clients {
+    pub(super) fn contains(&self, client_id: i64) -> bool {
+        self.table.contains_key(client_id)
+    }
+
+    /// Registers a client if it is new. A new client's heartbeat counter is announced before any
+    /// response to its command.
+    pub(super) fn register(
+        &mut self,
+        context: &mut Context,
+        client_id: i64,
+    ) -> Result<(), Refusal> {
+        self.client(context, client_id).map(|_| ())
+    }
+
+    fn client(&mut self, context: &mut Context, client_id: i64) -> Result<&mut Client, Refusal> {
+        if !self.table.contains_key(client_id) {
             let ids = Ids {
                 registration_id: client_id,
                 owner_id: client_id,
                 reference_id: 0,
             };
             let (key, label) = (heartbeat_key(client_id), heartbeat_label(client_id));
-            let now_ms = self.now_ms();
-            let heartbeat = self.counters.allocate(
-                now_ms,
-                type_id::CLIENT_HEARTBEAT,
-                (&key, &label),
-                ids,
-                now_ms,
-            )?;
-            self.reply.send(&Event::CounterReady {
+            let (now_ms, type_id) = (context.now_ms(), type_id::CLIENT_HEARTBEAT);
+            let heartbeat =
+                context
+                    .counters
+                    .allocate(now_ms, type_id, (&key, &label), ids, now_ms)?;
+            context.reply.send(&Event::CounterReady {
                 correlation_id: client_id,
                 counter_id: heartbeat.id,
             });
             let client = Client {
                 heartbeat,
-                last_beat: (now_ms, self.now_ns()),
-                publications: Vec::new(),
-                counters: Vec::new(),
+                last_beat: (now_ms, context.now_ns()),
+                publications: Registrations::new(),
+                counter_ids: Registrations::new(),
                 is_closed: false,
-                is_ours: false,
             };
-            self.clients.insert(client_id, client);
+            self.table.insert(client_id, client);
+            self.rounds.insert(client_id);
         }
         Ok(self
-            .clients
+            .table
             .get_mut(client_id)
             .expect("it was inserted above"))
     }
 
-    /// Records that a client holds a reference to a publication.
+    /// Records that a client holds a reference to a publication. Returns the id of the client's
+    /// heartbeat counter.
     pub(super) fn hold(
         &mut self,
-        client_id: i64,
-        registration_id: i64,
+        context: &mut Context,
+        request: CommandIds,
         publication: PublicationRef,
-    ) -> Result<(), Refusal> {
-        self.client(client_id)?.publications.push(PublicationLink {
-            registration_id,
-            publication,
-        });
-        Ok(())
+    ) -> Result<i32, Refusal> {
+        let client = self.client(context, request.client_id)?;
+        client.publications.add(request.correlation_id, publication);
+        Ok(client.heartbeat.id)
     }
 
     /// Removes a client's reference to a publication, and returns that publication.
@@ -130,49 +159,34 @@ impl ConductorTables {
         client_id: i64,
         registration_id: i64,
     ) -> Result<PublicationRef, Refusal> {
-        let unknown = || {
-            unknown(
-                ErrorCode::UnknownPublication,
-                "publication",
-                client_id,
-                registration_id,
-            )
-        };
-        let client = self.clients.get_mut(client_id).ok_or_else(unknown)?;
-        let is_it = |link: &PublicationLink| link.registration_id == registration_id;
-        let at = client
-            .publications
-            .iter()
-            .position(is_it)
-            .ok_or_else(unknown)?;
-        Ok(client.publications.remove(at).publication)
+        let client = self.table.get_mut(client_id);
+        let publication = client.and_then(|client| client.publications.remove(registration_id));
+        let code = ErrorCode::UnknownPublication;
+        publication.ok_or_else(|| unknown(code, "publication", client_id, registration_id))
     }
 
     pub(super) fn add_counter(
         &mut self,
-        (client_id, correlation_id): (i64, i64),
+        context: &mut Context,
+        request: CommandIds,
         type_id: i32,
         key: &[u8],
         label: &[u8],
     ) -> Result<(), Refusal> {
-        self.client(client_id)?;
+        let client = self.client(context, request.client_id)?;
+        let correlation_id = request.correlation_id;
         let ids = Ids {
             registration_id: correlation_id,
-            owner_id: client_id,
+            owner_id: request.client_id,
             reference_id: 0,
         };
-        let label = String::from_utf8_lossy(label);
-        let now_ms = self.now_ms();
-        let counter_id = self
+        let (now_ms, label) = (context.now_ms(), String::from_utf8_lossy(label));
+        let counter_id = context
             .counters
             .allocate(now_ms, type_id, (key, &label), ids, 0)?
             .id;
-        let counter = ClientCounter {
-            registration_id: correlation_id,
-            counter_id,
-        };
-        self.client(client_id)?.counters.push(counter);
-        self.reply.send(&Event::CounterReady {
+        client.counter_ids.add(correlation_id, counter_id);
+        context.reply.send(&Event::CounterReady {
             correlation_id,
             counter_id,
         });
@@ -181,34 +195,37 @@ impl ConductorTables {
 
     pub(super) fn add_static_counter(
         &mut self,
-        (client_id, correlation_id): (i64, i64),
+        context: &mut Context,
+        request: CommandIds,
         registration_id: i64,
         (type_id, key, label): (i32, &[u8], &[u8]),
     ) -> Result<(), Refusal> {
-        self.client(client_id)?;
-        let counter_id = match self.counters.find(type_id, registration_id) {
+        self.register(context, request.client_id)?;
+        let counter_id = match context.counters.find(type_id, registration_id) {
             Some((counter_id, true)) => counter_id,
             Some((counter_id, false)) => {
                 let text = format!(
-                    "cannot add static counter, because a non-static counter exists (counterId={counter_id}) \
-                     for typeId={type_id} and registrationId={registration_id}"
+                    "cannot add static counter, because a non-static counter exists \
+                     (counterId={counter_id}) for typeId={type_id} and \
+                     registrationId={registration_id}"
                 );
                 return Err(Refusal::new(ErrorCode::GenericError, text));
             }
             None => {
                 let ids = Ids {
                     registration_id,
-                    owner_id: super::counters::NO_OWNER,
+                    owner_id: NO_OWNER,
                     reference_id: 0,
                 };
                 let label = String::from_utf8_lossy(label);
-                self.counters
-                    .allocate(self.now.epoch_ms(), type_id, (key, &label), ids, 0)?
+                context
+                    .counters
+                    .allocate(context.now.epoch_ms(), type_id, (key, &label), ids, 0)?
                     .id
             }
         };
-        self.reply.send(&Event::StaticCounter {
-            correlation_id,
+        context.reply.send(&Event::StaticCounter {
+            correlation_id: request.correlation_id,
             counter_id,
         });
         Ok(())
@@ -216,30 +233,24 @@ impl ConductorTables {
 
     pub(super) fn remove_counter(
         &mut self,
-        (client_id, correlation_id): (i64, i64),
+        context: &mut Context,
+        request: CommandIds,
         registration_id: i64,
-    ) -> Result<(), Refusal> {
-        let unknown = || {
-            unknown(
-                ErrorCode::UnknownCounter,
-                "counter",
-                client_id,
-                registration_id,
-            )
+    ) -> Result<Progress, Refusal> {
+        let client = self.table.get_mut(request.client_id);
+        let Some(counter_id) = client.and_then(|one| one.counter_ids.remove(registration_id))
+        else {
+            let code = ErrorCode::UnknownCounter;
+            return Err(unknown(code, "counter", request.client_id, registration_id));
         };
-        let client = self.clients.get_mut(client_id).ok_or_else(unknown)?;
-        let is_it = |counter: &ClientCounter| counter.registration_id == registration_id;
-        let at = client.counters.iter().position(is_it).ok_or_else(unknown)?;
-        let counter = client.counters.remove(at);
-        self.reply.success(correlation_id);
-        self.free_client_counter(registration_id, counter.counter_id);
-        Ok(())
+        let done = request.succeed(context);
+        free_counter(context, registration_id, counter_id);
+        Ok(done)
     }
 
     /// Updates a client's heartbeat. Keepalives from unknown clients are ignored.
-    pub(super) fn keepalive(&mut self, client_id: i64) {
-        let now_ms = self.now_ms();
-        if let Some(client) = self.clients.get_mut(client_id) {
+    pub(super) fn keepalive(&self, client_id: i64, now_ms: i64) {
+        if let Some(client) = self.table.get(client_id) {
             client.heartbeat.word.store_release(now_ms);
         }
     }
@@ -247,65 +258,76 @@ impl ConductorTables {
     /// Marks a client as closed; the next timer check cleans it up. Its counters are freed
     /// immediately, because a restarted archive would mistake them for those of another running
     /// archive.
-    pub(super) fn close_client(&mut self, client_id: i64) {
-        if let Some(client) = self.clients.get_mut(client_id) {
+    pub(super) fn close(&mut self, context: &mut Context, client_id: i64) {
+        if let Some(client) = self.table.get_mut(client_id) {
             client.heartbeat.word.store_release(0);
             client.is_closed = true;
-            for counter in std::mem::take(&mut client.counters) {
-                self.free_client_counter(counter.registration_id, counter.counter_id);
+            client.free_counters(context);
+        }
+    }
+
+    pub(super) fn deadline_ns(&self) -> i64 {
+        self.rounds.deadline_ns()
+    }
+
+    /// Removes the clients that have closed or timed out, among those whose check is due. `release`
+    /// receives the id and the publications of each, and must also remove its subscriptions.
+    /// Returns the number of clients checked.
+    pub(super) fn check(
+        &mut self,
+        context: &mut Context,
+        wakers: &WakerRegistry,
+        mut release: impl FnMut(&mut Context, i64, Vec<PublicationRef>),
+    ) -> usize {
+        let (now_ns, liveness_ns) = (context.now_ns(), context.settings.client_liveness_timeout.0);
+        let due = self.rounds.slice(now_ns, context.settings.timer_interval.0);
+        for &client_id in due.iter().rev() {
+            let client = self.table.get_mut(client_id);
+            let is_gone =
+                client.is_some_and(|one| one.is_closed || one.is_silent(now_ns, liveness_ns));
+            if is_gone && let Some(mut client) = self.table.remove(client_id) {
+                self.rounds.remove(client_id);
+                if !client.is_closed {
+                    context.count(SystemCounter::ClientTimeouts);
+                    context.reply.send(&Event::ClientTimeout { client_id });
+                }
+                client.free_counters(context);
+                release(
+                    context,
+                    client_id,
+                    client.publications.all.into_values().collect(),
+                );
+                free_counter(context, client_id, client.heartbeat.id);
             }
+            self.check_waker(wakers, client_id);
+        }
+        due.len()
+    }
+
+    /// Records whether a client wakes the driver when it has work for it.
+    pub(super) fn check_waker(&mut self, wakers: &WakerRegistry, client_id: i64) {
+        if self.contains(client_id) && !wakers.knows(client_id) {
+            self.strangers.insert(client_id);
+        } else {
+            self.strangers.remove(&client_id);
         }
     }
 
-    /// Removes clients that have closed or timed out. Runs once per timer interval.
-    pub(super) fn check_clients(&mut self) {
-        let (now_ns, liveness_ns) = (self.now_ns(), self.settings.client_liveness_timeout.0);
-        let mut gone = Vec::new();
-        self.clients.for_each_mut(|client_id, client| {
-            if client.is_closed || client.is_silent(now_ns, liveness_ns) {
-                gone.push((client_id, client.is_closed));
-            }
-        });
-        for (client_id, is_closed) in gone {
-            if !is_closed {
-                self.counters
-                    .system(SystemCounter::ClientTimeouts)
-                    .increment();
-                self.reply.send(&Event::ClientTimeout { client_id });
-            }
-            self.delete_client(client_id);
+    /// Tells the driver's threads whether they must poll for a client that sends no wake-ups.
+    pub(super) fn report_strangers(&mut self, wakers: &WakerRegistry) {
+        while self.strangers.first().is_some_and(|id| wakers.knows(*id)) {
+            self.strangers.pop_first();
         }
+        wakers.expect_strangers(!self.strangers.is_empty());
     }
+}
 
-    fn delete_client(&mut self, client_id: i64) {
-        let Some(client) = self.clients.remove(client_id) else {
-            return;
-        };
-        for link in client.publications {
-            self.release_publication(link.publication, false);
-        }
-        for counter in client.counters {
-            self.free_client_counter(counter.registration_id, counter.counter_id);
-        }
-        self.remove_subscriptions_of(client_id);
-        self.free_client_counter(client_id, client.heartbeat.id);
-    }
-
-    fn free_client_counter(&mut self, registration_id: i64, counter_id: i32) {
-        self.reply.send(&Event::UnavailableCounter {
-            registration_id,
-            counter_id,
-        });
-        self.counters.free(self.now.epoch_ms(), counter_id);
-    }
-
-    /// Releases one reference to a publication. `revoke` discards the data that is not sent yet.
-    pub(super) fn release_publication(&mut self, publication: PublicationRef, revoke: bool) {
-        match publication {
-            PublicationRef::Ipc(id) => self.release_ipc(id, revoke),
-            PublicationRef::Network(id) => self.release_network(id, revoke),
-        }
-    }
+fn free_counter(context: &mut Context, registration_id: i64, counter_id: i32) {
+    context.reply.send(&Event::UnavailableCounter {
+        registration_id,
+        counter_id,
+    });
+    context.free_counter(counter_id);
 }
 
 fn unknown(code: ErrorCode, what: &str, client_id: i64, registration_id: i64) -> Refusal {

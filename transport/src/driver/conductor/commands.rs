@@ -1,26 +1,150 @@
-//! The dispatch of client commands. The conductor starts at most one command per duty cycle
-//! (spec 04 §2.1).
+//! The clients' commands, from the to-driver ring to their response. The conductor starts at most
+//! one command per duty cycle (spec 04 §2.1).
 
-use std::net::SocketAddr;
-
-use taranis_runtime::{cycle::Cycle, mem::ring::Action};
+use taranis_runtime::{
+    cycle::Cycle,
+    io::{BlockingOp, Outcome, Ticket},
+    mem::ring::{Action, mpsc::Consumer},
+};
 
 use super::{
-    DriverConductor, TerminationValidator,
-    core::ConductorTables,
+    TerminationValidator,
+    completions::Completions,
+    context::Context,
+    dispatch::Components,
+    order::CommandScheduler,
     reply::Refusal,
-    work::{CommandIds, Progress},
+    work::{CommandIds, CommandStep, PendingCommand, Progress, WaitReason},
 };
-use crate::command::{Command, CommandBody, CommandRefused, ErrorCode, Event};
-use crate::counters::SystemCounter;
-use crate::driver::delegates::PublicationError;
+use crate::{
+    command::{Command, CommandBody, CommandRefused, ErrorCode},
+    counters::SystemCounter,
+};
 
-/// The maximum length of the reason for rejecting an image, in bytes.
-const REASON_MAX: usize = 1023;
+/// The to-driver ring, and the commands that were read from it and are not answered yet.
+pub(crate) struct Commands {
+    ring: Consumer,
+    order: CommandScheduler,
+    /// The consumer position of the ring, and the time since which it has been stuck there.
+    blocked: (i64, i64),
+    termination: Termination,
+}
 
-impl DriverConductor {
-    /// Executes or starts the next client command, and returns the work count.
-    pub(super) fn take_command(&mut self, cycle: &mut Cycle<'_>) -> usize {
+struct Termination {
+    validator: TerminationValidator,
+    /// Whether a client has requested termination and the validator has accepted it.
+    is_requested: bool,
+}
+
+impl Commands {
+    pub(crate) fn new(ring: Consumer, validator: TerminationValidator, now_ns: i64) -> Self {
+        Self {
+            ring,
+            order: CommandScheduler::default(),
+            blocked: (0, now_ns),
+            termination: Termination {
+                validator,
+                is_requested: false,
+            },
+        }
+    }
+
+    pub(super) fn has_work(&self) -> bool {
+        let ring = self.ring.ring();
+        ring.consumer_position() != ring.producer_position() || !self.order.is_empty()
+    }
+
+    pub(super) fn waits_for(&self, ticket: Ticket) -> bool {
+        self.order.waits_for(ticket)
+    }
+
+    pub(super) fn is_termination_requested(&self) -> bool {
+        self.termination.is_requested
+    }
+
+    /// Unblocks the to-driver ring if a client died between claim and commit, which would otherwise
+    /// block all other clients (01 §3.5). Runs once per timer interval.
+    pub(super) fn check_blocked(&mut self, context: &Context) {
+        let (ring, now_ns) = (self.ring.ring(), context.now_ns());
+        let (consumer, producer) = (ring.consumer_position(), ring.producer_position());
+        let (position, since_ns) = self.blocked;
+        if consumer != position || consumer == producer {
+            self.blocked = (consumer, now_ns);
+        } else if now_ns - since_ns > context.settings.client_liveness_timeout.0
+            && self.ring.unblock()
+        {
+            context.count(SystemCounter::UnblockedCommands);
+        }
+    }
+
+    /// Advances the commands in progress and starts the next one. Returns the work count.
+    pub(super) fn poll(
+        &mut self,
+        context: &mut Context,
+        components: &mut Components,
+        cycle: &mut Cycle<'_>,
+        completions: &mut Completions,
+    ) -> usize {
+        let mut done = 0;
+        for _ in 0..self.order.in_progress.len() {
+            let Some(mut work) = self.order.in_progress.pop_front() else {
+                break;
+            };
+            let Some(outcome) = self.outcome_of(&mut work, components, cycle, completions) else {
+                self.order.in_progress.push_back(work);
+                continue;
+            };
+            let progress = components.advance(context, work.request, work.step, outcome);
+            self.on_progress(context, components, cycle, work.request, progress);
+            done += 1;
+        }
+        // If a command has just advanced and others are still in progress, take no new command in
+        // this cycle, so that those that waited for it run first.
+        if done > 0 && !self.order.in_progress.is_empty() {
+            return done;
+        }
+        done + self.take_next(context, components, cycle)
+    }
+
+    /// Returns the result that a command waits for, once it can continue.
+    fn outcome_of(
+        &self,
+        work: &mut PendingCommand,
+        components: &mut Components,
+        cycle: &mut Cycle<'_>,
+        completions: &mut Completions,
+    ) -> Option<Outcome> {
+        match &work.waiting {
+            WaitReason::Room(blocking_op) => {
+                if let Ok(ticket) = cycle.chores.ask(blocking_op.clone()) {
+                    work.waiting = WaitReason::Outcome(ticket);
+                }
+                None
+            }
+            _ if work.step.may_bind_next() && self.order.is_binding() => None,
+            WaitReason::Promise(id) => (!components.is_pending(*id)).then_some(Outcome::Done),
+            WaitReason::Outcome(ticket) => completions.take(*ticket).or_else(|| {
+                // A lookup that takes too long is replaced with the hostname's last known address.
+                let CommandStep::Resolve(step) = &work.step else {
+                    return None;
+                };
+                let late_ns = step.late_ns()?;
+                if cycle.now.mono_ns < late_ns {
+                    cycle.wake.at(late_ns);
+                    return None;
+                }
+                components.fall_back(step, *ticket)
+            }),
+        }
+    }
+
+    /// Executes or starts the next command, and returns the work count.
+    fn take_next(
+        &mut self,
+        context: &mut Context,
+        components: &mut Components,
+        cycle: &mut Cycle<'_>,
+    ) -> usize {
         if let Some(at_ns) = self
             .order
             .passable_ns()
@@ -29,199 +153,120 @@ impl DriverConductor {
             cycle.wake.at(at_ns);
             return 0;
         }
-        if !self.core.has_room() {
-            return 0;
-        }
-        let Some(held) = self.order.release() else {
-            return self.read_command(cycle);
-        };
-        if let Ok(command) = Command::decode(held.type_id, &held.message) {
-            let (request, progress) = self.core.begin(&command, &mut self.on_terminate);
-            self.on_progress(request, progress, cycle);
-        }
-        1
-    }
-
-    fn read_command(&mut self, cycle: &mut Cycle<'_>) -> usize {
-        if self.order.is_full() {
+        if !context.has_room() {
             return 0;
         }
         let mut taken = None;
-        let read = self.commands.controlled_read(1, |type_id, message| {
-            match Command::decode(type_id, message) {
-                Ok(command) if self.order.hold(&command, message) => {}
-                Ok(command) => taken = Some(self.core.begin(&command, &mut self.on_terminate)),
-                Err(refused) => self.core.refuse_malformed(&refused),
+        let mut begin = |context: &mut Context, command: &Command<'_>| {
+            context.reply.events.command(command);
+            if let CommandBody::TerminateDriver { token } = command.body {
+                self.termination.is_requested |= (self.termination.validator)(token);
             }
-            Action::Continue
-        });
-        if let Err(corrupt) = &read {
-            let now_ms = self.core.now.epoch_ms();
-            let refusal = Refusal::new(ErrorCode::MalformedCommand, corrupt.to_string());
-            self.core.reply.record(now_ms, &refusal);
-        }
+            let request = CommandIds {
+                client_id: command.client_id,
+                correlation_id: command.correlation_id,
+            };
+            taken = Some((request, components.execute(context, request, command.body)));
+        };
+        let work = if let Some(held) = self.order.release() {
+            if let Ok(command) = Command::decode(held.type_id, &held.message) {
+                begin(context, &command);
+            }
+            1
+        } else if self.order.is_full() {
+            0
+        } else {
+            let read = self.ring.controlled_read(1, |type_id, message| {
+                match Command::decode(type_id, message) {
+                    Ok(command) if self.order.hold(&command, message) => {}
+                    Ok(command) => begin(context, &command),
+                    Err(refused) => refuse_malformed(context, &refused),
+                }
+                Action::Continue
+            });
+            read.unwrap_or_else(|corrupt| {
+                context.record(&Refusal::new(
+                    ErrorCode::MalformedCommand,
+                    corrupt.to_string(),
+                ));
+                1
+            })
+        };
         if let Some((request, progress)) = taken {
-            self.on_progress(request, progress, cycle);
+            self.on_progress(context, components, cycle, request, progress);
         }
-        read.unwrap_or(1)
+        work
+    }
+
+    /// Continues a command as far as it can go without waiting, and queues it if it must wait.
+    fn on_progress(
+        &mut self,
+        context: &mut Context,
+        components: &mut Components,
+        cycle: &mut Cycle<'_>,
+        request: CommandIds,
+        mut progress: Result<Progress, Refusal>,
+    ) {
+        let now_ms = context.now_ms();
+        let mut ask = |blocking_op: BlockingOp| match cycle.chores.ask(blocking_op.clone()) {
+            Ok(ticket) => WaitReason::Outcome(ticket),
+            Err(_) => WaitReason::Room(blocking_op),
+        };
+        let next = loop {
+            progress = match progress {
+                Ok(Progress::Done) => break None,
+                Ok(Progress::Waits(step, blocking_op)) => break Some((step, ask(blocking_op))),
+                Ok(Progress::Follows(step, id)) => break Some((step, WaitReason::Promise(id))),
+                Ok(Progress::Resolves(channel)) => {
+                    components.resolve(context, request, channel.0, channel.1)
+                }
+                Ok(Progress::Resolved(channel)) => {
+                    components.on_channel(context, request, *channel)
+                }
+                Ok(Progress::Maps(step, log)) => {
+                    let created = context
+                        .logs
+                        .create(log, cycle.names, &mut context.reply, now_ms);
+                    if created.is_err() {
+                        components.end_pending(context, request.correlation_id);
+                    }
+                    created.map(|blocking_op| Progress::Waits(step, blocking_op))
+                }
+                Err(refusal) => {
+                    context
+                        .reply
+                        .refuse(now_ms, request.correlation_id, &refusal);
+                    break None;
+                }
+            };
+        };
+        components
+            .clients()
+            .check_waker(cycle.waker_registry, request.client_id);
+        if let Some((step, waiting)) = next {
+            self.order.in_progress.push_back(PendingCommand {
+                since_ns: cycle.now.mono_ns,
+                request,
+                step,
+                waiting,
+            });
+        }
     }
 }
 
-impl ConductorTables {
-    fn begin(
-        &mut self,
-        command: &Command<'_>,
-        on_terminate: &mut TerminationValidator,
-    ) -> (CommandIds, Result<Progress, Refusal>) {
-        self.reply.events.command(command);
-        if let CommandBody::TerminateDriver { token } = command.body {
-            self.is_termination_requested |= on_terminate(token);
+fn refuse_malformed(context: &mut Context, refused: &CommandRefused) {
+    let (code, correlation_id) = match refused {
+        CommandRefused::UnknownTypeId { correlation_id, .. } => {
+            (ErrorCode::UnknownCommandTypeId, *correlation_id)
         }
-        let request = CommandIds {
-            client_id: command.client_id,
-            correlation_id: command.correlation_id,
-        };
-        (request, self.execute(request, command.body))
-    }
-
-    fn refuse_malformed(&mut self, refused: &CommandRefused) {
-        let (code, correlation_id) = match refused {
-            CommandRefused::UnknownTypeId { correlation_id, .. } => {
-                (ErrorCode::UnknownCommandTypeId, *correlation_id)
-            }
-            CommandRefused::Malformed { correlation_id, .. } => {
-                (ErrorCode::MalformedCommand, *correlation_id)
-            }
-        };
-        let refusal = Refusal::new(code, refused.to_string());
-        let now_ms = self.now_ms();
-        match correlation_id {
-            Some(correlation_id) => self.reply.refuse(now_ms, correlation_id, &refusal),
-            None => self.reply.record(now_ms, &refusal),
+        CommandRefused::Malformed { correlation_id, .. } => {
+            (ErrorCode::MalformedCommand, *correlation_id)
         }
-    }
-
-    fn execute(&mut self, request: CommandIds, body: CommandBody<'_>) -> Result<Progress, Refusal> {
-        match body {
-            CommandBody::AddPublication { stream_id, channel } => {
-                return self.add_publication(request, (stream_id, channel), false);
-            }
-            CommandBody::AddExclusivePublication { stream_id, channel } => {
-                return self.add_publication(request, (stream_id, channel), true);
-            }
-            CommandBody::AddSubscription { stream_id, channel } => {
-                return self.add_subscription(request, (stream_id, channel));
-            }
-            CommandBody::AddDestination {
-                registration_id,
-                channel,
-            } => {
-                return self.begin_add_destination(request, registration_id, channel);
-            }
-            CommandBody::RemoveDestination {
-                registration_id,
-                channel,
-            } => {
-                return self.begin_remove_destination(request, registration_id, channel);
-            }
-            CommandBody::RemoveDestinationById {
-                registration_id,
-                destination_id,
-            } => {
-                return self.remove_destination_by_id(request, registration_id, destination_id);
-            }
-            CommandBody::AddRcvDestination {
-                registration_id,
-                channel,
-            } => {
-                return self.begin_add_receive_destination(request, registration_id, channel);
-            }
-            CommandBody::RemoveRcvDestination {
-                registration_id,
-                channel,
-            } => {
-                return self.begin_remove_receive_destination(request, registration_id, channel);
-            }
-            CommandBody::RemovePublication {
-                registration_id,
-                revoke,
-            } => {
-                let publication = self.unlink_publication(request.client_id, registration_id)?;
-                self.release_publication(publication, revoke);
-                self.reply.success(request.correlation_id);
-            }
-            CommandBody::RemoveSubscription { registration_id } => {
-                self.remove_subscription(request.ids(), registration_id)?;
-            }
-            CommandBody::AddCounter {
-                type_id,
-                key,
-                label,
-            } => {
-                self.add_counter(request.ids(), type_id, key, label)?;
-            }
-            CommandBody::AddStaticCounter {
-                registration_id,
-                type_id,
-                key,
-                label,
-            } => {
-                self.add_static_counter(request.ids(), registration_id, (type_id, key, label))?;
-            }
-            CommandBody::RemoveCounter { registration_id } => {
-                self.remove_counter(request.ids(), registration_id)?;
-            }
-            CommandBody::ClientKeepalive => self.keepalive(request.client_id),
-            CommandBody::ClientClose => self.close_client(request.client_id),
-            CommandBody::RejectImage {
-                image_correlation_id,
-                reason,
-                ..
-            } => {
-                self.reject_image(request, image_correlation_id, reason)?;
-            }
-            CommandBody::GetNextAvailableSessionId { stream_id } => {
-                let session_id = self.next_session_id_of(stream_id);
-                let correlation_id = request.correlation_id;
-                self.reply.send(&Event::NextAvailableSessionId {
-                    correlation_id,
-                    session_id,
-                });
-            }
-            // `begin` has already passed this command to the application's termination validator.
-            CommandBody::TerminateDriver { .. } => {}
-        }
-        Ok(Progress::Done)
-    }
-
-    fn reject_image(&mut self, request: CommandIds, id: i64, reason: &[u8]) -> Result<(), Refusal> {
-        if reason.len() > REASON_MAX {
-            let text = format!("Invalidation reason_text must be {REASON_MAX} bytes or less");
-            return Err(Refusal::new(ErrorCode::GenericError, text));
-        }
-        if !self.reject_network_image(id, reason) {
-            let Some(publication) = self.ipc.get(id) else {
-                let text = format!("Unable to resolve image for correlationId={id}");
-                return Err(Refusal::new(ErrorCode::GenericError, text));
-            };
-            let error = PublicationError {
-                registration_id: id,
-                destination_registration_id: -1,
-                session_id: publication.session_id,
-                stream_id: publication.stream_id,
-                receiver_id: -1,
-                group_tag: -1,
-                source: SocketAddr::from(([127, 0, 0, 1], 0)),
-                error_code: ErrorCode::ImageRejected.to_wire(),
-                message: String::from_utf8_lossy(reason).into(),
-            };
-            self.on_publication_error(&error);
-            self.reject_ipc(id);
-        }
-        self.counters
-            .system(SystemCounter::ImagesRejected)
-            .increment();
-        self.reply.success(request.correlation_id);
-        Ok(())
+    };
+    let refusal = Refusal::new(code, refused.to_string());
+    let now_ms = context.now_ms();
+    match correlation_id {
+        Some(correlation_id) => context.reply.refuse(now_ms, correlation_id, &refusal),
+        None => context.reply.record(now_ms, &refusal),
     }
 }

@@ -1,6 +1,8 @@
 //! The allocation of the driver's counters: system counters, stream and channel counters, and
 //! counters that clients add (spec 02 §7).
 
+use std::collections::BTreeSet;
+
 use taranis_runtime::mem::{
     Word64,
     counters::{AtomicCounter, BadCounters, CountersManager},
@@ -21,6 +23,10 @@ pub(crate) struct DriverCounters {
     manager: CountersManager,
     cnc: Cnc,
     system: Vec<AtomicCounter>,
+    /// The type id, registration id and counter id of each allocated counter.
+    index: BTreeSet<(i32, i64, i32)>,
+    /// The type id and registration id that each counter id was last allocated with.
+    keys: Vec<(i32, i64)>,
     /// The sum of all wall-clock steps since startup. It is subtracted from the time, so that a
     /// step does not change how long a freed counter waits before reuse.
     stepped_ms: i64,
@@ -62,6 +68,8 @@ impl DriverCounters {
             manager,
             cnc: cnc.clone(),
             system: Vec::new(),
+            index: BTreeSet::new(),
+            keys: Vec::new(),
             stepped_ms: 0,
         };
         for counter in SystemCounter::ALL {
@@ -143,6 +151,10 @@ impl DriverCounters {
             self.manager.set_registration_id(id, ids.registration_id)
         });
         debug_assert!(set.is_ok(), "it was allocated above");
+        self.keys
+            .resize(self.keys.len().max(id as usize + 1), (0, 0));
+        self.keys[id as usize] = (type_id, ids.registration_id);
+        self.index.insert((type_id, ids.registration_id, id));
         Ok(AllocatedCounter { id, word })
     }
 
@@ -231,6 +243,9 @@ impl DriverCounters {
     pub(crate) fn free(&mut self, now_ms: i64, counter_id: i32) {
         let freed = self.manager.free(now_ms - self.stepped_ms, counter_id);
         debug_assert!(freed.is_ok(), "counter {counter_id} is freed once");
+        if let Some(&(type_id, registration_id)) = self.keys.get(counter_id as usize) {
+            self.index.remove(&(type_id, registration_id, counter_id));
+        }
     }
 
     pub(crate) fn label_has(&self, counter_id: i32, text: &str) -> bool {
@@ -243,9 +258,9 @@ impl DriverCounters {
     /// Finds a counter by type and registration id. Returns its id and whether it is static, that
     /// is, has no owner.
     pub(crate) fn find(&self, type_id: i32, registration_id: i64) -> Option<(i32, bool)> {
-        let reader = self.manager.reader();
-        let id = reader.find(type_id, registration_id)?;
-        Some((id, reader.get(id)?.owner_id() == NO_OWNER))
+        let all = (type_id, registration_id, 0)..=(type_id, registration_id, i32::MAX);
+        let &(_, _, id) = self.index.range(all).next()?;
+        Some((id, self.manager.reader().get(id)?.owner_id() == NO_OWNER))
     }
 }
 

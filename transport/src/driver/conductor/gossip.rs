@@ -1,7 +1,7 @@
 //! The I/O side of the gossip protocol through which drivers resolve each other's names
 //! (spec 03 §8.3). It manages the socket, the periodic announcements and the counters.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use taranis_runtime::{
     agent::Fault,
@@ -12,15 +12,15 @@ use taranis_runtime::{
 };
 
 use super::{
-    DriverConductor,
+    completions::Completions,
+    context::Context,
     counters::{AllocatedCounter, DriverCounters, Ids},
     gossip_cache::GossipCache,
-    names::{PeerAddress, PeerOwner},
+    peer_address::{PeerAddress, PeerOwner},
     reply::Refusal,
     resolve::Key,
 };
 use crate::{
-    command::ErrorCode,
     counters::{SystemCounter, bootstrap_key, type_id},
     driver::{
         event_log::Code, name_settings::GossipSettings, send_failures::SendFailures,
@@ -41,8 +41,8 @@ const _: () = assert!(FRAME_MAX <= SMALL_SEND_BYTES);
 pub(crate) struct Gossip {
     interface: SocketAddr,
     socket: State,
-    pub(super) gossip_cache: GossipCache,
-    pub(super) bootstrap: Vec<Bootstrap>,
+    gossip_cache: GossipCache,
+    bootstrap: Vec<Bootstrap>,
     own_rounds: IntervalTimer,
     names_rounds: IntervalTimer,
     bootstrap_rounds: IntervalTimer,
@@ -63,11 +63,11 @@ enum State {
 /// A configured bootstrap neighbour, to which this driver announces itself even before it has
 /// received anything from that neighbour.
 #[derive(Debug)]
-pub(super) struct Bootstrap {
+struct Bootstrap {
     /// The neighbour's host and port as configured.
     text: String,
     /// The parsed address, or `None` if `text` is malformed.
-    pub(super) place: Option<PeerAddress>,
+    place: Option<PeerAddress>,
     counter: AllocatedCounter,
 }
 
@@ -77,7 +77,7 @@ impl Bootstrap {
     }
 
     /// Updates the counter's label with the neighbour's current address.
-    pub(super) fn show_address(&self, counters: &DriverCounters) {
+    fn show_address(&self, counters: &DriverCounters) {
         counters.set_label(self.counter.id, &self.label());
     }
 
@@ -195,156 +195,161 @@ impl Gossip {
         self.cache_entries.word.store_release(names as i64);
     }
 
-    /// Returns the indices of the bootstrap neighbours that are not currently live neighbours.
-    fn missing(&self) -> impl Iterator<Item = usize> {
+    /// Returns the indices of the bootstrap neighbours that are not live neighbours, if their check
+    /// is due.
+    pub(super) fn missing(&mut self, now_ns: i64) -> Vec<usize> {
+        if !matches!(self.socket, State::Open(_)) || !self.bootstrap_rounds.is_due(now_ns) {
+            return Vec::new();
+        }
         let all = self.bootstrap.iter().enumerate();
         let missing = all.filter(|(_, one)| {
             let address = one.address();
             !address.is_some_and(|address| self.gossip_cache.is_neighbor(address))
         });
-        missing.map(|(at, _)| at)
+        missing.map(|(at, _)| at).collect()
     }
-}
 
-fn neighbors_label(bound: SocketAddr) -> String {
-    format!("Resolver neighbors: bound {bound}")
-}
+    /// Returns the address of the driver with this name, if gossip has told it.
+    pub(super) fn address_of(&self, name: &str) -> Option<IpAddr> {
+        self.gossip_cache.address_of(name)
+    }
 
-impl DriverConductor {
-    /// Receives resolution frames from other drivers, and sends the announcements that are due.
-    pub(super) fn work_on_gossip(&mut self, cycle: &mut Cycle<'_>) -> Result<usize, Fault> {
-        let Some(state) = self.core.gossip.as_ref().map(|gossip| gossip.socket) else {
-            return Ok(0);
-        };
-        let State::Open(socket) = state else {
-            return self.open_gossip(state, cycle);
-        };
-        let heard = self.receive_gossip(cycle);
-        self.note_sends(cycle.now.mono_ns);
-        let now_ns = cycle.now.mono_ns;
-        let Some(gossip) = &mut self.core.gossip else {
-            return Ok(heard);
-        };
-        let is_time = gossip.own_rounds.is_due(now_ns);
-        if is_time {
-            let events = &self.core.reply.events;
-            gossip.gossip_cache.expire(now_ns, |gone| {
-                events.note(Code::NeighborRemoved, || gone.to_string())
-            });
-            gossip.announce_own_name(socket, cycle.net);
-        }
-        if gossip.names_rounds.is_due(now_ns) {
-            gossip.forward_names(socket, cycle.net, now_ns);
-        }
-        if is_time || heard > 0 {
-            gossip.show();
-        }
-        cycle.wake.at(gossip.own_rounds.next_ns());
-        cycle.wake.at(gossip.names_rounds.next_ns());
-        if gossip.bootstrap_rounds.is_due(now_ns) {
-            let missing: Vec<_> = gossip.missing().collect();
-            for at in missing {
-                self.core.on_silent(PeerOwner::Bootstrap(at));
+    /// Returns the address of a bootstrap neighbour.
+    pub(super) fn peer(&mut self, at: usize) -> Option<&mut PeerAddress> {
+        self.bootstrap.get_mut(at)?.place.as_mut()
+    }
+
+    pub(super) fn each_peer(&mut self, visit: &mut dyn FnMut(PeerOwner, &mut PeerAddress)) {
+        for (at, one) in self.bootstrap.iter_mut().enumerate() {
+            if let Some(place) = &mut one.place {
+                visit(PeerOwner::Bootstrap(at), place);
             }
         }
+    }
+
+    /// Shows the new address of a bootstrap neighbour in its counter's label.
+    pub(super) fn on_moved(&self, at: usize, counters: &DriverCounters) {
+        if let Some(moved) = self.bootstrap.get(at) {
+            moved.show_address(counters);
+        }
+    }
+
+    /// Receives resolution frames from other drivers, and sends the announcements that are due.
+    pub(super) fn poll(
+        &mut self,
+        context: &mut Context,
+        cycle: &mut Cycle<'_>,
+        completions: &mut Completions,
+    ) -> Result<usize, Fault> {
+        let socket = match self.socket {
+            State::Open(socket) => socket,
+            State::ToBind => {
+                let (local, options) = (self.interface, SocketOptions::UNICAST);
+                if let Ok(ticket) = cycle.chores.ask(BlockingOp::Bind { local, options }) {
+                    self.socket = State::Binding(ticket);
+                }
+                return Ok(1);
+            }
+            State::Binding(ticket) => {
+                let Some(outcome) = completions.take(ticket) else {
+                    return Ok(0);
+                };
+                return self.on_bound(context, cycle, outcome).map(|()| 1);
+            }
+        };
+        let heard = self.receive(context, cycle);
+        self.note_sends(context, completions);
+        let now_ns = cycle.now.mono_ns;
+        let is_time = self.own_rounds.is_due(now_ns);
+        if is_time {
+            let events = &context.reply.events;
+            self.gossip_cache.expire(now_ns, |gone| {
+                events.note(Code::NeighborRemoved, || gone.to_string())
+            });
+            self.announce_own_name(socket, cycle.net);
+        }
+        if self.names_rounds.is_due(now_ns) {
+            self.forward_names(socket, cycle.net, now_ns);
+        }
+        if is_time || heard > 0 {
+            self.show();
+        }
+        cycle.wake.at(self.own_rounds.next_ns());
+        cycle.wake.at(self.names_rounds.next_ns());
         Ok(heard)
     }
 
-    fn open_gossip(&mut self, state: State, cycle: &mut Cycle<'_>) -> Result<usize, Fault> {
-        let outcome = match state {
-            State::Binding(ticket) => self.outcome_of(ticket),
-            State::ToBind | State::Open(_) => None,
-        };
-        let Some(gossip) = &mut self.core.gossip else {
-            return Ok(0);
-        };
-        let local = gossip.interface;
-        if let State::ToBind = state {
-            let options = SocketOptions::UNICAST;
-            if let Ok(ticket) = cycle.chores.ask(BlockingOp::Bind { local, options }) {
-                gossip.socket = State::Binding(ticket);
-            }
-            return Ok(1);
-        }
-        let socket = match outcome.map(|completion| completion.outcome) {
-            None => return Ok(0),
-            Some(Outcome::Socket(socket)) => socket,
-            Some(Outcome::Failed(cause)) => {
+    fn on_bound(
+        &mut self,
+        context: &Context,
+        cycle: &mut Cycle<'_>,
+        outcome: Outcome,
+    ) -> Result<(), Fault> {
+        let local = self.interface;
+        let socket = match outcome {
+            Outcome::Socket(socket) => socket,
+            Outcome::Failed(cause) => {
                 return Err(Fault::stop(format!("resolver_interface {local}: {cause}")));
             }
-            Some(other) => return Err(Fault::stop(format!("bind {local}: {other:?}"))),
+            other => return Err(Fault::stop(format!("bind {local}: {other:?}"))),
         };
         let bound = socket.local_address();
-        gossip.gossip_cache.set_own_address(bound);
-        let label = neighbors_label(bound);
+        self.gossip_cache.set_own_address(bound);
         let adopted = cycle.net.adopt(socket, Interest::Receive);
-        gossip.socket = State::Open(adopted.map_err(Fault::stop)?);
-        let counter = gossip.neighbors.id;
-        self.core.counters.set_label(counter, &label);
-        Ok(1)
+        self.socket = State::Open(adopted.map_err(Fault::stop)?);
+        context
+            .counters
+            .set_label(self.neighbors.id, &neighbors_label(bound));
+        Ok(())
     }
 
     /// Processes the resolution frames received from other drivers, and returns their number.
-    fn receive_gossip(&mut self, cycle: &Cycle<'_>) -> usize {
-        let core = &mut self.core;
-        let (now_ns, now_ms) = (cycle.now.mono_ns, cycle.now.epoch_ms());
+    fn receive(&mut self, context: &mut Context, cycle: &Cycle<'_>) -> usize {
+        let (cache, now_ns) = (&mut self.gossip_cache, cycle.now.mono_ns);
         let mut heard = 0;
         for datagram in cycle.mail.datagrams() {
             heard += 1;
-            let Some(gossip) = &mut core.gossip else {
-                continue;
-            };
             let frame = Resolution::decode(datagram.bytes).map_err(EntryFault::Invalid);
-            let known = gossip.gossip_cache.neighbors().count();
-            let taken =
-                frame.and_then(|frame| gossip.gossip_cache.on_frame(&frame, datagram.from, now_ns));
-            for new in gossip.gossip_cache.neighbors().skip(known) {
-                core.reply
-                    .events
-                    .note(Code::NeighborAdded, || new.to_string());
+            let known = cache.neighbors().count();
+            let taken = frame.and_then(|frame| cache.on_frame(&frame, datagram.from, now_ns));
+            for new in cache.neighbors().skip(known) {
+                context.note(Code::NeighborAdded, &new);
             }
             match taken {
                 Ok(()) => {}
-                Err(EntryFault::Invalid(_)) => {
-                    core.counters
-                        .system(SystemCounter::InvalidPackets)
-                        .increment();
-                }
-                Err(unknown) => {
-                    let refusal = Refusal::invalid(unknown.to_string());
-                    core.reply.record(now_ms, &refusal);
-                }
+                Err(EntryFault::Invalid(_)) => context.count(SystemCounter::InvalidPackets),
+                Err(unknown) => context.record(&Refusal::invalid(unknown.to_string())),
             }
         }
         heard
     }
 
     /// Consumes the completions of gossip sends, and logs failures.
-    fn note_sends(&mut self, now_ns: i64) {
-        let Some(gossip) = &mut self.core.gossip else {
-            return;
-        };
+    fn note_sends(&mut self, context: &mut Context, completions: &mut Completions) {
+        let now_ns = context.now_ns();
         let mut problem = None;
-        self.completions.retain(|completion| {
-            let at = gossip
+        completions.retain(|completion| {
+            let at = self
                 .sent
                 .iter()
                 .position(|ticket| *ticket == completion.ticket);
             let Some(at) = at else {
                 return true;
             };
-            gossip.sent.swap_remove(at);
+            self.sent.swap_remove(at);
             if let Outcome::Failed(failure) = completion.outcome {
-                let reported = gossip.failures.report(failure, now_ns);
+                let reported = self.failures.report(failure, now_ns);
                 problem = reported.or_else(|| problem.take());
             }
             false
         });
         if let Some(problem) = problem {
             let text = format!("Failed to send resolution frames to neighbor: {problem}");
-            let now_ms = self.core.now.epoch_ms();
-            let refusal = Refusal::new(ErrorCode::GenericError, text);
-            self.core.reply.record(now_ms, &refusal);
+            context.record_problem(&text);
         }
     }
+}
+
+fn neighbors_label(bound: SocketAddr) -> String {
+    format!("Resolver neighbors: bound {bound}")
 }

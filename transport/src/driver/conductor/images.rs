@@ -6,8 +6,14 @@ use std::path::PathBuf;
 use taranis_runtime::{clock::Now, cycle::Rng};
 
 use super::{
-    core::ConductorTables, counters::AllocatedCounter, links::Source, responses::Responses,
-    subscribers::Subscribers, visits::Visited,
+    context::Context,
+    counters::AllocatedCounter,
+    links::{self, Place, Source, Stream},
+    receive_endpoints::ReceiveEndpoints,
+    responses::Responses,
+    stream_table::StreamTable,
+    subscribers::Subscribers,
+    visits::Visited,
 };
 use crate::{
     driver::{
@@ -22,17 +28,21 @@ use crate::{
     loss_report::{ImageLoss, LossReport},
 };
 
+/// The interval at which an idle image adapts a congestion window that is still growing.
+const GROWTH_INTERVAL_NS: i64 = 10_000_000;
+
 /// The conductor's state for an image.
 #[derive(Debug)]
-pub(crate) struct PublicationImage {
-    pub(crate) endpoint: ReceiveEndpointId,
-    pub(crate) session_id: i32,
-    pub(crate) stream_id: i32,
-    pub(crate) path_text: Vec<u8>,
+pub(super) struct PublicationImage {
+    correlation_id: i64,
+    endpoint: ReceiveEndpointId,
+    session_id: i32,
+    stream_id: i32,
+    path_text: Vec<u8>,
     /// The source identity, as `ip:port`.
-    pub(crate) identity: Vec<u8>,
-    pub(crate) subscribers: Subscribers,
-    pub(crate) responses: Responses,
+    identity: Vec<u8>,
+    subscribers: Subscribers,
+    responses: Responses,
     path: PathBuf,
     log: LogBuffer,
     counters: ImageCounters,
@@ -41,6 +51,9 @@ pub(crate) struct PublicationImage {
     /// The rebuild position. The `rcv-pos` counter is only a copy, because any client can write to
     /// it.
     rebuilt: i64,
+    /// The slowest subscriber's position when congestion control last ran, and the time at which it
+    /// runs again if no subscriber moves and nothing is lost.
+    adapted: (i64, i64),
     loss: LossDetector,
     reported: ImageLoss,
     state: State,
@@ -78,6 +91,7 @@ impl PublicationImage {
         is_rejoin: bool,
     ) -> Self {
         Self {
+            correlation_id: log.constants().registration_id,
             endpoint: request.endpoint,
             session_id: request.session_id,
             stream_id: request.stream_id,
@@ -95,6 +109,7 @@ impl PublicationImage {
             shared,
             rebuild,
             rebuilt: join,
+            adapted: (join, now_ns),
             loss,
             reported: ImageLoss::new(
                 request.session_id,
@@ -109,26 +124,6 @@ impl PublicationImage {
         }
     }
 
-    /// Returns whether a subscriber may join now. Once the last subscriber has left, the receiver
-    /// has dropped the session, and later subscribers get a new image.
-    pub(crate) fn accepts(&self) -> bool {
-        match self.state {
-            State::Active => self.subscribers.has_working(),
-            State::Draining => {
-                self.subscribers.has_working() && !self.subscribers.are_drained(self.rebuilt)
-            }
-            State::Linger | State::Done => false,
-        }
-    }
-
-    /// Returns the position at which a new subscriber joins: that of the slowest subscriber, but no
-    /// further than the rebuild position.
-    pub(crate) fn join_position(&self) -> i64 {
-        self.subscribers
-            .min_working(self.rebuilt)
-            .unwrap_or(self.rebuilt)
-    }
-
     /// Returns whether the image is live and has subscribers, so that its gaps must be reported.
     fn is_followed(&self) -> bool {
         let is_over = self.log.status().is_publication_revoked() || self.state == State::Done;
@@ -137,7 +132,7 @@ impl PublicationImage {
 
     /// Updates the rebuild position, gaps and window of a live image that has subscribers. Adds
     /// their position counters to `watches`, so that the conductor calls this again when one moves.
-    pub(super) fn visit(
+    fn visit(
         &mut self,
         watches: &mut Watches,
         now: Now,
@@ -149,12 +144,12 @@ impl PublicationImage {
         }
         self.subscribers.watch(watches);
         let work = self.track(now, rng, report);
+        // A congestion window grows with time alone, until it has its full size.
+        let growth_ns = self.rebuild.is_growing().then_some(self.adapted.1);
         Visited {
             work,
-            due_ns: self.loss.due_ns(),
-            // A congestion window can change with time alone, so an image with CUBIC must be
-            // updated in every duty cycle.
-            is_unwatched: self.counters.congestion.is_some(),
+            due_ns: self.loss.due_ns().into_iter().chain(growth_ns).min(),
+            is_unwatched: false,
         }
     }
 
@@ -178,16 +173,20 @@ impl PublicationImage {
         }
         let slowest = self.join_position();
         if let Some([round_trip, window]) = &self.counters.congestion {
-            let rtt_ns = self.shared.round_trip_ns();
-            let seen = CongestionInputs {
-                now_ns,
-                is_lossy: self.loss.has_found_loss(),
-                has_moved: false,
-                rtt_ns,
-            };
-            self.rebuild.adapt(slowest, seen);
-            round_trip.word.store_release(rtt_ns);
-            window.word.store_release(self.rebuild.window().into());
+            round_trip.word.store_release(self.shared.round_trip_ns());
+            let (position, due_ns) = self.adapted;
+            if self.loss.has_found_loss() || slowest != position || now_ns >= due_ns {
+                self.adapted = (slowest, now_ns + GROWTH_INTERVAL_NS);
+                let rtt_ns = self.shared.round_trip_ns();
+                let seen = CongestionInputs {
+                    now_ns,
+                    is_lossy: self.loss.has_found_loss(),
+                    has_moved: false,
+                    rtt_ns,
+                };
+                self.rebuild.adapt(slowest, seen);
+                window.word.store_release(self.rebuild.window().into());
+            }
         }
         if let Some(window_update) = self.rebuild.window_update(slowest) {
             self.shared.window_update(window_update);
@@ -203,138 +202,84 @@ impl PublicationImage {
         let revoked = self.log.status().is_publication_revoked();
         !self.subscribers.has_working() || silent || complete || revoked
     }
-}
 
-impl ConductorTables {
-    /// Advances the lifecycle of each image, from the last in the table to the first. Runs once per
-    /// timer interval.
-    pub(super) fn check_images(&mut self) {
-        let ids: Vec<i64> = self.images.keys().collect();
-        for id in ids.into_iter().rev() {
-            self.check_one_image(id);
+    /// Advances the lifecycle, and returns whether the image can be deleted. Runs once per timer
+    /// interval.
+    fn check(&mut self, context: &mut Context, endpoints: &mut ReceiveEndpoints) -> bool {
+        let (now_ns, liveness_ns) = (context.now_ns(), context.settings.image_liveness_timeout.0);
+        match self.state {
+            State::Active if self.is_at_end(now_ns, liveness_ns) => {
+                self.shared.signal_eos();
+                self.state = State::Draining;
+                self.since_ns = now_ns;
+            }
+            State::Active => {
+                let window = i64::from(self.rebuild.window());
+                if let Some(furthest) = self.subscribers.max_working(self.rebuilt) {
+                    links::check_untethered(context, self, furthest - window + window / 4);
+                }
+            }
+            State::Draining => self.check_draining(context, endpoints),
+            State::Linger
+                if self.subscribers.is_empty() || now_ns - self.since_ns > liveness_ns =>
+            {
+                self.state = State::Done;
+            }
+            State::Linger | State::Done => {}
         }
+        self.state == State::Done && self.is_released
     }
 
-    fn check_one_image(&mut self, id: i64) {
-        let now_ns = self.now_ns();
-        let liveness_ns = self.settings.image_liveness_timeout.0;
-        let status_timeout_ns = self.settings.rcv_status_message_timeout.0;
+    fn check_draining(&mut self, context: &mut Context, endpoints: &mut ReceiveEndpoints) {
+        let status_timeout_ns = context.settings.rcv_status_message_timeout.0;
         let grace_ns = status_timeout_ns.saturating_mul(EOS_STATUS_MESSAGE_MULTIPLE);
-        let Some(image) = self.images.get_mut(id) else {
-            return;
-        };
-        let revoked = image.log.status().is_publication_revoked();
-        match image.state {
-            State::Active if image.is_at_end(now_ns, liveness_ns) => {
-                image.shared.signal_eos();
-                image.state = State::Draining;
-                image.since_ns = now_ns;
-            }
-            State::Active => self.check_image_untethered(id),
-            State::Draining => {
-                let waited = now_ns - image.since_ns > grace_ns;
-                if revoked || (waited && image.subscribers.are_drained(image.rebuilt)) {
-                    image.state = State::Linger;
-                    image.since_ns = now_ns;
-                    if revoked {
-                        let position = image.log.status().end_of_stream_position();
-                        self.note_stream(
-                            Code::ImageRevoke,
-                            Source::Image(id),
-                            format_args!("position={position}"),
-                        );
-                    }
-                    self.end_image(id);
-                } else {
-                    let end = image.rebuilt;
-                    self.check_draining(Source::Image(id), end);
-                }
-            }
-            State::Linger => {
-                if image.subscribers.is_empty() || now_ns - image.since_ns > liveness_ns {
-                    image.state = State::Done;
-                    self.delete_image_if_released(id);
-                }
-            }
-            State::Done => self.delete_image_if_released(id),
+        let (end, waited) = (self.rebuilt, context.now_ns() - self.since_ns > grace_ns);
+        if self.log.status().is_publication_revoked() {
+            let position = self.log.status().end_of_stream_position();
+            links::note(
+                context,
+                self,
+                Code::ImageRevoke,
+                format_args!("position={position}"),
+            );
+            self.end(context, endpoints);
+        } else if waited && self.subscribers.are_drained(end) {
+            self.end(context, endpoints);
+        } else {
+            links::check_draining(context, self, end);
         }
     }
 
     /// Removes the image from the receiver and notifies its subscribers. With `rejoin`, new data
     /// for the session can then create a new image.
-    fn end_image(&mut self, id: i64) {
-        let Some(image) = self.images.get(id) else {
-            return;
-        };
-        let (endpoint, stream_id, session_id) = (image.endpoint, image.stream_id, image.session_id);
-        let is_rejoin = image.is_rejoin;
-        self.to_receiver
-            .send(ToReceiver::RemoveImage { correlation_id: id });
-        let readers: Vec<i64> = image.subscribers.subscription_ids().collect();
-        for subscription_id in readers {
-            self.notify_unavailable(Source::Image(id), subscription_id);
+    fn end(&mut self, context: &mut Context, endpoints: &mut ReceiveEndpoints) {
+        self.state = State::Linger;
+        self.since_ns = context.now_ns();
+        let correlation_id = self.correlation_id;
+        context
+            .to_receiver
+            .send(ToReceiver::RemoveImage { correlation_id });
+        for subscription_id in self.subscribers.subscription_ids() {
+            links::notify_unavailable(context, self, subscription_id);
         }
-        if is_rejoin {
-            let what = SessionStateKind::CoolDown;
-            self.to_receiver.send(ToReceiver::Forget {
-                endpoint,
-                stream_id,
-                session_id,
-                what,
+        if self.is_rejoin {
+            context.to_receiver.send(ToReceiver::Forget {
+                endpoint: self.endpoint,
+                stream_id: self.stream_id,
+                session_id: self.session_id,
+                what: SessionStateKind::CoolDown,
             });
         }
-        if let Some(endpoint) = self.receive_endpoints.get_mut(endpoint.0) {
-            endpoint.images = endpoint.images.saturating_sub(1);
-        }
-        self.close_if_unused(endpoint);
+        endpoints.release(context, self.endpoint);
     }
 
-    fn check_image_untethered(&mut self, id: i64) {
-        let now_ns = self.now_ns();
-        let Some(image) = self.images.get_mut(id) else {
-            return;
-        };
-        let window = i64::from(image.rebuild.window());
-        let Some(furthest) = image.subscribers.max_working(image.rebuilt) else {
-            return;
-        };
-        let join = image.join_position();
-        let events = image
-            .subscribers
-            .check_untethered(now_ns, furthest - window + window / 4);
-        self.apply_untethered(Source::Image(id), join, events);
-    }
-
-    /// Makes the receiver drop an image's packets and send errors to its sources. Returns whether
-    /// the image exists.
-    pub(super) fn reject_network_image(&mut self, id: i64, reason: &[u8]) -> bool {
-        if !self.images.contains_key(id) {
-            return false;
+    /// Frees the image's counters and its log buffer. Its subscribers were notified earlier.
+    fn free(mut self, context: &mut Context) {
+        let readers: Vec<i64> = self.subscribers.subscription_ids().collect();
+        for subscription_id in readers {
+            links::drop_subscriber(context, &mut self, subscription_id);
         }
-        self.to_receiver.send(ToReceiver::RejectImage {
-            correlation_id: id,
-            reason: reason.into(),
-        });
-        true
-    }
-
-    /// Records that the receiver has released its state for the image.
-    pub(super) fn on_image_released(&mut self, id: i64) {
-        if let Some(image) = self.images.get_mut(id) {
-            image.is_released = true;
-        }
-    }
-
-    fn delete_image_if_released(&mut self, id: i64) {
-        if !self.images.get(id).is_some_and(|image| image.is_released) {
-            return;
-        }
-        self.drop_subscribers(Source::Image(id));
-        let Some(image) = self.images.remove(id) else {
-            return;
-        };
-        let now_ms = self.now_ms();
-        let counters = &image.counters;
+        let counters = &self.counters;
         let always = [
             &counters.high_water_mark,
             &counters.position,
@@ -344,9 +289,195 @@ impl ConductorTables {
             .into_iter()
             .chain(counters.congestion.iter().flatten())
         {
-            self.counters.free(now_ms, counter.id);
+            context.free_counter(counter.id);
         }
-        let region = image.log.region().clone();
-        self.free_log(image.path.clone(), region);
+        context
+            .logs
+            .free(self.path, self.log.region().clone(), &context.reply);
+    }
+}
+
+impl Source for PublicationImage {
+    fn stream(&self) -> Stream<'_> {
+        Stream {
+            id: self.correlation_id,
+            place: Place::Endpoint(self.endpoint),
+            session_id: self.session_id,
+            stream_id: self.stream_id,
+            log_file: &self.path_text,
+            identity: &self.identity,
+            untethered: None,
+        }
+    }
+
+    fn subscribers(&self) -> &Subscribers {
+        &self.subscribers
+    }
+
+    fn subscribers_mut(&mut self) -> &mut Subscribers {
+        &mut self.subscribers
+    }
+
+    /// Returns whether a subscriber may join now. Once the last subscriber has left, the receiver
+    /// has dropped the session, and later subscribers get a new image.
+    fn accepts(&self) -> bool {
+        match self.state {
+            State::Active => self.subscribers.has_working(),
+            State::Draining => {
+                self.subscribers.has_working() && !self.subscribers.are_drained(self.rebuilt)
+            }
+            State::Linger | State::Done => false,
+        }
+    }
+
+    /// Returns the position at which a new subscriber joins: that of the slowest subscriber, but no
+    /// further than the rebuild position.
+    fn join_position(&self) -> i64 {
+        self.subscribers
+            .min_working(self.rebuilt)
+            .unwrap_or(self.rebuilt)
+    }
+}
+
+/// The driver's images, and the report of their losses.
+pub(super) struct Images {
+    table: StreamTable<PublicationImage>,
+    loss_report: LossReport,
+}
+
+impl Images {
+    pub(super) fn new(loss_report: LossReport) -> Self {
+        Self {
+            table: StreamTable::default(),
+            loss_report,
+        }
+    }
+
+    pub(super) fn insert(&mut self, context: &mut Context, image: PublicationImage) {
+        self.table.insert(context, image);
+    }
+
+    pub(super) fn contains(&self, id: i64) -> bool {
+        self.table.get(id).is_some()
+    }
+
+    pub(super) fn ids(
+        &self,
+        endpoint: ReceiveEndpointId,
+        stream_id: i32,
+        session_id: Option<i32>,
+    ) -> Vec<i64> {
+        self.table
+            .ids(Place::Endpoint(endpoint), stream_id, session_id)
+    }
+
+    pub(super) fn source(&mut self, id: i64) -> Option<&mut dyn Source> {
+        Some(self.table.get_mut(id)?)
+    }
+
+    /// Returns whether the requested session already has an image that accepts subscribers.
+    pub(super) fn serves(&self, request: &ImageRequest) -> bool {
+        let place = Place::Endpoint(request.endpoint);
+        let mut all = self
+            .table
+            .find(place, request.stream_id, Some(request.session_id));
+        all.any(Source::accepts)
+    }
+
+    pub(super) fn responses_of(&self, id: i64) -> Option<Responses> {
+        Some(self.table.get(id)?.responses)
+    }
+
+    /// Starts to send a new response publication's session id to the sender of an image.
+    pub(super) fn offer_responses(
+        &mut self,
+        context: &mut Context,
+        correlation_id: i64,
+        publication_id: i64,
+        session_id: i32,
+    ) {
+        if let Some(image) = self.table.get_mut(correlation_id) {
+            image.responses = Responses::Offered(publication_id);
+            context.to_receiver.send(ToReceiver::OfferResponses {
+                correlation_id,
+                session_id: Some(session_id),
+            });
+        }
+    }
+
+    /// Stops sending the session id of a response publication that has connected or is gone. A
+    /// later publication for the same image is not affected.
+    pub(super) fn end_offer(
+        &mut self,
+        context: &mut Context,
+        correlation_id: i64,
+        publication_id: i64,
+    ) {
+        if let Some(image) = self.table.get_mut(correlation_id)
+            && image.responses == Responses::Offered(publication_id)
+        {
+            image.responses = Responses::Wanted;
+            context.to_receiver.send(ToReceiver::OfferResponses {
+                correlation_id,
+                session_id: None,
+            });
+        }
+    }
+
+    /// Makes the receiver drop an image's packets and send errors to its sources. Returns whether
+    /// the image exists.
+    pub(super) fn reject(&self, context: &mut Context, id: i64, reason: &[u8]) -> bool {
+        if !self.contains(id) {
+            return false;
+        }
+        context.to_receiver.send(ToReceiver::RejectImage {
+            correlation_id: id,
+            reason: reason.into(),
+        });
+        true
+    }
+
+    /// Records that the receiver has released its state for the image.
+    pub(super) fn on_released(&mut self, id: i64) {
+        if let Some(image) = self.table.get_mut(id) {
+            image.is_released = true;
+        }
+    }
+
+    pub(super) fn visit(
+        &mut self,
+        id: i64,
+        watches: &mut Watches,
+        now: Now,
+        rng: &mut Rng,
+    ) -> Option<Visited> {
+        Some(
+            self.table
+                .get_mut(id)?
+                .visit(watches, now, rng, &mut self.loss_report),
+        )
+    }
+
+    pub(super) fn deadline_ns(&self) -> i64 {
+        self.table.deadline_ns()
+    }
+
+    /// Advances the lifecycle of the images whose check is due, and returns their number.
+    pub(super) fn check(
+        &mut self,
+        context: &mut Context,
+        endpoints: &mut ReceiveEndpoints,
+    ) -> usize {
+        let due = self.table.due(context);
+        for &id in &due {
+            let is_over = self
+                .table
+                .get_mut(id)
+                .is_some_and(|one| one.check(context, endpoints));
+            if is_over && let Some(image) = self.table.remove(context, id) {
+                image.free(context);
+            }
+        }
+        due.len()
     }
 }

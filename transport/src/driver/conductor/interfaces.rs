@@ -4,12 +4,13 @@
 use taranis_runtime::io::{BlockingOp, Outcome};
 
 use super::{
-    core::ConductorTables,
     reply::Refusal,
     resolve::Purpose,
-    work::{CommandIds, CommandStep, Progress, unexpected},
+    work::{CommandStep, Progress, unexpected},
 };
-use crate::uri::{InterfaceQuery, LocalInterface, Resolved, UdpNames};
+use crate::uri::{
+    CanonicalSuffixes, InterfaceQuery, LocalInterface, Resolved, UdpChannel, UdpNames,
+};
 
 /// A resolved UDP channel that waits for the list of network interfaces.
 #[derive(Debug)]
@@ -20,53 +21,58 @@ pub(crate) struct ChooseInterface {
     query: InterfaceQuery,
 }
 
-impl ConductorTables {
-    /// Selects the local interface for a resolved channel. If any interface will do, the command
-    /// continues without listing the interfaces.
-    pub(super) fn choose_interface(
-        &mut self,
-        request: CommandIds,
-        purpose: Purpose,
-        names: UdpNames,
-        resolved: Resolved,
-    ) -> Result<Progress, Refusal> {
-        let query = names.interface_query(&resolved)?;
-        let step = ChooseInterface {
-            purpose,
-            names,
-            resolved,
-            query,
-        };
-        if let InterfaceQuery::Any(_) = step.query {
-            let any = step.query.choose(&[])?;
-            return self.with_interface(request, step, any);
-        }
-        let step = CommandStep::ChooseInterface(Box::new(step));
-        Ok(Progress::Waits(step, BlockingOp::ListInterfaces))
-    }
+/// A UDP channel whose addresses and local interface are known.
+#[derive(Debug)]
+pub(crate) struct ResolvedChannel {
+    step: ChooseInterface,
+    interface: LocalInterface,
+}
 
-    pub(super) fn on_interfaces(
-        &mut self,
-        request: CommandIds,
-        step: ChooseInterface,
-        outcome: &Outcome,
-    ) -> Result<Progress, Refusal> {
+/// Selects the local interface for a resolved channel. If any interface will do, the command
+/// continues without listing the interfaces.
+pub(super) fn choose_interface(
+    purpose: Purpose,
+    names: UdpNames,
+    resolved: Resolved,
+) -> Result<Progress, Refusal> {
+    let query = names.interface_query(&resolved)?;
+    let step = ChooseInterface {
+        purpose,
+        names,
+        resolved,
+        query,
+    };
+    if let InterfaceQuery::Any(_) = step.query {
+        return step.choose(&Outcome::Interfaces(Vec::new()));
+    }
+    let step = CommandStep::ChooseInterface(Box::new(step));
+    Ok(Progress::Waits(step, BlockingOp::ListInterfaces))
+}
+
+impl ChooseInterface {
+    /// Selects the interface from the list in `outcome`.
+    pub(super) fn choose(self, outcome: &Outcome) -> Result<Progress, Refusal> {
         let Outcome::Interfaces(up) = outcome else {
             return Err(unexpected("list of interfaces", outcome));
         };
-        let chosen = step.query.choose(up)?;
-        self.with_interface(request, step, chosen)
+        let interface = self.query.choose(up)?;
+        Ok(Progress::Resolved(Box::new(ResolvedChannel {
+            step: self,
+            interface,
+        })))
     }
+}
 
-    fn with_interface(
-        &mut self,
-        request: CommandIds,
-        step: ChooseInterface,
-        interface: LocalInterface,
-    ) -> Result<Progress, Refusal> {
-        let (resolved, role) = (step.resolved, step.purpose.role());
-        let suffixes = &mut self.suffixes;
-        let channel = step.names.channel(&resolved, interface, role, suffixes)?;
-        self.on_channel(request, step.purpose, channel)
+impl ResolvedChannel {
+    /// Returns the channel, and the command that it is for.
+    pub(super) fn finish(
+        self,
+        suffixes: &mut CanonicalSuffixes,
+    ) -> Result<(UdpChannel, Purpose), Refusal> {
+        let Self { step, interface } = self;
+        let channel =
+            step.names
+                .channel(&step.resolved, interface, step.purpose.role(), suffixes)?;
+        Ok((channel, step.purpose))
     }
 }

@@ -1,16 +1,33 @@
 //! IPC publications: their publisher limits, their lifecycle, and the positions at which
 //! subscribers join (spec 04 §2.6–§2.8).
 
+use std::collections::BTreeMap;
+
+use taranis_runtime::mem::Region;
+
 use super::{
-    clients::PublicationRef,
-    core::ConductorTables,
-    links::Source,
+    add_publication::AddPublication,
+    clients::{Clients, PublicationRef},
+    context::Context,
+    counters::DriverCounters,
+    links::{self, IPC_CHANNEL, Place, Source, Stream},
+    publication_counters::NewPublication,
     publication_log::{PublicationLog, window},
+    publication_setup::{confirm_match, init_log},
     reply::Refusal,
+    responses::{correlation_id, named_by},
+    stream_table::StreamTable,
     subscribers::Subscribers,
+    subscriptions::Subscriptions,
     visits::Visited,
+    work::CommandIds,
 };
-use crate::{driver::agenda::Watches, uri::PublicationParams};
+use crate::{
+    command::ErrorCode,
+    counters::{OUR_COMMIT, SystemCounter},
+    driver::{agenda::Watches, delegates::PublicationError},
+    uri::PublicationParams,
+};
 
 /// The limit on the enlarged window of `own_window`, in bytes. In terms up to this length, a
 /// publisher can fill half a term before the conductor's thread completes a duty cycle.
@@ -19,17 +36,19 @@ const SHORT_TERM: i64 = 1 << 20;
 /// An IPC publication. Subscribers read its log buffer directly, and their positions limit the
 /// publishers.
 #[derive(Debug)]
-pub(crate) struct IpcPublication {
-    pub(crate) registration_id: i64,
-    pub(crate) session_id: i32,
-    pub(crate) stream_id: i32,
-    pub(crate) is_exclusive: bool,
-    pub(crate) params: PublicationParams,
-    pub(crate) log: PublicationLog,
-    pub(crate) subscribers: Subscribers,
+struct IpcPublication {
+    registration_id: i64,
+    session_id: i32,
+    stream_id: i32,
+    is_exclusive: bool,
+    params: PublicationParams,
+    log: PublicationLog,
+    subscribers: Subscribers,
     state: State,
     /// The number of bytes that publishers may be ahead of the slowest subscriber.
     window: i64,
+    /// The id and heartbeat counter id of each holder that is not known to be a Taranis client.
+    aeron_holders: Vec<(i64, i32)>,
     /// The furthest position that any subscriber has consumed.
     consumed: i64,
     /// The end of the cool-down after a rejection. No subscriber is linked before then.
@@ -43,41 +62,28 @@ enum State {
     Linger,
 }
 
-impl IpcPublication {
-    pub(crate) fn new(
-        registration_id: i64,
-        (session_id, stream_id): (i32, i32),
-        is_exclusive: bool,
-        params: PublicationParams,
-        log: PublicationLog,
-    ) -> Self {
-        let start = log.producer_position();
-        Self {
-            registration_id,
-            session_id,
-            stream_id,
-            is_exclusive,
-            window: window(&params),
-            params,
-            log,
-            subscribers: Subscribers::default(),
-            state: State::Active,
-            consumed: start,
-            cool_down_until_ns: None,
+impl Source for IpcPublication {
+    fn stream(&self) -> Stream<'_> {
+        Stream {
+            id: self.registration_id,
+            place: Place::Ipc,
+            session_id: self.session_id,
+            stream_id: self.stream_id,
+            log_file: &self.log.path_text,
+            identity: IPC_CHANNEL,
+            untethered: Some(self.params.untethered),
         }
     }
 
-    pub(crate) fn is_active(&self) -> bool {
-        self.state == State::Active
+    fn subscribers(&self) -> &Subscribers {
+        &self.subscribers
     }
 
-    /// Returns whether the publication still reserves its session id.
-    pub(crate) fn holds_session(&self) -> bool {
-        self.state != State::Linger
+    fn subscribers_mut(&mut self) -> &mut Subscribers {
+        &mut self.subscribers
     }
 
-    /// Returns whether a subscriber may join now.
-    pub(crate) fn accepts(&self) -> bool {
+    fn accepts(&self) -> bool {
         let position = self.log.producer_position();
         let lives = match self.state {
             State::Active => true,
@@ -87,8 +93,7 @@ impl IpcPublication {
         lives && self.cool_down_until_ns.is_none()
     }
 
-    /// Returns the position at which a new subscriber joins.
-    pub(crate) fn join_position(&self) -> i64 {
+    fn join_position(&self) -> i64 {
         self.subscribers
             .min_working(self.consumed)
             .unwrap_or(self.consumed)
@@ -97,7 +102,7 @@ impl IpcPublication {
     /// Removes a subscriber. Returns `None` if it was not one, and otherwise the id of its position
     /// counter, unless that was already freed. The consumed position is updated first, so that a
     /// later subscriber does not read the same data again.
-    pub(crate) fn remove_subscriber(&mut self, subscription_id: i64) -> Option<Option<i32>> {
+    fn remove_subscriber(&mut self, subscription_id: i64) -> Option<Option<i32>> {
         let position = self.log.producer_position();
         if let Some(furthest) = self.subscribers.max_working(position) {
             self.consumed = self.consumed.max(furthest);
@@ -111,16 +116,35 @@ impl IpcPublication {
 
     /// Marks the publication as connected. Its limit is raised first, so that a publisher that sees
     /// the connection can offer.
-    pub(super) fn connect(&mut self) {
+    fn on_linked(&mut self, counters: &DriverCounters) {
+        self.fit_window(counters);
         if self.state == State::Active {
             self.update();
         }
         self.log.status.set_connected(true);
     }
+}
+
+impl IpcPublication {
+    /// Sets the window, and returns whether it has changed. A publication that an Aeron client
+    /// holds gets Aeron's window, because Aeron applications rely on where back pressure begins.
+    /// A Taranis client is recognised by the version text in the label of its heartbeat counter.
+    fn fit_window(&mut self, counters: &DriverCounters) -> bool {
+        let is_ours = |heartbeat_id| counters.label_has(heartbeat_id, OUR_COMMIT);
+        while self.aeron_holders.last().is_some_and(|one| is_ours(one.1)) {
+            self.aeron_holders.pop();
+        }
+        let fitting = if self.aeron_holders.is_empty() {
+            own_window(&self.params)
+        } else {
+            window(&self.params)
+        };
+        std::mem::replace(&mut self.window, fitting) != fitting
+    }
 
     /// Updates the limit of an active publication. Adds its log tail and subscriber positions to
     /// `watches`, so that the conductor calls this again when one of them moves.
-    pub(super) fn visit(&mut self, watches: &mut Watches) -> Visited {
+    fn visit(&mut self, watches: &mut Watches) -> Visited {
         if self.state != State::Active {
             return Visited::default();
         }
@@ -172,9 +196,59 @@ impl IpcPublication {
         }
     }
 
-    fn revoke(&mut self) {
-        self.log.revoke();
-        self.state = State::Linger;
+    /// Advances the lifecycle, and returns whether the publication can be deleted. Runs once per
+    /// timer interval.
+    fn check(&mut self, context: &mut Context, subscriptions: &mut Subscriptions) -> bool {
+        let position = self.log.producer_position();
+        match self.state {
+            State::Active if self.log.is_revoked() => {
+                self.log.revoke();
+                self.state = State::Linger;
+                links::on_revoked(context, self, position);
+            }
+            State::Active => self.check_active(context, subscriptions),
+            State::Draining if self.subscribers.are_drained(position) => {
+                self.state = State::Linger;
+                links::unlink_all(context, self);
+            }
+            State::Draining if self.log.unblock(self.consumer_position()) => {
+                context.count(SystemCounter::UnblockedPublications);
+            }
+            State::Draining => links::check_draining(context, self, position),
+            State::Linger => return !self.log.is_held(),
+        }
+        false
+    }
+
+    fn check_active(&mut self, context: &mut Context, subscriptions: &mut Subscriptions) {
+        // A client identifies itself as a Taranis client only after its first command, which may
+        // already have added the publication.
+        if self.fit_window(&context.counters) {
+            context.visits.wake(self.registration_id);
+        }
+        self.log.publish_position();
+        self.log
+            .status
+            .set_connected(self.subscribers.has_working());
+        let (now_ns, timeout_ns) = (
+            context.now_ns(),
+            context.settings.publication_unblock_timeout.0,
+        );
+        if self
+            .log
+            .check_blocked(self.consumer_position(), now_ns, timeout_ns)
+        {
+            context.count(SystemCounter::UnblockedPublications);
+        }
+        let limit = self.consumed - self.window + self.window / 4;
+        links::check_untethered(context, self, limit);
+        if self
+            .cool_down_until_ns
+            .take_if(|until_ns| now_ns > *until_ns)
+            .is_some()
+        {
+            subscriptions.link_all(context, self);
+        }
     }
 }
 
@@ -191,158 +265,197 @@ fn own_window(params: &PublicationParams) -> i64 {
     }
 }
 
-impl ConductorTables {
-    /// Sets the window of each IPC publication. A publication that an Aeron client holds gets
-    /// Aeron's window, because Aeron applications rely on where back pressure begins.
-    pub(super) fn fit_ipc_windows(&mut self) {
-        self.ipc
-            .for_each_mut(|_, one| one.window = own_window(&one.params));
-        self.clients.for_each_mut(|_, client| {
-            if client.ipc_publications().next().is_none() || client.is_ours(&self.counters) {
-                return;
-            }
-            for id in client.ipc_publications() {
-                if let Some(publication) = self.ipc.get_mut(id) {
-                    publication.window = window(&publication.params);
-                }
-            }
-        });
+/// The driver's IPC publications.
+#[derive(Debug, Default)]
+pub(super) struct IpcPublications {
+    table: StreamTable<IpcPublication>,
+    /// The newest concurrent publication for each stream id and response correlation id.
+    shared: BTreeMap<(i32, i64), i64>,
+}
+
+impl IpcPublications {
+    pub(super) fn contains(&self, id: i64) -> bool {
+        self.table.get(id).is_some()
     }
 
-    pub(super) fn release_ipc(&mut self, id: i64, revoke: bool) {
-        if let Some(publication) = self.ipc.get_mut(id) {
-            publication.release(revoke);
+    pub(super) fn ids(&self, stream_id: i32, session_id: Option<i32>) -> Vec<i64> {
+        self.table.ids(Place::Ipc, stream_id, session_id)
+    }
+
+    pub(super) fn source(&mut self, id: i64) -> Option<&mut dyn Source> {
+        Some(self.table.get_mut(id)?)
+    }
+
+    /// Returns whether a publication still reserves a session id.
+    pub(super) fn holds_session(&self, stream_id: i32, session_id: i32) -> bool {
+        let mut all = self.table.find(Place::Ipc, stream_id, Some(session_id));
+        all.any(|one| one.state != State::Linger)
+    }
+
+    /// Returns the existing publication that `add` shares, if any. Fails if its parameters differ.
+    pub(super) fn find_shared(&self, add: &AddPublication) -> Result<Option<i64>, Refusal> {
+        let id = self
+            .shared
+            .get(&(add.stream_id, correlation_id(&add.params)));
+        match id.and_then(|id| self.table.get(*id)) {
+            Some(one) if !add.is_exclusive && one.state == State::Active => {
+                confirm_match(&one.params, one.session_id, &one.log, &add.params)?;
+                Ok(Some(one.registration_id))
+            }
+            Some(_) | None => Ok(None),
         }
+    }
+
+    /// Returns the id of the subscription that a response publication answers. An IPC image has the
+    /// id of its request publication, whose parameters name that subscription.
+    pub(super) fn answered_subscription(&self, responses: &PublicationParams) -> Option<i64> {
+        named_by(&self.table.get(named_by(responses)?)?.params)
+    }
+
+    /// Creates a publication on its mapped log buffer.
+    pub(super) fn create(
+        &mut self,
+        context: &mut Context,
+        new: NewPublication<'_>,
+        region: Region,
+    ) -> Result<(), Refusal> {
+        let (id, add) = (new.request.correlation_id, new.add);
+        let (log, start) = init_log(context, new, region, false)?;
+        let path = context.logs.publication_path(id);
+        let mut batch = context.counters.batch(context.now.epoch_ms());
+        let shown = new.log_counters(&mut batch, start)?;
+        let begin = (start, add.is_exclusive);
+        let log = PublicationLog::new(path, log, shown, begin, context.now.mono_ns)?
+            .cleaned_ahead(context.settings.clean_ahead);
+        batch.keep();
+        let publication = IpcPublication {
+            registration_id: id,
+            session_id: new.session_id,
+            stream_id: add.stream_id,
+            is_exclusive: add.is_exclusive,
+            params: add.params,
+            log,
+            subscribers: Subscribers::default(),
+            state: State::Active,
+            window: window(&add.params),
+            aeron_holders: Vec::new(),
+            consumed: start,
+            cool_down_until_ns: None,
+        };
+        self.table.insert(context, publication);
+        if !add.is_exclusive {
+            self.shared
+                .insert((add.stream_id, correlation_id(&add.params)), id);
+        }
+        Ok(())
     }
 
     /// Links the publication to the client and sends the response, which precedes the announcement
     /// of any image of the publication.
-    pub(super) fn announce_ipc(
+    pub(super) fn announce(
         &mut self,
+        context: &mut Context,
+        clients: &mut Clients,
         id: i64,
-        (client_id, correlation_id): (i64, i64),
+        request: CommandIds,
     ) -> Result<(), Refusal> {
-        let held = self.hold(client_id, correlation_id, PublicationRef::Ipc(id));
-        self.fit_ipc_windows();
-        let Some(publication) = self.ipc.get_mut(id) else {
+        let Some(publication) = self.table.get_mut(id) else {
             return Ok(());
         };
         publication.log.hold();
-        if held.is_err() {
-            // If the publication was created for this client, it now ends as if it had been closed.
-            self.release_ipc(id, false);
-            return held;
-        }
-        let ids = (
-            publication.registration_id,
-            publication.session_id,
-            publication.stream_id,
-        );
+        context.visits.wake(id);
+        // If the publication was created for a client that is refused, it ends as if it had been
+        // closed.
+        let held = clients.hold(context, request, PublicationRef::Ipc(id));
+        let heartbeat_id = held.inspect_err(|_| publication.release(false))?;
+        publication
+            .aeron_holders
+            .push((request.client_id, heartbeat_id));
+        publication.fit_window(&context.counters);
+        let ids = (id, publication.session_id, publication.stream_id);
         let (log, is_exclusive) = (&publication.log, publication.is_exclusive);
-        let event = log.ready(correlation_id, ids, is_exclusive, -1);
-        self.reply.send(&event);
+        context
+            .reply
+            .send(&log.ready(request.correlation_id, ids, is_exclusive, -1));
         Ok(())
     }
 
-    /// Advances the lifecycle of each IPC publication, from the last in the table to the first.
-    /// Runs once per timer interval.
-    pub(super) fn check_ipc(&mut self) {
-        // Recompute the windows, because a client identifies itself as a Taranis client only after
-        // its first command, which may already have added a publication.
-        self.fit_ipc_windows();
-        let ids: Vec<i64> = self.ipc.keys().collect();
-        for id in ids.into_iter().rev() {
-            self.check_one_ipc(id);
+    /// Releases one reference of a client. `revoke` discards the data that is not read yet.
+    pub(super) fn release(&mut self, context: &mut Context, id: i64, client_id: i64, revoke: bool) {
+        let Some(publication) = self.table.get_mut(id) else {
+            return;
+        };
+        let holders = &mut publication.aeron_holders;
+        if let Some(at) = holders.iter().position(|one| one.0 == client_id) {
+            holders.swap_remove(at);
         }
+        publication.release(revoke);
+        context.visits.wake(id);
     }
 
-    fn check_one_ipc(&mut self, id: i64) {
-        let (now_ns, timeout_ns) = (self.now_ns(), self.settings.publication_unblock_timeout.0);
-        let Some(publication) = self.ipc.get_mut(id) else {
-            return;
+    /// Handles a subscriber's rejection of an IPC image (04 §2.14), and returns whether the image
+    /// exists. All subscribers lose the stream for the image liveness timeout.
+    pub(super) fn reject(&mut self, context: &mut Context, id: i64, reason: &[u8]) -> bool {
+        let Some(publication) = self.table.get_mut(id) else {
+            return false;
         };
-        match publication.state {
-            State::Active if publication.log.is_revoked() => {
-                publication.revoke();
-                let position = publication.log.producer_position();
-                self.on_revoked(Source::Ipc(id), position);
-            }
-            State::Active => {
-                publication
-                    .log
-                    .status
-                    .set_connected(publication.subscribers.has_working());
-                let consumer = publication.consumer_position();
-                if publication.log.check_blocked(consumer, now_ns, timeout_ns) {
-                    self.count_unblocked();
-                }
-                self.check_ipc_untethered(id);
-                self.end_cool_down(id);
-            }
-            State::Draining => {
-                let position = publication.log.producer_position();
-                if publication.subscribers.are_drained(position) {
-                    publication.state = State::Linger;
-                    self.unlink_source(Source::Ipc(id));
-                } else if publication.log.unblock(publication.consumer_position()) {
-                    self.count_unblocked();
-                } else {
-                    self.check_draining(Source::Ipc(id), position);
-                }
-            }
-            State::Linger if !publication.log.is_held() => self.delete_ipc(id),
-            State::Linger => {}
-        }
-    }
-
-    fn check_ipc_untethered(&mut self, id: i64) {
-        let now_ns = self.now_ns();
-        let Some(publication) = self.ipc.get_mut(id) else {
-            return;
+        let error = PublicationError {
+            registration_id: id,
+            destination_registration_id: -1,
+            session_id: publication.session_id,
+            stream_id: publication.stream_id,
+            receiver_id: -1,
+            group_tag: -1,
+            source: ([127, 0, 0, 1], 0).into(),
+            error_code: ErrorCode::ImageRejected.to_wire(),
+            message: String::from_utf8_lossy(reason).into(),
         };
-        let window = publication.window;
-        let limit = publication.consumed - window + window / 4;
-        let join = publication.join_position();
-        let events = publication.subscribers.check_untethered(now_ns, limit);
-        self.apply_untethered(Source::Ipc(id), join, events);
-    }
-
-    /// Handles a subscriber's rejection of an IPC image (04 §2.14). All subscribers lose the stream
-    /// for the image liveness timeout.
-    pub(super) fn reject_ipc(&mut self, id: i64) {
-        let until_ns = self.now_ns() + self.settings.image_liveness_timeout.0;
-        let Some(publication) = self.ipc.get_mut(id) else {
-            return;
-        };
-        let was_cooling = publication.cool_down_until_ns.replace(until_ns).is_some();
-        if !was_cooling {
+        context
+            .reply
+            .publication_error(context.now.epoch_ms(), &error);
+        let until_ns = context.now_ns() + context.settings.image_liveness_timeout.0;
+        if publication.cool_down_until_ns.replace(until_ns).is_none() {
             publication.log.status.set_connected(false);
-            self.unlink_source(Source::Ipc(id));
+            links::unlink_all(context, publication);
         }
+        true
     }
 
-    fn end_cool_down(&mut self, id: i64) {
-        let now_ns = self.now_ns();
-        let Some(publication) = self.ipc.get_mut(id) else {
-            return;
-        };
-        if publication
-            .cool_down_until_ns
-            .is_some_and(|until_ns| now_ns > until_ns)
-        {
-            publication.cool_down_until_ns = None;
-            self.link_all(Source::Ipc(id));
-        }
+    pub(super) fn visit(&mut self, id: i64, watches: &mut Watches) -> Option<Visited> {
+        Some(self.table.get_mut(id)?.visit(watches))
     }
 
-    fn delete_ipc(&mut self, id: i64) {
-        self.unlink_source(Source::Ipc(id));
-        let Some(publication) = self.ipc.remove(id) else {
+    pub(super) fn deadline_ns(&self) -> i64 {
+        self.table.deadline_ns()
+    }
+
+    /// Advances the lifecycle of the publications whose check is due, and returns their number.
+    pub(super) fn check(
+        &mut self,
+        context: &mut Context,
+        subscriptions: &mut Subscriptions,
+    ) -> usize {
+        let due = self.table.due(context);
+        for &id in &due {
+            let publication = self.table.get_mut(id);
+            if publication.is_some_and(|one| one.check(context, subscriptions)) {
+                self.delete(context, id);
+            }
+        }
+        due.len()
+    }
+
+    fn delete(&mut self, context: &mut Context, id: i64) {
+        let Some(mut publication) = self.table.remove(context, id) else {
             return;
         };
-        let now_ms = self.now_ms();
-        self.counters.free(now_ms, publication.log.position.id);
-        self.counters.free(now_ms, publication.log.limit_counter.id);
-        self.free_publication_log(&publication.log);
+        let key = (publication.stream_id, correlation_id(&publication.params));
+        if self.shared.get(&key) == Some(&id) {
+            self.shared.remove(&key);
+        }
+        links::unlink_all(context, &mut publication);
+        context.free_counter(publication.log.position.id);
+        context.free_counter(publication.log.limit_counter.id);
+        publication.log.free(context);
     }
 }

@@ -1,51 +1,52 @@
 //! The conductor's state for network publications: their publisher limits, lifecycle and spies
 //! (spec 03 §2.9, §2.10; 04 §2.7, §2.8).
 
+use std::collections::{BTreeMap, BTreeSet};
+
+use taranis_runtime::mem::Region;
+
 use super::{
-    clients::PublicationRef,
-    core::ConductorTables,
-    counters::AllocatedCounter,
-    links::Source,
+    add_publication::AddPublication,
+    clients::{Clients, PublicationRef},
+    context::Context,
+    links::{self, IPC_CHANNEL, Place, Source, Stream},
+    publication_counters::{NetworkCounters, NewPublication},
     publication_log::{PublicationLog, window},
+    publication_setup::{confirm_match, confirm_spies, init_log, sender_settings},
     reply::Refusal,
+    responses::{correlation_id, named_by},
+    send_endpoints::SendEndpoints,
+    stream_table::StreamTable,
     subscribers::Subscribers,
     visits::Visited,
+    work::CommandIds,
 };
 use crate::{
+    counters::SystemCounter,
     driver::{
         agenda::Watches,
-        delegates::{SendEndpointId, ToSender},
-        stream_state::ConductorState,
+        delegates::{SendEndpointId, SenderSeed, ToSender},
+        stream_state::{ConductorState, stream_state},
     },
-    uri::{PublicationParams, UdpChannel},
+    uri::{PublicationParams, TaggedPublication},
 };
 
 /// The conductor's state for a network publication.
 #[derive(Debug)]
-pub(crate) struct NetworkPublication {
-    pub(crate) registration_id: i64,
-    pub(crate) session_id: i32,
-    pub(crate) stream_id: i32,
-    pub(crate) endpoint: SendEndpointId,
-    pub(crate) is_exclusive: bool,
-    pub(crate) params: PublicationParams,
-    pub(crate) log: PublicationLog,
-    pub(crate) spies: Subscribers,
-    pub(crate) counters: NetworkCounters,
+struct NetworkPublication {
+    registration_id: i64,
+    session_id: i32,
+    stream_id: i32,
+    endpoint: SendEndpointId,
+    is_exclusive: bool,
+    params: PublicationParams,
+    log: PublicationLog,
+    spies: Subscribers,
+    counters: NetworkCounters,
     state: State,
     shared: ConductorState,
     last_activity_ns: i64,
     furthest_spy: i64,
-}
-
-/// The counters of a network publication, other than `pub-pos` and `pub-lmt`.
-#[derive(Debug)]
-pub(crate) struct NetworkCounters {
-    pub(crate) sender_position: AllocatedCounter,
-    pub(crate) sender_limit: AllocatedCounter,
-    pub(crate) back_pressure: AllocatedCounter,
-    pub(crate) naks_received: AllocatedCounter,
-    pub(crate) receivers: Option<AllocatedCounter>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,60 +58,47 @@ enum State {
     Done,
 }
 
-impl NetworkPublication {
-    pub(crate) fn new(
-        (registration_id, session_id, stream_id): (i64, i32, i32),
-        (endpoint, is_exclusive): (SendEndpointId, bool),
-        params: PublicationParams,
-        log: PublicationLog,
-        counters: NetworkCounters,
-        shared: ConductorState,
-    ) -> Self {
-        let furthest_spy = log.producer_position();
-        Self {
-            registration_id,
-            session_id,
-            stream_id,
-            endpoint,
-            is_exclusive,
-            params,
-            log,
-            spies: Subscribers::default(),
-            counters,
-            state: State::Active,
-            shared,
-            last_activity_ns: 0,
-            furthest_spy,
+impl Source for NetworkPublication {
+    fn stream(&self) -> Stream<'_> {
+        Stream {
+            id: self.registration_id,
+            place: Place::Spied,
+            session_id: self.session_id,
+            stream_id: self.stream_id,
+            log_file: &self.log.path_text,
+            identity: IPC_CHANNEL,
+            untethered: Some(self.params.untethered),
         }
     }
 
-    pub(crate) fn is_active(&self) -> bool {
-        self.state == State::Active
+    fn subscribers(&self) -> &Subscribers {
+        &self.spies
     }
 
-    /// Returns whether the publication still reserves its session id.
-    pub(crate) fn holds_session(&self) -> bool {
-        self.state != State::Done
+    fn subscribers_mut(&mut self) -> &mut Subscribers {
+        &mut self.spies
     }
 
-    pub(crate) fn accepts_spy(&self) -> bool {
+    fn accepts(&self) -> bool {
         match self.state {
             State::Active => true,
             State::Draining => {
-                self.spies.has_working() && self.log.producer_position() > self.spy_join_position()
+                self.spies.has_working() && self.log.producer_position() > self.join_position()
             }
             State::Linger | State::Done => false,
         }
     }
 
     /// Returns the position at which a new spy joins, which is the sender position.
-    pub(crate) fn spy_join_position(&self) -> i64 {
+    fn join_position(&self) -> i64 {
         self.shared.sent_position()
     }
+}
 
+impl NetworkPublication {
     /// Updates the limit of an active publication. Adds its log tail and spy positions to
     /// `watches`, so that the conductor calls this again when one of them moves.
-    pub(super) fn visit(&mut self, watches: &mut Watches) -> Visited {
+    fn visit(&mut self, watches: &mut Watches) -> Visited {
         if self.state != State::Active {
             return Visited::default();
         }
@@ -171,7 +159,7 @@ impl NetworkPublication {
         self.log.set_limit(position);
         self.log.status.set_end_of_stream_position(position);
         if !self.log.is_revoked() {
-            if self.spy_join_position() >= position {
+            if self.join_position() >= position {
                 self.shared.set_end_of_stream();
             }
             self.state = State::Draining;
@@ -187,7 +175,7 @@ impl NetworkPublication {
     /// Checks whether a draining publication has finished, and unblocks any abandoned claim.
     fn is_drained(&mut self) -> DrainStatus {
         let position = self.log.publish_position();
-        let sent = self.spy_join_position();
+        let sent = self.join_position();
         if position > sent {
             if self.log.unblock(sent) {
                 return DrainStatus::Unblocked;
@@ -204,6 +192,57 @@ impl NetworkPublication {
             DrainStatus::No
         }
     }
+
+    /// Advances the lifecycle. Runs once per timer interval.
+    fn check(&mut self, context: &mut Context) {
+        let (now_ns, position) = (context.now_ns(), self.log.producer_position());
+        match self.state {
+            State::Active if self.log.is_revoked() => {
+                self.revoke();
+                links::on_revoked(context, self, position);
+            }
+            State::Active => self.check_active(context),
+            State::Draining => match self.is_drained() {
+                DrainStatus::No => links::check_draining(context, self, position),
+                DrainStatus::Unblocked => context.count(SystemCounter::UnblockedPublications),
+                DrainStatus::Yes => {
+                    self.last_activity_ns = now_ns;
+                    self.state = State::Linger;
+                    links::unlink_all(context, self);
+                }
+            },
+            State::Linger => {
+                let waited = now_ns - self.last_activity_ns;
+                let is_over =
+                    self.shared.has_unicast_eos() || waited > self.params.linger_timeout_ns;
+                if !self.log.is_held() && is_over {
+                    self.state = State::Done;
+                    let registration_id = self.registration_id;
+                    context
+                        .to_sender
+                        .send(ToSender::RemovePublication { registration_id });
+                }
+            }
+            State::Done => {}
+        }
+    }
+
+    fn check_active(&mut self, context: &mut Context) {
+        // Any client can overwrite the counters and the connected flag, so restore them.
+        self.log.publish_position();
+        if self.log.is_connected() != self.is_connected() {
+            context.visits.wake(self.registration_id);
+        }
+        let (sent, timeout_ns) = (
+            self.join_position(),
+            context.settings.publication_unblock_timeout.0,
+        );
+        if self.log.check_blocked(sent, context.now_ns(), timeout_ns) {
+            context.count(SystemCounter::UnblockedPublications);
+        }
+        let window = window(&self.params);
+        links::check_untethered(context, self, sent - window + window / 4);
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -213,146 +252,223 @@ enum DrainStatus {
     Yes,
 }
 
-impl ConductorTables {
-    pub(super) fn release_network(&mut self, id: i64, revoke: bool) {
-        let now_ns = self.now_ns();
-        if let Some(publication) = self.network.get_mut(id) {
-            publication.release(revoke, now_ns);
+/// The driver's network publications.
+#[derive(Debug, Default)]
+pub(super) struct NetworkPublications {
+    table: StreamTable<NetworkPublication>,
+    /// The newest concurrent publication for each endpoint, stream id and response correlation id.
+    shared: BTreeMap<(SendEndpointId, i32, i64), i64>,
+    /// The entity tag and id of each publication that has a tag.
+    by_tag: BTreeSet<(i64, i64)>,
+}
+
+impl NetworkPublications {
+    pub(super) fn endpoint_of(&self, id: i64) -> Option<SendEndpointId> {
+        Some(self.table.get(id)?.endpoint)
+    }
+
+    pub(super) fn ids(&self, stream_id: i32, session_id: Option<i32>) -> Vec<i64> {
+        self.table.ids(Place::Spied, stream_id, session_id)
+    }
+
+    pub(super) fn source(&mut self, id: i64) -> Option<&mut dyn Source> {
+        Some(self.table.get_mut(id)?)
+    }
+
+    /// Returns whether a publication on an endpoint still reserves a session id.
+    pub(super) fn holds_session(
+        &self,
+        endpoint: SendEndpointId,
+        stream_id: i32,
+        session_id: i32,
+    ) -> bool {
+        let mut all = self.table.find(Place::Spied, stream_id, Some(session_id));
+        all.any(|one| one.endpoint == endpoint && one.state != State::Done)
+    }
+
+    pub(super) fn tagged(&self, tag: i64) -> Option<TaggedPublication> {
+        let (_, id) = self
+            .by_tag
+            .range((tag, i64::MIN)..=(tag, i64::MAX))
+            .next()?;
+        let tagged = self.table.get(*id)?;
+        Some(TaggedPublication {
+            session_id: tagged.session_id,
+            mtu_length: tagged.log.mtu(),
+            term_length: tagged.params.term_length.value,
+        })
+    }
+
+    /// Returns the existing publication that `add` shares, if any. Fails if its parameters differ.
+    pub(super) fn find_shared(
+        &self,
+        endpoint: SendEndpointId,
+        add: &AddPublication,
+    ) -> Result<Option<i64>, Refusal> {
+        let id = self
+            .shared
+            .get(&(endpoint, add.stream_id, correlation_id(&add.params)));
+        match id.and_then(|id| self.table.get(*id)) {
+            Some(one) if !add.is_exclusive && one.state == State::Active => {
+                confirm_match(&one.params, one.session_id, &one.log, &add.params)?;
+                confirm_spies(&one.params, &add.params)?;
+                Ok(Some(one.registration_id))
+            }
+            Some(_) | None => Ok(None),
         }
     }
 
-    /// Returns whether a spy's `channel` refers to the endpoint of publication `id`.
-    pub(super) fn is_spied_by(&self, id: i64, channel: &UdpChannel) -> bool {
-        let endpoint = self.network.get(id).map(|publication| publication.endpoint);
-        let endpoint = endpoint.and_then(|endpoint| self.send_endpoints.get(endpoint.0));
-        endpoint.is_some_and(|endpoint| endpoint.is_meant_by(channel))
+    /// Returns the id of the image that a response publication answers.
+    pub(super) fn answered_image(&self, id: i64) -> Option<i64> {
+        named_by(
+            &self
+                .table
+                .get(id)
+                .filter(|one| one.params.is_response)?
+                .params,
+        )
+    }
+
+    /// Creates a publication on its mapped log buffer, and passes the other half to the sender.
+    pub(super) fn create(
+        &mut self,
+        context: &mut Context,
+        endpoints: &mut SendEndpoints,
+        endpoint: SendEndpointId,
+        new: NewPublication<'_>,
+        region: Region,
+    ) -> Result<(), Refusal> {
+        let (id, add) = (new.request.correlation_id, new.add);
+        let channel = endpoints.channel(endpoint)?;
+        let settings = sender_settings(&context.settings, &add.params, channel)?;
+        let (log, start) = init_log(context, new, region.clone(), channel.has_group_semantics())?;
+        let (mut shared, mut state) =
+            stream_state(start).map_err(|error| Refusal::invalid(error.to_string()))?;
+        (shared.notifier, state.notifier) = context.visits.publication_notifiers(id);
+        let path = context.logs.publication_path(id);
+        let mut batch = context.counters.batch(context.now.epoch_ms());
+        let endpoint_uri = channel.uri.to_string();
+        let receivers =
+            new.flow_control_counter(&mut batch, &endpoint_uri, &settings.flow_control)?;
+        let shown = new.log_counters(&mut batch, start)?;
+        let counters = new.sender_counters(&mut batch, start, receivers)?;
+        let begin = (start, add.is_exclusive);
+        let log = PublicationLog::new(path, log, shown, begin, context.now.mono_ns)?
+            .cleaned_ahead(context.settings.clean_ahead);
+        batch.keep();
+        let seed = SenderSeed {
+            endpoint,
+            registration_id: id,
+            session_id: new.session_id,
+            stream_id: add.stream_id,
+            log: region,
+            state,
+            counters: counters.for_sender(),
+            settings,
+        };
+        let publication = NetworkPublication {
+            registration_id: id,
+            session_id: new.session_id,
+            stream_id: add.stream_id,
+            endpoint,
+            is_exclusive: add.is_exclusive,
+            params: add.params,
+            log,
+            spies: Subscribers::default(),
+            counters,
+            state: State::Active,
+            shared,
+            last_activity_ns: 0,
+            furthest_spy: start,
+        };
+        self.table.insert(context, publication);
+        self.by_tag
+            .extend(add.params.entity_tag.map(|tag| (tag, id)));
+        if !add.is_exclusive {
+            self.shared
+                .insert((endpoint, add.stream_id, correlation_id(&add.params)), id);
+        }
+        endpoints.hold(endpoint);
+        context
+            .to_sender
+            .send(ToSender::AddPublication(Box::new(seed)));
+        Ok(())
     }
 
     /// Links the publication to the client and sends the response, which precedes the announcement
     /// of any image of the publication.
-    pub(super) fn announce_network(
+    pub(super) fn announce(
         &mut self,
+        context: &mut Context,
+        clients: &mut Clients,
         id: i64,
-        (client_id, correlation_id): (i64, i64),
+        request: CommandIds,
+        channel_status_id: i32,
     ) -> Result<(), Refusal> {
-        let held = self.hold(client_id, correlation_id, PublicationRef::Network(id));
-        let Some(publication) = self.network.get_mut(id) else {
+        let Some(publication) = self.table.get_mut(id) else {
             return Ok(());
         };
         publication.log.hold();
-        if held.is_err() {
-            // If the publication was created for this client, it now ends as if it had been closed.
-            self.release_network(id, false);
-            return held;
-        }
-        let channel_status_id = self
-            .send_endpoints
-            .get(publication.endpoint.0)
-            .map_or(-1, |endpoint| endpoint.status.id);
-        let ids = (
-            publication.registration_id,
-            publication.session_id,
-            publication.stream_id,
-        );
+        // If the publication was created for a client that is refused, it ends as if it had been
+        // closed.
+        let held = clients.hold(context, request, PublicationRef::Network(id));
+        held.inspect_err(|_| publication.release(false, context.now_ns()))?;
+        let ids = (id, publication.session_id, publication.stream_id);
         let (log, is_exclusive) = (&publication.log, publication.is_exclusive);
-        let event = log.ready(correlation_id, ids, is_exclusive, channel_status_id);
-        self.reply.send(&event);
+        let event = log.ready(request.correlation_id, ids, is_exclusive, channel_status_id);
+        context.reply.send(&event);
         Ok(())
     }
 
-    /// Advances the lifecycle of each network publication, from the last in the table to the first.
-    /// Runs once per timer interval.
-    pub(super) fn check_network(&mut self) {
-        let ids: Vec<i64> = self.network.keys().collect();
-        for id in ids.into_iter().rev() {
-            self.check_one_network(id);
+    /// Releases one reference of a client. `revoke` discards the data that is not sent yet.
+    pub(super) fn release(&mut self, context: &mut Context, id: i64, revoke: bool) {
+        if let Some(publication) = self.table.get_mut(id) {
+            publication.release(revoke, context.now_ns());
+            context.visits.wake(id);
         }
     }
 
-    fn check_one_network(&mut self, id: i64) {
-        let (now_ns, timeout_ns) = (self.now_ns(), self.settings.publication_unblock_timeout.0);
-        let Some(publication) = self.network.get_mut(id) else {
-            return;
-        };
-        match publication.state {
-            State::Active if publication.log.is_revoked() => {
-                publication.revoke();
-                let position = publication.log.producer_position();
-                self.on_revoked(Source::Spied(id), position);
-            }
-            State::Active => {
-                let sent = publication.spy_join_position();
-                if publication.log.check_blocked(sent, now_ns, timeout_ns) {
-                    self.count_unblocked();
-                }
-                self.check_spies_untethered(id);
-            }
-            State::Draining => match publication.is_drained() {
-                DrainStatus::No => {
-                    let end = publication.log.producer_position();
-                    self.check_draining(Source::Spied(id), end);
-                }
-                DrainStatus::Unblocked => {
-                    self.count_unblocked();
-                }
-                DrainStatus::Yes => {
-                    publication.last_activity_ns = now_ns;
-                    publication.state = State::Linger;
-                    self.unlink_source(Source::Spied(id));
-                }
-            },
-            State::Linger => {
-                let waited = now_ns - publication.last_activity_ns;
-                let is_over = publication.shared.has_unicast_eos()
-                    || waited > publication.params.linger_timeout_ns;
-                if !publication.log.is_held() && is_over {
-                    publication.state = State::Done;
-                    self.to_sender.send(ToSender::RemovePublication {
-                        registration_id: id,
-                    });
-                }
-            }
-            State::Done => {}
-        }
+    pub(super) fn visit(&mut self, id: i64, watches: &mut Watches) -> Option<Visited> {
+        Some(self.table.get_mut(id)?.visit(watches))
     }
 
-    fn check_spies_untethered(&mut self, id: i64) {
-        let now_ns = self.now_ns();
-        let Some(publication) = self.network.get_mut(id) else {
-            return;
-        };
-        let window = window(&publication.params);
-        let join = publication.spy_join_position();
-        let events = publication
-            .spies
-            .check_untethered(now_ns, join - window + window / 4);
-        self.apply_untethered(Source::Spied(id), join, events);
+    pub(super) fn deadline_ns(&self) -> i64 {
+        self.table.deadline_ns()
+    }
+
+    /// Advances the lifecycle of the publications whose check is due, and returns their number.
+    pub(super) fn check(&mut self, context: &mut Context) -> usize {
+        let due = self.table.due(context);
+        for &id in &due {
+            if let Some(publication) = self.table.get_mut(id) {
+                publication.check(context);
+            }
+        }
+        due.len()
     }
 
     /// Frees a publication after the sender has released it, when no send from its log buffer is in
     /// flight any more.
-    pub(super) fn on_publication_released(&mut self, id: i64) {
-        self.end_response_setup(id);
-        self.unlink_source(Source::Spied(id));
-        let Some(publication) = self.network.remove(id) else {
+    pub(super) fn on_released(
+        &mut self,
+        context: &mut Context,
+        endpoints: &mut SendEndpoints,
+        id: i64,
+    ) {
+        let Some(mut gone) = self.table.remove(context, id) else {
             return;
         };
-        let now_ms = self.now_ms();
-        let counters = &publication.counters;
-        let own = [&publication.log.position, &publication.log.limit_counter];
-        let sender = [
-            &counters.sender_position,
-            &counters.sender_limit,
-            &counters.back_pressure,
-            &counters.naks_received,
-        ];
-        let all = own.into_iter().chain(sender).chain(&counters.receivers);
-        let ids = all.map(|counter| counter.id);
-        self.release_send_endpoint(publication.endpoint);
-        match self.send_endpoints.get_mut(publication.endpoint.0) {
-            Some(endpoint) if endpoint.is_closing => endpoint.last_counters.extend(ids),
-            _ => ids.for_each(|id| self.counters.free(now_ms, id)),
+        let key = (gone.endpoint, gone.stream_id, correlation_id(&gone.params));
+        if self.shared.get(&key) == Some(&id) {
+            self.shared.remove(&key);
         }
-        self.free_publication_log(&publication.log);
+        if let Some(tag) = gone.params.entity_tag {
+            self.by_tag.remove(&(tag, id));
+        }
+        links::unlink_all(context, &mut gone);
+        let mut counter_ids = vec![gone.log.position.id, gone.log.limit_counter.id];
+        counter_ids.extend(gone.counters.ids());
+        endpoints.release(context, gone.endpoint, &counter_ids);
+        gone.log.free(context);
     }
 }

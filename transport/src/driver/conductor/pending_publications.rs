@@ -3,64 +3,99 @@
 //! Another command that adds a publication waits for a pending one only if it would share that
 //! publication or conflict with it.
 
-use super::{add_publication::AddPublication, core::ConductorTables};
-use crate::driver::delegates::SendEndpointId;
+use taranis_runtime::idmap::IdMap;
+
+use super::add_publication::AddPublication;
+use crate::driver::{context::DriverSettings, delegates::SendEndpointId};
+
+/// The pending publications by registration id, and the sequence of session ids.
+#[derive(Debug)]
+pub(super) struct PendingPublications {
+    table: IdMap<PendingPublication>,
+    next_session_id: i32,
+}
 
 /// The properties of a pending publication that other add-publication commands depend on.
 #[derive(Debug)]
-pub(crate) struct PendingPublication {
+struct PendingPublication {
     /// The send endpoint, or `None` for IPC.
     endpoint: Option<SendEndpointId>,
     stream_id: i32,
     /// The session id, or `None` if a free one is chosen when the publication is created.
-    pub(super) session_id: Option<i32>,
+    session_id: Option<i32>,
     is_exclusive: bool,
 }
 
-impl ConductorTables {
-    /// Registers a pending publication, and keeps its endpoint open until [`Self::remove_pending`].
-    pub(super) fn register_pending(
+impl PendingPublications {
+    pub(super) fn new(first_session_id: i32) -> Self {
+        Self {
+            table: IdMap::new(),
+            next_session_id: first_session_id,
+        }
+    }
+
+    pub(super) fn contains(&self, id: i64) -> bool {
+        self.table.contains_key(id)
+    }
+
+    pub(super) fn insert(
         &mut self,
         id: i64,
         add: &AddPublication,
         endpoint: Option<SendEndpointId>,
         session_id: Option<i32>,
     ) {
-        if let Some(endpoint) = endpoint.and_then(|id| self.send_endpoints.get_mut(id.0)) {
-            endpoint.users += 1;
-        }
-        let pending_publications = PendingPublication {
+        let pending = PendingPublication {
             endpoint,
             stream_id: add.stream_id,
             session_id,
             is_exclusive: add.is_exclusive,
         };
-        self.pending_publications.insert(id, pending_publications);
+        self.table.insert(id, pending);
     }
 
-    /// Removes a pending publication after it has been created or has failed.
-    pub(super) fn remove_pending(&mut self, id: i64) {
-        if let Some(endpoint) = self
-            .pending_publications
-            .remove(id)
-            .and_then(|one| one.endpoint)
-        {
-            self.release_send_endpoint(endpoint);
-        }
+    /// Removes a pending publication after it has been created or has failed. Returns its endpoint.
+    pub(super) fn remove(&mut self, id: i64) -> Option<SendEndpointId> {
+        self.table.remove(id)?.endpoint
     }
 
     /// Returns the id of a pending publication that `add` would share or conflict with, and must
     /// therefore wait for.
-    pub(super) fn pending_dependency(
+    pub(super) fn dependency(
         &self,
         add: &AddPublication,
         endpoint: Option<SendEndpointId>,
     ) -> Option<i64> {
-        self.pending_publications.iter().find_map(|(id, one)| {
+        self.table.iter().find_map(|(id, one)| {
             let is_beside = (one.endpoint, one.stream_id) == (endpoint, add.stream_id);
             let shares = !one.is_exclusive && !add.is_exclusive;
             let clashes = one.session_id.is_some() && one.session_id == add.params.session_id;
             (is_beside && (shares || clashes)).then_some(id)
         })
+    }
+
+    /// Allocates a session id for a new publication: the next one in sequence that is not reserved,
+    /// not held by a pending publication and not rejected by `is_used` (04 §2.5).
+    pub(super) fn take_session_id(
+        &mut self,
+        settings: &DriverSettings,
+        is_used: impl Fn(i32) -> bool,
+    ) -> i32 {
+        let low = settings.publication_reserved_session_id_low;
+        let high = settings.publication_reserved_session_id_high;
+        let unreserved = |id| {
+            if (low..=high).contains(&id) {
+                high.wrapping_add(1)
+            } else {
+                id
+            }
+        };
+        let is_pending = |id| self.table.values().any(|one| one.session_id == Some(id));
+        let mut id = unreserved(self.next_session_id);
+        while is_used(id) || is_pending(id) {
+            id = unreserved(id.wrapping_add(1));
+        }
+        self.next_session_id = id.wrapping_add(1);
+        id
     }
 }

@@ -1,11 +1,15 @@
 //! Port allocation for channels that specify port 0. Ports come from a configured range, such as
 //! one that a firewall allows (spec 04 §1.6).
 
-use std::{cell::Cell, net::SocketAddr};
+use std::{
+    collections::{BTreeMap, btree_map::Entry},
+    net::SocketAddr,
+};
 
 use taranis_runtime::config::Setting;
 
-use super::{core::ConductorTables, reply::Refusal};
+use super::reply::Refusal;
+use crate::driver::context::DriverSettings;
 
 /// An inclusive range of ports, written as `20700 20799`. With `0 0`, the OS chooses the port.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -32,48 +36,67 @@ impl Setting for PortRange {
     }
 }
 
+/// The agent that a socket belongs to. Each has a range of its own.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Side {
+    Sender,
+    Receiver,
+}
+
 /// A round-robin port allocator. A port that another process holds fails one command, and is not
 /// retried immediately.
 #[derive(Debug)]
 pub(crate) struct Ports {
-    range: PortRange,
-    last: Cell<u16>,
+    /// For each [`Side`], its range and the port that it was given last.
+    ranges: [(PortRange, u16); 2],
+    /// The number of this driver's sockets on each port.
+    used: BTreeMap<u16, usize>,
 }
 
 impl Ports {
-    pub(crate) fn new(range: PortRange) -> Self {
-        let last = Cell::new(range.high);
-        Self { range, last }
+    pub(crate) fn new(settings: &DriverSettings) -> Self {
+        let ranges = [
+            settings.sender_wildcard_port_range,
+            settings.receiver_wildcard_port_range,
+        ];
+        Self {
+            ranges: ranges.map(|range| (range, range.high)),
+            used: BTreeMap::new(),
+        }
     }
-}
 
-impl ConductorTables {
     /// Returns the address to bind. If `local` has port 0 and a range is configured, the port is
     /// the next one in the range that this driver does not use.
-    pub(super) fn with_port(
-        &self,
+    pub(super) fn assign(
+        &mut self,
         mut local: SocketAddr,
-        ports: &Ports,
+        side: Side,
     ) -> Result<SocketAddr, Refusal> {
-        let PortRange { low, high } = ports.range;
+        let (PortRange { low, high }, last) = self.ranges[side as usize];
         if local.port() != 0 || high == 0 {
             return Ok(local);
         }
-        let receiving = self
-            .receive_endpoints
-            .values()
-            .flat_map(|one| &one.destinations);
-        let sending = self.send_endpoints.values().map(|one| one.port);
-        let used: Vec<u16> = receiving.map(|one| one.port).chain(sending).collect();
-        let last = ports.last.get();
         let mut in_turn = (last..=high).skip(1).chain(low..=last);
-        let Some(port) = in_turn.find(|port| !used.contains(port)) else {
+        let Some(port) = in_turn.find(|port| !self.used.contains_key(port)) else {
             return Err(Refusal::invalid(format!(
                 "no available ports in range {low} {high}"
             )));
         };
-        ports.last.set(port);
+        self.ranges[side as usize].1 = port;
         local.set_port(port);
         Ok(local)
+    }
+
+    pub(super) fn on_bound(&mut self, port: u16) {
+        *self.used.entry(port).or_default() += 1;
+    }
+
+    pub(super) fn on_closed(&mut self, port: u16) {
+        if let Entry::Occupied(mut sockets) = self.used.entry(port) {
+            *sockets.get_mut() -= 1;
+            if *sockets.get() == 0 {
+                sockets.remove();
+            }
+        }
     }
 }

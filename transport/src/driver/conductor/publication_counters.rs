@@ -3,13 +3,12 @@
 use super::{
     add_publication::AddPublication,
     counters::{AllocatedCounter, Batch, Ids, NO_OWNER},
-    network::NetworkCounters,
     reply::Refusal,
     work::CommandIds,
 };
 use crate::{
     counters::{StreamKey, type_id},
-    driver::delegates::FlowControlSettings,
+    driver::delegates::{FlowControlSettings, SenderCounters},
 };
 
 /// The details of a new publication that go into its counters' keys and labels.
@@ -103,5 +102,40 @@ impl NewPublication<'_> {
             owner_id: self.request.client_id,
             reference_id: 0,
         }
+    }
+}
+
+/// The counters of a network publication, other than `pub-pos` and `pub-lmt`.
+#[derive(Debug)]
+pub(super) struct NetworkCounters {
+    sender_position: AllocatedCounter,
+    sender_limit: AllocatedCounter,
+    back_pressure: AllocatedCounter,
+    naks_received: AllocatedCounter,
+    receivers: Option<AllocatedCounter>,
+}
+
+impl NetworkCounters {
+    pub(super) fn for_sender(&self) -> SenderCounters {
+        SenderCounters {
+            position: self.sender_position.word.clone(),
+            limit: self.sender_limit.word.clone(),
+            back_pressure: self.back_pressure.word.clone(),
+            naks_received: self.naks_received.word.clone(),
+            receivers: self.receivers.as_ref().map(|counter| counter.word.clone()),
+        }
+    }
+
+    pub(super) fn ids(&self) -> impl Iterator<Item = i32> {
+        let always = [
+            &self.sender_position,
+            &self.sender_limit,
+            &self.back_pressure,
+            &self.naks_received,
+        ];
+        always
+            .into_iter()
+            .chain(&self.receivers)
+            .map(|counter| counter.id)
     }
 }

@@ -3,12 +3,9 @@
 
 use std::path::PathBuf;
 
-use taranis_runtime::mem::Region;
-
-use super::{core::ConductorTables, counters::AllocatedCounter};
+use super::{context::Context, counters::AllocatedCounter};
 use crate::{
     command::{Event, PublicationReady},
-    counters::SystemCounter,
     driver::agenda::Watches,
     log::{Cleaner, LogBuffer, LogError, Shape, StatusWriter, Tails, Unblocker},
     uri::PublicationParams,
@@ -20,7 +17,7 @@ const CLEANED_PER_CYCLE: i64 = 64 * 1024;
 /// The log buffer state that IPC and network publications have in common.
 #[derive(Debug)]
 pub(crate) struct PublicationLog {
-    pub(crate) path: PathBuf,
+    path: PathBuf,
     /// The path as the bytes that are sent to clients in events.
     pub(crate) path_text: Vec<u8>,
     log: LogBuffer,
@@ -102,8 +99,11 @@ impl PublicationLog {
         }
     }
 
-    pub(crate) fn region(&self) -> &Region {
-        self.log.region()
+    /// Queues the unmapping of the log buffer and the removal of its file.
+    pub(super) fn free(self, context: &mut Context) {
+        context
+            .logs
+            .free(self.path, self.log.region().clone(), &context.reply);
     }
 
     pub(crate) fn shape(&self) -> &Shape {
@@ -120,6 +120,11 @@ impl PublicationLog {
 
     pub(crate) fn is_revoked(&self) -> bool {
         self.log.status().is_publication_revoked()
+    }
+
+    /// Returns the log's flag that tells publishers whether they are connected.
+    pub(super) fn is_connected(&self) -> bool {
+        self.log.status().is_connected()
     }
 
     pub(super) fn hold(&mut self) {
@@ -235,19 +240,6 @@ impl PublicationLog {
             return false;
         }
         now_ns - self.blocked_since_ns > timeout_ns && self.unblocker.unblock(position)
-    }
-}
-
-impl ConductorTables {
-    /// Counts an uncommitted claim that was replaced with padding.
-    pub(super) fn count_unblocked(&self) {
-        self.counters
-            .system(SystemCounter::UnblockedPublications)
-            .increment();
-    }
-
-    pub(super) fn free_publication_log(&mut self, log: &PublicationLog) {
-        self.free_log(log.path.clone(), log.region().clone());
     }
 }
 

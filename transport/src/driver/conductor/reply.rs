@@ -6,9 +6,9 @@ use taranis_runtime::mem::{
 };
 
 use crate::{
-    command::{ErrorCode, Event},
+    command::{ErrorCode, Event, PublicationError},
     counters::clipped,
-    driver::event_log::EventLog,
+    driver::{delegates::PublicationError as ErrorFrame, event_log::EventLog},
     log::LogError,
     uri::UriError,
 };
@@ -178,6 +178,35 @@ impl Reply {
                 format!("Could not get desired SO_RCVBUF: attempted={asked}, actual={granted}");
             self.warn(now_ms, &text);
         }
+    }
+
+    /// Logs that a receiver has rejected a publication's stream, and notifies the clients.
+    pub(super) fn publication_error(&mut self, now_ms: i64, error: &ErrorFrame) {
+        let text = format!(
+            "onPublicationError: registrationId={}, destinationRegistrationId={}, sessionId={}, \
+             streamId={}, receiverId={}, groupId={}, errorCode={}, errorMessage={}",
+            error.registration_id,
+            error.destination_registration_id,
+            error.session_id,
+            error.stream_id,
+            error.receiver_id,
+            error.group_tag,
+            error.error_code,
+            error.message
+        );
+        self.record(now_ms, &Refusal::new(ErrorCode::GenericError, text));
+        let event = PublicationError {
+            registration_id: error.registration_id,
+            destination_id: Some(error.destination_registration_id).filter(|id| *id != -1),
+            session_id: error.session_id,
+            stream_id: error.stream_id,
+            receiver_id: error.receiver_id,
+            group_tag: Some(error.group_tag).filter(|tag| *tag != -1),
+            source: Some(error.source),
+            code: ErrorCode::from_wire(error.error_code),
+            text: error.message.as_bytes(),
+        };
+        self.send(&Event::PublicationError(event));
     }
 
     fn log(&mut self, now_ms: i64, number: i32, message: &str) {

@@ -3,22 +3,23 @@
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV6};
 
-use taranis_runtime::io::{BlockingOp, InterfaceAddress, Outcome};
+use taranis_runtime::io::{BlockingOp, InterfaceAddress, Outcome, Ticket};
 
 use super::{
     add_publication::AddPublication,
     add_subscription::AddSubscription,
-    core::ConductorTables,
-    names::ResolutionMethod,
+    context::Context,
+    interfaces::choose_interface,
+    names::{Names, Peers, ResolutionMethod},
     reply::Refusal,
-    work::{CommandIds, CommandStep, Progress},
+    work::{CommandIds, CommandStep, Progress, unexpected},
 };
 use crate::{
     command::ErrorCode,
     driver::event_log::Code,
     uri::{
-        ChannelRole, ChannelUri, Host, HostPort, InterfaceSpec, Resolved, Scope, UdpChannel,
-        UdpNames, Wanted, keys,
+        ChannelRole, ChannelUri, Host, HostPort, InterfaceSpec, Resolved, Scope, UdpNames, Wanted,
+        keys,
     },
 };
 
@@ -173,96 +174,89 @@ impl Resolve {
         );
         (sends && self.key == Key::Endpoint).then_some(self.asked_ns + LATE_NS)
     }
+
+    /// Abandons the slow lookup `ticket` if the hostname's last address is known, and returns that
+    /// address as a substitute result.
+    pub(super) fn fall_back(
+        &self,
+        names: &mut Names,
+        peers: &mut Peers<'_>,
+        ticket: Ticket,
+    ) -> Option<Outcome> {
+        let ip = names.fall_back(peers, self.host()?, ticket)?;
+        Some(Outcome::Addresses(vec![ip]))
+    }
 }
 
-impl ConductorTables {
-    /// Parses a client's channel URI. Parts that are ignored, and may be typos, are recorded as
-    /// warnings in the error log.
-    pub(super) fn read_channel(&mut self, text: &str) -> Result<ChannelUri, Refusal> {
-        let uri = ChannelUri::parse(text)?;
-        let now_ms = self.now_ms();
-        for remark in uri.remarks() {
-            let warning = format!("{remark}: channel={text}");
-            self.reply.warn(now_ms, &warning);
-        }
-        Ok(uri)
+/// Parses a client's channel URI. Parts that are ignored, and may be typos, are recorded as
+/// warnings in the error log.
+pub(super) fn read_channel(context: &mut Context, text: &str) -> Result<ChannelUri, Refusal> {
+    let uri = ChannelUri::parse(text)?;
+    for remark in uri.remarks() {
+        context.warn(&format!("{remark}: channel={text}"));
     }
+    Ok(uri)
+}
 
-    /// Starts to resolve a UDP channel. If it has no hostnames, the command continues immediately.
-    pub(super) fn with_channel(
-        &mut self,
-        request: CommandIds,
-        uri: &ChannelUri,
-        purpose: Purpose,
-    ) -> Result<Progress, Refusal> {
-        let names = UdpNames::of(uri)?;
-        self.next_name(request, purpose, names, Resolved::default())
-    }
+/// One step in the resolution of a command's channel.
+pub(super) struct Resolution<'a> {
+    pub(super) request: CommandIds,
+    pub(super) context: &'a mut Context,
+    pub(super) names: &'a mut Names,
+}
 
+impl Resolution<'_> {
     pub(super) fn on_resolved(
         &mut self,
-        request: CommandIds,
         mut step: Resolve,
         outcome: &Outcome,
     ) -> Result<Progress, Refusal> {
         if let Outcome::Interfaces(interfaces) = outcome {
             step.find_scope(interfaces)?;
-            return self.next_name(request, step.purpose, step.names, step.resolved);
+            return self.next_name(step.purpose, step.names, step.resolved);
         }
-        self.look_ups.took(step.asked_ns, self.now.mono_ns);
+        self.names.took(step.asked_ns, self.context.now_ns());
         let host = step.host().unwrap_or_default();
-        self.note(Code::Resolve, &format_args!("{host}: {outcome:?}"));
+        self.context
+            .note(Code::Resolve, &format_args!("{host}: {outcome:?}"));
         match (step.address_in(outcome), outcome) {
             (Some(ip), _) => {
                 step.found(ip);
-                self.next_name(request, step.purpose, step.names, step.resolved)
+                self.next_name(step.purpose, step.names, step.resolved)
             }
-            (None, Outcome::Failed(_)) => self.on_unresolved(request, step, UNANSWERED),
-            (None, other) => Err(super::work::unexpected("resolve", other)),
+            (None, Outcome::Failed(_)) => self.on_unresolved(step, UNANSWERED),
+            (None, other) => Err(unexpected("resolve", other)),
         }
-    }
-
-    /// Returns the hostname's last known address, as a substitute result for a slow lookup.
-    pub(super) fn fallback_outcome(&mut self, step: &Resolve) -> Option<Outcome> {
-        let ip = self.last_known(step.host()?)?;
-        Some(Outcome::Addresses(vec![ip]))
     }
 
     /// Handles a hostname that cannot be resolved. If re-resolution is enabled, a send destination
     /// is still added, and receives data once its name resolves (03 §2.11).
-    fn on_unresolved(
-        &mut self,
-        request: CommandIds,
-        mut step: Resolve,
-        why: &str,
-    ) -> Result<Progress, Refusal> {
+    fn on_unresolved(&mut self, mut step: Resolve, why: &str) -> Result<Progress, Refusal> {
         let refusal = step.refusal(why);
         match step.purpose {
             Purpose::AddDestination { publication_id }
-                if step.key == Key::Endpoint && self.settings.reresolution_check_interval.0 > 0 =>
+                if step.key == Key::Endpoint
+                    && self.context.settings.reresolution_check_interval.0 > 0 =>
             {
-                let (now_ms, text) = (self.now_ms(), refusal.text());
+                let text = refusal.text();
                 let warning =
                     format!("{text}\nThe destination will receive data once its name resolves.");
-                self.reply.warn(now_ms, &warning);
+                self.context.warn(&warning);
                 // Continue with the wildcard address as a placeholder. Only the destination's port
                 // is used until its name resolves.
                 step.found(Ipv4Addr::UNSPECIFIED.into());
                 let purpose = Purpose::AddLostDestination { publication_id };
-                self.next_name(request, purpose, step.names, step.resolved)
+                self.next_name(purpose, step.names, step.resolved)
             }
             // No current destination has that name, so there is nothing to remove.
-            Purpose::RemoveDestination { .. } => {
-                self.reply.success(request.correlation_id);
-                Ok(Progress::Done)
-            }
+            Purpose::RemoveDestination { .. } => Ok(self.request.succeed(self.context)),
             _ => Err(refusal),
         }
     }
 
-    fn next_name(
+    /// Resolves the next hostname of a channel. If none is left, the command continues immediately.
+    pub(super) fn next_name(
         &mut self,
-        request: CommandIds,
         purpose: Purpose,
         names: UdpNames,
         resolved: Resolved,
@@ -289,7 +283,7 @@ impl ConductorTables {
                 names,
                 resolved,
                 key,
-                asked_ns: self.now_ns(),
+                asked_ns: self.context.now_ns(),
             };
             let Some(host) = step.host() else {
                 // An unresolved host that is not a hostname is an IPv6 address whose scope names an
@@ -302,51 +296,22 @@ impl ConductorTables {
                 Key::Interface => ResolutionMethod::Ask(BlockingOp::Resolve {
                     host: host.to_owned(),
                 }),
-                Key::Endpoint | Key::Control => self.resolution_method(host),
+                Key::Endpoint | Key::Control => self.names.resolution_method(self.context, host),
             };
             return match way {
                 ResolutionMethod::Known(ip) => {
                     let mut step = step;
                     step.found(ip);
-                    self.next_name(request, step.purpose, step.names, step.resolved)
+                    self.next_name(step.purpose, step.names, step.resolved)
                 }
                 ResolutionMethod::Ask(blocking_op) => Ok(Progress::Waits(
                     CommandStep::Resolve(Box::new(step)),
                     blocking_op,
                 )),
-                ResolutionMethod::Unresolvable(why) => self.on_unresolved(request, step, why),
+                ResolutionMethod::Unresolvable(why) => self.on_unresolved(step, why),
             };
         }
-        self.choose_interface(request, purpose, names, resolved)
-    }
-
-    pub(super) fn on_channel(
-        &mut self,
-        request: CommandIds,
-        purpose: Purpose,
-        channel: UdpChannel,
-    ) -> Result<Progress, Refusal> {
-        match purpose {
-            Purpose::AddPublication(add) => self.add_network_publication(request, add, channel),
-            Purpose::AddSubscription(add) => self.add_network_subscription(request, add, channel),
-            Purpose::AddSpy(add) => self.add_spy(add, channel),
-            Purpose::AddSpyDestination(add) => self.add_spy_destination(request, add, channel),
-            Purpose::AddDestination { publication_id } => {
-                self.add_destination(request, publication_id, &channel, Some(channel.remote_data))
-            }
-            Purpose::AddLostDestination { publication_id } => {
-                self.add_destination(request, publication_id, &channel, None)
-            }
-            Purpose::RemoveDestination { publication_id } => {
-                self.remove_destination(request, publication_id, &channel)
-            }
-            Purpose::AddReceiveDestination { subscription_id } => {
-                self.open_receive_destination(subscription_id, channel)
-            }
-            Purpose::RemoveReceiveDestination { subscription_id } => {
-                self.remove_receive_destination(request, subscription_id, &channel)
-            }
-        }
+        choose_interface(purpose, names, resolved)
     }
 }
 

@@ -15,12 +15,15 @@
 //! behind NAT. Over IPC, the conductor follows the two references itself.
 
 use super::{
-    add_publication::AddPublication, core::ConductorTables, reply::Refusal,
-    subscriptions::SubscriptionKind, work::CommandIds,
+    add_publication::AddPublication,
+    images::Images,
+    reply::Refusal,
+    subscriptions::{Subscription, Subscriptions},
+    work::CommandIds,
 };
 use crate::{
     command::ErrorCode,
-    driver::delegates::{ReceiveEndpointId, Role, ToReceiver},
+    driver::delegates::Role,
     frame::limits::{TERM_MIN_LENGTH, max_message_length},
     uri::{PublicationParams, ResponseCorrelation, UdpChannel},
 };
@@ -44,162 +47,71 @@ pub(crate) enum Responses {
     Offered(i64),
 }
 
-impl ConductorTables {
-    /// Checks a network publication's `response-correlation-id`. It must refer to an image that
-    /// requested responses or, for a request publication, to a subscription.
-    pub(super) fn check_correlation(&self, params: &PublicationParams) -> Result<(), Refusal> {
-        let no_subscription = "unable to find response subscription for response-correlation-id";
-        let text = match (params.is_response, params.response_correlation) {
-            (false, ResponseCorrelation::None) | (true, ResponseCorrelation::Prototype) => {
-                return Ok(());
-            }
-            (false, ResponseCorrelation::Prototype) => format!("{no_subscription}=prototype"),
-            (false, ResponseCorrelation::Id(id)) => match self.network_subscription(id) {
-                Some(_) => return Ok(()),
-                None => format!("{no_subscription}={id}"),
-            },
-            (true, ResponseCorrelation::None) => {
-                "control-mode=response was specified, but no response-correlation-id set".to_owned()
-            }
-            (true, ResponseCorrelation::Id(id)) => match self.images.get(id) {
-                Some(image) if image.responses != Responses::Unwanted => return Ok(()),
-                Some(_) => format!("image.correlationId={id} did not request a response channel"),
-                None => format!("image.correlationId={id} not found"),
-            },
-        };
-        Err(Refusal::invalid(text))
-    }
-
-    /// Starts to send a new response publication's session id to the sender of the request image.
-    pub(super) fn begin_response_setup(&mut self, id: i64) {
-        if let Some((correlation_id, session_id)) = self.answered_image(id)
-            && let Some(image) = self.images.get_mut(correlation_id)
-        {
-            image.responses = Responses::Offered(id);
-            self.to_receiver.send(ToReceiver::OfferResponses {
-                correlation_id,
-                session_id: Some(session_id),
-            });
-        }
-    }
-
-    /// Stops sending the session id of a response publication that has connected or is gone. A
-    /// later publication for the same image is not affected.
-    pub(super) fn end_response_setup(&mut self, id: i64) {
-        if let Some((correlation_id, _)) = self.answered_image(id)
-            && let Some(image) = self.images.get_mut(correlation_id)
-            && image.responses == Responses::Offered(id)
-        {
-            image.responses = Responses::Wanted;
-            self.to_receiver.send(ToReceiver::OfferResponses {
-                correlation_id,
-                session_id: None,
-            });
-        }
-    }
-
-    /// Returns the id of the image that a response publication answers, and the publication's
-    /// session id.
-    fn answered_image(&self, id: i64) -> Option<(i64, i32)> {
-        let publication = self.network.get(id).filter(|one| one.params.is_response)?;
-        Some((named_by(&publication.params)?, publication.session_id))
-    }
-
-    /// Handles an RSP_SETUP frame with the server's response session id. The server repeats the
-    /// frame until the subscription connects, and the subscription keeps the first id that it
-    /// receives.
-    pub(super) fn on_response_setup(&mut self, subscription_id: i64, offered: i32) {
-        let Some((at, endpoint)) = self.network_subscription(subscription_id) else {
-            return;
-        };
-        let subscription = &mut self.subscriptions[at];
-        let stream_id = subscription.stream_id;
-        let session_id = subscription.session_id.unwrap_or(offered);
-        match subscription.handshake {
-            Some(Handshake::Pending) if session_id == offered => {
-                subscription.handshake = Some(Handshake::Complete);
-                subscription.session_id = Some(session_id);
-                self.add_interest(endpoint, stream_id, Some(session_id));
-                self.link_subscription(at);
-            }
-            Some(Handshake::Pending) => {
-                subscription.handshake = Some(Handshake::Failed);
-                subscription.session_id = None;
-                let text = format!(
-                    "failed to setup response subscription (registrationId={subscription_id}, channel={}), because it contains \
-                     `session-id` parameter that does not match `session-id={offered}` of the response publication",
-                    subscription.channel
-                );
-                self.record_problem(&text);
-            }
-            Some(Handshake::Complete) if self.to_receiver.has_room() => {
-                self.to_receiver.send(ToReceiver::ElicitSetup {
-                    endpoint,
-                    stream_id,
-                    session_id,
-                });
-            }
-            Some(Handshake::Complete | Handshake::Failed) | None => {}
-        }
-    }
-
-    /// Returns the index and the endpoint of the network subscription with registration id `id`.
-    fn network_subscription(&self, id: i64) -> Option<(usize, ReceiveEndpointId)> {
-        let mut all = self.subscriptions.iter().enumerate();
-        all.find_map(|(at, one)| match one.kind {
-            SubscriptionKind::Network(endpoint) => {
-                (one.registration_id == id).then_some((at, endpoint))
-            }
-            SubscriptionKind::Ipc | SubscriptionKind::Spy(_) => None,
-        })
-    }
-
-    /// Rejects an IPC response publication whose session id its subscription would never accept.
-    pub(super) fn check_ipc_response(
-        &self,
-        request: CommandIds,
-        add: &AddPublication,
-        session_id: i32,
-    ) -> Result<(), Refusal> {
-        let Some(at) = self.ipc_response_subscription(&add.params) else {
-            return Ok(());
-        };
-        let subscription = &self.subscriptions[at];
-        if subscription
-            .params
-            .session_id
-            .is_none_or(|id| id == session_id)
-        {
+/// Checks a network publication's `response-correlation-id`. It must refer to an image that
+/// requested responses or, for a request publication, to a subscription.
+pub(super) fn check_correlation(
+    params: &PublicationParams,
+    subscriptions: &Subscriptions,
+    images: &Images,
+) -> Result<(), Refusal> {
+    let no_subscription = "unable to find response subscription for response-correlation-id";
+    let text = match (params.is_response, params.response_correlation) {
+        (false, ResponseCorrelation::None) | (true, ResponseCorrelation::Prototype) => {
             return Ok(());
         }
-        let text = format!(
-            "failed to create response publication (registrationId={}, channel={}), because response subscription \
-             (registrationId={}, channel={}) uses `session-id` parameter that does not match `session-id={session_id}` of the \
-             response publication",
-            request.correlation_id, add.channel, subscription.registration_id, subscription.channel
-        );
-        Err(Refusal::new(ErrorCode::GenericError, text))
-    }
-
-    /// Assigns a new IPC response publication's session id to the subscription that it answers, if
-    /// any.
-    pub(super) fn direct_ipc_response(&mut self, params: &PublicationParams, session_id: i32) {
-        if let Some(at) = self.ipc_response_subscription(params) {
-            self.subscriptions[at].session_id = Some(session_id);
+        (false, ResponseCorrelation::Prototype) => format!("{no_subscription}=prototype"),
+        (false, ResponseCorrelation::Id(id)) => match subscriptions.endpoint_of(id) {
+            Some(_) => return Ok(()),
+            None => format!("{no_subscription}={id}"),
+        },
+        (true, ResponseCorrelation::None) => {
+            "control-mode=response was specified, but no response-correlation-id set".to_owned()
         }
-    }
+        (true, ResponseCorrelation::Id(id)) => match images.responses_of(id) {
+            Some(Responses::Wanted | Responses::Offered(_)) => return Ok(()),
+            Some(Responses::Unwanted) => {
+                format!("image.correlationId={id} did not request a response channel")
+            }
+            None => format!("image.correlationId={id} not found"),
+        },
+    };
+    Err(Refusal::invalid(text))
+}
 
-    /// Returns the index of the subscription that an IPC response publication answers. An IPC image
-    /// has the id of its request publication, whose parameters name that subscription.
-    fn ipc_response_subscription(&self, responses: &PublicationParams) -> Option<usize> {
-        let requests = self.ipc.get(named_by(responses)?)?;
-        let id = named_by(&requests.params)?;
-        let mut all = self.subscriptions.iter();
-        all.position(|one| one.registration_id == id && matches!(one.kind, SubscriptionKind::Ipc))
+/// Rejects an IPC response publication whose session id its subscription would never accept.
+pub(super) fn check_ipc_response(
+    request: CommandIds,
+    add: &AddPublication,
+    subscription: &Subscription,
+    session_id: i32,
+) -> Result<(), Refusal> {
+    if subscription
+        .params
+        .session_id
+        .is_none_or(|id| id == session_id)
+    {
+        return Ok(());
+    }
+    let text = format!(
+        "failed to create response publication (registrationId={}, channel={}), because response \
+         subscription (registrationId={}, channel={}) uses `session-id` parameter that does not \
+         match `session-id={session_id}` of the response publication",
+        request.correlation_id, add.channel, subscription.registration_id, subscription.channel
+    );
+    Err(Refusal::new(ErrorCode::GenericError, text))
+}
+
+/// Returns the `response-correlation-id` as a log buffer's metadata stores it.
+pub(super) fn correlation_id(params: &PublicationParams) -> i64 {
+    match params.response_correlation {
+        ResponseCorrelation::None => -1,
+        ResponseCorrelation::Prototype => -2,
+        ResponseCorrelation::Id(id) => id,
     }
 }
 
-fn named_by(params: &PublicationParams) -> Option<i64> {
+/// Returns the id of the image or subscription that `response-correlation-id` refers to.
+pub(super) fn named_by(params: &PublicationParams) -> Option<i64> {
     match params.response_correlation {
         ResponseCorrelation::Id(id) => Some(id),
         ResponseCorrelation::None | ResponseCorrelation::Prototype => None,

@@ -1,15 +1,26 @@
-//! The check that the file system has enough free space for a new log buffer (spec 01 §12.3,
-//! 04 §2.3).
+//! The files of log buffers: their paths, their creation if the file system has enough free space,
+//! and their removal (spec 01 §12.3, 04 §2.3).
 
-use std::path::PathBuf;
+use std::{collections::VecDeque, path::PathBuf};
 
 use taranis_runtime::{
-    io::BlockingOp,
-    mem::{Pages, RegionMapper},
+    io::{BlockingOp, BlockingOps, Outcome},
+    mem::{Pages, Region, RegionMapper, counters::AtomicCounter},
 };
 
-use super::{core::ConductorTables, reply::Refusal};
-use crate::command::ErrorCode;
+use super::{
+    counters::DriverCounters,
+    reply::{Refusal, Reply},
+    work::unexpected,
+};
+use crate::{
+    command::ErrorCode,
+    counters::SystemCounter,
+    driver::{context::DriverSettings, event_log::Code},
+};
+
+/// The number of queued removals from which the conductor takes no further commands.
+const QUEUED_MAX: usize = 64;
 
 /// A log buffer that is to be created.
 #[derive(Debug)]
@@ -19,23 +30,63 @@ pub(crate) struct NewLog {
     pub(crate) is_sparse: bool,
 }
 
-impl ConductorTables {
+/// The driver's store of log buffer files.
+pub(crate) struct LogStore {
+    directory: PathBuf,
+    checks_space: bool,
+    low_threshold: u64,
+    is_low: bool,
+    mapped_bytes: AtomicCounter,
+    /// Queued blocking operations whose result is not awaited: unlinking and unmapping logs.
+    queued: VecDeque<BlockingOp>,
+}
+
+impl LogStore {
+    pub(crate) fn new(
+        directory: PathBuf,
+        settings: &DriverSettings,
+        counters: &DriverCounters,
+    ) -> Self {
+        Self {
+            directory,
+            checks_space: settings.perform_storage_checks,
+            low_threshold: settings.low_file_store_warning_threshold.0,
+            is_low: false,
+            mapped_bytes: counters.system(SystemCounter::BytesCurrentlyMapped).clone(),
+            queued: VecDeque::new(),
+        }
+    }
+
+    pub(super) fn publication_path(&self, registration_id: i64) -> PathBuf {
+        self.path("publications", registration_id)
+    }
+
+    pub(super) fn image_path(&self, correlation_id: i64) -> PathBuf {
+        self.path("images", correlation_id)
+    }
+
+    fn path(&self, folder: &str, id: i64) -> PathBuf {
+        self.directory.join(folder).join(format!("{id}.logbuffer"))
+    }
+
     /// Returns the blocking operation that creates a log buffer, if there is space for all of it.
     ///
     /// Touching a sparse page on a full file system kills the process, which may be a client. When
     /// storage is low, the pages are therefore allocated up front, even if a sparse log was
     /// requested.
-    pub(super) fn make_log(
+    pub(super) fn create(
         &mut self,
         log: NewLog,
         names: &RegionMapper,
+        reply: &mut Reply,
+        now_ms: i64,
     ) -> Result<BlockingOp, Refusal> {
         let NewLog {
             path,
             len,
             is_sparse,
         } = log;
-        let usable = if self.settings.perform_storage_checks {
+        let usable = if self.checks_space {
             names.free_bytes(&self.directory).unwrap_or(0)
         } else {
             u64::MAX
@@ -47,22 +98,63 @@ impl ConductorTables {
             );
             return Err(Refusal::new(ErrorCode::StorageSpace, text));
         }
-        let threshold = self.settings.low_file_store_warning_threshold.0;
+        let threshold = self.low_threshold;
         let is_low = usable <= threshold;
-        if is_low && !self.is_storage_low {
+        if is_low && !self.is_low {
             // Warn only once until space recovers, because each warning would be a distinct log
             // entry.
             let warning = format!(
                 "space is running low: threshold={threshold} usable={usable} in {directory}"
             );
-            self.reply.warn(self.now.epoch_ms(), &warning);
+            reply.warn(now_ms, &warning);
         }
-        self.is_storage_low = is_low;
+        self.is_low = is_low;
         let pages = if is_sparse && !is_low {
             Pages::Sparse
         } else {
             Pages::Populated
         };
         Ok(BlockingOp::CreateShared { path, len, pages })
+    }
+
+    /// Returns the log buffer that a blocking operation has mapped, and counts its bytes as mapped.
+    pub(super) fn mapped(&self, outcome: Outcome) -> Result<Region, Refusal> {
+        let Outcome::Region(region) = outcome else {
+            return Err(unexpected("map log buffer", &outcome));
+        };
+        self.mapped_bytes.add(region.len() as i64);
+        Ok(region)
+    }
+
+    /// Queues the unmapping of a log buffer and the removal of its file, both of which may block.
+    pub(super) fn free(&mut self, path: PathBuf, region: Region, reply: &Reply) {
+        self.mapped_bytes.add(-(region.len() as i64));
+        let is_image = path.parent().is_some_and(|it| it.ends_with("images"));
+        let code = if is_image {
+            Code::ImageCleanup
+        } else {
+            Code::PublicationCleanup
+        };
+        reply.events.note(code, || path.display().to_string());
+        self.queued.push_back(BlockingOp::Unlink { path });
+        self.queued.push_back(BlockingOp::Free { region });
+    }
+
+    pub(super) fn has_room(&self) -> bool {
+        self.queued.len() < QUEUED_MAX
+    }
+
+    pub(super) fn has_output(&self) -> bool {
+        !self.queued.is_empty()
+    }
+
+    /// Submits the queued operations, as far as there is room.
+    pub(super) fn flush(&mut self, blocking_ops: &mut BlockingOps) {
+        while let Some(blocking_op) = self.queued.front() {
+            if blocking_ops.ask(blocking_op.clone()).is_err() {
+                return;
+            }
+            self.queued.pop_front();
+        }
     }
 }

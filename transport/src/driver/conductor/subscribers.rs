@@ -23,6 +23,8 @@ pub(crate) struct Subscriber {
     pub(crate) is_tether: bool,
     pub(crate) is_rejoin: bool,
     pub(crate) timeouts: UntetheredTimeouts,
+    /// The channel that the subscription is told when it loses its image.
+    pub(crate) channel: Box<[u8]>,
     state: Tether,
     since_ns: i64,
 }
@@ -81,6 +83,7 @@ impl Subscriber {
             is_tether,
             is_rejoin,
             timeouts,
+            channel: Box::default(),
             state,
             since_ns,
         }

@@ -3,11 +3,10 @@
 
 use taranis_runtime::scheduler::Probe;
 
-use super::core::ConductorTables;
 use crate::driver::{
     Receiver, Sender,
     agenda::{Agenda, Next, Watches},
-    notifications::Notifications,
+    notifications::{Notifications, Notifier},
 };
 
 /// The interval at which idle streams are polled for changes, one stream at a time. Polling can be
@@ -17,66 +16,85 @@ const SWEEP_NS: i64 = 512;
 /// The schedule of which images, network publications and IPC publications the conductor visits.
 /// One `Agenda` serves all three kinds, because their ids never collide.
 #[derive(Debug)]
-pub(crate) struct Visits(Agenda);
-
-/// The bitmaps through which the driver's agents tell each other which streams have changed, one
-/// for each agent that is told.
-#[derive(Debug)]
-pub(crate) struct AgentNotifications {
-    pub(crate) conductor: Notifications,
-    pub(crate) sender: Notifications,
-    pub(crate) receiver: Notifications,
+pub(crate) struct Visits {
+    agenda: Agenda,
+    sender: Notifications,
+    receiver: Notifications,
 }
 
-impl AgentNotifications {
-    pub(crate) fn of(visits: &Visits, sender: &Sender, receiver: &Receiver) -> Self {
+impl Visits {
+    pub(crate) fn new(sender: &Sender, receiver: &Receiver) -> Self {
         Self {
-            conductor: visits.0.notifications().clone(),
+            agenda: Agenda::new(Some(SWEEP_NS)),
             sender: sender.notifications().clone(),
             receiver: receiver.notifications().clone(),
         }
     }
-}
 
-impl Visits {
-    pub(crate) fn new() -> Self {
-        Self(Agenda::new(Some(SWEEP_NS)))
+    /// Returns the notifiers about a publication: the sender's, and the conductor's.
+    pub(super) fn publication_notifiers(&self, id: i64) -> (Notifier, Notifier) {
+        (
+            self.sender.notifier(id),
+            self.agenda.notifications().notifier(id),
+        )
     }
 
-    /// Adds any new streams, and schedules a visit to every stream, because a command, an event or
-    /// a timeout may have changed any of them.
-    pub(super) fn on_tables_changed(&mut self, core: &ConductorTables) {
-        let publications = core.network.keys().chain(core.ipc.keys());
-        for id in core.images.keys().chain(publications) {
-            self.0.add(id);
-        }
-        self.0.wake_all();
+    /// Returns the notifiers about an image: the receiver's, and the conductor's.
+    pub(super) fn image_notifiers(&self, id: i64) -> (Notifier, Notifier) {
+        (
+            self.receiver.notifier(id),
+            self.agenda.notifications().notifier(id),
+        )
+    }
+
+    pub(super) fn add(&mut self, id: i64) {
+        self.agenda.add(id);
+    }
+
+    pub(super) fn remove(&mut self, id: i64) {
+        self.agenda.remove(id);
+    }
+
+    /// Schedules a visit to a stream. The conductor must call this whenever it changes a stream's
+    /// subscribers, window or state, because no periodic visit makes up for it.
+    pub(super) fn wake(&mut self, id: i64) {
+        self.agenda.wake(id);
     }
 
     pub(super) fn has_work(&mut self, probe: Probe) -> bool {
-        self.0.poll(probe)
+        self.agenda.poll(probe)
     }
 
-    /// Makes the visits that are due. Returns the work count, and the time at which the conductor
-    /// must run again, if there is one.
-    pub(super) fn run(&mut self, core: &mut ConductorTables, probe: Probe) -> (usize, Option<i64>) {
-        let mut total = Visited::default();
-        for _ in 0..self.0.begin_visits(probe) {
-            self.0.visit_next(|id, watches| {
-                let Some(visited) = visit(core, id, watches) else {
+    /// Returns the time by which the conductor must run again for the visits.
+    pub(super) fn deadline_ns(&self) -> i64 {
+        if self.agenda.has_backlog() {
+            return i64::MIN;
+        }
+        self.agenda.next_deadline_ns().unwrap_or(i64::MAX)
+    }
+
+    /// Makes the visits that are due, and returns the work count. `visit` returns `None` for an
+    /// unknown stream.
+    pub(super) fn run(
+        &mut self,
+        probe: Probe,
+        mut visit: impl FnMut(i64, &mut Watches) -> Option<Visited>,
+    ) -> usize {
+        let mut work = 0;
+        for _ in 0..self.agenda.begin_visits(probe) {
+            self.agenda.visit_next(|id, watches| {
+                let Some(visited) = visit(id, watches) else {
                     return Next::Gone;
                 };
-                total.work += visited.work;
-                total.due_ns = total.due_ns.into_iter().chain(visited.due_ns).min();
-                if visited.work > 0 || visited.due_ns.is_some() || visited.is_unwatched {
+                work += visited.work;
+                if visited.work > 0 || visited.is_unwatched {
                     Next::Busy
                 } else {
-                    Next::Rest
+                    visited.due_ns.map_or(Next::Rest, Next::RestUntil)
                 }
             });
         }
-        let backlog_ns = self.0.has_backlog().then_some(probe.now.mono_ns);
-        (total.work, backlog_ns.or(total.due_ns))
+        work
     }
 }
 
@@ -84,19 +102,9 @@ impl Visits {
 #[derive(Debug, Default)]
 pub(super) struct Visited {
     pub(super) work: usize,
-    /// The time at which an image's gap must next be reported, if it has one.
+    /// The time at which an image must next report its gap or grow its window.
     pub(super) due_ns: Option<i64>,
     /// Whether the stream can change without a notification or a write to a polled counter, so that
     /// it needs a visit in every duty cycle.
     pub(super) is_unwatched: bool,
-}
-
-fn visit(core: &mut ConductorTables, id: i64, watches: &mut Watches) -> Option<Visited> {
-    if let Some(image) = core.images.get_mut(id) {
-        Some(image.visit(watches, core.now, &mut core.rng, &mut core.loss_report))
-    } else if let Some(publication) = core.network.get_mut(id) {
-        Some(publication.visit(watches))
-    } else {
-        Some(core.ipc.get_mut(id)?.visit(watches))
-    }
 }

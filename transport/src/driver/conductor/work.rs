@@ -8,14 +8,14 @@ use taranis_runtime::io::{BlockingOp, Outcome, Ticket};
 
 use super::{
     add_publication::{AddAgain, MapIpc, MapNetwork, OpenSend},
-    add_subscription::OpenReceive,
-    core::ConductorTables,
-    destinations::OpenDestination,
-    interfaces::ChooseInterface,
+    add_subscription::{OpenDestination, OpenReceive},
+    context::Context,
+    interfaces::{ChooseInterface, ResolvedChannel},
     reply::Refusal,
-    resolve::Resolve,
+    resolve::{Purpose, Resolve},
     storage::NewLog,
 };
+use crate::uri::{ChannelUri, UdpNames};
 
 /// The client id and correlation id of a command.
 #[derive(Clone, Copy, Debug)]
@@ -25,8 +25,10 @@ pub(crate) struct CommandIds {
 }
 
 impl CommandIds {
-    pub(crate) fn ids(self) -> (i64, i64) {
-        (self.client_id, self.correlation_id)
+    /// Tells the client that its command has succeeded.
+    pub(super) fn succeed(self, context: &mut Context) -> Progress {
+        context.reply.success(self.correlation_id);
+        Progress::Done
     }
 }
 
@@ -73,6 +75,17 @@ pub(crate) enum Progress {
     /// The command resumes when the publication with this id, whose log buffer is still being
     /// mapped, has been created or has failed.
     Follows(CommandStep, i64),
+    /// The command continues at once with the resolution of a channel.
+    Resolves(Box<(Purpose, UdpNames)>),
+    /// The command continues at once with its resolved channel.
+    Resolved(Box<ResolvedChannel>),
+}
+
+impl Progress {
+    /// Lets a command continue as `purpose` says, once its UDP channel is resolved.
+    pub(super) fn resolve(uri: &ChannelUri, purpose: Purpose) -> Result<Self, Refusal> {
+        Ok(Self::Resolves(Box::new((purpose, UdpNames::of(uri)?))))
+    }
 }
 
 /// A client command in progress.
@@ -94,34 +107,6 @@ pub(crate) enum WaitReason {
     Outcome(Ticket),
     /// The command waits until the publication with this id has been created or has failed.
     Promise(i64),
-}
-
-impl ConductorTables {
-    /// Resumes a command with the result that it was waiting for.
-    pub(super) fn advance(
-        &mut self,
-        request: CommandIds,
-        step: CommandStep,
-        outcome: Outcome,
-    ) -> Result<Progress, Refusal> {
-        let ends_promise = matches!(step, CommandStep::MapIpc(_) | CommandStep::MapNetwork(_));
-        let progress = match step {
-            CommandStep::AddAgain(step) => self.add_again(request, *step),
-            CommandStep::Resolve(step) => self.on_resolved(request, *step, &outcome),
-            CommandStep::ChooseInterface(step) => self.on_interfaces(request, *step, &outcome),
-            CommandStep::OpenSend(step) => self.on_send_socket(request, *step, outcome),
-            CommandStep::MapIpc(step) => self.on_ipc_log(request, *step, outcome),
-            CommandStep::MapNetwork(step) => self.on_network_log(request, *step, outcome),
-            CommandStep::OpenReceive(step) => self.on_receive_socket(request, *step, outcome),
-            CommandStep::OpenDestination(step) => {
-                self.on_destination_socket(request, *step, outcome)
-            }
-        };
-        if ends_promise {
-            self.remove_pending(request.correlation_id);
-        }
-        progress
-    }
 }
 
 /// Converts a blocking operation's failure into an error. A result of the wrong kind is a bug in

@@ -56,11 +56,7 @@ impl Receiver {
             } => {
                 if let Some(endpoint) = self.endpoints.get_mut(id.0) {
                     endpoint.redirect(cycle.net, destination, control, now_ns);
-                    self.images.for_each_mut(|_, image| {
-                        if image.endpoint == id {
-                            image.redirect(destination, control);
-                        }
-                    });
+                    self.change_images(id, |image| image.redirect(destination, control));
                 }
             }
             ToReceiver::AddInterest {
@@ -70,6 +66,7 @@ impl Receiver {
             } => {
                 if let Some(endpoint) = self.endpoints.get_mut(endpoint.0) {
                     endpoint.dispatcher.add(stream_id, session_id);
+                    self.endpoint_agenda.wake(endpoint.id.0);
                     if let Some(session_id) = session_id {
                         endpoint.ask_controls(cycle.net, stream_id, session_id);
                     }
@@ -99,6 +96,7 @@ impl Receiver {
             } => {
                 if let Some(image) = self.images.get_mut(correlation_id) {
                     image.offer_responses(session_id, now_ns);
+                    self.agenda.wake(correlation_id);
                 }
             }
             ToReceiver::AddImage(seed) => self.add_image(*seed, now_ns),
@@ -127,7 +125,19 @@ impl Receiver {
             } => {
                 if let Some(image) = self.images.get_mut(correlation_id) {
                     image.reject(reason, now_ns);
+                    self.agenda.wake(correlation_id);
                 }
+            }
+        }
+    }
+
+    /// Applies a change to each image of an endpoint.
+    fn change_images(&mut self, endpoint: ReceiveEndpointId, change: impl Fn(&mut Image)) {
+        let all =
+            (endpoint, i32::MIN, i32::MIN, i64::MIN)..=(endpoint, i32::MAX, i32::MAX, i64::MAX);
+        for &(.., id) in self.by_session.range(all) {
+            if let Some(image) = self.images.get_mut(id) {
+                change(image);
             }
         }
     }
@@ -139,6 +149,7 @@ impl Receiver {
             self.stamped = Some(Vec::with_capacity(RUN_BYTES_MAX));
         }
         self.endpoints.insert(seed.id.0, endpoint);
+        self.endpoint_agenda.add(seed.id.0);
         if let Some(destination) = seed.destination {
             self.add_destination(seed.id, destination, cycle);
         }
@@ -166,10 +177,9 @@ impl Receiver {
                 let now_ns = cycle.now.mono_ns;
                 endpoint.add_destination(cycle.net, destination, now_ns);
                 self.by_socket.insert(socket, id);
-                self.images.for_each_mut(|_, image| {
-                    if image.endpoint == id {
-                        image.add_destination(registration_id, control, now_ns);
-                    }
+                self.endpoint_agenda.wake(id.0);
+                self.change_images(id, |image| {
+                    image.add_destination(registration_id, control, now_ns)
                 });
             }
             Err(full) => self
@@ -191,11 +201,7 @@ impl Receiver {
             .get_mut(id.0)
             .and_then(|endpoint| endpoint.destinations.remove(destination));
         let Some(gone) = gone else { return };
-        self.images.for_each_mut(|_, image| {
-            if image.endpoint == id {
-                image.remove_destination(destination, now_ns);
-            }
-        });
+        self.change_images(id, |image| image.remove_destination(destination, now_ns));
         self.close(vec![gone], id, Some(destination), cycle);
     }
 
@@ -203,6 +209,7 @@ impl Receiver {
         let Some(mut endpoint) = self.endpoints.remove(id.0) else {
             return;
         };
+        self.endpoint_agenda.remove(id.0);
         let all = endpoint.destinations.take_all();
         self.close(all, id, None, cycle);
     }
@@ -234,13 +241,13 @@ impl Receiver {
         match Image::new(seed, now_ns) {
             Ok(mut image) => {
                 image.journal = self.arrivals.clone().map(|journal| (journal, id));
-                self.images.for_each_mut(|_, other| {
-                    let is_same = (other.endpoint, other.stream_id, other.session_id)
-                        == (endpoint, stream_id, session_id);
-                    if is_same {
-                        other.silence();
+                let key = |id| (endpoint, stream_id, session_id, id);
+                for &(.., older) in self.by_session.range(key(i64::MIN)..=key(i64::MAX)) {
+                    if let Some(older) = self.images.get_mut(older) {
+                        older.silence();
                     }
-                });
+                }
+                self.by_session.insert(key(id));
                 if let Some(endpoint) = self.endpoints.get_mut(endpoint.0) {
                     endpoint.dispatcher.add_image(stream_id, session_id, id);
                 }
@@ -260,13 +267,15 @@ impl Receiver {
 
     fn remove_image(&mut self, id: i64) {
         self.agenda.remove(id);
-        if let Some(image) = self.images.remove(id)
-            && let Some(endpoint) = self.endpoints.get_mut(image.endpoint.0)
-        {
+        if let Some(image) = self.images.remove(id) {
             let stream = (image.stream_id, image.session_id);
-            endpoint
-                .dispatcher
-                .remove_image(stream, id, image.is_end_of_stream());
+            self.by_session
+                .remove(&(image.endpoint, stream.0, stream.1, id));
+            if let Some(endpoint) = self.endpoints.get_mut(image.endpoint.0) {
+                endpoint
+                    .dispatcher
+                    .remove_image(stream, id, image.is_end_of_stream());
+            }
         }
         self.queues
             .outbox

@@ -72,6 +72,11 @@ impl Congestion {
         }
     }
 
+    /// Returns whether the window is below its full size.
+    pub(crate) fn is_growing(&self) -> bool {
+        matches!(self, Self::Cubic(cubic) if cubic.datagrams < cubic.datagrams_max)
+    }
+
     /// Adapts the window, and returns whether a status message should be sent immediately.
     pub(crate) fn adapt(&mut self, seen: CongestionInputs) -> bool {
         match self {

@@ -82,7 +82,7 @@ impl Dispatcher {
             Some(State::Active(image)) => OnSetup::Refresh(*image),
             Some(State::InitInProgress | State::CoolDown) => OnSetup::Drop,
             None if !interest.wants(session_id) => OnSetup::Drop,
-            Some(State::PendingSetup) | None if interest.images() >= limit => OnSetup::OverLimit,
+            Some(State::PendingSetup) | None if interest.is_full(limit) => OnSetup::OverLimit,
             Some(State::PendingSetup) | None => {
                 interest.states.insert(session_id, State::InitInProgress);
                 OnSetup::Create
@@ -191,9 +191,10 @@ impl Dispatcher {
 }
 
 impl Interest {
-    fn images(&self) -> usize {
+    fn is_full(&self, limit: usize) -> bool {
         let has_image = |state: &&State| matches!(state, State::Active(_) | State::InitInProgress);
-        self.states.values().filter(has_image).count()
+        // The images are counted only if there are enough sessions to reach the limit.
+        self.states.len() >= limit && self.states.values().filter(has_image).count() >= limit
     }
 
     fn wants(&self, session_id: i32) -> bool {

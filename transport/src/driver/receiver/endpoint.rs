@@ -24,6 +24,8 @@ pub(super) struct Endpoint {
     pub(super) stamps: Option<ReceiveStamps>,
     pub(super) dispatcher: Dispatcher,
     pub(super) destinations: Destinations,
+    /// The end of the round in which the destinations were last checked for silence.
+    pub(super) round_ns: Option<i64>,
     pending: Vec<PendingSetup>,
 }
 
@@ -69,6 +71,7 @@ impl Endpoint {
             stamps: None,
             dispatcher: Dispatcher::default(),
             destinations: Destinations::default(),
+            round_ns: None,
             pending: Vec::new(),
         }
     }
@@ -121,8 +124,8 @@ impl Endpoint {
     }
 
     /// Expires the SETUP requests that were not answered, and repeats this receiver's announcements
-    /// to explicit control addresses. The receiver calls this periodically.
-    pub(super) fn check_pending(&mut self, net: &mut NetOut, now_ns: i64) {
+    /// to explicit control addresses. Returns the time at which either is next due.
+    pub(super) fn check_pending(&mut self, net: &mut NetOut, now_ns: i64) -> Option<i64> {
         let dispatcher = &mut self.dispatcher;
         self.pending.retain(|pending| {
             let is_over = now_ns > pending.asked_ns + PENDING_SETUP_TIMEOUT_NS;
@@ -131,13 +134,19 @@ impl Endpoint {
             }
             !is_over
         });
+        let mut oldest_ns = self.pending.first().map(|pending| pending.asked_ns);
         if self.dispatcher.has_interest() {
             for at in 0..self.destinations.list.len() {
                 if now_ns > self.destinations.list[at].announced_ns + PENDING_SETUP_TIMEOUT_NS {
                     self.announce(net, at, now_ns);
                 }
             }
+            let all = self.destinations.list.iter();
+            let explicit =
+                all.filter(|one| matches!(one.control, Some(ReceiveControl::Explicit(_))));
+            oldest_ns = explicit.map(|one| one.announced_ns).chain(oldest_ns).min();
         }
+        oldest_ns.map(|ns| ns + PENDING_SETUP_TIMEOUT_NS + 1)
     }
 
     /// Changes a destination's control address after re-resolution, and announces this receiver
@@ -262,6 +271,11 @@ impl Destinations {
         let destination = all.find(|destination| destination.socket == socket)?;
         destination.last_activity_ns = now_ns;
         Some(destination)
+    }
+
+    /// Returns whether any destination has a hostname as its control address.
+    pub(super) fn has_named(&self) -> bool {
+        self.list.iter().any(|one| one.is_named)
     }
 
     /// Returns the ids of the silent destinations whose control address is a hostname.

@@ -29,13 +29,16 @@ mod joined_tests;
 pub(crate) mod loss;
 pub(crate) mod rebuild;
 
-use std::{collections::BTreeMap, net::SocketAddr};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::SocketAddr,
+};
 
 use taranis_runtime::{
     agent::{Agent, Fault, WorkStatus},
     cycle::Cycle,
     idmap::IdMap,
-    io::{Completion, Datagram, NetOut, Outcome, Run, Socket, Ticket, queues::TICK_NS},
+    io::{Completion, Datagram, NetOut, Outcome, Run, Socket, Ticket},
     scheduler::Probe,
 };
 
@@ -59,6 +62,9 @@ use crate::frame::{DataDatagram, Frame, Rttm, Setup};
 
 /// The receiver id that addresses an RTTM frame to all receivers.
 const ANY_RECEIVER: i64 = 0;
+/// The time after which a receiver that has no timeout pending runs again. With the rounding to a
+/// tick, this stays below the cycle time of 100 ms that counts as a stall by default.
+const IDLE_NS: i64 = 50_000_000;
 
 /// The driver's receiver agent, which inserts incoming data into images and sends status messages
 /// and NAKs.
@@ -67,14 +73,16 @@ pub struct Receiver {
     endpoints: IdMap<Endpoint>,
     by_socket: BTreeMap<Socket, ReceiveEndpointId>,
     images: IdMap<Image>,
+    /// The endpoint, stream id, session id and correlation id of each image.
+    by_session: BTreeSet<(ReceiveEndpointId, i32, i32, i64)>,
     closing: Vec<Closing>,
     /// The scratch buffer for timestamping datagrams, allocated once an endpoint needs it.
     stamped: Option<Vec<u8>>,
     /// The maximum number of images per stream and endpoint.
     session_limit: usize,
     agenda: Agenda,
-    /// When the endpoints' timeouts are checked next.
-    endpoint_check_ns: i64,
+    /// The schedule of the endpoints' timeouts and announcements.
+    endpoint_agenda: Agenda,
     failures: SendFailures,
     system: ReceiverSystem,
     stall: StallTracker,
@@ -106,12 +114,13 @@ impl Receiver {
             endpoints: IdMap::new(),
             by_socket: BTreeMap::new(),
             images: IdMap::new(),
+            by_session: BTreeSet::new(),
             closing: Vec::new(),
             stamped: None,
             // `None` turns off the polling of idle images. The conductor notifies the receiver of
             // their changes, and no client writes state that the receiver reads.
             agenda: Agenda::new(None),
-            endpoint_check_ns: i64::MIN,
+            endpoint_agenda: Agenda::new(None),
             failures: SendFailures::new(),
             system,
             stall,
@@ -233,6 +242,7 @@ impl Receiver {
             OnData::ElicitSetup => {
                 let reply = (source.destination, source.reply);
                 endpoint.elicit_setup(net, (stream_id, session_id), reply, now_ns);
+                self.endpoint_agenda.wake(endpoint.id.0);
                 ReceiveOutcome::Taken
             }
             OnData::Insert(id) => match self.images.get_mut(id) {
@@ -339,25 +349,6 @@ impl Receiver {
         }
     }
 
-    /// Asks the conductor to re-resolve the control hostnames of silent destinations. If its queue
-    /// is full, they are reported in the next round.
-    fn report_silence(&mut self, now_ns: i64) {
-        if !self.rounds.is_due(now_ns) {
-            return;
-        }
-        let outbox = &mut self.queues.outbox;
-        for endpoint in self.endpoints.values() {
-            for destination in endpoint.destinations.silent(now_ns) {
-                if outbox.has_room_for_more() {
-                    outbox.send(FromReceiver::Silent {
-                        endpoint: endpoint.id,
-                        destination,
-                    });
-                }
-            }
-        }
-    }
-
     /// Sends the status messages and NAKs that are due. If the send queue fills up, the remaining
     /// images come first in the next duty cycle.
     fn answer(&mut self, cycle: &mut Cycle<'_>) -> usize {
@@ -385,21 +376,54 @@ impl Receiver {
                 image.next(&control_sender, now_ns)
             });
         }
-        if self.agenda.has_backlog() {
-            cycle.wake.at(now_ns);
-        }
         work
     }
 
-    /// Expires unanswered SETUP requests on every endpoint, and repeats its announcements to
-    /// explicit control addresses. Both timeouts are a second long, so a check about every
-    /// `TICK_NS` (25 ms) is enough.
-    fn check_endpoints(&mut self, net: &mut NetOut, now_ns: i64) {
-        if now_ns >= self.endpoint_check_ns {
-            self.endpoint_check_ns = now_ns + TICK_NS / 2;
-            self.endpoints
-                .for_each_mut(|_, endpoint| endpoint.check_pending(net, now_ns));
+    /// Visits the endpoints that have a timeout or an announcement due, and asks the conductor to
+    /// re-resolve the control hostnames of their silent destinations. If its queue is full, they
+    /// are reported in the next round.
+    fn check_endpoints(&mut self, cycle: &mut Cycle<'_>) {
+        let now_ns = cycle.now.mono_ns;
+        // All endpoints share the rounds, so that one lookup serves those with the same hostname.
+        self.rounds.is_due(now_ns);
+        let round_ns = Some(self.rounds.next_ns()).filter(|ns| *ns > now_ns);
+        for _ in 0..self.endpoint_agenda.begin_visits(cycle.probe()) {
+            self.endpoint_agenda.visit_next(|id, _| {
+                let Some(endpoint) = self.endpoints.get_mut(id) else {
+                    return Next::Gone;
+                };
+                let pending_ns = endpoint.check_pending(cycle.net, now_ns);
+                let round_ns = round_ns.filter(|_| endpoint.destinations.has_named());
+                if round_ns.is_some()
+                    && std::mem::replace(&mut endpoint.round_ns, round_ns) != round_ns
+                {
+                    for destination in endpoint.destinations.silent(now_ns) {
+                        if self.queues.outbox.has_room_for_more() {
+                            self.queues.outbox.send(FromReceiver::Silent {
+                                endpoint: endpoint.id,
+                                destination,
+                            });
+                        }
+                    }
+                }
+                let due_ns = pending_ns.into_iter().chain(round_ns).min();
+                due_ns.map_or(Next::Rest, Next::RestUntil)
+            });
         }
+    }
+
+    /// Requests a duty cycle for the earliest deadline. Deadlines are rounded up to the shared
+    /// ticks, so that one wake-up serves many streams and other agents too.
+    fn request_wake_up(&self, cycle: &mut Cycle<'_>) {
+        let now_ns = cycle.now.mono_ns;
+        let mut due_ns = now_ns + IDLE_NS;
+        for agenda in [&self.agenda, &self.endpoint_agenda] {
+            if agenda.has_backlog() {
+                cycle.wake.at(now_ns);
+            }
+            due_ns = due_ns.min(agenda.next_deadline_ns().unwrap_or(i64::MAX));
+        }
+        cycle.wake.tick_from(due_ns);
     }
 }
 
@@ -415,9 +439,7 @@ impl Agent for Receiver {
 
     fn has_work(&mut self, probe: Probe) -> bool {
         self.stall.measure(probe.now.mono_ns);
-        self.agenda.poll(probe)
-            || self.queues.has_work()
-            || probe.now.mono_ns >= self.endpoint_check_ns
+        self.agenda.poll(probe) || self.queues.has_work() || self.endpoint_agenda.poll(probe)
     }
 
     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
@@ -425,18 +447,12 @@ impl Agent for Receiver {
         self.stall.measure(now_ns);
         self.take_completions(cycle);
         let mut work = self.take_commands(cycle);
-        if work > 0 {
-            // A command may have changed any image or endpoint, so check all of them again.
-            self.agenda.wake_all();
-            self.endpoint_check_ns = now_ns;
-        }
         work += self.receive(cycle);
         work += self.answer(cycle);
-        self.check_endpoints(cycle.net, now_ns);
-        self.report_silence(now_ns);
+        self.check_endpoints(cycle);
         self.queues.outbox.flush();
         self.tap.log(cycle);
-        cycle.wake.tick(cycle.now);
+        self.request_wake_up(cycle);
         Ok(WorkStatus::Worked(work))
     }
 }

@@ -91,6 +91,11 @@ impl Rebuild {
         Some(self.advertised)
     }
 
+    /// Returns whether congestion control will enlarge the window as time passes.
+    pub(crate) fn is_growing(&self) -> bool {
+        self.congestion.is_growing()
+    }
+
     /// Returns the current receiver window, in bytes.
     pub(crate) fn window(&self) -> i32 {
         self.congestion.window()

@@ -1,0 +1,124 @@
+//! The address of a peer, which follows its hostname when that is resolved again (spec 03 §8.5).
+
+use std::net::{IpAddr, SocketAddr};
+
+use super::{
+    reply::Refusal,
+    resolve::{Key, unknown_host},
+};
+use crate::{
+    driver::delegates::{ReceiveEndpointId, SendEndpointId},
+    uri::{ChannelUri, Host, HostPort},
+};
+
+/// A peer's host and port as given in a channel, with the address that they resolve to.
+#[derive(Debug)]
+pub(crate) struct PeerAddress {
+    key: Key,
+    name: HostPort,
+    /// The resolved address, or `None` if the hostname has not been resolved yet.
+    address: Option<SocketAddr>,
+    /// The time at which `address` was resolved.
+    found_ns: i64,
+    /// Whether the peer is silent, so that the next lookup of the hostname updates `address`.
+    is_silent: bool,
+    /// Whether the last lookup failed. That failure is already in the error log.
+    is_lost: bool,
+}
+
+/// The resource that a peer address belongs to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum PeerOwner {
+    /// A manual destination of a send endpoint, by registration id, or the endpoint's single
+    /// target.
+    Send(SendEndpointId, Option<i64>),
+    /// A gossip bootstrap neighbour, by its index in the list.
+    Bootstrap(usize),
+    /// The control address of a receive destination.
+    Control(ReceiveEndpointId, i64),
+}
+
+impl PeerAddress {
+    /// Returns the host and port that `uri` has under `key`, if any, paired with `address`.
+    pub(super) fn of(
+        uri: &ChannelUri,
+        key: Key,
+        address: Option<SocketAddr>,
+        now_ns: i64,
+    ) -> Option<Self> {
+        let name = HostPort::parse(key.text(), uri.get(key.text())?).ok()?;
+        Some(Self {
+            key,
+            address,
+            found_ns: now_ns,
+            is_lost: address.is_none(),
+            ..Self::to(name)
+        })
+    }
+
+    /// Creates an entry for a host that has not been looked up yet.
+    pub(super) fn to(name: HostPort) -> Self {
+        Self {
+            key: Key::Endpoint,
+            address: name.literal(),
+            name,
+            found_ns: i64::MIN,
+            is_silent: false,
+            is_lost: false,
+        }
+    }
+
+    pub(super) fn address(&self) -> Option<SocketAddr> {
+        self.address
+    }
+
+    /// Returns the hostname, or `None` if the host was given as an IP address.
+    pub(super) fn host(&self) -> Option<&str> {
+        match &self.name.host {
+            Host::Name(host) => Some(host),
+            Host::Address(_) | Host::Scoped(..) => None,
+        }
+    }
+
+    /// Returns whether the peer was given by hostname, and exactly as `text`.
+    pub(super) fn is_named(&self, text: &str) -> bool {
+        self.host().is_some() && self.name.text == text
+    }
+
+    /// Returns the time of the last successful lookup, and its result.
+    pub(super) fn last_found(&self) -> Option<(i64, IpAddr)> {
+        Some((self.found_ns, self.address?.ip()))
+    }
+
+    /// Marks the peer as silent, so that the next lookup of its hostname updates its address.
+    pub(super) fn set_silent(&mut self) {
+        self.is_silent = true;
+    }
+
+    /// Records a failed lookup, and returns whether the one before had failed too.
+    pub(super) fn lose(&mut self) -> bool {
+        self.is_silent = false;
+        std::mem::replace(&mut self.is_lost, true)
+    }
+
+    pub(super) fn unknown_host(&self, why: &str) -> Refusal {
+        unknown_host(self.key, &self.name.text, why)
+    }
+
+    /// Applies the result of a lookup. Returns the new address if the peer was silent and its
+    /// address has changed.
+    pub(super) fn found(&mut self, ip: IpAddr, now_ns: i64) -> Option<SocketAddr> {
+        self.is_lost = false;
+        if !std::mem::take(&mut self.is_silent) {
+            return None;
+        }
+        self.found_ns = now_ns;
+        let address = SocketAddr::new(ip, self.name.port);
+        (self.address.replace(address) != Some(address)).then_some(address)
+    }
+}
+
+/// Returns whether the value of `key` in `uri` is a hostname rather than an IP address.
+pub(super) fn is_name(uri: &ChannelUri, key: Key) -> bool {
+    PeerAddress::of(uri, key, None, 0).is_some_and(|place| place.host().is_some())
+}

@@ -1,0 +1,94 @@
+//! The table in which a component keeps its publications or images.
+
+use std::collections::BTreeSet;
+
+use taranis_runtime::idmap::IdMap;
+
+use super::{
+    context::Context,
+    links::{Place, Source},
+    rounds::Rounds,
+};
+
+/// Streams by id, with an index by stream id and session id, and the schedule of their periodic
+/// checks. A stream is on the conductor's agenda of visits as long as it is in a table.
+#[derive(Debug)]
+pub(super) struct StreamTable<T> {
+    streams: IdMap<T>,
+    /// The place, stream id, session id and id of each stream.
+    index: BTreeSet<(Place, i32, i32, i64)>,
+    rounds: Rounds,
+}
+
+impl<T> Default for StreamTable<T> {
+    fn default() -> Self {
+        Self {
+            streams: IdMap::new(),
+            index: BTreeSet::new(),
+            rounds: Rounds::default(),
+        }
+    }
+}
+
+impl<T: Source> StreamTable<T> {
+    pub(super) fn insert(&mut self, context: &mut Context, stream: T) {
+        let key @ (.., id) = key_of(&stream);
+        self.streams.insert(id, stream);
+        self.index.insert(key);
+        self.rounds.insert(id);
+        context.visits.add(id);
+    }
+
+    pub(super) fn remove(&mut self, context: &mut Context, id: i64) -> Option<T> {
+        let stream = self.streams.remove(id)?;
+        self.index.remove(&key_of(&stream));
+        self.rounds.remove(id);
+        context.visits.remove(id);
+        Some(stream)
+    }
+
+    pub(super) fn get(&self, id: i64) -> Option<&T> {
+        self.streams.get(id)
+    }
+
+    pub(super) fn get_mut(&mut self, id: i64) -> Option<&mut T> {
+        self.streams.get_mut(id)
+    }
+
+    /// Returns the streams with this stream id, of one session or of all.
+    pub(super) fn find(
+        &self,
+        place: Place,
+        stream_id: i32,
+        session_id: Option<i32>,
+    ) -> impl Iterator<Item = &T> {
+        let (first, last) = session_id.map_or((i32::MIN, i32::MAX), |id| (id, id));
+        let keys = (place, stream_id, first, i64::MIN)..=(place, stream_id, last, i64::MAX);
+        self.index
+            .range(keys)
+            .filter_map(|key| self.streams.get(key.3))
+    }
+
+    /// Like [`Self::find`], but returns the ids, in ascending order.
+    pub(super) fn ids(&self, place: Place, stream_id: i32, session_id: Option<i32>) -> Vec<i64> {
+        let found = self.find(place, stream_id, session_id);
+        let mut ids: Vec<i64> = found.map(|one| one.stream().id).collect();
+        ids.sort_unstable();
+        ids
+    }
+
+    pub(super) fn deadline_ns(&self) -> i64 {
+        self.rounds.deadline_ns()
+    }
+
+    /// Returns the streams whose periodic check is due in this duty cycle.
+    pub(super) fn due(&mut self, context: &Context) -> Vec<i64> {
+        self.rounds
+            .slice(context.now_ns(), context.settings.timer_interval.0)
+    }
+}
+
+fn key_of(source: &impl Source) -> (Place, i32, i32, i64) {
+    let stream = source.stream();
+    (stream.place, stream.stream_id, stream.session_id, stream.id)
+}
