@@ -111,7 +111,7 @@ impl Stream {
         let slots = if group {
             Slots::Group(settings.max_resend)
         } else {
-            Slots::One
+            Slots::Unicast
         };
         Ok(Self {
             registration_id: seed.registration_id,
