@@ -398,6 +398,8 @@ pub(crate) struct ReceiverSeed {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ReceiverSettings {
     pub(crate) reliable: bool,
+    /// The age that a gap behind the first one must have before it is requested.
+    pub(crate) nak_delay_ns: i64,
     pub(crate) max_window: i32,
     pub(crate) status_message_timeout_ns: i64,
     pub(crate) liveness_timeout_ns: i64,

@@ -13,6 +13,8 @@
 //!   128     flag end of stream in status msgs  conductor    receiver   release/acquire
 //! ```
 //!
+//! The receiver also queues the later gaps that it requests, for the conductor's loss report.
+//!
 //! The counters `rcv-hwm` and `rcv-pos` are only for tools. Any client can write to them, so the
 //! driver does not rely on their values.
 
@@ -21,7 +23,7 @@ use taranis_runtime::mem::{
     seqlock::{SeqReader, SeqWriter, seqlock},
 };
 
-use super::notifications::Notifier;
+use super::{notifications::Notifier, receiver::repairs::BURST};
 
 const WINDOW_UPDATE: usize = 0;
 const GAP: usize = 32;
@@ -40,6 +42,7 @@ pub(crate) struct ConductorImageState {
     pub(crate) notifier: Notifier,
     window_update: SeqWriter<2>,
     gap: SeqWriter<2>,
+    later_gaps: crossbeam_channel::Receiver<Gap>,
     last_packet: Word64,
     end_of_stream: Word64,
     high_water_mark: Word64,
@@ -55,6 +58,7 @@ pub(crate) struct ReceiverImageState {
     pub(crate) notifier: Notifier,
     window_update: SeqReader<2>,
     gap: SeqReader<2>,
+    later_gaps: crossbeam_channel::Sender<Gap>,
     last_packet: Word64,
     end_of_stream: Word64,
     high_water_mark: Word64,
@@ -88,10 +92,12 @@ pub(crate) fn image_state(
     let region = Region::heap(BYTES);
     let (promise_writer, window_update) = seqlock(&region, WINDOW_UPDATE)?;
     let (gap_writer, gap) = seqlock(&region, GAP)?;
+    let (later_sender, later_gaps) = crossbeam_channel::bounded(2 * BURST);
     let conductor = ConductorImageState {
         notifier: Notifier::default(),
         window_update: promise_writer,
         gap: gap_writer,
+        later_gaps,
         last_packet: region.word64(LAST_PACKET)?,
         end_of_stream: region.word64(END_OF_STREAM)?,
         high_water_mark: region.word64(HIGH_WATER_MARK)?,
@@ -106,6 +112,7 @@ pub(crate) fn image_state(
         notifier: Notifier::default(),
         window_update,
         gap,
+        later_gaps: later_sender,
         last_packet: conductor.last_packet.clone(),
         end_of_stream: conductor.end_of_stream.clone(),
         high_water_mark: conductor.high_water_mark.clone(),
@@ -130,6 +137,11 @@ impl ConductorImageState {
         let place = i64::from(gap.term_id) << 32 | i64::from(gap.term_offset);
         self.gap.publish([place, gap.length.into()]);
         self.notifier.notify();
+    }
+
+    /// Returns the next of the later gaps that the receiver has requested.
+    pub(crate) fn take_later_gap(&self) -> Option<Gap> {
+        self.later_gaps.try_recv().ok()
     }
 
     /// Returns the monotonic time at which the last packet arrived.
@@ -187,6 +199,14 @@ impl ReceiverImageState {
             term_offset: place as i32,
             length: length as i32,
         })
+    }
+
+    /// Tells the conductor that a gap behind the first one was requested. The conductor empties the
+    /// queue before each report of a gap, and a report causes at most one burst.
+    pub(crate) fn report_later_gap(&self, gap: Gap) {
+        if self.later_gaps.try_send(gap).is_ok() {
+            self.notifier.notify();
+        }
     }
 
     /// Records the time at which a packet arrived.

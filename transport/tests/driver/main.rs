@@ -27,6 +27,7 @@ mod java_stat;
 mod killed_drivers;
 mod last_messages;
 mod last_term;
+mod long_links;
 mod loss;
 mod loss_report;
 mod multicast;

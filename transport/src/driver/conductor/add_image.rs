@@ -113,6 +113,10 @@ impl NewImage<'_> {
             control: request.control,
             settings: ReceiverSettings {
                 reliable: params.is_reliable,
+                nak_delay_ns: match nak_delay {
+                    NakDelay::Unicast { delay_ns, .. } => delay_ns,
+                    NakDelay::None | NakDelay::Multicast { .. } => 0,
+                },
                 max_window: window,
                 status_message_timeout_ns: context.settings.rcv_status_message_timeout.0,
                 liveness_timeout_ns: context.settings.image_liveness_timeout.0,

@@ -20,7 +20,7 @@ use crate::{
         agenda::Watches,
         delegates::{ImageRequest, ReceiveEndpointId, SessionStateKind, ToReceiver},
         event_log::Code,
-        image_state::ConductorImageState,
+        image_state::{ConductorImageState, Gap},
         receiver::{congestion::CongestionInputs, loss::LossDetector, rebuild::Rebuild},
     },
     frame::limits::EOS_STATUS_MESSAGE_MULTIPLE,
@@ -56,6 +56,8 @@ pub(super) struct PublicationImage {
     adapted: (i64, i64),
     loss: LossDetector,
     reported: ImageLoss,
+    /// The end of the last gap in the loss report.
+    reported_to: i64,
     state: State,
     since_ns: i64,
     is_rejoin: bool,
@@ -117,6 +119,7 @@ impl PublicationImage {
                 channel,
                 request.source.to_string(),
             ),
+            reported_to: join,
             state: State::Active,
             since_ns: now_ns,
             is_rejoin,
@@ -165,10 +168,12 @@ impl PublicationImage {
             self.rebuilt = found.position;
             self.counters.position.word.store_release(found.position);
         }
+        while let Some(gap) = self.shared.take_later_gap() {
+            self.observe(gap, report, now);
+        }
         if let Some(gap) = self.loss.on_scan(found.gap, now_ns, rng) {
             self.shared.report_gap(gap);
-            let gap = (gap.term_id, gap.term_offset, gap.length);
-            report.observe(&mut self.reported, gap, now.epoch_ms());
+            self.observe(gap, report, now);
             work += 1;
         }
         let slowest = self.join_position();
@@ -193,6 +198,16 @@ impl PublicationImage {
             work += 1;
         }
         work
+    }
+
+    /// Adds a gap to the loss report, unless the report already covers it.
+    fn observe(&mut self, gap: Gap, report: &mut LossReport, now: Now) {
+        let end = self.log.shape().position(gap.term_id, gap.term_offset) + i64::from(gap.length);
+        if end > self.reported_to {
+            self.reported_to = end;
+            let gap = (gap.term_id, gap.term_offset, gap.length);
+            report.observe(&mut self.reported, gap, now.epoch_ms());
+        }
     }
 
     fn is_at_end(&self, now_ns: i64, liveness_ns: i64) -> bool {

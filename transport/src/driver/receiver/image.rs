@@ -3,12 +3,13 @@
 
 use std::net::SocketAddr;
 
-use taranis_runtime::{
-    io::{NetOut, Run},
-    mem::Word64,
-};
+use taranis_runtime::{io::Run, mem::Word64};
 
-use super::{endpoint::Destinations, joined};
+use super::{
+    connections::{Connections, ControlSender},
+    joined,
+    repairs::Repairs,
+};
 use crate::{
     driver::{
         agenda::Next,
@@ -18,7 +19,7 @@ use crate::{
     },
     frame::{
         DataDatagram, ErrorFrame, GroupTag, Nak, ResponseSetup, Rttm, StatusMessage, StreamState,
-        limits::{DESTINATION_TIMEOUT_NS, MAX_ERROR_FRAME_LENGTH},
+        limits::MAX_ERROR_FRAME_LENGTH,
     },
     log::{GapScanner, Inserted, Inserter, LogBuffer, LogError, StatusWriter},
 };
@@ -46,7 +47,8 @@ pub(super) struct Image {
     high_water_mark: Word64,
     naks_sent: Word64,
     settings: ReceiverSettings,
-    connections: Vec<Connection>,
+    connections: Connections,
+    repairs: Repairs,
     /// The position at which the image began.
     join: i64,
     last_sm_position: i64,
@@ -62,34 +64,8 @@ pub(super) struct Image {
     response_setup: Option<(i32, i64)>,
 }
 
-/// One source of the stream, that is, a receive destination that has delivered frames or may do so.
-#[derive(Debug)]
-struct Connection {
-    destination: i64,
-    /// The address for control frames. Unless the channel specifies it, it is unknown until a frame
-    /// arrives.
-    control: Option<SocketAddr>,
-    /// The time of the last activity, or [`NEVER`]. Adding the destination counts as activity.
-    last_activity_ns: i64,
-    /// The time at which the source last delivered a frame.
-    frame_ns: i64,
-    end: Option<i64>,
-}
-
-const NEVER: i64 = i64::MIN;
 /// The upper bound on plausible round-trip times. Longer measurements are discarded.
 const ROUND_TRIP_MAX_NS: i64 = 60_000_000_000;
-
-impl Connection {
-    /// Queues a frame for the source. Returns `false` if its address is unknown or the queue is
-    /// full.
-    fn send(&self, control_sender: &mut ControlSender<'_>, frame: &[u8]) -> bool {
-        self.control.is_some_and(|control| {
-            let destinations = control_sender.destinations;
-            destinations.send(control_sender.net, self.destination, frame, control)
-        })
-    }
-}
 
 /// The result of processing a datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -102,26 +78,12 @@ pub(super) enum ReceiveOutcome {
     Invalid,
 }
 
-/// The sockets, ids and counters that an image needs to send control frames.
-pub(super) struct ControlSender<'a> {
-    pub(super) net: &'a mut NetOut,
-    pub(super) destinations: &'a Destinations,
-    pub(super) receiver_id: i64,
-    pub(super) group_tag: Option<i64>,
-    pub(super) system: &'a ReceiverSystem,
-}
-
 impl Image {
     pub(super) fn new(seed: ReceiverSeed, now_ns: i64) -> Result<Self, LogError> {
         let mut log = LogBuffer::attach(seed.log)?;
         let join = seed.state.high_water_mark();
-        let connection = Connection {
-            destination: seed.destination,
-            control: Some(seed.control),
-            last_activity_ns: now_ns,
-            frame_ns: now_ns,
-            end: None,
-        };
+        let mut connections = Connections::default();
+        connections.record_activity(seed.destination, seed.control, now_ns);
         let status = log.status_writer();
         status.set_active_transport_count(1);
         Ok(Self {
@@ -138,8 +100,9 @@ impl Image {
             complete: join,
             high_water_mark: seed.high_water_mark,
             naks_sent: seed.naks_sent,
+            repairs: Repairs::new(seed.settings.reliable, seed.settings.nak_delay_ns),
             settings: seed.settings,
-            connections: vec![connection],
+            connections,
             join,
             last_sm_position: join,
             // The first status message is sent at once.
@@ -158,7 +121,8 @@ impl Image {
 
     /// Records activity from a source that has repeated its SETUP.
     pub(super) fn refresh(&mut self, destination: i64, control: SocketAddr, now_ns: i64) {
-        self.record_activity(destination, control, now_ns);
+        self.connections
+            .record_activity(destination, control, now_ns);
         if self.highest == self.join && self.rejected.is_none() {
             // The sender may have missed the first status message, and sends nothing without one.
             self.sm_due_ns = now_ns - 1;
@@ -174,16 +138,12 @@ impl Image {
         control: Option<SocketAddr>,
         now_ns: i64,
     ) {
-        self.connection(destination, control).last_activity_ns = now_ns;
+        self.connections.add(destination, control, now_ns);
     }
 
     /// Changes the control address of a destination's connection.
     pub(super) fn redirect(&mut self, destination: i64, control: SocketAddr) {
-        let mut of_destination = self.connections.iter_mut();
-        let found = of_destination.find(|one| one.destination == destination);
-        if let Some(connection) = found {
-            connection.control = Some(control);
-        }
+        self.connections.redirect(destination, control);
     }
 
     /// Stops the image from sending, because a newer image of its session has taken over
@@ -206,8 +166,7 @@ impl Image {
 
     /// Removes the connection of a destination that was closed.
     pub(super) fn remove_destination(&mut self, destination: i64, now_ns: i64) {
-        self.connections
-            .retain(|connection| connection.destination != destination);
+        self.connections.remove(destination);
         self.show_transports(now_ns);
     }
 
@@ -241,12 +200,16 @@ impl Image {
         } else if position < self.last_sm_position {
             system.under_runs.increment();
             if proposed >= self.last_sm_position - i64::from(self.settings.max_window) {
-                self.record_activity(destination, control, now_ns);
+                self.connections
+                    .record_activity(destination, control, now_ns);
             }
         } else {
-            self.record_activity(destination, control, now_ns);
+            self.connections
+                .record_activity(destination, control, now_ns);
             self.state.set_last_packet_ns(now_ns);
+            let is_late = position < self.highest;
             let whole = if self.inserter.is_untouched(position) {
+                self.track_missing(position, now_ns);
                 let room = self.over_run_position - position;
                 joined::extend(datagram, walked, run, (shape.term_length(), room))
             } else if position < self.complete {
@@ -266,10 +229,24 @@ impl Image {
             self.raise_high_water_mark();
             if inserted == Inserted::Copied {
                 self.is_there(position, end);
+                if is_late {
+                    self.repairs
+                        .on_arrived(position..end, self.complete, now_ns);
+                }
             }
             return ReceiveOutcome::Joined(whole.copied);
         }
         ReceiveOutcome::Taken
+    }
+
+    /// Tracks the data between the high-water mark and `position` as missing, term by term.
+    fn track_missing(&mut self, position: i64, now_ns: i64) {
+        let mut begin = self.highest;
+        while begin < position {
+            let end = position.min(begin + i64::from(self.inserter.shape().left_in_term(begin)));
+            self.repairs.on_missing(begin..end, now_ns);
+            begin = end;
+        }
     }
 
     /// Raises the high-water mark to the inserter's frontier, the position up to which the terms
@@ -324,25 +301,23 @@ impl Image {
             Some(StreamState::Ended | StreamState::Revoked)
         );
         let is_revoked = datagram.stream_state() == Some(StreamState::Revoked);
-        let was_ended = self.is_end_of_stream;
-        let connection = self.record_activity(destination, control, now_ns);
-        if is_end && !was_ended {
-            connection.end = Some(position);
-            self.check_end(is_revoked, system);
+        self.connections
+            .record_activity(destination, control, now_ns);
+        if is_end
+            && !self.is_end_of_stream
+            && let Some(end) = self.connections.end(destination, position)
+        {
+            self.end_stream(end, is_revoked, system);
         }
+        self.track_missing(position, now_ns);
         self.state.set_last_packet_ns(now_ns);
         self.inserter.reach(position);
         self.raise_high_water_mark();
         system.heartbeats_received.increment();
     }
 
-    /// Ends the stream once all sources have signalled the end, at the furthest of their positions.
-    fn check_end(&mut self, is_revoked: bool, system: &ReceiverSystem) {
-        let mut ends = self.connections.iter().map(|connection| connection.end);
-        let furthest = ends.try_fold(NEVER, |furthest, end| end.map(|end| furthest.max(end)));
-        let Some(end) = furthest.filter(|_| !self.connections.is_empty()) else {
-            return;
-        };
+    /// Ends the stream at position `end`, after all sources have signalled the end.
+    fn end_stream(&mut self, end: i64, is_revoked: bool, system: &ReceiverSystem) {
         if is_revoked {
             self.status.set_publication_revoked();
             system.images_revoked.increment();
@@ -433,7 +408,7 @@ impl Image {
         };
         let mut frame = [0; ResponseSetup::LENGTH];
         if setup.encode(&mut frame).is_ok() {
-            self.answer(control_sender, &frame, now_ns);
+            self.connections.answer(control_sender, &frame, now_ns);
         }
         1
     }
@@ -455,7 +430,7 @@ impl Image {
         };
         let mut frame = [0; Rttm::LENGTH];
         if question.encode(&mut frame).is_ok() {
-            self.answer(control_sender, &frame, now_ns);
+            self.connections.answer(control_sender, &frame, now_ns);
         }
     }
 
@@ -504,7 +479,9 @@ impl Image {
         };
         let mut frame = [0; StatusMessage::LENGTH_WITH_GROUP_TAG];
         if let Ok(length) = message.encode(&mut frame) {
-            let sent = self.answer(control_sender, &frame[..length], now_ns);
+            let sent = self
+                .connections
+                .answer(control_sender, &frame[..length], now_ns);
             control_sender.system.status_messages_sent.add(sent);
         }
         self.last_sm_position = self.last_sm_position.max(position);
@@ -528,6 +505,31 @@ impl Image {
             }
             return;
         }
+        let shape = *self.inserter.shape();
+        let begin = shape.position(gap.term_id, gap.term_offset);
+        let first = begin..begin + i64::from(gap.length);
+        // The first gap is requested last, because a unicast sender that does not answer at once
+        // may keep only the latest NAK.
+        while control_sender.net.remaining() >= 2 * self.connections.len().max(1)
+            && let Some((range, is_new)) = self.repairs.next_later(first.end, now_ns)
+        {
+            let place = shape.place(range.start);
+            let later = Gap {
+                term_id: place.term_id,
+                term_offset: place.offset,
+                length: (range.end - range.start) as i32,
+            };
+            self.send_nak(later, control_sender, now_ns);
+            if is_new {
+                self.state.report_later_gap(later);
+            }
+        }
+        if self.repairs.ask_first(first, now_ns) {
+            self.send_nak(gap, control_sender, now_ns);
+        }
+    }
+
+    fn send_nak(&self, gap: Gap, control_sender: &mut ControlSender<'_>, now_ns: i64) {
         let nak = Nak {
             session_id: self.session_id,
             stream_id: self.stream_id,
@@ -537,7 +539,7 @@ impl Image {
         };
         let mut frame = [0; Nak::LENGTH];
         if nak.encode(&mut frame).is_ok() {
-            let sent = self.answer(control_sender, &frame, now_ns);
+            let sent = self.connections.answer(control_sender, &frame, now_ns);
             control_sender.system.naks_sent.add(sent);
             self.naks_sent.add_release(sent);
         }
@@ -556,72 +558,16 @@ impl Image {
         let Ok(length) = error.encode(&mut frame) else {
             return;
         };
-        for connection in &self.connections {
-            if connection.send(control_sender, &frame[..length]) {
-                control_sender.system.errors_sent.increment();
-            }
-        }
-    }
-
-    /// Sends a frame to every live source, and returns the number of sends.
-    fn answer(&self, control_sender: &mut ControlSender<'_>, frame: &[u8], now_ns: i64) -> i64 {
-        let live = self.connections.iter().filter(|one| {
-            let is_heard = now_ns < one.last_activity_ns.saturating_add(DESTINATION_TIMEOUT_NS);
-            is_heard && one.control.is_some()
-        });
-        let mut sent = 0;
-        for connection in live {
-            if connection.send(control_sender, frame) {
-                sent += 1;
-            } else {
-                control_sender.system.short_sends.increment();
-            }
-        }
-        sent
-    }
-
-    /// Records that a frame has arrived on `destination`, and returns its connection.
-    fn record_activity(
-        &mut self,
-        destination: i64,
-        control: SocketAddr,
-        now_ns: i64,
-    ) -> &mut Connection {
-        let connection = self.connection(destination, Some(control));
-        connection.last_activity_ns = now_ns;
-        connection.frame_ns = now_ns;
-        connection
-    }
-
-    /// Returns a destination's connection, creating it if needed. A control address that is already
-    /// set is kept.
-    fn connection(&mut self, destination: i64, control: Option<SocketAddr>) -> &mut Connection {
-        let known = self
+        let sent = self
             .connections
-            .iter()
-            .position(|connection| connection.destination == destination);
-        let at = known.unwrap_or_else(|| {
-            self.connections.push(Connection {
-                destination,
-                control: None,
-                last_activity_ns: NEVER,
-                frame_ns: NEVER,
-                end: None,
-            });
-            self.connections.len() - 1
-        });
-        let connection = &mut self.connections[at];
-        connection.control = connection.control.or(control);
-        connection
+            .send_to_all(control_sender, &frame[..length]);
+        control_sender.system.errors_sent.add(sent);
     }
 
     fn show_transports(&self, now_ns: i64) {
-        let liveness_ns = self.settings.liveness_timeout_ns;
         let active = self
             .connections
-            .iter()
-            .filter(|one| now_ns < one.frame_ns.saturating_add(liveness_ns))
-            .count();
+            .active(now_ns, self.settings.liveness_timeout_ns);
         self.status
             .set_active_transport_count(i32::try_from(active).unwrap_or(i32::MAX));
     }

@@ -9,8 +9,9 @@ use taranis_runtime::{
 };
 
 use super::{
+    connections::ControlSender,
     endpoint::{Destination, Endpoint},
-    image::{ControlSender, Image, ReceiveOutcome},
+    image::{Image, ReceiveOutcome},
 };
 use crate::{
     driver::{
@@ -74,6 +75,7 @@ pub(super) fn seed(
         control: source(FIRST),
         settings: ReceiverSettings {
             reliable,
+            nak_delay_ns: 0,
             max_window: WINDOW,
             status_message_timeout_ns: SM_TIMEOUT,
             liveness_timeout_ns: 10_000 * MS,

@@ -18,6 +18,7 @@
 mod cleaning_tests;
 mod commands;
 pub(crate) mod congestion;
+mod connections;
 mod dispatcher;
 mod endpoint;
 mod image;
@@ -28,6 +29,7 @@ mod joined;
 mod joined_tests;
 pub(crate) mod loss;
 pub(crate) mod rebuild;
+pub(crate) mod repairs;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -43,9 +45,10 @@ use taranis_runtime::{
 };
 
 use self::{
+    connections::ControlSender,
     dispatcher::{OnData, OnSetup},
     endpoint::Endpoint,
-    image::{ControlSender, Image, ReceiveOutcome},
+    image::{Image, ReceiveOutcome},
 };
 use super::{
     agenda::{Agenda, Next},

@@ -3,6 +3,9 @@
 
 use std::ops::Range;
 
+/// The number of unicast retransmissions that can be delayed, in progress or lingering.
+const UNICAST_SLOTS: usize = 32;
+
 /// The retransmissions of one publication.
 ///
 /// A due retransmission is sent in pieces. The caller gets the remaining range from
@@ -19,9 +22,9 @@ pub(super) struct Retransmits {
 /// The number of retransmissions that may be in progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Slots {
-    /// One retransmission at a time, for unicast. The receiver NAKs one gap at a time, so a new NAK
-    /// replaces the previous one.
-    One,
+    /// The retransmissions for a single receiver. It may request several gaps at once, and its
+    /// latest NAK is never dropped: if no slot is free, that NAK replaces an older one.
+    Unicast,
     /// Up to this many retransmissions at a time, for a group whose receivers NAK different gaps. A
     /// NAK that finds no free slot is dropped.
     Group(usize),
@@ -57,7 +60,7 @@ pub(super) enum OnNak {
 impl Retransmits {
     pub(super) fn new(slots: Slots, delay_ns: i64, linger_ns: i64) -> Self {
         let room = match slots {
-            Slots::One => 1,
+            Slots::Unicast => UNICAST_SLOTS,
             Slots::Group(slots) => slots,
         };
         Self {
@@ -76,9 +79,13 @@ impl Retransmits {
             return OnNak::Ignored;
         }
         match self.slots {
-            Slots::One => self.actions.clear(),
+            Slots::Unicast if self.actions.len() >= UNICAST_SLOTS => {
+                let is_sent = |action: &Action| matches!(action.state, State::Lingering { .. });
+                self.actions
+                    .remove(self.actions.iter().position(is_sent).unwrap_or(0));
+            }
             Slots::Group(slots) if self.actions.len() >= slots => return OnNak::Overflow,
-            Slots::Group(_) => {}
+            Slots::Unicast | Slots::Group(_) => {}
         }
         let state = if self.delay_ns == 0 {
             State::Sending { next: range.start }
@@ -168,10 +175,10 @@ mod tests {
     }
 
     /// A NAK is answered immediately, repeats are ignored during the linger time, and a different
-    /// NAK takes over the unicast slot (03 §2.8).
+    /// NAK is answered too (03 §2.8).
     #[test]
     fn a_unicast_nak_is_answered_at_once_and_not_again_while_it_lingers() {
-        let mut retransmits = Retransmits::new(Slots::One, 0, 100);
+        let mut retransmits = Retransmits::new(Slots::Unicast, 0, 100);
         assert_eq!(retransmits.on_nak(64..192, 0), OnNak::Taken);
         assert_eq!(due(&mut retransmits, 0), Some(64..192));
         retransmits.sent(192, 0);
@@ -186,8 +193,23 @@ mod tests {
     }
 
     #[test]
+    fn unicast_naks_that_arrive_together_are_all_answered_and_the_latest_is_never_dropped() {
+        for count in [20, 100] {
+            let mut retransmits = Retransmits::new(Slots::Unicast, 0, 100);
+            for gap in 0..count {
+                assert_eq!(retransmits.on_nak(gap * 64..gap * 64 + 32, 0), OnNak::Taken);
+            }
+            for gap in (count - UNICAST_SLOTS as i64).max(0)..count {
+                assert_eq!(due(&mut retransmits, 0), Some(gap * 64..gap * 64 + 32));
+                retransmits.sent(gap * 64 + 32, 0);
+            }
+            assert!(!retransmits.is_pending());
+        }
+    }
+
+    #[test]
     fn a_long_retransmission_goes_on_where_it_was_left() {
-        let mut retransmits = Retransmits::new(Slots::One, 0, 100);
+        let mut retransmits = Retransmits::new(Slots::Unicast, 0, 100);
         retransmits.on_nak(0..1_000, 0);
         assert!(retransmits.due(0).unwrap().is_begin);
         retransmits.sent(400, 0);
