@@ -29,6 +29,8 @@ pub mod dir_lock;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod error_log;
 #[cfg_attr(not(clippy), doc(hidden))]
+pub mod huge_pages;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod mark_file;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod names;

@@ -71,6 +71,17 @@ impl Region {
         panic!("a model has no pages")
     }
 
+    /// Returns `false`, because a model has no mappings.
+    pub fn is_mapped(&self) -> bool {
+        false
+    }
+
+    /// Does nothing, because a model has no pages.
+    pub fn prefault(&self) {}
+
+    /// Does nothing, because a model has no pages.
+    pub fn advise_huge_pages(&self) {}
+
     pub(crate) fn copy_of(_file: File, _len: usize) -> io::Result<Self> {
         panic!("a model has no files")
     }

@@ -142,6 +142,34 @@ impl Region {
         }
     }
 
+    /// Returns whether this region is part of a file mapping, whose pages can be missing.
+    pub fn is_mapped(&self) -> bool {
+        matches!(*self.backing, Backing::Mapped { .. })
+    }
+
+    /// Faults in this region's pages, like [`Self::touch`] but faster. Pages for which the file
+    /// system has no room stay missing. This may block.
+    pub fn prefault(&self) {
+        let done = self.advise(memmap2::Advice::PopulateWrite);
+        // Linux before 5.14 cannot populate a mapping.
+        if done.is_err_and(|error| error.raw_os_error() == Some(libc::EINVAL)) {
+            self.touch();
+        }
+    }
+
+    /// Asks for transparent huge pages for the pages of this region that are not allocated yet. The
+    /// system may ignore or refuse the request.
+    pub fn advise_huge_pages(&self) {
+        let _ = self.advise(memmap2::Advice::HugePage);
+    }
+
+    fn advise(&self, advice: memmap2::Advice) -> io::Result<()> {
+        let Backing::Mapped { map } = &*self.backing else {
+            return Ok(());
+        };
+        map.advise_range(advice, self.as_ptr().addr() - map.as_ptr().addr(), self.len)
+    }
+
     /// Faults in the pages of a range, given relative to the whole mapping. Unlike `touch`, this
     /// reports a full tmpfs as an error instead of raising SIGBUS.
     pub(crate) fn populate(&self, offset: usize, len: usize) -> io::Result<()> {

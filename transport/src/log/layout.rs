@@ -22,6 +22,7 @@
 //!   496  revoked (u8)   497  log kind (u8)   500  untethered linger (i64, at a multiple of 4 only)
 //!   2048 cleaning mode (i32): a Taranis extension, 0 in Aeron's logs
 //!   2052 append notice (i32): likewise
+//!   2056 pages to pre-fault (i64): a Taranis extension, 0 in Aeron's logs
 //! ```
 //!
 //! The table lists the writers and readers of each metadata field. `SYNC` labels mark the paired
@@ -37,6 +38,7 @@
 //! | revoked (low byte of the word at 496) | driver | Release | clients and sender, Acquire |
 //! | cleaning mode | driver, before the log is announced; then its only publisher, once | Relaxed | both |
 //! | append notice | see `append_notice.rs` | Relaxed, compare-and-set | publishers and sender |
+//! | pages to pre-fault | driver | Relaxed | clients |
 //! | all others | driver, before the log is announced | ordered by the announcement | all |
 
 use super::shape::PARTITIONS;
@@ -102,6 +104,8 @@ pub(super) const UNTETHERED_LINGER_TIMEOUT_NS: usize = 500;
 pub(super) const CLEANING_MODE: usize = 2048;
 /// The offset of the sender's request for a notification of the next append.
 pub(super) const APPEND_NOTICE: usize = CLEANING_MODE + 4;
+/// The offset of the field that tells clients which pages to pre-fault.
+pub(super) const PREFAULT: usize = 2056;
 /// The offset of the first of the fields that never change after the log is created.
 pub(super) const CONSTANTS: usize = REGISTRATION_ID;
 /// The total length of the constant fields. Aeron leaves the rest of the section zero.

@@ -103,6 +103,7 @@ pub mod latch;
 pub mod layout;
 pub mod load;
 pub mod metadata;
+pub(crate) mod prefault;
 pub mod read;
 pub mod scan;
 pub mod shape;

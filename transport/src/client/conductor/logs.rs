@@ -13,6 +13,7 @@ use taranis_runtime::{
     mem::{Region, RegionMapper},
 };
 
+use super::prefaults::Prefaults;
 use crate::{client::error::ClientError, log::LogBuffer};
 
 /// The mapped log buffers, keyed by a publication's original registration id or an image's
@@ -28,6 +29,7 @@ pub(super) struct Logs {
     lingering: VecDeque<(i64, Region)>,
     linger_ns: i64,
     pre_touch: bool,
+    pub(super) prefaults: Prefaults,
 }
 
 /// How the conductor maps and unmaps log buffers, which may block.
@@ -61,6 +63,7 @@ impl Logs {
             lingering: VecDeque::new(),
             linger_ns,
             pre_touch,
+            prefaults: Prefaults::default(),
         }
     }
 
@@ -141,6 +144,9 @@ impl Logs {
         })?;
         let shared = self.in_use.entry(id).or_insert(Shared { region, users: 0 });
         shared.users += 1;
+        if shared.users == 1 {
+            self.prefaults.add(id, &log);
+        }
         Ok(log)
     }
 
@@ -153,6 +159,7 @@ impl Logs {
         if shared.users == 0
             && let Some(shared) = self.in_use.remove(&id)
         {
+            self.prefaults.remove(id);
             let until_ns = now_ns.saturating_add(self.linger_ns);
             self.lingering.push_back((until_ns, shared.region));
         }
@@ -174,6 +181,7 @@ impl Logs {
     /// Releases all mappings, so that the next [`Self::expire`] drops them without lingering.
     pub(super) fn release_all(&mut self) {
         self.arriving.clear();
+        self.prefaults = Prefaults::default();
         let in_use = std::mem::take(&mut self.in_use).into_values();
         self.lingering
             .extend(in_use.map(|shared| (i64::MIN, shared.region)));

@@ -22,6 +22,7 @@ mod liveness;
 mod logs;
 mod outbox;
 mod pending;
+mod prefaults;
 mod refusals;
 mod resources;
 mod stand_in;
@@ -261,6 +262,7 @@ impl ClientConductor {
         work += self.core.forward_requests();
         work += self.core.apply_deferred(mapper)?;
         work += self.read_events(mapper)?;
+        self.core.logs.prefaults.check(now.mono_ns, mapper);
         work += self.core.refusals.deliver_due(now.mono_ns);
         work += self.core.resources.feed_pollers();
         Ok(work)
