@@ -15,6 +15,7 @@ use taranis_runtime::{
         broadcast::{BadBroadcast, Transmitter},
         counters::BadCounters,
         error_log::DistinctErrorLog,
+        huge_pages,
         ring::{BadRing, mpsc::Consumer},
     },
 };
@@ -31,6 +32,7 @@ use super::{
         name_table::NameTable,
         names::Names,
         ports::Ports,
+        prefaults::Prefaults,
         reply::{Refusal, Reply},
         storage::LogStore,
         visits::Visits,
@@ -115,6 +117,35 @@ impl MediaDriver {
         self
     }
 
+    /// Turns off the pre-faulting of log buffers. By default, the driver and its clients fault in
+    /// the pages just ahead of each stream, which takes up to twice the memory that a young stream
+    /// has used.
+    #[must_use]
+    pub fn without_prefaulting(mut self) -> Self {
+        self.conductor.disable_prefaulting();
+        self
+    }
+
+    /// Asks for transparent huge pages for all log buffers, and logs a warning if the system does
+    /// not grant them in the driver's directory.
+    #[must_use]
+    pub fn with_huge_pages(mut self) -> Self {
+        self.conductor.use_huge_pages();
+        let directory = self.directory.display();
+        match huge_pages::are_granted(&self.directory) {
+            Ok(true) => {}
+            Ok(false) => tracing::warn!(
+                "tuning.huge_pages is set, but the system grants no huge pages in {directory}, so \
+                 log buffers get ordinary pages; use a tmpfs that is mounted with huge=advise"
+            ),
+            Err(error) => tracing::warn!(
+                "tuning.huge_pages is set, but the check for huge pages in {directory} failed: \
+                 {error}"
+            ),
+        }
+        self
+    }
+
     /// Like [`Self::new`], but with an explicit process id, which may be that of a simulated
     /// process.
     ///
@@ -173,6 +204,7 @@ impl MediaDriver {
         let context = Context {
             logs: LogStore::new(directory.clone(), &settings, &counters),
             ports: Ports::new(&settings),
+            prefaults: Prefaults::new(),
             visits: Visits::new(&sender, &receiver),
             settings,
             now,

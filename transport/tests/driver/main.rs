@@ -37,6 +37,7 @@ mod order;
 mod own_clients;
 mod padding;
 mod ports;
+mod prefaults;
 mod publications;
 mod read_back;
 mod refusals;

@@ -77,6 +77,29 @@ impl SteppedDriver {
         backend: impl Fn() -> BackendMaker,
         clock: Box<dyn Fn() -> Now>,
     ) -> Self {
+        Self::build(test, settings, backend, clock, |driver| driver)
+    }
+
+    /// Creates a driver with the options that `change` sets.
+    pub(crate) fn changed(test: &str, change: fn(MediaDriver) -> MediaDriver) -> Self {
+        let io = Backends::choose(BackendChoice::Plain).unwrap();
+        let backend = || io.maker(RegionMapper::of_files(), None).unwrap();
+        Self::build(
+            test,
+            Self::settings(TERM_LENGTH),
+            backend,
+            Box::new(Now::read),
+            change,
+        )
+    }
+
+    fn build(
+        test: &str,
+        settings: DriverSettings,
+        backend: impl Fn() -> BackendMaker,
+        clock: Box<dyn Fn() -> Now>,
+        change: fn(MediaDriver) -> MediaDriver,
+    ) -> Self {
         let fresh = FreshDir::in_shm(test);
         let dir = fresh.join("driver");
         for folder in ["publications", "images"] {
@@ -88,6 +111,7 @@ impl SteppedDriver {
         let scheduler = CountingScheduler::default();
         let invoker =
             |agents, backend| invoker(agents, backend).with_scheduler(Box::new(scheduler.clone()));
+        let driver = change(driver);
         let mut turns = Self {
             network: invoker(
                 vec![Box::new(driver.sender), Box::new(driver.receiver)],
@@ -135,19 +159,6 @@ impl SteppedDriver {
     pub(crate) fn cycle_driver(&mut self) {
         self.network.cycle().unwrap();
         self.conductor.cycle().unwrap();
-    }
-
-    /// Runs one cycle of the driver's conductor alone.
-    pub(crate) fn cycle_conductor(&mut self) {
-        self.conductor.cycle().unwrap();
-    }
-
-    /// Makes a request of the client, and runs the client alone so that it writes its command.
-    pub(crate) fn ask<T>(&mut self, ask: impl FnOnce(&Aeron) -> T) -> T {
-        let (aeron, conductor) = self.client.as_mut().expect("it is connected");
-        let asked = ask(aeron);
-        conductor.do_cycle((self.clock)(), &RegionMapper::of_files());
-        asked
     }
 
     /// Returns the contents of the only log buffer in `publications` or `images`.

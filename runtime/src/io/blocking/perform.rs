@@ -46,7 +46,7 @@ pub(crate) fn perform(blocking_op: BlockingOp) -> Outcome {
         } => zero_from(&path, at, durability).map(|()| Outcome::Done),
         BlockingOp::ReadDirectory { path } => read_directory(&path).map(Outcome::Entries),
         BlockingOp::Touch { region } => {
-            region.touch();
+            region.prefault();
             Ok(Outcome::Done)
         }
         BlockingOp::Free { region } => {

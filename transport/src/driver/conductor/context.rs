@@ -7,6 +7,7 @@ use taranis_runtime::{clock::Now, cycle::Rng};
 use super::{
     counters::DriverCounters,
     ports::Ports,
+    prefaults::Prefaults,
     reply::{Refusal, Reply},
     storage::LogStore,
     visits::Visits,
@@ -29,6 +30,7 @@ pub(crate) struct Context {
     pub(crate) counters: DriverCounters,
     pub(crate) logs: LogStore,
     pub(crate) ports: Ports,
+    pub(crate) prefaults: Prefaults,
     pub(crate) reply: Reply,
     pub(crate) visits: Visits,
     pub(crate) to_sender: Outbox<ToSender>,

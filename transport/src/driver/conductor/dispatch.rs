@@ -479,10 +479,12 @@ impl Components {
             ..
         } = &mut self.streams;
         context.visits.run(probe, |id, watches| {
-            images
+            let visited = images
                 .visit(id, watches, context.now, &mut context.rng)
                 .or_else(|| network.visit(id, watches))
-                .or_else(|| ipc.visit(id, watches))
+                .or_else(|| ipc.visit(id, watches))?;
+            context.prefaults.on_position(id, visited.position);
+            Some(visited)
         })
     }
 

@@ -153,6 +153,7 @@ impl PublicationImage {
             work,
             due_ns: self.loss.due_ns().into_iter().chain(growth_ns).min(),
             is_unwatched: false,
+            position: self.shared.high_water_mark(),
         }
     }
 
@@ -323,6 +324,10 @@ impl Source for PublicationImage {
             identity: &self.identity,
             untethered: None,
         }
+    }
+
+    fn log(&self) -> (&LogBuffer, i64) {
+        (&self.log, self.shared.high_water_mark())
     }
 
     fn subscribers(&self) -> &Subscribers {

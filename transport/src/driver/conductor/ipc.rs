@@ -26,6 +26,7 @@ use crate::{
     command::ErrorCode,
     counters::{OUR_COMMIT, SystemCounter},
     driver::{agenda::Watches, delegates::PublicationError},
+    log::LogBuffer,
     uri::PublicationParams,
 };
 
@@ -73,6 +74,10 @@ impl Source for IpcPublication {
             identity: IPC_CHANNEL,
             untethered: Some(self.params.untethered),
         }
+    }
+
+    fn log(&self) -> (&LogBuffer, i64) {
+        (self.log.buffer(), self.log.producer_position())
     }
 
     fn subscribers(&self) -> &Subscribers {
@@ -153,6 +158,7 @@ impl IpcPublication {
             is_unwatched: !self.log.watch(watches),
             work: self.update(),
             due_ns: None,
+            position: self.log.producer_position(),
         }
     }
 

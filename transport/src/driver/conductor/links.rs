@@ -14,6 +14,7 @@ use crate::{
     command::{AvailableImage, Event},
     counters::{StreamKey, SystemCounter, type_id},
     driver::{delegates::ReceiveEndpointId, event_log::Code},
+    log::LogBuffer,
     uri::UntetheredTimeouts,
 };
 
@@ -45,6 +46,9 @@ pub(super) struct Stream<'a> {
 /// A publication or image that subscriptions can read.
 pub(super) trait Source {
     fn stream(&self) -> Stream<'_>;
+
+    /// Returns the log buffer, and the position up to which it is written.
+    fn log(&self) -> (&LogBuffer, i64);
 
     fn subscribers(&self) -> &Subscribers;
 

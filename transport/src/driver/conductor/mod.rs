@@ -32,6 +32,7 @@ mod order;
 mod peer_address;
 mod pending_publications;
 pub(crate) mod ports;
+pub(crate) mod prefaults;
 mod publication_counters;
 mod publication_log;
 mod publication_setup;
@@ -150,6 +151,15 @@ impl DriverConductor {
         }
     }
 
+    pub(crate) fn disable_prefaulting(&mut self) {
+        self.context.prefaults.disable();
+    }
+
+    pub(crate) fn use_huge_pages(&mut self) {
+        self.context.prefaults.use_huge_pages();
+        self.context.logs.defer_allocation();
+    }
+
     /// Returns a handle to the driver's heartbeat, so that startup code can keep it fresh until the
     /// conductor's duty cycle runs.
     pub fn driver_heartbeat(&self) -> DriverHeartbeat {
@@ -256,6 +266,7 @@ impl Agent for DriverConductor {
             || !self.parts.from_sender.is_empty()
             || !self.parts.from_receiver.is_empty()
             || self.context.has_output()
+            || self.context.prefaults.has_work()
             || self.components.has_work(probe.now.mono_ns)
             || clock_step_ns(self.context.now, probe.now).is_some()
             || self.context.visits.has_work(probe)
@@ -279,6 +290,7 @@ impl Agent for DriverConductor {
             components.clients().report_strangers(cycle.waker_registry);
         }
         work += components.visit(context, cycle.probe());
+        work += context.prefaults.poll(cycle.chores, &mut self.completions);
         context.to_sender.flush();
         context.to_receiver.flush();
         context.logs.flush(cycle.chores);

@@ -28,6 +28,7 @@ use crate::{
         delegates::{SendEndpointId, SenderSeed, ToSender},
         stream_state::{ConductorState, stream_state},
     },
+    log::LogBuffer,
     uri::{PublicationParams, TaggedPublication},
 };
 
@@ -71,6 +72,10 @@ impl Source for NetworkPublication {
         }
     }
 
+    fn log(&self) -> (&LogBuffer, i64) {
+        (self.log.buffer(), self.log.producer_position())
+    }
+
     fn subscribers(&self) -> &Subscribers {
         &self.spies
     }
@@ -107,6 +112,7 @@ impl NetworkPublication {
             is_unwatched: !self.log.watch(watches),
             work: self.update(),
             due_ns: None,
+            position: self.log.producer_position(),
         }
     }
 

@@ -106,6 +106,10 @@ impl PublicationLog {
             .free(self.path, self.log.region().clone(), &context.reply);
     }
 
+    pub(super) fn buffer(&self) -> &LogBuffer {
+        &self.log
+    }
+
     pub(crate) fn shape(&self) -> &Shape {
         self.log.shape()
     }

@@ -33,9 +33,10 @@ pub(crate) struct NewLog {
 /// The driver's store of log buffer files.
 pub(crate) struct LogStore {
     directory: PathBuf,
-    checks_space: bool,
-    low_threshold: u64,
+    /// The free space at which storage counts as low, or `None` if the space is not checked.
+    low_threshold: Option<u64>,
     is_low: bool,
+    defers_allocation: bool,
     mapped_bytes: AtomicCounter,
     /// Queued blocking operations whose result is not awaited: unlinking and unmapping logs.
     queued: VecDeque<BlockingOp>,
@@ -49,12 +50,20 @@ impl LogStore {
     ) -> Self {
         Self {
             directory,
-            checks_space: settings.perform_storage_checks,
-            low_threshold: settings.low_file_store_warning_threshold.0,
+            low_threshold: settings
+                .perform_storage_checks
+                .then_some(settings.low_file_store_warning_threshold.0),
             is_low: false,
+            defers_allocation: false,
             mapped_bytes: counters.system(SystemCounter::BytesCurrentlyMapped).clone(),
             queued: VecDeque::new(),
         }
+    }
+
+    /// Leaves the allocation of logs that are not sparse to the pre-faulting, because huge pages
+    /// must be requested before any page is allocated.
+    pub(super) fn defer_allocation(&mut self) {
+        self.defers_allocation = true;
     }
 
     pub(super) fn publication_path(&self, registration_id: i64) -> PathBuf {
@@ -86,7 +95,7 @@ impl LogStore {
             len,
             is_sparse,
         } = log;
-        let usable = if self.checks_space {
+        let usable = if self.low_threshold.is_some() {
             names.free_bytes(&self.directory).unwrap_or(0)
         } else {
             u64::MAX
@@ -98,7 +107,7 @@ impl LogStore {
             );
             return Err(Refusal::new(ErrorCode::StorageSpace, text));
         }
-        let threshold = self.low_threshold;
+        let threshold = self.low_threshold.unwrap_or(0);
         let is_low = usable <= threshold;
         if is_low && !self.is_low {
             // Warn only once until space recovers, because each warning would be a distinct log
@@ -109,7 +118,7 @@ impl LogStore {
             reply.warn(now_ms, &warning);
         }
         self.is_low = is_low;
-        let pages = if is_sparse && !is_low {
+        let pages = if (is_sparse || self.defers_allocation) && !is_low {
             Pages::Sparse
         } else {
             Pages::Populated

@@ -11,7 +11,8 @@ use super::{
 };
 
 /// Streams by id, with an index by stream id and session id, and the schedule of their periodic
-/// checks. A stream is on the conductor's agenda of visits as long as it is in a table.
+/// checks. A stream is on the conductor's agenda of visits, and its log buffer is pre-faulted, as
+/// long as it is in a table.
 #[derive(Debug)]
 pub(super) struct StreamTable<T> {
     streams: IdMap<T>,
@@ -32,7 +33,9 @@ impl<T> Default for StreamTable<T> {
 
 impl<T: Source> StreamTable<T> {
     pub(super) fn insert(&mut self, context: &mut Context, stream: T) {
+        let (log, position) = stream.log();
         let key @ (.., id) = key_of(&stream);
+        context.prefaults.add(id, log, position);
         self.streams.insert(id, stream);
         self.index.insert(key);
         self.rounds.insert(id);
@@ -44,6 +47,7 @@ impl<T: Source> StreamTable<T> {
         self.index.remove(&key_of(&stream));
         self.rounds.remove(id);
         context.visits.remove(id);
+        context.prefaults.remove(id);
         Some(stream)
     }
 

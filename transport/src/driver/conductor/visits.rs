@@ -102,6 +102,8 @@ impl Visits {
 #[derive(Debug, Default)]
 pub(super) struct Visited {
     pub(super) work: usize,
+    /// The position up to which the log is written, or 0 if the stream has ended.
+    pub(super) position: i64,
     /// The time at which an image must next report its gap or grow its window.
     pub(super) due_ns: Option<i64>,
     /// Whether the stream can change without a notification or a write to a polled counter, so that
