@@ -85,6 +85,12 @@ pub(crate) fn driver(
         on_terminate,
     )?
     .with_threading_mode(settings.threading_label());
+    if !settings.added.tuning.prefault {
+        driver = driver.without_prefaulting();
+    }
+    if settings.added.tuning.huge_pages {
+        driver = driver.with_huge_pages();
+    }
     let driver_heartbeat = driver.conductor.driver_heartbeat();
     let events = driver.conductor.take_event_log();
     let mut agents: Agents = vec![

@@ -9,5 +9,11 @@ settings! {
         /// or a thread sleeps in `io_uring` (`SO_BUSY_POLL`). With 0, the system's settings apply.
         pub socket_busy_poll: Nanos = "0", env "TARANIS_SOCKET_BUSY_POLL",
             allowed "a duration from 0 to 10ms" if |v: &Nanos| (0..=10_000_000).contains(&v.0);
+        /// Whether the driver and its clients fault in the pages of log buffers ahead of each
+        /// stream, so that messages take no page faults.
+        pub prefault: bool = "true", env "TARANIS_PREFAULT", allowed "true or false";
+        /// Whether log buffers ask for transparent huge pages. The driver's directory must be on a
+        /// tmpfs that is mounted with `huge=advise`.
+        pub huge_pages: bool = "false", env "TARANIS_HUGE_PAGES", allowed "true or false";
     }
 }
