@@ -11,7 +11,10 @@ use taranis_runtime::{
         skip::{left_out, say},
     },
 };
-use taranis_transport::client::{ExclusivePublication, ImageHandlers, Subscription};
+use taranis_transport::{
+    client::{ExclusivePublication, Subscription},
+    cnc::{CNC_FILE, CncProbe, probe_cnc},
+};
 
 use super::turns::{SteppedDriver, TERM_LENGTH};
 
@@ -84,7 +87,6 @@ struct IdleDriver {
     streams: Vec<(ExclusivePublication, Subscription)>,
     turns: SteppedDriver,
     clock: Clock,
-    channel: String,
 }
 
 impl IdleDriver {
@@ -115,7 +117,6 @@ impl IdleDriver {
             streams,
             turns,
             clock,
-            channel,
         }
     }
 
@@ -151,35 +152,23 @@ impl IdleDriver {
         costs.map(|mut costs| *costs.select_nth_unstable(10).1)
     }
 
-    /// Returns the number of instructions of the conductor's cycle in which its timer expires.
-    fn instructions_of_timer(&mut self) -> Option<u64> {
+    /// Lets the conductor's timer expire, and returns the work count of each following duty cycle.
+    fn work_of_timer(&mut self) -> Vec<usize> {
         self.clock.elapsed_ns.fetch_add(1_000_000_000);
-        let count = instructions(|| self.turns.cycle_conductor());
-        (0..1_000).for_each(|_| self.turns.cycle_driver());
-        count
+        (0..1_000).map(|_| self.turns.turn()).collect()
     }
 
-    /// Returns the number of instructions with which the conductor adds a subscription and a
-    /// publication. The measurement consumes the commands, so the driver is unusable afterwards.
-    fn instructions_of_commands(mut self) -> Option<u64> {
-        let _pending = self.turns.ask(|aeron| {
-            let handlers = ImageHandlers::default();
-            (
-                aeron
-                    .async_add_subscription(&self.channel, 1, handlers)
-                    .unwrap(),
-                aeron
-                    .async_add_exclusive_publication(&self.channel, 1)
-                    .unwrap(),
-            )
-        });
-        let logs = self.turns.directory().join("publications");
-        let count = instructions(|| (0..3).for_each(|_| self.turns.cycle_conductor()))?;
-        assert_eq!(
-            std::fs::read_dir(logs).unwrap().count(),
-            self.streams.len() + 1
-        );
-        Some(count)
+    /// Overwrites a publication's limit counter and returns it. A visit to the stream restores it.
+    fn spoil_limit(&self, stream: usize) -> Word64 {
+        let path = self.turns.directory().join(CNC_FILE);
+        let Ok(CncProbe::Found(cnc)) = probe_cnc(&RegionMapper::of_files(), &path) else {
+            panic!("the driver is running");
+        };
+        let limit = cnc
+            .counter_value(self.streams[stream].0.position_limit_id())
+            .unwrap();
+        limit.store_release(0);
+        limit
     }
 
     /// Returns the virtual time that a message takes through a stream.
@@ -225,20 +214,19 @@ fn a_thousand_idle_streams_cost_few_instructions_and_little_latency() {
         assert!(first_ns <= 2 * alone_ns, "{first_ns} and {alone_ns}");
         assert!(second_ns <= 2 * alone_ns, "{second_ns} and {alone_ns}");
     }
-    if counts.is_some() {
-        // A count fails if it exceeds 100,000, which checking all streams at once would.
-        let timer = many
-            .instructions_of_timer()
-            .expect("the timer's slice is short");
-        let [of_one, of_many] = [one, many].map(|driver| {
-            driver
-                .instructions_of_commands()
-                .expect("commands are short")
-        });
-        say(&format!(
-            "instructions beside 1,000 streams: {timer} for a slice of the timer, {of_many} for \
-             two commands, which take {of_one} beside one stream"
-        ));
-        assert!(of_many <= of_one * 3 / 2, "{of_many} and {of_one}");
+    let work = many.work_of_timer();
+    assert!(
+        work.iter().sum::<usize>() >= 2_000 && work.iter().all(|slice| *slice <= 40),
+        "{work:?}"
+    );
+
+    // Commands about other streams cause no visit, and the timer still reaches every stream.
+    let limit = many.spoil_limit(300);
+    let _other = many.turns.stream("aeron:ipc");
+    for _ in 0..1_000 {
+        many.turns.turn();
     }
+    assert_eq!(limit.load_acquire(), 0);
+    many.work_of_timer();
+    assert!(limit.load_acquire() > 0);
 }
