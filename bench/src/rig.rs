@@ -1,9 +1,9 @@
 //! The benchmark fixture (`Rig`): an embedded or external driver, and the streams that run over it.
 
 use std::{
-    env, fs, io,
+    env,
     path::{Path, PathBuf},
-    process, thread,
+    thread,
     time::Duration,
 };
 
@@ -12,6 +12,7 @@ use taranis_runtime::{
     config::Nanos, halt::HaltReason, idle::IdleStrategy, signals::Signals, testing::free_ports,
 };
 use taranis_transport::client::{Client, Context, ExclusivePublication, Handlers, Subscription};
+use tempfile::TempDir;
 
 use crate::{
     aeron_wire::AeronWire,
@@ -31,7 +32,6 @@ const TIMEOUT_NS: u64 = 20_000_000_000;
 /// The client conductor's idle sleep. It can be long, because the conductor only keeps streams
 /// alive.
 const CLIENT_SLEEP: Nanos = Nanos(4_000_000);
-const TRIES: u32 = 1_000;
 
 /// The client and driver that a benchmark runs on. Dropping it stops an embedded driver and removes
 /// that driver's directory.
@@ -54,7 +54,7 @@ impl Rig {
             Some(dir) => (None, None, dir.clone()),
             None => {
                 let place = ScratchDir::make()?;
-                let node = driver(settings.channel, settings.idle()?, &place.0);
+                let node = driver(settings.channel, settings.idle()?, place.0.path());
                 let mut parts = NodeBuilder::without_signals();
                 parts.add_driver(&node)?;
                 let dir = node.aeron_dir();
@@ -249,7 +249,7 @@ fn driver(channel: Channel, idle: IdleStrategy, dir: &Path) -> NodeSettings {
 }
 
 /// A temporary directory, by default in shared memory if available. It is removed when dropped.
-pub(crate) struct ScratchDir(PathBuf);
+pub(crate) struct ScratchDir(TempDir);
 
 impl ScratchDir {
     pub(crate) fn make() -> Result<Self, BenchError> {
@@ -267,30 +267,13 @@ impl ScratchDir {
     }
 
     fn make_in(parent: &Path) -> Result<Self, BenchError> {
-        // Process ids are reused, and one process may create several directories.
-        for number in 0..TRIES {
-            let dir = parent.join(format!("taranis-bench-{}-{number}", process::id()));
-            match fs::create_dir(&dir) {
-                Ok(()) => return Ok(Self(dir)),
-                Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
-                Err(error) => return Err(BenchError::system(dir.display().to_string())(error)),
-            }
-        }
-        let cause = io::Error::from(io::ErrorKind::AlreadyExists);
-        Err(BenchError::system(parent.display().to_string())(cause))
+        let made = TempDir::with_prefix_in("taranis-bench-", parent);
+        made.map(Self)
+            .map_err(BenchError::system(parent.display().to_string()))
     }
-}
 
-impl ScratchDir {
     /// Returns the path of `name` in this directory.
     pub(crate) fn join(&self, name: &str) -> PathBuf {
-        self.0.join(name)
-    }
-}
-
-impl Drop for ScratchDir {
-    fn drop(&mut self) {
-        // Ignore errors, because the directory may already have been removed.
-        let _ = fs::remove_dir_all(&self.0);
+        self.0.path().join(name)
     }
 }

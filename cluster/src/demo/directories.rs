@@ -1,20 +1,18 @@
 //! Creation and removal of the directories that the demo's processes use.
 
 use std::{
-    env, fs, io,
+    env, fs,
     path::{Path, PathBuf},
-    process,
 };
 
 use taranis_runtime::mem::space::free_bytes;
+use tempfile::TempDir;
 
 use super::error::DemoError;
 
 /// The shared memory that the Aeron directories of three nodes and a client may need.
 const SHM_NEEDED: u64 = 512 << 20;
 const SHM: &str = "/dev/shm";
-/// The maximum number of directory names to try.
-const TRIES: usize = 1_000;
 
 /// The directories of a run. They are removed on drop unless they are to be kept. The Aeron
 /// directories are always removed.
@@ -23,6 +21,8 @@ pub(super) struct Directories {
     root: PathBuf,
     aeron_root: PathBuf,
     is_kept: bool,
+    /// The directories that are removed on drop.
+    _temporary: Vec<TempDir>,
 }
 
 impl Directories {
@@ -30,6 +30,13 @@ impl Directories {
     /// `None`.
     pub(super) fn make(keep: Option<&Path>) -> Result<Self, DemoError> {
         let failed = |dir: &Path| DemoError::system(dir.display().to_string());
+        let mut temporary = Vec::new();
+        let mut fresh_in = |parent: &Path| {
+            let made = TempDir::with_prefix_in("taranis-demo-", parent).map_err(failed(parent))?;
+            let path = made.path().to_owned();
+            temporary.push(made);
+            Ok::<_, DemoError>(path)
+        };
         let root = match keep {
             Some(dir) if fs::read_dir(dir).is_ok_and(|mut entries| entries.next().is_some()) => {
                 return Err(DemoError::NotEmpty(dir.to_owned()));
@@ -41,15 +48,14 @@ impl Directories {
         };
         // Use an absolute path, because the nodes may have a different working directory.
         let root = fs::canonicalize(&root).map_err(failed(&root))?;
-        let mut directories = Self {
-            aeron_root: root.join("aeron"),
+        let has_room = free_bytes(Path::new(SHM)).is_ok_and(|free| free >= SHM_NEEDED);
+        let aeron_root = fresh_in(if has_room { Path::new(SHM) } else { &root })?;
+        Ok(Self {
             root,
+            aeron_root,
             is_kept: keep.is_some(),
-        };
-        if free_bytes(Path::new(SHM)).is_ok_and(|free| free >= SHM_NEEDED) {
-            directories.aeron_root = fresh_in(Path::new(SHM))?;
-        }
-        Ok(directories)
+            _temporary: temporary,
+        })
     }
 
     /// Returns the directory for all of a member's files except its Aeron directory.
@@ -90,41 +96,6 @@ impl Directories {
             }
         }
     }
-}
-
-impl Drop for Directories {
-    fn drop(&mut self) {
-        // Errors are ignored, because the directory may already be gone.
-        let _ = fs::remove_dir_all(&self.aeron_root);
-        if !self.is_kept {
-            let _ = fs::remove_dir_all(&self.root);
-        }
-    }
-}
-
-/// Creates a directory with an unused name. The process id alone is not unique, because ids are
-/// reused and one process may run several demos.
-fn fresh_in(parent: &Path) -> Result<PathBuf, DemoError> {
-    let pid = process::id();
-    for number in 0..TRIES {
-        let dir = match number {
-            0 => parent.join(format!("taranis-demo-{pid}")),
-            _ => parent.join(format!("taranis-demo-{pid}-{number}")),
-        };
-        match fs::create_dir(&dir) {
-            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
-            made => {
-                return made
-                    .map(|()| dir.clone())
-                    .map_err(DemoError::system(dir.display().to_string()));
-            }
-        }
-    }
-    let cause = io::Error::from(io::ErrorKind::AlreadyExists);
-    Err(DemoError::system(format!(
-        "{}/taranis-demo-{pid}",
-        parent.display()
-    ))(cause))
 }
 
 #[cfg(test)]

@@ -359,7 +359,10 @@ impl Header {
 mod tests {
     use std::{fs, sync::Arc};
 
-    use taranis_runtime::mem::{FileRegions, Pages, RegionSource};
+    use taranis_runtime::{
+        mem::{FileRegions, Pages, RegionSource},
+        testing::FreshDir,
+    };
 
     use super::*;
     use crate::cnc::{CNC_FILE, NewCnc, create::DriverIdentity};
@@ -368,14 +371,11 @@ mod tests {
     const TIMEOUT_NS: i64 = 10_000 * MS;
     const EPOCH_MS: i64 = 1_700_000_000_000;
 
-    struct Directory(PathBuf);
+    struct Directory(FreshDir);
 
     impl Directory {
         fn fresh(test: &str) -> Self {
-            let path =
-                std::env::temp_dir().join(format!("taranis-cnc-{}-{test}", std::process::id()));
-            fs::create_dir_all(&path).unwrap();
-            Self(path)
+            Self(FreshDir::on_disk(test))
         }
 
         fn cnc(&self) -> PathBuf {
@@ -389,12 +389,6 @@ mod tests {
                 pid: 7,
             };
             NewCnc::create(&FileRegions, &self.cnc(), Lengths::default(), identity).unwrap()
-        }
-    }
-
-    impl Drop for Directory {
-        fn drop(&mut self) {
-            let _ = fs::remove_dir_all(&self.0);
         }
     }
 
