@@ -1,5 +1,8 @@
 //! Aeron properties, read from `-Dname=value` arguments and from properties files. Each property is
 //! an alternative name for one of Aeron's environment variables (spec 04 §4.4).
+//!
+//! The crate `java-properties` would replace only the splitting of lines, and would add `regex`
+//! and `encoding_rs` to every program that embeds a driver.
 
 use std::{
     collections::BTreeMap,
