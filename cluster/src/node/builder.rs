@@ -193,7 +193,7 @@ impl NodeBuilder {
     /// cannot be prepared, and [`NodeError::Driver`] if the driver fails to start.
     pub fn add_driver(&mut self, settings: &NodeSettings) -> Result<(), NodeError> {
         let directory = settings.aeron_dir();
-        let before = self.hold(&directory)?;
+        let before = self.hold("driver.dir", &directory)?;
         let names = self.environment.names();
         let Environment { disk, time, .. } = &mut self.environment;
         let takeover = Takeover::new(&directory, &settings.driver, time.now()).locked(before);
@@ -225,7 +225,7 @@ impl NodeBuilder {
     /// [`NodeError::Archive`] if the archive cannot be opened.
     pub fn add_archive(&mut self, settings: &NodeSettings) -> Result<(), NodeError> {
         Role::Archive.check(&*self.environment.disk, &settings.archive.storage.dir)?;
-        let before = self.hold(&settings.archive.storage.dir)?;
+        let before = self.hold("archive.dir", &settings.archive.storage.dir)?;
         self.archive_directory = Some(settings.archive.storage.dir.clone());
         self.components.push(Component::archive(settings));
         self.add_flushes();
@@ -362,7 +362,7 @@ impl NodeBuilder {
         service: Option<Box<dyn ClusteredService>>,
     ) -> Result<(), NodeError> {
         Role::Cluster.check(&*self.environment.disk, &settings.cluster.context.dir)?;
-        let before = self.hold(&settings.cluster.context.dir)?;
+        let before = self.hold("cluster.dir", &settings.cluster.context.dir)?;
         self.components.push(Component::member(settings));
         match settings.cluster.parts.module {
             ModuleChoice::Own => self.add_module(settings, before)?,
@@ -420,7 +420,7 @@ impl NodeBuilder {
     /// if a member uses or has used the directory.
     pub fn add_backup(&mut self, settings: &NodeSettings) -> Result<(), NodeError> {
         Role::Cluster.check(&*self.environment.disk, &settings.cluster.context.dir)?;
-        let before = self.hold(&settings.cluster.context.dir)?;
+        let before = self.hold("cluster.dir", &settings.cluster.context.dir)?;
         self.add_flushes();
         self.components.push(Component::backup(settings));
         let name = format!("cluster-backup-{}", settings.cluster.context.cluster_id);
@@ -490,7 +490,7 @@ impl NodeBuilder {
         }
         self.check_service(settings, &context)?;
         let lock = format!("taranis-service-{service_id}.lock");
-        let before = self.hold_as(&context.cluster_dir, &lock)?;
+        let before = self.hold_as("cluster.dir", &context.cluster_dir, &lock)?;
         self.start_service(settings, context, service, before)
     }
 
@@ -583,12 +583,17 @@ impl NodeBuilder {
     }
 
     /// Locks a directory until the node stops, and returns the previous holders of the lock.
-    fn hold(&mut self, directory: &Path) -> Result<Predecessors, NodeError> {
-        self.hold_as(directory, LOCK_FILE_NAME)
+    fn hold(&mut self, key: &str, directory: &Path) -> Result<Predecessors, NodeError> {
+        self.hold_as(key, directory, LOCK_FILE_NAME)
     }
 
-    fn hold_as(&mut self, directory: &Path, lock: &str) -> Result<Predecessors, NodeError> {
-        let LockedDirectory { lock, before } = hold((directory, lock), &mut self.environment)?;
+    fn hold_as(
+        &mut self,
+        key: &str,
+        directory: &Path,
+        lock: &str,
+    ) -> Result<Predecessors, NodeError> {
+        let LockedDirectory { lock, before } = hold(key, (directory, lock), &mut self.environment)?;
         self.locks.extend(lock);
         Ok(before)
     }

@@ -30,6 +30,17 @@ pub(crate) struct Environment {
     /// The id and start time of this process.
     pub(crate) me: Owner,
     pub(crate) lock: Lock,
+    pub(crate) network: Network,
+}
+
+/// The network that the process's media driver uses, which decides what start-up can check.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Network {
+    /// The driver runs in another process, which may hold the ports already.
+    OfAnotherProcess,
+    /// The driver runs in this process.
+    Own,
+    Simulated,
 }
 
 /// A function that locks an existing directory, given the lock file's name and the new owner.
@@ -60,6 +71,7 @@ impl Environment {
             },
             time,
             lock: Box::new(directories::lock),
+            network: Network::OfAnotherProcess,
         }
     }
 

@@ -31,7 +31,7 @@ impl EventWriter {
     pub(super) fn open(events: EventLogReader, process: &Process) -> Result<Self, NodeError> {
         let output = match &process.event_log_filename {
             Some(path) => append_to(path).map_err(|cause| NodeError::System {
-                what: format!("event log {}", path.display()),
+                what: format!("process.event_log_filename=`{}`", path.display()),
                 cause,
             })?,
             None => Box::new(io::stdout()),

@@ -24,6 +24,7 @@ mod archive_settings;
 mod builder;
 #[cfg(test)]
 mod builder_tests;
+mod channel_check;
 mod cluster_settings;
 pub(crate) mod directories;
 pub(crate) mod environment;
@@ -31,6 +32,7 @@ mod error;
 mod event_log;
 mod flag;
 mod invoked;
+mod listeners;
 mod metrics;
 mod origins;
 mod process;

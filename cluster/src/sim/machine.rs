@@ -172,6 +172,7 @@ fn environment(place: &mut Place, me: Owner, before: Option<Owner>) -> Environme
         },
         rng: place.rng(),
         me,
+        network: crate::node::environment::Network::Simulated,
         // Only one process at a time uses a directory, and its locks are released when it exits.
         lock: Box::new(move |_: &Path, _, _| {
             Ok(LockedDirectory {

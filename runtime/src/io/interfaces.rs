@@ -39,7 +39,10 @@ impl Drop for List {
 }
 
 /// Returns the addresses of all interfaces that are up, in the system's order.
-pub(crate) fn list() -> io::Result<Vec<InterfaceAddress>> {
+///
+/// # Errors
+/// Returns the operating system's error.
+pub fn list() -> io::Result<Vec<InterfaceAddress>> {
     let mut first = ptr::null_mut();
     // SAFETY: `first` is valid for writing.
     if unsafe { libc::getifaddrs(&raw mut first) } != 0 {

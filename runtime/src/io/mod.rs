@@ -56,6 +56,8 @@ pub use completions::{Completion, CompletionQueue, Datagram, Outcome, Run};
 pub use files::{Durability, File, FileAccess, FileOps, FileToken};
 pub use flushes::FsyncWorker;
 pub use interfaces::InterfaceAddress;
+#[doc(hidden)]
+pub use interfaces::list as list_interfaces;
 pub use net::NetOut;
 pub use queues::{IoQueues, Wake};
 pub use setup::{Disk, MemoryDisk, OsDisk};

@@ -30,7 +30,10 @@ pub enum ClientError {
     #[error("FATAL - {0}")]
     Attach(#[from] AttachError),
     /// The driver rejected a command.
-    #[error("{}{text}, errorCodeValue={}", registration_category(*.code), code.to_wire())]
+    #[error(
+        "{}{}, errorCodeValue={}",
+        registration_category(*.code), text.trim_end(), code.to_wire()
+    )]
     Registration {
         /// The correlation id of the command.
         correlation_id: i64,

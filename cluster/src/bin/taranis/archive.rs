@@ -50,7 +50,9 @@ impl Archive {
             settings.process.threading_mode.show(),
             running.backend()
         ));
-        let reason = running.wait()?;
+        let reason = running
+            .wait()
+            .map_err(|error| error.naming_setting(&settings))?;
         crate::CLI.print_info(&format!("archive ended: {} {}\n", reason.by, reason.why));
         Ok(ExitCode::SUCCESS)
     }
