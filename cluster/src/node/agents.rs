@@ -1,9 +1,15 @@
 //! The factory that builds agents from settings and an `Environment`. It accesses files, the clock
-//! and the process only through that environment.
+//! and the process only through that environment, and the network only if that is not simulated.
 
-use taranis_archive::{client::ArchiveContext, conductor::ArchiveSetup};
+use std::io;
+
+use taranis_archive::{
+    client::ArchiveContext,
+    conductor::{ArchiveSetup, SetupError},
+};
 use taranis_runtime::{
     agent::Agent,
+    config::Settings,
     halt::Halt,
     io::Durability,
     mem::{dir_lock::Predecessors, mark_file::MarkRelay},
@@ -16,9 +22,11 @@ use taranis_transport::{
 };
 
 use super::{
-    environment::Environment,
+    channel_check,
+    environment::{Environment, Network},
     error::NodeError,
     event_log::{self, EventWriter},
+    listeners::{self, Listener},
     settings::NodeSettings,
 };
 use crate::{
@@ -71,6 +79,25 @@ pub(crate) struct CredentialOverrides {
     pub(super) to_members: Option<Credentials>,
 }
 
+/// Checks a component's channels, and the endpoints that the driver will bind for it.
+fn check_network<S: Settings>(
+    settings: &NodeSettings,
+    environment: &Environment,
+    section: (&str, &S),
+    listeners: &[Listener],
+) -> Result<(), NodeError> {
+    match environment.network {
+        Network::Simulated => Ok(()),
+        Network::OfAnotherProcess => channel_check::check(section, false),
+        Network::Own => {
+            channel_check::check(section, true)?;
+            listeners
+                .iter()
+                .try_for_each(|it| it.check(&settings.driver))
+        }
+    }
+}
+
 /// Builds a media driver's agents. The driver directory must exist and belong to the caller.
 pub(crate) fn driver(
     settings: &NodeSettings,
@@ -90,6 +117,9 @@ pub(crate) fn driver(
     }
     if settings.added.tuning.huge_pages {
         driver = driver.with_huge_pages();
+    }
+    if environment.network == Network::OfAnotherProcess {
+        environment.network = Network::Own;
     }
     let driver_heartbeat = driver.conductor.driver_heartbeat();
     let events = driver.conductor.take_event_log();
@@ -113,6 +143,12 @@ pub(crate) fn archive(
     (before, guards): (Predecessors, AccessControl),
 ) -> Result<(Agents, MarkRelay), NodeError> {
     let section = &settings.archive;
+    check_network(
+        settings,
+        environment,
+        ("archive", section),
+        &listeners::of_archive(settings),
+    )?;
     let both = (section.storage.clone(), section.server.clone());
     let client = client_context(settings, "archive");
     let now = environment.time.now();
@@ -123,7 +159,14 @@ pub(crate) fn archive(
         &environment.names,
         now,
         (environment.me, before),
-    )?;
+    )
+    .map_err(|error| match (error, &section.server.mark_file_dir) {
+        (SetupError::Mark(error), Some(dir)) => NodeError::System {
+            what: format!("archive.mark_file_dir=`{}`", dir.display()),
+            cause: io::Error::other(error),
+        },
+        (error, _) => error.into(),
+    })?;
     if let Some(identity) = crate::identity::stored_in(&*environment.disk, &section.storage.dir) {
         setup = setup.owned_by(identity.as_archive_owner());
     }
@@ -141,6 +184,12 @@ pub(crate) fn module(
     (halt, departure): (Halt, Departure),
     credential_overrides: &CredentialOverrides,
 ) -> Result<(Agents, MarkRelay), NodeError> {
+    check_network(
+        settings,
+        environment,
+        ("cluster", &settings.cluster),
+        &listeners::of_module(settings),
+    )?;
     let context = settings.cluster.context.clone();
     let archive = archive_client(settings);
     let spec = context.mark(&settings.aeron_dir(), archive.control_stream_id);
@@ -172,6 +221,12 @@ pub(super) fn backup(
     (identity, before): (IdentityFiles, Predecessors),
     credential_overrides: &CredentialOverrides,
 ) -> Result<(Agents, MarkRelay), NodeError> {
+    check_network(
+        settings,
+        environment,
+        ("backup", &settings.backup),
+        &listeners::of_backup(settings),
+    )?;
     let context = settings.cluster.context.clone();
     let archive = archive_client(settings);
     let spec = MarkSpec {

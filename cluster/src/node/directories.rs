@@ -1,6 +1,6 @@
 //! Locks that give one process exclusive use of a directory.
 
-use std::{path::Path, thread, time::Duration};
+use std::{io, path::Path, thread, time::Duration};
 
 use taranis_archive::catalog;
 use taranis_runtime::{
@@ -56,17 +56,26 @@ impl Role {
     }
 }
 
-/// Creates the directory if necessary, and locks it with the lock file `lock_name`.
+/// Creates the directory if necessary, and locks it with the lock file `lock_name`. An error
+/// names `key`, the setting that the directory comes from.
 pub(super) fn hold(
+    key: &str,
     (directory, lock_name): (&Path, &str),
     environment: &mut Environment,
 ) -> Result<LockedDirectory, NodeError> {
+    let refused = |cause: io::Error| NodeError::System {
+        what: format!("{key}=`{}`", directory.display()),
+        cause: io::Error::new(
+            cause.kind(),
+            format!("{cause}; expected a directory that this user can write to"),
+        ),
+    };
     let made = environment.disk.create_directory(directory);
-    made.map_err(|cause| NodeError::System {
-        what: directory.display().to_string(),
-        cause,
-    })?;
-    (environment.lock)(directory, lock_name, environment.me)
+    made.map_err(refused)?;
+    match (environment.lock)(directory, lock_name, environment.me) {
+        Err(NodeError::Lock(LockError::Io { source, .. })) => Err(refused(source)),
+        locked => locked,
+    }
 }
 
 /// Locks a directory in the real file system. It retries for up to a second, because the lock of a

@@ -12,6 +12,7 @@ use taranis_transport::{
     tools::stat::StatError,
 };
 
+use super::{listeners, settings::NodeSettings};
 use crate::{
     backup::BackupError, command_line::OutputError, mark::ClusterMarkError, module::ModuleError,
     operator::OperatorError, service::ContainerError,
@@ -101,6 +102,25 @@ impl NodeError {
             self,
             Self::Settings(_) | Self::Layout(_) | Self::Driver(StartError::Settings(_))
         )
+    }
+
+    /// Adds the name of the setting to a driver's complaint about one of this node's endpoints.
+    /// Only a driver in another process complains, because otherwise start-up checks the endpoints.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn naming_setting(self, settings: &NodeSettings) -> Self {
+        let Self::Fault { by, why } = self else {
+            return self;
+        };
+        let all = [
+            listeners::of_archive(settings),
+            listeners::of_module(settings),
+        ];
+        let why = match all.iter().flatten().find(|it| it.is_named_in(&why)) {
+            Some(listener) => format!("{}: {why}", listener.setting),
+            None => why,
+        };
+        Self::Fault { by, why }
     }
 }
 
