@@ -14,9 +14,12 @@ mod java_modules;
 mod layouts;
 mod loss;
 mod monitoring;
+mod messages;
 mod node;
 mod operating;
 mod refusals;
+mod setting_up;
+mod start_up;
 mod stat;
 mod watching;
 

@@ -30,6 +30,7 @@ pub(crate) struct Cluster {
 enum Sub {
     /// Show the role, position and health of every member, from any machine.
     Status(status::Status),
+    InitConfig(crate::init_config::InitConfig),
     /// Take a snapshot on all nodes, from which they can restart.
     Snapshot(order::LeaderTarget),
     /// Stop accepting messages from clients.
@@ -108,6 +109,7 @@ impl Cluster {
     pub(crate) fn run(self) -> Result<ExitCode, NodeError> {
         match self.sub {
             Sub::Status(status) => status.run(),
+            Sub::InitConfig(init) => init.run(),
             Sub::Snapshot(leader) => leader.order(AdminCommand::Snapshot),
             Sub::Suspend(leader) => leader.order(AdminCommand::Suspend),
             Sub::Resume(leader) => leader.order(AdminCommand::Resume),
