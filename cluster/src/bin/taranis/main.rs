@@ -13,16 +13,21 @@ mod bid;
 mod cluster;
 mod debug_bundle;
 mod demo;
+mod dev;
 mod doctor;
 mod driver;
 mod errors;
 mod health;
+mod init_config;
 mod json;
 mod log;
 mod log_file;
 mod loss;
 mod manual;
+mod member_files;
+mod messages;
 mod node;
+mod predecessor;
 #[cfg(test)]
 mod released;
 mod settings;
@@ -52,7 +57,8 @@ const CLI: CliOutput = CliOutput("taranis");
     version,
     subcommand_required = true,
     arg_required_else_help = false,
-    after_help = "For a demonstration, run: taranis demo --quick"
+    after_help = "For a demonstration, run: taranis demo --quick\n\
+                  For a local cluster to try things on, run: taranis dev"
 )]
 struct Command {
     /// The level of logging to standard error: error, warn, info, debug or trace. By default, the
@@ -74,6 +80,7 @@ enum Sub {
     Completions(manual::Completions),
     DebugBundle(debug_bundle::DebugBundle),
     Demo(demo::Demo),
+    Dev(dev::Dev),
     Doctor(doctor::Doctor),
     Driver(driver::Driver),
     Errors(errors::Errors),
@@ -82,9 +89,14 @@ enum Sub {
     Loss(loss::Loss),
     Man(manual::Man),
     Node(node::Node),
+    #[command(name = "pub")]
+    Publish(messages::Publish),
+    Request(messages::Request),
     Sim(sim::Sim),
     Stat(stat::Stat),
     Streams(streams::Streams),
+    #[command(name = "sub")]
+    Subscribe(messages::Subscribe),
     Top(top::Top),
 }
 
@@ -109,6 +121,7 @@ fn main() -> ExitCode {
             drop(log);
             return CLI.report_result(done, DemoError::is_config_error);
         }
+        Sub::Dev(dev) => dev.run(),
         Sub::Doctor(doctor) => doctor.run(),
         Sub::Driver(driver) => driver.run(),
         Sub::Errors(errors) => errors.run(),
@@ -117,9 +130,12 @@ fn main() -> ExitCode {
         Sub::Loss(loss) => loss.run(),
         Sub::Man(man) => man.run(),
         Sub::Node(node) => node.run(),
+        Sub::Publish(publish) => publish.run(),
+        Sub::Request(request) => request.run(),
         Sub::Sim(sim) => sim.run(),
         Sub::Stat(stat) => stat.run(),
         Sub::Streams(streams) => streams.run(),
+        Sub::Subscribe(subscribe) => subscribe.run(),
         Sub::Top(top) => top.run(),
     };
     // Flush the log before printing the final message.

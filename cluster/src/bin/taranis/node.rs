@@ -9,7 +9,7 @@ use taranis_cluster::{
 };
 use taranis_runtime::{config::Setting, halt::HaltReason};
 
-use crate::{auction::Auction, settings::SettingsFlags};
+use crate::{auction::Auction, predecessor, settings::SettingsFlags};
 
 /// Run a cluster member until SIGTERM, SIGINT, a client or its consensus module stops it.
 ///
@@ -26,6 +26,10 @@ use crate::{auction::Auction, settings::SettingsFlags};
 pub(crate) struct Node {
     #[command(flatten)]
     settings: SettingsFlags,
+    /// Use the Taranis or Aeron driver that is running in the driver directory instead of starting
+    /// one.
+    #[arg(long)]
+    no_driver: bool,
 }
 
 impl Node {
@@ -33,20 +37,30 @@ impl Node {
         let Some(settings) = self.settings.load(ProcessRole::Node)? else {
             return Ok(ExitCode::SUCCESS);
         };
-        let HaltReason { by, why } = Supervisor::new()?.run(|parts| run_once(parts, &settings))?;
+        if self.no_driver && settings.process.metrics_endpoint.is_some() {
+            tracing::warn!(
+                "process.metrics_endpoint has no effect with --no-driver; set it for the driver"
+            );
+        }
+        let HaltReason { by, why } = Supervisor::new()?.run(|parts| run_once(parts, &settings, self.no_driver)).map_err(|error| error.naming_setting(&settings))?;
         crate::CLI.print_info(&format!("node ended: {by} {why}\n"));
         Ok(ExitCode::SUCCESS)
     }
 }
 
 /// Starts a node, waits until it stops, and returns the reason.
-fn run_once(mut parts: NodeBuilder, settings: &NodeSettings) -> Result<HaltReason, NodeError> {
+fn run_once(mut parts: NodeBuilder, settings: &NodeSettings, no_driver: bool) -> Result<HaltReason, NodeError> {
     let service: Option<Box<dyn ClusteredService>> = match settings.cluster.parts.service {
         ServiceChoice::Auction => Some(Box::new(Auction::new())),
         ServiceChoice::None => None,
     };
-    parts.add_driver(settings)?;
+    if !no_driver {
+        parts.add_driver(settings)?;
+    }
     parts.add_archive(settings)?;
+    if no_driver {
+        predecessor::await_end(settings);
+    }
     parts.add_member(settings, service)?;
     let running = parts.run(&settings.process)?;
     crate::CLI.print_info(&format!(

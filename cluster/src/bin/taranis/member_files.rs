@@ -1,0 +1,185 @@
+//! The settings files of a new cluster's members, which `cluster init-config` and `dev` write.
+
+use std::{
+    fs,
+    io::{self, Write as _},
+    net::IpAddr,
+    path::{Path, PathBuf},
+};
+
+use taranis_cluster::node::{Member, Members, NodeError};
+use taranis_runtime::config::ConfigError;
+
+/// The number of consecutive ports that a member has.
+pub(crate) const PORTS_PER_MEMBER: u16 = 4;
+/// The distance between the first ports of members that share a host.
+const PORT_STEP: u16 = 100;
+
+/// A hostname or an IP address of one machine, as it appears in an endpoint.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Host(String);
+
+impl Host {
+    /// Parses a hostname or an address. An IPv6 address may have brackets.
+    pub(crate) fn parse(text: &str) -> Result<Self, String> {
+        let text = text.trim();
+        let bare = text.strip_prefix('[').and_then(|it| it.strip_suffix(']'));
+        match bare.unwrap_or(text).parse::<IpAddr>() {
+            Ok(address) if address.is_unspecified() || address.is_multicast() => {
+                Err("expected the address of one machine".to_owned())
+            }
+            Ok(IpAddr::V4(address)) => Ok(Self(address.to_string())),
+            Ok(IpAddr::V6(address)) => Ok(Self(format!("[{address}]"))),
+            Err(_) if is_hostname(text) => Ok(Self(text.to_ascii_lowercase())),
+            Err(_) => Err("expected a hostname or an IP address, without a port".to_owned()),
+        }
+    }
+
+    /// Returns the IPv4 loopback address.
+    pub(crate) fn loopback() -> Self {
+        Self("127.0.0.1".to_owned())
+    }
+
+    /// Returns whether no other machine can reach this host.
+    pub(crate) fn is_loopback(&self) -> bool {
+        let address = self.0.trim_matches(['[', ']']).parse::<IpAddr>();
+        self.0 == "localhost" || address.is_ok_and(|address| address.is_loopback())
+    }
+
+    pub(crate) fn as_str(&self) -> &str {
+        &self.0
+    }
+}
+
+fn is_hostname(text: &str) -> bool {
+    let is_label = |label: &str| {
+        let is_allowed = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
+        (1..=63).contains(&label.len()) && label.chars().all(is_allowed)
+    };
+    // Digits and dots alone are a mistyped address.
+    let is_number = text.chars().all(|c| c.is_ascii_digit() || c == '.');
+    let name = text.strip_suffix('.').unwrap_or(text);
+    name.len() <= 253 && !is_number && name.split('.').all(is_label)
+}
+
+/// Returns the error for a flag with an invalid value.
+pub(crate) fn refused(text: String) -> NodeError {
+    NodeError::Settings(vec![ConfigError::Contradiction(text)])
+}
+
+/// Returns the ports of a member on each host. A member that shares its host with earlier ones gets
+/// higher ports.
+pub(crate) fn ports_from(first: u16, hosts: &[Host]) -> Result<Vec<u16>, NodeError> {
+    let mut ports = Vec::new();
+    for (at, host) in hosts.iter().enumerate() {
+        let earlier = hosts[..at].iter().filter(|other| *other == host).count();
+        let own = usize::from(first) + earlier * usize::from(PORT_STEP);
+        for port in own..own + usize::from(PORTS_PER_MEMBER) {
+            ports.push(u16::try_from(port).map_err(|_| {
+                refused(format!(
+                    "--port {first}: member {at} would need port {port}; expected a lower port"
+                ))
+            })?);
+        }
+    }
+    Ok(ports)
+}
+
+/// Returns the list of members, with `PORTS_PER_MEMBER` of `ports` for each host.
+pub(crate) fn members(hosts: &[Host], ports: &[u16]) -> Result<Members, NodeError> {
+    let places = hosts.iter().zip(ports.chunks(PORTS_PER_MEMBER.into()));
+    let members = (0..).zip(places).map(|(id, (Host(host), ports))| Member {
+        id,
+        ingress: format!("{host}:{}", ports[0]),
+        consensus: format!("{host}:{}", ports[1]),
+        log: format!("{host}:{}", ports[2]),
+        catchup: format!("{host}:0"),
+        archive: format!("{host}:{}", ports[3]),
+        archive_response: None,
+        egress_response: None,
+    });
+    Members::new(members.collect()).ok_or_else(|| refused("expected at least one host".to_owned()))
+}
+
+/// Returns the name of a member's settings file.
+pub(crate) fn name(id: i32) -> String {
+    format!("node-{id}.toml")
+}
+
+/// Returns the content of a member's settings file.
+pub(crate) fn text(members: &Members, id: i32) -> String {
+    let entries = members.to_string().replace('|', "|\\\n    ");
+    format!(
+        r#"# Member {id} of a Taranis cluster. `taranis node --print-config` explains every setting.
+# Relative paths begin in the node's working directory.
+
+[process]
+threading_mode = "AUTO"
+# metrics_endpoint = "127.0.0.1:9404"
+
+[driver]
+dir = "/dev/shm/aeron-{id}"
+
+[archive]
+dir = "node-{id}/archive"
+
+[cluster]
+dir = "node-{id}/cluster"
+member_id = {id}
+# Each entry is id,ingress,consensus,log,catchup,archive. The list is the same on every member.
+members = """\
+    {entries}"""
+"#
+    )
+}
+
+/// Writes a file for each member into `dir`, and returns their paths. If any of them exists or
+/// cannot be written, it leaves the directory's files as they were.
+pub(crate) fn write_all(members: &Members, dir: &Path) -> Result<Vec<PathBuf>, NodeError> {
+    fs::create_dir_all(dir).map_err(system(dir))?;
+    let mut written = Vec::new();
+    for id in members.ids() {
+        let path = dir.join(name(id));
+        let file = fs::OpenOptions::new()
+            .write(true)
+            .create_new(true)
+            .open(&path);
+        let done = file.and_then(|mut file| {
+            written.push(path.clone());
+            file.write_all(text(members, id).as_bytes())
+        });
+        if let Err(cause) = done {
+            for path in &written {
+                // The first error is the one to report.
+                let _ = fs::remove_file(path);
+            }
+            return Err(match cause.kind() {
+                io::ErrorKind::AlreadyExists => refused(format!(
+                    "{} exists, so nothing was written; remove it or choose another directory",
+                    path.display()
+                )),
+                _ => system(&path)(cause),
+            });
+        }
+    }
+    Ok(written)
+}
+
+/// Returns a closure for `map_err` that names the path in an I/O error.
+pub(crate) fn system(path: &Path) -> impl FnOnce(io::Error) -> NodeError {
+    let what = path.display().to_string();
+    |cause| NodeError::System { what, cause }
+}
+
+/// Returns a path as one word of a shell command.
+pub(crate) fn quoted(path: &Path) -> String {
+    let text = path.display().to_string();
+    if text
+        .chars()
+        .all(|c| c.is_ascii_alphanumeric() || "/._-+".contains(c))
+    {
+        text
+    } else {
+        format!("'{}'", text.replace('\'', r"'\''"))
+    }
+}

@@ -1,0 +1,63 @@
+//! The `taranis pub`, `sub` and `request` commands, which send and receive messages from a shell.
+
+mod connection;
+mod input;
+mod output;
+mod publish;
+mod request;
+mod subscribe;
+
+use std::fmt::Display;
+
+use clap::Args;
+pub(crate) use publish::Publish;
+pub(crate) use request::Request;
+pub(crate) use subscribe::Subscribe;
+use taranis_cluster::node::NodeError;
+use taranis_transport::uri::ChannelUri;
+
+/// A request to the example auction: with bid 1, customer 7 offers 100.
+pub(crate) const EXAMPLE_BID: &str = "010000000000000007000000000000006400000000000000";
+
+/// The flags that say how messages are written in the input and the output. By default, each is a
+/// line.
+#[derive(Clone, Copy, Debug, Args)]
+struct Format {
+    /// Each message is a line of hexadecimal digits.
+    #[arg(long)]
+    hex: bool,
+    /// Messages have no separator: all of the input is one message, and the output has no newlines.
+    #[arg(long, conflicts_with = "hex")]
+    raw: bool,
+}
+
+/// The arguments that name a stream.
+#[derive(Debug, Args)]
+struct Stream {
+    /// The channel, such as aeron:ipc or 'aeron:udp?endpoint=localhost:20121'.
+    #[arg(value_parser = ChannelUri::parse)]
+    channel: ChannelUri,
+    /// The stream id.
+    #[arg(
+        long,
+        value_name = "ID",
+        default_value_t = 1001,
+        allow_negative_numbers = true
+    )]
+    stream: i32,
+}
+
+impl Stream {
+    /// Returns whether the two ends of the stream must use the same driver.
+    fn needs_shared_driver(&self) -> bool {
+        self.channel.is_ipc() || self.channel.is_spy()
+    }
+
+    /// Returns an error that names the stream.
+    fn fault(&self, why: impl Display) -> NodeError {
+        NodeError::Fault {
+            by: format!("stream {} of {}", self.stream, self.channel),
+            why: why.to_string(),
+        }
+    }
+}

@@ -1,0 +1,234 @@
+//! Tests of `taranis cluster init-config` and `taranis dev`. They run what those commands print.
+
+use std::{
+    fs,
+    path::Path,
+    process::{self, Command, Stdio},
+};
+
+use taranis_runtime::{signals::end_with_this_thread, testing::FreshDir};
+
+use crate::{
+    harness::{output, taranis, text, until},
+    messages::Killed,
+};
+
+/// Returns the first of 300 ports above those that the kernel and the other tests choose from.
+fn port_block(test: u32) -> String {
+    (61_000 + process::id() % 7 * 600 + test * 300 + process::id() / 7 % 24 * 4).to_string()
+}
+
+/// Returns a shell that runs `line`, with `taranis` on its path and `driver` as the default driver.
+fn shell(line: &str, driver: &Path) -> Command {
+    let programs = Path::new(env!("CARGO_BIN_EXE_taranis")).parent().unwrap();
+    let mut shell = Command::new("/bin/sh");
+    end_with_this_thread(&mut shell);
+    shell.args(["-c", line]).env_clear().stdin(Stdio::null());
+    shell.env("PATH", programs).env("AERON_DIR", driver);
+    shell
+}
+
+fn pasted(line: &str, driver: &Path) -> String {
+    let done = shell(line, driver).output().unwrap();
+    assert!(done.status.success(), "{line}\n{}", text(&done.stderr));
+    text(&done.stdout)
+}
+
+#[test]
+fn the_written_members_start_and_serve_as_printed() {
+    let (disk, shm) = (FreshDir::on_disk("bin-init"), FreshDir::in_shm("bin-init"));
+    let hosts = "127.0.0.2, 127.0.0.3,127.0.0.2";
+    let mut init = taranis(&[
+        "cluster",
+        "init-config",
+        "--hosts",
+        hosts,
+        "--into",
+        "it's new",
+    ]);
+    let done = init
+        .args(["--port", &port_block(0)])
+        .current_dir(disk.path())
+        .output()
+        .unwrap();
+    assert!(done.status.success(), "{}", text(&done.stderr));
+    let printed = text(&done.stdout);
+    let lines: Vec<_> = printed
+        .lines()
+        .filter(|line| line.starts_with("  "))
+        .collect();
+    let [nodes @ .., request] = &lines[..] else {
+        panic!("{printed}");
+    };
+    let start = |(id, line): (usize, &&str)| {
+        let mut node = shell(
+            &format!("export AERON_IPC_TERM_BUFFER_LENGTH=1m; exec {line}"),
+            &shm.join(id.to_string()),
+        );
+        Killed(
+            node.current_dir(disk.path())
+                .stdout(Stdio::null())
+                .spawn()
+                .unwrap(),
+        )
+    };
+    let nodes: Vec<_> = nodes.iter().enumerate().map(start).collect();
+    assert_eq!(nodes.len(), 3);
+    let answer = pasted(request, &shm.join("none"));
+    assert!(
+        answer.starts_with("0100000000000000070000000000000064"),
+        "{answer}"
+    );
+}
+
+#[test]
+fn init_config_overwrites_nothing_and_refuses_hosts_that_cannot_work() {
+    let disk = FreshDir::on_disk("bin-init-refused");
+    fs::write(disk.join("node-2.toml"), "mine").unwrap();
+    let init = [
+        "cluster",
+        "init-config",
+        "--into",
+        disk.path().to_str().unwrap(),
+    ];
+    for (flags, complaint) in [
+        (
+            "--hosts a,b,c",
+            "node-2.toml exists, so nothing was written",
+        ),
+        (
+            "--hosts a,b:9002",
+            "'b:9002' for '--hosts <HOST,…>': expected a hostname",
+        ),
+        ("--hosts a,,b", "expected a hostname"),
+        ("--hosts a\"", "expected a hostname"),
+        ("--hosts 10.0.0.256", "expected a hostname"),
+        ("--hosts 0.0.0.0", "expected the address of one machine"),
+        ("--hosts a,localhost", "cannot reach `localhost`"),
+        ("--hosts a,a --port 65500", "member 1 would need port 65600"),
+    ] {
+        let refused = output(&[&init[..], &flags.split(' ').collect::<Vec<_>>()].concat());
+        let said = text(&refused.stderr);
+        assert!(
+            refused.status.code() == Some(2) && said.contains(complaint),
+            "{said}"
+        );
+        assert_eq!(fs::read_dir(disk.path()).unwrap().count(), 1);
+    }
+    assert_eq!(
+        fs::read_to_string(disk.join("node-2.toml")).unwrap(),
+        "mine"
+    );
+    assert!(
+        output(&[&init[..], &["--hosts", "2001:db8::1"]].concat())
+            .status
+            .success()
+    );
+    let written = fs::read_to_string(disk.join("node-0.toml")).unwrap();
+    assert!(written.contains("0,[2001:db8::1]:9002,"), "{written}");
+}
+
+/// A `taranis dev` that is ready.
+struct Dev {
+    process: Killed,
+    printed: std::path::PathBuf,
+}
+
+impl Dev {
+    fn start(disk: &FreshDir, flags: &[&str]) -> Self {
+        let printed = disk.join("printed");
+        let file = fs::OpenOptions::new()
+            .create(true)
+            .write(true)
+            .truncate(true)
+            .open(&printed);
+        fs::create_dir_all(disk.join("tmp")).unwrap();
+        let mut command = taranis(&["dev"]);
+        command
+            .args(flags)
+            .env("TMPDIR", disk.join("tmp"))
+            .current_dir(disk.path());
+        let process = Killed(command.stdout(file.unwrap()).spawn().unwrap());
+        let mut dev = Self { process, printed };
+        dev.await_text(" leads.\n");
+        dev
+    }
+
+    fn await_text(&mut self, part: &str) -> String {
+        until(part, || {
+            assert_eq!(self.process.0.try_wait().unwrap(), None);
+            Some(fs::read_to_string(&self.printed).unwrap()).filter(|all| all.contains(part))
+        })
+    }
+
+    /// Runs the printed command that contains `part`.
+    fn paste(&mut self, part: &str) -> String {
+        let all = self.await_text(part);
+        let line = all.lines().find(|line| line.contains(part)).unwrap();
+        pasted(line, &self.printed.with_file_name("no-driver"))
+    }
+
+    /// Returns the driver directory and the process id of every node that has been started.
+    fn nodes(&self) -> Vec<(String, String)> {
+        let all = fs::read_to_string(&self.printed).unwrap();
+        let node = |line: &str| {
+            let (driver, pid) = line.split_once(": driver ")?.1.split_once(", process ")?;
+            Some((driver.to_owned(), pid.to_owned()))
+        };
+        all.lines().filter_map(node).collect()
+    }
+
+    fn interrupt(mut self) {
+        signal("INT", &self.process.0.id().to_string());
+        assert!(until("it ends", || self.process.0.try_wait().unwrap()).success());
+        for (driver, pid) in self.nodes() {
+            assert!(!Path::new(&driver).exists() && !Path::new("/proc").join(pid).exists());
+        }
+        assert_eq!(
+            fs::read_dir(self.printed.with_file_name("tmp"))
+                .unwrap()
+                .count(),
+            0
+        );
+    }
+}
+
+fn signal(name: &str, pid: &str) {
+    assert!(
+        Command::new("kill")
+            .args(["-s", name, pid])
+            .status()
+            .unwrap()
+            .success()
+    );
+}
+
+#[test]
+fn a_local_cluster_works_as_printed_survives_a_kill_and_ends_with_ctrl_c() {
+    let disk = FreshDir::on_disk("bin-dev");
+    let mut dev = Dev::start(&disk, &["--dir", "my cluster", "--port", &port_block(1)]);
+    assert!(dev.paste(" auction bid ").contains("bid 3: "));
+    assert!(dev.paste(" request --").ends_with("0400000000000000\n"));
+    assert!(dev.paste(" cluster describe ").contains("role"));
+    let all = dev.await_text("export ");
+    let export = all.lines().find(|line| line.contains("export ")).unwrap();
+    let said = pasted(&format!("{export}; taranis auction bid"), disk.path());
+    assert!(said.starts_with("bid 5: "), "{said}");
+
+    let refused = taranis(&["dev", "--port", &port_block(1)])
+        .output()
+        .unwrap();
+    let said = text(&refused.stderr);
+    assert!(
+        refused.status.code() == Some(1) && said.contains("taranis dev --port 0"),
+        "{said}"
+    );
+
+    signal("KILL", &dev.nodes()[1].1);
+    dev.await_text("Restarted node 1: ");
+    dev.interrupt();
+
+    let mut again = Dev::start(&disk, &["--dir", "my cluster"]);
+    assert!(again.paste(" auction bid ").starts_with("bid 6: "));
+    again.interrupt();
+}
