@@ -1,0 +1,315 @@
+"""Runs the rendered Compose file and Helm chart without a container engine.
+
+`.ci/deployment` starts this in new network, mount and process namespaces. Each container gets a
+network namespace on one bridge, and a root directory that has the binary, its libraries and no
+shell. An /etc/hosts file stands in for DNS.
+"""
+
+import http.client
+import itertools
+import json
+import os
+import re
+import shutil
+import subprocess
+import sys
+import time
+from dataclasses import dataclass, field
+from pathlib import Path
+
+import yaml
+
+BINARY, WORK = Path(sys.argv[1]), Path(sys.argv[2])
+# The bridge and the containers have addresses of the range that is reserved for documentation.
+SUBNET = "192.0.2"
+TIMEOUT = 90
+NUMBERS = itertools.count(2)
+# With bid 1, customer 7 offers 100. The answer ends with the bid's number in the auction.
+BID = "010000000000000007000000000000006400000000000000"
+
+
+@dataclass
+class Spec:
+    """What an engine would be told about one container."""
+
+    name: str
+    hostname: str
+    command: list
+    env: dict
+    user: int
+    shm: str
+    volume: str
+    grace: int
+    # The port and the path of each HTTP probe, by the probe's name.
+    probes: dict = field(default_factory=dict)
+
+
+def run(command):
+    subprocess.run(command.split(), check=True)
+
+
+def expect(holds, what):
+    if not holds:
+        raise AssertionError(f"Expected that {what}.")
+
+
+def until(what, condition, timeout=TIMEOUT):
+    deadline = time.monotonic() + timeout
+    while not (result := condition()):
+        expect(time.monotonic() < deadline, f"{what} within {timeout} s")
+        time.sleep(0.2)
+    return result
+
+
+def read_image():
+    """Returns the instructions of the container file's last stage."""
+    stage = Path("cluster/deploy/Containerfile").read_text().split("\nFROM ")[-1]
+    lines = [line.split(" ", 1) for line in stage.splitlines()[1:] if line[:1].isupper()]
+    image = dict(lines)
+    image["ENV"] = dict(rest.split("=", 1) for word, rest in lines if word == "ENV")
+    image["COPY"] = [rest.split()[-2:] for word, rest in lines if word == "COPY"]
+    image["HEALTHCHECK"] = image["HEALTHCHECK"].split(" CMD ")[1]
+    for word in "ENTRYPOINT", "CMD", "HEALTHCHECK":
+        image[word] = json.loads(image[word])
+    image["USER"] = int(image["USER"].split(":")[0])
+    return image
+
+
+IMAGE = read_image()
+
+
+def compose_specs():
+    for name, service in json.loads((WORK / "compose.json").read_text())["services"].items():
+        build = Path(service["build"]["context"], service["build"]["dockerfile"])
+        expect(build.samefile("cluster/deploy/Containerfile"), f"{name} builds the container file")
+        [volume] = service["volumes"]
+        expect(volume["source"] == name, f"{name} has a volume of its own")
+        units = {"h": 3600, "m": 60, "s": 1}
+        grace = re.findall(r"(\d+)([hms])", service["stop_grace_period"])
+        yield Spec(
+            name=name,
+            hostname=name,
+            command=IMAGE["ENTRYPOINT"] + (service.get("command") or IMAGE["CMD"]),
+            env=service["environment"],
+            user=IMAGE["USER"],
+            shm=service["shm_size"],
+            volume=volume["target"],
+            grace=sum(int(count) * units[unit] for count, unit in grace),
+        )
+
+
+def chart_specs():
+    objects = {it["kind"]: it for it in yaml.safe_load_all((WORK / "chart.yaml").read_text())}
+    name, namespace = (objects["StatefulSet"]["metadata"][key] for key in ("name", "namespace"))
+    members, service = objects["StatefulSet"]["spec"], objects["Service"]["spec"]
+    budget, pod = objects["PodDisruptionBudget"]["spec"], members["template"]["spec"]
+    labels = members["template"]["metadata"]["labels"].items()
+    selectors = [it["selector"]["matchLabels"] for it in (members, budget)] + [service["selector"]]
+    expect(all(it.items() <= labels for it in selectors), "all selectors match the pods")
+    expect(members["podManagementPolicy"] == "Parallel", "the pods start in parallel")
+    expect(members["serviceName"] == objects["Service"]["metadata"]["name"], "pods have names")
+    expect(service["clusterIP"] == "None", "the service is headless")
+    expect(service["publishNotReadyAddresses"], "names resolve before the pods are ready")
+    expect(budget["minAvailable"] == members["replicas"] // 2 + 1, "a majority stays")
+    [container], [shm], [claim] = pod["containers"], pod["volumes"], members["volumeClaimTemplates"]
+    mounts = {it["name"]: it["mountPath"] for it in container["volumeMounts"]}
+    expect(mounts[shm["name"]] == "/dev/shm", "the pod's volume is /dev/shm")
+    expect(shm["emptyDir"]["medium"] == "Memory", "/dev/shm is in memory")
+    ports = {it["name"]: it["containerPort"] for it in container["ports"]}
+    gets = {it: container[f"{it}Probe"]["httpGet"] for it in ("startup", "liveness", "readiness")}
+    for ordinal in range(members["replicas"]):
+        fields = {"metadata.labels['apps.kubernetes.io/pod-index']": str(ordinal)}
+        env = {
+            it["name"]: it.get("value") or fields[it["valueFrom"]["fieldRef"]["fieldPath"]]
+            for it in container["env"]
+        }
+        yield Spec(
+            name=f"{name}-{ordinal}",
+            hostname=f"{name}-{ordinal}.{members['serviceName']}.{namespace}.svc.cluster.local",
+            command=container.get("command", IMAGE["ENTRYPOINT"]) + container["args"],
+            env=env,
+            user=pod["securityContext"]["runAsUser"],
+            shm=shm["emptyDir"]["sizeLimit"].removesuffix("i"),
+            volume=mounts[claim["metadata"]["name"]],
+            grace=pod["terminationGracePeriodSeconds"],
+            probes={probe: (ports[get["port"]], get["path"]) for probe, get in gets.items()},
+        )
+
+
+class Container:
+    def __init__(self, spec):
+        self.spec, self.root = spec, WORK / spec.name
+        self.log = WORK / f"{spec.name}.log"
+        self.process = self.address = self.network = None
+        needed = subprocess.run(["ldd", BINARY], capture_output=True, text=True).stdout
+        libraries = [(it, it) for it in re.findall(r"/\S+", needed) if it != str(BINARY)]
+        for source, target in IMAGE["COPY"] + libraries:
+            self.path(target).parent.mkdir(parents=True, exist_ok=True)
+            self.path(target).touch()
+            source = BINARY if source.endswith("/bin/taranis") else source
+            subprocess.run(["mount", "--bind", "-o", "ro", source, self.path(target)], check=True)
+        for directory in "/proc", "/dev/shm", spec.volume:
+            self.path(directory).mkdir(parents=True)
+        self.path("/etc/nsswitch.conf").write_text("hosts: files\n")
+        os.chown(self.path(spec.volume), spec.user, spec.user)
+        run(f"mount -t proc proc {self.path('/proc')}")
+
+    def path(self, inside):
+        return self.root / inside.lstrip("/")
+
+    def create(self):
+        """Gives the container a new address and new shared memory. Only its own name resolves."""
+        number = next(NUMBERS)
+        self.address, self.network = f"{SUBNET}.{number}", f"host{number}"
+        run(f"ip netns add {self.network}")
+        run(f"ip link add {self.network} type veth peer name eth0 netns {self.network}")
+        run(f"ip link set {self.network} master bridge0 up")
+        run(f"ip -netns {self.network} address add {self.address}/24 dev eth0")
+        for interface in "eth0", "lo":
+            run(f"ip -netns {self.network} link set {interface} up")
+        run(f"mount -t tmpfs -o size={self.spec.shm} tmpfs {self.path('/dev/shm')}")
+        self.learn([self])
+
+    def learn(self, containers):
+        lines = [f"{it.address} {it.spec.hostname}\n" for it in containers]
+        self.path("/etc/hosts.new").write_text("127.0.0.1 localhost\n" + "".join(lines))
+        self.path("/etc/hosts.new").replace(self.path("/etc/hosts"))
+
+    def inside(self, command):
+        user = self.spec.user
+        enter = [shutil.which("nsenter"), f"--net=/run/netns/{self.network}"]
+        enter += [shutil.which("unshare"), f"--root={self.root}", f"--wd={IMAGE['WORKDIR']}"]
+        env = {"PATH": "/usr/local/bin", **IMAGE["ENV"], **self.spec.env}
+        return {"args": [*enter, f"--setuid={user}", f"--setgid={user}", *command], "env": env}
+
+    def start(self):
+        self.create()
+        with self.log.open("a") as log:
+            command = self.inside(self.spec.command)
+            self.process = subprocess.Popen(**command, stdout=log, stderr=log)
+
+    def execute(self, command):
+        command = self.inside(command)
+        return subprocess.run(**command, capture_output=True, text=True, timeout=TIMEOUT)
+
+    def passes(self, command):
+        expect(self.process.poll() is None, f"{self.spec.name} keeps running")
+        return self.execute(command).returncode == 0
+
+    def is_healthy(self):
+        return self.passes(IMAGE["HEALTHCHECK"])
+
+    def misses_names(self):
+        return not self.is_healthy() and "Unresolved" in self.log.read_text()
+
+    def leads(self):
+        return self.passes(["taranis", "health", "--expect", "leader"])
+
+    def stop(self):
+        self.process.terminate()
+        expect(self.process.wait(self.spec.grace) == 0, f"{self.spec.name} exits with status 0")
+        run(f"ip netns delete {self.network}")
+
+    def probe(self, name):
+        """Returns the HTTP status, or None if nothing answers."""
+        port, path = self.spec.probes[name]
+        connection = http.client.HTTPConnection(self.address, port, timeout=5)
+        try:
+            connection.request("GET", path)
+            return connection.getresponse().status
+        except OSError:
+            return None
+        finally:
+            connection.close()
+
+
+def wrong_probes(nodes, are_ready):
+    """Returns a sentence for each probe that does not give the expected answer."""
+    wrong = []
+    for node in nodes:
+        for name, (_, path) in node.spec.probes.items():
+            wanted = 503 if name == "readiness" and not are_ready else 200
+            # A probe may fail for a moment, but an unknown path stays unknown.
+            what = f"{path} of {node.spec.name} answers {wanted}"
+            until(what, lambda: node.probe(name) in (wanted, 404))
+            if node.probe(name) == 404:
+                wrong.append(f"The {name} probe's path {path} is unknown to {node.spec.name}.")
+    return wrong
+
+
+def serves(client, nodes, number):
+    """Checks that the cluster answers a bid, and that the auction has all earlier ones."""
+    members = [it.split(",") for it in nodes[0].spec.env["AERON_CLUSTER_MEMBERS"].split("|")]
+    endpoints = ",".join(f"{member[0]}={member[1]}" for member in members)
+    done = client.execute(["taranis", "request", "--ingress-endpoints", endpoints, "--hex", BID])
+    expect(done.returncode == 0, f"a request is answered: {done.stderr}")
+    found = int.from_bytes(bytes.fromhex(done.stdout)[32:40], "little")
+    expect(found == number, f"the answer is that to bid {number}, not {found}")
+
+
+def exercise(nodes):
+    first = nodes[0].spec
+    # The client has as little shared memory as a container has by default.
+    spec = Spec(f"{first.name}-client", "client", [], {}, first.user, "64m", first.volume, 0)
+    client = Container(spec)
+    client.create()
+
+    def publish(running):
+        for container in [*running, client]:
+            container.learn(running)
+
+    def await_leader(running):
+        until("all members are healthy", lambda: all(it.is_healthy() for it in running))
+        return until("there is a leader", lambda: next((it for it in running if it.leads()), None))
+
+    for node in nodes:
+        node.start()
+    for node in nodes:
+        until("a member misses the others' names", node.misses_names)
+    wrong = wrong_probes(nodes, are_ready=False)
+    publish(nodes)
+    leader = await_leader(nodes)
+    wrong += wrong_probes(nodes, are_ready=True)
+    serves(client, nodes, 1)
+    print("  The members have found each other by late names, and serve a client.")
+
+    others = [it for it in nodes if it is not leader]
+    leader.stop()
+    publish(others)
+    await_leader(others)
+    logs = "".join(it.log.read_text() for it in nodes)
+    expect("leadership handed over" in logs, "the leader transfers the leadership")
+    serves(client, nodes, 2)
+    print("  The leader has transferred the leadership on SIGTERM, and the others serve.")
+
+    leader.start()
+    publish(nodes)
+    await_leader(nodes)
+    wrong += wrong_probes(nodes, are_ready=True)
+    serves(leader, nodes, 3)
+    print("  It has joined again with a new address, and serves a client in its container.")
+    for node in nodes:
+        node.stop()
+    return wrong
+
+
+def main():
+    os.umask(0o022)
+    run("mount -t tmpfs tmpfs /run")
+    run("ip link add bridge0 type bridge")
+    run(f"ip address add {SUBNET}.1/24 dev bridge0")
+    run("ip link set bridge0 up")
+    wrong = []
+    for title, specs in ("Compose file", compose_specs), ("Helm chart", chart_specs):
+        print(f"{title}:", flush=True)
+        nodes = [Container(spec) for spec in specs()]
+        try:
+            wrong += exercise(nodes)
+        except Exception:
+            for node in filter(lambda it: it.log.exists(), nodes):
+                print(f"--- {node.spec.name}\n{node.log.read_text()[-3000:]}")
+            raise
+    sys.exit("\n".join(sorted(set(wrong))) or 0)
+
+
+main()

@@ -1,0 +1,46 @@
+# The number of members. Membership is static, so never change it for an installed release.
+members: 3
+
+# Build the image from cluster/deploy/Containerfile, and push it where your cluster can pull it.
+image:
+  repository: taranis
+  # Empty: the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+imagePullSecrets: []
+
+# The arguments of the image's entry point. All settings are passed as variables, so the image may
+# also be a program of your own that loads its settings with NodeSettings::from_env.
+args: [node]
+
+# Further settings, by their variables. They override those of the chart. For example:
+#   AERON_CLUSTER_LEADER_HEARTBEAT_TIMEOUT: 2s
+env: {}
+# Sources of further variables, such as a Secret with TARANIS_ARCHIVE_CREDENTIALS.
+envFrom: []
+
+# The volume of each member's archive and cluster directories.
+storage:
+  size: 10Gi
+  # Empty: the default storage class.
+  className: ""
+
+# The limit of /dev/shm. The part in use counts towards the container's memory.
+sharedMemory: 2Gi
+
+# The domain that ends the pods' DNS names.
+clusterDomain: cluster.local
+
+# How long a member may take to transfer the leadership and to stop.
+terminationGracePeriodSeconds: 60
+
+resources:
+  requests:
+    cpu: "1"
+    memory: 1Gi
+
+# Empty: the members prefer to run on different machines.
+affinity: {}
+nodeSelector: {}
+tolerations: []
+podAnnotations: {}
