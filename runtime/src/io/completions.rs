@@ -56,6 +56,21 @@ impl CompletionQueue {
         Some(self.completions.remove(at).outcome)
     }
 
+    /// Passes each completion to `take`, and keeps those that it returns, in order. Returns the
+    /// number that were taken.
+    #[inline]
+    pub fn offer_completions(
+        &mut self,
+        mut take: impl FnMut(Completion) -> Option<Completion>,
+    ) -> usize {
+        let count = self.completions.len();
+        for _ in 0..count {
+            let left = take(self.completions.remove(0));
+            self.completions.extend(left);
+        }
+        count - self.completions.len()
+    }
+
     /// Returns whether the queue holds no datagrams and no completions.
     #[inline]
     pub fn is_empty(&self) -> bool {

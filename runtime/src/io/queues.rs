@@ -119,8 +119,9 @@ impl Wake {
         self.at(ticks.saturating_mul(TICK_NS));
     }
 
-    /// Returns the deadline that the agent set in its last duty cycle.
-    pub(crate) fn requested(&self) -> Option<i64> {
+    /// Returns the earliest deadline that has been requested.
+    #[inline]
+    pub fn requested(&self) -> Option<i64> {
         self.at_ns
     }
 
