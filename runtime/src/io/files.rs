@@ -1,8 +1,9 @@
 //! An agent's submission queue for durable files. It takes positional reads, writes and syncs, and
 //! returns a ticket that identifies each one's completion.
 //!
-//! Taranis never memory-maps durable files (the catalog, segment files, `recording.log` and the
-//! node state), so that a simulated power failure can drop or tear unsynced writes.
+//! By default, a node does not memory-map durable files (the catalog, segment files,
+//! `recording.log` and the node state), so that a simulated power failure can drop or tear unsynced
+//! writes. The optional mappings of segment files are in [`crate::bus_error`].
 
 use std::{fmt, ops::Range, os::fd::OwnedFd};
 
