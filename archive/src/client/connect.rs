@@ -302,7 +302,7 @@ impl Connect {
         mut session: Box<Session>,
         correlation_id: i64,
     ) -> Result<Step, ArchiveError> {
-        let taken = session.take_response(correlation_id);
+        let taken = take_response(&mut session, correlation_id);
         if let Err(ArchiveError::Challenged) = &taken
             && let Some(supplier) = &mut self.supplier
             && let Some((control_session_id, challenge)) = session.challenge.take()
@@ -395,7 +395,7 @@ fn ask_archive_id(mut session: Box<Session>) -> Result<Step, ArchiveError> {
 }
 
 fn await_archive_id(mut session: Box<Session>, correlation_id: i64) -> Result<Step, ArchiveError> {
-    if let Some((response, _)) = session.take_response(correlation_id)? {
+    if let Some((response, _)) = take_response(&mut session, correlation_id)? {
         let archive_id = response.into_result()?;
         session.set_ready(archive_id);
     }
@@ -405,25 +405,23 @@ fn await_archive_id(mut session: Box<Session>, correlation_id: i64) -> Result<St
     })
 }
 
-impl Session {
-    /// Polls for the response to one request, and returns it with the archive's protocol version. A
-    /// challenge is an error, and all other messages are discarded.
-    fn take_response(
-        &mut self,
-        correlation_id: i64,
-    ) -> Result<Option<(Response, i32)>, ArchiveError> {
-        let mut found = None;
-        let mut is_challenged = false;
-        self.poll_any(|incoming, version| match incoming {
-            Incoming::Response(response) if response.correlation_id == correlation_id => {
-                found = Some((response, version));
-            }
-            Incoming::Challenged => is_challenged = true,
-            Incoming::Response(_) | Incoming::Descriptor(_) | Incoming::Signal(_) => {}
-        })?;
-        if is_challenged {
-            return Err(ArchiveError::Challenged);
+/// Polls for the response to one request, and returns it with the archive's protocol version. A
+/// challenge is an error, and all other messages are discarded.
+fn take_response(
+    session: &mut Session,
+    correlation_id: i64,
+) -> Result<Option<(Response, i32)>, ArchiveError> {
+    let mut found = None;
+    let mut is_challenged = false;
+    session.poll_any(|incoming, version| match incoming {
+        Incoming::Response(response) if response.correlation_id == correlation_id => {
+            found = Some((response, version));
         }
-        Ok(found)
+        Incoming::Challenged => is_challenged = true,
+        Incoming::Response(_) | Incoming::Descriptor(_) | Incoming::Signal(_) => {}
+    })?;
+    if is_challenged {
+        return Err(ArchiveError::Challenged);
     }
+    Ok(found)
 }

@@ -3,17 +3,10 @@
 use std::ops::ControlFlow;
 
 use super::{
-    ArchiveTool, ToolError,
-    verify::{damaged, segments},
+    ToolError,
+    segments::{SegmentReader, segments},
 };
-use crate::{
-    catalog::{
-        Recording,
-        repair::{Rules, plan},
-    },
-    context::TornTail,
-    frame::HEADER,
-};
+use crate::{catalog::Recording, frame::HEADER};
 
 /// A data frame in a segment file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,56 +20,24 @@ pub struct RecordedFrame<'a> {
     pub payload: &'a [u8],
 }
 
-impl ArchiveTool<'_> {
-    /// Passes each data frame of a recording to `visit`, until it returns `Break`. A recording
-    /// without a stop position is read up to its last intact frame.
-    ///
-    /// # Errors
-    /// [`ToolError`] for an unknown id, and at the first invalid frame or file.
-    pub fn dump(
-        &self,
-        id: i64,
-        mut visit: impl FnMut(RecordedFrame<'_>) -> ControlFlow<()>,
-    ) -> Result<(), ToolError> {
-        let recording = self.recording(id)?;
-        let end = self.end_of(&recording)?;
-        for segment in segments(&recording, end) {
-            let goes_on = self.walk(&recording, segment, end, |offset, header, aligned| {
-                Ok(visit(RecordedFrame {
-                    position: segment.base + offset.cast_signed(),
-                    flags: header.flags,
-                    payload: &aligned[..header.length as usize - HEADER],
-                }))
-            })?;
-            if !goes_on {
-                break;
-            }
+/// Passes each data frame of a recording to `visit`, until it returns `Break`.
+pub(super) fn dump(
+    reader: &SegmentReader<'_>,
+    recording: &Recording,
+    mut visit: impl FnMut(RecordedFrame<'_>) -> ControlFlow<()>,
+) -> Result<(), ToolError> {
+    let end = reader.end_of(recording)?;
+    for segment in segments(recording, end) {
+        let goes_on = reader.walk(recording, segment, end, |offset, header, aligned| {
+            Ok(visit(RecordedFrame {
+                position: segment.base + offset.cast_signed(),
+                flags: header.flags,
+                payload: &aligned[..header.length as usize - HEADER],
+            }))
+        })?;
+        if !goes_on {
+            break;
         }
-        Ok(())
     }
-
-    fn end_of(&self, recording: &Recording) -> Result<i64, ToolError> {
-        if let Some(stop) = recording.stop {
-            return Ok(stop.position);
-        }
-        let rules = Rules {
-            torn_tail: TornTail::Cut,
-            checksum: None,
-            now_ms: 0,
-        };
-        // Read the positions that the recorder saved for recovery before listing the segment files.
-        // In the other order, a running recorder could advance to a file that is not in the
-        // listing.
-        let (evidence, files) = (self.evidence(), self.segment_files()?);
-        plan(
-            self.disk,
-            &self.directory,
-            recording,
-            &files,
-            &evidence,
-            rules,
-        )
-        .map(|repair| repair.stop)
-        .map_err(|error| damaged(recording.id, error.to_string()))
-    }
+    Ok(())
 }

@@ -1,8 +1,9 @@
 //! Reads an archive's mark file, including its error log, for the archive tool (06 §3.3, §3.4).
 
-use std::io;
+use std::{io, path::Path};
 
 use taranis_runtime::{
+    io::Disk,
     mem::{
         Region,
         error_log::ErrorLogReader,
@@ -11,7 +12,7 @@ use taranis_runtime::{
     sbe::Decode as _,
 };
 
-use super::{ArchiveTool, ToolError, at};
+use super::{ToolError, at};
 use crate::{
     codecs::mark::MarkFileHeader,
     mark::{self, LIVENESS_MS},
@@ -58,6 +59,13 @@ impl MarkInfo {
         now_ms.saturating_sub(self.activity_ms) < LIVENESS_MS
     }
 
+    /// Reads the mark file of an archive directory.
+    pub(super) fn read(disk: &dyn Disk, directory: &Path) -> Result<Self, ToolError> {
+        let path = mark::path_of(disk, directory).map_err(at(directory))?;
+        let info = disk.read(&path).and_then(|file| Self::of(&file));
+        Ok(info.map_err(at(&path))?)
+    }
+
     fn of(file: &[u8]) -> io::Result<Self> {
         let header = MarkFileHeader::decode(file).map_err(io::Error::other)?;
         let region = Region::heap(file.len());
@@ -85,18 +93,5 @@ impl MarkInfo {
             aeron_directory: header.aeron_directory.to_owned(),
             errors,
         })
-    }
-}
-
-impl ArchiveTool<'_> {
-    /// Reads the mark file, which is in another directory if a link file (`archive-mark.lnk`)
-    /// points there.
-    ///
-    /// # Errors
-    /// [`ToolError::File`] if the mark file cannot be read or decoded.
-    pub fn mark(&self) -> Result<MarkInfo, ToolError> {
-        let path = mark::path_of(self.disk, &self.directory).map_err(at(&self.directory))?;
-        let facts = self.disk.read(&path).and_then(|file| MarkInfo::of(&file));
-        Ok(facts.map_err(at(&path))?)
     }
 }

@@ -12,7 +12,7 @@ use taranis_runtime::{
     sbe::Decode as _,
 };
 
-use super::{ArchiveTool, ToolError, at, replace_catalog};
+use super::{ToolError, at, replace_catalog};
 use crate::{
     catalog::{
         Catalog, CatalogError,
@@ -30,38 +30,31 @@ const SLOT_LENGTH: u32 = 1024;
 /// The temporary name of the converted catalog, as in Aeron.
 const UPDATED_NAME: &str = "archive.catalog.updated";
 
-impl ArchiveTool<'_> {
-    /// Converts a directory from format 2, and returns whether it had that format. `owners`
-    /// identifies the caller, which must hold the directory's lock, and the lock's previous
-    /// holders. `None` makes this a dry run. An interrupted conversion can be repeated.
-    ///
-    /// # Errors
-    /// [`ToolError::File`] for a format other than 2 or 3, or a corrupt catalog.
-    /// [`ToolError::Live`] if an archive is running.
-    pub fn migrate(
-        disk: &mut dyn Disk,
-        names: &dyn RegionSource,
-        directory: &Path,
-        owners: Option<(Owner, Predecessors)>,
-    ) -> Result<bool, ToolError> {
-        let path = directory.join(FILE_NAME);
-        let old = disk.read(&path).map_err(at(&path))?;
-        let new = match layout::decode_header(&old) {
-            Ok(_) => return Ok(false),
-            Err(BadCatalog::Version { version }) if version >> 16 == 2 => converted(&old),
-            Err(problem) => Err(problem),
-        };
-        let new = new.map_err(|problem| CatalogError::Bad { path, problem })?;
-        if let Some(owners) = owners {
-            check_not_running(disk, names, directory, owners)?;
-            let mark = mark::path_of(disk, directory).map_err(at(directory))?;
-            set_version(disk, &mark).map_err(at(&mark))?;
-            // Replace the catalog last, because its version shows whether the conversion is
-            // complete.
-            replace_catalog(disk, directory, UPDATED_NAME, &new)?;
-        }
-        Ok(true)
+/// Converts a directory if it has format 2, and returns whether it had. Without `owners`, this is a
+/// dry run.
+pub(super) fn migrate(
+    disk: &mut dyn Disk,
+    names: &dyn RegionSource,
+    directory: &Path,
+    owners: Option<(Owner, Predecessors)>,
+) -> Result<bool, ToolError> {
+    let path = directory.join(FILE_NAME);
+    let old = disk.read(&path).map_err(at(&path))?;
+    let new = match layout::decode_header(&old) {
+        Ok(_) => return Ok(false),
+        Err(BadCatalog::Version { version }) if version >> 16 == 2 => converted(&old),
+        Err(problem) => Err(problem),
+    };
+    let new = new.map_err(|problem| CatalogError::Bad { path, problem })?;
+    if let Some(owners) = owners {
+        check_not_running(disk, names, directory, owners)?;
+        let mark = mark::path_of(disk, directory).map_err(at(directory))?;
+        set_version(disk, &mark).map_err(at(&mark))?;
+        // Replace the catalog last, because its version shows whether the conversion is
+        // complete.
+        replace_catalog(disk, directory, UPDATED_NAME, &new)?;
     }
+    Ok(true)
 }
 
 fn converted(old: &[u8]) -> Result<Vec<u8>, BadCatalog> {

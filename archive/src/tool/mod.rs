@@ -2,8 +2,8 @@
 //! (07 §10).
 //!
 //! Start reading at [`ArchiveTool`]. `verify.rs` checks frames against the catalog, `tidy.rs`
-//! deletes unused entries and files, `marks.rs` reads the mark file, `dump.rs` iterates over
-//! frames, and `migrate.rs` converts an older format.
+//! deletes unused entries and files, `marks.rs` reads the mark file, `segments.rs` and `dump.rs`
+//! iterate over frames, and `migrate.rs` converts an older format.
 //!
 //! Each change is synced before the next one begins. The changes are ordered so that the archive
 //! can still start after a power failure at any point.
@@ -11,6 +11,7 @@
 mod dump;
 mod marks;
 mod migrate;
+mod segments;
 mod tidy;
 mod verify;
 
@@ -22,6 +23,7 @@ pub use verify::{Finding, Verification};
 
 use std::{
     io,
+    ops::ControlFlow,
     path::{Path, PathBuf},
 };
 
@@ -33,8 +35,11 @@ use taranis_runtime::{
     },
 };
 
+use self::segments::{SegmentReader, damaged};
 use crate::{
-    catalog::{Catalog, CatalogError, Changes, RefusedEdit, layout::FILE_NAME, migration, setup},
+    catalog::{
+        Catalog, CatalogError, Changes, Recording, RefusedEdit, layout::FILE_NAME, migration, setup,
+    },
     codecs::{RecordingState, catalog::RecordingDescriptor},
     mark::{ArchiveMarkError, check_not_running},
     segment::BadSegmentName,
@@ -161,6 +166,56 @@ impl<'a> ArchiveTool<'a> {
             self.catalog.marked_invalid(id)?
         };
         self.write(changes)
+    }
+
+    /// Passes each data frame of a recording to `visit`, until it returns `Break`. A recording
+    /// without a stop position is read up to its last intact frame.
+    ///
+    /// # Errors
+    /// [`ToolError`] for an unknown id, and at the first invalid frame or file.
+    pub fn dump(
+        &self,
+        id: i64,
+        visit: impl FnMut(RecordedFrame<'_>) -> ControlFlow<()>,
+    ) -> Result<(), ToolError> {
+        dump::dump(&self.reader(), &self.recording(id)?, visit)
+    }
+
+    /// Reads the mark file, which is in another directory if a link file (`archive-mark.lnk`)
+    /// points there.
+    ///
+    /// # Errors
+    /// [`ToolError::File`] if the mark file cannot be read or decoded.
+    pub fn mark(&self) -> Result<MarkInfo, ToolError> {
+        MarkInfo::read(self.disk, &self.directory)
+    }
+
+    /// Converts a directory from format 2, and returns whether it had that format. `owners`
+    /// identifies the caller, which must hold the directory's lock, and the lock's previous
+    /// holders. `None` makes this a dry run. An interrupted conversion can be repeated.
+    ///
+    /// # Errors
+    /// [`ToolError::File`] for a format other than 2 or 3, or a corrupt catalog.
+    /// [`ToolError::Live`] if an archive is running.
+    pub fn migrate(
+        disk: &mut dyn Disk,
+        names: &dyn RegionSource,
+        directory: &Path,
+        owners: Option<(Owner, Predecessors)>,
+    ) -> Result<bool, ToolError> {
+        migrate::migrate(disk, names, directory, owners)
+    }
+
+    fn reader(&self) -> SegmentReader<'_> {
+        SegmentReader::new(self.disk, self.names, &self.directory)
+    }
+
+    fn recording(&self, id: i64) -> Result<Recording, ToolError> {
+        let descriptor = self
+            .catalog
+            .descriptor(id)
+            .ok_or(RefusedEdit::Unknown(id))?;
+        Recording::of(&descriptor).map_err(|problem| damaged(id, problem))
     }
 
     fn ids(&self, only: Option<i64>) -> Result<Vec<i64>, RefusedEdit> {

@@ -3,20 +3,20 @@
 
 use std::ops::ControlFlow;
 
-use taranis_transport::log::frame::{HEADER_LENGTH, aligned};
-
-use super::{ArchiveTool, ToolError, at};
+use super::{
+    ArchiveTool, ToolError, at,
+    segments::{damaged, segments},
+};
 use crate::{
     catalog::{
-        Recording, RefusedEdit, Stop,
+        Recording, Stop,
         repair::{Repair, RepairError, Rules, plan, repair_files},
-        walk::Window,
     },
     checksum::Checksum,
     codecs::RecordingState,
     context::TornTail,
     frame::{FrameHeader, HEADER, put_session_id},
-    recorder::{Evidence, progress},
+    recorder::Evidence,
     segment::{SegmentFiles, SegmentName},
 };
 
@@ -75,8 +75,8 @@ impl ArchiveTool<'_> {
         self.catalog.use_checksum(asked.checksum);
         let verify_context = VerifyContext {
             asked,
-            files: self.segment_files()?,
-            evidence: self.evidence(),
+            files: self.reader().segment_files()?,
+            evidence: self.reader().evidence(),
             is_live: !self.may_write && self.mark().is_ok_and(|mark| mark.is_active(now_ms)),
             now_ms,
         };
@@ -115,10 +115,11 @@ impl ArchiveTool<'_> {
                 .ok_or_else(|| damaged(id, "has no stop position: verify it first"))?;
             for segment in segments(&recording, stop.position) {
                 let mut sums = Vec::new();
-                self.walk(&recording, segment, stop.position, |offset, _, payload| {
-                    sums.push((offset, checksum.of(payload)));
-                    Ok(ControlFlow::Continue(()))
-                })?;
+                self.reader()
+                    .walk(&recording, segment, stop.position, |offset, _, payload| {
+                        sums.push((offset, checksum.of(payload)));
+                        Ok(ControlFlow::Continue(()))
+                    })?;
                 if self.may_write {
                     self.put_checksums(segment, &sums)?;
                 }
@@ -149,30 +150,6 @@ impl ArchiveTool<'_> {
                 .map_err(at(&path))?;
         }
         Ok(self.disk.sync(&path).map_err(at(&path))?)
-    }
-
-    /// Reads the positions that the recorder saved for crash recovery. Without them, stop positions
-    /// are found by scanning frames, as for recordings made by Aeron's archive.
-    pub(super) fn evidence(&self) -> Evidence {
-        let path = self.directory.join(progress::FILE_NAME);
-        let cache_id = self.disk.page_cache_id(&self.directory).ok();
-        Evidence::read_either(self.names, &path, cache_id, self.disk.boot_id()).unwrap_or_default()
-    }
-
-    pub(super) fn segment_files(&self) -> Result<SegmentFiles, ToolError> {
-        let entries = self
-            .disk
-            .list(&self.directory)
-            .map_err(at(&self.directory))?;
-        Ok(SegmentFiles::among(&entries)?)
-    }
-
-    pub(super) fn recording(&self, id: i64) -> Result<Recording, ToolError> {
-        let descriptor = self
-            .catalog
-            .descriptor(id)
-            .ok_or(RefusedEdit::Unknown(id))?;
-        Recording::of(&descriptor).map_err(|problem| damaged(id, problem))
     }
 
     fn verify_one(
@@ -268,7 +245,7 @@ impl ArchiveTool<'_> {
             {
                 continue;
             }
-            self.walk(
+            self.reader().walk(
                 recording,
                 segment,
                 stop,
@@ -290,90 +267,5 @@ impl ArchiveTool<'_> {
             )?;
         }
         Ok(())
-    }
-
-    /// Visits a segment's data frames up to `stop`, passing each frame's file offset, header and
-    /// aligned payload. Returns false if the visitor stopped early.
-    pub(super) fn walk(
-        &self,
-        recording: &Recording,
-        segment: SegmentName,
-        stop: i64,
-        mut visit: impl FnMut(u64, FrameHeader, &[u8]) -> Result<ControlFlow<()>, String>,
-    ) -> Result<bool, ToolError> {
-        let path = segment.path_in(&self.directory);
-        let mut file = Window::new(self.disk, &path);
-        let mut position = segment.base.max(recording.start_position);
-        while position < stop.min(recording.geometry.next_base(segment.base)) {
-            let wrong = |problem: String| {
-                damaged(
-                    recording.id,
-                    format!("{segment}, position {position}: {problem}"),
-                )
-            };
-            let short = || wrong("the file ends there".to_owned());
-            let offset = (position - segment.base).unsigned_abs();
-            let header = FrameHeader::read(file.get(offset, HEADER).map_err(at(&path))?)
-                .ok_or_else(short)?;
-            check_header(recording, &header, position, stop).map_err(wrong)?;
-            if !header.is_padding {
-                let length = aligned(header.length) as usize;
-                let frame = file.get(offset, length).map_err(at(&path))?;
-                let payload = frame.get(HEADER..length).ok_or_else(short)?;
-                if visit(offset, header, payload).map_err(wrong)?.is_break() {
-                    return Ok(false);
-                }
-            }
-            position += i64::from(aligned(header.length));
-        }
-        Ok(true)
-    }
-}
-
-fn check_header(
-    recording: &Recording,
-    header: &FrameHeader,
-    position: i64,
-    stop: i64,
-) -> Result<(), String> {
-    let shape = recording.geometry.shape();
-    let (length, longest) = (
-        header.length,
-        (stop - position).min(shape.left_in_term(position).into()),
-    );
-    if length < HEADER_LENGTH || i64::from(length) > longest {
-        return Err(format!(
-            "frameLength={length} (expected={HEADER_LENGTH} to {longest})"
-        ));
-    }
-    let place = shape.place(position);
-    let fields = [
-        ("termOffset", header.term_offset, place.offset),
-        ("termId", header.term_id, place.term_id),
-        ("streamId", header.stream_id, recording.stream_id),
-    ];
-    match fields
-        .iter()
-        .find(|(_, actual, expected)| actual != expected)
-    {
-        Some((what, actual, expected)) => Err(format!("{what}={actual} (expected={expected})")),
-        None => Ok(()),
-    }
-}
-
-/// Returns the segments that hold a recording's data up to `stop`.
-pub(super) fn segments(recording: &Recording, stop: i64) -> impl Iterator<Item = SegmentName> {
-    let (recording_id, start) = (recording.id, recording.start_position);
-    let bases = recording
-        .geometry
-        .bases(start, start, stop)
-        .filter(move |_| start < stop);
-    bases.map(move |base| SegmentName { recording_id, base })
-}
-
-pub(super) fn damaged(id: i64, problem: impl Into<String>) -> ToolError {
-    ToolError::Damaged {
-        id,
-        problem: problem.into(),
     }
 }
