@@ -13,6 +13,7 @@ use taranis_runtime::{
 use crate::{
     catalog::Recording,
     frame::{FrameHeader, HEADER},
+    io_failure::failure_of,
     segment::SegmentName,
 };
 
@@ -85,7 +86,8 @@ impl FrameCheck {
                 files.release(*file);
                 State::Over(match completion.outcome {
                     Outcome::Moved(HEADER) => Ok(self.is_ours()),
-                    other => Err(format!("reading a segment: {other:?}")),
+                    Outcome::Moved(_) => Err("reading a segment: the file is too short".to_owned()),
+                    other => Err(format!("reading a segment: {}", failure_of(&other))),
                 })
             }
             State::Open(_) | State::Read(..) | State::Over(_) => return Some(completion),
@@ -119,7 +121,7 @@ impl FrameCheck {
 fn opened(outcome: Outcome, files: &mut FileOps) -> State {
     let opened = match outcome {
         Outcome::File(token) => adopt(token, files),
-        other => Err(format!("opening a segment: {other:?}")),
+        other => Err(format!("opening a segment: {}", failure_of(&other))),
     };
     opened.unwrap_or_else(|reason| State::Over(Err(reason)))
 }

@@ -1,7 +1,7 @@
 //! The replayer's side of one replay. It reads ranges of segment files into the publication's log
 //! buffer, and gives the frames the replay's session id and stream id.
 
-use std::path::PathBuf;
+use std::{io::ErrorKind, path::PathBuf};
 
 use taranis_runtime::{
     cycle::Cycle,
@@ -383,7 +383,11 @@ impl ReplaySession {
         files: &mut FileOps,
     ) -> Result<(), ReplayEnd> {
         let Outcome::File(token) = outcome else {
-            return Err(ReplayEnd::failed("recording segment not found".to_owned()));
+            let failure = failure_of(&outcome);
+            return Err(ReplayEnd::failed(match failure.kind() {
+                ErrorKind::NotFound => "recording segment not found".to_owned(),
+                _ => format!("opening a segment: {failure}"),
+            }));
         };
         let file = files
             .adopt(token)

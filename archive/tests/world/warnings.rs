@@ -60,3 +60,21 @@ fn only_failures_of_the_archive_itself_are_logged_without_warn() {
     world.session.replay(&whole(id, "aeron:ipc")).unwrap();
     world.until_logged("replay failed: recording segment not found");
 }
+
+#[test]
+fn a_segment_that_exists_but_cannot_be_opened_is_reported_with_the_cause() {
+    let mut world = World::new(1);
+    let (id, _) = world.record_all([992; 10]);
+    world.remove_segment(id, 0);
+    let path = world.archive_file("0-0.rec");
+    world.with_files(|disk, _| disk.create_directory(&path).unwrap());
+    let _reader = world.subscribe("aeron:ipc", 77);
+    let mut replay = whole(id, "aeron:ipc");
+    // A replay from inside the recording opens the file first to check its position.
+    for position in [0, 1024] {
+        replay.position = position;
+        world.session.replay(&replay).unwrap();
+        world.until_logged("replay failed: opening a segment: Is a directory");
+        assert!(world.last_logged().contains("segmentFile=0-0.rec"));
+    }
+}
