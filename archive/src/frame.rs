@@ -13,6 +13,7 @@ const TERM_OFFSET: usize = 8;
 const SESSION_ID: usize = 12;
 const STREAM_ID: usize = 16;
 const TERM_ID: usize = 20;
+const RESERVED_VALUE: usize = 24;
 
 /// The fields of a frame header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,6 +30,7 @@ pub(crate) struct FrameHeader {
 
 impl FrameHeader {
     /// Reads the header at the start of `frame`, or returns `None` if the slice is too short.
+    #[inline]
     pub(crate) fn read(frame: &[u8]) -> Option<Self> {
         let header = frame.first_chunk::<HEADER>()?;
         let int = |at: usize| {
@@ -37,13 +39,23 @@ impl FrameHeader {
         Some(Self {
             length: int(LENGTH),
             flags: header[FLAGS],
-            is_padding: u16::from_le_bytes([header[TYPE], header[TYPE + 1]]) == TYPE_PAD,
+            is_padding: type_of(header) == TYPE_PAD,
             term_offset: int(TERM_OFFSET),
             session_id: int(SESSION_ID),
             stream_id: int(STREAM_ID),
             term_id: int(TERM_ID),
         })
     }
+}
+
+#[inline]
+pub(crate) fn type_of(header: &[u8; HEADER]) -> u16 {
+    u16::from_le_bytes([header[TYPE], header[TYPE + 1]])
+}
+
+#[inline]
+pub(crate) fn reserved_value_of(header: &[u8; HEADER]) -> i64 {
+    i64::from_le_bytes(std::array::from_fn(|at| header[RESERVED_VALUE + at]))
 }
 
 /// Overwrites the session id field of a frame. The slice must contain the whole header.

@@ -440,3 +440,27 @@ impl From<&super::session::Descriptor<'_>> for Recording {
         }
     }
 }
+
+/// Converts a recording back to a descriptor, whose control session id and correlation id are 0.
+impl<'a> From<&'a Recording> for super::session::Descriptor<'a> {
+    fn from(one: &'a Recording) -> Self {
+        Self {
+            control_session_id: 0,
+            correlation_id: 0,
+            recording_id: one.recording_id,
+            start_timestamp: one.start_timestamp_ms,
+            stop_timestamp: one.stop_timestamp_ms,
+            start_position: one.start_position,
+            stop_position: one.stop_position,
+            initial_term_id: one.initial_term_id,
+            segment_file_length: one.segment_file_length,
+            term_buffer_length: one.term_buffer_length,
+            mtu_length: one.mtu_length,
+            session_id: one.session_id,
+            stream_id: one.stream_id,
+            stripped_channel: &one.stripped_channel,
+            original_channel: &one.original_channel,
+            source_identity: &one.source_identity,
+        }
+    }
+}

@@ -9,7 +9,8 @@
 //! [`Session::poll`] in its duty cycle, and matches each response to the correlation id that the
 //! request returned. [`Archive`] is a blocking wrapper for applications that can wait.
 //! [`ReplayMerge`] and [`PersistentSubscription`] replay a stream's history from its recording and
-//! then switch to the live stream.
+//! then switch to the live stream. [`RecordingReader`] reads a recording from its files, without a
+//! replay.
 
 mod archive;
 mod connect;
@@ -17,6 +18,7 @@ mod context;
 mod error;
 mod merge;
 mod persistent;
+mod reader;
 mod replay_bounds;
 mod request;
 mod request_tracker;
@@ -32,6 +34,7 @@ pub use merge::{Merge, ReplayMerge};
 pub use persistent::{
     PersistentContext, PersistentError, PersistentEvent, PersistentSubscription, StartFrom,
 };
+pub use reader::{ReadError, RecordingReader};
 pub use replay_bounds::{ReplayFrom, ReplayLength};
 pub use request::{Replay, Replication, ReplicationOptions};
 pub use route::ResponseRoute;

@@ -6,6 +6,7 @@ mod file;
 mod killed;
 mod peer;
 mod plain;
+mod reader;
 mod recorder;
 mod repair;
 mod sparse;

@@ -4,7 +4,7 @@ use std::fs;
 
 use taranis_archive::{
     catalog::Catalog,
-    client::{Archive, ArchiveContext, ArchiveError, Replay},
+    client::{Archive, ArchiveContext, ArchiveError, RecordingReader, Replay},
     codecs::SourceLocation,
 };
 use taranis_runtime::{
@@ -152,6 +152,14 @@ fn records_lists_and_replays_with_a_java_archive() {
         (recording_id, end)
     );
     assert_eq!(recordings[0].stream_id, STREAM);
+
+    let mut reader = RecordingReader::open(java.fresh.join("archive"), &recordings[0], 0).unwrap();
+    let mut read = Vec::new();
+    while !reader.is_at_limit() {
+        let polled = reader.poll(64, |message| read.push(message.payload.to_vec()));
+        polled.unwrap();
+    }
+    assert!(read.into_iter().eq((0..MESSAGES).map(message)));
 
     let replay = Replay {
         recording_id,
