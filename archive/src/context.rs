@@ -144,6 +144,25 @@ impl Context {
         errors
     }
 
+    /// Checks that these settings allow
+    /// [mapped recording](crate::conductor::ArchiveSetup::with_mapped_recording).
+    ///
+    /// # Errors
+    /// Fails unless `file_sync_level` is 0 and `write_mode` is buffered.
+    pub fn check_mapped_recording(&self) -> Result<(), ConfigError> {
+        let conflict = match (self.file_sync_level, self.write_mode) {
+            (0, WriteMode::Buffered) => return Ok(()),
+            (0, WriteMode::Direct) => {
+                "write_mode=direct is invalid with mapped_recording=true; expected buffered".into()
+            }
+            (level, _) => format!(
+                "file_sync_level={level} is invalid with mapped_recording=true; expected 0, \
+                 because a store to a mapping is not synced"
+            ),
+        };
+        Err(ConfigError::Contradiction(conflict))
+    }
+
     /// Returns whether a channel is a snapshot that should use direct I/O although `write_mode` is
     /// buffered.
     pub(crate) fn prefers_direct(&self, channel: &str) -> bool {

@@ -45,6 +45,11 @@ impl Gauge {
         }
     }
 
+    /// Returns whether the driver has yet to add or reject the counter.
+    pub(crate) fn is_pending(&self) -> bool {
+        self.pending.is_some()
+    }
+
     pub(crate) fn id(&self) -> Option<i32> {
         self.counter.as_ref().map(Counter::id)
     }

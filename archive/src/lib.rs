@@ -41,5 +41,6 @@ mod replication;
 pub mod secret_rng;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod segment;
+mod timers;
 pub mod tool;
 mod worker;

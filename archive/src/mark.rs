@@ -28,7 +28,7 @@ use taranis_runtime::{
 
 use taranis_transport::driver::save_errors;
 
-use crate::conductor::ArchiveSettings;
+use crate::{conductor::ArchiveSettings, timers::next_period_ns};
 
 const FILE_NAME: &str = "archive-mark.dat";
 /// The interval between heartbeats.
@@ -162,12 +162,18 @@ impl ArchiveMark {
         let _ = self.errors.record(now.epoch_ms(), 0, &format!("{text}\n"));
     }
 
-    /// Updates the activity timestamp if a heartbeat is due.
-    pub(crate) fn beat(&mut self, now: Now) {
-        if now.mono_ns >= self.next_beat_ns {
+    /// Updates the activity timestamp if a heartbeat is due, and returns whether it was.
+    pub(crate) fn beat(&mut self, now: Now) -> bool {
+        let is_due = now.mono_ns >= self.next_beat_ns;
+        if is_due {
             self.file.set_activity_ms(now.epoch_ms());
-            self.next_beat_ns = now.mono_ns.saturating_add(BEAT_NS);
+            self.next_beat_ns = next_period_ns(now.mono_ns, BEAT_NS);
         }
+        is_due
+    }
+
+    pub(crate) fn next_beat_ns(&self) -> i64 {
+        self.next_beat_ns
     }
 
     /// Marks the archive as stopped or failed to start, so that the next archive need not wait for

@@ -3,11 +3,7 @@
 //! A new file replaces the old one atomically. Its header keeps the next recording id, so no id is
 //! reused. Entries that a tool has marked invalid stay, because an operator may want them back.
 
-use super::{
-    Catalog, Changes, Room,
-    index::{EntryContent, Slot},
-    layout::HEADER_LENGTH,
-};
+use super::{Catalog, Changes, Room, index::EntryContent};
 use crate::codecs::RecordingState;
 
 /// The minimum number of removable entries that justifies rewriting the file.
@@ -28,25 +24,23 @@ impl Compaction {
             length: self.capacity,
         }
     }
-}
 
-impl Catalog {
     /// Plans a compaction if it would remove at least half of the entries.
     ///
     /// An entry stays if `has_files` returns true for its recording id, because it tells the next
     /// start to delete those files. A file that has grown shrinks again, but not below
     /// `min_capacity`.
-    pub(crate) fn compaction(
-        &self,
+    pub(crate) fn plan(
+        catalog: &Catalog,
         min_capacity: u64,
         has_files: impl Fn(i64) -> bool,
-    ) -> Option<Compaction> {
-        let enough = MIN_REMOVED.max(self.entries.len() / 2);
-        if self.entries.len() - self.valid < enough {
+    ) -> Option<Self> {
+        let enough = MIN_REMOVED.max(catalog.entries.len() / 2);
+        if catalog.entries.len() - catalog.valid < enough {
             return None;
         }
-        let (mut ids, mut end) = (Vec::new(), self.end);
-        for (&id, slot) in &self.entries {
+        let (mut ids, mut end) = (Vec::new(), catalog.end);
+        for (&id, slot) in &catalog.entries {
             if matches!(slot.entry, EntryContent::Other(RecordingState::Deleted, _))
                 && !has_files(id)
             {
@@ -54,24 +48,14 @@ impl Catalog {
                 end -= slot.frame_length as u64;
             }
         }
-        let capacity = min_capacity.max(2 * end).min(self.capacity);
-        (ids.len() >= enough).then_some(Compaction { ids, capacity })
+        let capacity = min_capacity.max(2 * end).min(catalog.capacity);
+        (ids.len() >= enough).then_some(Self { ids, capacity })
     }
 
-    /// Applies a compaction plan, and returns the rewrite of the file.
-    pub(crate) fn compacted(&mut self, plan: &Compaction) -> Changes {
-        self.retain(|id, _| plan.ids.binary_search(&id).is_err());
-        self.capacity = plan.capacity;
-        Changes::rewrite(self.image())
-    }
-
-    /// Keeps only the entries for which `keep` returns true, and closes the gaps between them.
-    pub(super) fn retain(&mut self, keep: impl Fn(i64, &Slot) -> bool) {
-        self.entries.retain(|id, slot| keep(*id, slot));
-        self.end = HEADER_LENGTH;
-        for slot in self.entries.values_mut() {
-            slot.at = self.end;
-            self.end += slot.frame_length as u64;
-        }
+    /// Applies the plan, and returns the rewrite of the file.
+    pub(crate) fn apply(&self, catalog: &mut Catalog) -> Changes {
+        catalog.retain(|id, _| self.ids.binary_search(&id).is_err());
+        catalog.capacity = self.capacity;
+        Changes::rewrite(catalog.image())
     }
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use taranis_runtime::sbe::{Message as _, TooSmall};
 
 use super::{
+    file::Changes,
     layout::{
         self, BadCatalog, ENTRY_HEADER_LENGTH, ENTRY_SEAL, HEADER_LENGTH, RawEntry, decode_header,
         encode_descriptor, encode_entry_header,
@@ -256,6 +257,39 @@ impl Catalog {
     pub fn is_intact(&self, id: i64) -> Option<bool> {
         let slot = self.entries.get(&id)?;
         Some(self.checksum?.of(&slot.body()) == slot.checksum)
+    }
+
+    /// Returns whether all bytes of a recording were synced after it stopped.
+    pub(super) fn is_sealed(&self, recording: &Recording) -> bool {
+        let slot = self.entries.get(&recording.id);
+        slot.is_some_and(|slot| slot.is_sealed(recording))
+    }
+
+    /// Returns the recording if it may be sealed.
+    pub(crate) fn sealable(&self, id: i64) -> Option<&Recording> {
+        self.entries.get(&id)?.sealable()
+    }
+
+    /// Seals a recording whose files were synced.
+    pub(crate) fn sealed(&mut self, id: i64) -> Changes {
+        let slot = self.entries.get_mut(&id);
+        slot.map(Slot::sealed).unwrap_or_default()
+    }
+
+    /// Prevents a recording from ever being sealed, because some of its bytes may have been lost.
+    pub(crate) fn seal_forbidden(&mut self, id: i64) -> Changes {
+        let slot = self.entries.get_mut(&id);
+        slot.map(Slot::seal_forbidden).unwrap_or_default()
+    }
+
+    /// Keeps only the entries for which `keep` returns true, and closes the gaps between them.
+    pub(super) fn retain(&mut self, keep: impl Fn(i64, &Slot) -> bool) {
+        self.entries.retain(|id, slot| keep(*id, slot));
+        self.end = HEADER_LENGTH;
+        for slot in self.entries.values_mut() {
+            slot.at = self.end;
+            self.end += slot.frame_length as u64;
+        }
     }
 }
 

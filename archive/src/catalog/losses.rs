@@ -122,6 +122,7 @@ pub(super) fn end_before(
     (before, checksum): (i64, Option<Checksum>),
 ) -> io::Result<Option<i64>> {
     let (geometry, start) = (&recording.geometry, recording.start_position);
+    let marks = FrameExpectations::of(recording, checksum).after_power_failure(disk, directory);
     // Only the last `UNSYNCED_SEGMENTS` segments can be unsynced, and the one that starts at
     // `before` is among them.
     let synced = before.saturating_sub(length_of(geometry, UNSYNCED_SEGMENTS - 1));
@@ -138,13 +139,8 @@ pub(super) fn end_before(
         if !is_suspect {
             continue;
         }
-        let Frames { end, .. } = frames(
-            disk,
-            &path,
-            geometry,
-            (from, length),
-            (&unwritten, FrameExpectations::of(recording, checksum)),
-        )?;
+        let Frames { end, .. } =
+            frames(disk, &path, geometry, (from, length), (&unwritten, marks))?;
         if end < length {
             return Ok(Some(base.saturating_add_unsigned(end).max(start)));
         }
@@ -163,6 +159,7 @@ pub(super) fn end_of_stopped(
     (stop, checksum): (i64, Option<Checksum>),
 ) -> io::Result<Option<i64>> {
     let (geometry, start) = (&recording.geometry, recording.start_position);
+    let marks = FrameExpectations::of(recording, checksum).after_power_failure(disk, directory);
     let back = length_of(geometry, UNSYNCED_SEGMENTS - 1);
     let last = geometry.base(start, stop.saturating_sub(1).max(start));
     for base in geometry.bases(start, last.saturating_sub(back).max(start), stop) {
@@ -174,13 +171,7 @@ pub(super) fn end_of_stopped(
         let limit = (stop - base).unsigned_abs();
         let limit = limit.min(geometry.segment_length().unsigned_abs().into());
         let unwritten = UnwrittenRanges::of_short(disk, &path, there, limit)?;
-        let Frames { end, .. } = frames(
-            disk,
-            &path,
-            geometry,
-            (from, limit),
-            (&unwritten, FrameExpectations::of(recording, checksum)),
-        )?;
+        let Frames { end, .. } = frames(disk, &path, geometry, (from, limit), (&unwritten, marks))?;
         if end < limit {
             return Ok(Some(base.saturating_add_unsigned(end).max(start)));
         }

@@ -18,6 +18,7 @@
 //! | [`setup`] | Opening or creating the file at startup |
 //! | [`recover`], [`walk`], [`repair`] | Recovery of stop positions after a crash: the decision rule, the frame scan and the repair |
 //! | `losses` | Detection of data lost in a power failure |
+//! | `mapped_note` | The note that recordings may have been written through a mapping |
 //! | `remnants` | Saving the bytes that recovery cuts off |
 //! | `seal` | Marks for recordings that are completely on disk |
 //! | `compaction` | Removal of the entries of purged recordings |
@@ -30,6 +31,7 @@ pub mod file;
 pub mod index;
 pub mod layout;
 mod losses;
+pub(crate) mod mapped_note;
 pub(crate) mod migration;
 pub mod recording;
 pub mod recover;

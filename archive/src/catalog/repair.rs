@@ -262,6 +262,9 @@ pub(crate) fn plan(
             let path = path_of(directory, recording.id, from.base);
             let mut marks = FrameExpectations::of(recording, rules.checksum);
             marks.cuts_torn_tail = rules.torn_tail == TornTail::Cut;
+            if !evidence.is_of_this_boot() {
+                marks = marks.after_power_failure(disk, directory);
+            }
             let walked = walk_marked(disk, &path, &facts.geometry, from, marks);
             let tail = walked.map_err(|error| RepairError::Io {
                 path: path.clone(),

@@ -5,7 +5,8 @@
 //! voids the seal, even if Aeron's archive makes the change.
 
 use super::{
-    Catalog, Changes, Recording,
+    Changes, Recording,
+    index::{EntryContent, Slot},
     layout::{ENTRY_BLOCK_LENGTH, ENTRY_HEADER_LENGTH, ENTRY_SEAL},
     recover::run_tag,
 };
@@ -34,39 +35,39 @@ impl Seal {
     }
 }
 
-impl Catalog {
-    /// Returns whether all bytes of a recording were synced after it stopped.
+impl Slot {
+    /// Returns whether all bytes of this entry's recording were synced after it stopped.
     pub(super) fn is_sealed(&self, recording: &Recording) -> bool {
-        let slot = self.entries.get(&recording.id);
-        slot.is_some_and(|slot| Some(slot.seal) == Seal::fitting(recording))
+        Some(self.seal) == Seal::fitting(recording)
     }
 
     /// Returns the recording if it may be sealed: it has stopped, and none of its writes or syncs
     /// is known to have failed.
-    pub(crate) fn sealable(&self, id: i64) -> Option<&Recording> {
-        let is_trusted = self.entries.get(&id)?.seal != Seal::FORBIDDEN;
-        self.get(id).filter(|it| is_trusted && it.stop.is_some())
-    }
-
-    /// Seals a recording whose files were synced. The write also makes its stop position durable.
-    pub(crate) fn sealed(&mut self, id: i64) -> Changes {
-        let seal = self.sealable(id).and_then(Seal::fitting);
-        seal.map_or_else(Changes::default, |seal| self.set_seal(id, seal).forced())
-    }
-
-    /// Prevents a recording from ever being sealed, because some of its bytes may have been lost.
-    pub(crate) fn seal_forbidden(&mut self, id: i64) -> Changes {
-        self.set_seal(id, Seal::FORBIDDEN)
-    }
-
-    fn set_seal(&mut self, id: i64, seal: Seal) -> Changes {
-        let mut changes = Changes::default();
-        if let Some(slot) = self.entries.get_mut(&id) {
-            slot.seal = seal;
-            let entry = [slot.header(), slot.body()].concat();
-            let bytes = &entry[ENTRY_SEAL.start..ENTRY_HEADER_LENGTH + ENTRY_BLOCK_LENGTH];
-            changes.write_if_room(slot.at + ENTRY_SEAL.start as u64, bytes.to_vec());
+    pub(super) fn sealable(&self) -> Option<&Recording> {
+        match &self.entry {
+            EntryContent::Valid(it) if it.stop.is_some() && self.seal != Seal::FORBIDDEN => {
+                Some(it)
+            }
+            EntryContent::Valid(_) | EntryContent::Other(..) => None,
         }
+    }
+
+    /// Seals the recording if that is allowed. The write also makes its stop position durable.
+    pub(super) fn sealed(&mut self) -> Changes {
+        let seal = self.sealable().and_then(Seal::fitting);
+        seal.map_or_else(Changes::default, |seal| self.set_seal(seal).forced())
+    }
+
+    pub(super) fn seal_forbidden(&mut self) -> Changes {
+        self.set_seal(Seal::FORBIDDEN)
+    }
+
+    fn set_seal(&mut self, seal: Seal) -> Changes {
+        self.seal = seal;
+        let entry = [self.header(), self.body()].concat();
+        let bytes = &entry[ENTRY_SEAL.start..ENTRY_HEADER_LENGTH + ENTRY_BLOCK_LENGTH];
+        let mut changes = Changes::default();
+        changes.write_if_room(self.at + ENTRY_SEAL.start as u64, bytes.to_vec());
         changes
     }
 }

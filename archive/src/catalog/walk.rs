@@ -6,7 +6,7 @@ use std::{io, ops::Range, path::Path};
 use taranis_runtime::io::Disk;
 use taranis_transport::log::frame::{HEADER_LENGTH, aligned};
 
-use super::{losses::UnwrittenRanges, recording::Recording};
+use super::{losses::UnwrittenRanges, mapped_note, recording::Recording};
 use crate::{
     checksum::Checksum,
     frame::{FrameHeader, HEADER},
@@ -75,6 +75,9 @@ pub(super) struct FrameExpectations {
     /// Whether a last frame that may be torn would be cut off. If so, a match with either checksum
     /// algorithm keeps the frame. Aeron's recovery accepts only the configured algorithm.
     pub(super) cuts_torn_tail: bool,
+    /// Whether a page that the file system reports as written may hold only the zeros that it had
+    /// before its data arrived. That is so for a mapped recording after a power failure.
+    pub(super) has_pages_written_ahead: bool,
 }
 
 impl FrameExpectations {
@@ -83,6 +86,15 @@ impl FrameExpectations {
             checksum,
             session_id: Some(recording.session_id),
             cuts_torn_tail: false,
+            has_pages_written_ahead: false,
+        }
+    }
+
+    /// Adapts the expectations to a directory whose unsynced data may have been lost.
+    pub(super) fn after_power_failure(self, disk: &dyn Disk, directory: &Path) -> Self {
+        Self {
+            has_pages_written_ahead: mapped_note::exists(disk, directory),
+            ..self
         }
     }
 }
@@ -257,7 +269,21 @@ impl<'a> Window<'a> {
             end = frame.end();
             last = Some(frame);
         }
+        if let Some(frame) = last
+            && marks.has_pages_written_ahead
+            && end < u64::from(geometry.segment_length().unsigned_abs())
+            && self.ends_in_empty_page(&frame)?
+        {
+            (end, last) = (frame.begin, None);
+        }
         Ok(Frames { end, last })
+    }
+
+    /// Returns whether the last frame of a scan may have lost one of its later pages.
+    fn ends_in_empty_page(&mut self, frame: &FrameAt) -> io::Result<bool> {
+        Ok(frame.may_be_torn()
+            && self.has_empty_part(frame, PAGE_LENGTH)?
+            && !self.has_any_checksum(frame)?)
     }
 
     /// Reads the frame at file offset `begin`. Returns `None` if the header has no valid length or

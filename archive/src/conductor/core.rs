@@ -1,46 +1,37 @@
-//! The state of a running archive conductor, and its duty cycle.
-
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+//! The components of a running archive conductor, and the duty cycle that dispatches to them.
+//!
+//! There are two kinds of duty cycle. While only recordings and idle control sessions exist, a duty
+//! cycle runs the recorder and the timers that are due. While a request, a replay or a replication
+//! is in progress, it runs all components.
 
 use taranis_runtime::{
     clock::Now,
     cycle::{Cycle, Rng},
-    idmap::IdMap,
-    log_limiter::LogLimiter,
-    mem::{RegionMapper, error_log::WARNING_PREFIX},
+    scheduler::{Depth, Probe},
 };
-use taranis_transport::{
-    client::{Aeron, Subscription},
-    security::AccessControl,
-};
+use taranis_transport::client::{Aeron, Subscription};
 
 use super::{
-    counters::Counters,
-    edits::Edit,
+    control_streams::ControlStreams,
+    counters::{Counters, Totals},
     events::Events,
-    list::Listing,
-    maintain::Truncation,
-    migrate::Migration,
-    record::RecordingSubscription,
-    recorders::Recorder,
-    removal::Removal,
-    replays::Replay,
-    requests::{ClientRequest, Refusal},
-    sealing::Sealer,
-    segments::Attachment,
-    setup::{ArchiveSettings, ArchiveSetup},
+    health::Health,
+    list::Listings,
+    recorders::Recorders,
+    recordings::Recordings,
+    replays::Replays,
+    replications::Replications,
+    segments::Segments,
+    services::Services,
+    sessions::Sessions,
+    setup::ArchiveSetup,
+    store::CatalogStore,
     tokens::Tokens,
 };
 use crate::{
-    catalog::{Catalog, CatalogFile, Changes, Mark, Recording, file::CatalogWriteFailed},
-    context::Context,
-    control::ControlSession,
+    catalog::{CatalogFile, file::CatalogWriteFailed},
     io_failure::may_be_lost_write,
-    mark::ArchiveMark,
-    recorder::{Progress, ProgressSlot, RecordingSession},
-    replayer::ReplaySession,
-    replication::ReplicationSession,
-    worker::{Link, SessionsLost},
+    worker::SessionsLost,
 };
 
 /// An error that stops the archive.
@@ -52,51 +43,22 @@ pub(super) enum FatalError {
     Worker(#[from] SessionsLost),
 }
 
-/// The state of a running archive conductor. Its request handlers are in the sibling modules.
+/// The owner of the conductor's components. It dispatches duty cycles here, requests in
+/// `requests.rs`, and queued catalog edits in `edits.rs`.
 pub(super) struct ConductorState {
-    pub(super) context: Context,
-    pub(super) settings: ArchiveSettings,
-    pub(super) archive_id: i64,
-    pub(super) aeron: Aeron,
-    pub(super) catalog: Catalog,
-    pub(super) file: CatalogFile,
-    /// The queue of catalog edits that need disk space.
-    pub(super) edits: VecDeque<Edit>,
-    /// Responses that are held back until the catalog writes that they depend on have completed.
-    /// Each entry holds the last catalog write to wait for, the request, and the response's
-    /// relevant id.
-    pub(super) unanswered: VecDeque<(Mark, ClientRequest, i64)>,
-    pub(super) progress: Progress,
-    pub(super) mark: ArchiveMark,
-    pub(super) guards: AccessControl,
-    pub(super) owner: Option<String>,
-    pub(super) control: Vec<Subscription>,
-    pub(super) sessions: IdMap<ControlSession>,
-    /// The recording subscriptions, by registration id.
-    pub(super) subscriptions: IdMap<RecordingSubscription>,
-    pub(super) recorders: Vec<Recorder>,
-    pub(super) recorder: Link<RecordingSession>,
-    /// The slots in which stopped recordings saved their positions for crash recovery. Each is kept
-    /// until the catalog write of the stop position, given by the `Mark`, has completed.
-    pub(super) slots_to_free: Vec<(Mark, ProgressSlot)>,
-    pub(super) replays: Vec<Replay>,
-    pub(super) replayer: Link<ReplaySession>,
-    pub(super) replications: Vec<ReplicationSession>,
-    pub(super) listings: BTreeMap<i64, Listing>,
-    pub(super) truncations: Vec<Truncation>,
-    pub(super) removals: Vec<Removal>,
-    /// The ids of purged recordings that have a file which could not be deleted.
-    pub(super) undeleted: BTreeSet<i64>,
-    pub(super) sealer: Sealer,
-    pub(super) attachments: Vec<Attachment>,
-    pub(super) migrations: Vec<Migration>,
+    pub(super) services: Services,
+    pub(super) control: ControlStreams,
+    pub(super) recordings: Recordings,
+    pub(super) replays: Replays,
+    pub(super) replications: Replications,
+    pub(super) segments: Segments,
+    pub(super) listings: Listings,
     pub(super) tokens: Tokens,
-    pub(super) counters: Counters,
-    pub(super) events: Option<Events>,
-    pub(super) names: RegionMapper,
-    pub(super) next_replay: i64,
-    pub(super) now: Now,
-    warning_limiter: LogLimiter,
+    counters: Counters,
+    /// Whether the next duty cycle must run all components.
+    is_busy: bool,
+    /// The earliest deadline of the components.
+    deadline_ns: i64,
 }
 
 impl ConductorState {
@@ -111,255 +73,211 @@ impl ConductorState {
         let archive_id = setup.settings.archive_id;
         let archive_id = archive_id.unwrap_or_else(|| aeron.next_correlation_id());
         let counters = Counters::add(&aeron, archive_id, &mut setup);
-        let ArchiveSetup {
-            context,
-            settings,
-            catalog,
-            progress,
-            repaired,
-            mark,
-            guards,
-            owner,
-            names,
-            recorder,
-            replayer,
-            token_key,
-            client: _,
-        } = setup;
-        let mut sealer = Sealer::new(context.dir.clone());
-        for recording in repaired.into_iter().filter_map(|id| catalog.get(id)) {
-            sealer.add(recording, now.mono_ns);
-        }
-        Self {
-            context,
-            settings,
+        let services = Services {
+            context: setup.context,
+            settings: setup.settings,
             archive_id,
-            catalog,
-            file,
-            edits: [Edit::Compact].into(),
-            unanswered: VecDeque::new(),
-            progress,
-            mark,
-            guards,
-            owner,
-            control,
-            sessions: IdMap::new(),
-            subscriptions: IdMap::new(),
-            recorders: Vec::new(),
-            recorder,
-            slots_to_free: Vec::new(),
-            replays: Vec::new(),
-            replayer,
-            replications: Vec::new(),
-            listings: BTreeMap::new(),
-            truncations: Vec::new(),
-            removals: Vec::new(),
-            undeleted: BTreeSet::new(),
-            sealer,
-            attachments: Vec::new(),
-            migrations: Vec::new(),
-            tokens: Tokens::new(token_key, rng),
-            counters,
-            events,
-            names,
-            next_replay: 1,
-            now,
-            warning_limiter: LogLimiter::default(),
             aeron,
+            now,
+            store: CatalogStore::new(setup.catalog, file),
+            sessions: Sessions::new(setup.guards, setup.owner),
+            health: Health::new(setup.mark, archive_id, now),
+        };
+        let mut segments = Segments::new(&services.context.dir);
+        for id in setup.repaired {
+            segments.seal_later(id, &services);
         }
+        let recorders = Recorders::new(setup.recorder, setup.progress, events, setup.is_mapped);
+        Self {
+            services,
+            control: ControlStreams::new(control),
+            recordings: Recordings::new(recorders, setup.names),
+            replays: Replays::new(setup.replayer),
+            replications: Replications::default(),
+            segments,
+            listings: Listings::default(),
+            tokens: Tokens::new(setup.token_key, rng),
+            counters,
+            is_busy: true,
+            deadline_ns: i64::MIN,
+        }
+    }
+
+    /// Returns whether a duty cycle might find work before the deadline that it has requested.
+    pub(super) fn has_work(&mut self, probe: Probe) -> bool {
+        self.counters.measure_cycle(probe.now.mono_ns);
+        self.recordings.recorders().has_data(probe.now.mono_ns) || self.has_control_work(probe)
+    }
+
+    fn has_control_work(&mut self, probe: Probe) -> bool {
+        self.is_busy
+            || self.control.has_work()
+            || self.recordings.has_changes()
+            || self.replays.has_changes()
+            || self.services.sessions.has_lost_client(probe)
+    }
+
+    /// Takes the recorder's completions, and returns their number. Any others remain in the queue.
+    pub(super) fn take_recorder_completions(&mut self, cycle: &mut Cycle<'_>) -> usize {
+        let recorders = self.recordings.recorders_mut();
+        cycle
+            .mail
+            .offer_completions(|completion| recorders.ended(completion, cycle.files))
     }
 
     /// Runs one duty cycle, and returns the work count.
     pub(super) fn turn(&mut self, cycle: &mut Cycle<'_>) -> Result<usize, FatalError> {
-        self.now = cycle.now;
-        self.mark.beat(self.now);
+        let (probe, now_ns) = (cycle.probe(), cycle.now.mono_ns);
+        self.counters.measure_cycle(now_ns);
+        let mut work = 0;
+        if !cycle.mail.is_empty() || probe.depth == Depth::Audit || self.has_control_work(probe) {
+            work += self.turn_all(cycle)?;
+        } else {
+            work += self.recordings.recorders_mut().turn_recorder(cycle);
+            if now_ns >= self.deadline_ns {
+                work += self.turn_timers(probe);
+            }
+        }
+        if self.is_busy {
+            // Operations in progress wait for streams and timeouts, which they poll.
+            cycle.wake.tick(cycle.now);
+        }
+        cycle.wake.at(self.deadline_ns);
+        self.counters.request_wake(cycle.now, cycle.wake);
+        Ok(work)
+    }
+
+    fn turn_all(&mut self, cycle: &mut Cycle<'_>) -> Result<usize, FatalError> {
+        let beats = self.take_time(cycle.now);
         let mut work = self.take_completions(cycle);
         work += self.take_requests();
-        work += self.turn_recorders(cycle);
-        work += self.turn_replays(cycle);
-        work += self.turn_listings();
-        work += self.turn_truncations(cycle);
-        work += self.turn_removals(cycle.chores);
-        work += self.turn_attachments(cycle);
-        work += self.turn_migrations(cycle);
-        work += self.turn_sealer(cycle);
-        work += self.turn_answers();
+        work += self.turn_components(cycle)?;
+        self.recordings.recorders().link().check()?;
+        self.replays.link().check()?;
+        // One component's work may enable another's, so the next duty cycle runs them all again.
+        self.is_busy = work > 0
+            || self.services.store.is_busy()
+            || self.services.sessions.is_busy()
+            || self.recordings.is_busy()
+            || self.replays.is_busy()
+            || self.replications.is_busy()
+            || self.segments.is_busy()
+            || self.listings.is_busy()
+            || self.counters.is_busy();
+        self.find_deadline();
+        Ok(work + beats)
+    }
+
+    /// Sends the heartbeat and the pings that are due.
+    fn turn_timers(&mut self, probe: Probe) -> usize {
+        let beats = self.take_time(probe.now);
+        let Services {
+            sessions, aeron, ..
+        } = &mut self.services;
+        let count = sessions.len();
+        let work = sessions.turn(probe, aeron.counters());
+        self.is_busy = sessions.is_busy()
+            || sessions.len() != count
+            || probe.now.mono_ns >= self.segments.deadline_ns();
+        self.find_deadline();
+        work + beats
+    }
+
+    fn take_time(&mut self, now: Now) -> usize {
+        self.services.now = now;
+        self.services.health.turn(now)
+    }
+
+    fn find_deadline(&mut self) {
+        let Services {
+            health, sessions, ..
+        } = &self.services;
+        let deadline_ns = health.deadline_ns().min(sessions.deadline_ns());
+        self.deadline_ns = deadline_ns.min(self.segments.deadline_ns());
+    }
+
+    fn turn_components(&mut self, cycle: &mut Cycle<'_>) -> Result<usize, FatalError> {
+        let (services, segments) = (&mut self.services, &mut self.segments);
+        let mut work = self.recordings.turn_subscriptions(services, segments);
+        work += self.turn_edits();
+        let Self {
+            services,
+            recordings,
+            replays,
+            segments,
+            ..
+        } = self;
+        work += recordings.turn_recorders(services, cycle);
+        work += self.replications.turn(services, recordings, segments);
+        work += recordings.end_finished(services, segments);
+        work += replays.turn(services, recordings.recorders(), cycle);
+        work += self.listings.turn(&services.store, &mut services.sessions);
+        work += segments.turn(services, replays, cycle);
+        while let Some(prepared) = segments.take_prepared_extension() {
+            recordings.continue_extension(prepared, services, segments);
+        }
+        work += services.sessions.release_held(&services.store);
         // Update the counters first, so that they are already up to date when a client receives a
         // response.
-        self.show_counters();
+        self.counters.show(Totals {
+            errors: services.health.errors(),
+            sessions: services.sessions.len(),
+            recordings: recordings.recorders().len(),
+            replays: replays.len(),
+        });
         // Send responses after the recorders have run, so that any position in a response has
         // already been saved for crash recovery.
-        work += self.turn_sessions();
-        work += self.file.work(cycle.files, cycle.chores)?;
-        self.free_progress();
-        self.recorder.check()?;
-        self.replayer.check()?;
-        cycle.wake.tick(self.now);
-        Ok(work)
+        let counters = services.aeron.counters();
+        work += services.sessions.turn(cycle.probe(), counters);
+        work += services.store.turn(cycle.files, cycle.chores)?;
+        Ok(work + recordings.recorders_mut().free_slots(&services.store))
+    }
+
+    fn take_completions(&mut self, cycle: &mut Cycle<'_>) -> usize {
+        let (store, files) = (&mut self.services.store, &mut *cycle.files);
+        let mut count = 0;
+        let link = self.recordings.recorders_mut().link_mut();
+        let mut has_late_failure = link.take_late_failure();
+        for completion in cycle.mail.take_completions() {
+            count += 1;
+            let left = store
+                .ended(completion, files, cycle.chores)
+                .and_then(|left| self.replays.ended(left, files))
+                .and_then(|left| self.segments.ended(left, files));
+            has_late_failure |= left.is_some_and(|it| may_be_lost_write(&it.outcome));
+        }
+        if has_late_failure {
+            self.segments.forbid_pending_seals(store);
+        }
+        count + usize::from(has_late_failure)
     }
 
     /// Runs one duty cycle of the shutdown, which stops recordings, finishes deletions and flushes
     /// the catalog. Returns whether the shutdown is complete.
     pub(super) fn close_turn(&mut self, cycle: &mut Cycle<'_>) -> Result<bool, FatalError> {
-        self.now = cycle.now;
-        self.mark.beat(self.now);
+        self.take_time(cycle.now);
         self.take_completions(cycle);
-        self.edits.clear();
-        self.end_replications();
-        self.stop_all_recordings();
-        self.replays.iter().for_each(|replay| replay.words.abort());
-        self.turn_replays(cycle);
-        self.turn_recorders(cycle);
-        self.turn_truncations(cycle);
-        self.turn_removals(cycle.chores);
-        self.turn_migrations(cycle);
-        self.sealer.close();
-        self.turn_sealer(cycle);
-        self.turn_answers();
-        self.turn_sessions();
-        self.file.work(cycle.files, cycle.chores)?;
-        self.free_progress();
-        self.recorder.check_closing(self.now.mono_ns)?;
-        self.replayer.check_closing(self.now.mono_ns)?;
-        let is_quiet = self.recorders.is_empty() && self.replays.is_empty();
-        let is_cut = self.truncations.is_empty() && self.removals.is_empty();
-        let is_migrated = self.migrations.iter().all(Migration::is_stuck);
-        Ok(is_quiet && is_cut && is_migrated && self.sealer.is_idle() && self.file.is_idle())
+        self.services.store.drop_edits();
+        let sessions = &mut self.services.sessions;
+        self.replications.end_all(sessions, &mut self.recordings);
+        self.recordings.stop_all();
+        self.replays.abort_all();
+        self.segments.close();
+        self.turn_components(cycle)?;
+        let now_ns = cycle.now.mono_ns;
+        let recorders = self.recordings.recorders_mut();
+        recorders.link_mut().check_closing(now_ns)?;
+        self.replays.link_mut().check_closing(now_ns)?;
+        Ok(recorders.len() == 0
+            && !self.replays.is_busy()
+            && self.segments.is_finished()
+            && !self.services.store.is_writing())
     }
 
-    fn take_completions(&mut self, cycle: &mut Cycle<'_>) -> usize {
-        let Self {
-            file,
-            recorder,
-            replayer,
-            replays,
-            truncations,
-            removals,
-            attachments,
-            migrations,
-            sealer,
-            ..
-        } = self;
-        let (mail, files, blocking_ops) = (&mut *cycle.mail, &mut *cycle.files, &mut *cycle.chores);
-        let mut count = 0;
-        let mut has_late_failure = recorder.take_late_failure();
-        for completion in mail.take_completions() {
-            count += 1;
-            let mut left = file.take(completion, files, blocking_ops);
-            left = left.and_then(|completion| recorder.ended(completion, files));
-            left = left.and_then(|completion| replayer.ended(completion, files));
-            for replay in replays.iter_mut() {
-                left = left.and_then(|completion| replay.ended(completion, files));
-            }
-            for truncation in truncations.iter_mut() {
-                left = left.and_then(|completion| truncation.ended(completion, files));
-            }
-            for removal in removals.iter_mut() {
-                left = left.and_then(|completion| removal.ended(completion));
-            }
-            for migration in migrations.iter_mut() {
-                left = left.and_then(|completion| migration.ended(completion));
-            }
-            for attachment in attachments.iter_mut() {
-                left = left.and_then(|completion| attachment.ended(completion, files));
-            }
-            left = left.and_then(|completion| sealer.ended(completion, files));
-            has_late_failure |= left.is_some_and(|it| may_be_lost_write(&it.outcome));
-        }
-        // A sync failed after its recording had ended, and it is unknown which recording that was.
-        // So none of the recently stopped ones may be sealed, that is, marked as completely on
-        // disk.
-        if has_late_failure {
-            for id in self.sealer.pending() {
-                self.forbid_seal(id);
-            }
-        }
-        count
-    }
-
-    fn turn_sessions(&mut self) -> usize {
-        let now = self.now;
-        let mut work = 0;
-        let Self {
-            sessions,
-            listings,
-            guards,
-            aeron,
-            ..
-        } = self;
-        sessions.retain(|id, session| {
-            session.show(aeron.counters());
-            let turned = session.turn(now, guards.authenticator.as_deref_mut());
-            if let Some(authenticator) = &mut guards.authenticator {
-                session.settle(turned.is_err(), &mut **authenticator);
-            }
-            match turned {
-                Ok(done) => {
-                    work += done;
-                    true
-                }
-                Err(end) => {
-                    tracing::info!("control session {id} ended: {}", end.why);
-                    listings.remove(&id);
-                    false
-                }
-            }
-        });
-        work
-    }
-
-    /// Logs and counts a warning about a client's mistake, or about a problem that needs no
-    /// operator.
-    pub(super) fn warn(&mut self, text: &str) {
-        self.count_warning(text);
-        self.log(text);
-    }
-
-    /// Reports a failure of the archive or its disk.
-    pub(super) fn report_error(&mut self, text: &str) {
-        self.count_error(text);
-        self.log(text);
-    }
-
-    /// Adds an entry of Aeron's category `WARN` to the error log.
-    pub(super) fn count_warning(&mut self, text: &str) {
-        self.count_error(&format!("{WARNING_PREFIX}{text}"));
-    }
-
-    /// Logs a message at a limited rate, because clients may repeat a request many times.
-    fn log(&mut self, text: &str) {
-        if let Some(again) = self.warning_limiter.admit(text, self.now.mono_ns) {
-            tracing::warn!("{text}{again}");
-        }
-    }
-
-    /// Adds an error to the error counter and to the error log in the mark file.
-    pub(super) fn count_error(&mut self, text: &str) {
-        self.counters.errors += 1;
-        self.mark.record(text, self.now);
-    }
-
-    pub(super) fn stage(&mut self, changes: Changes) -> Mark {
-        self.file.stage(changes)
-    }
-
-    /// Returns a control session if it still exists. Responses to a closed session are dropped.
-    pub(super) fn session(&mut self, id: i64) -> Option<&mut ControlSession> {
-        self.sessions.get_mut(id)
-    }
-
-    /// Returns a recording, or the error response for an unknown id.
-    pub(super) fn recording(&self, id: i64) -> Result<&Recording, Refusal> {
-        self.catalog.get(id).ok_or_else(|| Refusal::unknown(id))
-    }
-
-    /// Returns the recorded position of an active recording.
-    pub(super) fn recorded_position(&self, recording_id: i64) -> Option<i64> {
-        Some(self.recorder_of(recording_id)?.words.position())
-    }
-
-    pub(super) fn recorder_of(&self, recording_id: i64) -> Option<&Recorder> {
-        let mut recorders = self.recorders.iter();
-        recorders.find(|recorder| recorder.recording_id == recording_id)
+    /// Detaches from the recorder and the replayer, and marks the archive as terminated.
+    pub(super) fn close(&mut self) {
+        self.recordings.recorders_mut().link_mut().disconnect();
+        self.replays.link_mut().disconnect();
+        self.services.health.signal_terminated();
     }
 }

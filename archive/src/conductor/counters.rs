@@ -1,13 +1,17 @@
 //! The counters that the archive publishes through its media driver (07 §11).
 
-use taranis_runtime::config::{Nanos, Setting};
+use taranis_runtime::{
+    clock::Now,
+    config::{Nanos, Setting},
+    io::Wake,
+};
 use taranis_transport::{
     client::{Aeron, ImageInfo},
     counters::type_id,
     uri::quantity::format_duration_ns,
 };
 
-use super::{ArchiveSetup, ArchiveThreadingMode, ROLE, core::ConductorState};
+use super::{ArchiveSetup, ArchiveThreadingMode, ROLE};
 use crate::{
     gauge::Gauge,
     worker::{Cycles, Link, Meters, Session},
@@ -24,13 +28,20 @@ const READS: [i32; 3] = [
     type_id::REPLAYER_TOTAL_READ_TIME,
 ];
 
-/// The conductor's counters and their current values.
+/// The conductor's counters.
 #[derive(Debug)]
 pub(super) struct Counters {
-    pub(super) errors: i64,
     cycles: Cycles,
     /// The counters for errors, control sessions, recordings and replays, in that order.
     gauges: [Gauge; 4],
+}
+
+/// The current values of the conductor's counters.
+pub(super) struct Totals {
+    pub(super) errors: i64,
+    pub(super) sessions: usize,
+    pub(super) recordings: usize,
+    pub(super) replays: usize,
 }
 
 /// A helper that adds counters to the media driver for one archive id.
@@ -70,10 +81,31 @@ impl Counters {
         let recordings = add.gauge(type_id::RECORDING_SESSIONS, "Archive Recording Sessions");
         let replays = add.gauge(type_id::REPLAY_SESSIONS, "Archive Replay Sessions");
         Self {
-            errors: 0,
             cycles,
             gauges: [errors, sessions, recordings, replays],
         }
+    }
+
+    /// Returns whether the driver has yet to add a counter.
+    pub(super) fn is_busy(&self) -> bool {
+        self.gauges.iter().any(Gauge::is_pending) || self.cycles.is_pending()
+    }
+
+    pub(super) fn show(&mut self, totals: Totals) {
+        let [errors, sessions, recordings, replays] = &mut self.gauges;
+        errors.show(totals.errors);
+        sessions.show(totals.sessions as i64);
+        recordings.show(totals.recordings as i64);
+        replays.show(totals.replays as i64);
+    }
+
+    /// Measures the time since the conductor last ran or was asked for work.
+    pub(super) fn measure_cycle(&mut self, now_ns: i64) {
+        self.cycles.show(now_ns);
+    }
+
+    pub(super) fn request_wake(&self, now: Now, wake: &mut Wake) {
+        self.cycles.request_wake(now, wake);
     }
 }
 
@@ -112,31 +144,20 @@ impl Adder<'_> {
     }
 }
 
-impl ConductorState {
-    /// Publishes the current counter values. Called once per duty cycle.
-    pub(super) fn show_counters(&mut self) {
-        self.counters.cycles.show(self.now.mono_ns);
-        let [errors, sessions, recordings, replays] = &mut self.counters.gauges;
-        errors.show(self.counters.errors);
-        sessions.show(self.sessions.len() as i64);
-        recordings.show(self.recorders.len() as i64);
-        replays.show(self.replays.len() as i64);
-    }
-
-    /// Adds the counter whose label identifies a control session's client.
-    pub(super) fn session_counter(&self, id: i64, client_info: &str, image: &ImageInfo) -> Gauge {
-        let (source, session_id) = (image.source_identity(), image.session_id());
-        let client = format!("{client_info} sourceIdentity={source} sessionId={session_id}");
-        let name = format!("control-session: {}", client.trim_start());
-        let key = [self.archive_id, id].map(i64::to_le_bytes).concat();
-        Gauge::add(
-            &self.aeron,
-            type_id::ARCHIVE_CONTROL_SESSION,
-            &key,
-            &name,
-            &suffix(self.archive_id),
-        )
-    }
+/// Adds the counter whose label identifies a control session's client.
+pub(super) fn session_counter(
+    aeron: &Aeron,
+    archive_id: i64,
+    id: i64,
+    client_info: &str,
+    image: &ImageInfo,
+) -> Gauge {
+    let (source, session_id) = (image.source_identity(), image.session_id());
+    let client = format!("{client_info} sourceIdentity={source} sessionId={session_id}");
+    let name = format!("control-session: {}", client.trim_start());
+    let key = [archive_id, id].map(i64::to_le_bytes).concat();
+    let type_id = type_id::ARCHIVE_CONTROL_SESSION;
+    Gauge::add(aeron, type_id, &key, &name, &suffix(archive_id))
 }
 
 fn suffix(archive_id: i64) -> String {

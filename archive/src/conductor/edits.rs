@@ -1,165 +1,98 @@
-//! The queue of catalog edits that need disk space.
+//! Dispatches the queued catalog edits, which need disk space.
 //!
 //! Edits are applied one at a time, and only once the space is available. If the disk is full, the
 //! edit is refused and the archive keeps running.
 
-use taranis_transport::client::Image;
-
-use super::{
-    core::ConductorState,
-    requests::{ClientRequest, Refusal},
-};
-use crate::{
-    catalog::{Compaction, Recording, Replacement, layout::FILE_NAME},
-    io_failure::code_of,
-};
-
-/// A queued catalog edit.
-#[derive(Debug)]
-pub(super) enum Edit {
-    /// Adds a new recording for an image.
-    Record {
-        subscription_id: i64,
-        image: Box<Image>,
-    },
-    /// Changes the channel of a recording.
-    Channel {
-        asked: ClientRequest,
-        id: i64,
-        original: String,
-        stripped: String,
-    },
-    /// Prepares a replication's destination from the descriptor of its source.
-    PrepareDestination {
-        replication_id: i64,
-        source: Box<Recording>,
-    },
-    /// Removes the entries of purged recordings, if there are enough of them.
-    Compact,
-}
+use super::{core::ConductorState, refusal::Refusal, store::Edit};
+use crate::catalog::Room;
 
 impl ConductorState {
     /// Applies queued edits in order, until one has to wait for disk space.
     pub(super) fn turn_edits(&mut self) -> usize {
         let mut work = 0;
-        while let Some(edit) = self.edits.pop_front() {
-            match self.has_room_for(&edit) {
-                Ok(true) => self.make(edit),
-                Ok(false) => {
-                    self.edits.push_front(edit);
-                    return work;
-                }
-                Err(refusal) => self.refuse_edit(edit, &refusal),
+        while let Some(edit) = self.services.store.first_edit() {
+            let room = self.room_for(edit);
+            let store = &mut self.services.store;
+            let has_room = room.and_then(|room| room.map_or(Ok(true), |it| store.has_room(it)));
+            if has_room == Ok(false) {
+                break;
+            }
+            if let Some(edit) = store.take_edit() {
+                self.finish_edit(edit, has_room.map(drop));
             }
             work += 1;
         }
         work
     }
 
-    fn has_room_for(&mut self, edit: &Edit) -> Result<bool, Refusal> {
-        let catalog = &self.catalog;
-        let room = match edit {
+    /// Returns the disk space that an edit needs, or `None` if the edit is no longer wanted.
+    fn room_for(&self, edit: &Edit) -> Result<Option<Room>, Refusal> {
+        let (services, catalog) = (&self.services, self.services.store.catalog());
+        match edit {
             Edit::Record {
                 subscription_id,
                 image,
-            } => match self.subscriptions.get(*subscription_id) {
-                Some(subscription) => catalog.room_to_add(&self.recording_of(subscription, image)?),
-                None => return Ok(true),
-            },
+            } => self.recordings.room_for(*subscription_id, image, services),
             Edit::Channel {
                 id,
                 original,
                 stripped,
                 ..
-            } => catalog.room_to_update_channel(*id, original, stripped),
+            } => Ok(Some(
+                catalog.room_to_update_channel(*id, original, stripped)?,
+            )),
             Edit::PrepareDestination {
                 replication_id,
                 source,
-            } => {
-                let Some(at) = self.replication_at(*replication_id) else {
-                    return Ok(true);
-                };
-                let copy = Replacement::empty_copy((**source).clone()).content;
-                match self.replications[at].order.dst_recording_id {
-                    None => catalog.room_to_add(&copy),
-                    Some(id) => catalog.room_to_replace(id, &copy),
-                }
-            }
-            Edit::Compact => match self.compaction() {
-                Some(plan) => Ok(plan.room()),
-                None => return Ok(true),
-            },
-        };
-        self.file.has_room(room?).map_err(|failure| {
-            let reason = format!("{FILE_NAME}: no room for the recording: {failure}");
-            Refusal::new(code_of(failure), reason)
-        })
+            } => self.replications.room_for(*replication_id, source, catalog),
+            Edit::Compact => Ok(self.segments.compaction(services).map(|plan| plan.room())),
+        }
     }
 
-    fn make(&mut self, edit: Edit) {
+    /// Applies an edit, or fails it if `room` holds the reason why it has no disk space.
+    fn finish_edit(&mut self, edit: Edit, room: Result<(), Refusal>) {
+        let services = &mut self.services;
         match edit {
             Edit::Record {
-                subscription_id,
+                subscription_id: id,
                 image,
-            } => self.record_new(subscription_id, *image),
+            } => match room {
+                Ok(()) => self.recordings.record_new(id, *image, services),
+                Err(refusal) => self.recordings.refuse_image(id, *image, &refusal, services),
+            },
             Edit::Channel {
                 asked,
                 id,
                 original,
                 stripped,
-            } => match self.catalog.channel_updated(id, &original, &stripped) {
-                Ok(changes) => {
-                    self.stage(changes);
-                    self.ok_once_written(asked, 0);
+            } => {
+                let store = &mut services.store;
+                match room.and_then(|()| {
+                    store.edit(|catalog| catalog.channel_updated(id, &original, &stripped))
+                }) {
+                    Ok(mark) => services.sessions.ok_once_written(mark, asked, 0),
+                    Err(refusal) => services.sessions.refuse(asked, &refusal),
                 }
-                Err(error) => self.refuse(asked, &error.into()),
-            },
+            }
             Edit::PrepareDestination {
-                replication_id,
+                replication_id: id,
                 source,
             } => {
-                let Some(at) = self.replication_at(replication_id) else {
-                    return;
-                };
-                if let Err(refusal) = self.prepare_destination(at, *source) {
-                    self.fail_replication(at, &refusal);
-                    self.replications.remove(at);
-                }
+                let (source, recordings) = (room.map(|()| *source), &mut self.recordings);
+                self.replications.prepare_destination(
+                    id,
+                    source,
+                    services,
+                    recordings,
+                    &self.segments,
+                );
             }
+            // No client waits for a compaction, so a failure is dropped. The next purge retries it.
             Edit::Compact => {
-                if let Some(plan) = self.compaction() {
-                    let changes = self.catalog.compacted(&plan);
-                    self.stage(changes);
+                if let (Ok(()), Some(plan)) = (room, self.segments.compaction(services)) {
+                    services.store.compact(&plan);
                 }
             }
         }
-    }
-
-    fn compaction(&self) -> Option<Compaction> {
-        let has_files = |id| self.is_losing_files(id) || self.undeleted.contains(&id);
-        self.catalog
-            .compaction(self.context.catalog_capacity.0, has_files)
-    }
-
-    fn refuse_edit(&mut self, edit: Edit, refusal: &Refusal) {
-        match edit {
-            Edit::Record {
-                subscription_id,
-                image,
-            } => self.refuse_image(subscription_id, *image, refusal),
-            Edit::Channel { asked, .. } => self.refuse(asked, refusal),
-            // No client waits for a compaction, and the next purge retries it.
-            Edit::Compact => {}
-            Edit::PrepareDestination { replication_id, .. } => {
-                if let Some(at) = self.replication_at(replication_id) {
-                    self.fail_replication(at, refusal);
-                    self.replications.remove(at);
-                }
-            }
-        }
-    }
-
-    fn replication_at(&self, id: i64) -> Option<usize> {
-        self.replications.iter().position(|one| one.id == id)
     }
 }

@@ -23,10 +23,14 @@ impl Events {
         }
     }
 
+    pub(super) fn is_connected(&self) -> bool {
+        self.publication.is_connected()
+    }
+
     /// Offers an event, and returns whether the publication accepted it.
     pub(super) fn publish(&mut self, event: &impl Message) -> bool {
         self.buffer.resize(event.encoded_len(), 0);
-        self.publication.is_connected()
+        self.is_connected()
             && event.encode(&mut self.buffer).is_ok()
             && (0..OFFERS).any(|_| self.publication.offer(&self.buffer).is_ok())
     }

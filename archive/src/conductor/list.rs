@@ -1,57 +1,47 @@
-//! Handlers for requests that list recordings, query their positions or update their channels
-//! (07 §6).
+//! Listings of recordings and of recording subscriptions, and the requests that may not overlap
+//! with a listing (07 §6).
+
+use std::collections::BTreeMap;
 
 use taranis_runtime::sbe::Message as _;
 use taranis_transport::uri::ChannelUri;
 
 use super::{
-    core::ConductorState,
-    edits::Edit,
-    requests::{ClientRequest, Refusal},
+    refusal::Refusal,
+    sessions::Sessions,
+    store::{CatalogStore, Edit},
+    subscriptions::Subscriptions,
 };
 use crate::{
+    catalog::Catalog,
     codecs::{
-        records::ListRecordingSubscriptionsRequest, response::RecordingSubscriptionDescriptor,
+        records::{FindLastMatchingRecordingRequest, ListRecordingSubscriptionsRequest},
+        response::RecordingSubscriptionDescriptor,
     },
-    control::{ControlSession, channel::stripped},
+    control::{ClientRequest, ControlSession, channel::stripped},
     error::ErrorCode,
 };
 
 /// The maximum number of catalog entries that one listing examines per duty cycle.
 const ENTRIES_PER_TURN: usize = 64;
 
+/// The listings in progress, by control session id. A session may have only one.
+#[derive(Debug, Default)]
+pub(super) struct Listings {
+    listings: BTreeMap<i64, Listing>,
+}
+
 /// A listing of recordings, which may span several duty cycles.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Listing {
+#[derive(Debug)]
+struct Listing {
     correlation_id: i64,
     next: i64,
     left: i32,
-    filter: Option<(i32, Vec<u8>)>,
+    /// The stream id and the part of the channel that the recordings must have.
+    filter: Option<(i32, String)>,
 }
 
-impl Listing {
-    pub(super) fn all(asked: ClientRequest, from: i64, count: i32) -> Self {
-        Self {
-            correlation_id: asked.correlation_id,
-            next: from,
-            left: count,
-            filter: None,
-        }
-    }
-
-    pub(super) fn matching(
-        asked: ClientRequest,
-        (from, count): (i64, i32),
-        filter: (i32, Vec<u8>),
-    ) -> Self {
-        Self {
-            filter: Some(filter),
-            ..Self::all(asked, from, count)
-        }
-    }
-}
-
-impl ConductorState {
+impl Listings {
     fn must_not_be_listing(&self, asked: ClientRequest) -> Result<(), Refusal> {
         if self.listings.contains_key(&asked.session_id) {
             return Err(Refusal::new(
@@ -62,8 +52,22 @@ impl ConductorState {
         Ok(())
     }
 
-    pub(super) fn list(&mut self, asked: ClientRequest, listing: Listing) -> Result<(), Refusal> {
+    /// Starts listing `count` recordings from the id `from` on. `filter` selects a stream id and a
+    /// part of the channel.
+    pub(super) fn start(
+        &mut self,
+        asked: ClientRequest,
+        from: i64,
+        count: i32,
+        filter: Option<(i32, String)>,
+    ) -> Result<(), Refusal> {
         self.must_not_be_listing(asked)?;
+        let listing = Listing {
+            correlation_id: asked.correlation_id,
+            next: from,
+            left: count,
+            filter,
+        };
         self.listings.insert(asked.session_id, listing);
         Ok(())
     }
@@ -71,20 +75,19 @@ impl ConductorState {
     /// Lists recording subscriptions in the order of their creation. All are sent at once, since
     /// each is a subscription in the driver and there are few of them.
     pub(super) fn list_subscriptions(
-        &mut self,
+        &self,
         asked: ClientRequest,
         request: &ListRecordingSubscriptionsRequest<'_>,
+        subscriptions: &Subscriptions,
+        sessions: &mut Sessions,
     ) -> Result<(), Refusal> {
         self.must_not_be_listing(asked)?;
-        let Some(session) = self.sessions.get_mut(asked.session_id) else {
+        let Some(session) = sessions.get_mut(asked.session_id) else {
             return Ok(());
         };
         let count = usize::try_from(request.subscription_count).unwrap_or(0);
-        let listed = self
-            .subscriptions
-            .values()
-            .filter(|one| !one.is_stopped())
-            .filter_map(|one| one.added())
+        let listed = subscriptions
+            .open()
             .skip(usize::try_from(request.pseudo_index).unwrap_or(usize::MAX))
             .filter(|one| !request.apply_stream_id || one.stream_id() == request.stream_id)
             .filter(|one| one.channel().contains(request.channel));
@@ -106,173 +109,114 @@ impl ConductorState {
         Ok(())
     }
 
-    pub(super) fn list_one(
-        &mut self,
-        asked: ClientRequest,
-        recording_id: i64,
-    ) -> Result<(), Refusal> {
-        if !self.describe(asked.session_id, asked.correlation_id, recording_id)
-            && let Some(session) = self.session(asked.session_id)
-        {
-            session.recording_unknown(asked.correlation_id, recording_id);
-        }
-        Ok(())
-    }
-
-    pub(super) fn find_last_matching(
-        &mut self,
-        asked: ClientRequest,
-        min_id: i64,
-        (session_id, stream_id): (i32, i32),
-        fragment: &str,
-    ) -> Result<(), Refusal> {
-        if min_id < 0 {
-            return Err(Refusal::new(
-                ErrorCode::UnknownRecording,
-                format!("minRecordingId={min_id} < 0"),
-            ));
-        }
-        let found = self
-            .catalog
-            .last_matching(min_id, session_id, stream_id, fragment.as_bytes());
-        let id = found.map_or(-1, |recording| recording.id);
-        self.ok(asked, id);
-        Ok(())
-    }
-
-    pub(super) fn start_position(&mut self, asked: ClientRequest, id: i64) -> Result<(), Refusal> {
-        let position = self.recording(id)?.start_position;
-        self.ok(asked, position);
-        Ok(())
-    }
-
+    /// Queues the catalog edit that changes a recording's channel.
     pub(super) fn update_channel(
-        &mut self,
+        &self,
         asked: ClientRequest,
         id: i64,
         channel: &str,
+        store: &mut CatalogStore,
+        sessions: &mut Sessions,
     ) -> Result<(), Refusal> {
         self.must_not_be_listing(asked)?;
-        if self.catalog.get(id).is_none() {
-            if let Some(session) = self.session(asked.session_id) {
-                session.recording_unknown(asked.correlation_id, id);
-            }
+        if store.catalog().get(id).is_none() {
+            sessions.recording_unknown(asked, id);
             return Ok(());
         }
-        let stripped = stripped(&ChannelUri::parse(channel)?)?.to_string();
-        let original = channel.to_owned();
-        self.edits.push_back(Edit::Channel {
+        store.queue_edit(Edit::Channel {
             asked,
             id,
-            original,
-            stripped,
+            original: channel.to_owned(),
+            stripped: stripped(&ChannelUri::parse(channel)?)?.to_string(),
         });
         Ok(())
     }
 
-    pub(super) fn stop_position(&mut self, asked: ClientRequest, id: i64) -> Result<(), Refusal> {
-        let stop = self.recording(id)?.stop;
-        self.ok(asked, stop.map_or(-1, |stop| stop.position));
-        Ok(())
+    pub(super) fn is_busy(&self) -> bool {
+        !self.listings.is_empty()
     }
 
-    pub(super) fn recording_position(
-        &mut self,
-        asked: ClientRequest,
-        id: i64,
-    ) -> Result<(), Refusal> {
-        self.recording(id)?;
-        let position = self.recorded_position(id).unwrap_or(-1);
-        self.ok(asked, position);
-        Ok(())
-    }
-
-    pub(super) fn max_recorded_position(
-        &mut self,
-        asked: ClientRequest,
-        id: i64,
-    ) -> Result<(), Refusal> {
-        let stop = self.recording(id)?.stop;
-        let position = self
-            .recorded_position(id)
-            .or_else(|| stop.map(|stop| stop.position))
-            .unwrap_or(-1);
-        self.ok(asked, position);
-        Ok(())
-    }
-
-    /// Continues every listing whose session can accept more responses.
-    pub(super) fn turn_listings(&mut self) -> usize {
+    /// Continues every listing whose session can accept more responses, and drops those whose
+    /// session has ended.
+    pub(super) fn turn(&mut self, store: &CatalogStore, sessions: &mut Sessions) -> usize {
         let mut work = 0;
-        for (session_id, mut listing) in std::mem::take(&mut self.listings) {
-            let is_taken = self.has_room(session_id);
-            work += usize::from(is_taken);
-            if !is_taken || self.continue_listing(session_id, &mut listing) {
-                self.listings.insert(session_id, listing);
-            }
-        }
-        work
-    }
-
-    fn has_room(&self, session_id: i64) -> bool {
-        let session = self.sessions.get(session_id);
-        session.is_some_and(ControlSession::has_room)
-    }
-
-    /// Sends the next descriptors of a listing, and returns whether there is more to list.
-    fn continue_listing(&mut self, session_id: i64, listing: &mut Listing) -> bool {
-        let mut last = None;
-        let mut matching = Vec::new();
-        for recording in self.catalog.from(listing.next).take(ENTRIES_PER_TURN) {
-            last = Some(recording.id);
-            let wanted = listing
-                .filter
-                .as_ref()
-                .is_none_or(|(stream_id, part)| recording.is_of(*stream_id, part));
-            if wanted {
-                matching.push(recording.id);
-            }
-        }
-        for id in matching {
-            if listing.left <= 0 {
-                return false;
-            }
-            if !self.has_room(session_id) {
-                listing.next = id;
+        self.listings.retain(|id, listing| {
+            let session = sessions.get_mut(*id);
+            if session.as_deref().is_some_and(|it| !it.has_room()) {
                 return true;
             }
-            if self.describe(session_id, listing.correlation_id, id) {
-                listing.left -= 1;
+            work += 1;
+            session.is_some_and(|session| listing.send_next(store.catalog(), session))
+        });
+        work
+    }
+}
+
+impl Listing {
+    /// Sends the next descriptors, and returns whether there is more to list.
+    fn send_next(&mut self, catalog: &Catalog, session: &mut ControlSession) -> bool {
+        let mut last = None;
+        for recording in catalog.from(self.next).take(ENTRIES_PER_TURN) {
+            last = Some(recording.id);
+            let mut filter = self.filter.iter();
+            if !filter.all(|(stream_id, part)| recording.is_of(*stream_id, part.as_bytes())) {
+                continue;
+            }
+            if self.left <= 0 {
+                return false;
+            }
+            if !session.has_room() {
+                self.next = recording.id;
+                return true;
+            }
+            if describe(catalog, recording.id, session, self.correlation_id) {
+                self.left -= 1;
             }
         }
         if let Some(last) = last {
-            listing.next = last + 1;
+            self.next = last + 1;
         }
-        let is_over = last.is_none() || listing.left <= 0;
-        if is_over
-            && listing.left != 0
-            && let Some(session) = self.session(session_id)
-        {
-            session.recording_unknown(listing.correlation_id, listing.next);
+        let is_over = last.is_none() || self.left <= 0;
+        if is_over && self.left != 0 {
+            session.recording_unknown(self.correlation_id, self.next);
         }
         !is_over
     }
+}
 
-    /// Sends a recording's descriptor, and returns whether the recording exists.
-    fn describe(&mut self, session_id: i64, correlation_id: i64, recording_id: i64) -> bool {
-        let Some(length) = self.catalog.message_length(recording_id) else {
-            return false;
-        };
-        let mut message = vec![0; length];
-        let encoded =
-            self.catalog
-                .encode_message(recording_id, session_id, correlation_id, &mut message);
-        if !matches!(encoded, Ok(Some(_))) {
-            return false;
-        }
-        if let Some(session) = self.session(session_id) {
-            session.send(message);
-        }
-        true
+/// Sends the descriptor of one recording. This is allowed during a listing.
+pub(super) fn list_one(asked: ClientRequest, id: i64, catalog: &Catalog, sessions: &mut Sessions) {
+    if let Some(session) = sessions.get_mut(asked.session_id)
+        && !describe(catalog, id, session, asked.correlation_id)
+    {
+        session.recording_unknown(asked.correlation_id, id);
     }
+}
+
+/// Returns the id of the last recording that matches the request, if there is one.
+pub(super) fn last_matching(
+    request: &FindLastMatchingRecordingRequest<'_>,
+    catalog: &Catalog,
+) -> Result<Option<i64>, Refusal> {
+    let (min_id, fragment) = (request.min_recording_id, request.channel.as_bytes());
+    if min_id < 0 {
+        let reason = format!("minRecordingId={min_id} < 0");
+        return Err(Refusal::new(ErrorCode::UnknownRecording, reason));
+    }
+    let found = catalog.last_matching(min_id, request.session_id, request.stream_id, fragment);
+    Ok(found.map(|recording| recording.id))
+}
+
+/// Sends a recording's descriptor, and returns whether the recording exists.
+fn describe(catalog: &Catalog, id: i64, session: &mut ControlSession, correlation_id: i64) -> bool {
+    let Some(length) = catalog.message_length(id) else {
+        return false;
+    };
+    let mut message = vec![0; length];
+    let encoded = catalog.encode_message(id, session.id, correlation_id, &mut message);
+    let exists = matches!(encoded, Ok(Some(_)));
+    if exists {
+        session.send(message);
+    }
+    exists
 }

@@ -2,43 +2,53 @@
 //! the responses (07 §1).
 //!
 //! ```text
-//!   control ─► requests ─┬─► record ─► recorder: image ─► segment files ─► rec-pos, Progress
-//!   streams              ├─► replay ─► replayer: segment files ─► publication
-//!                        ├─► replicate ─► replication: another archive's replay ─► record
-//!                        ├─► list ─► catalog
-//!                        ├─► maintain, segments, migrate ─► catalog ─► removal: segment files
-//!                        │        (sealing: syncs and trims stopped recordings)
-//!                        │        (edits: queues catalog edits that need disk space)
-//!                        └─► responses ─► control sessions
+//!   control ─► requests ─┬─► Recordings ─► recorder: image ─► segment files ─► rec-pos, Progress
+//!   streams              ├─► Replays ─► replayer: segment files ─► publication
+//!                        ├─► Replications: another archive's replay ─► Recordings
+//!                        ├─► Segments: truncation, removal, attachment, migration, sealing
+//!                        └─► Listings, Tokens
+//!                                │
+//!                            Services: CatalogStore, Sessions (responses), Health (error log)
 //! ```
 //!
+//! Each component has private state and borrows the other components that it needs. Their owner,
+//! `ConductorState`, only dispatches.
+//!
 //! The recorder and the replayer run either inside the conductor's duty cycle or as separate agents
-//! ([`ArchiveSetup::into_agents`]). Start reading at [`ArchiveConductor`], then `core.rs`. The
-//! handlers for each kind of request have their own file. In the diagram, `rec-pos` is the
-//! recording position counter, and `Progress` is the file in which positions are saved for crash
-//! recovery.
+//! ([`ArchiveSetup::into_agents`]). Start reading at [`ArchiveConductor`], then `core.rs`. In the
+//! diagram, `rec-pos` is the recording position counter, and `Progress` is the file in which
+//! positions are saved for crash recovery.
 
+mod attachment;
+mod client;
+mod control_streams;
 mod core;
 mod counters;
 mod edits;
 mod events;
+mod health;
 mod list;
-mod maintain;
-mod migrate;
+mod migration;
 mod owner;
-mod record;
 mod recorders;
+mod recordings;
+mod refusal;
 mod removal;
-mod replay;
+mod replay_params;
 mod replays;
-mod replicate;
+mod replications;
 mod requests;
 mod sealing;
 mod segments;
+mod services;
+mod sessions;
 mod setup;
 mod start;
+mod store;
+mod subscriptions;
 mod threading;
 mod tokens;
+mod truncation;
 
 pub use owner::expect_owner;
 pub use setup::{ArchiveSettings, ArchiveSetup, SetupError};
@@ -49,10 +59,10 @@ pub use crate::mark::ArchiveMarkError;
 use taranis_runtime::{
     agent::{Agent, Fault, WorkStatus},
     cycle::Cycle,
+    scheduler::Probe,
 };
-use taranis_transport::client::ClientConductor;
 
-use self::{core::ConductorState, start::Starting};
+use self::{client::EmbeddedClient, core::ConductorState, start::Starting};
 
 const ROLE: &str = "archive-conductor";
 
@@ -64,7 +74,7 @@ pub struct ArchiveConductor {
 enum Phase {
     Starting(Box<Starting>),
     Running {
-        client: Box<ClientConductor>,
+        client: EmbeddedClient,
         core: Box<ConductorState>,
     },
 }
@@ -97,24 +107,32 @@ impl Agent for ArchiveConductor {
         true
     }
 
+    fn has_work(&mut self, probe: Probe) -> bool {
+        match &mut self.phase {
+            Phase::Starting(_) => true,
+            Phase::Running { client, core } => core.has_work(probe) || client.has_work(probe),
+        }
+    }
+
     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         match &mut self.phase {
             Phase::Starting(starting) => {
                 let started = starting.turn(cycle).map_err(Fault::stop)?;
                 let work = usize::from(started.is_some());
                 if let Some((client, core)) = started {
+                    let client = EmbeddedClient::new(client);
                     self.phase = Phase::Running { client, core };
                 }
                 Ok(WorkStatus::Worked(work))
             }
             Phase::Running { client, core } => {
-                let work = client.do_work(cycle)?.work();
-                if core.aeron.is_closed() {
+                let work = core.take_recorder_completions(cycle) + client.turn(cycle)?;
+                if core.services.aeron.is_closed() {
                     return Err(Fault::stop("the archive's Aeron client is closed"));
                 }
                 let turned = core
                     .turn(cycle)
-                    .inspect_err(|error| core.count_error(&error.to_string()));
+                    .inspect_err(|error| core.services.health.count_error(&error.to_string()));
                 let work = work + turned.map_err(Fault::stop)?;
                 Ok(WorkStatus::Worked(work))
             }
@@ -124,7 +142,8 @@ impl Agent for ArchiveConductor {
     fn close_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         match &mut self.phase {
             Phase::Running { client, core } => {
-                client.do_work(cycle)?;
+                core.take_recorder_completions(cycle);
+                client.turn(cycle)?;
                 if core.close_turn(cycle).map_err(Fault::stop)? {
                     // Close the client, or the driver would keep the archive's streams until the
                     // client times out.
@@ -139,11 +158,7 @@ impl Agent for ArchiveConductor {
     fn on_close(&mut self, _cycle: &mut Cycle<'_>) {
         match &mut self.phase {
             Phase::Starting(starting) => starting.close(),
-            Phase::Running { core, .. } => {
-                core.recorder.disconnect();
-                core.replayer.disconnect();
-                core.mark.signal_terminated();
-            }
+            Phase::Running { core, .. } => core.close(),
         }
     }
 }

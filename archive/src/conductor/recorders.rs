@@ -1,43 +1,74 @@
-//! The conductor's side of a recording. It enters a new image in the catalog, passes it to the
-//! recorder, and stores the stop position when the recording ends (07 §4).
+//! The conductor's side of the active recordings. It passes each image to the recorder, and stores
+//! the stop position when the recording ends (07 §4).
 
-use taranis_runtime::cycle::Cycle;
+use taranis_runtime::{
+    cycle::Cycle,
+    io::{Completion, FileOps},
+};
 use taranis_transport::{
     client::{Counter, Image, ImageInfo, Pending},
     counters::type_id,
 };
 
 use super::{
-    core::ConductorState,
-    edits::Edit,
-    events::Events,
-    record::RecordingSubscription,
-    removal::{RemovalScope, RemovalWaiter},
-    requests::{ClientRequest, Refusal},
-    sealing::SealerStatus,
+    events::Events, refusal::Refusal, services::Services, store::CatalogStore,
+    subscriptions::Subscriptions,
 };
 use crate::{
-    catalog::{Extension, Mark, NewRecording, Recording, Stop, recover::run_tag},
+    catalog::{Mark, Recording, Stop, recover::run_tag},
     client::Signal,
     codecs::{
         RecordingSignal,
         response::{RecordingProgress, RecordingStarted, RecordingStopped},
     },
-    error::ErrorCode,
+    control::ClientRequest,
     recorder::{
-        RecPosKey, RecordingAtomics, RecordingSession, Writer, WriterSettings, write::OPENING,
+        Progress, ProgressSlot, RecPosKey, RecordingAtomics, RecordingSession, Writer,
+        WriterSettings, write::OPENING,
     },
-    segment::Geometry,
+    replication::ImageProgress,
+    worker::Link,
 };
+
+/// The active recordings, and the recorder that writes them.
+pub(super) struct Recorders {
+    active: Vec<Recorder>,
+    link: Link<RecordingSession>,
+    progress: Progress,
+    /// The slots in which stopped recordings saved their positions for crash recovery. Each is kept
+    /// until the catalog write of the stop position, given by the `Mark`, has completed.
+    slots_to_free: Vec<(Mark, ProgressSlot)>,
+    events: Option<Events>,
+    /// Whether small writes go through a mapping of the segment file.
+    is_mapped: bool,
+}
+
+/// A recording that is about to start or to be extended.
+pub(super) struct RecordingStart<'a> {
+    pub(super) recording: &'a Recording,
+    /// The catalog write that stores the recording's entry.
+    pub(super) known: Mark,
+    /// The signal that tells the client of the start.
+    pub(super) signal: RecordingSignal,
+    pub(super) subscription_id: i64,
+    pub(super) asked: ClientRequest,
+}
+
+/// A recording that has ended, and the image that it no longer reads.
+pub(super) struct EndedRecording {
+    pub(super) recording_id: i64,
+    pub(super) subscription_id: i64,
+    pub(super) image: Image,
+}
 
 /// The conductor's state for one image that is being recorded.
 #[derive(Debug)]
-pub(super) struct Recorder {
-    pub(super) recording_id: i64,
-    pub(super) words: RecordingAtomics,
-    pub(super) subscription_id: i64,
+struct Recorder {
+    recording_id: i64,
+    words: RecordingAtomics,
+    subscription_id: i64,
     asked: ClientRequest,
-    pub(super) image: ImageInfo,
+    image: ImageInfo,
     counter: CounterState,
     /// The image and its file writer, until they are handed to the recorder.
     session: Option<Box<RecordingSession>>,
@@ -48,7 +79,6 @@ pub(super) struct Recorder {
     join_position: i64,
     /// The position in the last published recording event.
     published_position: i64,
-    auto_stop: bool,
 }
 
 #[derive(Debug)]
@@ -60,19 +90,10 @@ enum CounterState {
     Refused(Refusal),
 }
 
-/// A recording that has begun: its catalog entry, the signal for its client, and the catalog write
-/// that stores the entry.
-type RecordingStart = (Recording, RecordingSignal, Mark);
-
 impl Recorder {
-    /// Stops reading from the image. Data that was already read is still written.
-    pub(super) fn stop(&self) {
-        self.words.stop();
-    }
-
     /// Publishes a progress event if the position has advanced, and returns whether it did. If the
     /// offer fails, a later call publishes the position at that time.
-    pub(super) fn publish_progress(&mut self, events: &mut Events) -> bool {
+    fn publish_progress(&mut self, events: &mut Events) -> bool {
         let progress = RecordingProgress {
             recording_id: self.recording_id,
             start_position: self.join_position,
@@ -125,242 +146,207 @@ impl Recorder {
     }
 }
 
-impl ConductorState {
-    pub(super) fn on_image(&mut self, subscription_id: i64, image: Image) {
-        let Some(subscription) = self.subscriptions.get(subscription_id) else {
-            return;
-        };
-        let Some(id) = subscription.extends else {
-            let image = Box::new(image);
-            return self.edits.push_back(Edit::Record {
-                subscription_id,
-                image,
-            });
-        };
-        match self.check_extension(id, &image) {
-            Ok(recording) => self.remove_stale_tail(subscription_id, &recording, image),
-            Err(refusal) => self.refuse_image(subscription_id, image, &refusal),
+impl Recorders {
+    pub(super) fn new(
+        link: Link<RecordingSession>,
+        progress: Progress,
+        events: Option<Events>,
+        is_mapped: bool,
+    ) -> Self {
+        Self {
+            active: Vec::new(),
+            link,
+            progress,
+            slots_to_free: Vec::new(),
+            events,
+            is_mapped,
         }
     }
 
-    /// Starts a new recording of an image, once the catalog has space for its entry.
-    pub(super) fn record_new(&mut self, subscription_id: i64, image: Image) {
-        let subscription = self.subscriptions.get(subscription_id);
-        let Some(subscription) = subscription.filter(|one| !one.is_stopped()) else {
-            return;
-        };
-        let new = self.recording_of(subscription, &image);
-        let begun = new.and_then(|new| self.begin_new(new));
-        self.begin(subscription_id, image, begun);
+    pub(super) fn link(&self) -> &Link<RecordingSession> {
+        &self.link
     }
 
-    /// Extends a recording with an image, once stale data after the stop position has been removed.
-    pub(super) fn extend_with(&mut self, subscription_id: i64, image: Image) {
-        let subscription = self.subscriptions.get(subscription_id);
-        let Some(subscription) = subscription.filter(|one| !one.is_stopped()) else {
-            return;
-        };
-        let (asked, extends) = (subscription.asked, subscription.extends);
-        let Some(id) = extends else { return };
-        let begun = self.begin_extension(id, asked, &image);
-        self.begin(subscription_id, image, begun);
+    pub(super) fn link_mut(&mut self) -> &mut Link<RecordingSession> {
+        &mut self.link
     }
 
-    fn begin(
-        &mut self,
-        subscription_id: i64,
-        image: Image,
-        begun: Result<RecordingStart, Refusal>,
-    ) {
-        match begun {
-            Ok(begun) => self.begin_recorder(subscription_id, image, &begun),
-            Err(refusal) => self.refuse_image(subscription_id, image, &refusal),
-        }
+    pub(super) fn len(&self) -> usize {
+        self.active.len()
     }
 
-    /// Leaves an image unrecorded, and sends the error to the client that started the subscription.
-    pub(super) fn refuse_image(&mut self, subscription_id: i64, image: Image, refusal: &Refusal) {
-        let Some(subscription) = self.subscriptions.get_mut(subscription_id) else {
-            return;
-        };
-        subscription.leave_unrecorded(image);
-        let (asked, auto_stop) = (subscription.asked, subscription.auto_stop);
-        if refusal.code == ErrorCode::StorageSpace {
-            self.count_error(&refusal.words);
-        } else {
-            self.count_warning(&refusal.words);
-        }
-        self.refuse(asked, refusal);
-        if auto_stop {
-            self.stop_subscription(subscription_id);
-        }
+    fn find(&self, recording_id: i64) -> Option<&Recorder> {
+        let mut active = self.active.iter();
+        active.find(|one| one.recording_id == recording_id)
     }
 
-    pub(super) fn recording_of(
-        &self,
-        subscription: &RecordingSubscription,
-        image: &Image,
-    ) -> Result<NewRecording, Refusal> {
-        let info = image.info();
-        let configured = i32::try_from(self.context.segment_file_length.0).unwrap_or(i32::MAX);
-        let geometry =
-            Geometry::of_new_recording(*info.shape(), configured).map_err(Refusal::generic)?;
-        Ok(NewRecording {
-            start_timestamp_ms: self.now.epoch_ms(),
-            start_position: info.join_position(),
-            geometry,
-            mtu_length: info.mtu_length(),
-            session_id: info.session_id(),
-            stream_id: info.stream_id(),
-            stripped_channel: subscription.stripped.clone(),
-            original_channel: subscription.original.clone(),
-            source_identity: info.source_identity().to_owned(),
+    pub(super) fn is_active(&self, recording_id: i64) -> bool {
+        self.find(recording_id).is_some()
+    }
+
+    /// Returns the values that the recorder shares for an active recording.
+    pub(super) fn atomics(&self, recording_id: i64) -> Option<&RecordingAtomics> {
+        self.find(recording_id).map(|one| &one.words)
+    }
+
+    /// Returns the recorded position of an active recording.
+    pub(super) fn position(&self, recording_id: i64) -> Option<i64> {
+        self.atomics(recording_id).map(RecordingAtomics::position)
+    }
+
+    /// Returns the recorded position of an active recording, or else its stop position.
+    pub(super) fn max_position(&self, recording: &Recording) -> Option<i64> {
+        let stop = recording.stop.map(|stop| stop.position);
+        self.position(recording.id).or(stop)
+    }
+
+    pub(super) fn records_from(&self, subscription_id: i64) -> bool {
+        let mut active = self.active.iter();
+        active.any(|one| one.subscription_id == subscription_id)
+    }
+
+    /// Returns the state of the image that is recorded from a subscription.
+    pub(super) fn image_progress(&self, subscription_id: i64) -> Option<ImageProgress> {
+        let mut active = self.active.iter();
+        let Recorder { image, words, .. } =
+            active.find(|one| one.subscription_id == subscription_id)?;
+        Some(ImageProgress {
+            session_id: image.session_id(),
+            is_over: image.is_closed() || image.is_end_of_stream(),
+            is_closed: image.is_closed(),
+            // Read the position after checking whether the image has ended. In the other order, the
+            // recorder could reach the end in between, leaving a stale final position.
+            position: words.position(),
+            term_length: image.shape().term_length(),
+            transports: image.active_transport_count(),
         })
     }
 
-    fn begin_new(&mut self, new: NewRecording) -> Result<RecordingStart, Refusal> {
-        let (id, changes) = self.catalog.added(new)?;
-        let known = self.stage(changes);
-        let recording = self.recording(id)?.clone();
-        Ok((recording, RecordingSignal::Start, known))
+    /// Stops an active recording, and returns its subscription id. Data that was already read from
+    /// the image is still written.
+    pub(super) fn stop(&self, recording_id: i64) -> Option<i64> {
+        let recorder = self.find(recording_id)?;
+        recorder.words.stop();
+        Some(recorder.subscription_id)
     }
 
-    /// Removes any data after the stop position before an extension starts. An interrupted
-    /// truncation may have left such data. Recovery would mistake it for part of the extension, and
-    /// the old segment files would collide with the new ones.
-    fn remove_stale_tail(&mut self, subscription_id: i64, recording: &Recording, image: Image) {
-        let stop = image.info().join_position();
-        let then = RemovalWaiter::Extend {
-            subscription_id,
-            image: Box::new(image),
-        };
-        self.remove(recording.id, RemovalScope::behind(recording, stop), then);
-    }
-
-    /// Checks that the image continues the recording exactly where it stopped (07 §4.5).
-    fn check_extension(&self, id: i64, image: &Image) -> Result<Recording, Refusal> {
-        let recording = self.recording(id)?;
-        self.must_be_extensible(id)?;
-        let (info, shape) = (image.info(), recording.geometry.shape());
-        let stop = recording.stop.map_or(-1, |stop| stop.position);
-        let differs = [
-            (
-                "image.joinPosition",
-                info.join_position(),
-                "rec.stopPosition",
-                stop,
-            ),
-            (
-                "image.initialTermId",
-                info.shape().initial_term_id().into(),
-                "rec.initialTermId",
-                shape.initial_term_id().into(),
-            ),
-            (
-                "image.termBufferLength",
-                info.shape().term_length().into(),
-                "rec.termBufferLength",
-                shape.term_length().into(),
-            ),
-            (
-                "image.mtuLength",
-                info.mtu_length().into(),
-                "rec.mtuLength",
-                recording.mtu_length.into(),
-            ),
-        ];
-        if let Some((what, ours, of, theirs)) = differs
-            .into_iter()
-            .find(|(_, ours, _, theirs)| ours != theirs)
-        {
-            return Err(Refusal::new(
-                ErrorCode::InvalidExtension,
-                format!("cannot extend recording {id} {what}={ours} != {of}={theirs}"),
-            ));
+    /// Stops the recordings whose subscription id matches.
+    pub(super) fn stop_where(&self, is_it: impl Fn(i64) -> bool) {
+        for recorder in self.active.iter().filter(|one| is_it(one.subscription_id)) {
+            recorder.words.stop();
         }
-        Ok(recording.clone())
     }
 
-    fn begin_extension(
-        &mut self,
-        id: i64,
-        asked: ClientRequest,
-        image: &Image,
-    ) -> Result<RecordingStart, Refusal> {
-        self.check_extension(id, image)?;
-        let by = Extension {
-            control_session_id: asked.session_id,
-            correlation_id: asked.correlation_id,
-            session_id: image.info().session_id(),
-        };
-        let changes = self.catalog.extended(id, by)?;
-        let known = self.stage(changes);
-        let recording = self.recording(id)?.clone();
-        Ok((recording, RecordingSignal::Extend, known))
-    }
-
-    fn begin_recorder(
-        &mut self,
-        subscription_id: i64,
-        image: Image,
-        (recording, signal, known): &RecordingStart,
-    ) {
-        let Some(subscription) = self.subscriptions.get(subscription_id) else {
-            return;
-        };
-        let (asked, auto_stop) = (subscription.asked, subscription.auto_stop);
+    /// Creates the writer and the position counter of a recording. It is handed to the recorder
+    /// once its catalog entry and that counter exist.
+    pub(super) fn begin(&mut self, start: &RecordingStart<'_>, image: Image, services: &Services) {
+        let (recording, context) = (start.recording, &services.context);
         let key = RecPosKey {
             recording_id: recording.id,
             session_id: recording.session_id,
             source_identity: recording.source_identity.clone(),
-            archive_id: self.archive_id,
+            archive_id: services.archive_id,
         };
         let label = key.label(recording.stream_id, &recording.stripped_channel);
         let join_position = image.position();
-        let settings = WriterSettings::of(&self.context);
-        let writer = match *signal {
+        let settings = WriterSettings::of(context);
+        let writer = match start.signal {
             RecordingSignal::Extend => Writer::extending(settings, recording, join_position),
             _ => Writer::new(settings, recording),
         };
-        let mut writer = writer.with_unsynced_segments(self.context.unsynced_segments);
-        if self.context.prefers_direct(&recording.original_channel) {
+        let mut writer = writer.with_unsynced_segments(context.unsynced_segments);
+        if context.prefers_direct(&recording.original_channel) {
             writer.prefer_direct();
         }
-        let asked_for =
-            self.aeron
-                .async_add_counter(type_id::RECORDING_POSITION, &key.encode(), &label);
+        let aeron = &services.aeron;
+        let counter = aeron.async_add_counter(type_id::RECORDING_POSITION, &key.encode(), &label);
         let slot = self
             .progress
             .claim(recording.id, run_tag(recording), join_position);
-        let session = RecordingSession::new(recording.id, writer, image, slot);
-        self.recorders.push(Recorder {
+        let mut session = RecordingSession::new(recording.id, writer, image, slot);
+        if self.is_mapped {
+            session.map_segments(context.dir.clone());
+        }
+        self.active.push(Recorder {
             recording_id: recording.id,
             words: session.words.clone(),
-            subscription_id,
-            asked,
+            subscription_id: start.subscription_id,
+            asked: start.asked,
             image: session.image.info().clone(),
-            counter: match asked_for {
+            counter: match counter {
                 Ok(pending) => CounterState::Adding(pending),
                 Err(error) => CounterState::Refused(error.into()),
             },
             session: Some(Box::new(session)),
-            signal: *signal,
-            known: *known,
+            signal: start.signal,
+            known: start.known,
             join_position,
             published_position: join_position,
-            auto_stop,
         });
+    }
+
+    /// Returns whether the recorder has work in the conductor's duty cycle.
+    pub(super) fn has_data(&self, now_ns: i64) -> bool {
+        self.link.has_inline_work(now_ns)
+    }
+
+    /// Returns whether the recorder has something for the conductor, or an event is to be
+    /// published.
+    pub(super) fn has_changes(&self) -> bool {
+        self.link.has_changes() || self.has_unpublished_progress()
+    }
+
+    /// Returns whether a recording is starting, or an event has to be offered again.
+    pub(super) fn is_busy(&self) -> bool {
+        self.active.iter().any(|one| one.session.is_some()) || self.has_unpublished_progress()
+    }
+
+    fn has_unpublished_progress(&self) -> bool {
+        let mut active = self.active.iter();
+        self.events.as_ref().is_some_and(Events::is_connected)
+            && active.any(|one| one.words.position() > one.published_position)
+    }
+
+    /// Handles the result of an I/O operation if the recorder submitted it, and otherwise returns
+    /// it to the caller.
+    pub(super) fn ended(
+        &mut self,
+        completion: Completion,
+        files: &mut FileOps,
+    ) -> Option<Completion> {
+        self.link.ended(completion, files)
+    }
+
+    /// Runs only the recorder, if that is part of the conductor's duty cycle.
+    pub(super) fn turn_recorder(&mut self, cycle: &mut Cycle<'_>) -> usize {
+        self.link.turn_inline(cycle)
+    }
+
+    /// Starts the recordings that are ready, runs the recorder, and publishes its progress.
+    pub(super) fn turn(
+        &mut self,
+        services: &mut Services,
+        subscriptions: &Subscriptions,
+        cycle: &mut Cycle<'_>,
+    ) -> usize {
+        let mut work = self.start_ready(services, subscriptions) + self.link.turn(cycle);
+        if let Some(events) = &mut self.events {
+            for recorder in &mut self.active {
+                work += usize::from(recorder.publish_progress(events));
+            }
+        }
+        work
     }
 
     /// Starts each recording whose catalog entry and position counter are ready, and signals its
     /// client.
-    pub(super) fn turn_counters(&mut self) -> usize {
-        let mut begun = Vec::new();
-        for recorder in &mut self.recorders {
+    fn start_ready(&mut self, services: &mut Services, subscriptions: &Subscriptions) -> usize {
+        let mut work = 0;
+        for recorder in &mut self.active {
             let CounterState::Adding(pending) = &mut recorder.counter else {
                 continue;
             };
-            if !self.file.is_written(recorder.known) {
+            if !services.store.is_written(recorder.known) {
                 continue;
             }
             match pending.poll() {
@@ -369,145 +355,78 @@ impl ConductorState {
                     recorder.counter = CounterState::Added;
                     if let Some(mut session) = recorder.session.take() {
                         session.counter = Some(counter);
-                        self.recorder.hand_over(session);
+                        self.link.hand_over(session);
                     }
                     let signal = recorder.signalling(recorder.signal, recorder.join_position);
-                    begun.push((recorder.asked.session_id, signal));
+                    services.sessions.signal(recorder.asked.session_id, signal);
                     if let Some(events) = &mut self.events
-                        && let Some(subscription) = self.subscriptions.get(recorder.subscription_id)
+                        && let Some(order) = subscriptions.order(recorder.subscription_id)
                     {
-                        recorder.publish_start(&subscription.original, events);
+                        recorder.publish_start(&order.original, events);
                     }
+                    work += 1;
                 }
                 Ok(None) => {}
                 Err(error) => recorder.counter = CounterState::Refused(error.into()),
             }
         }
-        let work = begun.len();
-        for (session_id, signal) in begun {
-            self.send_signal(session_id, signal);
-        }
         work
     }
 
-    /// Finishes the recordings whose sessions have ended.
-    pub(super) fn end_recorders(&mut self) -> usize {
-        let mut work = 0;
-        while let Some(session) = self.next_over() {
-            let mut recorders = self.recorders.iter();
-            if let Some(at) = recorders.position(|one| one.recording_id == session.recording_id) {
-                let recorder = self.recorders.remove(at);
-                self.end_recording(&recorder, *session);
-            }
-            work += 1;
-        }
-        work
-    }
-
-    fn next_over(&mut self) -> Option<Box<RecordingSession>> {
-        let refused = self.recorders.iter_mut().find_map(Recorder::take_refused);
-        refused.or_else(|| self.recorder.take_back())
-    }
-
-    /// Stores the stop position in the catalog, and then signals the client (07 §4.3).
-    fn end_recording(&mut self, recorder: &Recorder, session: RecordingSession) {
+    /// Finishes a recording whose session has ended, if there is one. It stores the stop position
+    /// in the catalog, and then signals the client (07 §4.3).
+    pub(super) fn end_next(&mut self, services: &mut Services) -> Option<EndedRecording> {
+        let refused = self.active.iter_mut().find_map(Recorder::take_refused);
+        let session = refused.or_else(|| self.link.take_back())?;
+        let id = session.recording_id;
+        let at = self.active.iter().position(|one| one.recording_id == id)?;
+        let recorder = self.active.remove(at);
         let position = session.writer.recorded().position();
         let stop = Stop {
             position,
-            timestamp_ms: self.now.epoch_ms(),
+            timestamp_ms: services.now.epoch_ms(),
         };
-        let mut known = recorder.known;
-        match self.catalog.stopped(recorder.recording_id, stop) {
-            Ok(changes) => known = self.stage(changes),
-            Err(error) => {
-                let id = recorder.recording_id;
-                self.report_error(&format!("recording {id}: {error}"));
-            }
-        }
+        let stopped = services.store.edit(|catalog| catalog.stopped(id, stop));
+        let known = stopped.unwrap_or_else(|refusal| {
+            let text = format!("recording {id}: {}", refusal.words);
+            services.health.report_error(&text);
+            recorder.known
+        });
         // After a failed write or sync, the recording must never be sealed (marked as completely on
         // disk). A failure to open a segment file is exempt, because it loses no recorded data.
-        if session
-            .writer
-            .failed()
-            .is_some_and(|it| it.doing != OPENING)
-        {
-            self.forbid_seal(recorder.recording_id);
+        let failed = session.writer.failed();
+        if failed.is_some_and(|it| it.doing != OPENING) {
+            services.store.forbid_seal(id);
         }
-        self.seal_later(recorder.recording_id);
-        let has_begun = matches!(recorder.counter, CounterState::Added);
-        let asked = recorder.asked;
         if let Some(refusal) = recorder.refusal(&session.writer) {
-            self.count_error(&refusal.words);
-            self.refuse(asked, &refusal);
+            services.health.count_error(&refusal.words);
+            services.sessions.refuse(recorder.asked, &refusal);
         }
-        if has_begun {
+        if matches!(recorder.counter, CounterState::Added) {
             if let Some(events) = &mut self.events {
                 events.publish(&RecordingStopped {
-                    recording_id: recorder.recording_id,
+                    recording_id: id,
                     start_position: recorder.join_position,
                     stop_position: position,
                 });
             }
             let signal = recorder.signalling(RecordingSignal::Stop, position);
-            self.send_signal(asked.session_id, signal);
+            services.sessions.signal(recorder.asked.session_id, signal);
         }
-        if recorder.auto_stop {
-            self.stop_subscription(recorder.subscription_id);
-        } else if let Some(subscription) = self.subscriptions.get_mut(recorder.subscription_id) {
-            subscription.leave_unrecorded(session.image);
-        }
-        if let Some(slot) = session.slot {
-            self.slots_to_free.push((known, slot));
-        }
-    }
-
-    /// Queues a stopped recording for background work that syncs its files, frees their unused
-    /// blocks, and seals its catalog entry (marks it as completely on disk).
-    pub(super) fn seal_later(&mut self, id: i64) {
-        if let Some(recording) = self.catalog.sealable(id) {
-            self.sealer.add(recording, self.now.mono_ns);
-        }
-    }
-
-    pub(super) fn forbid_seal(&mut self, id: i64) {
-        let changes = self.catalog.seal_forbidden(id);
-        self.stage(changes);
-    }
-
-    pub(super) fn turn_sealer(&mut self, cycle: &mut Cycle<'_>) -> usize {
-        let is_busy = |id| {
-            self.removals.iter().any(|one| one.recording_id() == id)
-                || self.migrations.iter().any(|one| one.involves(id))
-        };
-        match self.sealer.turn(&self.catalog, is_busy, cycle) {
-            SealerStatus::Worked(work) => return work,
-            SealerStatus::Synced(id) => {
-                let changes = self.catalog.sealed(id);
-                self.stage(changes);
-            }
-            SealerStatus::Failed(id, failure) => {
-                self.forbid_seal(id);
-                self.report_error(&format!("recording {id}: syncing failed: {failure}"));
-            }
-        }
-        1
+        let RecordingSession { slot, image, .. } = *session;
+        self.slots_to_free.extend(slot.map(|slot| (known, slot)));
+        Some(EndedRecording {
+            recording_id: id,
+            subscription_id: recorder.subscription_id,
+            image,
+        })
     }
 
     /// Frees the slots in which recordings saved their positions for crash recovery, once the
-    /// catalog file has their stop positions.
-    pub(super) fn free_progress(&mut self) {
-        let Self {
-            slots_to_free,
-            progress,
-            file,
-            ..
-        } = self;
-        slots_to_free.retain(|(known, slot)| {
-            let is_needed = !file.is_written(*known);
-            if !is_needed {
-                progress.free(slot);
-            }
-            is_needed
-        });
+    /// catalog file has their stop positions. Returns their number.
+    pub(super) fn free_slots(&mut self, store: &CatalogStore) -> usize {
+        let is_written = |(known, _): &mut (Mark, ProgressSlot)| store.is_written(*known);
+        let freed = self.slots_to_free.extract_if(.., is_written);
+        freed.inspect(|(_, slot)| self.progress.free(slot)).count()
     }
 }

@@ -11,7 +11,7 @@
 //! before it is deleted, because the rename operation also syncs the directory.
 
 use std::{
-    collections::VecDeque,
+    collections::{BTreeSet, VecDeque},
     ops::Range,
     path::{Path, PathBuf},
 };
@@ -22,14 +22,13 @@ use taranis_runtime::io::{
 use taranis_transport::client::Image;
 
 use super::{
-    core::ConductorState,
-    edits::Edit,
-    requests::{ClientRequest, Refusal},
+    refusal::Refusal, sealing::Sealer, services::Services, sessions::Sessions, store::Edit,
 };
 use crate::{
     catalog::{Mark, Recording},
     client::Signal,
     codecs::RecordingSignal,
+    control::ClientRequest,
     io_failure::failure_of,
     segment::SegmentName,
 };
@@ -58,9 +57,28 @@ pub(super) enum RemovalWaiter {
     },
 }
 
+/// An extension whose stale data has been removed, unless it has a `failure`.
+#[derive(Debug)]
+pub(super) struct PreparedExtension {
+    pub(super) recording_id: i64,
+    pub(super) subscription_id: i64,
+    pub(super) image: Image,
+    pub(super) failure: Option<Refusal>,
+}
+
+/// The removals that are queued or in progress, oldest first.
+#[derive(Debug)]
+pub(super) struct Removals {
+    directory: PathBuf,
+    removals: Vec<Removal>,
+    /// The ids of purged recordings that have a file which could not be deleted.
+    undeleted: BTreeSet<i64>,
+    prepared: VecDeque<PreparedExtension>,
+}
+
 /// A removal of recorded data that is in progress.
 #[derive(Debug)]
-pub(super) struct Removal {
+struct Removal {
     recording_id: i64,
     doomed: RemovalScope,
     /// The catalog write after which the file no longer refers to the data.
@@ -132,13 +150,9 @@ impl RemovalScope {
 }
 
 impl Removal {
-    pub(super) fn recording_id(&self) -> i64 {
-        self.recording_id
-    }
-
     /// Handles the result of an I/O operation if this removal submitted it, and otherwise returns
     /// it to the caller.
-    pub(super) fn ended(&mut self, completion: Completion) -> Option<Completion> {
+    fn ended(&mut self, completion: Completion) -> Option<Completion> {
         let ours = Some(completion.ticket);
         match (&self.state, completion.outcome) {
             (State::Zeroing(ticket), Outcome::Done) if *ticket == ours => {
@@ -278,15 +292,31 @@ fn is_segment(path: &Path) -> bool {
     path.extension().is_some_and(|ending| ending == "rec")
 }
 
-impl ConductorState {
-    /// Queues the removal of data that the in-memory catalog no longer refers to.
-    pub(super) fn remove(&mut self, recording_id: i64, doomed: RemovalScope, then: RemovalWaiter) {
+impl Removals {
+    pub(super) fn new(directory: PathBuf) -> Self {
+        Self {
+            directory,
+            removals: Vec::new(),
+            undeleted: BTreeSet::new(),
+            prepared: VecDeque::new(),
+        }
+    }
+
+    /// Queues the removal of data that the catalog file no longer refers to once it has reached
+    /// `known`.
+    pub(super) fn add(
+        &mut self,
+        recording_id: i64,
+        doomed: RemovalScope,
+        known: Mark,
+        then: RemovalWaiter,
+    ) {
         self.removals.push(Removal {
             recording_id,
             doomed,
-            known: self.file.mark(),
+            known,
             then,
-            directory: self.context.dir.clone(),
+            directory: self.directory.clone(),
             files: VecDeque::new(),
             count: 0,
             state: State::Waiting,
@@ -294,80 +324,82 @@ impl ConductorState {
         });
     }
 
-    /// Returns whether a truncation or migration is moving the recording's stop position and has
-    /// not been answered yet. Nothing may rely on that position meanwhile.
-    pub(super) fn is_being_cut(&self, id: i64) -> bool {
-        self.truncations.iter().any(|one| one.recording_id() == id)
-            || self.migrations.iter().any(|one| one.moves_stop_of(id))
-            || self.is_removing(id, |one| {
-                matches!(one.then, RemovalWaiter::Cut(_)) && one.is_unanswered()
-            })
-    }
-
-    /// Returns whether an image is waiting to extend the recording, and its subscription is active.
-    pub(super) fn is_being_extended(&self, id: i64) -> bool {
-        self.is_removing(id, |one| match one.then {
-            RemovalWaiter::Extend {
-                subscription_id, ..
-            } => {
-                let subscription = self.subscriptions.get(subscription_id);
-                subscription.is_some_and(|one| !one.is_stopped())
-            }
-            RemovalWaiter::Cut(_) | RemovalWaiter::Purged(_) => false,
-        })
-    }
-
-    pub(super) fn is_migrating(&self, id: i64) -> bool {
-        self.migrations.iter().any(|one| one.involves(id))
+    fn of(&self, id: i64) -> impl Iterator<Item = &Removal> {
+        let removals = self.removals.iter();
+        removals.filter(move |one| one.recording_id == id)
     }
 
     /// Returns whether a removal of the recording's files is queued or in progress.
-    pub(super) fn is_losing_files(&self, id: i64) -> bool {
-        self.is_removing(id, |_| true)
+    pub(super) fn involve(&self, id: i64) -> bool {
+        self.of(id).next().is_some()
     }
 
-    fn is_removing(&self, id: i64, is_it: impl Fn(&Removal) -> bool) -> bool {
-        let mut removals = self.removals.iter();
-        removals.any(|one| one.recording_id == id && is_it(one))
+    /// Returns whether a truncation of the recording has not been answered yet.
+    pub(super) fn are_cutting(&self, id: i64) -> bool {
+        self.of(id)
+            .any(|one| matches!(one.then, RemovalWaiter::Cut(_)) && one.is_unanswered())
     }
 
-    /// Fails if another operation is changing the recording's files. Only one may run at a time.
-    pub(super) fn check_no_file_operation(&self, id: i64) -> Result<(), Refusal> {
-        let is_purged = self.is_removing(id, |one| matches!(one.then, RemovalWaiter::Purged(_)));
-        let what = if self.is_migrating(id) {
-            "migrate"
-        } else if is_purged || self.is_being_cut(id) {
-            "delete"
-        } else if self.attachments.iter().any(|one| one.recording_id() == id) {
-            "attach"
-        } else {
-            return Ok(());
-        };
-        let words = format!("another {what} operation in progress for recording id: {id}");
-        Err(Refusal::generic(words))
+    pub(super) fn are_purging(&self, id: i64) -> bool {
+        self.of(id)
+            .any(|one| matches!(one.then, RemovalWaiter::Purged(_)))
     }
 
-    pub(super) fn turn_removals(&mut self, blocking_ops: &mut BlockingOps) -> usize {
+    /// Returns the ids of the subscriptions whose images wait to extend the recording.
+    pub(super) fn extending_subscriptions(&self, id: i64) -> impl Iterator<Item = i64> {
+        self.of(id).filter_map(|one| match one.then {
+            RemovalWaiter::Extend {
+                subscription_id, ..
+            } => Some(subscription_id),
+            RemovalWaiter::Cut(_) | RemovalWaiter::Purged(_) => None,
+        })
+    }
+
+    /// Returns whether a purged recording may still have files.
+    pub(super) fn leave_files_of(&self, id: i64) -> bool {
+        self.involve(id) || self.undeleted.contains(&id)
+    }
+
+    pub(super) fn are_busy(&self) -> bool {
+        !self.removals.is_empty()
+    }
+
+    pub(super) fn take_prepared_extension(&mut self) -> Option<PreparedExtension> {
+        self.prepared.pop_front()
+    }
+
+    /// Handles the result of an I/O operation if a removal submitted it, and otherwise returns it
+    /// to the caller.
+    pub(super) fn ended(&mut self, completion: Completion) -> Option<Completion> {
+        let mut removals = self.removals.iter_mut();
+        removals.try_fold(completion, |left, removal| removal.ended(left))
+    }
+
+    pub(super) fn turn(
+        &mut self,
+        services: &mut Services,
+        sealer: &mut Sealer,
+        blocking_ops: &mut BlockingOps,
+    ) -> usize {
         let mut work = 0;
         let mut at = 0;
         while at < self.removals.len() {
             let is_behind_another = self.is_behind_another(at);
             let removal = &mut self.removals[at];
-            let may_begin = self.file.is_written(removal.known)
+            let may_begin = services.store.is_written(removal.known)
                 && !is_behind_another
-                && !self.sealer.is_trimming(removal.recording_id);
+                && !sealer.is_trimming(removal.recording_id);
             match removal.turn(may_begin, blocking_ops) {
                 RemovalStatus::Worked(done) => work += done,
                 RemovalStatus::Counted => {
                     if let RemovalWaiter::Cut(asked) | RemovalWaiter::Purged(asked) = removal.then {
-                        let count = removal.count;
-                        self.ok(asked, count);
+                        services.sessions.ok(asked, removal.count);
                     }
                     work += 1;
                 }
                 RemovalStatus::Over => {
                     let removal = self.removals.remove(at);
-                    self.end_removal(removal);
+                    self.end(removal, services, sealer);
                     work += 1;
                     continue;
                 }
@@ -405,48 +437,48 @@ impl ConductorState {
             })
     }
 
-    fn end_removal(&mut self, removal: Removal) {
+    fn end(&mut self, removal: Removal, services: &mut Services, sealer: &mut Sealer) {
         if let Some(words) = &removal.failed {
-            self.count_error(words);
+            services.health.count_error(words);
         }
         let id = removal.recording_id;
-        match self.catalog.get(id) {
+        match services.store.catalog().get(id) {
             None if removal.failed.is_some() => {
                 self.undeleted.insert(id);
             }
-            None => self.edits.push_back(Edit::Compact),
+            None => services.store.queue_edit(Edit::Compact),
             // Queue the recording again to be synced and have its unused blocks freed. Zeroing its
             // tail has reallocated blocks, or that work was skipped while the removal ran.
-            Some(_) => self.seal_later(id),
+            Some(_) => sealer.add(id, &services.store, services.now.mono_ns),
         }
-        let failed = removal.failed.map(Refusal::generic);
-        let asked = match removal.then {
+        let failure = removal.failed.map(Refusal::generic);
+        match removal.then {
             RemovalWaiter::Extend {
                 subscription_id,
                 image,
-            } => {
-                match failed {
-                    None => self.extend_with(subscription_id, *image),
-                    Some(refusal) => self.refuse_image(subscription_id, *image, &refusal),
+            } => self.prepared.push_back(PreparedExtension {
+                recording_id: id,
+                subscription_id,
+                image: *image,
+                failure,
+            }),
+            RemovalWaiter::Cut(asked) | RemovalWaiter::Purged(asked) => {
+                if let Some(refusal) = failure {
+                    services.sessions.refuse(asked, &refusal);
                 }
-                return;
+                signal_deleted(&mut services.sessions, asked, id);
             }
-            RemovalWaiter::Cut(asked) | RemovalWaiter::Purged(asked) => asked,
-        };
-        if let Some(refusal) = failed {
-            self.refuse(asked, &refusal);
         }
-        self.signal_deleted(asked, removal.recording_id);
     }
+}
 
-    pub(super) fn signal_deleted(&mut self, asked: ClientRequest, recording_id: i64) {
-        let signal = Signal {
-            correlation_id: asked.correlation_id,
-            recording_id,
-            subscription_id: -1,
-            position: -1,
-            signal: RecordingSignal::Delete,
-        };
-        self.send_signal(asked.session_id, signal);
-    }
+pub(super) fn signal_deleted(sessions: &mut Sessions, asked: ClientRequest, recording_id: i64) {
+    let signal = Signal {
+        correlation_id: asked.correlation_id,
+        recording_id,
+        subscription_id: -1,
+        position: -1,
+        signal: RecordingSignal::Delete,
+    };
+    sessions.signal(asked.session_id, signal);
 }

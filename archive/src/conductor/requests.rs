@@ -1,190 +1,110 @@
-//! Polls the control streams, authorises each request and dispatches it to its handler (06 §2.1,
+//! Authorises each control request and dispatches it to the component that handles it (06 §2.1,
 //! §5.5).
 
-use taranis_transport::{
-    client::{ClientError, ImageInfo, Subscription},
-    log::Action,
-    uri::{ChannelUri, UriError},
-};
+use taranis_transport::client::ImageInfo;
 
 use super::{
-    core::ConductorState, list::Listing, record::Extend, replay::ReplayParams, replicate,
+    core::ConductorState,
+    list::{last_matching, list_one},
+    refusal::Refusal,
+    replay_params::ReplayParams,
+    replications::{of_plain, of_tagged},
+    segments::FileUsers,
+    services::Services,
+    sessions::NewSession,
+    subscriptions::RecordedStream,
     tokens::replay_by_token,
 };
 use crate::{
-    catalog::RefusedEdit,
-    client::Signal,
-    codecs::{ARCHIVE, ControlRequest, SourceLocation, control::AuthConnectRequest},
-    control::{Connecting, ControlSession, channel},
+    codecs::{
+        ControlRequest,
+        control::{AuthConnectRequest, ReplicateRequest2},
+    },
+    control::ClientRequest,
     error::ErrorCode,
-    publication::PendingPublication,
 };
 
-pub(super) use crate::control::ClientRequest;
+/// The relevant id that stands for no position or no recording.
+const NULL: i64 = -1;
 
-/// The maximum number of fragments read from one control image per duty cycle.
-const REQUESTS_PER_TURN: usize = 10;
-
-/// The error code and message with which a request is rejected.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Refusal {
-    pub(super) code: ErrorCode,
-    pub(super) words: String,
+/// The immediate result of a request that is not refused.
+enum Reply {
+    /// The request has succeeded, with this relevant id.
+    Ok(i64),
+    /// The component that handles the request sends the response.
+    Delegated,
 }
 
-impl Refusal {
-    pub(super) fn new(code: ErrorCode, words: impl Into<String>) -> Self {
-        Self {
-            code,
-            words: words.into(),
+/// Returns the stream of a request to start or extend a recording.
+macro_rules! stream_of {
+    ($request:expr, $auto_stop:expr) => {
+        RecordedStream {
+            channel: $request.channel,
+            stream_id: $request.stream_id,
+            location: $request.source_location,
+            auto_stop: $auto_stop,
         }
-    }
-
-    pub(super) fn generic(words: impl ToString) -> Self {
-        Self::new(ErrorCode::Generic, words.to_string())
-    }
-
-    pub(super) fn unknown(recording_id: i64) -> Self {
-        Self::new(
-            ErrorCode::UnknownRecording,
-            format!("unknown recording id: {recording_id}"),
-        )
-    }
-}
-
-impl From<UriError> for Refusal {
-    fn from(error: UriError) -> Self {
-        Self::generic(error)
-    }
-}
-
-impl From<RefusedEdit> for Refusal {
-    fn from(error: RefusedEdit) -> Self {
-        Self::generic(error)
-    }
-}
-
-impl From<ClientError> for Refusal {
-    fn from(error: ClientError) -> Self {
-        Self::generic(error)
-    }
+    };
 }
 
 impl ConductorState {
-    /// Polls all control streams for requests.
+    /// Polls all control streams for requests, and closes the sessions whose stream has gone.
     pub(super) fn take_requests(&mut self) -> usize {
-        let mut taken = 0;
         let mut control = std::mem::take(&mut self.control);
-        for subscription in &mut control {
-            taken += self.take_from(subscription);
+        let images = control.changed_images();
+        if let Some(images) = &images {
+            self.services.sessions.close_orphans(images);
         }
-        self.control = control;
-        self.end_orphaned_sessions();
-        taken
-    }
-
-    fn take_from(&mut self, subscription: &mut Subscription) -> usize {
-        let mut taken = 0;
-        for image in subscription.images() {
-            let image_id = image.info().correlation_id();
-            // Connect requests are handled after the poll, because they need the image that it
-            // borrows.
-            let mut connects = Vec::new();
-            taken += image.controlled_poll(REQUESTS_PER_TURN, |message| {
-                match ControlRequest::decode(message.payload) {
-                    Ok(
-                        ControlRequest::AuthConnectRequest(_) | ControlRequest::ConnectRequest(_),
-                    ) => connects.push(message.payload.to_vec()),
-                    Ok(request) => self.on_request(&request, image_id),
-                    Err(error) => self.warn(&format!("control request refused: {error}")),
-                }
-                Action::Continue
-            });
-            for request in connects.iter().filter_map(|message| connect_of(message)) {
-                self.connect(&request, image.info());
-            }
-        }
-        taken
-    }
-
-    /// Closes the sessions whose request image has gone.
-    fn end_orphaned_sessions(&mut self) {
-        let Self {
-            control, sessions, ..
-        } = self;
-        sessions.for_each_mut(|_, session| {
-            let is_live = control.iter_mut().any(|subscription| {
-                let mut images = subscription.images().iter();
-                images.any(|image| image.info().correlation_id() == session.request_image_id)
-            });
-            if !is_live {
-                session.close();
-            }
+        let work = control.poll(|message, image| match ControlRequest::decode(message) {
+            Ok(request) => self.on_request(&request, image),
+            Err(error) => self.warn(&format!("control request refused: {error}")),
         });
+        self.control = control;
+        work + usize::from(images.is_some())
     }
 
-    fn on_request(&mut self, request: &ControlRequest<'_>, image_id: i64) {
+    fn warn(&mut self, text: &str) {
+        self.services.health.warn(text);
+    }
+
+    fn on_request(&mut self, request: &ControlRequest<'_>, image: &ImageInfo) {
+        let (sessions, image_id) = (&mut self.services.sessions, image.correlation_id());
         match request {
-            ControlRequest::CloseSessionRequest(close) => {
-                let session = self.session(close.control_session_id);
-                if let Some(session) = session.filter(|one| one.request_image_id == image_id) {
-                    session.close();
-                }
+            ControlRequest::AuthConnectRequest(one) => self.connect(one, image),
+            ControlRequest::ConnectRequest(old) => {
+                let request = AuthConnectRequest {
+                    correlation_id: old.correlation_id,
+                    response_stream_id: old.response_stream_id,
+                    version: old.version,
+                    response_channel: old.response_channel,
+                    encoded_credentials: &[],
+                    client_info: "",
+                };
+                self.connect(&request, image);
             }
-            ControlRequest::ChallengeResponse(response) => {
-                let session = self.sessions.get_mut(response.control_session_id);
-                let session = session.filter(|one| one.request_image_id == image_id);
-                if let (Some(session), Some(authenticator)) =
-                    (session, &mut self.guards.authenticator)
-                {
-                    session.answer_challenge(response, &mut **authenticator, self.now);
-                }
+            ControlRequest::CloseSessionRequest(one) => {
+                sessions.close(one.control_session_id, image_id);
+            }
+            ControlRequest::ChallengeResponse(one) => {
+                sessions.answer_challenge(one, image_id, self.services.now);
             }
             request => self.on_session_request(request, image_id),
         }
     }
 
     fn connect(&mut self, request: &AuthConnectRequest<'_>, image: &ImageInfo) {
-        if let Some(why) = super::owner::objection(self.owner.as_deref(), request.response_channel)
-        {
-            return self.warn(&format!("connect request refused: {why}"));
-        }
-        let (image_id, stream_id) = (image.correlation_id(), request.response_stream_id);
-        let settings = &self.settings;
-        let made = ChannelUri::parse(request.response_channel)
-            .and_then(|uri| channel::answering(uri, image_id))
-            .and_then(|uri| {
-                let (term, mtu) = (
-                    settings.control_term_buffer_length.0,
-                    settings.control_mtu_length.0,
-                );
-                channel::response(&uri, term, mtu, self.settings.control_term_buffer_sparse)
-            })
-            .map_err(|error| error.to_string())
-            .and_then(|uri| {
-                let added = PendingPublication::ask(&self.aeron, uri.to_string(), stream_id);
-                added.map_err(|error| error.to_string())
-            });
-        match made {
-            Ok(publication) => {
-                let id = self.tokens.draw_id();
-                let connecting = Connecting {
-                    id,
-                    request_image_id: image_id,
-                    correlation_id: request.correlation_id,
-                    version: request.version,
-                    timeout_ns: self.settings.connect_timeout.0,
-                    ping_interval_ns: self.settings.session_liveness_check_interval.0,
-                };
-                let counter = self.session_counter(id, request.client_info, image);
-                let mut session =
-                    ControlSession::new(connecting, publication, counter, self.now.mono_ns);
-                if let Some(authenticator) = &mut self.guards.authenticator {
-                    session.introduce(request.encoded_credentials, &mut **authenticator, self.now);
-                }
-                self.sessions.insert(id, session);
-            }
-            Err(problem) => self.warn(&format!("connect request refused: {problem}")),
+        let Services {
+            sessions,
+            settings,
+            aeron,
+            archive_id,
+            now,
+            ..
+        } = &mut self.services;
+        let id = self.tokens.draw_id();
+        let new = NewSession { id, request, image };
+        if let Err(why) = sessions.connect(new, settings, (aeron, *archive_id), *now) {
+            self.warn(&format!("connect request refused: {why}"));
         }
     }
 
@@ -192,8 +112,10 @@ impl ConductorState {
     /// replay token, or arrive on the image that its session connected on. Otherwise it is dropped.
     fn on_session_request(&mut self, request: &ControlRequest<'_>, image_id: i64) {
         let Some(asked) = asked(request) else { return };
-        if let Some((mut ask, token)) = replay_by_token(request) {
-            let Some(session_id) = self.session_of_token(token, ask.recording_id) else {
+        let (sessions, now_ns) = (&mut self.services.sessions, self.services.now.mono_ns);
+        if let Some((mut params, token)) = replay_by_token(request) {
+            let session_id = self.tokens.session_of(token, params.recording_id, now_ns);
+            let Some(session_id) = session_id.filter(|id| sessions.get(*id).is_some()) else {
                 return self.warn(&format!(
                     "Unknown session or token timeout for replayToken={token}"
                 ));
@@ -202,267 +124,240 @@ impl ConductorState {
                 session_id,
                 ..asked
             };
-            ask.answers_image = Some(image_id);
-            return self.if_allowed(asked, request, |core| core.replay(asked, &ask));
+            params.answers_image = Some(image_id);
+            return self.if_allowed(asked, request, |core| core.replay(asked, &params));
         }
-        let Some(session) = self.session(asked.session_id) else {
-            let id = asked.session_id;
-            self.warn(&format!(
+        let id = asked.session_id;
+        let Some(session) = sessions.get_mut(id) else {
+            return self.warn(&format!(
                 "control request for unknown session: controlSessionId={id}"
             ));
-            return;
         };
         if session.request_image_id != image_id {
-            let (name, id) = (request.name(), asked.session_id);
-            self.warn(&format!(
-                "unauthorised archive action={name} controlSessionId={id}"
-            ));
-            return;
-        }
-        if session.activate() {
+            self.warn_unauthorised(id, request);
+        } else if session.activate() {
             self.if_allowed(asked, request, |core| core.execute(asked, request));
         }
+    }
+
+    fn warn_unauthorised(&mut self, id: i64, request: &ControlRequest<'_>) {
+        let name = request.name();
+        self.warn(&format!(
+            "unauthorised archive action={name} controlSessionId={id}"
+        ));
     }
 
     fn if_allowed(
         &mut self,
         asked: ClientRequest,
         request: &ControlRequest<'_>,
-        execute: impl FnOnce(&mut Self) -> Result<(), Refusal>,
+        execute: impl FnOnce(&mut Self) -> Result<Reply, Refusal>,
     ) {
-        let done = if self.may(asked.session_id, request) {
+        let sessions = &mut self.services.sessions;
+        let reply = if sessions.is_authorised(asked.session_id, request) {
             execute(self)
         } else {
-            let (name, id) = (request.name(), asked.session_id);
-            self.warn(&format!(
-                "unauthorised archive action={name} controlSessionId={id}"
-            ));
+            self.warn_unauthorised(asked.session_id, request);
             let code = ErrorCode::UnauthorisedAction;
             Err(Refusal::new(code, "unauthorised action"))
         };
-        if let Err(refusal) = done {
-            self.refuse(asked, &refusal);
+        match reply {
+            Ok(Reply::Ok(relevant_id)) => self.services.sessions.ok(asked, relevant_id),
+            Ok(Reply::Delegated) => {}
+            Err(refusal) => self.services.sessions.refuse(asked, &refusal),
         }
     }
 
-    /// Returns whether the session's client is authorised to make this request (06 §5.6).
-    fn may(&mut self, session_id: i64, request: &ControlRequest<'_>) -> bool {
-        let Self {
-            guards, sessions, ..
-        } = self;
-        let (Some(authorisation), Some(session)) =
-            (&mut guards.authorisation, sessions.get_mut(session_id))
-        else {
-            return true;
-        };
-        let (schema, template) = (ARCHIVE.id.into(), request.template_id().into());
-        authorisation.is_authorised(schema, template, None, &session.principal)
-    }
-
+    /// Dispatches the requests that start and stop recordings, replays and replications, and passes
+    /// on all others.
     fn execute(
         &mut self,
         asked: ClientRequest,
         request: &ControlRequest<'_>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<Reply, Refusal> {
+        let Self {
+            services,
+            recordings,
+            replays,
+            segments,
+            ..
+        } = self;
         match request {
-            ControlRequest::StartRecordingRequest(one) => self.start_recording(
-                asked,
-                (one.channel, one.stream_id),
-                one.source_location,
-                false,
-            ),
-            ControlRequest::StartRecordingRequest2(one) => self.start_recording(
-                asked,
-                (one.channel, one.stream_id),
-                one.source_location,
-                one.auto_stop,
-            ),
+            ControlRequest::StartRecordingRequest(one) => {
+                recordings.start(asked, &stream_of!(one, false), services)?;
+            }
+            ControlRequest::StartRecordingRequest2(one) => {
+                recordings.start(asked, &stream_of!(one, one.auto_stop), services)?;
+            }
             ControlRequest::ExtendRecordingRequest(one) => {
-                let extend = Extend {
-                    recording_id: one.recording_id,
-                    auto_stop: false,
-                };
-                self.extend_recording(
-                    asked,
-                    (one.channel, one.stream_id),
-                    one.source_location,
-                    extend,
-                )
-                .map(drop)
+                let stream = stream_of!(one, false);
+                recordings.extend(asked, one.recording_id, &stream, services, segments)?;
             }
             ControlRequest::ExtendRecordingRequest2(one) => {
-                let extend = Extend {
-                    recording_id: one.recording_id,
-                    auto_stop: one.auto_stop,
-                };
-                self.extend_recording(
-                    asked,
-                    (one.channel, one.stream_id),
-                    one.source_location,
-                    extend,
-                )
-                .map(drop)
+                let stream = stream_of!(one, one.auto_stop);
+                recordings.extend(asked, one.recording_id, &stream, services, segments)?;
             }
             ControlRequest::StopRecordingRequest(one) => {
-                self.stop_recording(asked, one.channel, one.stream_id)
+                recordings.stop_by_channel(one.channel, one.stream_id)?;
+                return Ok(Reply::Ok(0));
             }
             ControlRequest::StopRecordingSubscriptionRequest(one) => {
-                self.stop_recording_subscription(asked, one.subscription_id)
+                recordings.stop_by_subscription(one.subscription_id)?;
+                return Ok(Reply::Ok(0));
             }
             ControlRequest::StopRecordingByIdentityRequest(one) => {
-                self.stop_recording_by_identity(asked, one.recording_id)
+                let id = services.store.recording(one.recording_id)?.id;
+                self.replications.abort_starting(id);
+                return Ok(Reply::Ok(recordings.stop_by_identity(id).into()));
             }
-            ControlRequest::ReplayRequest(one) => self.replay(asked, &ReplayParams::of(one)),
+            ControlRequest::ReplayRequest(one) => {
+                return self.replay(asked, &ReplayParams::of(one));
+            }
             ControlRequest::BoundedReplayRequest(one) => {
-                self.replay(asked, &ReplayParams::of_bounded(one))
+                return self.replay(asked, &ReplayParams::of_bounded(one));
             }
             ControlRequest::StopReplayRequest(one) => {
-                self.stop_replays(asked, |replay| replay.id == one.replay_session_id)
+                let is_it = |id, _| id == one.replay_session_id;
+                replays.stop_where(asked, &mut services.sessions, is_it);
             }
-            ControlRequest::StopAllReplaysRequest(one) => self.stop_replays(asked, |replay| {
-                one.recording_id == -1 || replay.recording.id == one.recording_id
-            }),
-            ControlRequest::ListRecordingsRequest(one) => {
-                let count = one.record_count;
-                self.list(asked, Listing::all(asked, one.from_recording_id, count))
+            ControlRequest::StopAllReplaysRequest(one) => {
+                let is_it = |_, id| [NULL, id].contains(&one.recording_id);
+                replays.stop_where(asked, &mut services.sessions, is_it);
             }
-            ControlRequest::ListRecordingsForUriRequest(one) => {
-                let filter = (one.stream_id, one.channel.as_bytes().to_vec());
-                self.list(
-                    asked,
-                    Listing::matching(asked, (one.from_recording_id, one.record_count), filter),
-                )
+            ControlRequest::ReplayTokenRequest(one) => {
+                let (id, now_ns) = (one.recording_id, services.now.mono_ns);
+                let timeout_ns = services.settings.connect_timeout.0;
+                let token = self.tokens.issue(asked.session_id, id, now_ns, timeout_ns);
+                return token.map(Reply::Ok);
             }
-            ControlRequest::ListRecordingRequest(one) => self.list_one(asked, one.recording_id),
-            ControlRequest::FindLastMatchingRecordingRequest(one) => {
-                let key = (one.session_id, one.stream_id);
-                self.find_last_matching(asked, one.min_recording_id, key, one.channel)
+            ControlRequest::ReplicateRequest(one) => return self.replicate(asked, &of_plain(one)),
+            ControlRequest::TaggedReplicateRequest(one) => {
+                return self.replicate(asked, &of_tagged(one));
             }
-            ControlRequest::StartPositionRequest(one) => {
-                self.start_position(asked, one.recording_id)
+            ControlRequest::ReplicateRequest2(one) => return self.replicate(asked, one),
+            ControlRequest::StopReplicationRequest(one) => {
+                self.replications.stop(one.replication_id)?;
+                return Ok(Reply::Ok(0));
             }
-            ControlRequest::StopPositionRequest(one) => self.stop_position(asked, one.recording_id),
-            ControlRequest::RecordingPositionRequest(one) => {
-                self.recording_position(asked, one.recording_id)
-            }
-            ControlRequest::MaxRecordedPositionRequest(one) => {
-                self.max_recorded_position(asked, one.recording_id)
-            }
-            ControlRequest::ArchiveIdRequest(_) => {
-                let id = self.archive_id;
-                self.ok(asked, id);
-                Ok(())
-            }
-            ControlRequest::ListRecordingSubscriptionsRequest(one) => {
-                self.list_subscriptions(asked, one)
-            }
-            ControlRequest::ReplayTokenRequest(one) => self.give_token(asked, one.recording_id),
-            other => self.maintain(asked, other),
+            other => return self.query(asked, other),
         }
+        Ok(Reply::Delegated)
     }
 
-    /// Dispatches the requests that replicate or modify recordings.
+    fn replay(
+        &mut self,
+        asked: ClientRequest,
+        params: &ReplayParams<'_>,
+    ) -> Result<Reply, Refusal> {
+        let is_being_cut = self.segments.is_being_cut(params.recording_id);
+        let recorders = self.recordings.recorders();
+        self.replays
+            .start(asked, params, is_being_cut, &self.services, recorders)?;
+        Ok(Reply::Delegated)
+    }
+
+    fn replicate(
+        &mut self,
+        asked: ClientRequest,
+        request: &ReplicateRequest2<'_>,
+    ) -> Result<Reply, Refusal> {
+        let (services, recordings, tokens) = (&self.services, &self.recordings, &mut self.tokens);
+        self.replications
+            .start(asked, request, services, recordings, tokens)
+            .map(Reply::Ok)
+    }
+
+    /// Dispatches the requests for a single id or position, and passes on all others.
+    fn query(
+        &mut self,
+        asked: ClientRequest,
+        request: &ControlRequest<'_>,
+    ) -> Result<Reply, Refusal> {
+        let (store, recorders) = (&self.services.store, self.recordings.recorders());
+        let found = match request {
+            ControlRequest::FindLastMatchingRecordingRequest(one) => {
+                last_matching(one, store.catalog())?
+            }
+            ControlRequest::StartPositionRequest(one) => {
+                Some(store.recording(one.recording_id)?.start_position)
+            }
+            ControlRequest::StopPositionRequest(one) => {
+                let stop = store.recording(one.recording_id)?.stop;
+                stop.map(|stop| stop.position)
+            }
+            ControlRequest::RecordingPositionRequest(one) => {
+                recorders.position(store.recording(one.recording_id)?.id)
+            }
+            ControlRequest::MaxRecordedPositionRequest(one) => {
+                recorders.max_position(store.recording(one.recording_id)?)
+            }
+            ControlRequest::ArchiveIdRequest(_) => Some(self.services.archive_id),
+            other => return self.maintain(asked, other).map(|()| Reply::Delegated),
+        };
+        Ok(Reply::Ok(found.unwrap_or(NULL)))
+    }
+
+    /// Dispatches the requests that list or modify recordings.
     fn maintain(
         &mut self,
         asked: ClientRequest,
         request: &ControlRequest<'_>,
     ) -> Result<(), Refusal> {
+        let (listings, segments) = (&mut self.listings, &mut self.segments);
+        let subscriptions = self.recordings.subscriptions();
+        let users = FileUsers {
+            recorders: self.recordings.recorders(),
+            replays: &self.replays,
+        };
+        let (store, sessions) = (&mut self.services.store, &mut self.services.sessions);
         match request {
-            ControlRequest::TruncateRecordingRequest(one) => {
-                self.truncate(asked, one.recording_id, one.position)
+            ControlRequest::ListRecordingsRequest(one) => {
+                listings.start(asked, one.from_recording_id, one.record_count, None)
             }
-            ControlRequest::PurgeRecordingRequest(one) => self.purge(asked, one.recording_id),
-            ControlRequest::DetachSegmentsRequest(one) => {
-                self.detach_segments(asked, one.recording_id, one.new_start_position)
+            ControlRequest::ListRecordingsForUriRequest(one) => {
+                let filter = Some((one.stream_id, one.channel.to_owned()));
+                listings.start(asked, one.from_recording_id, one.record_count, filter)
             }
-            ControlRequest::PurgeSegmentsRequest(one) => {
-                self.purge_segments(asked, one.recording_id, one.new_start_position)
+            ControlRequest::ListRecordingRequest(one) => {
+                list_one(asked, one.recording_id, store.catalog(), sessions);
+                Ok(())
             }
-            ControlRequest::DeleteDetachedSegmentsRequest(one) => {
-                self.delete_detached_segments(asked, one.recording_id)
-            }
-            ControlRequest::AttachSegmentsRequest(one) => {
-                self.attach_segments(asked, one.recording_id)
-            }
-            ControlRequest::ReplicateRequest(one) => {
-                self.replicate(asked, &replicate::of_plain(one))
-            }
-            ControlRequest::TaggedReplicateRequest(one) => {
-                self.replicate(asked, &replicate::of_tagged(one))
-            }
-            ControlRequest::ReplicateRequest2(one) => self.replicate(asked, one),
-            ControlRequest::StopReplicationRequest(one) => {
-                self.stop_replication(asked, one.replication_id)
+            ControlRequest::ListRecordingSubscriptionsRequest(one) => {
+                listings.list_subscriptions(asked, one, subscriptions, sessions)
             }
             ControlRequest::UpdateChannelRequest(one) => {
-                self.update_channel(asked, one.recording_id, one.channel)
+                listings.update_channel(asked, one.recording_id, one.channel, store, sessions)
+            }
+            ControlRequest::TruncateRecordingRequest(one) => {
+                let services = &mut self.services;
+                segments.truncate(asked, one.recording_id, one.position, services, users)
+            }
+            ControlRequest::PurgeRecordingRequest(one) => {
+                segments.purge(asked, one.recording_id, store, users)
+            }
+            ControlRequest::DetachSegmentsRequest(one) => {
+                segments.detach(one.recording_id, one.new_start_position, store, users)?;
+                sessions.ok_once_written(store.mark(), asked, 0);
+                Ok(())
+            }
+            ControlRequest::PurgeSegmentsRequest(one) => {
+                let new_start = one.new_start_position;
+                segments.purge_segments(asked, one.recording_id, new_start, store, users)
+            }
+            ControlRequest::DeleteDetachedSegmentsRequest(one) => {
+                segments.delete_detached(asked, one.recording_id, store)
+            }
+            ControlRequest::AttachSegmentsRequest(one) => {
+                segments.attach(asked, one.recording_id, store)
             }
             ControlRequest::MigrateSegmentsRequest(one) => {
-                self.migrate_segments(asked, one.src_recording_id, one.dst_recording_id)
+                let (src, dst) = (one.src_recording_id, one.dst_recording_id);
+                segments.migrate(asked, src, dst, store, subscriptions)
             }
             // A keep-alive needs no handling, since its arrival has already activated the session.
             _ => Ok(()),
         }
     }
-
-    pub(super) fn refuse(&mut self, asked: ClientRequest, refusal: &Refusal) {
-        if let Some(session) = self.session(asked.session_id) {
-            session.error(asked.correlation_id, refusal.code, &refusal.words);
-        }
-    }
-
-    /// Sends a recording signal to a control session, if it still exists.
-    pub(super) fn send_signal(&mut self, session_id: i64, signal: Signal) {
-        if let Some(session) = self.session(session_id) {
-            session.signal(signal);
-        }
-    }
-
-    pub(super) fn ok(&mut self, asked: ClientRequest, relevant_id: i64) {
-        if let Some(session) = self.session(asked.session_id) {
-            session.ok(asked.correlation_id, relevant_id);
-        }
-    }
-
-    /// Responds once the catalog file has all current changes. The client may rely on the response,
-    /// so a crash must not undo the change.
-    pub(super) fn ok_once_written(&mut self, asked: ClientRequest, relevant_id: i64) {
-        let known = self.file.mark();
-        self.unanswered.push_back((known, asked, relevant_id));
-    }
-
-    pub(super) fn turn_answers(&mut self) -> usize {
-        let mut work = 0;
-        while let Some(&(known, asked, relevant_id)) = self.unanswered.front()
-            && self.file.is_written(known)
-        {
-            self.unanswered.pop_front();
-            self.ok(asked, relevant_id);
-            work += 1;
-        }
-        work
-    }
-}
-
-/// Decodes a connect request of either form as an `AuthConnectRequest`.
-fn connect_of(message: &[u8]) -> Option<AuthConnectRequest<'_>> {
-    match ControlRequest::decode(message).ok()? {
-        ControlRequest::AuthConnectRequest(request) => Some(request),
-        ControlRequest::ConnectRequest(old) => Some(AuthConnectRequest {
-            correlation_id: old.correlation_id,
-            response_stream_id: old.response_stream_id,
-            version: old.version,
-            response_channel: old.response_channel,
-            encoded_credentials: &[],
-            client_info: "",
-        }),
-        _ => None,
-    }
-}
-
-/// Returns whether the publication is on the archive's own media driver.
-pub(super) fn is_local(location: SourceLocation) -> bool {
-    location == SourceLocation::Local
 }
 
 macro_rules! asked_of {

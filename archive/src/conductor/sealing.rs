@@ -17,6 +17,7 @@ use taranis_runtime::{
     io::{BlockingOp, Completion, File, FileAccess, FileOps, IoFailure, Outcome, Ticket},
 };
 
+use super::{health::Health, store::CatalogStore};
 use crate::{
     catalog::{Catalog, Recording, layout::FILE_NAME},
     context::is_snapshot,
@@ -40,7 +41,7 @@ pub(super) struct Sealer {
 }
 
 /// The result of one duty cycle of the sealer.
-pub(super) enum SealerStatus {
+enum SealerStatus {
     Worked(usize),
     /// All bytes of this recording are on disk.
     Synced(i64),
@@ -79,8 +80,11 @@ impl Sealer {
         }
     }
 
-    /// Queues a recording that has stopped, or whose files have changed.
-    pub(super) fn add(&mut self, recording: &Recording, now_ns: i64) {
+    /// Queues a recording that has stopped, or whose files have changed, if it may be sealed.
+    pub(super) fn add(&mut self, id: i64, store: &CatalogStore, now_ns: i64) {
+        let Some(recording) = store.catalog().sealable(id) else {
+            return;
+        };
         // Snapshots are never extended, so they need no delay.
         if is_snapshot(&recording.original_channel) {
             self.enqueue(recording.id, now_ns);
@@ -104,11 +108,21 @@ impl Sealer {
         self.job.is_none() && self.queue.is_empty()
     }
 
+    pub(super) fn is_busy(&self) -> bool {
+        self.job.is_some()
+    }
+
+    /// Returns the time at which the next job starts, unless one is in progress.
+    pub(super) fn deadline_ns(&self) -> i64 {
+        let next = self.queue.front().filter(|_| !self.is_busy());
+        next.map_or(i64::MAX, |(_, due_ns)| *due_ns)
+    }
+
     /// Returns the ids of the recordings that are queued or are being synced.
-    pub(super) fn pending(&self) -> Vec<i64> {
+    pub(super) fn pending(&self) -> impl Iterator<Item = i64> {
         let queued = self.queue.iter().map(|(id, _)| *id);
         let current = self.job.iter().map(|job| job.recording.id);
-        queued.chain(current).collect()
+        queued.chain(current)
     }
 
     /// Returns whether a recording's unused blocks are being freed. Its files must not be changed
@@ -138,6 +152,24 @@ impl Sealer {
     /// Takes the next step in syncing and trimming the current recording, or starts the next one
     /// that is due. `is_busy` tells whether another operation is changing a recording's files.
     pub(super) fn turn(
+        &mut self,
+        store: &mut CatalogStore,
+        health: &mut Health,
+        is_busy: impl Fn(i64) -> bool,
+        cycle: &mut Cycle<'_>,
+    ) -> usize {
+        match self.step(store.catalog(), is_busy, cycle) {
+            SealerStatus::Worked(work) => return work,
+            SealerStatus::Synced(id) => store.seal(id),
+            SealerStatus::Failed(id, failure) => {
+                store.forbid_seal(id);
+                health.report_error(&format!("recording {id}: syncing failed: {failure}"));
+            }
+        }
+        1
+    }
+
+    fn step(
         &mut self,
         catalog: &Catalog,
         is_busy: impl Fn(i64) -> bool,

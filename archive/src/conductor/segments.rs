@@ -1,235 +1,187 @@
-//! Handlers for requests that detach, purge, delete or reattach the segments at the start of a
-//! recording (07 §5.4, §5.5).
+//! Handlers for the requests that change a recording's segment files (07 §5), and the rule that
+//! only one such operation may run on a recording at a time.
+//!
+//! The operations themselves are in `truncation.rs`, `removal.rs`, `attachment.rs`, `migration.rs`
+//! and `sealing.rs`.
+
+use std::path::Path;
 
 use taranis_runtime::{
     cycle::Cycle,
-    io::{BlockingOp, Completion, File, FileAccess, FileOps, FileToken, Outcome, Ticket},
-    mem::Region,
+    io::{Completion, FileOps},
 };
-use taranis_transport::log::frame::FRAME_ALIGNMENT;
+use taranis_transport::client::Image;
 
 use super::{
-    core::ConductorState,
-    removal::{RemovalScope, RemovalWaiter},
-    requests::{ClientRequest, Refusal},
+    attachment::Attachments,
+    migration::{Migrations, still_active},
+    recorders::Recorders,
+    refusal::Refusal,
+    removal::{PreparedExtension, RemovalScope, RemovalWaiter, Removals},
+    replays::Replays,
+    sealing::Sealer,
+    services::Services,
+    store::CatalogStore,
+    subscriptions::Subscriptions,
+    truncation::Truncations,
 };
 use crate::{
-    catalog::Recording,
-    frame::{FrameHeader, HEADER},
-    io_failure::failure_of,
-    segment::{SegmentFiles, SegmentName},
+    catalog::{Compaction, Recording},
+    control::ClientRequest,
+    error::ErrorCode,
 };
 
-/// The number of bytes read at once while searching a segment for its first frame.
-const PIECE: usize = 64 << 10;
-
-/// An attach-segments request in progress. It examines the segments before the recording's start
-/// one by one, going backwards, and moves the start to include each.
-#[derive(Debug)]
-pub(super) struct Attachment {
-    asked: ClientRequest,
-    recording: Recording,
-    files: SegmentFiles,
-    buffer: Region,
-    /// The stream position at which the segment being examined begins.
-    base: i64,
-    /// The file offset of the chunk being examined.
-    offset: usize,
-    attached: i64,
-    state: State,
+/// The components that read or write segment files, and may therefore prevent a change.
+#[derive(Clone, Copy)]
+pub(super) struct FileUsers<'a> {
+    pub(super) recorders: &'a Recorders,
+    pub(super) replays: &'a Replays,
 }
 
-#[derive(Debug)]
-enum State {
-    List(Option<Ticket>),
-    /// The preceding segment is to be examined next.
-    Next,
-    Open(Option<Ticket>),
-    Read(File, Option<Ticket>),
-    /// A chunk has been read into the buffer.
-    Piece(File),
-    Failed(String),
+/// The operations on segment files that are in progress.
+pub(super) struct Segments {
+    truncations: Truncations,
+    removals: Removals,
+    attachments: Attachments,
+    migrations: Migrations,
+    sealer: Sealer,
 }
 
-/// The result of searching one chunk of a segment for a frame.
-enum FrameSearch {
-    /// The chunk contains no frame.
-    Nothing,
-    /// The first frame is at this file offset, and belongs to the recording.
-    Frame(usize),
-}
-
-impl Attachment {
-    fn new(asked: ClientRequest, recording: Recording) -> Self {
+impl Segments {
+    pub(super) fn new(directory: &Path) -> Self {
         Self {
-            asked,
-            files: SegmentFiles::default(),
-            buffer: Region::heap(PIECE),
-            base: recording.start_position,
-            offset: 0,
-            attached: 0,
-            state: State::List(None),
-            recording,
+            truncations: Truncations::default(),
+            removals: Removals::new(directory.to_owned()),
+            attachments: Attachments::default(),
+            migrations: Migrations::default(),
+            sealer: Sealer::new(directory.to_owned()),
         }
     }
 
-    pub(super) fn recording_id(&self) -> i64 {
-        self.recording.id
+    /// Returns whether a truncation or migration is moving the recording's stop position and has
+    /// not been answered yet. Nothing may rely on that position meanwhile.
+    pub(super) fn is_being_cut(&self, id: i64) -> bool {
+        self.truncations.involve(id)
+            || self.migrations.move_stop_of(id)
+            || self.removals.are_cutting(id)
     }
 
-    /// Handles the result of an I/O operation if this request submitted it, and otherwise returns
-    /// it to the caller.
-    pub(super) fn ended(
-        &mut self,
-        completion: Completion,
-        files: &mut FileOps,
-    ) -> Option<Completion> {
-        let ours = Some(completion.ticket);
-        self.state = match (&self.state, completion.outcome) {
-            (State::List(ticket), Outcome::Entries(entries)) if *ticket == ours => {
-                match SegmentFiles::among(&entries) {
-                    Ok(files) => {
-                        self.files = files;
-                        State::Next
-                    }
-                    Err(error) => State::Failed(error.to_string()),
-                }
-            }
-            (State::Open(ticket), Outcome::File(token)) if *ticket == ours => adopt(token, files),
-            (State::Read(file, ticket), Outcome::Moved(PIECE)) if *ticket == ours => {
-                State::Piece(*file)
-            }
-            (State::Read(file, ticket), other) if *ticket == ours => {
-                files.release(*file);
-                State::Failed(format!("read failed: {}", failure_of(&other)))
-            }
-            (State::List(ticket) | State::Open(ticket), other) if *ticket == ours => {
-                State::Failed(failure_of(&other).to_string())
-            }
-            (_, outcome) => {
-                return Some(Completion {
-                    outcome,
-                    ..completion
-                });
-            }
-        };
-        None
+    /// Returns whether an image is waiting to extend the recording, and its subscription is open.
+    pub(super) fn is_being_extended(&self, id: i64, subscriptions: &Subscriptions) -> bool {
+        let mut waiting = self.removals.extending_subscriptions(id);
+        waiting.any(|subscription_id| subscriptions.is_open(subscription_id))
     }
 
-    /// Finds the first frame in the buffered chunk, and checks that it belongs to the recording.
-    fn find_first_frame(&self) -> Result<FrameSearch, String> {
-        for at in (0..PIECE).step_by(FRAME_ALIGNMENT as usize) {
-            let mut bytes = [0; HEADER];
-            let read = self.buffer.read(at, &mut bytes);
-            read.map_err(|error| error.to_string())?;
-            let Some(header) = FrameHeader::read(&bytes).filter(|header| header.length > 0) else {
-                continue;
-            };
-            let place = self.recording.geometry.shape().place(self.base);
-            let pairs = [
-                ("term id", header.term_id, place.term_id),
-                ("stream id", header.stream_id, self.recording.stream_id),
-            ];
-            for (what, actual, expected) in pairs {
-                if actual != expected {
-                    return Err(format!(
-                        "{what} does not match: actual={actual} expected={expected}"
-                    ));
-                }
-            }
-            return Ok(FrameSearch::Frame(self.offset + at));
-        }
-        Ok(FrameSearch::Nothing)
+    pub(super) fn is_migrating(&self, id: i64) -> bool {
+        self.migrations.involve(id)
     }
 
-    /// Moves on to the preceding segment. Returns true if there is none.
-    fn next_segment(&mut self) -> bool {
-        let length = i64::from(self.recording.geometry.segment_length());
-        let below = self.base - length;
-        let mut found = self.files.of(self.recording.id);
-        let Some((_, found)) = found.find(|(base, _)| *base == below) else {
-            return true;
-        };
-        self.state = if found == length.unsigned_abs() {
-            self.base = below;
-            self.offset = 0;
-            State::Open(None)
+    /// Fails if another operation is changing the recording's files. Only one may run at a time.
+    fn check_no_file_operation(&self, id: i64) -> Result<(), Refusal> {
+        if self.is_migrating(id) {
+            Err(in_progress("migrate", id))
+        } else if self.removals.are_purging(id) || self.is_being_cut(id) {
+            Err(in_progress("delete", id))
+        } else if self.attachments.involve(id) {
+            Err(in_progress("attach", id))
         } else {
-            State::Failed(format!(
-                "fileLength={found} not equal to segmentLength={length}"
-            ))
-        };
-        false
-    }
-}
-
-fn adopt(token: FileToken, files: &mut FileOps) -> State {
-    match files.adopt(token) {
-        Ok(file) => State::Read(file, None),
-        Err(full) => State::Failed(full.to_string()),
-    }
-}
-
-impl ConductorState {
-    /// Checks that the recording's start may move to `new_start`. The checks run in the same order
-    /// as in Aeron (07 §5.4).
-    fn check_detach(&self, recording: &Recording, new_start: i64) -> Result<(), Refusal> {
-        let generic = |words: String| Err(Refusal::generic(words));
-        if new_start != recording.segment_base(new_start) {
-            return generic(format!(
-                "invalid segment start: newStartPosition={new_start}"
-            ));
-        }
-        let first = recording.segment_base(recording.start_position);
-        let lower = recording.geometry.next_base(first);
-        if new_start < lower {
-            return generic(format!(
-                "invalid detach: newStartPosition={new_start} lowerBound={lower}"
-            ));
-        }
-        let end = self
-            .recorded_position(recording.id)
-            .or_else(|| recording.stop.map(|stop| stop.position))
-            .unwrap_or(recording.start_position);
-        let upper = recording.segment_base(end);
-        if new_start > upper {
-            return generic(format!(
-                "invalid detach: in use, newStartPosition={new_start} upperBound={upper}"
-            ));
-        }
-        let replays = self.replays.iter();
-        let lowest = replays
-            .filter(|replay| replay.reads(recording.id))
-            .min_by_key(|replay| replay.words.position());
-        match lowest {
-            Some(replay) if replay.words.position() < new_start => generic(format!(
-                "invalid detach: replay in progress -  state={} newStartPosition={new_start} upperBound={} {}",
-                replay.state_name(),
-                recording.segment_base(replay.words.position()),
-                replay.stream()
-            )),
-            _ => Ok(()),
+            Ok(())
         }
     }
 
-    pub(super) fn move_start(&mut self, id: i64, position: i64) -> Result<(), Refusal> {
-        let changes = self.catalog.start_moved(id, position)?;
-        self.stage(changes);
-        Ok(())
-    }
-
-    pub(super) fn detach_segments(
+    pub(super) fn truncate(
         &mut self,
         asked: ClientRequest,
         id: i64,
-        new_start: i64,
+        position: i64,
+        services: &mut Services,
+        users: FileUsers<'_>,
     ) -> Result<(), Refusal> {
-        let recording = self.recording(id)?.clone();
-        self.check_detach(&recording, new_start)?;
+        let recording = services.store.recording(id)?.clone();
+        let Some(stop) = recording.stop.filter(|_| !users.recorders.is_active(id)) else {
+            return Err(Refusal::new(
+                ErrorCode::ActiveRecording,
+                "cannot truncate active recording",
+            ));
+        };
+        let start = recording.start_position;
+        if position < start || position > stop.position || position % 32 != 0 {
+            let reason = format!(
+                "invalid position {position}: start={start} stop={} alignment=32",
+                stop.position
+            );
+            return Err(Refusal::new(ErrorCode::InvalidPosition, reason));
+        }
         self.check_no_file_operation(id)?;
-        self.move_start(id, new_start)?;
-        self.ok_once_written(asked, 0);
+        if [recording.segment_base(position), start, stop.position].contains(&position) {
+            let store = &mut services.store;
+            return self.cut(asked, &recording, position, store, users.replays);
+        }
+        self.truncations
+            .add(asked, recording, position, &services.context.dir);
         Ok(())
+    }
+
+    /// Moves the stop position and removes the data after it. This runs even if the position is
+    /// unchanged, to remove data left by a crash.
+    fn cut(
+        &mut self,
+        asked: ClientRequest,
+        recording: &Recording,
+        position: i64,
+        store: &mut CatalogStore,
+        replays: &Replays,
+    ) -> Result<(), Refusal> {
+        let id = recording.id;
+        let known = store.edit(|catalog| catalog.stop_moved(id, position))?;
+        replays.abort_of(id);
+        let scope = if position == recording.start_position {
+            RemovalScope::EVERYTHING
+        } else {
+            RemovalScope::behind(recording, position)
+        };
+        self.removals
+            .add(id, scope, known, RemovalWaiter::Cut(asked));
+        Ok(())
+    }
+
+    pub(super) fn purge(
+        &mut self,
+        asked: ClientRequest,
+        id: i64,
+        store: &mut CatalogStore,
+        users: FileUsers<'_>,
+    ) -> Result<(), Refusal> {
+        let recording = store.recording(id)?;
+        if users.replays.read(id) {
+            let reason = format!("cannot purge recording with active replay {id}");
+            return Err(Refusal::new(ErrorCode::ActiveRecording, reason));
+        }
+        if recording.stop.is_none() || users.recorders.is_active(id) {
+            let reason = format!("cannot purge active recording {id}");
+            return Err(Refusal::new(ErrorCode::ActiveRecording, reason));
+        }
+        self.check_no_file_operation(id)?;
+        let known = store.edit(|catalog| catalog.purged(id))?;
+        let then = RemovalWaiter::Purged(asked);
+        self.removals.add(id, RemovalScope::EVERYTHING, known, then);
+        Ok(())
+    }
+
+    /// Moves a recording's start to `new_start`, and returns the detached segments.
+    pub(super) fn detach(
+        &self,
+        id: i64,
+        new_start: i64,
+        store: &mut CatalogStore,
+        users: FileUsers<'_>,
+    ) -> Result<RemovalScope, Refusal> {
+        let recording = store.recording(id)?;
+        check_detach(recording, new_start, users)?;
+        self.check_no_file_operation(id)?;
+        let first = recording.segment_base(recording.start_position);
+        store.move_start(id, new_start)?;
+        Ok(RemovalScope::segments(first..new_start))
     }
 
     pub(super) fn purge_segments(
@@ -237,136 +189,210 @@ impl ConductorState {
         asked: ClientRequest,
         id: i64,
         new_start: i64,
+        store: &mut CatalogStore,
+        users: FileUsers<'_>,
     ) -> Result<(), Refusal> {
-        let recording = self.recording(id)?.clone();
-        self.check_detach(&recording, new_start)?;
-        self.check_no_file_operation(id)?;
-        self.move_start(id, new_start)?;
-        let first = recording.segment_base(recording.start_position);
-        self.remove(
-            id,
-            RemovalScope::segments(first..new_start),
-            RemovalWaiter::Purged(asked),
-        );
+        let scope = self.detach(id, new_start, store, users)?;
+        let then = RemovalWaiter::Purged(asked);
+        self.removals.add(id, scope, store.mark(), then);
         Ok(())
     }
 
-    pub(super) fn delete_detached_segments(
+    pub(super) fn delete_detached(
         &mut self,
         asked: ClientRequest,
         id: i64,
+        store: &CatalogStore,
     ) -> Result<(), Refusal> {
-        let recording = self.recording(id)?;
+        let recording = store.recording(id)?;
         let start = recording.segment_base(recording.start_position);
         self.check_no_file_operation(id)?;
-        self.remove(
-            id,
-            RemovalScope::segments(i64::MIN..start),
-            RemovalWaiter::Purged(asked),
-        );
+        let scope = RemovalScope::segments(i64::MIN..start);
+        let then = RemovalWaiter::Purged(asked);
+        self.removals.add(id, scope, store.mark(), then);
         Ok(())
     }
 
-    pub(super) fn attach_segments(&mut self, asked: ClientRequest, id: i64) -> Result<(), Refusal> {
-        let recording = self.recording(id)?.clone();
-        self.check_no_file_operation(id)?;
-        if self.is_losing_files(id) {
-            let words = format!("another delete operation in progress for recording id: {id}");
-            return Err(Refusal::generic(words));
-        }
-        self.attachments.push(Attachment::new(asked, recording));
-        Ok(())
-    }
-
-    pub(super) fn turn_attachments(&mut self, cycle: &mut Cycle<'_>) -> usize {
-        let mut left = std::mem::take(&mut self.attachments);
-        let before = left.len();
-        left.retain_mut(|attachment| !self.turn_attachment(attachment, cycle));
-        let over = before - left.len();
-        self.attachments = left;
-        over
-    }
-
-    /// Advances one attach-segments request, and returns whether it has finished.
-    fn turn_attachment(&mut self, attachment: &mut Attachment, cycle: &mut Cycle<'_>) -> bool {
-        match &mut attachment.state {
-            State::List(ticket @ None) => {
-                let path = self.context.dir.clone();
-                *ticket = cycle.chores.ask(BlockingOp::ReadDirectory { path }).ok();
-            }
-            State::Next => {
-                if attachment.next_segment() {
-                    self.ok_once_written(attachment.asked, attachment.attached);
-                    return true;
-                }
-            }
-            State::Open(ticket @ None) => {
-                let name = SegmentName {
-                    recording_id: attachment.recording.id,
-                    base: attachment.base,
-                };
-                let blocking_op = name.open_in(&self.context.dir, FileAccess::Buffered);
-                *ticket = cycle.chores.ask(blocking_op).ok();
-            }
-            State::Read(file, ticket @ None) => {
-                let span = attachment.buffer.span(0, PIECE);
-                let span = span.expect("the buffer has a piece's length");
-                *ticket = cycle.files.read(*file, span, attachment.offset as u64).ok();
-            }
-            State::Piece(file) => {
-                let file = *file;
-                return self.examine_chunk(attachment, file, cycle.files);
-            }
-            State::Failed(words) => {
-                let refusal = Refusal::generic(words);
-                self.refuse(attachment.asked, &refusal);
-                return true;
-            }
-            State::List(Some(_)) | State::Open(Some(_)) | State::Read(_, Some(_)) => {}
-        }
-        false
-    }
-
-    fn examine_chunk(
+    pub(super) fn attach(
         &mut self,
-        attachment: &mut Attachment,
-        file: File,
-        files: &mut FileOps,
-    ) -> bool {
-        let seen = attachment.find_first_frame();
-        let term_length = attachment.recording.geometry.shape().term_length();
-        if let Ok(FrameSearch::Nothing) = seen {
-            attachment.offset += PIECE;
-            if attachment.offset < term_length.unsigned_abs() as usize {
-                attachment.state = State::Read(file, None);
-                return false;
-            }
+        asked: ClientRequest,
+        id: i64,
+        store: &CatalogStore,
+    ) -> Result<(), Refusal> {
+        let recording = store.recording(id)?;
+        self.check_no_file_operation(id)?;
+        if self.removals.involve(id) {
+            return Err(in_progress("delete", id));
         }
-        files.release(file);
-        let (id, base) = (attachment.recording.id, attachment.base);
-        let offset = match seen {
-            Ok(FrameSearch::Frame(offset)) => offset,
-            Ok(FrameSearch::Nothing) => {
-                attachment.state = State::Failed(format!(
-                    "fragment not found in first term of segment {id}-{base}.rec"
-                ));
-                return false;
-            }
-            Err(words) => {
-                attachment.state = State::Failed(words);
-                return false;
-            }
-        };
-        attachment.attached += 1;
-        if let Err(refusal) = self.move_start(id, base + offset as i64) {
-            self.refuse(attachment.asked, &refusal);
-            return true;
-        }
-        if offset > 0 {
-            self.ok_once_written(attachment.asked, attachment.attached);
-            return true;
-        }
-        attachment.state = State::Next;
-        false
+        self.attachments.add(asked, recording.clone());
+        Ok(())
     }
+
+    pub(super) fn migrate(
+        &mut self,
+        asked: ClientRequest,
+        src_id: i64,
+        dst_id: i64,
+        store: &mut CatalogStore,
+        subscriptions: &Subscriptions,
+    ) -> Result<(), Refusal> {
+        let (src, dst) = (store.recording(src_id)?, store.recording(dst_id)?);
+        if self.is_being_extended(src_id, subscriptions) {
+            return Err(still_active(src_id));
+        }
+        let migration = Migrations::plan(asked, src, dst)?;
+        if migration.is_append() && self.is_being_extended(dst_id, subscriptions) {
+            return Err(still_active(dst_id));
+        }
+        self.check_no_file_operation(src_id)?;
+        self.check_no_file_operation(dst_id)?;
+        self.migrations.add(migration, store)
+    }
+
+    /// Removes any data after the stop position before an extension starts. An interrupted
+    /// truncation may have left such data. Recovery would mistake it for part of the extension, and
+    /// the old segment files would collide with the new ones.
+    pub(super) fn prepare_extension(
+        &mut self,
+        recording: &Recording,
+        subscription_id: i64,
+        image: Image,
+        store: &CatalogStore,
+    ) {
+        let scope = RemovalScope::behind(recording, image.info().join_position());
+        let then = RemovalWaiter::Extend {
+            subscription_id,
+            image: Box::new(image),
+        };
+        self.removals.add(recording.id, scope, store.mark(), then);
+    }
+
+    /// Takes an extension whose stale data has been removed. Call this after each duty cycle.
+    pub(super) fn take_prepared_extension(&mut self) -> Option<PreparedExtension> {
+        self.removals.take_prepared_extension()
+    }
+
+    /// Queues a stopped recording for background work that syncs its files, frees their unused
+    /// blocks, and seals its catalog entry (marks it as completely on disk).
+    pub(super) fn seal_later(&mut self, id: i64, services: &Services) {
+        self.sealer.add(id, &services.store, services.now.mono_ns);
+    }
+
+    /// Handles a sync that failed after its recording had ended. It is unknown which recording that
+    /// was, so none of the recently stopped ones may be sealed.
+    pub(super) fn forbid_pending_seals(&self, store: &mut CatalogStore) {
+        self.sealer.pending().for_each(|id| store.forbid_seal(id));
+    }
+
+    /// Plans the removal of the catalog entries of purged recordings whose files are gone.
+    pub(super) fn compaction(&self, services: &Services) -> Option<Compaction> {
+        let capacity = services.context.catalog_capacity.0;
+        let has_files = |id| self.removals.leave_files_of(id);
+        Compaction::plan(services.store.catalog(), capacity, has_files)
+    }
+
+    pub(super) fn is_busy(&self) -> bool {
+        self.is_changing_files() || self.attachments.are_busy() || self.sealer.is_busy()
+    }
+
+    fn is_changing_files(&self) -> bool {
+        self.truncations.are_busy() || self.removals.are_busy() || self.migrations.are_busy()
+    }
+
+    pub(super) fn deadline_ns(&self) -> i64 {
+        self.sealer.deadline_ns()
+    }
+
+    /// Hurries the remaining work, because the archive is shutting down.
+    pub(super) fn close(&mut self) {
+        self.sealer.close();
+    }
+
+    /// Returns whether all work that must precede a shutdown is done.
+    pub(super) fn is_finished(&self) -> bool {
+        !self.is_changing_files() && self.sealer.is_idle()
+    }
+
+    /// Handles the result of an I/O operation if one of the operations submitted it, and otherwise
+    /// returns it to the caller.
+    pub(super) fn ended(
+        &mut self,
+        completion: Completion,
+        files: &mut FileOps,
+    ) -> Option<Completion> {
+        let left = self.truncations.ended(completion, files)?;
+        let left = self.removals.ended(left)?;
+        let left = self.migrations.ended(left)?;
+        let left = self.attachments.ended(left, files)?;
+        self.sealer.ended(left, files)
+    }
+
+    pub(super) fn turn(
+        &mut self,
+        services: &mut Services,
+        replays: &Replays,
+        cycle: &mut Cycle<'_>,
+    ) -> usize {
+        let mut work = 0;
+        while let Some((checked, verdict)) = self.truncations.poll(cycle) {
+            let (asked, store) = (checked.asked, &mut services.store);
+            let cut = |()| self.cut(asked, &checked.recording, checked.position, store, replays);
+            if let Err(refusal) = verdict.and_then(cut) {
+                services.sessions.refuse(asked, &refusal);
+            }
+            work += 1;
+        }
+        let Self {
+            removals,
+            migrations,
+            sealer,
+            ..
+        } = self;
+        work += removals.turn(services, sealer, cycle.chores);
+        work += self.attachments.turn(services, cycle);
+        work += migrations.turn(services, removals, sealer, replays, cycle);
+        let is_changing = |id| removals.involve(id) || migrations.involve(id);
+        work + sealer.turn(
+            &mut services.store,
+            &mut services.health,
+            is_changing,
+            cycle,
+        )
+    }
+}
+
+fn in_progress(what: &str, id: i64) -> Refusal {
+    Refusal::generic(format!(
+        "another {what} operation in progress for recording id: {id}"
+    ))
+}
+
+/// Checks that the recording's start may move to `new_start`. The checks run in the same order as
+/// in Aeron (07 §5.4).
+fn check_detach(
+    recording: &Recording,
+    new_start: i64,
+    users: FileUsers<'_>,
+) -> Result<(), Refusal> {
+    let generic = |words: String| Err(Refusal::generic(words));
+    if new_start != recording.segment_base(new_start) {
+        return generic(format!(
+            "invalid segment start: newStartPosition={new_start}"
+        ));
+    }
+    let first = recording.segment_base(recording.start_position);
+    let lower = recording.geometry.next_base(first);
+    if new_start < lower {
+        return generic(format!(
+            "invalid detach: newStartPosition={new_start} lowerBound={lower}"
+        ));
+    }
+    let end = users.recorders.max_position(recording);
+    let upper = recording.segment_base(end.unwrap_or(recording.start_position));
+    if new_start > upper {
+        return generic(format!(
+            "invalid detach: in use, newStartPosition={new_start} upperBound={upper}"
+        ));
+    }
+    users.replays.must_have_passed(recording, new_start)
 }

@@ -9,7 +9,7 @@ use std::{
 
 use taranis_runtime::{
     clock::Now,
-    config::{Bytes, Nanos},
+    config::{Bytes, ConfigError, Nanos},
     io::{Disk, Durability},
     mem::{
         RegionMapper, RegionSource,
@@ -27,7 +27,7 @@ use taranis_transport::{
 use super::{ArchiveThreadingMode, tokens};
 use crate::{
     catalog::{
-        self, Catalog, CatalogError,
+        self, Catalog, CatalogError, mapped_note,
         repair::{RepairError, Rules, repair},
     },
     context::{Context, TornTail},
@@ -136,6 +136,8 @@ pub struct ArchiveSetup {
     pub(super) names: RegionMapper,
     pub(super) recorder: Link<RecordingSession>,
     pub(super) replayer: Link<ReplaySession>,
+    /// Whether small writes go through mappings of the segment files.
+    pub(super) is_mapped: bool,
     pub(super) token_key: Option<tokens::Key>,
 }
 
@@ -157,6 +159,9 @@ pub enum SetupError {
         "recording_events_enabled=true needs a recording_events_channel, such as aeron:udp?control-mode=dynamic|control=localhost:8030"
     )]
     NoEventsChannel,
+    /// Mapped recording conflicts with another setting.
+    #[error(transparent)]
+    MappedRecording(ConfigError),
     /// The progress file, in which recorders save positions for recovery, could not be used.
     #[error("{}: {cause}", path.display())]
     Progress {
@@ -212,6 +217,7 @@ impl ArchiveSetup {
                 names: RegionMapper::new(Arc::clone(names)),
                 recorder: Link::shared(),
                 replayer: Link::shared(),
+                is_mapped: false,
                 token_key: tokens::system_key(disk),
             }),
             Err(error) => {
@@ -229,6 +235,33 @@ impl ArchiveSetup {
     pub fn with_access_control(mut self, guards: AccessControl) -> Self {
         self.guards = guards;
         self
+    }
+
+    /// Makes the recorder copy small writes into a mapping of the segment file, which saves a
+    /// system call for each. The files have the same bytes. `disk` is the one that was passed to
+    /// [`Self::open`].
+    ///
+    /// This leaves a note in the archive directory, with which recovery allows for the pages that
+    /// are made writable ahead. If that fails, as on a full disk, the archive logs a warning and
+    /// uses ordinary writes.
+    ///
+    /// # Errors
+    /// [`SetupError::MappedRecording`] if [`Context::check_mapped_recording`] fails. The directory
+    /// is then released again.
+    pub fn with_mapped_recording(mut self, disk: &mut dyn Disk) -> Result<Self, SetupError> {
+        if let Err(conflict) = self.context.check_mapped_recording() {
+            self.mark.signal_terminated();
+            return Err(SetupError::MappedRecording(conflict));
+        }
+        let directory = &self.context.dir;
+        match mapped_note::create(disk, directory) {
+            Ok(()) => self.is_mapped = true,
+            Err(error) => {
+                let path = directory.join(mapped_note::FILE_NAME);
+                tracing::warn!("mapped recording is off: {}: {error}", path.display());
+            }
+        }
+        Ok(self)
     }
 
     /// Gives the archive an owner's name, which tells it apart from other archives that use the
@@ -290,6 +323,7 @@ fn recover(
         );
         repaired.push(repair.recording_id);
     }
+    mapped_note::remove_if_spent(disk, &directory, &catalog);
     let progress = Progress::create(names, &path, cache_id).map_err(at)?;
     Ok((catalog, progress, repaired))
 }

@@ -274,7 +274,6 @@ impl Starting {
             subscribe.events,
             (cycle.rng.fork(), cycle.now),
         );
-        core.mark.signal_ready(core.archive_id, cycle.now);
         (subscribe.client, Box::new(core))
     }
 }

@@ -9,11 +9,7 @@ use std::collections::VecDeque;
 use taranis_runtime::cycle::Rng;
 use taranis_transport::uri::ChannelUri;
 
-use super::{
-    core::ConductorState,
-    replay::ReplayParams,
-    requests::{ClientRequest, Refusal},
-};
+use super::{refusal::Refusal, replay_params::ReplayParams};
 pub(super) use crate::secret_rng::{Key, system_key};
 use crate::{
     codecs::ControlRequest,
@@ -55,6 +51,39 @@ impl Tokens {
         self.rng.draw_token().max(1)
     }
 
+    /// Issues a token that lets a session replay a recording within `timeout_ns`.
+    pub(super) fn issue(
+        &mut self,
+        session_id: i64,
+        recording_id: i64,
+        now_ns: i64,
+        timeout_ns: i64,
+    ) -> Result<i64, Refusal> {
+        self.expire(now_ns);
+        if self.given.len() == TOKENS_MAX {
+            return Err(Refusal::generic(format!(
+                "max replay tokens reached {TOKENS_MAX}"
+            )));
+        }
+        let value = self.rng.draw_token();
+        self.given.push_back(Token {
+            value,
+            session_id,
+            recording_id,
+            deadline_ns: now_ns.saturating_add(timeout_ns),
+        });
+        Ok(value)
+    }
+
+    /// Returns the id of the session that a token was issued to, unless the token has expired.
+    pub(super) fn session_of(&mut self, value: i64, recording_id: i64, now_ns: i64) -> Option<i64> {
+        self.expire(now_ns);
+        let mut given = self.given.iter();
+        let token = given.find(|token| token.value == value && token.recording_id == recording_id);
+        token.map(|token| token.session_id)
+    }
+
+    /// Drops the expired tokens. They are dropped on use, so they need no deadline.
     fn expire(&mut self, now_ns: i64) {
         let expired = self
             .given
@@ -77,44 +106,6 @@ pub(super) fn replay_by_token<'a>(request: &ControlRequest<'a>) -> Option<(Repla
             .ok()?
             .has_control_mode_response();
     is_by_token.then_some((ask, token))
-}
-
-impl ConductorState {
-    pub(super) fn give_token(
-        &mut self,
-        asked: ClientRequest,
-        recording_id: i64,
-    ) -> Result<(), Refusal> {
-        self.tokens.expire(self.now.mono_ns);
-        if self.tokens.given.len() == TOKENS_MAX {
-            return Err(Refusal::generic(format!(
-                "max replay tokens reached {TOKENS_MAX}"
-            )));
-        }
-        let value = self.tokens.rng.draw_token();
-        let deadline_ns = self
-            .now
-            .mono_ns
-            .saturating_add(self.settings.connect_timeout.0);
-        self.tokens.given.push_back(Token {
-            value,
-            session_id: asked.session_id,
-            recording_id,
-            deadline_ns,
-        });
-        self.ok(asked, value);
-        Ok(())
-    }
-
-    /// Returns the session that a token was issued to, unless the token has expired or the session
-    /// has closed.
-    pub(super) fn session_of_token(&mut self, value: i64, recording_id: i64) -> Option<i64> {
-        self.tokens.expire(self.now.mono_ns);
-        let mut given = self.tokens.given.iter();
-        let token =
-            given.find(|token| token.value == value && token.recording_id == recording_id)?;
-        Some(token.session_id).filter(|id| self.sessions.contains_key(*id))
-    }
 }
 
 #[cfg(test)]

@@ -19,6 +19,7 @@ use crate::{
     error::ErrorCode,
     gauge::Gauge,
     publication::PendingPublication,
+    timers::next_period_ns,
 };
 
 /// The interval at which the connect response is resent until the client sends a request.
@@ -122,7 +123,7 @@ impl ControlSession {
             deadline_ns: Some(now_ns + timeout_ns),
             timeout_ns,
             resend_ns: now_ns,
-            ping_ns: now_ns.saturating_add(ping_interval_ns),
+            ping_ns: next_period_ns(now_ns, ping_interval_ns),
             ping_interval_ns,
             queue: VecDeque::new(),
             version_is_wrong: is_wrong.then_some(reason),
@@ -140,8 +141,29 @@ impl ControlSession {
         self.counter.show(self.id);
         if let Some(counter) = self.counter.id().and_then(|id| counters.get(id)) {
             counter.refer_to(publication_id);
+        }
+        if !self.counter.is_pending() {
             self.unreferred = None;
         }
+    }
+
+    /// Returns the time of the session's next timer, or `None` if it must run in every duty cycle.
+    /// Until then, it has work only after a request, or if it [is
+    /// disconnected](Self::is_disconnected).
+    pub(crate) fn idle_until_ns(&self) -> Option<i64> {
+        let timer_ns = match self.state {
+            _ if self.unreferred.is_some() => return None,
+            State::Authenticated(_) => self.resend_ns,
+            State::Active(_) if self.queue.is_empty() => self.ping_ns,
+            _ => return None,
+        };
+        let timeout_ns = self.deadline_ns.map_or(i64::MAX, |at| at.saturating_add(1));
+        Some(timer_ns.min(timeout_ns))
+    }
+
+    /// Returns whether the client of an established session has stopped subscribing to responses.
+    pub(crate) fn is_disconnected(&self) -> bool {
+        matches!(&self.state, State::Authenticated(it) | State::Active(it) if !it.is_connected())
     }
 
     /// Passes the client's credentials to the authenticator, unless the client's version is wrong.
@@ -231,8 +253,7 @@ impl ControlSession {
                 if !is_connected {
                     return Err(end("control response publication is not connected"));
                 }
-                self.ping(now_ns);
-                self.drain(now_ns)
+                Ok(self.ping(now_ns) + self.drain(now_ns)?)
             }
             State::Done => Err(end("session closed")),
         }
@@ -395,17 +416,18 @@ impl ControlSession {
         Ok(sent)
     }
 
-    fn ping(&mut self, now_ns: i64) {
+    /// Offers a ping if one is due, and returns the work count.
+    fn ping(&mut self, now_ns: i64) -> usize {
         if now_ns < self.ping_ns || !self.queue.is_empty() {
-            return;
+            return 0;
         }
-        self.ping_ns = now_ns.saturating_add(self.ping_interval_ns);
+        self.ping_ns = next_period_ns(now_ns, self.ping_interval_ns);
         let ping = Ping {
             control_session_id: self.id,
         }
         .to_vec();
         let State::Active(publication) = &mut self.state else {
-            return;
+            return 0;
         };
         match publication.offer(&ping) {
             Ok(_) => self.deadline_ns = None,
@@ -414,6 +436,7 @@ impl ControlSession {
             Err(Refused::AdminAction) => self.ping_ns = now_ns,
             Err(_) => self.deadline_ns = self.deadline_ns.or(Some(now_ns + self.timeout_ns)),
         }
+        1
     }
 }
 

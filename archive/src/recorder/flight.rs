@@ -131,6 +131,11 @@ impl WriteQueue {
         staged
     }
 
+    /// Returns whether a write waits to be submitted.
+    pub(super) fn has_waiting(&self) -> bool {
+        self.writes.iter().any(|it| it.state == WriteState::Waiting)
+    }
+
     pub(super) fn owns(&self, ticket: Ticket) -> bool {
         self.writes
             .iter()

@@ -21,6 +21,8 @@
 //! | `session` | An image together with its writer |
 //! | [`block`] | The blocks of frames taken from the image |
 //! | `open`, `names`, `flight` | The current segment file; directory syncs for new files; in-flight writes |
+//! | `full` | The full segments that wait for their sync |
+//! | `mapped` | The optional mapping of the current segment file |
 //! | `pages`, `copies` | Buffers for partial pages; copies of frames with checksums |
 //! | [`progress`] | The positions saved for crash recovery |
 //! | [`rec_pos`] | The key, label and reader of the `rec-pos` counter |
@@ -28,6 +30,8 @@
 pub mod block;
 mod copies;
 mod flight;
+mod full;
+mod mapped;
 mod names;
 mod open;
 mod pages;

@@ -26,6 +26,11 @@ impl DirectorySync {
         self.unsynced
     }
 
+    /// Returns whether a directory sync is needed and none is in progress.
+    pub(super) fn has_work(&self) -> bool {
+        self.unsynced > 0 && self.under_way.is_none()
+    }
+
     pub(super) fn owns(&self, ticket: Ticket) -> bool {
         self.under_way.is_some_and(|(own, _)| own == ticket)
     }
@@ -37,7 +42,7 @@ impl DirectorySync {
         newest: impl FnOnce() -> PathBuf,
         blocking_ops: &mut BlockingOps,
     ) -> usize {
-        if self.unsynced == 0 || self.under_way.is_some() {
+        if !self.has_work() {
             return 0;
         }
         let asked = blocking_ops.ask(BlockingOp::sync_name(newest()));

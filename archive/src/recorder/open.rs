@@ -124,6 +124,15 @@ impl SegmentOpener {
         self.names.unsynced()
     }
 
+    /// Returns whether [`Self::work`] has something to submit.
+    pub(super) fn has_work(&self) -> bool {
+        match self.state {
+            State::Opening { ticket, .. } => ticket.is_none(),
+            State::Open(_) => self.names.has_work(),
+            State::Closed => false,
+        }
+    }
+
     /// Submits the pending open operation, or a directory sync for new files. Returns the work
     /// count.
     pub(super) fn work(&mut self, directory: &Path, blocking_ops: &mut BlockingOps) -> usize {

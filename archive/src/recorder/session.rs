@@ -7,15 +7,22 @@
 //! | recorded | The recorder, before it updates the `rec-pos` counter and the image's position | Release | The conductor and the replayer |
 //! | stop | The conductor | Release | The recorder |
 
+use std::path::PathBuf;
+
 use taranis_runtime::{
+    clock::Now,
     cycle::Cycle,
-    io::{Completion, FileOps},
+    io::{Completion, FileOps, Wake},
     mem::Word64,
 };
 use taranis_transport::client::{Counter, Image};
 
-use super::{Piece, ProgressSlot, Writer};
+use super::{Piece, ProgressSlot, Writer, mapped::SegmentMap};
 use crate::worker::{Session, Transfers};
+
+/// The time without data that counts as a pause in the stream, in which all full segments are
+/// synced. It is long enough that a briefly descheduled publisher does not cause one.
+const PAUSE_NS: i64 = 5_000_000;
 
 /// The atomic values that the conductor and the recorder share for one recording.
 #[derive(Clone, Debug)]
@@ -36,8 +43,20 @@ pub(crate) struct RecordingSession {
     pub(crate) words: RecordingAtomics,
     /// The time at which the current write started, for the write time counters.
     writing_since_ns: i64,
-    is_stopping: bool,
-    is_over: bool,
+    map: Option<SegmentMap>,
+    /// The time from which the stream counts as paused, if a sync waits for that.
+    pause_ns: Option<i64>,
+    /// Whether the next duty cycle has work even without new data.
+    is_pending: bool,
+    phase: Phase,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Phase {
+    Recording,
+    /// No more data is taken from the image, and the last writes are completing.
+    Stopping,
+    Over,
 }
 
 impl RecordingAtomics {
@@ -71,19 +90,52 @@ impl RecordingSession {
             slot,
             counter: None,
             writing_since_ns: 0,
-            is_stopping: false,
-            is_over: false,
+            map: None,
+            pause_ns: None,
+            is_pending: true,
+            phase: Phase::Recording,
         }
+    }
+
+    /// Makes small writes go through mappings of the segment files in `directory`.
+    pub(crate) fn map_segments(&mut self, directory: PathBuf) {
+        self.map = Some(SegmentMap::new(directory, self.recording_id));
+    }
+
+    /// Returns whether the image has frames that the writer can take.
+    fn has_data(&self) -> bool {
+        let next = self.writer.next_position();
+        self.image.has_data()
+            && self.writer.limit_of_next_turn().is_some_and(|limit| {
+                next == self.writer.recorded().position() || self.image.block(next, limit).is_some()
+            })
+    }
+
+    fn is_asked_to_stop(&self) -> bool {
+        self.words.stop.load_acquire() != 0
+    }
+
+    /// Starts stopping if `is_due`, and returns the work count.
+    fn stop_if(&mut self, is_due: bool) -> usize {
+        let is_new = is_due && self.phase == Phase::Recording;
+        if is_new {
+            self.phase = Phase::Stopping;
+        }
+        usize::from(is_new)
     }
 
     fn write(&mut self, cycle: &mut Cycle<'_>) -> usize {
         let mut work = 0;
-        self.writer.begin_turn();
-        while !self.is_stopping
+        let is_paused = self.pause_ns.is_some_and(|at| cycle.now.mono_ns >= at);
+        self.writer.begin_turn_with(is_paused);
+        while self.phase == Phase::Recording
             && let Some(limit) = self.writer.limit()
             && let Some(block) = self.image.block(self.writer.next_position(), limit)
         {
-            self.writer.take(&Piece::of(&block), cycle.files);
+            let (piece, writer) = (Piece::of(&block), &mut self.writer);
+            if !self.map.as_mut().is_some_and(|it| writer.store(&piece, it)) {
+                writer.take(&piece, cycle.files);
+            }
             work += 1;
         }
         work + self.writer.work(cycle.files, cycle.chores)
@@ -118,7 +170,29 @@ impl Session for RecordingSession {
     const ROLE: &'static str = "archive-recorder";
 
     fn ended(&mut self, completion: Completion, files: &mut FileOps) -> Option<Completion> {
-        self.writer.ended(completion, files)
+        let mut left = self.writer.ended(completion, files);
+        if let Some(map) = &mut self.map {
+            left = left.and_then(|left| map.ended(left));
+        }
+        self.is_pending |= left.is_none();
+        left
+    }
+
+    fn has_work(&self, now_ns: i64) -> bool {
+        self.is_pending
+            || self.has_data()
+            || self.pause_ns.is_some_and(|at| now_ns >= at)
+            || self.is_asked_to_stop()
+            || self.is_at_end()
+    }
+
+    fn request_wake(&self, now: Now, wake: &mut Wake) {
+        if self.is_pending {
+            wake.tick(now);
+        }
+        if let Some(pause_ns) = self.pause_ns {
+            wake.at(pause_ns);
+        }
     }
 
     fn turn(&mut self, cycle: &mut Cycle<'_>, writes: &mut Transfers) -> usize {
@@ -126,28 +200,38 @@ impl Session for RecordingSession {
         if self.writer.next_position() == acknowledged {
             self.writing_since_ns = now_ns;
         }
-        self.is_stopping |= self.words.stop.load_acquire() != 0;
-        let mut work = self.write(cycle);
+        let mut work = self.stop_if(self.is_asked_to_stop()) + self.write(cycle);
         let written = self.writer.recorded().position() - acknowledged;
         if written > 0 {
             writes.add(written, now_ns - self.writing_since_ns);
             self.writing_since_ns = now_ns;
             self.acknowledge();
+            self.pause_ns = None;
             work += 1;
         }
-        self.is_stopping |= self.is_at_end();
-        if self.is_stopping && self.writer.is_settled() {
-            self.writer.close(cycle.files);
-            self.is_over = true;
+        work += self.stop_if(self.is_at_end());
+        let is_stopping = self.phase == Phase::Stopping;
+        if let Some(map) = &mut self.map {
+            let open = self.writer.open_base().filter(|_| !is_stopping);
+            work += map.work(open, cycle.chores);
         }
+        if is_stopping && self.writer.is_settled() && self.map.iter().all(SegmentMap::is_closed) {
+            self.writer.close(cycle.files);
+            self.phase = Phase::Over;
+        }
+        let pause_ns = self.pause_ns.unwrap_or(now_ns + PAUSE_NS);
+        self.pause_ns = (!is_stopping && self.writer.awaits_pause()).then_some(pause_ns);
+        self.is_pending =
+            is_stopping || self.writer.has_work() || self.map.iter().any(SegmentMap::has_work);
         work
     }
 
     fn stop(&mut self) {
-        self.is_stopping = true;
+        self.stop_if(true);
+        self.is_pending = true;
     }
 
     fn is_over(&self) -> bool {
-        self.is_over
+        self.phase == Phase::Over
     }
 }

@@ -5,11 +5,12 @@ use taranis_runtime::{
     agent::{Agent, Fault, WorkStatus},
     cycle::Cycle,
     mem::Word64,
+    scheduler::Probe,
 };
 
 use super::{
-    Session, Worker,
-    link::{Command, QUEUE_LENGTH, send_all},
+    Cycles, Session, Worker,
+    link::{Command, Presence, QUEUE_LENGTH, send_all},
 };
 use crate::io_failure::may_be_lost_write;
 
@@ -22,7 +23,7 @@ pub(super) struct WorkerAgent<S> {
     commands: Receiver<Command<S>>,
     /// The queue that returns finished sessions. Dropping it tells the conductor that the agent has
     /// closed.
-    back: Option<Sender<Box<S>>>,
+    back: Option<(Sender<Box<S>>, Presence)>,
     /// The time from which the agent stops its sessions itself, because the conductor has gone or
     /// has not ended them during shutdown.
     deadline_ns: i64,
@@ -34,7 +35,7 @@ pub(super) struct WorkerAgent<S> {
 impl<S: Session> WorkerAgent<S> {
     pub(super) fn new(
         commands: Receiver<Command<S>>,
-        back: Sender<Box<S>>,
+        back: (Sender<Box<S>>, Presence),
         late_failures: Word64,
     ) -> Self {
         Self {
@@ -44,6 +45,10 @@ impl<S: Session> WorkerAgent<S> {
             deadline_ns: i64::MAX,
             late_failures,
         }
+    }
+
+    fn cycles(&mut self) -> Option<&mut Cycles> {
+        self.worker.meters.as_mut()?.cycles.as_mut()
     }
 
     fn take_commands(&mut self, cycle: &Cycle<'_>) -> usize {
@@ -78,6 +83,18 @@ impl<S: Session> Agent for WorkerAgent<S> {
         true
     }
 
+    fn has_work(&mut self, probe: Probe) -> bool {
+        let now_ns = probe.now.mono_ns;
+        if let Some(cycles) = self.cycles() {
+            cycles.show(now_ns);
+        }
+        let is_orphaned = || self.back.as_ref().is_some_and(|(_, it)| it.is_alone());
+        self.worker.has_work(now_ns)
+            || !self.commands.is_empty()
+            || !self.worker.over.is_empty()
+            || !self.worker.sessions.is_empty() && is_orphaned()
+    }
+
     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         let mut work = self.take_commands(cycle);
         for completion in cycle.mail.take_completions() {
@@ -92,10 +109,13 @@ impl<S: Session> Agent for WorkerAgent<S> {
             self.worker.sessions.iter_mut().for_each(|one| one.stop());
         }
         work += self.worker.turn(cycle);
-        if let Some(back) = &self.back {
+        if let Some((back, _)) = &self.back {
             work += send_all(&mut self.worker.over, back);
         }
-        cycle.wake.tick(cycle.now);
+        match self.cycles() {
+            Some(cycles) => cycles.request_wake(cycle.now, cycle.wake),
+            None => cycle.wake.tick(cycle.now),
+        }
         Ok(WorkStatus::Worked(work))
     }
 
@@ -104,6 +124,7 @@ impl<S: Session> Agent for WorkerAgent<S> {
             return Ok(WorkStatus::Finished);
         }
         self.deadline_ns = self.deadline_ns.min(cycle.now.mono_ns + TIMEOUT_NS);
+        cycle.wake.tick(cycle.now);
         self.do_work(cycle)
     }
 

@@ -2,7 +2,7 @@
 //! conductor's duty cycle or as a separate agent. A session is one recording or replay that the
 //! worker runs.
 
-use std::collections::VecDeque;
+use std::{collections::VecDeque, sync::Arc};
 
 use crossbeam_channel::{Receiver, Sender, TryRecvError, bounded};
 use taranis_runtime::{
@@ -45,6 +45,22 @@ struct Queues<S> {
     untaken: Receiver<Command<S>>,
     over: Receiver<Box<S>>,
     close_deadline_ns: Option<i64>,
+    presence: Presence,
+}
+
+/// One of a pair of tokens, which the conductor and an agent hold beside their queues. Unlike a
+/// queue, it shows that the other side has gone without taking an item.
+pub(super) struct Presence(Arc<()>);
+
+impl Presence {
+    fn pair() -> (Self, Self) {
+        let shared = Arc::new(());
+        (Self(Arc::clone(&shared)), Self(shared))
+    }
+
+    pub(super) fn is_alone(&self) -> bool {
+        Arc::strong_count(&self.0) == 1
+    }
 }
 
 /// An error which means that a worker will never return some sessions. The next startup recovers
@@ -73,13 +89,15 @@ impl<S: Session> Link<S> {
     pub(crate) fn dedicate(&mut self) -> (&'static str, Box<dyn Agent>) {
         let (commands, untaken) = bounded(QUEUE_LENGTH);
         let (back, over) = bounded(QUEUE_LENGTH);
-        let agent = WorkerAgent::new(untaken.clone(), back, self.late_failures.clone());
+        let (presence, theirs) = Presence::pair();
+        let agent = WorkerAgent::new(untaken.clone(), (back, theirs), self.late_failures.clone());
         self.agent = Some(Queues {
             unsent: VecDeque::new(),
             commands,
             untaken,
             over,
             close_deadline_ns: None,
+            presence,
         });
         (S::ROLE, Box::new(agent))
     }
@@ -119,6 +137,28 @@ impl<S: Session> Link<S> {
         files: &mut FileOps,
     ) -> Option<Completion> {
         self.own.ended(completion, files)
+    }
+
+    /// Returns whether the inline worker has work.
+    pub(crate) fn has_inline_work(&self, now_ns: i64) -> bool {
+        self.own.has_work(now_ns)
+    }
+
+    /// Runs only the inline worker, which has no sessions while there is an agent.
+    pub(crate) fn turn_inline(&mut self, cycle: &mut Cycle<'_>) -> usize {
+        self.own.turn(cycle)
+    }
+
+    /// Returns whether the conductor has something to send to the worker or to take from it.
+    pub(crate) fn has_changes(&self) -> bool {
+        !self.own.over.is_empty()
+            || self.own.awaits_meters
+            || self.agent.as_ref().is_some_and(|queues| {
+                !queues.unsent.is_empty()
+                    || !queues.over.is_empty()
+                    || queues.presence.is_alone()
+                    || self.late_failures.load_acquire() != self.late_failures_seen
+            })
     }
 
     pub(crate) fn turn(&mut self, cycle: &mut Cycle<'_>) -> usize {
@@ -186,7 +226,7 @@ impl<S: Session> Link<S> {
 impl<S> Worker<S> {
     pub(super) fn handle(&mut self, command: Command<S>) {
         match command {
-            Command::Show(meters) => self.meters = Some(meters),
+            Command::Show(meters) => (self.meters, self.awaits_meters) = (Some(meters), true),
             Command::Work(session) => self.sessions.push(session),
         }
     }

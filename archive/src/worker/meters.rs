@@ -1,6 +1,11 @@
 //! Counters for the archive's read and write times, bytes transferred and duty cycle times
 //! (07 §11).
 
+use taranis_runtime::{
+    clock::Now,
+    io::{Wake, queues::TICK_NS},
+};
+
 use crate::gauge::Gauge;
 
 /// The counters of the recorder or the replayer.
@@ -35,6 +40,12 @@ pub(crate) struct Cycles {
 }
 
 impl Meters {
+    /// Returns whether the driver has yet to add a counter.
+    pub(super) fn is_pending(&self) -> bool {
+        self.transfers.iter().any(Gauge::is_pending)
+            || self.cycles.as_ref().is_some_and(Cycles::is_pending)
+    }
+
     pub(super) fn show(&mut self, transfers: &Transfers, now_ns: i64) {
         let [max, bytes, total] = &mut self.transfers;
         max.show(transfers.max_ns);
@@ -65,7 +76,19 @@ impl Cycles {
         }
     }
 
-    /// Measures the last duty cycle and updates the counters. Call this once per duty cycle.
+    pub(crate) fn is_pending(&self) -> bool {
+        self.gauges.iter().any(Gauge::is_pending)
+    }
+
+    /// Requests a duty cycle at the last tick that is well within the threshold, so that an idle
+    /// thread's sleep does not count as a stall.
+    pub(crate) fn request_wake(&self, now: Now, wake: &mut Wake) {
+        let wait_ns = self.threshold_ns.saturating_sub(2 * TICK_NS).max(0);
+        wake.tick_from(now.mono_ns.saturating_add(wait_ns).saturating_add(1));
+    }
+
+    /// Measures the time since the last call, and updates the counters. Call this whenever the
+    /// agent runs or is asked for work, so that a cycle which skips the agent also counts.
     pub(crate) fn show(&mut self, now_ns: i64) {
         if let Some(begun_ns) = self.begun_ns.replace(now_ns) {
             let took_ns = now_ns - begun_ns;

@@ -22,8 +22,10 @@ pub(crate) use meters::{Cycles, Meters, Transfers};
 use std::collections::VecDeque;
 
 use taranis_runtime::{
+    clock::Now,
     cycle::Cycle,
-    io::{Completion, FileOps},
+    io::{Completion, FileOps, Wake},
+    scheduler::Depth,
 };
 
 /// The part of a recording or a replay that transfers its data.
@@ -37,6 +39,16 @@ pub(crate) trait Session: Send + 'static {
 
     /// Runs one duty cycle, and returns the work count.
     fn turn(&mut self, cycle: &mut Cycle<'_>, transfers: &mut Transfers) -> usize;
+
+    /// Returns whether a duty cycle might find work. The worker skips the session otherwise.
+    fn has_work(&self, _now_ns: i64) -> bool {
+        true
+    }
+
+    /// Requests the session's next deadline. The worker calls this in each of its duty cycles.
+    fn request_wake(&self, now: Now, wake: &mut Wake) {
+        wake.tick(now);
+    }
 
     /// Makes the session end without a request from the conductor.
     fn stop(&mut self);
@@ -53,6 +65,8 @@ struct Worker<S> {
     over: VecDeque<Box<S>>,
     transfers: Transfers,
     meters: Option<Box<Meters>>,
+    /// Whether the driver has yet to add one of the counters in `meters`.
+    awaits_meters: bool,
 }
 
 impl<S: Session> Worker<S> {
@@ -62,6 +76,7 @@ impl<S: Session> Worker<S> {
             over: VecDeque::new(),
             transfers: Transfers::default(),
             meters: None,
+            awaits_meters: false,
         }
     }
 
@@ -74,19 +89,28 @@ impl<S: Session> Worker<S> {
         sessions.try_fold(completion, |left, session| session.ended(left, files))
     }
 
+    fn has_work(&self, now_ns: i64) -> bool {
+        self.awaits_meters || self.sessions.iter().any(|one| one.has_work(now_ns))
+    }
+
     fn turn(&mut self, cycle: &mut Cycle<'_>) -> usize {
         let (mut work, mut at) = (0, 0);
+        let is_audit = cycle.probe().depth == Depth::Audit;
         while let Some(session) = self.sessions.get_mut(at) {
-            work += session.turn(cycle, &mut self.transfers);
+            if is_audit || session.has_work(cycle.now.mono_ns) {
+                work += session.turn(cycle, &mut self.transfers);
+            }
             if session.is_over() {
                 self.over.push_back(self.sessions.remove(at));
                 work += 1;
             } else {
+                session.request_wake(cycle.now, cycle.wake);
                 at += 1;
             }
         }
         if let Some(meters) = &mut self.meters {
             meters.show(&self.transfers, cycle.now.mono_ns);
+            self.awaits_meters = self.awaits_meters && meters.is_pending();
         }
         work
     }

@@ -35,6 +35,8 @@ enum Zeros {
     Holes,
     /// The pages are allocated but unwritten, as a power cut leaves them.
     Unwritten,
+    /// The pages were written back before their data arrived, as in a mapped recording.
+    WrittenAhead,
 }
 
 /// An archive directory with one recording, whose id is 0.
@@ -60,6 +62,7 @@ impl Directory {
                     .and_then(|file| file.set_len(SEGMENT as u64))
                     .unwrap(),
                 Zeros::Unwritten => OsDisk.create(&path, &[], SEGMENT as u64).unwrap(),
+                Zeros::WrittenAhead => OsDisk.create(&path, &vec![0; SEGMENT], 0).unwrap(),
             }
             for (at, page) in (0..).step_by(PAGE).zip(segment.chunks(PAGE)) {
                 if page.iter().any(|byte| *byte != 0) {
@@ -261,5 +264,31 @@ fn what_recovery_cuts_off_is_kept_in_files_of_its_own() {
         if end > SEGMENT {
             directory.assert_holds(&format!("cut-0-{SEGMENT}.dat"), &stream[SEGMENT..]);
         }
+    }
+}
+
+/// The file system reports the lost page as written, so only the note shows that it may be lost.
+#[test]
+fn a_mapped_recording_ends_before_a_frame_whose_page_holds_the_zeros_written_ahead() {
+    const TORN_AT: usize = 3 * 1024;
+    const END: usize = TORN_AT + 1408;
+    let whole = [frames(0, TORN_AT as i64), frame(TORN_AT as i64, &[5; 1376])].concat();
+    let stop_of = |stream: &[u8], is_stopped: bool, has_note: bool| {
+        let mut directory = Directory::new(stream, Zeros::WrittenAhead)?;
+        if has_note {
+            std::fs::write(directory.path("mapped-recording.note"), []).unwrap();
+        }
+        if is_stopped {
+            directory.stop(0, END, NOW_MS);
+        }
+        Some(directory.recover(TornTail::Refuse, None).unwrap() as usize)
+    };
+    for is_stopped in [false, true] {
+        let Some(stop) = stop_of(&whole[..PAGE], is_stopped, true) else {
+            return;
+        };
+        assert_eq!(stop, TORN_AT);
+        assert_eq!(stop_of(&whole, is_stopped, true), Some(END));
+        assert_eq!(stop_of(&whole[..PAGE], is_stopped, false), Some(END));
     }
 }

@@ -20,6 +20,7 @@ use taranis_transport::client::Client;
 use crate::{
     harness::until,
     killed::{client, context, start},
+    mapped::Paced,
     own::{CHANNEL, MESSAGES, record, record_on, replay},
 };
 
@@ -42,6 +43,33 @@ const MARK: &str = "archive-mark.dat";
 #[test]
 fn a_full_disk_ends_recordings_and_nothing_else() {
     run_on(SMALL, &["--map-root-user"], "child_on_a_small_disk");
+}
+
+#[test]
+fn a_mapped_recording_that_finds_no_space_for_a_page_ends_with_an_error() {
+    run_on(SMALL, &["--map-root-user"], "child_with_a_mapped_recording");
+}
+
+#[test]
+#[ignore = "run by the test above, with a small disk of its own"]
+fn child_with_a_mapped_recording() {
+    let disk = env::var(MOUNTED_AT).unwrap();
+    let (disk, shm) = (Path::new(&disk), FreshDir::in_shm("mapped-full"));
+    let _node = start(shm.path(), disk, "mapped");
+    let (mut application, mut conversation) = (client(shm.path()), client(shm.path()));
+    let mut archive = Archive::connect(&mut conversation, context()).unwrap();
+    let mut paced = Paced::start(&mut archive, &mut application);
+    assert!((0..20).all(|number| paced.record(number)));
+    // Free the rest of the segment, so that its pages need space as on a copy-on-write file system.
+    let segment = File::options().write(true).open(disk.join("0-0.rec"));
+    let segment = segment.unwrap();
+    segment.set_len(16 << 10).unwrap();
+    segment.set_len(256 << 10).unwrap();
+    take_the_rest(disk);
+    let recorded = (20..400).find(|number| !paced.record(*number)).unwrap();
+    must_be_full(archive.wait("the recording's end", paced.asked));
+    let stop = until("it has stopped", || archive.stop_position(0).unwrap());
+    replay(&mut archive, 0, stop, recorded);
 }
 
 /// On a full copy-on-write file system, a store to a mapped file needs space and would kill the

@@ -95,7 +95,7 @@ impl OurNode {
     /// Restarts the archive with this access control.
     pub(crate) fn guard(&mut self, guards: AccessControl) {
         self.stop_archive();
-        let setup = set_up(&self.driver_dir, self.settings.clone()).unwrap();
+        let setup = set_up(&self.driver_dir, self.settings.clone(), false).unwrap();
         self.archive = Some(run_setup(setup.with_access_control(guards), plain()));
     }
 
@@ -130,7 +130,7 @@ impl OurNode {
 
     /// Runs the archive's setup without starting the archive.
     pub(crate) fn try_archive(&self) -> Result<(), SetupError> {
-        set_up(&self.driver_dir, self.settings.clone()).map(drop)
+        set_up(&self.driver_dir, self.settings.clone(), false).map(drop)
     }
 
     pub(crate) fn archive_dir(&self) -> &Path {
@@ -214,19 +214,20 @@ pub(crate) fn run_archive(
     settings: (Storage, ArchiveSettings),
     backend: BackendMaker,
 ) -> Runners {
-    run_setup(set_up(driver_dir, settings).unwrap(), backend)
+    run_setup(set_up(driver_dir, settings, false).unwrap(), backend)
 }
 
 /// Runs each agent on its own thread. The first agent, which records, gets `backend`.
-fn run_setup(setup: ArchiveSetup, backend: BackendMaker) -> Runners {
+pub(crate) fn run_setup(setup: ArchiveSetup, backend: BackendMaker) -> Runners {
     let backends = [backend, plain(), plain()];
     let agents = setup.into_agents().into_iter().zip(backends);
     run(agents.map(|((role, agent), backend)| (role, vec![agent], backend)))
 }
 
-fn set_up(
+pub(crate) fn set_up(
     driver_dir: &Path,
     mut settings: (Storage, ArchiveSettings),
+    is_mapped: bool,
 ) -> Result<ArchiveSetup, SetupError> {
     if let Some(mode) = system_environment("AERON_ARCHIVE_THREADING_MODE") {
         settings.1.set("threading_mode", &mode).unwrap();
@@ -242,7 +243,11 @@ fn set_up(
     // that one's heartbeat to become stale.
     let lock = DirectoryLock::acquire(&settings.0.dir, me).unwrap();
     let owners = (me, lock.previous());
-    ArchiveSetup::open(settings, context, &mut OsDisk, &names, now, owners)
+    let setup = ArchiveSetup::open(settings, context, &mut OsDisk, &names, now, owners)?;
+    if is_mapped {
+        return setup.with_mapped_recording(&mut OsDisk);
+    }
+    Ok(setup)
 }
 
 pub(crate) fn plain() -> BackendMaker {

@@ -8,6 +8,7 @@ use std::{
 };
 
 use taranis_archive::{
+    checksum::Checksum,
     client::{Archive, ArchiveContext},
     codecs::SourceLocation,
     conductor::ArchiveSettings,
@@ -27,7 +28,9 @@ use taranis_transport::{
     driver::DriverSettings,
 };
 
-use crate::harness::{TIMEOUT, context_of, plain, run_archive, run_driver, segment_bytes, until};
+use crate::harness::{
+    TIMEOUT, context_of, plain, run_driver, run_setup, segment_bytes, set_up, until,
+};
 
 /// Environment variables that pass the directories, write mode and sync level to the child process.
 const DRIVER: &str = "TARANIS_TEST_DRIVER_DIR";
@@ -47,7 +50,8 @@ const SEED: u64 = 28;
 #[ignore = "run by the test below, in a process of its own"]
 fn child_that_runs_a_node() {
     let [driver, archive] = [DRIVER, ARCHIVE].map(|name| PathBuf::from(env::var(name).unwrap()));
-    let (write_mode, backend) = match env::var(MODE).unwrap().as_str() {
+    let mode = env::var(MODE).unwrap();
+    let (write_mode, backend) = match mode.as_str() {
         "direct" => (WriteMode::Direct, ring_or_plain()),
         _ => (WriteMode::Buffered, plain()),
     };
@@ -58,6 +62,7 @@ fn child_that_runs_a_node() {
         file_sync_level: level,
         catalog_file_sync_level: level,
         write_mode,
+        record_checksum: mode.ends_with("-crc").then_some(Checksum::Crc32c),
         ..Storage::default()
     };
     let _driver = run_driver(&driver, DriverSettings::default());
@@ -66,7 +71,8 @@ fn child_that_runs_a_node() {
         low_storage_space_threshold: Bytes(0),
         ..ArchiveSettings::default()
     };
-    let _archive = run_archive(&driver, (storage, settings), backend);
+    let setup = set_up(&driver, (storage, settings), mode.starts_with("mapped"));
+    let _archive = run_setup(setup.unwrap(), backend);
     println!("\nREADY");
     // Standard input closes when the parent test ends, so the child never outlives it.
     io::stdin().read_to_end(&mut Vec::new()).unwrap();
@@ -211,7 +217,7 @@ pub(crate) fn check_frames(directory: &Path, recording_id: i64, stop: i64) -> Ve
 fn a_killed_archive_keeps_every_acknowledged_byte_and_no_torn_one() {
     let disk = FreshDir::on_disk("killed-archive");
     let mut rng = Rng::with_seed(SEED);
-    for mode in ["buffered", "direct"].repeat(3) {
+    for mode in ["buffered", "direct", "mapped"].repeat(3) {
         let shm = FreshDir::in_shm("killed-driver");
         let node = start(shm.path(), disk.path(), mode);
         let least = rng.i64(1..2_000_000);

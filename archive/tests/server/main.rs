@@ -17,6 +17,7 @@ mod java_replication;
 mod kept;
 mod killed;
 mod logins;
+mod mapped;
 mod marks;
 mod own;
 mod power_cuts;

@@ -13,7 +13,7 @@ pub(crate) const STREAM: i32 = 1001;
 pub(crate) const CHANNEL: &str = "aeron:ipc?term-length=64k";
 pub(crate) const MESSAGES: usize = 2_000;
 
-fn message(number: usize) -> Vec<u8> {
+pub(crate) fn message(number: usize) -> Vec<u8> {
     (0..64 + number % 1_300)
         .map(|at| (number * 31 + at) as u8)
         .collect()

@@ -9,6 +9,7 @@ mod dedicated;
 mod extending;
 mod following;
 mod full_disk;
+mod idle;
 mod listing;
 mod mark;
 mod migrating;

@@ -155,3 +155,20 @@ fn a_snapshot_has_one_piece_at_a_time_on_its_way_to_the_disk() {
         world.until_recorded(id, ends[1]);
     }
 }
+
+impl World {
+    /// Adds counters until the driver has no room for another.
+    fn take_all_counters(&mut self) -> Vec<taranis_transport::client::Counter> {
+        let mut counters = Vec::new();
+        loop {
+            let added = (0..100).map(|_| self.aeron.async_add_counter(1_001, &[], "one of many"));
+            let added: Vec<_> = added.map(Result::unwrap).collect();
+            for mut pending in added {
+                match self.until("an answer", |_| pending.poll().transpose()) {
+                    Ok(counter) => counters.push(counter),
+                    Err(_) => return counters,
+                }
+            }
+        }
+    }
+}

@@ -23,7 +23,7 @@ use taranis_runtime::{
     sim::{Act, DiskFaults, HostId, ProcessId, Settings, Simulation},
 };
 use taranis_transport::{
-    client::{self, Aeron, ClientConductor, Counter, ExclusivePublication, Handlers, Pending},
+    client::{self, Aeron, ClientConductor, ExclusivePublication, Handlers, Pending},
     counters::{CHANNEL_CLOSING, type_id},
     driver::{DriverSettings, MediaDriver},
     uri::ChannelUri,
@@ -293,21 +293,6 @@ impl World {
         self.until("the driver's answer", |_| pending.poll().unwrap())
     }
 
-    /// Adds counters until the driver has no room for another.
-    pub(crate) fn take_all_counters(&mut self) -> Vec<Counter> {
-        let mut counters = Vec::new();
-        loop {
-            let added = (0..100).map(|_| self.aeron.async_add_counter(1_001, &[], "one of many"));
-            let added: Vec<_> = added.map(Result::unwrap).collect();
-            for mut pending in added {
-                match self.until("an answer", |_| pending.poll().transpose()) {
-                    Ok(counter) => counters.push(counter),
-                    Err(_) => return counters,
-                }
-            }
-        }
-    }
-
     /// Publishes all-zero messages of these lengths, and returns the publication's position.
     pub(crate) fn publish(
         &mut self,
@@ -556,6 +541,7 @@ fn start_archive(
         let setup = ArchiveSetup::open(both, context, &mut *place.disk(), &names, now, owners);
         let thread = |(_, agent)| {
             let (backend, rng, halt) = (place.backend(), place.rng(), place.halt());
+            let agent = Box::new(crate::idle::Counted(agent));
             Invoker::new(vec![agent], backend, rng, halt, place.fault_handler())
         };
         let agents = setup.unwrap().into_agents();

@@ -2,18 +2,12 @@
 
 use taranis_transport::uri::{ChannelUri, keys};
 
-use super::{
-    core::ConductorState,
-    replays::{Preparing, Replay},
-    requests::{ClientRequest, Refusal},
-};
+use super::{recorders::Recorders, refusal::Refusal, services::Services};
 use crate::{
     catalog::Recording,
     codecs::control::{BoundedReplayRequest, ReplayRequest},
     control::channel,
     error::ErrorCode,
-    frame_check::FrameCheck,
-    publication::PendingPublication,
     replayer::{Bound, ReplaySettings},
 };
 
@@ -64,80 +58,66 @@ impl<'a> ReplayParams<'a> {
             answers_image: None,
         }
     }
-}
 
-impl ConductorState {
-    pub(super) fn replay(
-        &mut self,
-        asked: ClientRequest,
-        ask: &ReplayParams<'_>,
-    ) -> Result<(), Refusal> {
-        let mut uri = ChannelUri::parse(ask.channel)?;
-        if let Some(image_id) = ask.answers_image {
-            uri = channel::answering(uri, image_id)?;
-        }
-        let max = self.settings.max_concurrent_replays;
-        if self.replays.len() >= max {
-            return Err(Refusal::new(
-                ErrorCode::MaxReplays,
-                format!("max concurrent replays reached {max}"),
-            ));
-        }
-        let id = ask.recording_id;
-        let recording = self.recording(id)?.clone();
-        let bound = self.bound_of(ask)?;
+    /// Returns the requested channel. For a response channel, it names the request's image.
+    pub(super) fn uri(&self) -> Result<ChannelUri, Refusal> {
+        let uri = ChannelUri::parse(self.channel)?;
+        Ok(match self.answers_image {
+            Some(image_id) => channel::answering(uri, image_id)?,
+            None => uri,
+        })
+    }
+
+    /// Validates the request, and returns the settings of the replay. `is_being_cut` is whether the
+    /// recording's stop position is about to move.
+    pub(super) fn settings(
+        &self,
+        uri: &ChannelUri,
+        recording: &Recording,
+        is_being_cut: bool,
+        services: &Services,
+        recorders: &Recorders,
+    ) -> Result<ReplaySettings, Refusal> {
+        let (id, context, settings) = (recording.id, &services.context, &services.settings);
+        let bound = self.bound(services)?;
         // The limit is the bounding counter's value, or else the position of an active recording.
         let limit = match &bound {
             Some(bound) => Some(bound.position()),
-            None => self.recorded_position(id),
+            None => recorders.position(id),
         };
-        let begin = begin_of(ask, &recording)?;
-        let end = end_of(ask, &recording, begin, limit)?;
-        let read_length = read_length(ask, &recording, self.context.file_io_max_length.0)?;
-        if self.is_being_cut(id) {
+        let begin = begin_of(self, recording)?;
+        let end = end_of(self, recording, begin, limit)?;
+        let read_length = read_length(self, recording, context.file_io_max_length.0)?;
+        if is_being_cut {
             let words = format!(
                 "cannot start replay of recording {id} due to an outstanding delete operation"
             );
             return Err(Refusal::generic(words));
         }
-        let channel = replay_channel(
-            &uri,
-            &recording,
-            begin,
-            self.settings.replay_linger_timeout.0,
-        )
-        .map_err(|error| Refusal::generic(format!("failed to process replayChannel - {error}")))?;
-        let publication = PendingPublication::ask(&self.aeron, channel.to_string(), ask.stream_id)?;
-        let check = self.check_of(&recording, begin);
-        let settings = ReplaySettings {
-            directory: self.context.dir.clone(),
+        let channel = replay_channel(uri, recording, begin, settings.replay_linger_timeout.0)
+            .map_err(|error| {
+                Refusal::generic(format!("failed to process replayChannel - {error}"))
+            })?;
+        let now_ns = services.now.mono_ns;
+        Ok(ReplaySettings {
+            directory: context.dir.clone(),
             channel: channel.to_string(),
-            stream_id: ask.stream_id,
+            stream_id: self.stream_id,
             position: begin,
             end,
             read_length,
-            connect_deadline_ns: self
-                .now
-                .mono_ns
-                .saturating_add(self.settings.connect_timeout.0),
+            connect_deadline_ns: now_ns.saturating_add(settings.connect_timeout.0),
             bound,
-            live: self.recorder_of(id).map(|active| active.words.clone()),
-            checksum: self.context.replay_checksum,
-        };
-        let preparing = Preparing {
-            check,
-            publication,
-            settings,
-        };
-        self.replays.push(Replay::new(asked, recording, preparing));
-        Ok(())
+            live: recorders.atomics(id).cloned(),
+            checksum: context.replay_checksum,
+        })
     }
 
-    fn bound_of(&self, ask: &ReplayParams<'_>) -> Result<Option<Bound>, Refusal> {
-        let Some(id) = ask.limit_counter_id else {
+    fn bound(&self, services: &Services) -> Result<Option<Bound>, Refusal> {
+        let Some(id) = self.limit_counter_id else {
             return Ok(None);
         };
-        let counter = self.aeron.counters().readable(id);
+        let counter = services.aeron.counters().readable(id);
         let bound = counter.and_then(Bound::new).ok_or_else(|| {
             let words = format!(
                 "unable to create replay limit counter id= {id} because of: it is not allocated"
@@ -145,14 +125,6 @@ impl ConductorState {
             Refusal::generic(words)
         });
         bound.map(Some)
-    }
-
-    /// Returns a check that a frame starts at `begin`. Returns `None` if `begin` is the start
-    /// position or the current recorded position, which are always frame boundaries.
-    fn check_of(&self, recording: &Recording, begin: i64) -> Option<FrameCheck> {
-        let recorded = self.recorded_position(recording.id);
-        let is_certain = begin == recording.start_position || recorded == Some(begin);
-        (!is_certain).then(|| FrameCheck::new(&self.context.dir, recording, begin))
     }
 }
 

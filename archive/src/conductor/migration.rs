@@ -12,18 +12,29 @@ use taranis_runtime::{
 };
 
 use super::{
-    core::ConductorState,
-    requests::{ClientRequest, Refusal},
+    refusal::Refusal,
+    removal::{Removals, signal_deleted},
+    replays::Replays,
+    sealing::Sealer,
+    services::Services,
+    store::CatalogStore,
 };
 use crate::{
     catalog::{
         Mark, Recording,
         migration::{Move, SPENT_NOTE},
     },
+    control::ClientRequest,
     io_failure::failure_of,
     recorder::UNSYNCED_SEGMENTS,
     segment::{SegmentFiles, SegmentName},
 };
+
+/// The segment migrations that are queued, in progress or stuck, oldest first.
+#[derive(Debug, Default)]
+pub(super) struct Migrations {
+    migrations: Vec<Migration>,
+}
 
 /// A segment migration in progress. Each step starts when the previous one is durable.
 #[derive(Debug)]
@@ -62,161 +73,172 @@ enum Step {
     Enter,
 }
 
-impl Migration {
-    pub(super) fn involves(&self, id: i64) -> bool {
-        [self.what.src, self.what.dst].contains(&id)
-    }
-
-    pub(super) fn moves_stop_of(&self, id: i64) -> bool {
-        id == self.what.src || id == self.what.dst && self.is_append
-    }
-
-    pub(super) fn is_stuck(&self) -> bool {
-        self.phase == MigrationPhase::Stuck
-    }
-
-    /// Handles the result of an I/O operation if this migration submitted it, and otherwise returns
-    /// it to the caller.
-    pub(super) fn ended(&mut self, completion: Completion) -> Option<Completion> {
-        if self
-            .ticket
-            .take_if(|ticket| *ticket == completion.ticket)
-            .is_none()
-        {
-            return Some(completion);
-        }
-        self.outcome = Some(completion.outcome);
-        None
-    }
-}
-
-impl ConductorState {
-    pub(super) fn migrate_segments(
-        &mut self,
+impl Migrations {
+    /// Checks that the recordings can be joined, and returns the migration that would join them.
+    pub(super) fn plan(
         asked: ClientRequest,
-        src_id: i64,
-        dst_id: i64,
-    ) -> Result<(), Refusal> {
-        let (src, dst) = (self.recording(src_id)?, self.recording(dst_id)?);
-        let Some(stop) = src.stop.filter(|_| !self.is_being_extended(src_id)) else {
-            return Err(still_active(src_id));
-        };
+        src: &Recording,
+        dst: &Recording,
+    ) -> Result<Migration, Refusal> {
+        let stop = src.stop.ok_or_else(|| still_active(src.id))?;
         must_be_alike(src, dst)?;
-        let is_append = must_join(src, dst)? != stop.position;
-        if is_append && self.is_being_extended(dst_id) {
-            return Err(still_active(dst_id));
-        }
-        self.check_no_file_operation(src_id)?;
-        self.check_no_file_operation(dst_id)?;
-        let what = Move {
-            src: src_id,
-            dst: dst_id,
-            start: src.start_position,
-            stop: stop.position,
-        };
-        // Crash recovery compares the intent file with the stop positions of both recordings, which
-        // may not be on disk yet. Rewrite both catalog entries unchanged to force them to disk.
-        for (id, start) in [(src_id, what.start), (dst_id, dst.start_position)] {
-            self.move_start(id, start)?;
-        }
-        self.migrations.push(Migration {
+        Ok(Migration {
             asked,
-            what,
-            is_append,
+            what: Move {
+                src: src.id,
+                dst: dst.id,
+                start: src.start_position,
+                stop: stop.position,
+            },
+            is_append: must_join(src, dst)? != stop.position,
             steps: [Step::List].into(),
             ticket: None,
             outcome: None,
-            known: self.file.mark(),
+            known: Mark::default(),
             moved: 0,
             phase: MigrationPhase::Preparing,
-        });
+        })
+    }
+
+    pub(super) fn add(
+        &mut self,
+        mut migration: Migration,
+        store: &mut CatalogStore,
+    ) -> Result<(), Refusal> {
+        // Crash recovery compares the intent file with the stop positions of both recordings, which
+        // may not be on disk yet. Rewrite both catalog entries unchanged to force them to disk.
+        for id in [migration.what.src, migration.what.dst] {
+            migration.known = store.move_start(id, store.recording(id)?.start_position)?;
+        }
+        self.migrations.push(migration);
         Ok(())
     }
 
-    pub(super) fn turn_migrations(&mut self, cycle: &mut Cycle<'_>) -> usize {
+    pub(super) fn involve(&self, id: i64) -> bool {
         let mut migrations = self.migrations.iter();
-        // Run one migration at a time, because the recorders create their segment files through the
-        // same bounded queue of blocking operations.
-        let next = migrations.position(|one| !one.is_stuck());
-        let Some(at) = next.filter(|at| self.can_advance(&self.migrations[*at])) else {
-            return 0;
+        migrations.any(|one| [one.what.src, one.what.dst].contains(&id))
+    }
+
+    pub(super) fn move_stop_of(&self, id: i64) -> bool {
+        let mut migrations = self.migrations.iter();
+        migrations.any(|one| id == one.what.src || id == one.what.dst && one.is_append)
+    }
+
+    pub(super) fn are_busy(&self) -> bool {
+        self.current().is_some()
+    }
+
+    /// Returns the index of the migration that runs. Only one runs at a time, because the recorders
+    /// create their segment files through the same bounded queue of blocking operations.
+    fn current(&self) -> Option<usize> {
+        let mut migrations = self.migrations.iter();
+        migrations.position(|one| one.phase != MigrationPhase::Stuck)
+    }
+
+    /// Handles the result of an I/O operation if a migration submitted it, and otherwise returns it
+    /// to the caller.
+    pub(super) fn ended(&mut self, completion: Completion) -> Option<Completion> {
+        let mut migrations = self.migrations.iter_mut();
+        let Some(migration) = migrations.find(|one| one.ticket == Some(completion.ticket)) else {
+            return Some(completion);
         };
-        let mut migration = self.migrations.remove(at);
+        (migration.ticket, migration.outcome) = (None, Some(completion.outcome));
+        None
+    }
+
+    pub(super) fn turn(
+        &mut self,
+        services: &mut Services,
+        removals: &Removals,
+        sealer: &mut Sealer,
+        replays: &Replays,
+        cycle: &mut Cycle<'_>,
+    ) -> usize {
+        let Some(at) = self.current() else { return 0 };
+        let migration = &mut self.migrations[at];
+        let (asked, Move { src, dst, .. }) = (migration.asked, migration.what);
+        // Pending deletions must finish first, or their files would be mistaken for conflicting
+        // segments.
+        let is_changing = |id| removals.involve(id) || sealer.is_trimming(id);
+        if migration.ticket.is_some()
+            || !services.store.is_written(migration.known)
+            || [src, dst].into_iter().any(is_changing)
+        {
+            return 0;
+        }
         let stepped = match migration.outcome.take() {
-            Some(outcome) => self.end_step(&mut migration, outcome, cycle),
-            None => self.begin_step(&mut migration, cycle),
+            Some(outcome) => migration.end_step(outcome, services, replays, cycle),
+            None => migration.begin_step(services, cycle),
         };
         match stepped {
             Ok(()) if migration.steps.is_empty() => {
-                self.seal_later(migration.what.dst);
-                self.ok(migration.asked, migration.moved);
-                self.signal_deleted(migration.asked, migration.what.src);
+                sealer.add(dst, &services.store, services.now.mono_ns);
+                services.sessions.ok(asked, migration.moved);
+                signal_deleted(&mut services.sessions, asked, src);
+                self.migrations.remove(at);
             }
-            Ok(()) => self.migrations.insert(at, migration),
+            Ok(()) => {}
             Err(refusal) => {
-                self.refuse(migration.asked, &refusal);
+                services.sessions.refuse(asked, &refusal);
                 if migration.phase == MigrationPhase::IntentWritten {
-                    self.report_error(&format!(
+                    services.health.report_error(&format!(
                         "segment migration failed; the next startup will complete it: {}",
                         refusal.words
                     ));
                     migration.phase = MigrationPhase::Stuck;
-                    self.migrations.insert(at, migration);
+                } else {
+                    self.migrations.remove(at);
                 }
             }
         }
         1
     }
+}
 
-    /// Returns whether a migration can take its next step. Pending deletions must finish first, or
-    /// their files would be mistaken for conflicting segments.
-    fn can_advance(&self, migration: &Migration) -> bool {
-        let Move { src, dst, .. } = migration.what;
-        migration.ticket.is_none()
-            && self.file.is_written(migration.known)
-            && !self.is_losing_files(src)
-            && !self.is_losing_files(dst)
-            && !self.sealer.is_trimming(src)
-            && !self.sealer.is_trimming(dst)
+impl Migration {
+    pub(super) fn is_append(&self) -> bool {
+        self.is_append
     }
 
     fn begin_step(
         &mut self,
-        migration: &mut Migration,
+        services: &mut Services,
         cycle: &mut Cycle<'_>,
     ) -> Result<(), Refusal> {
-        let (directory, access) = (&self.context.dir, FileAccess::Buffered);
-        let asked = match &migration.steps[0] {
+        let (directory, access) = (&services.context.dir, FileAccess::Buffered);
+        let asked = match &self.steps[0] {
             Step::List => cycle.chores.ask(BlockingOp::ReadDirectory {
                 path: directory.clone(),
             }),
             Step::Open(name) => cycle.chores.ask(name.open_in(directory, access)),
             Step::Sync(file) => cycle.files.sync(*file),
             Step::Note => cycle.chores.ask(BlockingOp::OpenFile {
-                path: migration.what.note_in(directory),
+                path: self.what.note_in(directory),
                 access,
                 opening: Opening::New { len: 0 },
             }),
             Step::Do(blocking_op) => cycle.chores.ask(blocking_op.clone()),
             Step::Enter => {
-                for changes in migration.what.entered(&mut self.catalog)? {
-                    migration.known = self.stage(changes);
-                }
-                migration.steps.pop_front();
+                let what = self.what;
+                self.known = services
+                    .store
+                    .edit_in_steps(|catalog| what.entered(catalog))?;
+                self.steps.pop_front();
                 return Ok(());
             }
         };
-        migration.ticket = asked.ok();
+        self.ticket = asked.ok();
         Ok(())
     }
 
     fn end_step(
         &mut self,
-        migration: &mut Migration,
         outcome: Outcome,
+        services: &Services,
+        replays: &Replays,
         cycle: &mut Cycle<'_>,
     ) -> Result<(), Refusal> {
-        let step = migration
+        let step = self
             .steps
             .pop_front()
             .expect("every outcome belongs to a step");
@@ -224,14 +246,14 @@ impl ConductorState {
             cycle.files.release(file);
         }
         match (step, outcome) {
-            (Step::List, Outcome::Entries(entries)) => self.plan(migration, &entries)?,
+            (Step::List, Outcome::Entries(entries)) => self.plan_steps(&entries, services)?,
             (Step::Open(_), Outcome::File(token)) => {
                 let file = cycle.files.adopt(token).map_err(Refusal::generic)?;
-                migration.steps.push_front(Step::Sync(file));
+                self.steps.push_front(Step::Sync(file));
             }
             (Step::Note, Outcome::File(_)) => {
-                migration.phase = MigrationPhase::IntentWritten;
-                self.abort_replays_of(migration.what.src);
+                self.phase = MigrationPhase::IntentWritten;
+                replays.abort_of(self.what.src);
             }
             (Step::Sync(_) | Step::Do(_), Outcome::Done) => {}
             (step, outcome) => {
@@ -239,7 +261,7 @@ impl ConductorState {
                     Step::Do(BlockingOp::Rename { from, to }) => {
                         format!("rename {} to {}", from.display(), to.display())
                     }
-                    _ => format!("migrate segments of recording {}", migration.what.src),
+                    _ => format!("migrate segments of recording {}", self.what.src),
                 };
                 return Err(Refusal::generic(format!(
                     "failed to {what}: {}",
@@ -251,15 +273,15 @@ impl ConductorState {
     }
 
     /// Checks the directory listing, and queues all remaining steps of the migration.
-    fn plan(&self, migration: &mut Migration, entries: &[Entry]) -> Result<(), Refusal> {
-        let (what, directory, steps) = (migration.what, &self.context.dir, &mut migration.steps);
+    fn plan_steps(&mut self, entries: &[Entry], services: &Services) -> Result<(), Refusal> {
+        let (what, directory, steps) = (self.what, &services.context.dir, &mut self.steps);
         let files = SegmentFiles::among(entries).map_err(Refusal::generic)?;
         let [of_src, of_dst]: [BTreeSet<i64>; 2] =
             [what.src, what.dst].map(|id| files.of(id).map(|(base, _)| base).collect());
         // After a power failure, only a recording's last segments are checked for lost data. The
         // segments just before the point where the two recordings meet will no longer be the last,
         // so sync them now.
-        let (recording_id, before) = if migration.is_append {
+        let (recording_id, before) = if self.is_append {
             (what.dst, &of_dst)
         } else {
             (what.src, &of_src)
@@ -269,7 +291,7 @@ impl ConductorState {
         steps.push_back(Step::Note);
         let leftovers = what.leftovers(directory, entries).into_iter();
         steps.extend(leftovers.map(|path| Step::Do(BlockingOp::Unlink { path })));
-        for base in what.bases(self.recording(what.src)?) {
+        for base in what.bases(services.store.recording(what.src)?) {
             let (from, to) = what.paths(directory, base);
             if !of_src.contains(&base) {
                 return Err(Refusal::generic(format!(
@@ -284,7 +306,7 @@ impl ConductorState {
                 )));
             }
             steps.push_back(Step::Do(BlockingOp::Rename { from, to }));
-            migration.moved += 1;
+            self.moved += 1;
         }
         let path = directory.join(SPENT_NOTE);
         let spend = BlockingOp::Rename {
@@ -300,7 +322,7 @@ impl ConductorState {
     }
 }
 
-fn still_active(id: i64) -> Refusal {
+pub(super) fn still_active(id: i64) -> Refusal {
     Refusal::generic(format!("recording {id} is still active"))
 }
 

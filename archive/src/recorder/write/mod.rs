@@ -1,12 +1,10 @@
 //! The writer of one recording, which writes blocks of frames from the stream to segment files
 //! (07 §4.2).
 
-use std::collections::VecDeque;
+mod direct;
 
 use taranis_runtime::{
-    io::{
-        BlockingOps, Completion, Durability, File, FileAccess, FileOps, IoFailure, Outcome, Ticket,
-    },
+    io::{BlockingOps, Completion, Durability, FileAccess, FileOps, IoFailure, Outcome, Ticket},
     mem::Span,
 };
 
@@ -16,6 +14,8 @@ use super::{
     block::Piece,
     copies::Copies,
     flight::{Write, WriteBuffer, WriteQueue},
+    full::FullSegments,
+    mapped::SegmentMap,
     open::{OpenSegment, Opening, SegmentOpener},
     pages::{OpenPages, PAGE},
 };
@@ -69,13 +69,14 @@ pub struct Writer {
     recording_id: i64,
     geometry: Geometry,
     segment: SegmentOpener,
-    full: VecDeque<FullSegment>,
+    full: FullSegments,
     /// The maximum number of unsynced segment files, including the open one.
     unsynced_max: usize,
     /// The position up to which frames have been taken from the image.
     taken: i64,
     /// The value of `taken` in the last duty cycle, and the number of idle cycles at that position.
     paused: (i64, u32),
+    is_paused: bool,
     recorded: i64,
     bytes_left: usize,
     flight: WriteQueue,
@@ -87,16 +88,6 @@ pub struct Writer {
     pages: Option<OpenPages>,
     copies: Option<Copies>,
     failed: Option<WriteFailed>,
-}
-
-/// A completely written segment file that is not yet synced.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct FullSegment {
-    file: File,
-    /// The position after the segment's last byte.
-    end: i64,
-    /// The submitted sync, or `None` if it is not yet due or the queue was full.
-    sync: Option<Ticket>,
 }
 
 /// The state of reading back the partial page in which an extension starts.
@@ -164,10 +155,11 @@ impl Writer {
                 settings.durability,
                 opening,
             ),
-            full: VecDeque::with_capacity(UNSYNCED_SEGMENTS),
+            full: FullSegments::with_capacity(UNSYNCED_SEGMENTS),
             unsynced_max: UNSYNCED_SEGMENTS,
             taken: position,
             paused: (position, 0),
+            is_paused: false,
             recorded: position,
             bytes_left: 0,
             flight: WriteQueue::new(settings.durability),
@@ -199,23 +191,63 @@ impl Writer {
 
     /// Starts a duty cycle, and resets the number of bytes that may be taken in it.
     pub fn begin_turn(&mut self) {
-        let is_waiting = self.segment.open().is_some() && self.flight.is_empty();
         self.paused = match self.paused {
-            (at, turns) if at == self.taken && is_waiting => (at, turns.saturating_add(1)),
+            (at, turns) if at == self.taken && self.is_waiting() => (at, turns.saturating_add(1)),
             _ => (self.taken, 0),
         };
-        let is_buffered = self.settings.mode == WriteMode::Buffered && self.copies.is_none();
-        self.bytes_left = if is_buffered {
+        self.begin_turn_with(self.paused.1 >= TURNS_OF_A_PAUSE);
+    }
+
+    /// Like [`Self::begin_turn`], for a caller that skips idle duty cycles and therefore detects a
+    /// pause in the stream itself.
+    pub(super) fn begin_turn_with(&mut self, is_paused: bool) {
+        self.is_paused = is_paused;
+        self.bytes_left = self.bytes_per_turn();
+    }
+
+    fn bytes_per_turn(&self) -> usize {
+        if self.settings.mode == WriteMode::Buffered && self.copies.is_none() {
             self.settings.io_length_max
         } else {
             BYTES_PER_TURN
-        };
+        }
+    }
+
+    fn is_waiting(&self) -> bool {
+        self.segment.open().is_some() && self.flight.is_empty()
+    }
+
+    /// Returns whether the writer waits for data, and would sync a full segment in a pause.
+    pub(super) fn awaits_pause(&self) -> bool {
+        self.full.needs_sync(0) && self.is_waiting()
+    }
+
+    /// Returns whether [`Self::work`] has something to do without new data or a completion.
+    pub(super) fn has_work(&self) -> bool {
+        let has_page = || self.flight.is_empty() && self.pages.iter().any(OpenPages::is_dirty);
+        let is_due = |open| self.is_full(&open) || self.loading == PageLoad::Wanted || has_page();
+        self.flight.has_waiting()
+            || self.full.needs_sync(self.deferred_syncs())
+            || self.segment.has_work()
+            || self.segment.open().is_some_and(is_due)
+    }
+
+    /// Returns the base position of the open segment.
+    pub(super) fn open_base(&self) -> Option<i64> {
+        self.segment.open().map(|open| open.base)
     }
 
     /// Returns the maximum length of the next piece, or `None` if none can be taken now. A padding
     /// frame may be longer.
     #[inline]
     pub fn limit(&self) -> Option<usize> {
+        self.limit_of_next_turn()?;
+        (self.bytes_left > 0).then_some(self.bytes_left)
+    }
+
+    /// Returns what [`Self::limit`] will return at the start of the next duty cycle.
+    #[inline]
+    pub(super) fn limit_of_next_turn(&self) -> Option<usize> {
         let open = self.segment.open()?;
         let is_direct = open.access == FileAccess::Direct;
         // A direct piece may need two writes: one for the partial page that it fills up, and one
@@ -224,14 +256,13 @@ impl Writer {
         let left_in_segment = self.geometry.next_base(open.base) - self.taken;
         let is_possible = self.failed.is_none()
             && self.loading == PageLoad::Done
-            && self.bytes_left > 0
             && left_in_segment > 0
             && self.full.len() < self.unsynced_max
             && self.segment.unsynced_names() <= self.unsynced_max
             && self.flight.room() >= writes
             && (!self.is_one_at_a_time || self.flight.is_empty())
             && !self.flight.has_open_page();
-        is_possible.then_some(self.bytes_left)
+        is_possible.then(|| self.bytes_per_turn())
     }
 
     /// Returns the position at which the next piece must start.
@@ -285,13 +316,36 @@ impl Writer {
         self.taken = piece.next_position;
     }
 
+    /// Like [`Self::take`], but copies the piece into the segment's mapping, after which it is
+    /// recorded. Returns `false` and takes nothing if that is not possible now.
+    pub(super) fn store(&mut self, piece: &Piece, map: &mut SegmentMap) -> bool {
+        let open = self.segment.open();
+        let Some(to) = open.filter(|it| it.access == FileAccess::Buffered) else {
+            return false;
+        };
+        let at = to.offset(piece.position);
+        if !map.accepts(to.base, at as usize, piece.span.len()) || !self.flight.is_empty() {
+            return false;
+        }
+        let (span, hold) = self.source(piece, at);
+        let is_stored = map.store(at as usize, &span);
+        if let (WriteBuffer::Copy(slot), Some(copies)) = (hold, &mut self.copies) {
+            copies.give_back(slot);
+        }
+        if is_stored {
+            self.bytes_left = self.bytes_left.saturating_sub(span.len());
+            (self.taken, self.recorded) = (piece.next_position, piece.next_position);
+        }
+        is_stored
+    }
+
     /// Opens and syncs files, and writes the partial page if no other write is in flight. Call this
     /// once at the end of each duty cycle.
     pub fn work(&mut self, files: &mut FileOps, blocking_ops: &mut BlockingOps) -> usize {
         if self.failed.is_some() {
             return 0;
         }
-        let mut work = self.flight.stage(files) + self.sync_full(files);
+        let mut work = self.flight.stage(files) + self.full.sync(self.deferred_syncs(), files);
         match self.segment.open() {
             Some(open) if self.is_full(&open) => {
                 work += self.roll(files);
@@ -319,40 +373,17 @@ impl Writer {
             files.release(file);
             return 1;
         }
-        self.full.push_back(FullSegment {
-            file,
-            end: self.recorded,
-            sync: None,
-        });
-        self.sync_full(files)
+        self.full.add(file, self.recorded);
+        1 + self.full.sync(self.deferred_syncs(), files)
     }
 
-    fn sync_full(&mut self, files: &mut FileOps) -> usize {
-        let (_, turns) = self.paused;
-        let deferred = if turns < TURNS_OF_A_PAUSE {
-            // Defer some syncs until the stream pauses, because a disk flush stalls later writes.
-            self.unsynced_max / 2
-        } else {
+    /// Returns the number of full segments whose syncs wait for a pause in the stream, because a
+    /// disk flush stalls later writes.
+    fn deferred_syncs(&self) -> usize {
+        if self.is_paused {
             0
-        };
-        let due = self.full.len().saturating_sub(deferred);
-        let mut work = 0;
-        for full in self.full.iter_mut().take(due) {
-            if full.sync.is_some() {
-                continue;
-            }
-            full.sync = files.sync(full.file).ok();
-            work += usize::from(full.sync.is_some());
-        }
-        work
-    }
-
-    fn full_synced(&mut self, full: FullSegment, outcome: &Outcome, files: &mut FileOps) {
-        files.release(full.file);
-        if !matches!(outcome, Outcome::Done) {
-            // A failed sync does not say which data was lost. The next startup scans for missing
-            // data.
-            self.fail("syncing a segment", full.end, failure_of(outcome));
+        } else {
+            self.unsynced_max / 2
         }
     }
 
@@ -367,11 +398,12 @@ impl Writer {
             self.page_loaded(&completion.outcome);
             return None;
         }
-        let ticket = Some(completion.ticket);
-        if let Some(at) = self.full.iter().position(|full| full.sync == ticket)
-            && let Some(full) = self.full.remove(at)
-        {
-            self.full_synced(full, &completion.outcome, files);
+        if let Some(end) = self.full.synced(completion.ticket, files) {
+            // A failed sync does not say which data was lost. The next startup scans for missing
+            // data.
+            if !matches!(completion.outcome, Outcome::Done) {
+                self.fail("syncing a segment", end, failure_of(&completion.outcome));
+            }
             return None;
         }
         if self.segment.names().owns(completion.ticket) {
@@ -393,16 +425,7 @@ impl Writer {
 
     /// Closes the writer's files. Call this only when the writer [is settled](Self::is_settled).
     pub fn close(&mut self, files: &mut FileOps) {
-        // Sync the full segments before closing them, because a later extension does not know that
-        // they are unsynced.
-        for full in self.full.drain(..) {
-            if full.sync.is_none() {
-                // If the queue of file operations is full, the sync is skipped, and the kernel
-                // writes the file back in its own time.
-                let _ = files.sync(full.file);
-            }
-            files.release(full.file);
-        }
+        self.full.close(files);
         self.segment.close(files);
     }
 
@@ -419,131 +442,6 @@ impl Writer {
             },
             files,
         );
-    }
-
-    /// Takes data frames in direct mode: fills up the buffer of the partial page, submits the whole
-    /// pages, and copies the remainder into a new page buffer.
-    fn take_pages(&mut self, piece: &Piece, to: OpenSegment, files: &mut FileOps) {
-        let at = to.offset(piece.position);
-        let (span, hold) = self.source(piece, at);
-        let Some(pages) = &mut self.pages else { return };
-        let recorded_to = |end: usize| {
-            if end == span.len() {
-                piece.next_position
-            } else {
-                piece.position
-            }
-        };
-        let mut done = 0;
-        if pages.filled() > 0 {
-            done = (PAGE - pages.filled()).min(span.len());
-            pages.append(&part(&span, 0, done));
-            if pages.filled() == PAGE {
-                let page_at = at + done as u64 - PAGE as u64;
-                let (page, full) = pages.write_full();
-                let recorded_to = recorded_to(done);
-                self.flight.add(
-                    Write {
-                        file: to.file,
-                        span: full,
-                        at: page_at,
-                        recorded_to,
-                        hold: WriteBuffer::Page(page),
-                    },
-                    files,
-                );
-            }
-        }
-        let whole = (span.len() - done) / PAGE * PAGE;
-        if whole > 0 {
-            let (bytes, at) = (part(&span, done, whole), at + done as u64);
-            done += whole;
-            self.flight.add(
-                Write {
-                    file: to.file,
-                    span: bytes,
-                    at,
-                    recorded_to: recorded_to(done),
-                    hold,
-                },
-                files,
-            );
-        } else if let (WriteBuffer::Copy(slot), Some(copies)) = (hold, &mut self.copies) {
-            copies.give_back(slot);
-        }
-        if done < span.len() {
-            pages.append(&part(&span, done, span.len() - done));
-        }
-    }
-
-    /// Takes a padding frame in direct mode. Only its header is written, because the rest has been
-    /// zero since the file was created.
-    fn take_padding(&mut self, piece: &Piece, to: OpenSegment, files: &mut FileOps) {
-        let Some(pages) = &mut self.pages else { return };
-        let at = to.offset(piece.position);
-        let end = to.offset(piece.next_position);
-        pages.append(&piece.span);
-        let page_end = (at / PAGE as u64 + 1) * PAGE as u64;
-        if end < page_end {
-            pages.skip((end - at) as usize - piece.span.len());
-            return;
-        }
-        let (page, full) = pages.write_full();
-        let at = page_end - PAGE as u64;
-        let hold = WriteBuffer::Page(page);
-        self.flight.add(
-            Write {
-                file: to.file,
-                span: full,
-                at,
-                recorded_to: piece.next_position,
-                hold,
-            },
-            files,
-        );
-        pages.begin((end % PAGE as u64) as usize);
-    }
-
-    fn load_page(&mut self, from: OpenSegment, files: &mut FileOps) -> usize {
-        let Some(pages) = &self.pages else { return 0 };
-        let at = from.offset(self.taken) - pages.filled() as u64;
-        let Ok(ticket) = files.read(from.file, pages.load(), at) else {
-            return 0;
-        };
-        self.loading = PageLoad::InFlight(ticket);
-        1
-    }
-
-    fn page_loaded(&mut self, outcome: &Outcome) {
-        self.loading = PageLoad::Done;
-        match (outcome, &self.pages) {
-            (Outcome::Moved(PAGE), Some(pages)) => pages.loaded(),
-            (other, _) => self.fail("reading a page", self.taken, failure_of(other)),
-        }
-    }
-
-    fn write_open_page(&mut self, to: OpenSegment, files: &mut FileOps) -> usize {
-        let is_free = self.flight.is_empty();
-        let Some(pages) = self
-            .pages
-            .as_mut()
-            .filter(|pages| is_free && pages.is_dirty())
-        else {
-            return 0;
-        };
-        let at = to.offset(self.taken) - pages.filled() as u64;
-        let span = pages.write_open();
-        self.flight.add(
-            Write {
-                file: to.file,
-                span,
-                at,
-                recorded_to: self.taken,
-                hold: WriteBuffer::OpenPage,
-            },
-            files,
-        );
-        1
     }
 
     /// Returns the memory to write a piece from: the term buffer, or a copy with checksums.
@@ -603,10 +501,4 @@ impl Writer {
             failure,
         }));
     }
-}
-
-fn part(span: &Span, from: usize, length: usize) -> Span {
-    span.region()
-        .span(span.offset() + from, length)
-        .expect("a part of a span lies inside its region")
 }

@@ -1,0 +1,173 @@
+//! The catalog of a running archive, together with its file and the queue of edits that need disk
+//! space.
+
+use std::collections::VecDeque;
+
+use taranis_runtime::io::{BlockingOps, Completion, FileOps};
+use taranis_transport::client::Image;
+
+use super::refusal::Refusal;
+use crate::{
+    catalog::{
+        Catalog, CatalogFile, Changes, Compaction, Mark, Recording, RefusedEdit, Room,
+        file::CatalogWriteFailed, layout::FILE_NAME,
+    },
+    control::ClientRequest,
+    io_failure::code_of,
+};
+
+/// A catalog edit that waits for disk space.
+#[derive(Debug)]
+pub(super) enum Edit {
+    /// Adds a new recording for an image.
+    Record {
+        subscription_id: i64,
+        image: Box<Image>,
+    },
+    /// Changes the channel of a recording.
+    Channel {
+        asked: ClientRequest,
+        id: i64,
+        original: String,
+        stripped: String,
+    },
+    /// Prepares a replication's destination from the descriptor of its source.
+    PrepareDestination {
+        replication_id: i64,
+        source: Box<Recording>,
+    },
+    /// Removes the entries of purged recordings, if there are enough of them.
+    Compact,
+}
+
+/// The in-memory catalog and its file. Each change of the catalog queues its writes to the file.
+pub(super) struct CatalogStore {
+    catalog: Catalog,
+    file: CatalogFile,
+    edits: VecDeque<Edit>,
+}
+
+impl CatalogStore {
+    pub(super) fn new(catalog: Catalog, file: CatalogFile) -> Self {
+        Self {
+            catalog,
+            file,
+            edits: [Edit::Compact].into(),
+        }
+    }
+
+    pub(super) fn catalog(&self) -> &Catalog {
+        &self.catalog
+    }
+
+    /// Returns a recording, or the error response for an unknown id.
+    pub(super) fn recording(&self, id: i64) -> Result<&Recording, Refusal> {
+        self.catalog.get(id).ok_or_else(|| Refusal::unknown(id))
+    }
+
+    /// Changes the catalog, and returns the mark at which the file has the change.
+    pub(super) fn edit(
+        &mut self,
+        edit: impl FnOnce(&mut Catalog) -> Result<Changes, RefusedEdit>,
+    ) -> Result<Mark, Refusal> {
+        Ok(self.file.stage(edit(&mut self.catalog)?))
+    }
+
+    /// Like [`Self::edit`], for an edit that consists of several sets of writes.
+    pub(super) fn edit_in_steps<C: IntoIterator<Item = Changes>>(
+        &mut self,
+        edit: impl FnOnce(&mut Catalog) -> Result<C, RefusedEdit>,
+    ) -> Result<Mark, Refusal> {
+        for changes in edit(&mut self.catalog)? {
+            self.file.stage(changes);
+        }
+        Ok(self.mark())
+    }
+
+    /// Like [`Self::edit`], for an edit that adds a recording. It also returns the recording's id.
+    pub(super) fn add(
+        &mut self,
+        add: impl FnOnce(&mut Catalog) -> Result<(i64, Changes), RefusedEdit>,
+    ) -> Result<(i64, Mark), Refusal> {
+        let (id, changes) = add(&mut self.catalog)?;
+        Ok((id, self.file.stage(changes)))
+    }
+
+    pub(super) fn move_start(&mut self, id: i64, position: i64) -> Result<Mark, Refusal> {
+        self.edit(|catalog| catalog.start_moved(id, position))
+    }
+
+    /// Marks a recording as completely on disk.
+    pub(super) fn seal(&mut self, id: i64) {
+        self.file.stage(self.catalog.sealed(id));
+    }
+
+    pub(super) fn forbid_seal(&mut self, id: i64) {
+        self.file.stage(self.catalog.seal_forbidden(id));
+    }
+
+    pub(super) fn compact(&mut self, plan: &Compaction) {
+        self.file.stage(plan.apply(&mut self.catalog));
+    }
+
+    /// Returns the mark at which the file has all changes so far.
+    pub(super) fn mark(&self) -> Mark {
+        self.file.mark()
+    }
+
+    pub(super) fn is_written(&self, mark: Mark) -> bool {
+        self.file.is_written(mark)
+    }
+
+    pub(super) fn queue_edit(&mut self, edit: Edit) {
+        self.edits.push_back(edit);
+    }
+
+    pub(super) fn first_edit(&self) -> Option<&Edit> {
+        self.edits.front()
+    }
+
+    pub(super) fn take_edit(&mut self) -> Option<Edit> {
+        self.edits.pop_front()
+    }
+
+    pub(super) fn drop_edits(&mut self) {
+        self.edits.clear();
+    }
+
+    /// Returns whether the disk space for an edit is reserved, and requests it if not.
+    pub(super) fn has_room(&mut self, room: Room) -> Result<bool, Refusal> {
+        self.file.has_room(room).map_err(|failure| {
+            let reason = format!("{FILE_NAME}: no room for the recording: {failure}");
+            Refusal::new(code_of(failure), reason)
+        })
+    }
+
+    /// Returns whether an edit or a write is queued or in progress.
+    pub(super) fn is_busy(&self) -> bool {
+        !self.edits.is_empty() || self.is_writing()
+    }
+
+    pub(super) fn is_writing(&self) -> bool {
+        !self.file.is_idle()
+    }
+
+    /// Handles the result of an I/O operation on the catalog file, and returns any other.
+    pub(super) fn ended(
+        &mut self,
+        completion: Completion,
+        files: &mut FileOps,
+        blocking_ops: &mut BlockingOps,
+    ) -> Option<Completion> {
+        self.file.take(completion, files, blocking_ops)
+    }
+
+    /// Starts the next write to the file, and returns the work count.
+    pub(super) fn turn(
+        &mut self,
+        files: &mut FileOps,
+        blocking_ops: &mut BlockingOps,
+    ) -> Result<usize, CatalogWriteFailed> {
+        self.file.work(files, blocking_ops)
+    }
+}
