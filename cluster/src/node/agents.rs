@@ -170,6 +170,9 @@ pub(crate) fn archive(
     if let Some(identity) = crate::identity::stored_in(&*environment.disk, &section.storage.dir) {
         setup = setup.owned_by(identity.as_archive_owner());
     }
+    if settings.added.tuning.mapped_recording {
+        setup = setup.with_mapped_recording(&mut *environment.disk)?;
+    }
     let relay = setup.relay_mark();
     Ok((setup.with_access_control(guards).into_agents(), relay))
 }

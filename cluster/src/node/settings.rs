@@ -175,6 +175,10 @@ impl NodeSettings {
         if purpose != ProcessRole::Driver {
             let storage = self.archive.storage.check().into_iter();
             faults.extend(storage.map(|fault| of(ARCHIVE, fault)));
+            if self.added.tuning.mapped_recording {
+                let conflict = self.archive.storage.check_mapped_recording().err();
+                faults.extend(conflict.map(|fault| of(ARCHIVE, fault)));
+            }
             let local = &self.archive.server.local_control_channel;
             if !local.is_empty() && !local.starts_with("aeron:ipc") {
                 faults.push(ConfigError::Contradiction(format!(

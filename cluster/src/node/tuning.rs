@@ -15,5 +15,9 @@ settings! {
         /// Whether log buffers ask for transparent huge pages. The driver's directory must be on a
         /// tmpfs that is mounted with `huge=advise`.
         pub huge_pages: bool = "false", env "TARANIS_HUGE_PAGES", allowed "true or false";
+        /// Whether the archive copies small writes into a mapping of the segment file, which saves
+        /// a system call for each. It needs `archive.file_sync_level = 0` and buffered writes.
+        pub mapped_recording: bool = "false", env "TARANIS_MAPPED_RECORDING",
+            allowed "true or false";
     }
 }
