@@ -149,6 +149,13 @@ impl Session {
         self.subscription.is_connected() && self.publication.is_connected()
     }
 
+    /// Returns whether [`Session::poll`] might find a message, or the response stream has connected
+    /// or disconnected. It suits [`Agent::has_work`](taranis_runtime::agent::Agent::has_work).
+    #[inline]
+    pub fn has_work(&mut self) -> bool {
+        self.subscription.has_work()
+    }
+
     /// Returns whether the response stream is connected.
     pub(crate) fn is_response_connected(&mut self) -> bool {
         self.subscription.is_connected()
