@@ -1,15 +1,15 @@
 //! Dispatch of egress messages, which separates those for the application from the events that the
 //! session handles itself (08 §4.5).
 
-use taranis_runtime::sbe::{Decode as _, Malformed};
+use taranis_runtime::sbe::Malformed;
 use taranis_transport::log::{Action, Fragment};
 
 use super::{admin::AdminResponse, egress::Egress, resumption::Resumption, session::SessionInfo};
 use crate::codecs::{
-    EgressMessage, EventCode,
+    EventCode,
     egress::NewLeaderEvent,
     pending_answers::AnswersPending,
-    resumption::ResumeToken,
+    streams::ToClient,
     transfer::{HandingOver, Invitation},
 };
 
@@ -55,19 +55,18 @@ impl PollOutcome {
             return Action::Abort;
         }
         let image_id = message.header.session_id;
-        match EgressMessage::decode(message.payload) {
-            Ok(EgressMessage::NewLeaderEvent(_))
+        match ToClient::decode(message.payload) {
+            Ok(ToClient::NewLeaderEvent(_))
                 if self.defers_new_leader && image_id != known.image_id =>
             {
                 self.has_deferred = true;
                 return Action::Abort;
             }
-            Ok(EgressMessage::Unknown(_)) => match ResumeToken::decode(message.payload) {
-                Ok(token) if token.cluster_session_id == known.cluster_session_id => {
-                    resumption.on_message(token)
-                }
-                Ok(_) | Err(_) => self.change = decode_transfer_event(message.payload, known),
-            },
+            Ok(ToClient::ResumeToken(token))
+                if token.cluster_session_id == known.cluster_session_id =>
+            {
+                resumption.on_message(token);
+            }
             Ok(egress) => dispatch(&egress, (known, image_id), self, handler),
             Err(error) => self.malformed = Some(error),
         }
@@ -75,32 +74,18 @@ impl PollOutcome {
     }
 }
 
-fn decode_transfer_event(message: &[u8], known: &SessionInfo) -> Option<Change> {
-    let mine = known.cluster_session_id;
-    if let Ok(word) = HandingOver::decode(message) {
-        let is_of_its_leader = word.leadership_term_id == known.leadership_term_id;
-        return (word.cluster_session_id == mine && is_of_its_leader)
-            .then_some(Change::HandingOver(word));
-    }
-    if let Ok(pending) = AnswersPending::decode(message) {
-        return (pending.cluster_session_id == mine).then_some(Change::AnswersPending(pending));
-    }
-    let invitation = Invitation::decode(message).ok()?;
-    (invitation.cluster_session_id == mine).then_some(Change::Invitation(invitation))
-}
-
 /// Passes this session's messages to `handler`, and records state changes. Messages for other
 /// sessions that share the egress stream are skipped. So are close and new leader events of an
 /// earlier term, because the images of different leaders are read in any order.
 fn dispatch(
-    egress: &EgressMessage<'_>,
+    egress: &ToClient<'_>,
     (known, image_id): (&SessionInfo, i32),
     poll_outcome: &mut PollOutcome,
     handler: &mut impl FnMut(i64, Egress<'_>),
 ) {
     let (mine, term) = (known.cluster_session_id, known.leadership_term_id);
     match egress {
-        EgressMessage::SessionMessage(message) if message.header.cluster_session_id == mine => {
+        ToClient::SessionMessage(message) if message.header.cluster_session_id == mine => {
             handler(
                 message.header.leadership_term_id,
                 Egress::Message {
@@ -109,7 +94,7 @@ fn dispatch(
                 },
             );
         }
-        EgressMessage::SessionEvent(event) if event.cluster_session_id == mine => {
+        ToClient::SessionEvent(event) if event.cluster_session_id == mine => {
             if event.code == EventCode::Closed {
                 if event.leadership_term_id < term {
                     return;
@@ -126,7 +111,7 @@ fn dispatch(
                 },
             );
         }
-        EgressMessage::NewLeaderEvent(event)
+        ToClient::NewLeaderEvent(event)
             if event.cluster_session_id == mine && event.leadership_term_id >= term =>
         {
             poll_outcome.change = Some(Change::NewLeader(new_leader(event, image_id)));
@@ -140,15 +125,30 @@ fn dispatch(
                 },
             );
         }
-        EgressMessage::AdminResponse(response) if response.cluster_session_id == mine => {
+        ToClient::AdminResponse(response) if response.cluster_session_id == mine => {
             poll_outcome.change = Some(Change::Admin(AdminResponse::of(response)));
         }
-        EgressMessage::SessionMessage(_)
-        | EgressMessage::SessionEvent(_)
-        | EgressMessage::NewLeaderEvent(_)
-        | EgressMessage::Challenge(_)
-        | EgressMessage::AdminResponse(_)
-        | EgressMessage::Unknown(_) => {}
+        ToClient::HandingOver(word)
+            if word.cluster_session_id == mine && word.leadership_term_id == term =>
+        {
+            poll_outcome.change = Some(Change::HandingOver(*word));
+        }
+        ToClient::AnswersPending(pending) if pending.cluster_session_id == mine => {
+            poll_outcome.change = Some(Change::AnswersPending(*pending));
+        }
+        ToClient::Invitation(invitation) if invitation.cluster_session_id == mine => {
+            poll_outcome.change = Some(Change::Invitation(*invitation));
+        }
+        ToClient::SessionMessage(_)
+        | ToClient::SessionEvent(_)
+        | ToClient::NewLeaderEvent(_)
+        | ToClient::Challenge(_)
+        | ToClient::AdminResponse(_)
+        | ToClient::HandingOver(_)
+        | ToClient::AnswersPending(_)
+        | ToClient::Invitation(_)
+        | ToClient::ResumeToken(_)
+        | ToClient::Unknown(_) => {}
     }
 }
 

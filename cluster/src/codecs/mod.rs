@@ -13,6 +13,7 @@
 //! | `transfer` | Leadership transfer, between members and to clients (Taranis only) | |
 //! | `pending_answers`, `resumption` | Leader changes, between a leader and its clients (Taranis only) | |
 //! | `identity` | Cluster identity, between members (Taranis only) | |
+//! | `streams` | What Taranis reads on the consensus, ingress and egress streams, its own messages included | `PeerMessage`, `FromClient`, `ToClient` |
 //! | `snapshot` | Snapshots | `SnapshotRecord` |
 //! | `mark`, `node_state` | Mark files, `node-state.dat` | |
 //!
@@ -53,6 +54,7 @@ pub mod service;
 pub mod session;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod snapshot;
+pub(crate) mod streams;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod transfer;
 

@@ -1,0 +1,137 @@
+//! The messages that Taranis reads on each stream: Aeron's, and its own, which Aeron ignores
+//! (08 §1.1).
+//!
+//! The public enums, such as [`ConsensusMessage`](super::ConsensusMessage), list only Aeron's
+//! messages and cannot grow. Add a new message here.
+
+use taranis_runtime::sbe;
+
+use super::{
+    CLUSTER, SessionMessage,
+    backup::{BackupQuery, BackupResponse, HeartbeatRequest, StandbySnapshot},
+    consensus::{
+        AppendPosition, CanvassPosition, CatchupPosition, CommitPosition, NewLeadershipTerm,
+        RequestVote, StopCatchup, TerminationAck, TerminationPosition, Vote,
+    },
+    digest::ServiceDigest,
+    egress::{AdminResponse, Challenge, NewLeaderEvent, SessionEvent},
+    identity::Introduction,
+    ingress::{
+        AdminRequest, ChallengeResponse, SessionCloseRequest, SessionConnectRequest,
+        SessionKeepAlive,
+    },
+    pending_answers::AnswersPending,
+    resumption::ResumeToken,
+    transfer::{GetReady, HandingOver, Invitation},
+};
+
+sbe::dispatch! {
+    schema CLUSTER;
+    /// A message to a member on the consensus stream, from a member, a backup or a standby node.
+    pub enum PeerMessage<'a> {
+        CanvassPosition,
+        RequestVote,
+        Vote,
+        NewLeadershipTerm,
+        AppendPosition,
+        CommitPosition,
+        CatchupPosition<'a>,
+        StopCatchup,
+        TerminationPosition,
+        TerminationAck,
+        BackupQuery<'a>,
+        BackupResponse<'a>,
+        HeartbeatRequest<'a>,
+        StandbySnapshot<'a>,
+        ChallengeResponse<'a>,
+        ServiceDigest,
+        GetReady,
+        Introduction<'a>,
+    }
+}
+
+sbe::dispatch! {
+    schema CLUSTER;
+    /// A message from a client on the ingress stream.
+    pub enum FromClient<'a> {
+        SessionMessage<'a>,
+        SessionConnectRequest<'a>,
+        SessionCloseRequest,
+        SessionKeepAlive,
+        ChallengeResponse<'a>,
+        AdminRequest<'a>,
+        ResumeToken,
+    }
+}
+
+sbe::dispatch! {
+    schema CLUSTER;
+    /// A message to a client on the egress stream.
+    pub enum ToClient<'a> {
+        SessionMessage<'a>,
+        SessionEvent<'a>,
+        NewLeaderEvent<'a>,
+        Challenge<'a>,
+        AdminResponse<'a>,
+        HandingOver,
+        Invitation,
+        AnswersPending,
+        ResumeToken,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use taranis_runtime::sbe::{Malformed, Message, MessageHeader};
+
+    use super::*;
+
+    /// Returns a message of this template whose header promises a block that is missing.
+    fn truncated(template_id: u16) -> Vec<u8> {
+        let header = [64, template_id, CLUSTER.id, CLUSTER.version];
+        let bytes = header.map(u16::to_le_bytes).concat();
+        assert_eq!(bytes.len(), MessageHeader::LENGTH);
+        bytes
+    }
+
+    fn is_truncated<T>(decoded: &Result<T, Malformed>) -> bool {
+        matches!(decoded, Err(Malformed::Truncated { .. }))
+    }
+
+    #[test]
+    fn a_truncated_message_of_taranis_is_malformed_and_not_unknown() {
+        let between_members = [
+            ServiceDigest::TEMPLATE_ID,
+            GetReady::TEMPLATE_ID,
+            Introduction::TEMPLATE_ID,
+        ];
+        for id in between_members {
+            assert!(is_truncated(&PeerMessage::decode(&truncated(id))), "{id}");
+        }
+        let to_clients = [
+            HandingOver::TEMPLATE_ID,
+            Invitation::TEMPLATE_ID,
+            AnswersPending::TEMPLATE_ID,
+            ResumeToken::TEMPLATE_ID,
+        ];
+        for id in to_clients {
+            assert!(is_truncated(&ToClient::decode(&truncated(id))), "{id}");
+        }
+        let token = truncated(ResumeToken::TEMPLATE_ID);
+        assert!(is_truncated(&FromClient::decode(&token)));
+    }
+
+    #[test]
+    fn a_message_of_a_later_release_is_unknown() {
+        let bytes = truncated(1_999);
+        assert!(matches!(
+            PeerMessage::decode(&bytes),
+            Ok(PeerMessage::Unknown(_))
+        ));
+        assert!(matches!(
+            FromClient::decode(&bytes),
+            Ok(FromClient::Unknown(_))
+        ));
+        assert!(matches!(ToClient::decode(&bytes), Ok(ToClient::Unknown(_))));
+    }
+}
