@@ -1,6 +1,7 @@
 //! The leader's announcements of its term (`NewLeadershipTerm`) and its commit position
 //! (`CommitPosition`) (spec 09 §11.4, §11.6, §19.4 G 2 and 3).
 
+use super::commit_pacing::{CommitPacing, HeldCommit};
 use super::effect::{Effect, Report};
 use super::message::{CommitPosition, Message, NewLeadershipTerm};
 use super::state::Leading;
@@ -8,10 +9,6 @@ use super::turn::{StepContext, passed};
 use crate::quorum::{Question, Quorum, quorum};
 use crate::rules::{PROTOCOL_JAVA, Rules};
 use crate::term_history::Next;
-
-/// The default minimum interval between `CommitPosition` messages. It delays no response to a
-/// client, because only the leader responds. Under load, one message then covers many entries.
-pub(crate) const COMMIT_GAP_NS: i64 = 1_000_000;
 
 impl StepContext<'_> {
     /// Starts leading `term`, and requests a log publication that begins at the end of the local
@@ -33,6 +30,7 @@ impl StepContext<'_> {
             announced_ns: None,
             committed_ns: None,
             told: 0,
+            held: None,
         }
     }
 
@@ -65,13 +63,28 @@ impl StepContext<'_> {
                 }
             }
         }
-        self.announce_commit(leading, count, 0);
+        self.announce_commit(leading, count, CommitPacing::AT_ONCE);
     }
 
-    /// Sends `CommitPosition` to the other members, if the position has advanced and `gap_ns` has
-    /// passed, or else once per heartbeat interval. Until a quorum has adopted the term, members
+    /// Sends a commit position that is being held back, if it may leave together with the log entry
+    /// that has just been appended.
+    pub(super) fn announce_with_log(&mut self, leading: &mut Leading) {
+        let pacing = self.common.commit_pacing(self.rules());
+        if pacing.goes_with_log(leading, self.now()) {
+            let count = self.count(leading);
+            self.announce_commit(leading, &count, CommitPacing::AT_ONCE);
+        }
+    }
+
+    /// Sends `CommitPosition` to the other members, if the position has advanced and `pacing`
+    /// allows it, or else once per heartbeat interval. Until a quorum has adopted the term, members
     /// learn only what is known to be committed in earlier terms (09 §19.4 G 2).
-    pub(crate) fn announce_commit(&mut self, leading: &mut Leading, count: &Quorum, gap_ns: i64) {
+    pub(crate) fn announce_commit(
+        &mut self,
+        leading: &mut Leading,
+        count: &Quorum,
+        pacing: CommitPacing,
+    ) {
         let interval_ns = self.facts.settings.leader_heartbeat_interval_ns;
         let is_shut = self.rules().ours() && !leading.gate_open;
         let position = if is_shut {
@@ -79,10 +92,9 @@ impl StepContext<'_> {
         } else {
             count.position
         };
-        let is_due = leading
-            .committed_ns
-            .is_none_or(|at| self.now() >= at + gap_ns);
-        if position > leading.told && is_due {
+        let since_ns = leading.held.map_or(self.facts.now_ns, |held| held.since_ns);
+        leading.held = (position > leading.told).then_some(HeldCommit { position, since_ns });
+        if (pacing.deadline_ns(leading)).is_some_and(|due_ns| self.now() >= due_ns) {
             leading.committed_ns = None;
         }
         if position < leading.told && self.rules() == Rules::Aeron
@@ -91,6 +103,7 @@ impl StepContext<'_> {
             return;
         }
         leading.told = position.max(leading.told);
+        leading.held = None;
         for member in self.common.others() {
             let log_position = if is_shut {
                 self.commit_for(leading, member, count)

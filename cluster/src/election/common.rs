@@ -1,8 +1,9 @@
 //! The data that all election states share: the terms and log positions of this member and its
 //! peers.
 
-use super::announce::COMMIT_GAP_NS;
+use super::commit_pacing::CommitPacing;
 use super::effect::{NodeStateEntry, Ticket};
+use super::executor_input::StartOptions;
 use super::facts::Settings;
 use super::impaired::Impaired;
 use super::message::RequestVote;
@@ -147,11 +148,9 @@ pub struct Common {
     /// The unsolicited vote with which a leader has transferred leadership to this node. It is kept
     /// here until this node enters `NOMINATE`, and again once it is a candidate in the vote's term.
     pub(crate) called: Option<TransferVote>,
-    /// The end position of the `NewLeadershipTermEvent` of the last term that this node led. The
-    /// consensus module sets it when the event has been appended.
-    pub(crate) term_event_end: Option<i64>,
-    /// The minimum interval between a leader's `CommitPosition` messages.
-    pub(crate) commit_gap_ns: i64,
+    /// The end position of the `NewLeadershipTermEvent` of the last term that this node led.
+    pub(super) term_event_end: Option<i64>,
+    commit_pacing: CommitPacing,
     pub(crate) gracefully_closed_leader: Option<usize>,
     /// The index of the last leader, if it has stepped down and is canvassing.
     pub(crate) abdicated: Option<usize>,
@@ -182,6 +181,16 @@ impl Common {
     /// settings are read.
     #[must_use]
     pub fn start(settings: &Settings, recovered: Recovered, now_ns: i64) -> (Self, State) {
+        Self::start_with(settings, recovered, StartOptions::default(), now_ns)
+    }
+
+    /// Like [`Self::start`], with the options that the public types lack.
+    pub(crate) fn start_with(
+        settings: &Settings,
+        recovered: Recovered,
+        options: StartOptions,
+        now_ns: i64,
+    ) -> (Self, State) {
         let own = settings
             .members
             .iter()
@@ -233,7 +242,7 @@ impl Common {
             // still in the log counts as committed.
             commit: recovered.snapshot.min(recovered.append.position()),
             snapshot: recovered.snapshot,
-            seed_term: None,
+            seed_term: options.seed_term,
             notified: 0,
             impaired,
             java_seen: false,
@@ -243,7 +252,7 @@ impl Common {
             deferred_vote_request: None,
             called: None,
             term_event_end: None,
-            commit_gap_ns: COMMIT_GAP_NS,
+            commit_pacing: options.commit_pacing,
             gracefully_closed_leader: None,
             abdicated: None,
             yields_until_ns: None,
@@ -309,6 +318,14 @@ impl Common {
     pub fn protected(&self) -> i64 {
         let proven = self.proven_base(self.entry.strict_from);
         self.known_commit().max(proven).max(self.entry.commit)
+    }
+
+    /// Returns when an established leader sends its commit position under these rules.
+    pub(super) const fn commit_pacing(&self, rules: Rules) -> CommitPacing {
+        match rules {
+            Rules::Aeron => CommitPacing::AT_ONCE,
+            Rules::Mixed | Rules::Strict => self.commit_pacing,
+        }
     }
 
     fn known_commit(&self) -> i64 {

@@ -7,11 +7,10 @@ use super::facts::Settings;
 use super::reason::Reason;
 use super::state::{Closed, Following, Leading, State};
 use super::turn::{StepContext, passed};
-use crate::rules::Rules;
 
 /// The minimum interval between writes of the commit position to `node-state.dat`. The stored
 /// position guards against the truncation of committed data after a restart (09 §19.4 X).
-const STORE_INTERVAL_NS: i64 = 1_000_000_000;
+pub(super) const STORE_INTERVAL_NS: i64 = 1_000_000_000;
 
 /// Runs `FOLLOWER_READY`: reports the position to the leader and completes the election. If the
 /// report cannot be sent, it is repeated in `CLOSED`.
@@ -64,11 +63,8 @@ pub(crate) fn leader_tick(mut leading: Leading, turn: &mut StepContext<'_>) -> S
     }
     leading.gate_open |= count.gate && turn.rules().ours();
     turn.commit(&count);
-    let gap_ns = match turn.rules() {
-        Rules::Aeron => 0,
-        Rules::Mixed | Rules::Strict => turn.common.commit_gap_ns,
-    };
-    turn.announce_commit(&mut leading, &count, gap_ns);
+    let pacing = turn.common.commit_pacing(turn.rules());
+    turn.announce_commit(&mut leading, &count, pacing);
     turn.clear_impaired_if_recovered(leading.term, turn.common.commit);
     store_commit(turn);
     State::Closed(Closed::Leader(leading))

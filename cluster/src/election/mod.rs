@@ -19,6 +19,8 @@
 //! | `canvass.rs` `precedence.rs` `ballot.rs` | Candidacy and voting |
 //! | `lead.rs` `announce.rs` | The leader's states up to its first append, and its announcements |
 //! | `follow.rs` `copy.rs` `restore.rs` `rejoin.rs` `established.rs` | The follower's response to a leader, its states up to the live log, and normal operation |
+//! | `commit_pacing.rs` `deadlines.rs` | When an established leader sends its commit position, and when `CLOSED` needs a tick |
+//! | `executor_input.rs` | The inputs and start options that are not public |
 //! | `transfer.rs` | Leadership transfer |
 //! | `pause.rs` | A leader that resumes after a pause |
 //! | `impaired.rs` | A member that may have lost votes or log data (§19.4 D) |
@@ -28,11 +30,14 @@
 mod announce;
 mod ballot;
 mod canvass;
+mod commit_pacing;
 mod common;
 mod copy;
+mod deadlines;
 mod edges;
 mod effect;
 mod established;
+mod executor_input;
 mod facts;
 mod follow;
 mod impaired;
@@ -52,12 +57,15 @@ mod transfer;
 mod turn;
 
 pub use crate::compat::election::*;
+pub(crate) use commit_pacing::CommitPacing;
 pub(crate) use common::Catchup;
 pub use common::{Common, Recovered};
+pub(crate) use deadlines::Deadlines;
 pub use edges::Code;
 pub use effect::{
     Effect, Effects, Fatal, NodeStateEntry, Report, Role, Source, Ticket, To, Truncation,
 };
+pub(crate) use executor_input::{ExecutorInput, StartOptions, step_any};
 pub use facts::{Image, Settings, StepInputs};
 pub use message::{
     APPEND_POSITION_FLAG_CATCHUP, AppendPosition, CanvassPosition, CatchupPosition, CommitPosition,

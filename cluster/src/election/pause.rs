@@ -17,7 +17,7 @@ const CONFIRMATION_INTERVALS: i64 = 2;
 impl Common {
     /// Records that this member resumed at `now_ns` after a pause of `paused_ns`, which its clock
     /// excludes.
-    pub(crate) fn on_pause(&mut self, now_ns: i64, paused_ns: i64) {
+    pub(super) fn on_pause(&mut self, now_ns: i64, paused_ns: i64) {
         self.resumed_ns = Some(now_ns);
         for member in &mut self.members {
             member.paused_since_report_ns += paused_ns;

@@ -1,5 +1,6 @@
 //! The election states. Each state holds the data that is valid only in that state (spec 09 §11.1).
 
+use super::commit_pacing::HeldCommit;
 use super::edges::Code;
 use super::effect::{Fatal, Ticket, Truncation};
 use super::transfer::TransferVote;
@@ -216,6 +217,7 @@ pub struct Leading {
     pub(crate) announced_ns: Option<i64>,
     pub(crate) committed_ns: Option<i64>,
     pub(crate) told: i64,
+    pub(super) held: Option<HeldCommit>,
 }
 
 /// The data of the `LEADER_LOG_REPLICATION` state.
