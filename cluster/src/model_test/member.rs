@@ -9,8 +9,8 @@ use super::purge::SnapshotInstall;
 use super::snapshot::{ServiceState, Snapshot, SnapshotWrite};
 use super::transfer::LeadershipTransfer;
 use crate::election::{
-    Closed, Common, Effect, Effects, Image, Input, Outcome, Settings, Source, State, StepInputs,
-    Ticket, step,
+    Closed, Common, Effect, Effects, ExecutorInput, Image, Outcome, Settings, Source, State,
+    StepInputs, Ticket, step_any,
 };
 use crate::identity::Identity;
 
@@ -124,7 +124,13 @@ impl Member {
     }
 
     /// Runs one step of the consensus core, and leaves its effects in `out`.
-    pub(crate) fn step(&mut self, now_ns: i64, random: u64, input: Input<'_>, out: &mut Effects) {
+    pub(crate) fn step(
+        &mut self,
+        now_ns: i64,
+        random: u64,
+        input: ExecutorInput<'_>,
+        out: &mut Effects,
+    ) {
         let Some(process) = &mut self.process else {
             return;
         };
@@ -146,7 +152,7 @@ impl Member {
             image,
         };
         let state = std::mem::replace(&mut process.state, State::FollowerBallot);
-        process.state = step(state, &mut process.common, &facts, input, out);
+        process.state = step_any(state, &mut process.common, &facts, input, out);
     }
 
     /// Performs a blocking operation. Returns the ticket that identifies the request and the

@@ -380,8 +380,12 @@ impl SingleCoreRunner {
     }
 
     fn input(&mut self, input: &Input<'_>) {
-        self.member
-            .step(self.now_ms * 1_000_000, 0, input.clone(), &mut self.effects);
+        self.member.step(
+            self.now_ms * 1_000_000,
+            0,
+            input.clone().into(),
+            &mut self.effects,
+        );
         let asked: Vec<Effect> = self.effects.drain().collect();
         for effect in asked {
             self.show(&effect);

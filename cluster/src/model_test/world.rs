@@ -13,7 +13,8 @@ use super::purge::{Purges, SnapshotInstall};
 use super::rng::Rng;
 use super::transfer::LeadershipTransfer;
 use crate::election::{
-    Closed, Code, Effect, Effects, Input, Outcome, Packet, Reason, Settings, State, Ticket, To,
+    Closed, Code, Effect, Effects, ExecutorInput, Input, Outcome, Packet, Reason, Settings, State, Ticket,
+    To,
 };
 use crate::rules::Rules;
 use crate::term_history::TermEvent;
@@ -201,11 +202,11 @@ impl World {
         self.due = due;
     }
 
-    pub(crate) fn step(&mut self, index: usize, input: Input<'_>) {
+    pub(crate) fn step<'a>(&mut self, index: usize, input: impl Into<ExecutorInput<'a>>) {
         let now_ns = self.now_ns();
         let random = self.rng.next();
         let mut effects = std::mem::take(&mut self.effects);
-        self.members[index].step(now_ns, random, input, &mut effects);
+        self.members[index].step(now_ns, random, input.into(), &mut effects);
         self.asked.clear();
         self.asked.extend(effects.drain());
         self.effects = effects;
@@ -458,10 +459,8 @@ impl World {
     fn append_event(&mut self, index: usize, ticket: Ticket, term: i64, base: i64) {
         if self.is_connected(index) && self.members[index].disk.log.end() == base {
             self.push_block(index, TERM_EVENT_LENGTH, Some(TermEvent { term, base }));
-            if let Some(process) = &mut self.members[index].process {
-                process.common.term_event_end = Some(base + TERM_EVENT_LENGTH);
-            }
-            self.step(index, Input::Done(ticket, Outcome::Done));
+            let end = base + TERM_EVENT_LENGTH;
+            self.step(index, ExecutorInput::TermEventAppended { ticket, end });
         } else {
             self.step(index, Input::Done(ticket, Outcome::Failed));
         }

@@ -550,6 +550,16 @@ impl NodeBuilder {
         self.agents.push((role, agent));
     }
 
+    /// Replaces the consensus module's agent with one that wraps it.
+    #[cfg(test)]
+    pub(crate) fn wrap_module(&mut self, wrap: impl FnOnce(Box<dyn Agent>) -> Box<dyn Agent>) {
+        let mut roles = self.agents.iter().map(|(role, _)| *role);
+        let at = roles.position(|role| role == MODULE_ROLE);
+        let at = at.expect("a member has been added");
+        let (role, module) = self.agents.remove(at);
+        self.agents.insert(at, (role, wrap(module)));
+    }
+
     /// Returns the agents, for a caller that runs them itself.
     pub(crate) fn into_agents(mut self) -> Agents {
         self.add_marks();
