@@ -7,7 +7,7 @@ use taranis_transport::counters::type_id;
 
 use super::error::ModuleError;
 use crate::{
-    codecs::{SnapshotRecord, service::ServiceAck},
+    codecs::{service::ServiceAck, snapshot::SnapshotMarker},
     service::joined_log,
 };
 
@@ -83,6 +83,11 @@ impl Acks {
     pub(super) fn take_recordings_of_aerons(&mut self) -> Vec<i64> {
         let services = self.services.iter_mut();
         services.flat_map(|it| it.recordings.drain(..)).collect()
+    }
+
+    /// Returns whether `take_recordings_of_aerons` would return any.
+    pub(super) fn has_recordings_of_aerons(&self) -> bool {
+        self.services.iter().any(|it| !it.recordings.is_empty())
     }
 
     /// Notes that all services were asked to join a log that starts at `log_position`.
@@ -176,10 +181,9 @@ impl Acks {
     }
 
     /// Handles a snapshot marker, with which a service reports that it has captured its state at a
-    /// log position. Other messages are ignored.
-    pub(super) fn on_begun(&mut self, message: &[u8]) {
-        if let Ok(SnapshotRecord::SnapshotMarker(marker)) = SnapshotRecord::decode(message)
-            && let Ok(service) = usize::try_from(marker.index)
+    /// log position.
+    pub(super) fn on_begun(&mut self, marker: &SnapshotMarker) {
+        if let Ok(service) = usize::try_from(marker.index)
             && let Some(service) = self.services.get_mut(service)
         {
             service.begun = Some(marker.log_position);

@@ -8,6 +8,7 @@ use taranis_runtime::{
     cycle::Cycle,
     halt::Halt,
     log_limiter::LogLimiter,
+    scheduler::Probe,
 };
 use taranis_transport::{client::Aeron, security::AccessControl};
 
@@ -19,8 +20,9 @@ use super::{
     departure::{Departure, DepartureRunner},
     error::ModuleError,
     files::ModuleFiles,
-    member::{Member, SOON_NS},
+    member::Member,
     start::Starting,
+    wake::SOON_NS,
 };
 
 /// The halt reason of a node that has installed its leader's snapshot and must be restarted on the
@@ -207,11 +209,17 @@ impl Agent for ConsensusModule {
         Ok(())
     }
 
+    fn has_work(&mut self, probe: Probe) -> bool {
+        match &mut self.stage {
+            Stage::Member(member) => member.has_work(probe.now) || self.leaving.has_work(member),
+            Stage::Starting(_) | Stage::Closing(_) | Stage::Ended => true,
+        }
+    }
+
     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         let worked = match &mut self.stage {
             Stage::Starting(starting) => match starting.work(cycle) {
-                Ok(Some(mut member)) => {
-                    (member.sessions).use_secret_ids(member.files.entropy, cycle.rng);
+                Ok(Some(member)) => {
                     self.stage = Stage::Member(member);
                     Ok(1)
                 }
@@ -228,14 +236,14 @@ impl Agent for ConsensusModule {
             // Halt first, so that the services' own termination does not become the halt reason.
             halt.request(&self.name, NEEDS_RESTART);
         }
-        if matches!(&self.stage, Stage::Member(member) if member.has_ended)
+        if matches!(&self.stage, Stage::Member(member) if member.has_ended())
             && let Stage::Member(member) = std::mem::replace(&mut self.stage, Stage::Ended)
         {
             self.stage = Stage::Closing(Box::new(member.close(true)));
             return Ok(WorkStatus::Worked(1));
         }
-        match &self.stage {
-            Stage::Member(member) => member.schedule_wake(cycle),
+        match &mut self.stage {
+            Stage::Member(member) => member.schedule_wake(cycle, matches!(worked, Ok(1..))),
             _ => cycle.wake.at(cycle.now.mono_ns.saturating_add(SOON_NS)),
         }
         self.show(cycle);
@@ -254,7 +262,7 @@ impl Agent for ConsensusModule {
         let mut files = match std::mem::replace(&mut self.stage, Stage::Ended) {
             Stage::Member(mut member) => {
                 if member.is_leaving(cycle) {
-                    member.schedule_wake(cycle);
+                    member.schedule_wake(cycle, false);
                     self.stage = Stage::Member(member);
                     return Ok(WorkStatus::Worked(0));
                 }

@@ -65,6 +65,8 @@ pub(crate) struct ArchiveLink {
     answers: VecDeque<(i64, Answer)>,
     signals: Vec<Signal>,
     orders: Orders,
+    /// The number of requests sent since the last call of `take_sent`.
+    sent: usize,
     /// Tracks, for each other member's archive, whether to reach it through its response endpoint.
     pub(crate) ways: ArchiveRoutes,
 }
@@ -93,6 +95,7 @@ impl ArchiveLink {
             answers: VecDeque::new(),
             signals: Vec::new(),
             orders: Orders::default(),
+            sent: 0,
             ways: ArchiveRoutes::default(),
         }
     }
@@ -100,6 +103,28 @@ impl ArchiveLink {
     /// Returns the archive's id, which identifies its counters.
     pub(crate) fn archive_id(&self) -> i64 {
         self.session.archive_id()
+    }
+
+    /// Returns whether the archive has sent something, or has disconnected.
+    #[inline]
+    pub(super) fn has_work(&mut self) -> bool {
+        self.session.has_work()
+    }
+
+    /// Returns whether an abandoned operation has not ended. `poll` stops it.
+    pub(super) fn is_stopping(&self) -> bool {
+        self.orders.has_abandoned()
+    }
+
+    /// Returns whether the archive has accepted an operation and has reported no failure of it.
+    pub(super) fn is_running(&self, order: &Order) -> bool {
+        let sent = order.sent.as_deref();
+        sent.is_some_and(|correlation_id| self.orders.is_running(*correlation_id))
+    }
+
+    /// Returns the number of requests sent since the last call.
+    pub(super) fn take_sent(&mut self) -> usize {
+        std::mem::take(&mut self.sent)
     }
 
     /// Polls the archive's responses and signals. A malformed response is reported and skipped.
@@ -137,7 +162,7 @@ impl ArchiveLink {
         while answers.len() > ANSWERS_MAX {
             answers.pop_front();
         }
-        orders.work(session)?;
+        self.sent += orders.work(session)?;
         match polled {
             Ok(polled) if polled == 0 && !session.is_connected() => Err(ModuleError::ArchiveGone),
             Ok(polled) => Ok(polled),
@@ -236,7 +261,7 @@ impl ArchiveLink {
     ) -> Result<Option<i64>, ModuleError> {
         if order.sent.is_none() {
             // Stop abandoned operations first, because they can conflict with the new one.
-            self.orders.work(&mut self.session)?;
+            self.sent += self.orders.work(&mut self.session)?;
             let sent = self.send(&mut Request::Unsent, send)?;
             order.sent = sent.map(|correlation_id| self.orders.add(order.kind, correlation_id));
             return Ok(None);
@@ -279,6 +304,7 @@ impl ArchiveLink {
         match send(&mut self.session) {
             Ok(correlation_id) => {
                 *request = Request::Sent(correlation_id);
+                self.sent += 1;
                 Ok(Some(correlation_id))
             }
             Err(ArchiveError::Send { cause, .. }) if cause.is_temporary() => Ok(None),

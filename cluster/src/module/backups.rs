@@ -4,60 +4,185 @@
 //! The queries come from backup nodes, and from members that need log data which has been purged.
 
 use taranis_runtime::sbe::{Group, Message as _};
-use taranis_transport::counters::type_id;
+use taranis_transport::{
+    counters::type_id,
+    uri::{ChannelUri, keys},
+};
 
-use super::{member::Member, node::Node, sessions::Time};
+use super::{
+    component::{Component, Due, needs},
+    control::Control,
+    election_state::Election,
+    error::ModuleError,
+    events::{Event, Outbox},
+    files::ModuleFiles,
+    node::Node,
+    peers::Peers,
+    sessions::{NodeRequest, RequestKind, Sessions},
+};
 use crate::{
-    codecs::backup::{BackupResponse, Snapshot},
-    election::State,
+    codecs::{
+        backup::{BackupResponse, Snapshot},
+        ingress::ChallengeResponse,
+    },
+    election::To,
+    evidence::Rank,
     recording_log::{RecordingLog, SnapshotSet},
     term_history::TermHistory,
 };
 
+needs! {
+    sessions: &'a mut Sessions,
+    peers: &'a mut Peers,
+    outbox: &'a mut Outbox,
+    node: &'a Node,
+    files: &'a ModuleFiles,
+    control: &'a Control,
+    election: &'a Election,
+}
+
+/// The component that answers the requests of members, backup nodes and standby nodes.
+#[derive(Debug)]
+pub(super) struct BackupQueries;
+
+/// A response to an authentication challenge.
+#[derive(Clone, Debug)]
+pub(super) struct Proof {
+    correlation_id: i64,
+    session_id: i64,
+    encoded_credentials: Vec<u8>,
+}
+
 /// A view of the member's state from which a backup response is built.
-pub(super) struct BackupView<'a> {
+struct BackupView<'a> {
     node: &'a Node,
     log: &'a RecordingLog,
     term_history: &'a TermHistory,
     leader: i32,
 }
 
-impl Member {
-    pub(super) fn backup_view(&self) -> BackupView<'_> {
-        BackupView {
-            node: &self.node,
-            log: &self.files.log,
-            term_history: self.common.term_history(),
-            leader: self.leader(),
+impl Component for BackupQueries {
+    type Needs<'a> = Needs<'a>;
+
+    fn new(_: &mut Needs<'_>) -> Self {
+        Self
+    }
+
+    fn due(&self, needs: &Needs<'_>) -> Due {
+        if needs.sessions.has_node_requests() {
+            Due::Pending
+        } else {
+            Due::Idle
         }
     }
 
-    /// Advances each pending backup query. Queries are answered only outside elections, and once
-    /// the log has a term.
-    pub(super) fn answer_backups(&mut self, time: Time) -> usize {
-        let is_settled = matches!(self.state, State::Closed(_)) && self.control.is_active();
-        if !is_settled || self.common.term_history().last().is_none() {
-            return 0;
+    /// Advances the requests of backup and standby nodes. They are answered only outside elections,
+    /// and once the log has a term.
+    fn poll(&mut self, needs: &mut Needs<'_>) -> Result<usize, ModuleError> {
+        let here = needs.view();
+        let is_settled = needs.election.is_closed() && needs.control.is_active();
+        if !is_settled || here.term_history.last().is_none() {
+            return Ok(0);
         }
-        let here = BackupView {
-            leader: self.leader(),
-            node: &self.node,
+        let (trailer, time) = (needs.peers.identity.trailer(), needs.node.time());
+        Ok(needs
+            .sessions
+            .answer_backups(time, |correlation_id, up_to| {
+                let mut answer = here.answer(correlation_id, up_to);
+                answer.extend(trailer.to_bytes());
+                answer
+            }))
+    }
+
+    /// Pending requests wait until the election has ended.
+    fn on_election(&mut self, _: i64, _: &mut Needs<'_>) {}
+
+    /// Members are answered on their existing consensus streams. Any other requester is a backup or
+    /// standby node.
+    fn on_event(&mut self, event: &Event, needs: &mut Needs<'_>) -> Result<(), ModuleError> {
+        match event {
+            Event::NodeRequest(request) => {
+                match (member_at(needs.node, request), &request.request_kind) {
+                    (Some(member), RequestKind::Backup { up_to }) => {
+                        answer_member(member, request.correlation_id, *up_to, needs)?;
+                    }
+                    _ => (needs.sessions).on_node_request(request.clone(), needs.node.time()),
+                }
+            }
+            Event::Proof(proof) => {
+                (needs.sessions).on_challenge_response(&proof.message(), needs.node.time());
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+impl<'a> Needs<'a> {
+    fn view(&self) -> BackupView<'a> {
+        BackupView {
+            node: self.node,
             log: &self.files.log,
-            term_history: self.common.term_history(),
+            term_history: self.election.common().term_history(),
+            leader: self.election.leader(),
+        }
+    }
+}
+
+fn member_at(node: &Node, request: &NodeRequest) -> Option<i32> {
+    let channel = ChannelUri::parse(&request.response_channel).ok()?;
+    let endpoint = channel.get(keys::ENDPOINT)?;
+    let mut others = node.members.others(node.own.id);
+    let asking = others.find(|other| other.consensus == endpoint);
+    asking.map(|other| other.id)
+}
+
+fn answer_member(
+    member: i32,
+    correlation_id: i64,
+    up_to: i64,
+    needs: &mut Needs<'_>,
+) -> Result<(), ModuleError> {
+    // If an operator started this log from a snapshot and the log's start is unpurged, offer that
+    // snapshot, because the start of the log is useless without it.
+    let is_seed = needs.files.log.is_seeded() && needs.election.common().log_start == 0;
+    if let Some(newest) = needs.files.log.snapshot() {
+        let newest = Rank {
+            term: newest.leadership_term_id,
+            position: newest.log_position,
         };
-        let trailer = self.peers.introductions.trailer();
-        self.sessions.answer_backups(time, |correlation_id, up_to| {
-            let mut answer = here.answer(correlation_id, up_to);
-            answer.extend(trailer.to_bytes());
-            answer
-        })
+        needs
+            .outbox
+            .publish(Event::SnapshotRequested { member, newest });
+    }
+    let answer = needs
+        .view()
+        .answer(correlation_id, if is_seed { 0 } else { up_to });
+    needs.peers.send_bytes(To::Member(member), &answer)
+}
+
+impl Proof {
+    pub(super) fn of(response: &ChallengeResponse<'_>) -> Self {
+        Self {
+            correlation_id: response.correlation_id,
+            session_id: response.cluster_session_id,
+            encoded_credentials: response.encoded_credentials.to_vec(),
+        }
+    }
+
+    fn message(&self) -> ChallengeResponse<'_> {
+        ChallengeResponse {
+            correlation_id: self.correlation_id,
+            cluster_session_id: self.session_id,
+            encoded_credentials: &self.encoded_credentials,
+        }
     }
 }
 
 impl BackupView<'_> {
     /// Encodes the response. It lists the newest snapshot at or before `up_to`, or the oldest
     /// snapshot if all are later.
-    pub(super) fn answer(&self, correlation_id: i64, up_to: i64) -> Vec<u8> {
+    fn answer(&self, correlation_id: i64, up_to: i64) -> Vec<u8> {
         let sets = self.log.snapshots(self.node.context.service_count);
         let wanted = sets.iter().find(|set| set.at.log_position <= up_to);
         let snapshots = wanted.or_else(|| sets.last()).map(|set| self.entries(set));

@@ -76,9 +76,10 @@ settings! {
         /// The maximum number of log fragments read in one duty cycle.
         pub log_fragment_limit: usize = "2000", env "AERON_CLUSTER_LOG_FRAGMENT_LIMIT",
             allowed "at least 1" if |limit: &usize| *limit >= 1;
-        /// The minimum interval between commit position updates to followers, whose services lag by
-        /// up to this time. 0 sends every update, as Aeron does.
-        pub commit_position_interval: Nanos = "1ms", env "TARANIS_CLUSTER_COMMIT_POSITION_INTERVAL",
+        /// The longest time for which the leader holds back a commit position, so that it can send
+        /// it with a later log entry. Followers' services lag by up to this time, and responses are
+        /// not delayed. 0 sends every update at once, as Aeron does.
+        pub commit_position_interval: Nanos = "10ms", env "TARANIS_CLUSTER_COMMIT_POSITION_INTERVAL",
             allowed "0 to 100ms" if |interval: &Nanos| (0..=100_000_000).contains(&interval.0);
         /// The channel for replays from the local archive.
         pub replay_channel: String = "aeron:ipc", env "AERON_CLUSTER_REPLAY_CHANNEL", allowed "a channel";

@@ -326,6 +326,11 @@ impl ModuleCounters {
         self.add(CounterIndex::Snapshots);
     }
 
+    /// Returns the value of the commit position counter.
+    pub(super) const fn commit(&self) -> i64 {
+        self.commit
+    }
+
     /// Advances the commit position counter, which limits what services read. It never decreases.
     pub(super) fn propose_commit(&mut self, committed: Committed) {
         let position = committed.position();
@@ -335,7 +340,7 @@ impl ModuleCounters {
         }
     }
 
-    /// Records the cycle time, measured from the start of the previous duty cycle to this one.
+    /// Records the cycle time, measured from the previous duty cycle or check for work to this one.
     pub(super) fn on_turn(&mut self, now_ns: i64) {
         let cycled = self.cycle_time.turn(now_ns);
         if let Some(longest_ns) = cycled.longest_ns {

@@ -52,7 +52,7 @@ pub(super) struct DepartureRunner {
     step: Step,
 }
 
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Step {
     #[default]
     Staying,
@@ -73,6 +73,17 @@ impl DepartureRunner {
         }
     }
 
+    /// Returns whether the departure is requested or under way.
+    #[inline]
+    pub(super) fn has_work(&self, member: &Member) -> bool {
+        self.step != Step::Staying || self.must_leave(member)
+    }
+
+    #[inline]
+    fn must_leave(&self, member: &Member) -> bool {
+        self.departure.is_requested.load_acquire() != 0 && member.all.election.leads()
+    }
+
     /// Runs one duty cycle of the member.
     pub(super) fn work(
         &mut self,
@@ -81,20 +92,16 @@ impl DepartureRunner {
     ) -> Result<usize, ModuleError> {
         let now_ns = cycle.now.mono_ns;
         if matches!(self.step, Step::Left) {
-            member.read_clock(cycle.now);
-            member.sessions.retry_handover_notices(member.time());
-            // Keep handling file I/O completions. One that is not taken in its duty cycle is lost,
-            // and its file would never be closed.
-            member.files.work(cycle)?;
-            return Ok(0);
+            return member.linger(cycle);
         }
-        let work = member.work(cycle)?;
-        self.step = self.next_step(member, now_ns);
+        let mut work = member.work(cycle)?;
+        let next = self.next_step(member, now_ns);
+        work += usize::from(std::mem::replace(&mut self.step, next) != next);
         let needed_ns = match self.step {
-            _ if member.has_ended => None,
-            Step::Staying | Step::Waiting { .. } => member.leads().then_some(LEASE_NS),
+            _ if member.has_ended() => None,
+            Step::Staying | Step::Waiting { .. } => member.all.election.leads().then_some(LEASE_NS),
             Step::HandingOver => Some(LEASE_NS),
-            Step::Left => (!member.sessions.is_empty()).then_some(LINGER_NS),
+            Step::Left => (!member.all.sessions.is_empty()).then_some(LINGER_NS),
         };
         let until_ns = needed_ns.map_or(i64::MIN, |ns| now_ns.saturating_add(ns));
         self.departure.needed_until_ns.store_release(until_ns);
@@ -102,10 +109,11 @@ impl DepartureRunner {
     }
 
     fn next_step(&self, member: &mut Member, now_ns: i64) -> Step {
-        let is_snapshotting = member.control.state() == ModuleState::Snapshot;
+        let is_snapshotting = member.all.control.state() == ModuleState::Snapshot;
         match self.step {
-            Step::Staying if self.departure.is_requested.load_acquire() != 0 && member.leads() => {
-                let until_ns = now_ns.saturating_add(member.settings.election_timeout_ns);
+            Step::Staying if self.must_leave(member) => {
+                let until_ns =
+                    now_ns.saturating_add(member.all.election.settings().election_timeout_ns);
                 Step::Waiting { until_ns }
             }
             Step::Waiting { until_ns } if !is_snapshotting || now_ns >= until_ns => {

@@ -40,6 +40,15 @@ impl Destinations {
         Self(channels.map(missing).collect())
     }
 
+    /// Returns whether a destination is being added, or is missing although its member is there.
+    pub(super) fn is_connecting(&self, is_there: impl Fn(i32) -> bool) -> bool {
+        self.0.iter().any(|destination| match destination.state {
+            State::Missing(_) => is_there(destination.member),
+            State::Adding { .. } => true,
+            State::Added => false,
+        })
+    }
+
     /// Adds the missing destinations. `is_there` returns whether a message from a member has
     /// recently arrived, and only such members are added.
     pub(super) fn poll(

@@ -1,244 +1,82 @@
-//! Filters out messages from other clusters, and runs the protocol by which the members agree on
-//! this cluster's identity (09 §19.4 I).
+//! Runs the protocol by which the members agree on this cluster's identity (09 §19.4 I).
 
-use std::path::PathBuf;
+use taranis_runtime::cycle::Rng;
 
-use taranis_runtime::{
-    cycle::Cycle,
-    sbe::{Decode as _, Message as _},
+use super::{
+    component::{Component, Due, needs},
+    election_state::Election,
+    error::ModuleError,
+    files::ModuleFiles,
+    identity_filter::INTERVAL_NS,
+    node::Node,
+    peers::Peers,
 };
+use crate::election::To;
 
-use super::{context::ModuleContext, error::ModuleError, member::Member};
-use crate::{
-    NOTICE,
-    codecs::identity::Introduction,
-    election::{Closed, State, To},
-    identity::{Agreement, Claim, Identity, IdentityFiles, Trailer},
-    members::Members,
-};
+needs! {
+    peers: &'a mut Peers,
+    files: &'a mut ModuleFiles,
+    rng: &'a mut Rng,
+    node: &'a Node,
+    election: &'a Election,
+}
 
-/// The interval, while nothing changes, between introductions: the messages in which a member
-/// states its cluster identity and member list.
-const INTERVAL_NS: i64 = 1_000_000_000;
-/// How long the cluster identity that a member has claimed is remembered after that member falls
-/// silent.
-const CLAIM_TIMEOUT_NS: i64 = 5 * INTERVAL_NS;
-/// The time after which a lasting conflict is reported again.
-const REPORT_AGAIN_NS: i64 = 60_000_000_000;
-/// The maximum number of conflicts reported within `REPORT_AGAIN_NS`.
-const REPORTS_MAX: usize = 32;
-
-/// This member's side of the protocol by which the members agree on the cluster identity.
+/// The component that stores this member's claim, and sends it to the others in introductions.
 #[derive(Debug)]
 pub(super) struct Introductions {
-    own_id: i32,
-    member_ids: String,
-    cluster_dir: PathBuf,
-    agreement: Agreement,
-    /// The cluster identity that this member has proposed or confirmed, if any, as stored on disk.
-    claim: Claim,
-    /// The cluster identity in the last message that passed `admit` and carried one.
-    admitted: Option<Identity>,
     was_settled: bool,
-    /// The time of the last call of `work`, which runs with the member's periodic housekeeping.
-    now_ns: i64,
+    /// Whether the last poll found a claim that was not on disk yet.
+    is_storing: bool,
     /// The time at which the next introduction is due.
     due_ns: i64,
-    reported: Vec<(i32, Conflict)>,
-    report_again_ns: i64,
 }
 
-/// The way in which a sender's identity or member list conflicts with this member's.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Conflict {
-    Identity(Identity),
-    MemberIds,
-}
+impl Component for Introductions {
+    type Needs<'a> = Needs<'a>;
 
-impl Introductions {
-    pub(super) fn new(context: &ModuleContext, members: &Members) -> Self {
-        let mut ids = members.ids();
-        ids.sort_unstable();
-        let texts: Vec<String> = ids.iter().map(i32::to_string).collect();
+    fn new(needs: &mut Needs<'_>) -> Self {
+        needs
+            .peers
+            .identity
+            .begin(&mut needs.files.identity, needs.node.now.mono_ns);
         Self {
-            own_id: context.member_id,
-            member_ids: texts.join(","),
-            cluster_dir: context.dir.clone(),
-            agreement: Agreement::new(context.member_id, &ids, CLAIM_TIMEOUT_NS),
-            claim: Claim::None,
-            admitted: None,
             was_settled: false,
-            now_ns: 0,
+            is_storing: false,
             due_ns: i64::MIN,
-            reported: Vec::new(),
-            report_again_ns: i64::MIN,
         }
     }
 
-    /// Loads the cluster identity that this member has proposed or confirmed, if any, and marks the
-    /// directories as this member's. Call this before any message is sent or received.
-    pub(super) fn begin(&mut self, files: &mut IdentityFiles) {
-        self.claim = files.claim();
-        files.store(self.claim, self.own_id);
-    }
-
-    /// Returns the trailer, with cluster identity and member id, that this member's messages carry.
-    pub(super) const fn trailer(&self) -> Trailer {
-        Trailer {
-            identity: self.claim.confirmed(),
-            member_id: self.own_id,
+    fn due(&self, needs: &Needs<'_>) -> Due {
+        if self.is_storing || needs.peers.identity.is_awaited() {
+            Due::Pending
+        } else {
+            Due::Periodic
         }
     }
 
-    /// Returns the identity of this member's cluster, even if it is not stored yet.
-    pub(super) fn identity(&self) -> Option<Identity> {
-        self.claim.confirmed().or(self.admitted)
-    }
-
-    /// Checks the cluster identity of a member's message, and returns whether it may be processed.
-    pub(super) fn admit(&mut self, message: &[u8], report: &mut Vec<ModuleError>) -> bool {
-        let Some(Trailer {
-            identity,
-            member_id,
-        }) = Trailer::of(message)
-        else {
-            return true;
-        };
-        if let Some(theirs) = identity {
-            (self.agreement).hear(member_id, Claim::Confirmed(theirs), self.now_ns);
-        }
-        if let Ok(introduction) = Introduction::decode(message) {
-            self.on_introduction(member_id, identity, &introduction, report);
-        }
-        let Some(theirs) = identity else {
-            return true;
-        };
-        let Some(other) = self.agreement.conflict(self.claim, theirs) else {
-            self.admitted = Some(theirs);
-            return true;
-        };
-        if self.is_new(member_id, Conflict::Identity(theirs)) {
-            let (theirs, other) = (theirs.get(), other.get());
-            report.push(match self.claim {
-                Claim::Confirmed(_) => ModuleError::OtherCluster {
-                    member_id,
-                    theirs,
-                    ours: other,
-                    cluster_dir: self.cluster_dir.clone(),
-                },
-                Claim::None | Claim::Proposed(_) => ModuleError::TwoClusters {
-                    member_id,
-                    theirs,
-                    other,
-                },
-            });
-        }
-        false
-    }
-
-    fn on_introduction(
-        &mut self,
-        member_id: i32,
-        identity: Option<Identity>,
-        introduction: &Introduction<'_>,
-        report: &mut Vec<ModuleError>,
-    ) {
-        let claim = match (
-            identity,
-            Identity::new(introduction.proposal.cast_unsigned()),
-        ) {
-            (Some(identity), _) => Claim::Confirmed(identity),
-            (None, Some(proposal)) => Claim::Proposed(proposal),
-            (None, None) => Claim::None,
-        };
-        let is_listed = self.agreement.hear(member_id, claim, self.now_ns);
-        if is_listed && claim == Claim::None && member_id == self.agreement.founder() {
-            // The sender is the member that proposes the identity, and it waits for a fresh
-            // introduction from every member. Send one at once.
-            self.due_ns = i64::MIN;
-        }
-        let is_alike = is_listed && introduction.member_ids == self.member_ids;
-        if !is_alike && self.is_new(member_id, Conflict::MemberIds) {
-            let theirs = introduction.member_ids.chars().take(200);
-            report.push(ModuleError::MembersDiffer {
-                member_id,
-                theirs: theirs.flat_map(char::escape_default).collect(),
-                own_id: self.own_id,
-                ours: self.member_ids.clone(),
-            });
-        }
-    }
-
-    /// Returns whether this conflict has not been reported recently, and if so marks it as
-    /// reported.
-    fn is_new(&mut self, member_id: i32, conflict: Conflict) -> bool {
-        if self.now_ns >= self.report_again_ns {
-            self.report_again_ns = self.now_ns.saturating_add(REPORT_AGAIN_NS);
-            self.reported.clear();
-        }
-        let key = (member_id, conflict);
-        let is_new = self.reported.len() < REPORTS_MAX && !self.reported.contains(&key);
-        if is_new {
-            self.reported.push(key);
-        }
-        is_new
-    }
-
-    /// Advances the agreement on the cluster identity. Returns an encoded introduction if one is
-    /// due.
-    fn work(
-        &mut self,
-        files: &mut IdentityFiles,
-        is_settled: bool,
-        now_ns: i64,
-        random: impl FnOnce() -> u64,
-    ) -> Option<Vec<u8>> {
-        self.now_ns = now_ns;
-        if !files.is_idle() {
-            return None;
-        }
-        if files.claim() != self.claim {
-            (self.claim, self.due_ns) = (files.claim(), now_ns);
-            if let Claim::Confirmed(identity) = self.claim {
-                let own_id = self.own_id;
-                tracing::info!(target: NOTICE, "member {own_id} belongs to cluster {identity}");
-            }
-        }
-        if is_settled && !self.was_settled && self.claim == Claim::None {
-            self.due_ns = now_ns;
-        }
-        self.was_settled = is_settled;
-        if let Some(claim) = self.agreement.next(self.claim, is_settled, now_ns, random) {
-            files.store(claim, self.own_id);
-            return None;
-        }
-        if now_ns < self.due_ns {
-            return None;
-        }
-        self.due_ns = now_ns.saturating_add(INTERVAL_NS);
-        let introduction = Introduction {
-            proposal: self.claim.proposed().map_or(0, Identity::get).cast_signed(),
-            member_ids: &self.member_ids,
-        };
-        Some(introduction.to_vec())
-    }
-}
-
-impl Member {
-    /// Advances the agreement on the cluster identity, and sends an introduction if one is due.
-    pub(super) fn introduce(&mut self, cycle: &mut Cycle<'_>) -> Result<(), ModuleError> {
-        let has_role = matches!(
-            self.state,
-            State::Closed(Closed::Leader(_) | Closed::Follower(_))
-        );
-        let is_settled = has_role && !self.common.is_impaired();
-        let now = self.node.now;
+    fn poll(&mut self, needs: &mut Needs<'_>) -> Result<usize, ModuleError> {
+        let (election, now, filter) = (needs.election, needs.node.now, &mut needs.peers.identity);
+        let has_role = election.leads() || election.following().is_some();
+        let is_settled = has_role && !election.common().is_impaired();
         // Mixing in the clock keeps identities distinct even if two processes have the same seed.
-        let random = || cycle.rng.u64(..) ^ now.epoch_ns.cast_unsigned();
-        let files = &mut self.files.identity;
-        match (self.peers.introductions).work(files, is_settled, now.mono_ns, random) {
-            Some(introduction) => self.peers.send_bytes(To::All, &introduction),
-            None => Ok(()),
+        let random = || needs.rng.u64(..) ^ now.epoch_ns.cast_unsigned();
+        self.is_storing =
+            !filter.advance(&mut needs.files.identity, is_settled, now.mono_ns, random);
+        if self.is_storing {
+            return Ok(0);
         }
+        let has_just_settled = !std::mem::replace(&mut self.was_settled, is_settled) && is_settled;
+        if now.mono_ns >= self.due_ns
+            || filter.is_awaited()
+            || has_just_settled && filter.is_blank()
+        {
+            self.due_ns = now.mono_ns.saturating_add(INTERVAL_NS);
+            let introduction = filter.introduce();
+            needs.peers.send_bytes(To::All, &introduction)?;
+        }
+        Ok(0)
     }
+
+    /// The protocol uses neither leaders nor terms.
+    fn on_election(&mut self, _: i64, _: &mut Needs<'_>) {}
 }

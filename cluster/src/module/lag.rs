@@ -4,7 +4,13 @@
 //! half of a term buffer. A follower that misses older data is overrun: its image stays open, but
 //! nothing more arrives on it. Only a catch-up replay can bring such a follower back.
 
-use super::member::Member;
+use super::{
+    component::{Component, Due, needs},
+    counters::ModuleCounters,
+    election_state::Election,
+    error::ModuleError,
+    node::Node,
+};
 
 /// How long the follower waits for a retransmission to fill a gap. A receiver has sent at least ten
 /// NAKs by then. The leader's sender can be ahead of its commit position, so even a gap that looks
@@ -13,20 +19,20 @@ const REPAIR_NS: i64 = 1_000_000_000;
 
 /// A sample of a follower's log positions.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Positions {
+struct Positions {
     /// The position that the follower's archive has recorded.
-    pub(super) recorded: i64,
+    recorded: i64,
     /// The leader's commit position.
-    pub(super) committed: i64,
+    committed: i64,
     /// The term buffer length of the log.
-    pub(super) term_length: i64,
+    term_length: i64,
     /// Whether the follower waits for its own disk or services. A catch-up would not help then.
-    pub(super) waits_for_itself: bool,
+    waits_for_itself: bool,
 }
 
 /// Watches how far a follower is behind its leader's commit position.
 #[derive(Debug, Default)]
-pub(super) struct Lag {
+struct Lag {
     /// A commit position that was not recorded yet, and when it was seen.
     goal: Option<(i64, i64)>,
     /// Whether the follower has needed more than a heartbeat interval to record its latest `goal`.
@@ -46,7 +52,7 @@ struct Gap {
 
 impl Lag {
     /// Updates the lag from a new sample of the positions.
-    pub(super) fn update(&mut self, at: Positions, now_ns: i64, heartbeat_interval_ns: i64) {
+    fn update(&mut self, at: Positions, now_ns: i64, heartbeat_interval_ns: i64) {
         let missing = at.committed.saturating_sub(at.recorded);
         if missing <= 0 {
             *self = Self::default();
@@ -85,42 +91,84 @@ impl Lag {
 
     /// The committed bytes that the follower lacks, or 0 if it keeps up. It keeps up if it records
     /// each commit position within a heartbeat interval, and is at most half a term buffer behind.
-    pub(super) const fn bytes(&self) -> i64 {
+    const fn bytes(&self) -> i64 {
         self.bytes
     }
 
     /// Whether the live log will not deliver what the follower needs next.
-    pub(super) const fn is_overrun(&self) -> bool {
+    const fn is_overrun(&self) -> bool {
         self.is_overrun
     }
 }
 
-impl Member {
-    /// Updates the lag and its counter. Only a follower that reads just the live log is measured.
-    pub(super) fn watch_lag(&mut self) {
-        if self.state.follows_live_log() {
+needs! {
+    node: &'a mut Node,
+    counters: &'a ModuleCounters,
+    election: &'a Election,
+}
+
+/// The component that updates the lag and its counter. Only a follower that reads just the live log
+/// is measured.
+#[derive(Debug, Default)]
+pub(super) struct LagWatch(Lag);
+
+impl Component for LagWatch {
+    type Needs<'a> = Needs<'a>;
+
+    fn new(_: &mut Needs<'_>) -> Self {
+        Self::default()
+    }
+
+    fn due(&self, needs: &Needs<'_>) -> Due {
+        let common = needs.election.common();
+        let is_behind = needs.election.following().is_some() && common.notified > common.commit();
+        if is_behind || self.0.goal.is_some() {
+            Due::Pending
+        } else {
+            Due::Periodic
+        }
+    }
+
+    fn poll(&mut self, needs: &mut Needs<'_>) -> Result<usize, ModuleError> {
+        let (lag, node, election) = (&mut self.0, &mut *needs.node, needs.election);
+        if election.state().follows_live_log() {
             // Finding the slowest service scans all counters, so do it only if this follower lags.
-            let lags = self.node.log.lag.bytes() > 0;
-            let slowest = lags.then(|| self.node.slowest_service()).flatten();
-            let log = &mut self.node.log;
-            let (was_overrun, now_ns) = (log.lag.is_overrun(), self.node.now.mono_ns);
-            let positions = (
-                self.node.recording.recorded().position(),
-                self.common.notified,
-            );
-            log.watch_lag(
-                positions,
-                slowest.map(|(_, at)| at),
-                now_ns,
-                self.settings.leader_heartbeat_interval_ns,
-            );
-            if log.lag.is_overrun() && !was_overrun {
-                let (member, missing) = (self.settings.member_id, log.lag.bytes());
+            let slowest = (lag.bytes() > 0).then(|| node.slowest_service()).flatten();
+            if let Some(at) = positions(node, election.common().notified, slowest.map(|(_, at)| at))
+            {
+                let interval_ns = election.settings().leader_heartbeat_interval_ns;
+                lag.update(at, node.now.mono_ns, interval_ns);
+            }
+            if lag.is_overrun() && !node.log.is_overrun {
+                let (member, missing) = (node.own.id, lag.bytes());
                 tracing::info!(member, missing, "the live log has overrun this follower");
             }
+            node.log.is_overrun = lag.is_overrun();
         }
-        self.counters.set_lag(self.node.log.lag.bytes());
+        needs.counters.set_lag(lag.bytes());
+        Ok(0)
     }
+
+    fn on_election(&mut self, _: i64, _: &mut Needs<'_>) {
+        self.0 = Lag::default();
+    }
+}
+
+/// Samples what a follower has of the live log, if it has an image.
+fn positions(node: &mut Node, committed: i64, slowest_service: Option<i64>) -> Option<Positions> {
+    let recorded = node.recording.recorded().position();
+    let image = &node.log.reading.as_ref()?.image;
+    let longest_frame = usize::try_from(image.info().mtu_length()).unwrap_or(usize::MAX);
+    let term_length = i64::from(image.info().shape().term_length());
+    let consumed = image.position().min(slowest_service.unwrap_or(i64::MAX));
+    // The driver accepts nothing that is more than half a term beyond the slowest subscriber.
+    let is_held = recorded.saturating_sub(consumed) > term_length / 4;
+    Some(Positions {
+        recorded,
+        committed,
+        term_length,
+        waits_for_itself: is_held || image.block(recorded, longest_frame).is_some(),
+    })
 }
 
 #[cfg(test)]

@@ -10,9 +10,8 @@ use super::{
     channels::Tags,
     destinations::Destinations,
     error::ModuleError,
-    lag::{Lag, Positions},
     service_requests::ServiceRequests,
-    sessions::{LogPublisher, Sessions},
+    sessions::{LogPublisher, SessionRole, Sessions},
 };
 use crate::{
     codecs::{
@@ -48,8 +47,8 @@ pub(super) struct Log {
     pub(super) reading: Option<Reading>,
     /// The greatest timestamp that this member has read from or written to the log.
     pub(super) time: i64,
-    /// The follower's lag behind the live log.
-    pub(super) lag: Lag,
+    /// Whether the live log will not deliver what this follower needs next.
+    pub(super) is_overrun: bool,
     /// The assembler that successive images share. Each image begins where the previous one ended,
     /// which may be inside a fragmented message (09 §13.4).
     assembler: ImageAssembler,
@@ -91,7 +90,7 @@ impl Log {
         self.followers = Destinations::default();
         self.subscription = None;
         self.reading = None;
-        self.lag = Lag::default();
+        self.is_overrun = false;
         self.destinations.clear();
         self.changes.clear();
         self.tags = None;
@@ -142,7 +141,7 @@ impl Log {
     pub(super) fn image(&self, recorded: i64, rules: Rules) -> Option<election::Image> {
         let reading = self.reading.as_ref().filter(|reading| reading.is_live)?;
         let end_of_stream = recorded >= reading.image.info().end_of_stream_position();
-        let is_given_up = rules.ours() && self.lag.is_overrun();
+        let is_given_up = rules.ours() && self.is_overrun;
         Some(election::Image {
             position: recorded,
             closed: end_of_stream || is_given_up || reading.image.is_closed(),
@@ -150,29 +149,17 @@ impl Log {
         })
     }
 
-    /// Compares what a follower has of the live log with its leader's commit position.
-    pub(super) fn watch_lag(
-        &mut self,
-        (recorded, committed): (i64, i64),
-        slowest_service: Option<i64>,
-        now_ns: i64,
-        heartbeat_interval_ns: i64,
-    ) {
-        let Some(Reading { image, .. }) = &self.reading else {
-            return;
-        };
-        let longest_frame = usize::try_from(image.info().mtu_length()).unwrap_or(usize::MAX);
-        let term_length = i64::from(image.info().shape().term_length());
-        let consumed = image.position().min(slowest_service.unwrap_or(i64::MAX));
-        // The driver accepts nothing that is more than half a term beyond the slowest subscriber.
-        let is_held = recorded.saturating_sub(consumed) > term_length / 4;
-        let positions = Positions {
-            recorded,
-            committed,
-            term_length,
-            waits_for_itself: is_held || image.block(recorded, longest_frame).is_some(),
-        };
-        self.lag.update(positions, now_ns, heartbeat_interval_ns);
+    /// Returns whether a destination of the log is being added or removed.
+    pub(super) fn is_connecting(&self, is_there: impl Fn(i32) -> bool) -> bool {
+        !self.changes.is_empty() || self.followers.is_connecting(is_there)
+    }
+
+    /// Returns the role in which this member handles the requests of clients and services.
+    pub(super) const fn session_role(&mut self, leads: bool) -> SessionRole<'_> {
+        match &mut self.publisher {
+            Some(publisher) if leads => SessionRole::Leader(publisher),
+            Some(_) | None => SessionRole::Follower,
+        }
     }
 
     /// Returns whether the image being read is closed, or its publisher has signalled end of

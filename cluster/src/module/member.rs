@@ -1,116 +1,54 @@
-//! A running cluster member and its duty cycle (09 §3).
+//! A running cluster member and its duty cycle (09 §3). It polls the streams that several
+//! components share, steps the election, and dispatches to its components.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
-use taranis_runtime::{clock::Now, cycle::Cycle, retry_backoff::RetryBackoff};
-use taranis_transport::client::{Pending, Subscription};
+use taranis_runtime::{
+    clock::Now,
+    cycle::{Cycle, Rng},
+    scheduler::Depth,
+};
 
 use super::{
-    control::Control,
+    component::{Due, Resources},
+    components::{Components, Pass},
+    control::{Activity, Control},
     counters::ModuleCounters,
+    election_state::Election,
     error::ModuleError,
+    events::{Event, Outbox},
     files::ModuleFiles,
     log,
     node::Node,
     notices::Notices,
-    orphans::OrphanSearch,
     peers::{FromMember, Peers},
-    purge_hold::PurgeHolds,
-    retention::Retention,
     running_clock::RunningClock,
-    sessions::{Ingress, SessionRole, Sessions, Time},
-    snapshot_install::SnapshotInstaller,
-    statistics::Statistics,
-    tasks::{Catchups, Progress, Task},
-    term_history_check::Check,
+    sessions::{LogPublisher, Sessions},
+    votes::UnsentVotes,
+    wake::{Pacing, Schedule, Urgency},
 };
 use crate::{
-    election::{
-        self, Closed, Common, Effect, Effects, Input, Outcome, Packet, State, StepInputs, Ticket,
-        To, UnsentMessage, step,
-    },
-    login::ArchiveLogin,
+    election::{self, CommitPacing, Effect, ExecutorInput, Input, Outcome, Packet, StartOptions},
     quorum::Committed,
 };
 
-/// The normal interval between slow ticks, which do the periodic housekeeping.
-const SLOW_TICK_NS: i64 = 10_000_000;
-/// How long after an election state change slow ticks run more often, so that streams to followers
-/// and clients connect quickly.
-const NEW_NS: i64 = 1_000_000_000;
-/// The polling interval while the module is starting or the member waits for something, such as an
-/// election, a task or a snapshot.
-pub(super) const SOON_NS: i64 = 1_000_000;
-/// The polling interval during the first `MOMENT_NS` after an election state change. It is short
-/// because clients are waiting, and a failover takes about a dozen polls.
-const AT_ONCE_NS: i64 = 100_000;
-const MOMENT_NS: i64 = 3_000_000;
-/// How many leader heartbeat timeouts a service in Aeron's container may spend neither joining nor
-/// reading a log, after a log that it was asked to join has closed. The service then counts as
-/// stuck.
-const SERVICE_TIMEOUT: i64 = 3;
-/// The minimum and maximum backoff before a refused ingress subscription is retried.
-const INGRESS_PAUSES_NS: (i64, i64) = (100_000_000, 5_000_000_000);
-
 /// A running cluster member, which exists once recovery has finished.
 pub(super) struct Member {
-    pub(super) node: Node,
-    /// The source of `node.now`.
-    pub(super) clock: RunningClock,
-    pub(super) peers: Peers,
-    pub(super) counters: ModuleCounters,
-    pub(super) sessions: Sessions,
-    pub(super) control: Control,
-    statistics: Statistics,
-    /// Whether the member's first election has finished.
-    pub(super) has_settled: bool,
-    /// Whether the cluster is shutting down and this member has completed its part.
-    pub(super) has_ended: bool,
-    pub(super) ingress: IngressStream,
-    pub(super) ingress_backoff: RetryBackoff,
-    pub(super) notices: Notices,
-    pub(super) files: ModuleFiles,
-    pub(super) settings: election::Settings,
-    pub(super) common: Common,
-    pub(super) state: State,
-    pub(super) effects: Effects,
-    /// A reusable buffer for the effects of the current election step while they are performed.
-    asked: Vec<Effect>,
-    pub(super) tasks: Vec<(Ticket, Task)>,
-    pub(super) check: Option<Check>,
-    pub(super) catchups: Catchups,
-    pub(super) retention: Retention,
-    pub(super) purge_holds: PurgeHolds,
-    pub(super) orphans: OrphanSearch,
-    pub(super) snapshot_install: SnapshotInstaller,
-    /// Messages that may be sent only once a candidate term is on disk.
-    pub(super) drafts: Vec<(Ticket, To, UnsentMessage)>,
-    /// The catch-up endpoints of the followers that have requested a catch-up, by member id.
-    pub(super) catchup_endpoints: BTreeMap<i32, String>,
-    /// The position up to which the log may be consumed.
-    pub(super) bound: Committed,
-    /// The outcomes of effects that completed immediately, which the election has yet to receive.
-    pub(super) done_at_once: Vec<(Ticket, Outcome)>,
-    faults: VecDeque<String>,
+    pub(super) all: Resources,
+    pub(super) components: Components,
+    pub(super) pacing: Pacing,
+    pub(super) votes: UnsentVotes,
     pub(super) fatal: Option<ModuleError>,
-    pub(super) slow_tick_ns: i64,
-    /// The time when `wake_other_agents` last woke the archive, driver and services on which tasks
-    /// wait.
-    asked_ns: i64,
-    /// The number of effects performed in this duty cycle. They count as work, which wakes the
-    /// agents that wait for them.
-    performed: usize,
-}
-
-/// The state of the ingress subscription, which is open between elections.
-#[derive(Debug)]
-pub(super) enum IngressStream {
-    None,
-    Adding(Pending<Subscription>),
-    There(Box<Ingress>),
-    /// The driver refused the subscription, perhaps because another process still holds the
-    /// address.
-    Refused,
+    /// The source of `node.now`.
+    clock: RunningClock,
+    /// A reusable buffer for the effects of the current election step while they are performed.
+    effects: Vec<Effect>,
+    faults: VecDeque<String>,
+    /// Whether a file write or a request to stop an archive operation was pending after the last
+    /// duty cycle.
+    awaits_io: bool,
+    /// The work count of this duty cycle so far. Work wakes the agents that wait for it.
+    work: usize,
 }
 
 /// The resources and recovered state from which a member is created.
@@ -122,58 +60,64 @@ pub(super) struct MemberParts {
     pub(super) files: ModuleFiles,
     pub(super) settings: election::Settings,
     pub(super) recovered: election::Recovered,
-    /// The login for the archive sessions that record snapshots.
-    pub(super) archive: ArchiveLogin,
+    pub(super) rng: Rng,
     /// The errors from startup that have not been reported yet.
     pub(super) faults: VecDeque<String>,
 }
 
 impl Member {
     pub(super) fn new(mut parts: MemberParts) -> Self {
-        let now_ns = parts.node.now.mono_ns;
-        let members = parts.settings.members.len();
-        let (mut common, state) = Common::start(&parts.settings, parts.recovered, now_ns);
-        common.seed_term = parts.files.log.seed_term();
-        common.commit_gap_ns = parts.node.context.commit_position_interval.0;
+        let (now_ns, settings) = (parts.node.now.mono_ns, parts.settings);
+        let options = StartOptions {
+            seed_term: parts.files.log.seed_term(),
+            commit_pacing: CommitPacing::within(parts.node.context.commit_position_interval.0),
+        };
         parts.counters.on_election();
-        let recorded = parts.node.recording.recorded();
-        let control = Control::new(parts.archive, parts.node.applied, now_ns);
-        Self {
-            bound: Committed::told(parts.node.applied, recorded),
-            orphans: OrphanSearch::new(&parts.node.context),
-            statistics: Statistics::new(&parts.node.aeron, &parts.node.context, now_ns),
+        (parts.sessions).use_secret_ids(parts.files.entropy, &mut parts.rng);
+        let clock = RunningClock::new(now_ns, settings.leader_heartbeat_interval_ns);
+        let mut all = Resources {
+            bound: Committed::told(parts.node.applied, parts.node.recording.recorded()),
+            notices: Notices::new(settings.member_id, &settings.members, now_ns),
+            election: Election::start(settings, parts.recovered, options, now_ns),
             node: parts.node,
-            clock: RunningClock::new(now_ns, parts.settings.leader_heartbeat_interval_ns),
             peers: parts.peers,
-            counters: parts.counters,
             sessions: parts.sessions,
-            control,
-            has_settled: false,
-            has_ended: false,
-            ingress: IngressStream::None,
-            ingress_backoff: RetryBackoff::new(INGRESS_PAUSES_NS.0, INGRESS_PAUSES_NS.1),
-            notices: Notices::new(parts.settings.member_id, &parts.settings.members, now_ns),
-            snapshot_install: SnapshotInstaller::new(&mut parts.files.snapshot_install),
             files: parts.files,
-            settings: parts.settings,
-            common,
-            state,
-            effects: Effects::with_room_for(members),
-            asked: Vec::new(),
-            tasks: Vec::new(),
-            check: None,
-            catchups: Catchups::default(),
-            retention: Retention::new(),
-            purge_holds: PurgeHolds::default(),
-            drafts: Vec::new(),
-            catchup_endpoints: BTreeMap::new(),
-            done_at_once: Vec::new(),
-            faults: parts.faults,
+            counters: parts.counters,
+            control: Control::new(),
+            rng: parts.rng,
+            outbox: Outbox::default(),
+        };
+        Self {
+            components: Components::new(&mut all),
+            pacing: Pacing::new(&all.node.context),
+            all,
+            votes: UnsentVotes::default(),
             fatal: None,
-            slow_tick_ns: now_ns,
-            asked_ns: now_ns,
-            performed: 0,
+            clock,
+            effects: Vec::new(),
+            faults: parts.faults,
+            awaits_io: true,
+            work: 0,
         }
+    }
+
+    /// Returns whether a duty cycle might find work. It takes a few loads.
+    #[inline]
+    pub(super) fn has_work(&mut self, system: Now) -> bool {
+        // A cycle in which the member is skipped is a cycle all the same.
+        self.all.counters.on_turn(system.mono_ns);
+        self.pacing.is_due(system) || self.has_input(system)
+    }
+
+    #[inline]
+    fn has_input(&mut self, system: Now) -> bool {
+        let all = &mut self.all;
+        all.peers.has_work()
+            || all.election.has_input(&mut all.node)
+            || self.components.has_input(all, self.clock.peek(system))
+            || all.node.services.has_work()
+            || all.node.archive.has_work()
     }
 
     /// Runs one duty cycle, and returns the work count.
@@ -181,367 +125,205 @@ impl Member {
     /// # Errors
     /// Any error means that the node must stop.
     pub(super) fn work(&mut self, cycle: &mut Cycle<'_>) -> Result<usize, ModuleError> {
-        self.read_clock(cycle.now);
-        if self.node.log.publisher.is_some() {
-            // This is the timestamp of the entries appended in this duty cycle.
-            self.node.log.time = self.node.timestamp();
-        }
-        self.counters.on_turn(cycle.now.mono_ns);
-        if self.has_new_files() {
-            return self.finish_snapshot_install(cycle);
-        }
-        let mut work = self.write_files(cycle)?;
-        work += self.slow_tick(cycle)?;
-        work += self.node.archive.poll(&mut self.node.faults)?;
-        self.take_signals();
-        work += self.poll_members(cycle)?;
-        work += self.run_tasks(cycle);
-        if self.has_new_files() {
-            return Ok(work);
-        }
-        self.check_recording(cycle);
-        self.step(cycle, Input::Tick);
-        self.work_on_transfer(cycle);
-        work += self.get_ready();
-        self.take_done_at_once(cycle);
-        work += self.read_log(cycle)?;
-        work += self.serve_services();
-        work += self.serve_clients();
-        self.work_on_snapshot();
-        self.has_ended = self.work_on_termination()?;
-        work += self.node.services.poll(&mut self.node.faults);
+        let turned = self.turn(cycle);
         self.collect_faults();
-        let log = self.node.log.publisher.as_ref().filter(|_| self.leads());
-        (self.statistics).on_duty_cycle(log.map(|it| it.position()), self.bound, cycle.now);
-        work += std::mem::take(&mut self.performed) + self.wake_other_agents();
-        match self.fatal.take() {
-            Some(fatal) => Err(fatal),
-            None => Ok(work),
+        turned?;
+        let all = &mut self.all;
+        self.work += all.node.archive.take_sent() + all.peers.take_sent();
+        let has_tasks = all.control.has(Activity::Task);
+        let is_nudge = self.pacing.take_nudge(cycle.now, self.urgency(), has_tasks);
+        let work = std::mem::take(&mut self.work) + usize::from(is_nudge);
+        self.fatal.take().map_or(Ok(work), Err)
+    }
+
+    fn turn(&mut self, cycle: &mut Cycle<'_>) -> Result<(), ModuleError> {
+        let is_audit = cycle.probe().depth == Depth::Audit;
+        self.read_clock(cycle.now);
+        let node = &mut self.all.node;
+        if node.log.publisher.is_some() {
+            // This is the timestamp of the entries appended in this duty cycle.
+            node.log.time = node.timestamp();
         }
+        if node.aeron.is_closed() {
+            return Err(ModuleError::AeronClosed);
+        }
+        self.all.counters.on_turn(cycle.now.mono_ns);
+        let is_slow_tick = self.pacing.take_slow_tick(cycle.now);
+        let polls_all = self.awaits_io || is_audit;
+        if polls_all || !cycle.mail.is_empty() {
+            self.all.files.work(cycle)?;
+        }
+        let node = &mut self.all.node;
+        // A slow tick notices that the archive has stopped listening.
+        if polls_all || is_slow_tick || node.archive.has_work() {
+            self.work += node.archive.poll(&mut node.faults)?;
+            node.signals = node.archive.take_signals();
+        }
+        if self.all.control.has(Activity::FilesReplaced) {
+            while self.all.files.next_done().is_some() {}
+        } else {
+            self.take_written();
+            self.poll_members()?;
+            let node = &mut self.all.node;
+            self.work += node.services.poll(&mut node.faults);
+            self.tick(is_audit);
+        }
+        self.poll_components(Pass::new(is_slow_tick, is_audit))
     }
 
     /// Sets the member's time from the system time, excluding the member's own pauses.
-    pub(super) fn read_clock(&mut self, system: Now) {
+    fn read_clock(&mut self, system: Now) {
         let (now, paused_ns) = self.clock.read(system);
-        self.node.now = now;
+        self.all.node.now = now;
         if paused_ns > 0 {
-            self.common.on_pause(now.mono_ns, paused_ns);
+            self.step(ExecutorInput::Resumed { paused_ns });
         }
-        self.counters.on_pause(paused_ns, self.control.is_taking());
+        let is_taking = self.all.control.has(Activity::Snapshot);
+        self.all.counters.on_pause(paused_ns, is_taking);
     }
 
-    /// Returns a work count of 1 at intervals while tasks (election effects that take several duty
-    /// cycles) are waiting. Reporting work wakes the archive, driver and services, which may not
-    /// have seen the tasks' requests yet.
-    fn wake_other_agents(&mut self) -> usize {
-        let now_ns = self.node.now.mono_ns;
-        let waits = !self.tasks.is_empty() || self.soon_ns() == AT_ONCE_NS;
-        let is_due = waits && now_ns >= self.asked_ns.saturating_add(self.soon_ns());
-        if is_due {
-            self.asked_ns = now_ns;
-        }
-        usize::from(is_due)
-    }
-
-    /// Returns the interval at which the member polls for whatever it is waiting for.
-    pub(super) fn soon_ns(&self) -> i64 {
-        let is_fresh = self.node.now.mono_ns < self.common.since_ns.saturating_add(MOMENT_NS);
-        // Clients also wait during a leadership transfer.
-        let is_urgent = is_fresh || self.control.transfer.is_some();
-        if is_urgent { AT_ONCE_NS } else { SOON_NS }
-    }
-
-    /// Returns whether the election state changed recently, so that new connections are expected.
-    pub(super) fn is_new(&self, now_ns: i64) -> bool {
-        now_ns < self.common.since_ns.saturating_add(NEW_NS)
-    }
-
-    /// Passes an input to the election state machine, and performs the resulting effects.
-    pub(super) fn step(&mut self, cycle: &mut Cycle<'_>, input: Input<'_>) {
-        let recorded = self.node.recording.recorded();
-        let facts = StepInputs {
-            settings: &self.settings,
-            now_ns: self.node.now.mono_ns,
-            timestamp: self.node.timestamp(),
-            random: cycle.rng.u64(..),
-            recorded,
-            applied: self.node.consumed(),
-            image: self
-                .node
-                .log
-                .image(recorded.position(), self.settings.rules),
-        };
-        let state = std::mem::replace(&mut self.state, State::FollowerBallot);
-        self.state = step(state, &mut self.common, &facts, input, &mut self.effects);
-        let mut asked = std::mem::take(&mut self.asked);
-        asked.extend(self.effects.drain());
-        if asked
-            .iter()
-            .any(|effect| matches!(effect, Effect::Enter { .. }))
-        {
-            // Unsent messages belong to the previous state, and this step's messages to the new
-            // one.
-            self.peers.forget_unsent();
-        }
-        self.performed += asked.len();
-        for effect in asked.drain(..) {
-            if let Err(error) = self.perform(effect) {
-                self.node.report(error);
-            }
-        }
-        self.asked = asked;
-    }
-
-    /// Returns whether this member is the leader and its election has finished.
-    pub(super) const fn leads(&self) -> bool {
-        matches!(self.state, State::Closed(Closed::Leader(_)))
-    }
-
-    /// Informs the election if the log recording has stopped, since the member then cannot count
-    /// towards a quorum. A recording that ends with the leader's stream is not an error.
-    fn check_recording(&mut self, cycle: &mut Cycle<'_>) {
-        let is_recording = self.node.recording.is_active() || self.node.log.is_ending();
-        if !matches!(self.state, State::Closed(_)) || is_recording {
-            return;
-        }
-        let refusal = self.node.archive.check(&self.node.recording.order);
-        self.step(cycle, Input::RecordingStopped);
-        if !matches!(self.state, State::Closed(_)) {
-            if let Err(refusal) = refusal {
-                self.node.report(refusal);
-            }
-            self.node.report(ModuleError::RecordingStopped);
-        }
-    }
-
-    fn write_files(&mut self, cycle: &mut Cycle<'_>) -> Result<usize, ModuleError> {
-        let mut work = 0;
-        self.files.work(cycle)?;
-        while let Some((ticket, outcome)) = self.files.next_done() {
-            work += 1;
+    /// Passes completed file writes to the election.
+    fn take_written(&mut self) {
+        while let Some((ticket, outcome)) = self.all.files.next_done() {
+            self.work += 1;
             let proof = match outcome {
                 Outcome::Proposed(proof) => Some(proof),
                 _ => None,
             };
-            self.step(cycle, Input::Done(ticket, outcome));
-            self.send_drafts(ticket, proof);
+            self.step(Input::Done(ticket, outcome).into());
+            (self.votes).send(ticket, proof, &mut self.all.peers, &mut self.all.node);
         }
-        Ok(work)
     }
 
-    fn slow_tick(&mut self, cycle: &mut Cycle<'_>) -> Result<usize, ModuleError> {
-        let now_ns = self.node.now.mono_ns;
-        if now_ns < self.slow_tick_ns {
-            return Ok(0);
-        }
-        let pause_ns = if self.is_new(now_ns) {
-            self.peers.probe_tails(now_ns);
-            self.soon_ns()
-        } else {
-            SLOW_TICK_NS
-        };
-        self.slow_tick_ns = now_ns.saturating_add(pause_ns);
-        if self.node.aeron.is_closed() {
-            return Err(ModuleError::AeronClosed);
-        }
-        if !self.control.is_leaving {
-            // A node that is shutting down closes its services first, so their absence is no error.
-            self.check_services(now_ns)?;
-        }
-        let since_ns = now_ns.saturating_sub(self.settings.leader_heartbeat_timeout_ns);
-        let is_there = |member| self.common.is_heard_since(member, since_ns);
-        self.notices.look(now_ns, is_there);
-        let Self { node, peers, .. } = self;
-        let (aeron, report) = (&node.aeron, &mut node.faults);
-        peers.connect(aeron, now_ns, is_there, report, &mut self.notices);
-        peers.send_again(&node.catchup_endpoint)?;
-        node.log.settle_changes(report);
-        node.log.reach_followers(now_ns, is_there, report);
-        self.watch_lag();
-        (self.statistics).publish(self.node.now, &self.common, &self.files.log);
-        self.introduce(cycle)?;
-        self.compare_services()?;
-        self.answer_tools();
-        self.handle();
-        self.handle_node_toggle();
-        let time = self.time();
-        self.sessions.retry_handover_notices(time);
-        let mut work = self.sessions.send_answers(time) + self.answer_backups(time);
-        if self.leads()
-            && self.control.is_active()
-            && let Some(log) = &mut self.node.log.publisher
-        {
-            work += self.sessions.check(log, time);
-            self.counters
-                .set_timed_out(self.sessions.timed_out_clients());
-        }
-        Ok(work)
-    }
-
-    fn check_services(&mut self, now_ns: i64) -> Result<(), ModuleError> {
-        let timeout_ns = SERVICE_TIMEOUT * self.settings.leader_heartbeat_timeout_ns;
-        let Node {
-            aeron,
-            context,
-            services,
-            faults,
-            ..
-        } = &mut self.node;
-        services.check_alive(aeron)?;
-        faults.extend(services.check_awaited(now_ns, context));
-        services.look(now_ns, (&*aeron, &*context));
-        services.check_joining(now_ns, timeout_ns, (&*aeron, &*context))
-    }
-
-    fn poll_members(&mut self, cycle: &mut Cycle<'_>) -> Result<usize, ModuleError> {
-        let polled = self.peers.poll(&mut self.node.faults);
+    fn poll_members(&mut self) -> Result<(), ModuleError> {
+        self.work += self.all.peers.poll(&mut self.all.node.faults);
         while let Some(FromMember {
             packet,
             catchup_endpoint,
-        }) = self.peers.next()
+        }) = self.all.peers.next()
         {
-            match &packet {
-                Packet::NewLeadershipTerm(term) => {
-                    log::check_app_version(self.settings.app_version, term.app_version)?;
+            match (&packet, catchup_endpoint) {
+                (Packet::NewLeadershipTerm(term), _) => {
+                    let ours = self.all.election.settings().app_version;
+                    log::check_app_version(ours, term.app_version)?;
                 }
-                Packet::CatchupPosition(asked)
-                    if self.node.members.get(asked.follower_member_id).is_some() =>
-                {
-                    let endpoint = catchup_endpoint.unwrap_or_default();
-                    self.catchup_endpoints
-                        .insert(asked.follower_member_id, endpoint);
+                (Packet::CatchupPosition(asked), Some(endpoint)) => {
+                    let member = asked.follower_member_id;
+                    self.publish(Event::CatchupEndpoint { member, endpoint });
                 }
                 _ => {}
             }
-            self.step(cycle, packet.input());
+            self.step(packet.input().into());
         }
-        self.poll_snapshot_messages()?;
-        while let Some(ending) = self.peers.next_ending() {
-            self.on_ending(ending);
+        while let Some(event) = self.all.peers.next_event() {
+            self.publish(event);
         }
-        Ok(polled)
+        Ok(())
     }
 
-    fn take_signals(&mut self) {
-        self.node.signals = self.node.archive.take_signals();
-    }
-
-    fn run_tasks(&mut self, cycle: &mut Cycle<'_>) -> usize {
-        let mut done = 0;
-        let mut at = 0;
-        while at < self.tasks.len() {
-            let Some((ticket, task)) = self.tasks.get_mut(at) else {
-                break;
-            };
-            let ticket = *ticket;
-            let outcome = match task.poll(&mut self.node) {
-                Progress::Pending => {
-                    at += 1;
-                    continue;
-                }
-                Progress::Intermediate(outcome) => {
-                    at += 1;
-                    outcome
-                }
-                Progress::Done(outcome) => {
-                    self.tasks.remove(at);
-                    outcome
-                }
-            };
-            done += 1;
-            self.step(cycle, Input::Done(ticket, outcome));
+    /// Ticks the election if anything has changed for it, or one of its deadlines is due.
+    fn tick(&mut self, is_audit: bool) {
+        let Resources { election, node, .. } = &mut self.all;
+        if !(election.has_input(node) || election.is_due(node.now.mono_ns) || is_audit) {
+            return;
         }
-        self.check_term_history(cycle);
-        self.catchups.poll(&mut self.node);
-        self.poll_snapshot_install(cycle);
-        self.poll_node_order();
-        self.poll_retention(cycle);
-        self.delete_leftovers();
-        // The remaining signals are for recordings that no task is waiting for.
-        self.node.signals.clear();
-        done
-    }
-
-    /// Reads the log as far as it is committed and recorded, and advances the commit position for
-    /// the services.
-    fn read_log(&mut self, cycle: &mut Cycle<'_>) -> Result<usize, ModuleError> {
-        if !self.control.reads_log() {
-            return Ok(0);
-        }
-        let recorded = self.node.recording.recorded().position();
-        let limit = self.bound.up_to(recorded).position();
-        let read = self.node.read_log(limit, &mut self.sessions)?;
-        if self.node.log.reading.is_some() {
-            let committed = self.bound.up_to(self.node.applied);
-            self.counters.propose_commit(committed);
-        }
-        match read.event {
-            Some(log::Event::Term(event)) => {
-                self.counters.set_term(event.term);
-                self.step(cycle, Input::TermEvent(event));
-            }
-            Some(log::Event::Action(action)) => self.on_action(&action),
-            None => {}
-        }
-        Ok(read.fragments)
-    }
-
-    /// On the leader, appends the due timers and service messages.
-    fn serve_services(&mut self) -> usize {
-        let timestamp = self.node.timestamp();
-        let leads = self.leads() && self.control.is_active();
-        let Node {
-            log,
-            services,
-            faults,
-            ..
-        } = &mut self.node;
-        let Some(log) = log.publisher.as_mut().filter(|_| leads) else {
-            return 0;
-        };
-        let appended = services.asked.append(log, timestamp, faults);
-        appended.unwrap_or_else(|_| {
-            self.fatal = Some(ModuleError::LogEnded);
-            0
-        })
-    }
-
-    fn serve_clients(&mut self) -> usize {
-        let leads = self.leads();
-        let is_active = self.control.is_active();
-        let time = self.time();
-        while let Some(id) = self.node.services.next_closing() {
-            let session_role = session_role(leads && is_active, &mut self.node);
-            self.sessions.on_service_close(id, session_role, time);
-        }
-        if let IngressStream::Adding(pending) = &mut self.ingress {
-            match pending.poll() {
-                Ok(Some(subscription)) => {
-                    self.ingress = IngressStream::There(Box::new(Ingress::new(subscription)));
-                }
-                Ok(None) => {}
-                Err(error) => self.refuse_ingress(error.into()),
+        // A member whose recording has stopped cannot count towards a quorum.
+        if election.is_closed() && !node.is_recording() {
+            let refusal = node.archive.check(&node.recording.order);
+            self.step(Input::RecordingStopped.into());
+            if !self.all.election.is_closed() {
+                self.all.node.faults.extend(refusal.err());
+                self.all.node.report(ModuleError::RecordingStopped);
             }
         }
-        if matches!(self.ingress, IngressStream::Refused)
-            && self.ingress_backoff.is_due(time.mono_ns)
-        {
-            self.open_ingress();
+        self.step(Input::Tick.into());
+    }
+
+    fn poll_components(&mut self, mut pass: Pass) -> Result<(), ModuleError> {
+        let log_end = |node: &Node| node.log.publisher.as_ref().map(LogPublisher::position);
+        let before = log_end(&self.all.node);
+        while !self.components.poll(&mut self.all, &mut pass)? {
+            self.deliver();
         }
-        // A follower polls the ingress too, to redirect clients to the leader.
-        let is_elected = matches!(self.state, State::Closed(_)) && (is_active || !leads);
-        match &mut self.ingress {
-            IngressStream::There(ingress) if is_elected => {
-                let session_role = session_role(leads, &mut self.node);
-                let work = self.sessions.poll_ingress(ingress, session_role, time);
-                self.handle_clients();
-                work
+        self.work += pass.work;
+        // The remaining signals are for recordings that nothing is waiting for.
+        self.all.node.signals.clear();
+        if self.all.election.holds_commit() && log_end(&self.all.node) != before {
+            self.step(ExecutorInput::LogAppended);
+        }
+        Ok(())
+    }
+
+    /// Steps the election with an input, and then with whatever the effects lead to.
+    fn step(&mut self, input: ExecutorInput<'_>) {
+        self.step_once(input);
+        self.deliver();
+    }
+
+    /// Steps the election with an input, and performs the effects in order.
+    fn step_once(&mut self, input: ExecutorInput<'_>) {
+        let (all, mut effects) = (&mut self.all, std::mem::take(&mut self.effects));
+        effects.extend(all.election.step(input, &mut all.node, all.rng.u64(..)));
+        if effects.iter().any(|it| matches!(it, Effect::Enter { .. })) {
+            // Unsent messages belong to the previous state, and this step's messages to the new
+            // one.
+            self.all.peers.forget_unsent();
+        }
+        self.work += effects.len();
+        for effect in effects.drain(..) {
+            if let Err(error) = self.perform(effect) {
+                self.all.node.report(error);
             }
-            IngressStream::There(_)
-            | IngressStream::Adding(_)
-            | IngressStream::Refused
-            | IngressStream::None => 0,
+            self.deliver_events();
         }
+        self.effects = effects;
+    }
+
+    /// Informs the components of an event.
+    fn publish(&mut self, event: Event) {
+        self.all.outbox.publish(event);
+        self.deliver();
+    }
+
+    /// Empties the outbox.
+    fn deliver(&mut self) {
+        self.deliver_events();
+        while let Some(input) = self.all.outbox.next_input() {
+            self.step_once(input);
+        }
+    }
+
+    fn deliver_events(&mut self) {
+        while let Some(event) = self.all.outbox.next_event() {
+            self.work += 1;
+            if let Err(error) = self.components.on_event(&mut self.all, &event) {
+                self.fatal = Some(error);
+            }
+        }
+    }
+
+    fn urgency(&self) -> Urgency {
+        let (all, since_ns) = (&self.all, self.all.election.common().since_ns);
+        Urgency::of(
+            since_ns,
+            all.node.now.mono_ns,
+            all.control.has(Activity::Transfer),
+        )
+    }
+
+    /// Sets the latest time for the member's next duty cycle, if nothing wakes it earlier.
+    /// `has_worked` is whether this one had a work count.
+    pub(super) fn schedule_wake(&mut self, cycle: &mut Cycle<'_>, has_worked: bool) {
+        let mut schedule = Schedule::IDLE;
+        self.components.add_deadlines(&mut self.all, &mut schedule);
+        self.all.election.add_deadlines(&mut schedule);
+        self.awaits_io = !self.all.files.is_idle() || self.all.node.archive.is_stopping();
+        // The thread may park after a duty cycle without work, even if an input is left. That
+        // happens behind padding, and while the log is full.
+        let is_stuck = !has_worked && self.has_input(cycle.now);
+        schedule.add(Due::busy_if(self.awaits_io || is_stuck));
+        let urgency = self.urgency();
+        (self.pacing).plan(schedule, urgency, &self.clock, cycle.now, cycle.wake);
     }
 
     /// Returns the oldest error message that has not been reported yet.
@@ -550,30 +332,64 @@ impl Member {
     }
 
     fn collect_faults(&mut self) {
-        let mut ends = false;
-        for fault in self.sessions.take_faults() {
-            ends |= fault.ends_leadership();
-            self.counters.on_error();
+        let all = &mut self.all;
+        for fault in all.sessions.take_faults() {
+            if fault.ends_leadership() && all.election.leads() {
+                self.fatal = Some(ModuleError::LogEnded);
+            }
+            all.counters.on_error();
             self.faults.push_back(fault.log_entry());
         }
-        if ends && self.leads() {
-            self.fatal = Some(ModuleError::LogEnded);
-        }
-        for fault in self.node.faults.drain(..) {
+        for fault in all.node.faults.drain(..) {
             if fault.ends_node() {
                 self.fatal = Some(fault);
                 continue;
             }
-            self.counters.on_error();
+            all.counters.on_error();
             self.faults.push_back(fault.log_entry());
         }
     }
 
-    pub(super) fn time(&self) -> Time {
-        Time {
-            mono_ns: self.node.now.mono_ns,
-            timestamp: self.node.timestamp(),
-        }
+    /// Returns whether the member has completed its part of a shutdown, or needs a restart.
+    pub(super) const fn has_ended(&self) -> bool {
+        self.all.control.has(Activity::Terminated) || self.needs_restart()
+    }
+
+    /// Returns whether a snapshot install has finished and the node must restart.
+    pub(super) const fn needs_restart(&self) -> bool {
+        self.all.control.has(Activity::Installed)
+    }
+
+    /// Marks this member as leaving while its services still run.
+    pub(super) fn begin_to_leave(&mut self) {
+        self.publish(Event::Departing);
+    }
+
+    /// Whether the final transfer is over, including the vote for the successor, which waits for a
+    /// disk write.
+    pub(super) fn has_handed_over(&self) -> bool {
+        !self.all.control.has(Activity::Transfer) && self.votes.is_empty()
+    }
+
+    /// Runs one duty cycle of a member that has left its cluster, until its process stops.
+    pub(super) fn linger(&mut self, cycle: &mut Cycle<'_>) -> Result<usize, ModuleError> {
+        self.read_clock(cycle.now);
+        self.pacing.take_slow_tick(cycle.now);
+        // Keep handling file I/O completions. One that is not taken in its duty cycle is lost, and
+        // its file would never be closed.
+        self.all.files.work(cycle)?;
+        Ok((self.all.sessions).retry_handover_notices(self.all.node.time()))
+    }
+
+    /// Runs one more duty cycle of a member that is being closed, and returns whether it needs
+    /// another. A leader for which `begin_to_leave` was not called, for example because its service
+    /// has failed, begins its final transfer here.
+    pub(super) fn is_leaving(&mut self, cycle: &mut Cycle<'_>) -> bool {
+        self.read_clock(cycle.now);
+        self.publish(Event::Closing);
+        self.all.control.has(Activity::Leaving)
+            && !self.has_handed_over()
+            && self.work(cycle).is_ok()
     }
 
     /// Closes the member. Readers of the log see its end, and the services are told to terminate.
@@ -581,25 +397,17 @@ impl Member {
     ///
     /// Returns the files, which still have to write the last commit position, unless they have
     /// failed.
-    pub(super) fn close(mut self, is_in_order: bool) -> ModuleFiles {
-        self.node.log.close();
-        self.ingress = IngressStream::None;
-        self.node.archive.close();
-        let applied = self.node.applied;
-        self.node
-            .services
-            .terminate(if is_in_order { applied } else { 0 });
-        self.counters.close();
-        if let Some(entry) = self.common.last_entry() {
-            self.files.store_entry(entry);
+    pub(super) fn close(self, is_in_order: bool) -> ModuleFiles {
+        let mut all = self.all;
+        all.node.log.close();
+        drop(self.components);
+        all.node.archive.close();
+        let position = if is_in_order { all.node.applied } else { 0 };
+        all.node.services.terminate(position);
+        all.counters.close();
+        if let Some(entry) = all.election.common().last_entry() {
+            all.files.store_entry(entry);
         }
-        self.files
-    }
-}
-
-fn session_role(leads: bool, node: &mut Node) -> SessionRole<'_> {
-    match &mut node.log.publisher {
-        Some(publisher) if leads => SessionRole::Leader(publisher),
-        Some(_) | None => SessionRole::Follower,
+        all.files
     }
 }

@@ -12,30 +12,33 @@
 //! ```
 //!
 //! The numbers are the default stream ids. Start with [`ConsensusModule`], the agent. Then read
-//! `member`, which contains the duty cycle and drives the election. The state machine in
-//! `crate::election` makes every decision on which safety depends. This module manages the
-//! streams, recordings and files.
+//! `member`, which contains the duty cycle and drives the election, and `components`, which lists
+//! everything else that it runs. The state machine in `crate::election` makes every decision on
+//! which safety depends. This module manages the streams, recordings and files.
 //!
 //! | File | Contents |
 //! |---|---|
 //! | `agent`, `start`, `lost_log` | The agent; its startup stages; recovery from a lost log |
-//! | `member`, `perform` | The duty cycle of a running member; execution of the election's effects |
+//! | `member`, `perform`, `votes` | The duty cycle of a running member; execution of the election's effects |
+//! | `component`, `components`, `events`, `control` | The interface of a component; their one list; how they inform each other |
+//! | `election_state`, `wake`, `running_clock` | When the election needs a tick; when the member needs a duty cycle; its clock |
 //! | `term_history_check` | The check of the term history against the log |
 //! | `node` | The resources that tasks use: the archive, the services and the log |
 //! | `tasks/` | Effects that take more than one duty cycle, one per file |
-//! | `log`, `destinations` | Reading the log and applying its events; the destinations of the leader's log |
-//! | `sessions/`, `ingress` | Client sessions; the ingress subscriptions |
-//! | `toggles`, `control`, `snapshot/` | Admin commands; actions that all members perform at one log position; snapshots |
+//! | `log`, `log_reader`, `destinations` | Reading the log and applying its events; the destinations of the leader's log |
+//! | `sessions/`, `clients`, `ingress` | Client sessions; their housekeeping; the ingress subscriptions |
+//! | `toggles`, `snapshot/` | Admin commands and the actions that all members perform at one log position; snapshots |
 //! | `node_control`, `standby` | Admin commands for one node; snapshots from standby nodes |
 //! | `retention`, `snapshot_install/`, `backups` | Log and snapshot retention; snapshot install; responses to backup queries |
 //! | `purge_hold`, `orphans` | Members for which a leader delays a purge; recordings of interrupted snapshots |
 //! | `garbage/` | The durable list of recordings that are to be deleted |
 //! | `replication`, `copying`, `purging` | Copying recordings from another archive, and deleting recordings |
-//! | `termination`, `transfer`, `held_log` | Cluster shutdown; leadership transfer; transfer because a service blocks the log |
-//! | `service_requests`, `timers/`, `service_messages/` | Timers and messages that services add to the log |
+//! | `termination`, `transfer`, `succession`, `held_log` | Cluster shutdown; leadership transfer, on the leader and on its successor; transfer because a service blocks the log |
+//! | `service_requests`, `service_appends`, `timers/`, `service_messages/` | Timers and messages that services add to the log |
 //! | `digests/` | Detection of services that diverge between members |
 //! | `peers`, `services`, `acks`, `tools` | Communication with other members, services and Aeron's tools |
-//! | `introductions` | The cluster identity, and filtering of messages from other clusters |
+//! | `connections`, `service_watch`, `lag` | Upkeep of the streams to other members; liveness of services; a follower's lag |
+//! | `introductions`, `identity_filter` | The cluster identity, and filtering of messages from other clusters |
 //! | `replays`, `unjoined`, `awaited` | Replays kept for late services; services that wait for a closed log; reports of long waits |
 //! | `snapshot_requests` | Timers and service messages as of a snapshot position that a service has not reached |
 //! | `archive_link`, `orders` | The archive control session; archive operations that must be stopped again |
@@ -49,6 +52,10 @@ mod awaited;
 mod backups;
 mod category;
 pub(crate) mod channels;
+mod clients;
+mod component;
+mod components;
+mod connections;
 mod context;
 mod control;
 pub(crate) mod copying;
@@ -56,14 +63,18 @@ pub(crate) mod counters;
 mod departure;
 mod destinations;
 mod digests;
+mod election_state;
 mod error;
+mod events;
 mod files;
 pub(crate) mod garbage;
 mod held_log;
+mod identity_filter;
 mod ingress;
 mod introductions;
 mod lag;
 mod log;
+mod log_reader;
 mod lost_log;
 mod member;
 mod node;
@@ -82,18 +93,22 @@ pub(crate) mod replication;
 pub(crate) mod retention;
 mod retry;
 mod running_clock;
+mod service_appends;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod service_messages;
 mod service_requests;
+mod service_watch;
 mod services;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod sessions;
+mod slot;
 mod snapshot;
 mod snapshot_install;
 mod snapshot_requests;
 mod standby;
 mod start;
 pub(crate) mod statistics;
+mod succession;
 mod tail_probe;
 mod tasks;
 mod term_history_check;
@@ -106,6 +121,7 @@ mod toggles;
 mod tools;
 mod transfer;
 mod unjoined;
+mod votes;
 mod wake;
 
 pub use crate::file_writer::WriteFailed;

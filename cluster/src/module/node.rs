@@ -13,7 +13,7 @@ use super::{
     recording::LogRecording,
     replays::{Replays, positions},
     services::Services,
-    sessions::Sessions,
+    sessions::{Sessions, Time},
 };
 use crate::{
     login::ArchiveLogin,
@@ -31,6 +31,8 @@ pub(super) struct Node {
     /// The login for the local archive. Other members' archives use the same control stream id and
     /// credentials.
     pub(super) login: ArchiveLogin,
+    /// The login for further sessions with the local archive, such as those that record snapshots.
+    pub(super) local_login: ArchiveLogin,
     pub(super) services: Services,
     pub(super) recording: LogRecording,
     pub(super) log: Log,
@@ -58,6 +60,20 @@ impl Node {
     pub(super) fn timestamp(&self) -> i64 {
         let unit = self.context.time_unit;
         unit.of_nanos(self.now.epoch_ns).max(self.log.time)
+    }
+
+    pub(super) fn time(&self) -> Time {
+        Time {
+            mono_ns: self.now.mono_ns,
+            timestamp: self.timestamp(),
+        }
+    }
+
+    /// Returns whether the log was being recorded at the last reading of its position. A recording
+    /// that ends with the leader's stream still counts.
+    #[inline]
+    pub(super) fn is_recording(&self) -> bool {
+        self.recording.is_active() || self.log.is_ending()
     }
 
     /// Returns the consumed position to report to the election. A position whose state is still

@@ -1,11 +1,21 @@
 //! Admin commands for a single node, whether leader or follower. They arrive through the node
 //! control toggle (09 §4.3, §17.6).
 
+use taranis_runtime::clock::Now;
+
 use super::{
-    archive_link::Request, error::ModuleError, member::Member, order_outcome::OrderOutcome,
-    standby::StandbyFetch,
+    archive_link::Request,
+    component::{Component, Due, needs},
+    control::Control,
+    counters::ModuleCounters,
+    election_state::Election,
+    error::ModuleError,
+    events::{Event, Outbox},
+    files::ModuleFiles,
+    node::Node,
+    order_outcome::OrderOutcome,
 };
-use crate::{election::State, recording_log::SnapshotSet};
+use crate::recording_log::SnapshotSet;
 
 /// The values of the node control toggle (counter type 233).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,100 +28,124 @@ pub(crate) enum NodeToggle {
     ValidateRecordingLog = 3,
 }
 
-/// An admin command in progress. The toggle keeps its value until the command is done, so that the
-/// tool that issued it knows when to read the outcome.
-#[derive(Debug)]
-pub(super) enum NodeOrder {
-    /// Validates the recording log. Holds the snapshots still to check against the archive, which
-    /// are taken from the end of the list.
-    Validate(Vec<SnapshotSet>, Request),
-    Fetch(Box<StandbyFetch>),
+impl NodeToggle {
+    /// Returns whether the toggle holds this command, and the node may start it. The toggle keeps
+    /// its value until the command is done, so that the tool knows when to read the outcome.
+    #[inline]
+    pub(super) fn is_ordered(
+        self,
+        counters: &ModuleCounters,
+        election: &Election,
+        control: &Control,
+    ) -> bool {
+        counters.node_toggle() == self as i64 && election.is_closed() && control.is_active()
+    }
 }
 
-impl Member {
-    /// Activates the toggle after the first election. Standby snapshots are copied only from now
+needs! {
+    node: &'a mut Node,
+    files: &'a mut ModuleFiles,
+    outbox: &'a mut Outbox,
+    counters: &'a ModuleCounters,
+    control: &'a Control,
+    election: &'a Election,
+}
+
+/// The component that validates the recording log against the archive on an operator's command.
+#[derive(Debug, Default)]
+pub(super) struct Validation {
+    /// The snapshots still to check, which are taken from the end of the list.
+    sets: Option<Vec<SnapshotSet>>,
+    request: Request,
+    /// Whether the toggle accepts commands, as it does after the first election.
+    is_activated: bool,
+}
+
+impl Component for Validation {
+    type Needs<'a> = Needs<'a>;
+
+    fn new(_: &mut Needs<'_>) -> Self {
+        Self::default()
+    }
+
+    fn due(&self, _: &Needs<'_>) -> Due {
+        Due::busy_if(self.sets.is_some())
+    }
+
+    #[inline]
+    fn has_input(&mut self, needs: &mut Needs<'_>, _: Now) -> bool {
+        NodeToggle::ValidateRecordingLog.is_ordered(needs.counters, needs.election, needs.control)
+    }
+
+    fn poll(&mut self, needs: &mut Needs<'_>) -> Result<usize, ModuleError> {
+        if let Some(sets) = &mut self.sets {
+            if !Self::validate(sets, &mut self.request, needs) {
+                return Ok(0);
+            }
+            self.sets = None;
+            needs.counters.set_node_toggle(NodeToggle::Neutral);
+            return Ok(1);
+        }
+        let now = needs.node.now;
+        let begins = self.has_input(needs, now);
+        if begins {
+            needs.counters.set_validation_outcome(OrderOutcome::Done);
+            self.sets = Some(needs.files.log.snapshots(needs.node.context.service_count));
+            self.request = Request::Unsent;
+        }
+        Ok(begins.into())
+    }
+
+    /// The command stays in the toggle, and restarts after the election.
+    fn on_election(&mut self, _: i64, _: &mut Needs<'_>) {
+        self.sets = None;
+    }
+
+    /// Activates the toggle after the first election. Standby snapshots are copied only from then
     /// on, so that startup never waits for an archive that may be gone.
-    pub(super) fn activate_node_toggle(&self) {
-        self.counters
-            .set_node_toggle(if self.node.context.accept_standby_snapshots {
+    fn on_event(&mut self, event: &Event, needs: &mut Needs<'_>) -> Result<(), ModuleError> {
+        if matches!(event, Event::Elected { .. }) && !self.is_activated {
+            self.is_activated = true;
+            let toggle = if needs.node.context.accept_standby_snapshots {
                 NodeToggle::ReplicateStandbySnapshot
             } else {
                 NodeToggle::Neutral
-            });
-    }
-
-    /// Starts the command in the toggle, if any. Does nothing during an election.
-    pub(super) fn handle_node_toggle(&mut self) {
-        let is_settled = matches!(self.state, State::Closed(_)) && self.control.is_active();
-        if !is_settled || self.control.node_order.is_some() {
-            return;
+            };
+            needs.counters.set_node_toggle(toggle);
         }
-        self.note_standby_snapshots();
-        let toggle = self.counters.node_toggle();
-        if toggle == NodeToggle::ValidateRecordingLog as i64 {
-            self.counters.set_validation_outcome(OrderOutcome::Done);
-            let sets = self.files.log.snapshots(self.node.context.service_count);
-            self.control.node_order = Some(NodeOrder::Validate(sets, Request::Unsent));
-        } else if toggle == NodeToggle::ReplicateStandbySnapshot as i64 {
-            self.control.node_order = Some(NodeOrder::Fetch(Box::new(self.begin_standby_fetch())));
-        }
+        Ok(())
     }
+}
 
-    /// Advances the command in progress by one duty cycle.
-    pub(super) fn poll_node_order(&mut self) {
-        let Some(mut order) = self.control.node_order.take() else {
-            return;
-        };
-        let is_done = match &mut order {
-            NodeOrder::Validate(sets, request) => self.validate(sets, request),
-            NodeOrder::Fetch(fetching) => self.fetch(fetching),
-        };
-        if is_done {
-            self.counters.set_node_toggle(NodeToggle::Neutral);
-        } else {
-            self.control.node_order = Some(order);
-        }
-    }
-
-    /// Abandons the command in progress when an election begins, because the election waits until
-    /// the archive has stopped copying any standby snapshot. The command stays in the toggle and
-    /// restarts afterwards.
-    pub(super) fn defer_node_order(&mut self) {
-        if let Some(NodeOrder::Fetch(mut fetching)) = self.control.node_order.take() {
-            self.delete_copies(fetching.give_up());
-        }
-    }
-
+impl Validation {
     /// Checks the next snapshot recording against the archive, and returns whether the validation
     /// is complete. It completes at least one duty cycle after the last problem was found, so that
     /// the error has been counted and the recording log written by then.
-    fn validate(&mut self, sets: &mut Vec<SnapshotSet>, request: &mut Request) -> bool {
+    fn validate(sets: &mut Vec<SnapshotSet>, request: &mut Request, needs: &mut Needs<'_>) -> bool {
         sets.pop_if(|set| set.parts.is_empty());
         let Some((part, set)) = sets
             .last_mut()
             .and_then(|set| Some((*set.parts.last()?, set)))
         else {
-            return self.files.log.is_idle();
+            return needs.files.log.is_idle();
         };
-        match self.node.archive.describe(request, part.recording_id) {
+        match needs.node.archive.describe(request, part.recording_id) {
             Ok(None) => return false,
             Ok(Some(Some(it))) if it.stop_position < 0 || Some(it.stop_position) >= part.end => {
                 set.parts.pop();
             }
             Ok(Some(_)) => {
-                self.files.log.invalidate_snapshot(set.at);
-                // A pending purge may rely on this snapshot, so cancel the purge and plan it again.
-                self.retention.cancel();
-                self.begin_retention();
-                self.node.report(ModuleError::SnapshotLost {
+                needs.files.log.invalidate_snapshot(set.at);
+                needs.outbox.publish(Event::SnapshotLost);
+                needs.node.report(ModuleError::SnapshotLost {
                     log_position: set.at.log_position,
                     recording_id: part.recording_id,
                 });
                 set.parts.clear();
             }
             Err(error) => {
-                self.node.report(error);
-                self.counters.set_validation_outcome(OrderOutcome::Failed);
+                needs.node.report(error);
+                needs.counters.set_validation_outcome(OrderOutcome::Failed);
                 sets.clear();
             }
         }

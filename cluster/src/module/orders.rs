@@ -90,15 +90,33 @@ impl Orders {
     }
 
     /// Stops the operations whose handles were dropped, and forgets those that have also ended.
-    pub(crate) fn work(&mut self, session: &mut Session) -> Result<(), ArchiveError> {
+    /// Returns the number of requests sent.
+    pub(crate) fn work(&mut self, session: &mut Session) -> Result<usize, ArchiveError> {
+        let mut sent = 0;
         for entry in &mut self.0 {
             if entry.is_abandoned() {
+                let before = entry.stage;
                 entry.stop(session)?;
+                sent += usize::from(entry.stage != before);
             }
         }
         self.0
             .retain(|entry| entry.stage != Stage::Over || !entry.is_abandoned());
-        Ok(())
+        Ok(sent)
+    }
+
+    /// Whether `work` has an operation to stop or to forget.
+    pub(super) fn has_abandoned(&self) -> bool {
+        self.0.iter().any(Entry::is_abandoned)
+    }
+
+    /// Whether the archive has started an operation and has reported no failure of it.
+    pub(super) fn is_running(&self, correlation_id: i64) -> bool {
+        self.0.iter().any(|entry| {
+            entry.correlation_id == correlation_id
+                && matches!(entry.stage, Stage::Granted(_))
+                && entry.refusal.is_none()
+        })
     }
 
     /// Stops all operations, with or without a handle. These are the last requests to the archive,

@@ -14,10 +14,21 @@
 use std::mem;
 
 use super::{
-    archive_link::Request, context::ModuleContext, error::ModuleError, files::ModuleFiles,
-    node::Node, snapshot::ServiceRecordings,
+    archive_link::Request,
+    component::{Component, Due, needs},
+    control::{Activity, Control},
+    error::ModuleError,
+    files::ModuleFiles,
+    node::Node,
+    snapshot::ServiceRecordings,
 };
 use crate::snapshot::{MODULE_STREAM, SERVICE_STREAM};
+
+needs! {
+    node: &'a mut Node,
+    files: &'a mut ModuleFiles,
+    control: &'a mut Control,
+}
 
 /// A search through the archive, which is due at the start and after every snapshot. It asks the
 /// archive only for recordings that it has not seen yet.
@@ -39,8 +50,12 @@ pub(super) struct OrphanSearch {
     services: ServiceRecordings,
 }
 
-impl OrphanSearch {
-    pub(super) fn new(context: &ModuleContext) -> Self {
+impl Component for OrphanSearch {
+    type Needs<'a> = Needs<'a>;
+
+    fn new(needs: &mut Needs<'_>) -> Self {
+        needs.control.set(Activity::OrphanSearch, true);
+        let context = &needs.node.context;
         let defaults = vec![SERVICE_STREAM, MODULE_STREAM];
         let stream_ids = context.snapshot_stream_id.map_or(defaults, |id| vec![id]);
         Self {
@@ -54,13 +69,32 @@ impl OrphanSearch {
         }
     }
 
-    pub(super) fn is_busy(&self) -> bool {
+    fn due(&self, needs: &Needs<'_>) -> Due {
+        let is_taking = needs.control.has(Activity::Snapshot);
+        Due::busy_if(self.is_busy() || is_taking || self.services.has_work(needs.node))
+    }
+
+    fn poll(&mut self, needs: &mut Needs<'_>) -> Result<usize, ModuleError> {
+        let is_taking = needs.control.has(Activity::Snapshot);
+        let work = !is_taking && self.services.has_work(needs.node);
+        let searched = self.search(needs.node, needs.files, is_taking);
+        needs.node.faults.extend(searched.err());
+        needs.control.set(Activity::OrphanSearch, self.is_busy());
+        Ok(work.into())
+    }
+
+    /// The search goes on, and finds what an abandoned snapshot has left.
+    fn on_election(&mut self, _: i64, _: &mut Needs<'_>) {}
+}
+
+impl OrphanSearch {
+    fn is_busy(&self) -> bool {
         self.cursor.0 < self.streams.len()
     }
 
     /// Continues the search, and schedules the orphans that it finds for deletion. `is_taking` is
     /// whether a snapshot is in progress.
-    pub(super) fn poll(
+    fn search(
         &mut self,
         node: &mut Node,
         files: &mut ModuleFiles,

@@ -2,19 +2,19 @@
 
 use std::collections::VecDeque;
 
-use taranis_runtime::sbe::{Decode as _, Message};
+use taranis_runtime::sbe::Message;
 use taranis_transport::{
     client::{Aeron, ExclusivePublication, ImageHandlers, Pending, Subscription},
     log::Refused,
 };
 
 use super::{
-    channels, context::ModuleContext, error::ModuleError, introductions::Introductions,
-    notices::Notices, retry::Retry, snapshot_install::SnapshotMessage, tail_probe::TailProbe,
-    termination::TerminationMessage,
+    backups::Proof, channels, context::ModuleContext, error::ModuleError, events::Event,
+    identity_filter::IdentityFilter, notices::Notices, retry::Retry, snapshot_install::BackupInfo,
+    tail_probe::TailProbe, termination::TerminationMessage,
 };
 use crate::{
-    codecs::{ConsensusMessage, consensus, digest::ServiceDigest, transfer::GetReady},
+    codecs::{consensus, streams::PeerMessage},
     election::{self, Packet, To},
     members::Members,
 };
@@ -23,9 +23,6 @@ use crate::{
 const FRAGMENT_LIMIT: usize = 10;
 /// The number of attempts to offer one message.
 const OFFERS: usize = 3;
-/// The maximum number of queued service digests: the hashes by which members compare their
-/// services' output and state.
-const DIGESTS_MAX: usize = 1_024;
 /// The maximum message length, which allows for the longest endpoint in a `CatchupPosition`.
 const MESSAGE_MAX: usize = 1024;
 
@@ -44,18 +41,14 @@ pub(super) struct Peers {
     subscription: Subscription,
     peers: Vec<Peer>,
     received: VecDeque<FromMember>,
-    endings: VecDeque<TerminationMessage>,
-    about_snapshots: VecDeque<SnapshotMessage>,
-    /// The service digests received from other members.
-    digests: VecDeque<ServiceDigest>,
-    get_ready: Option<GetReady>,
+    events: VecDeque<Event>,
     /// The messages whose offer failed. They are retried until the election changes state.
     unsent: Vec<(To, election::Message)>,
     buffer: [u8; MESSAGE_MAX],
     /// The message that is being sent, followed by the trailer with the cluster identity and member
     /// id.
     framed: Vec<u8>,
-    pub(super) introductions: Introductions,
+    pub(super) identity: IdentityFilter,
 }
 
 #[derive(Debug)]
@@ -64,6 +57,8 @@ struct Peer {
     channel: String,
     link: Link,
     tail_probe: TailProbe,
+    /// The number of frames sent since the last call of `Peers::take_sent`.
+    sent: usize,
 }
 
 #[derive(Debug)]
@@ -83,7 +78,7 @@ pub(super) struct Connecting {
     subscription: Pending<Subscription>,
     peers: Vec<Peer>,
     stream_id: i32,
-    introductions: Introductions,
+    identity: IdentityFilter,
 }
 
 impl Connecting {
@@ -108,6 +103,7 @@ impl Connecting {
                 channel: channels::consensus_publication(context, own, other)?,
                 link: Link::None(Retry::AT_ONCE),
                 tail_probe: TailProbe::default(),
+                sent: 0,
             });
         }
         Ok(Self {
@@ -118,7 +114,7 @@ impl Connecting {
             )?,
             peers,
             stream_id,
-            introductions: Introductions::new(context, members),
+            identity: IdentityFilter::new(context, members),
         })
     }
 
@@ -131,19 +127,33 @@ impl Connecting {
             subscription,
             peers: self.peers,
             received: VecDeque::with_capacity(FRAGMENT_LIMIT),
-            endings: VecDeque::new(),
-            about_snapshots: VecDeque::new(),
-            digests: VecDeque::new(),
-            get_ready: None,
+            events: VecDeque::new(),
             unsent: Vec::new(),
             buffer: [0; MESSAGE_MAX],
             framed: Vec::with_capacity(2 * MESSAGE_MAX),
-            introductions: self.introductions,
+            identity: self.identity,
         }))
     }
 }
 
 impl Peers {
+    /// Returns whether a message has arrived, or an image has come or gone.
+    #[inline]
+    pub(super) fn has_work(&mut self) -> bool {
+        self.subscription.has_work()
+    }
+
+    /// Returns whether a publication is being added, or a member that is there lacks a publication
+    /// or a message.
+    pub(super) fn is_connecting(&self, is_there: impl Fn(i32) -> bool) -> bool {
+        let lacks = |id| self.unsent.iter().any(|(to, _)| *to == To::Member(id));
+        self.peers.iter().any(|peer| match peer.link {
+            Link::None(_) => is_there(peer.id),
+            Link::Adding { .. } => true,
+            Link::There(_) => lacks(peer.id) && is_there(peer.id),
+        })
+    }
+
     /// Adds any missing publications to other members.
     pub(super) fn connect(
         &mut self,
@@ -184,7 +194,7 @@ impl Peers {
                 && let Link::There(publication) = &mut peer.link
             {
                 // If the padding is rejected, the driver's heartbeat reveals the loss instead.
-                let _ = publication.append_padding(0);
+                peer.sent += usize::from(publication.append_padding(0).is_ok());
             }
         }
     }
@@ -201,52 +211,24 @@ impl Peers {
         })
     }
 
-    /// Receives messages from other members, and queues each by its kind. Drops those that come
-    /// from another cluster.
+    /// Receives messages from other members, and queues each for the election or as an event.
+    /// Drops those that come from another cluster.
     pub(super) fn poll(&mut self, report: &mut Vec<ModuleError>) -> usize {
-        let Self {
-            subscription,
-            received,
-            endings,
-            about_snapshots,
-            digests,
-            get_ready,
-            introductions,
-            ..
-        } = self;
-        subscription.poll(FRAGMENT_LIMIT, |message| {
-            let decoded = ConsensusMessage::decode(message.payload);
+        self.subscription.poll(FRAGMENT_LIMIT, |fragment| {
+            let decoded = PeerMessage::decode(fragment.payload);
+            let introduction = match &decoded {
+                Ok(PeerMessage::Introduction(introduction)) => Some(introduction),
+                _ => None,
+            };
             let is_query = decoded.as_ref().is_ok_and(is_query);
-            if !is_query && !introductions.admit(message.payload, report) {
+            if !is_query && !self.identity.admit(fragment.payload, introduction, report) {
                 return;
             }
             match decoded {
-                Ok(ConsensusMessage::TerminationPosition(wanted)) => {
-                    endings.push_back(TerminationMessage::Wanted(wanted));
-                }
-                Ok(ConsensusMessage::TerminationAck(ack)) => {
-                    endings.push_back(TerminationMessage::Reached(ack));
-                }
-                Ok(ConsensusMessage::BackupQuery(query)) => {
-                    about_snapshots.push_back(SnapshotMessage::Asked(query.into()));
-                }
-                Ok(ConsensusMessage::HeartbeatRequest(request)) => {
-                    about_snapshots.push_back(SnapshotMessage::Asked(request.into()));
-                }
-                Ok(ConsensusMessage::StandbySnapshot(taken)) => {
-                    about_snapshots.push_back(SnapshotMessage::Asked(taken.into()));
-                }
-                Ok(ConsensusMessage::ChallengeResponse(response)) => {
-                    about_snapshots.push_back(SnapshotMessage::proved(&response));
-                }
-                Ok(ConsensusMessage::BackupResponse(response)) => {
-                    about_snapshots.push_back(SnapshotMessage::told(&response));
-                }
-                Ok(ConsensusMessage::Unknown(_)) => match ServiceDigest::decode(message.payload) {
-                    Ok(digest) => digests.extend((digests.len() < DIGESTS_MAX).then_some(digest)),
-                    Err(_) => *get_ready = GetReady::decode(message.payload).ok().or(*get_ready),
+                Ok(message) => match from_member(&message) {
+                    Some(for_election) => self.received.push_back(for_election),
+                    None => self.events.extend(event_of(message)),
                 },
-                Ok(message) => received.extend(from_member(&message)),
                 Err(malformed) => report.push(ModuleError::Malformed {
                     stream: "consensus stream",
                     malformed,
@@ -260,24 +242,15 @@ impl Peers {
         self.received.pop_front()
     }
 
-    /// Takes the oldest queued termination message.
-    pub(super) fn next_ending(&mut self) -> Option<TerminationMessage> {
-        self.endings.pop_front()
+    /// Takes the oldest queued message that is meant for a component.
+    pub(super) fn next_event(&mut self) -> Option<Event> {
+        self.events.pop_front()
     }
 
-    /// Takes the oldest queued service digest from another member.
-    pub(super) fn next_digest(&mut self) -> Option<ServiceDigest> {
-        self.digests.pop_front()
-    }
-
-    /// Takes the leader's notice that this member is to succeed it in a leadership transfer.
-    pub(super) fn take_get_ready(&mut self) -> Option<GetReady> {
-        self.get_ready.take()
-    }
-
-    /// Takes the oldest queued request or response about snapshots.
-    pub(super) fn next_snapshot_message(&mut self) -> Option<SnapshotMessage> {
-        self.about_snapshots.pop_front()
+    /// Returns the number of messages and probes sent since the last call.
+    pub(super) fn take_sent(&mut self) -> usize {
+        let peers = self.peers.iter_mut();
+        peers.map(|peer| std::mem::take(&mut peer.sent)).sum()
     }
 
     /// Sends a message without queueing a retry. The caller repeats it for as long as it matters.
@@ -291,10 +264,7 @@ impl Peers {
 
     /// Like `send_message`, for a message that is already encoded.
     pub(super) fn send_bytes(&mut self, to: To, message: &[u8]) -> Result<(), ModuleError> {
-        let bytes = self
-            .introductions
-            .trailer()
-            .behind(message, &mut self.framed);
+        let bytes = self.identity.trailer().behind(message, &mut self.framed);
         for peer in &mut self.peers {
             if to == To::All || to == To::Member(peer.id) {
                 peer.offer(bytes)?;
@@ -343,7 +313,7 @@ impl Peers {
             return Ok(true);
         };
         let bytes = self.buffer.get(..length).unwrap_or_default();
-        let bytes = self.introductions.trailer().behind(bytes, &mut self.framed);
+        let bytes = self.identity.trailer().behind(bytes, &mut self.framed);
         let mut is_taken = true;
         for peer in &mut self.peers {
             if to == To::All || to == To::Member(peer.id) {
@@ -391,6 +361,7 @@ impl Peer {
             match publication.offer(bytes) {
                 Ok(_) => {
                     self.tail_probe.on_message();
+                    self.sent += 1;
                     return Ok(true);
                 }
                 Err(Refused::NotConnected) => return Ok(false),
@@ -467,37 +438,63 @@ const fn encode_term(m: &election::NewLeadershipTerm) -> consensus::NewLeadershi
 
 /// Whether this is a message that backup and standby nodes send. Such a message has no cluster
 /// identity trailer, but may end with credentials that look like one.
-const fn is_query(message: &ConsensusMessage<'_>) -> bool {
+const fn is_query(message: &PeerMessage<'_>) -> bool {
     matches!(
         message,
-        ConsensusMessage::BackupQuery(_)
-            | ConsensusMessage::HeartbeatRequest(_)
-            | ConsensusMessage::StandbySnapshot(_)
-            | ConsensusMessage::ChallengeResponse(_)
+        PeerMessage::BackupQuery(_)
+            | PeerMessage::HeartbeatRequest(_)
+            | PeerMessage::StandbySnapshot(_)
+            | PeerMessage::ChallengeResponse(_)
     )
+}
+
+/// Converts a message for the components.
+fn event_of(message: PeerMessage<'_>) -> Option<Event> {
+    use {PeerMessage as M, TerminationMessage as T};
+    Some(match message {
+        M::TerminationPosition(wanted) => Event::Termination(T::Wanted(wanted)),
+        M::TerminationAck(ack) => Event::Termination(T::Reached(ack)),
+        M::BackupQuery(query) => Event::NodeRequest(query.into()),
+        M::HeartbeatRequest(request) => Event::NodeRequest(request.into()),
+        M::StandbySnapshot(taken) => Event::NodeRequest(taken.into()),
+        M::ChallengeResponse(response) => Event::Proof(Proof::of(&response)),
+        M::BackupResponse(response) => Event::BackupInfo(BackupInfo::of(&response)),
+        M::ServiceDigest(digest) => Event::Digest(digest),
+        M::GetReady(word) => Event::GetReady(word),
+        M::CanvassPosition(_)
+        | M::RequestVote(_)
+        | M::Vote(_)
+        | M::NewLeadershipTerm(_)
+        | M::AppendPosition(_)
+        | M::CommitPosition(_)
+        | M::CatchupPosition(_)
+        | M::StopCatchup(_)
+        | M::Introduction(_)
+        | M::Unknown(_) => return None,
+    })
 }
 
 /// Converts a message for the election. Returns `None` for other messages, such as those of backup
 /// and standby nodes.
-fn from_member(message: &ConsensusMessage<'_>) -> Option<FromMember> {
+fn from_member(message: &PeerMessage<'_>) -> Option<FromMember> {
     use election as e;
     let mut catchup_endpoint = None;
     let packet = match message {
-        ConsensusMessage::CanvassPosition(m) => Packet::CanvassPosition(e::CanvassPosition {
+        PeerMessage::CanvassPosition(m) => Packet::CanvassPosition(e::CanvassPosition {
             log_leadership_term_id: m.log_leadership_term_id,
             log_position: m.log_position,
             leadership_term_id: m.leadership_term_id,
             follower_member_id: m.follower_member_id,
             protocol_version: m.protocol_version,
         }),
-        ConsensusMessage::RequestVote(m) => Packet::RequestVote(e::RequestVote {
+        PeerMessage::RequestVote(m) => Packet::RequestVote(e::RequestVote {
             log_leadership_term_id: m.log_leadership_term_id,
             log_position: m.log_position,
             candidate_term_id: m.candidate_term_id.get(),
             candidate_member_id: m.candidate_member_id,
             protocol_version: m.protocol_version,
         }),
-        ConsensusMessage::Vote(m) => Packet::Vote(e::Vote {
+        PeerMessage::Vote(m) => Packet::Vote(e::Vote {
             candidate_term_id: m.candidate_term_id.get(),
             log_leadership_term_id: m.log_leadership_term_id,
             log_position: m.log_position,
@@ -505,19 +502,19 @@ fn from_member(message: &ConsensusMessage<'_>) -> Option<FromMember> {
             follower_member_id: m.follower_member_id,
             vote: m.vote,
         }),
-        ConsensusMessage::NewLeadershipTerm(m) => Packet::NewLeadershipTerm(decode_term(m)),
-        ConsensusMessage::AppendPosition(m) => Packet::AppendPosition(e::AppendPosition {
+        PeerMessage::NewLeadershipTerm(m) => Packet::NewLeadershipTerm(decode_term(m)),
+        PeerMessage::AppendPosition(m) => Packet::AppendPosition(e::AppendPosition {
             leadership_term_id: m.leadership_term_id.get(),
             log_position: m.log_position.get(),
             follower_member_id: m.follower_member_id,
             flags: if m.flags == u8::MAX { 0 } else { m.flags },
         }),
-        ConsensusMessage::CommitPosition(m) => Packet::CommitPosition(e::CommitPosition {
+        PeerMessage::CommitPosition(m) => Packet::CommitPosition(e::CommitPosition {
             leadership_term_id: m.leadership_term_id,
             log_position: m.log_position,
             leader_member_id: m.leader_member_id,
         }),
-        ConsensusMessage::CatchupPosition(m) => {
+        PeerMessage::CatchupPosition(m) => {
             catchup_endpoint = Some(m.catchup_endpoint.to_owned());
             Packet::CatchupPosition(e::CatchupPosition {
                 leadership_term_id: m.leadership_term_id,
@@ -525,7 +522,7 @@ fn from_member(message: &ConsensusMessage<'_>) -> Option<FromMember> {
                 follower_member_id: m.follower_member_id,
             })
         }
-        ConsensusMessage::StopCatchup(m) => Packet::StopCatchup(e::StopCatchup {
+        PeerMessage::StopCatchup(m) => Packet::StopCatchup(e::StopCatchup {
             leadership_term_id: m.leadership_term_id,
             follower_member_id: m.follower_member_id,
         }),

@@ -9,14 +9,21 @@
 //! delays it for replays that are reading that part of the log. A member that still needs purged
 //! data installs a snapshot.
 
+use std::mem;
+
 use taranis_archive::{client::Session, error::ErrorCode};
-use taranis_runtime::{cycle::Cycle, retry_backoff::RetryBackoff};
+use taranis_runtime::retry_backoff::RetryBackoff;
 
 use super::{
     archive_link::{ArchiveLink, Request},
+    component::{Component, Due, needs},
+    election_state::Election,
     error::ModuleError,
-    member::Member,
-    purge_hold::{Follower, Verdict},
+    events::{Event, Outbox},
+    files::ModuleFiles,
+    node::Node,
+    peers::Peers,
+    purge_hold::{Follower, PurgeHolds, Verdict},
     purging::{Purging, is},
 };
 use crate::{election::Input, recording_log::RecordingLog};
@@ -225,39 +232,121 @@ impl Retention {
     }
 }
 
-impl Member {
-    /// Starts a round of purging. Called after a new snapshot, and after an election, since the
-    /// node may have been restarted with a lower retention.
-    pub(super) fn begin_retention(&mut self) {
-        let context = &self.node.context;
+needs! {
+    node: &'a mut Node,
+    files: &'a mut ModuleFiles,
+    outbox: &'a mut Outbox,
+    peers: &'a Peers,
+    election: &'a Election,
+}
+
+/// The component that purges a member's log and old snapshots.
+#[derive(Debug)]
+pub(super) struct LogRetention {
+    retention: Retention,
+    holds: PurgeHolds,
+    /// Whether the last poll found that another member still needs what is due to be deleted.
+    is_held: bool,
+}
+
+impl Component for LogRetention {
+    type Needs<'a> = Needs<'a>;
+
+    fn new(_: &mut Needs<'_>) -> Self {
+        Self {
+            retention: Retention::new(),
+            holds: PurgeHolds::default(),
+            is_held: false,
+        }
+    }
+
+    fn due(&self, _: &Needs<'_>) -> Due {
+        match self.retention.step {
+            Step::Rest => Due::Idle,
+            _ if self.is_held => Due::Periodic,
+            Step::Log(_, Request::Unsent) => Due::By(self.retention.backoff.again_ns()),
+            _ => Due::Busy,
+        }
+    }
+
+    fn poll(&mut self, needs: &mut Needs<'_>) -> Result<usize, ModuleError> {
+        self.is_held = self.waits_for_a_member(needs);
+        if self.is_held {
+            return Ok(0);
+        }
+        let (node, retention) = (&mut *needs.node, &mut self.retention);
+        let before = mem::discriminant(&retention.step);
+        let log = (&mut needs.files.log, node.recording.id());
+        match retention.poll(&mut node.archive, log, node.now.mono_ns) {
+            Ok(None) => {}
+            Ok(Some(Purged { log_start, files })) => {
+                let member = node.context.member_id;
+                tracing::info!(member, log_position = log_start, files, "purged its log");
+                self.holds.on_purge();
+            }
+            Err(error) => node.report(error),
+        }
+        // Tell the election where the log now starts according to the archive. This also covers a
+        // purge by an operator.
+        if retention.log_start > needs.election.common().log_start {
+            needs.outbox.submit(Input::Purged(retention.log_start));
+        }
+        Ok(usize::from(mem::discriminant(&retention.step) != before))
+    }
+
+    /// Only a leader delays purges. The round itself goes on, because the archive may already be
+    /// purging.
+    fn on_election(&mut self, _: i64, _: &mut Needs<'_>) {
+        self.holds.clear();
+        self.is_held = false;
+    }
+
+    fn on_event(&mut self, event: &Event, needs: &mut Needs<'_>) -> Result<(), ModuleError> {
+        match *event {
+            // After an election too, since the node may have been restarted with a lower retention.
+            Event::SnapshotStored | Event::Elected { .. } => self.begin(needs),
+            // A pending purge may rely on that snapshot, so cancel the purge and plan it again.
+            Event::SnapshotLost => {
+                self.retention.cancel();
+                self.begin(needs);
+            }
+            Event::SnapshotRequested { member, newest } if needs.election.leads() => {
+                self.holds.on_snapshot_request(member, newest);
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+impl LogRetention {
+    /// Starts a round of purging.
+    fn begin(&mut self, needs: &Needs<'_>) {
+        let context = &needs.node.context;
         let kept = (context.snapshots_kept, context.service_count);
-        let settled = context.settled_before(self.node.timestamp());
-        self.retention.begin(&self.files.log, kept, settled);
+        let settled = context.settled_before(needs.node.timestamp());
+        self.retention.begin(&needs.files.log, kept, settled);
+        self.is_held = false;
     }
 
     /// Whether another member still needs what is due to be deleted. Only a leader knows that.
-    fn waits_for_a_member(&mut self) -> bool {
-        if !self.leads() {
-            self.purge_holds.clear();
-            return false;
-        }
-        let Some(position) = self.retention.due() else {
+    fn waits_for_a_member(&mut self, needs: &Needs<'_>) -> bool {
+        let (node, election) = (&*needs.node, needs.election);
+        let Some(position) = self.retention.due().filter(|_| election.leads()) else {
             return false;
         };
-        let (member, now_ns) = (self.node.own.id, self.node.now.mono_ns);
-        let since_ns = now_ns.saturating_sub(self.settings.leader_heartbeat_timeout_ns);
-        let times = (now_ns, self.node.context.purge_patience.0);
+        let (member, now_ns) = (node.own.id, node.now.mono_ns);
+        let times = (now_ns, node.context.purge_patience.0);
         let mut waits = false;
-        for behind in self.node.members.others(member).map(|other| other.id) {
+        for behind in node.members.others(member).map(|other| other.id) {
             let follower = Follower {
                 id: behind,
                 // A member sends nothing while it loads a snapshot or waits for its catch-up, but
                 // its driver keeps the connection alive.
-                is_alive: self.common.is_heard_since(behind, since_ns)
-                    || self.peers.is_connected(behind),
-                reported: self.common.evidence_of(behind).map(|it| it.rank()),
+                is_alive: election.is_heard(behind, now_ns) || needs.peers.is_connected(behind),
+                reported: election.common().evidence_of(behind).map(|it| it.rank()),
             };
-            let verdict = self.purge_holds.holds(follower, position, times);
+            let verdict = self.holds.holds(follower, position, times);
             waits |= matches!(verdict, Verdict::Begins | Verdict::Continues);
             match verdict {
                 Verdict::Begins => {
@@ -272,46 +361,5 @@ impl Member {
             }
         }
         waits
-    }
-
-    /// Deletes the recordings of interrupted snapshots.
-    fn delete_orphans(&mut self) {
-        let is_taking = self.control.is_taking();
-        let polled = self
-            .orphans
-            .poll(&mut self.node, &mut self.files, is_taking);
-        if let Err(error) = polled {
-            self.node.report(error);
-        }
-    }
-
-    /// Does one duty cycle's work on retention, and on deleting the recordings of interrupted
-    /// snapshots.
-    pub(super) fn poll_retention(&mut self, cycle: &mut Cycle<'_>) {
-        self.delete_orphans();
-        if self.waits_for_a_member() {
-            return;
-        }
-        let Self {
-            node,
-            files,
-            retention,
-            ..
-        } = self;
-        let log = (&mut files.log, node.recording.id());
-        match retention.poll(&mut node.archive, log, node.now.mono_ns) {
-            Ok(None) => {}
-            Ok(Some(Purged { log_start, files })) => {
-                let member = node.context.member_id;
-                tracing::info!(member, log_position = log_start, files, "purged its log");
-                self.purge_holds.on_purge();
-            }
-            Err(error) => self.node.report(error),
-        }
-        // Tell the election where the log now starts according to the archive. This also covers a
-        // purge by an operator.
-        if self.retention.log_start > self.common.log_start {
-            self.step(cycle, Input::Purged(self.retention.log_start));
-        }
     }
 }

@@ -24,7 +24,7 @@ impl RunningClock {
     /// Starts at the system's monotonic time `now_ns`.
     pub(super) fn new(now_ns: i64, heartbeat_interval_ns: i64) -> Self {
         Self {
-            // An idle member sleeps for up to `TICK_NS` between duty cycles, which is not a pause.
+            // An idle member sleeps for half of this at most, which is not a pause.
             longest_step_ns: heartbeat_interval_ns.max(2 * TICK_NS),
             read_ns: now_ns,
             paused_ns: 0,
@@ -40,6 +40,13 @@ impl RunningClock {
         self.paused_ns += left_out_ns;
         let mono_ns = system.mono_ns - self.paused_ns;
         (Now { mono_ns, ..system }, left_out_ns)
+    }
+
+    /// Returns the member's time, unless there has been a pause since the last reading.
+    #[inline]
+    pub(super) const fn peek(&self, system: Now) -> Now {
+        let mono_ns = system.mono_ns - self.paused_ns;
+        Now { mono_ns, ..system }
     }
 
     /// The system's monotonic time at which this clock shows `mono_ns`, unless there is a pause.

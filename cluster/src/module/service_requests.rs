@@ -141,6 +141,11 @@ impl ServiceRequests {
         Ok(appended)
     }
 
+    /// Returns whether a service message has yet to be appended.
+    pub(super) fn has_messages_to_append(&self) -> bool {
+        self.messages.iter().any(|it| it.next_to_append().is_some())
+    }
+
     /// Releases the messages that this leader has appended up to the commit position.
     pub(super) fn sweep(&mut self, committed: i64) {
         for messages in &mut self.messages {

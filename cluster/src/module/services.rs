@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use taranis_runtime::{
     mem::counters::CountersReader,
-    sbe::{Decode as _, Message},
+    sbe::{self, Decode as _, Message},
 };
 use taranis_transport::{
     client::{Adding, Aeron, ImageHandlers, Publication, Subscription},
@@ -23,9 +23,13 @@ use super::{
 };
 use crate::{
     codecs::{
-        ModuleControl,
+        CLUSTER, SessionMessage,
         digest::ServiceDigest,
-        service::{ClusterMembersQuery, JoinLog, ServiceAck, ServiceTerminationPosition},
+        service::{
+            CancelTimer, CloseSession, ClusterMembersQuery, JoinLog, ScheduleTimer, ServiceAck,
+            ServiceTerminationPosition,
+        },
+        snapshot::SnapshotMarker,
     },
     service::ServiceFailure,
 };
@@ -37,8 +41,8 @@ const LOOK_NS: i64 = 500_000_000;
 /// The maximum number of queued membership queries from tools.
 const QUERIES_MAX: usize = 16;
 /// The maximum number of queued digests: the hashes by which members compare their services' output
-/// and state. Each service produces one per second of log time, and the queue is drained 100 times
-/// per second.
+/// and state. Each service produces one per second of log time, and the queue is drained in each
+/// duty cycle of a running member.
 const DIGESTS_MAX: usize = 1_024;
 /// The maximum number of polls of the control stream when looking for the failure report of a
 /// service that is gone.
@@ -47,6 +51,23 @@ const LAST_POLLS: usize = 10_000;
 const OFFERS: usize = 5;
 /// The maximum message length, which allows for a [`JoinLog`] with the longest channel.
 const MESSAGE_MAX: usize = 8192;
+
+sbe::dispatch! {
+    schema CLUSTER;
+    /// A message from a service or a tool on the control stream. Only Taranis services send the
+    /// last three.
+    pub enum FromService<'a> {
+        SessionMessage<'a>,
+        CloseSession,
+        ScheduleTimer,
+        CancelTimer,
+        ServiceAck,
+        ClusterMembersQuery,
+        ServiceDigest,
+        ServiceFailure<'a>,
+        SnapshotMarker,
+    }
+}
 
 /// The consensus module's connection to its services, and what it knows about them.
 #[derive(Debug)]
@@ -130,7 +151,25 @@ impl Connecting {
 }
 
 impl Services {
-    /// Receives and handles messages from services.
+    /// Returns whether `poll` might find work.
+    #[inline]
+    pub(super) fn has_work(&mut self) -> bool {
+        self.read.is_some() || self.subscription.has_work()
+    }
+
+    pub(super) fn has_closings(&self) -> bool {
+        !self.closings.is_empty()
+    }
+
+    pub(super) fn has_digests(&self) -> bool {
+        !self.digests.is_empty()
+    }
+
+    pub(super) fn has_queries(&self) -> bool {
+        !self.queries.is_empty()
+    }
+
+    /// Receives and handles messages from services, and returns the work count.
     pub(super) fn poll(&mut self, report: &mut Vec<ModuleError>) -> usize {
         let Self {
             subscription,
@@ -144,49 +183,53 @@ impl Services {
             ..
         } = self;
         let polled = subscription.controlled_poll(FRAGMENT_LIMIT, |message| {
-            match ModuleControl::decode(message.payload) {
-                Ok(ModuleControl::ServiceAck(ack)) => {
-                    if let Some(trailer) = message.payload.get(ack.encoded_len()..) {
-                        keep_failure(failures, trailer);
+            match FromService::decode(message.payload) {
+                Ok(FromService::ServiceAck(ack)) => {
+                    if let Some(trailer) = message.payload.get(ack.encoded_len()..)
+                        && let Ok(failure) = ServiceFailure::decode(trailer)
+                    {
+                        keep_failure(failures, &failure);
                     }
                     if let Err(error) = acks.queue(ack) {
                         report.push(error);
                     }
                     return Action::Break;
                 }
-                Ok(ModuleControl::CloseSession(close)) => {
+                Ok(FromService::CloseSession(close)) => {
                     closings.push_back(close.cluster_session_id);
                 }
                 // A query that does not fit is dropped, and the tool asks again.
-                Ok(ModuleControl::ClusterMembersQuery(query)) if queries.len() < QUERIES_MAX => {
+                Ok(FromService::ClusterMembersQuery(query)) if queries.len() < QUERIES_MAX => {
                     queries.push_back(query);
                 }
-                Ok(ModuleControl::ScheduleTimer(timer)) => {
+                Ok(FromService::ScheduleTimer(timer)) => {
                     if let Some(kept) = kept {
                         kept.on_schedule(&timer, message.payload);
                     }
                     report.extend(asked.on_schedule(&timer, message.payload).err());
                 }
-                Ok(ModuleControl::CancelTimer(timer)) => {
+                Ok(FromService::CancelTimer(timer)) => {
                     if let Some(kept) = kept {
                         kept.on_cancel(&timer, message.payload);
                     }
                     asked.timers.cancel(timer.correlation_id);
                 }
-                Ok(ModuleControl::SessionMessage(message)) => {
+                Ok(FromService::SessionMessage(message)) => {
                     if let Some(kept) = kept {
                         kept.on_message(&message, acks);
                     }
                     report.extend(asked.on_message(&message).err());
                 }
-                // Only Taranis services send these messages, which Aeron does not define.
-                Ok(ModuleControl::Unknown(_)) => match ServiceDigest::decode(message.payload) {
-                    Ok(said) if digests.len() < DIGESTS_MAX => digests.push_back(said),
-                    Ok(_) => {}
-                    Err(_) if keep_failure(failures, message.payload) => {}
-                    Err(_) => acks.on_begun(message.payload),
-                },
-                Ok(ModuleControl::ClusterMembersQuery(_) | ModuleControl::RemoveMember(_)) => {}
+                Ok(FromService::ServiceDigest(said)) if digests.len() < DIGESTS_MAX => {
+                    digests.push_back(said);
+                }
+                Ok(FromService::ServiceFailure(failure)) => keep_failure(failures, &failure),
+                Ok(FromService::SnapshotMarker(marker)) => acks.on_begun(&marker),
+                Ok(
+                    FromService::ClusterMembersQuery(_)
+                    | FromService::ServiceDigest(_)
+                    | FromService::Unknown(_),
+                ) => {}
                 Err(malformed) => report.push(ModuleError::Malformed {
                     stream: "control stream",
                     malformed,
@@ -200,6 +243,7 @@ impl Services {
         {
             self.read = None;
             self.asked.on_read(read, report);
+            return 1;
         }
         polled
     }
@@ -505,15 +549,10 @@ impl Services {
     }
 }
 
-/// If `bytes` is a service's failure report, stores it unless that service already has one. Returns
-/// whether `bytes` is such a report.
-fn keep_failure(failures: &mut BTreeMap<i32, String>, bytes: &[u8]) -> bool {
-    let Ok(failure) = ServiceFailure::decode(bytes) else {
-        return false;
-    };
+/// Stores a service's failure report, unless that service already has one.
+fn keep_failure(failures: &mut BTreeMap<i32, String>, failure: &ServiceFailure<'_>) {
     if failures.len() < SERVICES_MAX {
         let cause = String::from_utf8_lossy(failure.cause).into_owned();
         failures.entry(failure.service_id).or_insert(cause);
     }
-    true
 }

@@ -114,7 +114,7 @@ mod tests {
             time_unit: ClusterTimeUnit::Millis,
             app_version: 1,
         };
-        acks.on_begun(&marker.to_vec());
+        acks.on_begun(&marker);
         send(&mut kept, 1, &acks);
         send(&mut kept, 0, &acks);
         let asked = kept.complete();

@@ -3,18 +3,45 @@
 
 use std::{collections::VecDeque, mem};
 
+use taranis_runtime::clock::Now;
+
 use super::{
-    copying::Copy, error::ModuleError, garbage::Garbage, member::Member, node::Node,
+    component::{Component, Due, needs},
+    control::Control,
+    copying::Copy,
+    counters::ModuleCounters,
+    election_state::Election,
+    error::ModuleError,
+    events::{Event, Outbox},
+    files::ModuleFiles,
+    garbage::Garbage,
+    node::Node,
+    node_control::NodeToggle,
     replication::Origin,
+    sessions::Sessions,
 };
 use crate::{
     recording_log::{Part, SnapshotSet},
     snapshot::At,
 };
 
+needs! {
+    node: &'a mut Node,
+    files: &'a mut ModuleFiles,
+    sessions: &'a mut Sessions,
+    counters: &'a mut ModuleCounters,
+    outbox: &'a mut Outbox,
+    control: &'a Control,
+    election: &'a Election,
+}
+
+/// The component that notes the snapshots of standby nodes, and copies one on command.
+#[derive(Debug, Default)]
+pub(super) struct StandbySnapshots(Option<Box<StandbyFetch>>);
+
 /// A standby snapshot that is being copied to the local archive.
 #[derive(Debug)]
-pub(super) struct StandbyFetch {
+struct StandbyFetch {
     /// The candidate snapshots, each with its archive's endpoint. The first is being copied, and
     /// the next is tried if that fails.
     sources: VecDeque<(String, SnapshotSet)>,
@@ -28,7 +55,7 @@ pub(super) struct StandbyFetch {
 
 impl StandbyFetch {
     /// Moves on to the next source, and returns the recordings of the abandoned copy.
-    pub(super) fn give_up(&mut self) -> Vec<i64> {
+    fn give_up(&mut self) -> Vec<i64> {
         self.sources.pop_front();
         let last = self.copy.take().and_then(|copy| copy.recording_id());
         let whole = self.parts.drain(..).map(|part| part.recording_id);
@@ -70,10 +97,64 @@ impl StandbyFetch {
     }
 }
 
-impl Member {
+impl Component for StandbySnapshots {
+    type Needs<'a> = Needs<'a>;
+
+    fn new(_: &mut Needs<'_>) -> Self {
+        Self::default()
+    }
+
+    fn due(&self, needs: &Needs<'_>) -> Due {
+        match self.0 {
+            Some(_) => Due::Busy,
+            None if needs.sessions.has_standby_snapshots() => Due::Periodic,
+            None => Due::Idle,
+        }
+    }
+
+    #[inline]
+    fn has_input(&mut self, needs: &mut Needs<'_>, _: Now) -> bool {
+        needs.is_ordered()
+    }
+
+    fn poll(&mut self, needs: &mut Needs<'_>) -> Result<usize, ModuleError> {
+        if let Some(fetching) = &mut self.0 {
+            if !needs.fetch(fetching) {
+                return Ok(0);
+            }
+            self.0 = None;
+            needs.counters.set_node_toggle(NodeToggle::Neutral);
+            return Ok(1);
+        }
+        if !needs.election.is_closed() || !needs.control.is_active() {
+            return Ok(0);
+        }
+        let noted = needs.note_standby_snapshots();
+        self.0 = needs
+            .is_ordered()
+            .then(|| Box::new(needs.begin_standby_fetch()));
+        Ok(noted + usize::from(self.0.is_some()))
+    }
+
+    /// The copy is abandoned, because the election waits until the archive has stopped copying. The
+    /// command stays in the toggle and restarts afterwards.
+    fn on_election(&mut self, _: i64, needs: &mut Needs<'_>) {
+        if let Some(mut fetching) = self.0.take() {
+            needs.files.garbage.discard(fetching.give_up());
+        }
+    }
+}
+
+impl Needs<'_> {
+    #[inline]
+    fn is_ordered(&self) -> bool {
+        NodeToggle::ReplicateStandbySnapshot.is_ordered(self.counters, self.election, self.control)
+    }
+
     /// Writes the snapshots that standby nodes have announced to the recording log, once this
-    /// member has reached their log positions.
-    pub(super) fn note_standby_snapshots(&mut self) {
+    /// member has reached their log positions. Returns how many.
+    fn note_standby_snapshots(&mut self) -> usize {
+        let mut noted = 0;
         let delay_ns = self
             .node
             .context
@@ -86,10 +167,12 @@ impl Member {
         {
             self.files.log.write_standby_snapshot(&parts);
             self.counters.on_standby_snapshot();
+            noted += 1;
         }
+        noted
     }
 
-    pub(super) fn begin_standby_fetch(&self) -> StandbyFetch {
+    fn begin_standby_fetch(&self) -> StandbyFetch {
         let mut sources = self
             .files
             .log
@@ -107,7 +190,11 @@ impl Member {
     /// If the member stored a snapshot from outside that part, it would consider itself damaged at
     /// its next start.
     fn has_applied(&self, at: At) -> bool {
-        let term = self.common.term_history().entry(at.leadership_term_id);
+        let term = self
+            .election
+            .common()
+            .term_history()
+            .entry(at.leadership_term_id);
         let applied = self.node.applied;
         term.is_some_and(|term| {
             let end = term.end.map_or(applied, |end| end.min(applied));
@@ -116,16 +203,16 @@ impl Member {
     }
 
     /// Does one duty cycle's work on the copy, and returns whether it is finished.
-    pub(super) fn fetch(&mut self, fetching: &mut StandbyFetch) -> bool {
+    fn fetch(&mut self, fetching: &mut StandbyFetch) -> bool {
         if fetching.is_named {
             let counts = self.files.log.has_written_snapshots();
             if counts {
                 self.counters.on_snapshot(0);
-                self.begin_retention();
+                self.outbox.publish(Event::SnapshotStored);
             }
             return counts;
         }
-        let polled = fetching.poll(&mut self.node, &mut self.files.garbage);
+        let polled = fetching.poll(self.node, &mut self.files.garbage);
         let Some((endpoint, _)) = fetching.sources.front() else {
             return true;
         };
@@ -145,7 +232,7 @@ impl Member {
                 let endpoint = endpoint.clone();
                 self.node
                     .report(ModuleError::StandbySnapshotNotCopied { endpoint, why });
-                self.delete_copies(fetching.give_up());
+                self.files.garbage.discard(fetching.give_up());
             }
         }
         false

@@ -7,7 +7,12 @@ use taranis_archive::{
     client::{ArchiveContext, ArchiveError, Connect},
     error::ErrorCode,
 };
-use taranis_runtime::{clock::Now, config::Nanos, cycle::Cycle, retry_backoff::RetryBackoff};
+use taranis_runtime::{
+    clock::Now,
+    config::Nanos,
+    cycle::{Cycle, Rng},
+    retry_backoff::RetryBackoff,
+};
 use taranis_transport::{
     client::{Aeron, Counter, Pending},
     counters::type_id,
@@ -31,6 +36,7 @@ use super::{
     replays::Replays,
     services::{self, Services},
     sessions::{SessionSettings, Sessions},
+    slot::Slot,
     snapshot::{self, LoadedSnapshot, SnapshotLoader},
 };
 use crate::{
@@ -82,13 +88,6 @@ struct Connecting {
     peers: Slot<peers::Connecting, Peers>,
     services: Slot<services::Connecting, Services>,
     archive: Slot<Connect, ArchiveLink>,
-}
-
-/// A resource that is either being added or ready.
-enum Slot<A, B> {
-    Coming(A),
-    There(B),
-    Taken,
 }
 
 /// The stage in which the log is located, a snapshot is loaded and the services start.
@@ -159,7 +158,9 @@ impl Starting {
             Stage::Connecting(connecting) => self.await_streams(connecting, now)?,
             Stage::Recovering(mut recovering) => {
                 if self.recover(&mut recovering, now)? {
-                    return self.become_member(*recovering, now).map(Some);
+                    return self
+                        .become_member(*recovering, now, cycle.rng.fork())
+                        .map(Some);
                 }
                 Stage::Recovering(recovering)
             }
@@ -423,11 +424,11 @@ impl Starting {
         &mut self,
         mut recovering: Recovering,
         now: Now,
+        rng: Rng,
     ) -> Result<Box<Member>, ModuleError> {
         let own: &members::Member =
             (self.members.get(self.context.member_id)).ok_or(ModuleError::AeronClosed)?;
         let mut files = self.files.take().ok_or(ModuleError::AeronClosed)?;
-        recovering.peers.introductions.begin(&mut files.identity);
         let recording_id = recovering.log.and_then(|_| files.log.recording_id());
         let (log_start, append) = recovering
             .log
@@ -453,7 +454,7 @@ impl Starting {
                 .map(|log| log.forced()),
         };
         let mut sessions = Sessions::new(self.session_settings(), self.aeron.clone());
-        sessions.time_unit = self.context.time_unit;
+        sessions.set_time_unit(self.context.time_unit);
         sessions.guard(mem::take(&mut self.guards));
         if self.context.accept_standby_snapshots {
             sessions.accept_standby_snapshots();
@@ -479,6 +480,7 @@ impl Starting {
             own: own.clone(),
             members: self.members.clone(),
             login: self.archive.clone(),
+            local_login: self.archive_context()?,
             archive: recovering.archive,
             services: recovering.services,
             recording,
@@ -499,7 +501,7 @@ impl Starting {
             files,
             settings,
             recovered,
-            archive: self.archive_context()?,
+            rng,
             faults: mem::take(&mut self.faults),
         })))
     }
@@ -587,20 +589,4 @@ fn check_beginning(
 fn is_unknown(error: &ModuleError) -> bool {
     let unknown = ErrorCode::UnknownRecording.relevant_id();
     matches!(error, ModuleError::Archive(ArchiveError::Refused { code, .. }) if *code == unknown)
-}
-
-impl<A, B> Slot<A, B> {
-    fn poll(
-        &mut self,
-        poll: impl FnOnce(A) -> Result<Result<B, A>, ModuleError>,
-    ) -> Result<(), ModuleError> {
-        *self = match mem::replace(self, Self::Taken) {
-            Self::Coming(coming) => match poll(coming)? {
-                Ok(there) => Self::There(there),
-                Err(coming) => Self::Coming(coming),
-            },
-            slot => slot,
-        };
-        Ok(())
-    }
 }

@@ -11,7 +11,15 @@
 //! does not know about the termination.
 
 use super::{
-    counters::ModuleState, error::ModuleError, member::Member, order_outcome::OrderOutcome,
+    component::{Component, Due, needs},
+    control::{Activity, Control},
+    counters::{ModuleCounters, ModuleState},
+    election_state::Election,
+    error::ModuleError,
+    events::Event,
+    node::Node,
+    order_outcome::OrderOutcome,
+    peers::Peers,
     tools::NOBODY,
 };
 use crate::{
@@ -19,7 +27,7 @@ use crate::{
         consensus::{TerminationAck, TerminationPosition},
         service::RequestServiceAck,
     },
-    election::{Closed, State, To},
+    election::To,
 };
 
 /// The interval at which a termination message is repeated.
@@ -32,9 +40,21 @@ pub(super) enum TerminationMessage {
     Reached(TerminationAck),
 }
 
+needs! {
+    node: &'a mut Node,
+    peers: &'a mut Peers,
+    control: &'a mut Control,
+    counters: &'a ModuleCounters,
+    election: &'a Election,
+}
+
+/// The component that takes this member through a shutdown of the cluster.
+#[derive(Debug, Default)]
+pub(super) struct Terminator(Option<Termination>);
+
 /// A termination in progress.
 #[derive(Debug)]
-pub(super) struct Termination {
+struct Termination {
     leadership_term_id: i64,
     log_position: i64,
     /// The members whose ack the leader has not received.
@@ -44,7 +64,7 @@ pub(super) struct Termination {
     /// Whether this member was the leader that accepted the `SHUTDOWN` or `ABORT` command.
     is_own: bool,
     /// Whether the shutdown's snapshot has failed.
-    pub(super) lacks_snapshot: bool,
+    lacks_snapshot: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,43 +102,139 @@ impl Termination {
         }
     }
 
-    /// Returns the position that services were asked to ack, while their acks are outstanding.
-    pub(super) fn awaited_ack(&self) -> Option<i64> {
-        (self.step == Step::Services).then_some(self.log_position)
-    }
-
-    /// Whether this member is ready to stop, regardless of what the other members do.
-    pub(super) const fn is_near(&self) -> bool {
-        matches!(self.step, Step::Others(_))
+    /// Advances the termination, and returns whether this member must stop now.
+    fn advance(&mut self, needs: &mut Needs<'_>) -> Result<bool, ModuleError> {
+        let (node, leads) = (&mut *needs.node, needs.election.leads());
+        let (now_ns, place) = (node.now.mono_ns, self.log_position);
+        let is_due =
+            (self.told_ns).is_none_or(|told_ns| now_ns >= told_ns.saturating_add(AGAIN_NS));
+        if leads && is_due {
+            let wanted = TerminationPosition {
+                leadership_term_id: self.leadership_term_id,
+                log_position: place,
+            };
+            for id in &self.missing {
+                needs.peers.send_message(To::Member(*id), &wanted)?;
+            }
+            self.told_ns = Some(now_ns);
+        }
+        match self.step {
+            Step::Come => {
+                let is_there = node.applied >= place && !node.holds_log;
+                let ask = RequestServiceAck {
+                    log_position: place,
+                };
+                if is_there
+                    && !needs.control.has(Activity::Snapshot)
+                    && node.services.send_message(&ask)?
+                {
+                    self.step = Step::Services;
+                    needs
+                        .control
+                        .enter(ModuleState::Terminating, needs.counters);
+                }
+            }
+            Step::Services => {
+                if node.services.take_acks(place, None)? {
+                    self.step = Step::Others(now_ns);
+                }
+            }
+            Step::Others(since_ns) => {
+                let is_over = now_ns >= since_ns.saturating_add(node.context.termination_timeout.0);
+                if leads {
+                    return Ok(is_over || self.missing.is_empty());
+                }
+                let leader = needs.election.leader();
+                if is_due {
+                    self.told_ns = Some(now_ns);
+                    let ack = TerminationAck {
+                        leadership_term_id: self.leadership_term_id,
+                        log_position: place,
+                        member_id: node.own.id,
+                    };
+                    needs.peers.send_message(To::Member(leader), &ack)?;
+                }
+                return Ok(is_over || node.log.is_ending() || leader == NOBODY);
+            }
+        }
+        Ok(false)
     }
 }
 
-impl Member {
+impl Component for Terminator {
+    type Needs<'a> = Needs<'a>;
+
+    fn new(_: &mut Needs<'_>) -> Self {
+        Self::default()
+    }
+
+    fn due(&self, _: &Needs<'_>) -> Due {
+        Due::busy_if(self.0.is_some())
+    }
+
+    fn poll(&mut self, needs: &mut Needs<'_>) -> Result<usize, ModuleError> {
+        let Some(termination) = &mut self.0 else {
+            return Ok(0);
+        };
+        let before = termination.step;
+        let ends = termination.advance(needs)?;
+        if ends && termination.is_own {
+            let outcome = termination.outcome(needs.node.members.len());
+            needs.counters.set_order_outcome(outcome);
+        }
+        needs.control.set(Activity::Terminated, ends);
+        Ok(usize::from(ends || termination.step != before))
+    }
+
+    /// The termination is given up, unless this member only waits for the others.
+    fn on_election(&mut self, _: i64, needs: &mut Needs<'_>) {
+        let given_up = self.0.take_if(|it| !matches!(it.step, Step::Others(_)));
+        if let Some(termination) = given_up.filter(|it| it.step == Step::Services) {
+            (needs.node.services).give_up_snapshot(termination.log_position);
+        }
+        needs.control.set(Activity::Termination, self.0.is_some());
+        if needs.control.state() == ModuleState::Terminating && self.0.is_none() {
+            needs.control.enter(ModuleState::Active, needs.counters);
+        }
+    }
+
+    fn on_event(&mut self, event: &Event, needs: &mut Needs<'_>) -> Result<(), ModuleError> {
+        match (event, &mut self.0) {
+            (Event::Terminate, _) => self.begin(needs.node),
+            (Event::Termination(message), _) => self.on_message(*message, needs),
+            (Event::OrderedSnapshotEnded(outcome), Some(termination)) => {
+                termination.lacks_snapshot = *outcome == OrderOutcome::Failed;
+            }
+            _ => {}
+        }
+        needs.control.set(Activity::Termination, self.0.is_some());
+        Ok(())
+    }
+}
+
+impl Terminator {
     /// Starts terminating all members at the end of what this leader has appended.
-    pub(super) fn terminate(&mut self) {
-        let Some(log) = &self.node.log.publisher else {
+    fn begin(&mut self, node: &Node) {
+        let Some(log) = &node.log.publisher else {
             return;
         };
         let place = (log.leadership_term_id(), log.position());
-        let others = self.node.members.others(self.node.own.id);
-        let missing = others.map(|member| member.id).collect();
-        self.control.termination = Some(Termination {
+        let missing = node.members.others(node.own.id).map(|member| member.id);
+        self.0 = Some(Termination {
             is_own: true,
-            ..Termination::new(place, missing)
+            ..Termination::new(place, missing.collect())
         });
     }
 
     /// Handles a termination message from another member.
-    pub(super) fn on_ending(&mut self, ending: TerminationMessage) {
-        match (ending, &mut self.control.termination) {
+    fn on_message(&mut self, message: TerminationMessage, needs: &Needs<'_>) {
+        match (message, &mut self.0) {
             (TerminationMessage::Wanted(wanted), None) => {
-                let State::Closed(Closed::Follower(following)) = &self.state else {
-                    return;
-                };
-                let is_ahead = wanted.log_position >= self.node.applied;
-                if following.term == wanted.leadership_term_id && is_ahead {
+                let term = needs.election.following().map(|following| following.term);
+                let is_ahead = wanted.log_position >= needs.node.applied;
+                if term == Some(wanted.leadership_term_id) && is_ahead {
                     let place = (wanted.leadership_term_id, wanted.log_position);
-                    self.control.termination = Some(Termination::new(place, Vec::new()));
+                    self.0 = Some(Termination::new(place, Vec::new()));
                 }
             }
             // The leader has repeated its request, so any ack sent so far has not reached it. Allow
@@ -130,86 +246,6 @@ impl Member {
                 }
             }
             (TerminationMessage::Reached(_), None) => {}
-        }
-    }
-
-    /// Advances the termination, and returns whether this member must stop now.
-    pub(super) fn work_on_termination(&mut self) -> Result<bool, ModuleError> {
-        let ends = self.advance_termination()?;
-        if let Some(termination) = self
-            .control
-            .termination
-            .as_ref()
-            .filter(|it| ends && it.is_own)
-        {
-            let outcome = termination.outcome(self.settings.members.len());
-            self.counters.set_order_outcome(outcome);
-        }
-        Ok(ends)
-    }
-
-    fn advance_termination(&mut self) -> Result<bool, ModuleError> {
-        let (leads, leader) = (self.leads(), self.leader());
-        let Some(termination) = &mut self.control.termination else {
-            return Ok(false);
-        };
-        let now_ns = self.node.now.mono_ns;
-        let place = termination.log_position;
-        let is_due = termination
-            .told_ns
-            .is_none_or(|told_ns| now_ns >= told_ns.saturating_add(AGAIN_NS));
-        if leads && is_due {
-            let wanted = TerminationPosition {
-                leadership_term_id: termination.leadership_term_id,
-                log_position: place,
-            };
-            for id in &termination.missing {
-                self.peers.send_message(To::Member(*id), &wanted)?;
-            }
-            termination.told_ns = Some(now_ns);
-        }
-        match termination.step {
-            Step::Come => {
-                let is_there = self.node.applied >= place && !self.node.holds_log;
-                if is_there && !self.control.is_taking() {
-                    let ask = RequestServiceAck {
-                        log_position: place,
-                    };
-                    if self.node.services.send_message(&ask)? {
-                        self.set_step(Step::Services);
-                        self.enter_state(ModuleState::Terminating);
-                    }
-                }
-            }
-            Step::Services => {
-                if self.node.services.take_acks(place, None)? {
-                    self.set_step(Step::Others(now_ns));
-                }
-            }
-            Step::Others(since_ns) => {
-                let is_over =
-                    now_ns >= since_ns.saturating_add(self.node.context.termination_timeout.0);
-                if leads {
-                    return Ok(is_over || termination.missing.is_empty());
-                }
-                if is_due {
-                    termination.told_ns = Some(now_ns);
-                    let ack = TerminationAck {
-                        leadership_term_id: termination.leadership_term_id,
-                        log_position: place,
-                        member_id: self.settings.member_id,
-                    };
-                    self.peers.send_message(To::Member(leader), &ack)?;
-                }
-                return Ok(is_over || self.node.log.is_ending() || leader == NOBODY);
-            }
-        }
-        Ok(false)
-    }
-
-    fn set_step(&mut self, step: Step) {
-        if let Some(termination) = &mut self.control.termination {
-            termination.step = step;
         }
     }
 }

@@ -1,15 +1,28 @@
 //! Admin commands for the whole cluster. Aeron's `ClusterTool` and `taranis cluster` set the
 //! control toggle, and the leader acts on it (08 §6.1, 09 §4.2).
 
+use std::collections::VecDeque;
+
+use taranis_runtime::clock::Now;
+
 use super::{
-    control::ON_STANDBY,
-    counters::ModuleState,
+    component::{Component, Due, needs},
+    control::{Activity, Control},
+    counters::{ModuleCounters, ModuleState},
+    election_state::Election,
     error::ModuleError,
-    member::Member,
+    events::{Event, Outbox},
+    node::Node,
     order_outcome::{OrderOutcome, PendingCommand},
     sessions::{LogPublisher, NotAppended},
 };
-use crate::{codecs::ClusterAction, snapshot::At};
+use crate::{
+    codecs::{ClusterAction, log::ClusterActionRequest},
+    snapshot::At,
+};
+
+/// The flag that marks an action as meant only for standby nodes.
+const ON_STANDBY: i32 = 1;
 
 /// The values of the control toggle (counter type 202).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,88 +55,202 @@ impl Toggle {
     }
 }
 
-impl Member {
-    /// Acts on the toggle if this member leads. An action that cannot be appended to the log now is
-    /// retried on the next call.
-    pub(super) fn handle(&mut self) {
-        if matches!(self.control.ordered, Some(PendingCommand::Action(at)) if at <= self.node.applied)
-        {
-            self.control.ordered = None;
-            self.counters.set_order_outcome(OrderOutcome::Done);
+needs! {
+    node: &'a mut Node,
+    control: &'a mut Control,
+    outbox: &'a mut Outbox,
+    counters: &'a ModuleCounters,
+    election: &'a Election,
+}
+
+/// The component that appends a leader's cluster actions, such as a snapshot, and performs them on
+/// every member at the same log position.
+#[derive(Debug)]
+pub(super) struct Commands {
+    /// The admin command that this leader has in progress.
+    ordered: Option<PendingCommand>,
+    /// For each action that this leader has appended and that may be uncommitted: the log position
+    /// after the action, and the module's state before it.
+    before: VecDeque<(i64, ModuleState)>,
+    /// The log position and monotonic time of the last snapshot, or of the member's start.
+    last_snapshot: (i64, i64),
+}
+
+impl Component for Commands {
+    type Needs<'a> = Needs<'a>;
+
+    fn new(needs: &mut Needs<'_>) -> Self {
+        Self {
+            ordered: None,
+            before: VecDeque::new(),
+            last_snapshot: (needs.node.applied, needs.node.now.mono_ns),
         }
-        if !self.leads() || self.handle_transfer() {
-            return;
+    }
+
+    /// `has_input` sees that a scheduled snapshot is due at the next slow tick at the latest.
+    fn due(&self, _: &Needs<'_>) -> Due {
+        Due::Idle
+    }
+
+    #[inline]
+    fn has_input(&mut self, needs: &mut Needs<'_>, now: Now) -> bool {
+        self.is_committed(needs.node) || self.command(needs, now.mono_ns).is_some()
+    }
+
+    /// An action that cannot be appended to the log now is retried in the next duty cycle.
+    fn poll(&mut self, needs: &mut Needs<'_>) -> Result<usize, ModuleError> {
+        let is_committed = self.is_committed(needs.node);
+        if is_committed {
+            self.ordered = None;
+            needs.counters.set_order_outcome(OrderOutcome::Done);
         }
-        self.transfer_if_log_blocked();
-        self.open_ipc_ingress();
-        let done = match (self.control.state(), Toggle::of(self.counters.toggle())) {
-            (ModuleState::Active, Some(Toggle::Suspend)) => self
-                .append_order(ClusterAction::Suspend, 0)
-                .map(|_| self.enter_state(ModuleState::Suspended)),
-            (ModuleState::Suspended, Some(Toggle::Resume)) => {
-                self.append_order(ClusterAction::Resume, 0).map(|_| {
-                    self.enter_state(ModuleState::Active);
-                    self.counters.set_toggle(Toggle::Neutral);
-                })
+        let command = self.command(needs, needs.node.now.mono_ns);
+        match command.map(|command| self.carry_out(command, needs)) {
+            Some(Ok(())) => Ok(1),
+            Some(Err(refused)) if !refused.is_temporary() => Err(ModuleError::LogEnded),
+            Some(Err(_)) | None => Ok(is_committed.into()),
+        }
+    }
+
+    /// Rolls back the actions that may be lost.
+    fn on_election(&mut self, log_position: i64, needs: &mut Needs<'_>) {
+        self.ordered = None;
+        let kept = log_position.max(needs.node.applied);
+        if let Some((_, state)) = self.before.drain(..).find(|(at, _)| *at > kept) {
+            needs.control.enter(state, needs.counters);
+        }
+        needs.counters.set_toggle(Toggle::Inactive);
+    }
+
+    fn on_event(&mut self, event: &Event, needs: &mut Needs<'_>) -> Result<(), ModuleError> {
+        match *event {
+            Event::Elected { leader, .. } => {
+                needs.control.on_elected(needs.counters);
+                if leader == needs.node.own.id {
+                    needs.counters.set_toggle(Toggle::Neutral);
+                }
             }
-            // There is nothing to resume, so reset the toggle. Aeron would leave it set, and accept
-            // no other command until the next election.
-            (ModuleState::Active, Some(Toggle::Resume)) => {
-                self.counters.set_toggle(Toggle::Neutral);
-                Ok(())
+            Event::Action(action) => on_action(&action, needs),
+            Event::TakeSnapshot(at) => {
+                self.last_snapshot = (at.log_position, needs.node.now.mono_ns)
             }
-            (ModuleState::Active, Some(Toggle::Snapshot)) if !self.control.is_taking() => self
-                .append_order(ClusterAction::Snapshot, 0)
-                .map(|at| self.begin_snapshot(at)),
-            (ModuleState::Active, Some(Toggle::Neutral)) if self.is_snapshot_due() => self
-                .append_action(ClusterAction::Snapshot, 0)
-                .map(|at| self.begin_snapshot(at)),
-            (ModuleState::Active, Some(Toggle::Shutdown)) if !self.control.is_taking() => {
-                self.append_order(ClusterAction::Snapshot, 0).map(|at| {
-                    self.terminate();
-                    self.begin_snapshot(at);
-                })
+            // A snapshot that began before a command does not fulfil that command.
+            Event::SnapshotEnded {
+                log_position,
+                outcome,
+            } if self.ordered == Some(PendingCommand::Snapshot(log_position)) => {
+                self.ordered = None;
+                needs.counters.set_order_outcome(outcome);
+                needs
+                    .counters
+                    .swap_toggle(Toggle::Snapshot, Toggle::Neutral);
+                needs.outbox.publish(Event::OrderedSnapshotEnded(outcome));
             }
-            (ModuleState::Active, Some(Toggle::Abort)) => {
-                self.terminate();
-                self.enter_state(ModuleState::Terminating);
-                Ok(())
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+impl Commands {
+    /// Returns whether the action of the command in progress is committed.
+    #[inline]
+    fn is_committed(&self, node: &Node) -> bool {
+        matches!(self.ordered, Some(PendingCommand::Action(at)) if at <= node.applied)
+    }
+
+    /// Returns the toggle's value if this member can act on it now. `Neutral` stands for a
+    /// scheduled snapshot.
+    #[inline]
+    fn command(&self, needs: &Needs<'_>, now_ns: i64) -> Option<Toggle> {
+        if !needs.election.leads() || needs.control.has(Activity::Transfer) {
+            return None;
+        }
+        let toggle = Toggle::of(needs.counters.toggle())?;
+        let is_taking = needs.control.has(Activity::Snapshot);
+        let is_possible = match (needs.control.state(), toggle) {
+            (ModuleState::Active, Toggle::Neutral) => {
+                !is_taking && self.is_snapshot_due(needs.node, now_ns)
             }
-            (ModuleState::Active, Some(Toggle::StandbySnapshot)) => self
-                .append_order(ClusterAction::Snapshot, ON_STANDBY)
-                .map(|_| self.counters.set_toggle(Toggle::Neutral)),
-            _ => Ok(()),
+            (ModuleState::Active, Toggle::Snapshot | Toggle::Shutdown) => !is_taking,
+            (ModuleState::Active, other) => other != Toggle::Inactive,
+            (state, other) => (state, other) == (ModuleState::Suspended, Toggle::Resume),
         };
-        if let Err(refused) = done
-            && !refused.is_temporary()
-        {
-            self.fatal = Some(ModuleError::LogEnded);
-        }
+        is_possible.then_some(toggle)
     }
 
-    /// Sets the toggle for authorised clients that request a snapshot, as an operator would.
-    pub(super) fn handle_clients(&mut self) {
-        for request in self.sessions.take_snapshot_requests() {
-            let is_taken = self.counters.swap_toggle(Toggle::Neutral, Toggle::Snapshot);
-            self.sessions.answer_snapshot_request(request, is_taken);
-        }
+    /// Returns whether `snapshot_interval` or `snapshot_log_length` calls for a snapshot now.
+    #[inline]
+    fn is_snapshot_due(&self, node: &Node, now_ns: i64) -> bool {
+        let (position, since_ns) = self.last_snapshot;
+        let (interval_ns, length) = (
+            node.context.snapshot_interval.0,
+            node.context.snapshot_log_length.0,
+        );
+        let grown = || {
+            let end = node
+                .log
+                .publisher
+                .as_ref()
+                .map_or(0, LogPublisher::position);
+            u64::try_from(end.saturating_sub(position)).unwrap_or(0)
+        };
+        let is_time = interval_ns > 0 && now_ns.saturating_sub(since_ns) >= interval_ns;
+        is_time && grown() > 0 || length > 0 && grown() >= length
     }
 
-    fn is_snapshot_due(&self) -> bool {
-        let log = self.node.log.publisher.as_ref();
-        let now_ns = self.node.now.mono_ns;
-        log.is_some_and(|log| {
-            let control = &self.control;
-            control.is_snapshot_due(log.position(), now_ns, &self.node.context)
-        })
+    fn carry_out(&mut self, command: Toggle, needs: &mut Needs<'_>) -> Result<(), NotAppended> {
+        match command {
+            Toggle::Inactive => {}
+            Toggle::Suspend => {
+                self.append_order(ClusterAction::Suspend, 0, needs)?;
+                needs.control.enter(ModuleState::Suspended, needs.counters);
+            }
+            // If there is nothing to resume, the toggle is reset all the same. Aeron would leave it
+            // set, and accept no other command until the next election.
+            Toggle::Resume => {
+                if needs.control.state() == ModuleState::Suspended {
+                    self.append_order(ClusterAction::Resume, 0, needs)?;
+                    needs.control.enter(ModuleState::Active, needs.counters);
+                }
+                needs.counters.set_toggle(Toggle::Neutral);
+            }
+            Toggle::Neutral => {
+                let at = self.append_action(ClusterAction::Snapshot, 0, needs)?;
+                needs.outbox.publish(Event::TakeSnapshot(at));
+            }
+            Toggle::Snapshot | Toggle::Shutdown => {
+                let at = self.append_order(ClusterAction::Snapshot, 0, needs)?;
+                if command == Toggle::Shutdown {
+                    needs.outbox.publish(Event::Terminate);
+                }
+                needs.outbox.publish(Event::TakeSnapshot(at));
+            }
+            Toggle::Abort => {
+                needs.outbox.publish(Event::Terminate);
+                needs
+                    .control
+                    .enter(ModuleState::Terminating, needs.counters);
+            }
+            Toggle::StandbySnapshot => {
+                self.append_order(ClusterAction::Snapshot, ON_STANDBY, needs)?;
+                needs.counters.set_toggle(Toggle::Neutral);
+            }
+        }
+        Ok(())
     }
 
     /// Appends the cluster action for an operator's command, and sets the counter that shows the
     /// command's outcome to `Pending`.
-    fn append_order(&mut self, action: ClusterAction, flags: i32) -> Result<At, NotAppended> {
-        let at = self.append_action(action, flags)?;
-        self.counters.set_order_outcome(OrderOutcome::Pending);
-        self.control.ordered = Some(match action {
+    fn append_order(
+        &mut self,
+        action: ClusterAction,
+        flags: i32,
+        needs: &mut Needs<'_>,
+    ) -> Result<At, NotAppended> {
+        let at = self.append_action(action, flags, needs)?;
+        needs.counters.set_order_outcome(OrderOutcome::Pending);
+        self.ordered = Some(match action {
             ClusterAction::Snapshot if flags & ON_STANDBY == 0 => {
                 PendingCommand::Snapshot(at.log_position)
             }
@@ -132,37 +259,41 @@ impl Member {
         Ok(at)
     }
 
-    /// Publishes the outcome of a finished snapshot. A snapshot that began before a command does
-    /// not fulfil that command.
-    pub(super) fn conclude_snapshot_order(&mut self, log_position: i64, outcome: OrderOutcome) {
-        if self.control.ordered != Some(PendingCommand::Snapshot(log_position)) {
-            return;
-        }
-        self.control.ordered = None;
-        self.counters.set_order_outcome(outcome);
-        self.counters.swap_toggle(Toggle::Snapshot, Toggle::Neutral);
-        if let Some(termination) = &mut self.control.termination {
-            termination.lacks_snapshot = outcome == OrderOutcome::Failed;
-        }
-    }
-
     /// Appends a cluster action, and returns the term, position and time at which all members
     /// perform it.
-    fn append_action(&mut self, action: ClusterAction, flags: i32) -> Result<At, NotAppended> {
-        let timestamp = self.node.timestamp();
-        let Some(log) = &mut self.node.log.publisher else {
+    fn append_action(
+        &mut self,
+        action: ClusterAction,
+        flags: i32,
+        needs: &mut Needs<'_>,
+    ) -> Result<At, NotAppended> {
+        let (timestamp, committed) = (needs.node.timestamp(), needs.node.applied);
+        let Some(log) = &mut needs.node.log.publisher else {
             return Err(NotAppended::NotBegun {
                 leadership_term_id: -1,
             });
         };
-        let log: &mut LogPublisher = log;
         let log_position = log.append_cluster_action(timestamp, action, flags)?;
-        let at = At {
+        self.before.retain(|(at, _)| *at > committed);
+        self.before.push_back((log_position, needs.control.state()));
+        Ok(At {
             leadership_term_id: log.leadership_term_id(),
             log_position,
             timestamp,
-        };
-        self.control.on_appended(log_position);
-        Ok(at)
+        })
+    }
+}
+
+/// Performs a cluster action that was read from the log.
+fn on_action(action: &ClusterActionRequest, needs: &mut Needs<'_>) {
+    match action.action {
+        ClusterAction::Suspend => needs.control.enter(ModuleState::Suspended, needs.counters),
+        ClusterAction::Resume => needs.control.enter(ModuleState::Active, needs.counters),
+        ClusterAction::Snapshot if action.flags & ON_STANDBY != 0 => {}
+        ClusterAction::Snapshot => needs.outbox.publish(Event::TakeSnapshot(At {
+            leadership_term_id: action.leadership_term_id,
+            log_position: action.log_position,
+            timestamp: action.timestamp,
+        })),
     }
 }

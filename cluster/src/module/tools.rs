@@ -1,11 +1,15 @@
 //! Answers the cluster membership queries that Aeron's tools send to a consensus module (09 §9.5).
 
-use super::member::Member;
+use super::{
+    component::{Component, Due, needs},
+    election_state::Election,
+    error::ModuleError,
+    node::Node,
+};
 use crate::{
     codecs::service::{
         ClusterMembersExtendedResponse, ClusterMembersQuery, ClusterMembersResponse, MemberEntry,
     },
-    election::{Closed, State},
     members,
     recorded::Recorded,
 };
@@ -14,33 +18,57 @@ use crate::{
 pub(super) const NOBODY: i32 = -1;
 const NEVER: i64 = -1;
 
-impl Member {
-    /// Answers membership queries with the members and their positions. If the offer fails, the
-    /// tool asks again.
-    pub(super) fn answer_tools(&mut self) {
-        while let Some(query) = self.node.services.next_query() {
-            let members = self.node.members.clone();
+needs! {
+    node: &'a mut Node,
+    election: &'a Election,
+}
+
+/// The component that answers membership queries with the members and their positions.
+#[derive(Debug)]
+pub(super) struct ToolQueries;
+
+impl Component for ToolQueries {
+    type Needs<'a> = Needs<'a>;
+
+    fn new(_: &mut Needs<'_>) -> Self {
+        Self
+    }
+
+    fn due(&self, needs: &Needs<'_>) -> Due {
+        Due::busy_if(needs.node.services.has_queries())
+    }
+
+    /// If the offer fails, the tool asks again.
+    fn poll(&mut self, needs: &mut Needs<'_>) -> Result<usize, ModuleError> {
+        let mut work = 0;
+        while let Some(query) = needs.node.services.next_query() {
+            let members = needs.node.members.clone();
             let told = if query.extended {
-                let recorded = self.node.recording.recorded();
-                let entry = |member| self.entry(member, recorded);
+                let recorded = needs.node.recording.recorded();
+                let entry = |member| needs.entry(member, recorded);
                 let entries: Vec<_> = members.iter().map(entry).collect();
-                let answer = self.extended(&query, &entries);
-                self.node.services.send_message(&answer)
+                let answer = needs.extended(&query, &entries);
+                needs.node.services.send_message(&answer)
             } else {
                 let answer = ClusterMembersResponse {
                     correlation_id: query.correlation_id,
-                    leader_member_id: self.leader(),
+                    leader_member_id: needs.election.leader(),
                     active_members: &members.to_string(),
                     passive_followers: "",
                 };
-                self.node.services.send_message(&answer)
+                needs.node.services.send_message(&answer)
             };
-            if let Err(error) = told {
-                self.node.report(error);
-            }
+            needs.node.faults.extend(told.err());
+            work += 1;
         }
+        Ok(work)
     }
 
+    /// Queries are answered during elections too.
+    fn on_election(&mut self, _: i64, _: &mut Needs<'_>) {}
+}
+
+impl Needs<'_> {
     fn extended<'a>(
         &self,
         query: &ClusterMembersQuery,
@@ -49,28 +77,17 @@ impl Member {
         ClusterMembersExtendedResponse {
             correlation_id: query.correlation_id,
             current_time_ns: self.node.now.epoch_ns,
-            leader_member_id: self.leader(),
+            leader_member_id: self.election.leader(),
             member_id: self.node.own.id,
             active_members: entries.into(),
             passive_members: [].as_slice().into(),
         }
     }
 
-    pub(super) fn leader(&self) -> i32 {
-        match &self.state {
-            State::Closed(Closed::Leader(_)) => self.node.own.id,
-            State::Closed(Closed::Follower(following)) => {
-                let leader = self.common.members.get(following.leader);
-                leader.map_or(NOBODY, |member| member.id)
-            }
-            _ => NOBODY,
-        }
-    }
-
     fn entry<'a>(&self, member: &'a members::Member, recorded: Recorded) -> MemberEntry<'a> {
         let now = self.node.now;
         let (leadership_term_id, log_position, heard_ns) = if member.id == self.node.own.id {
-            let rank = self.common.rank(recorded);
+            let rank = self.election.common().rank(recorded);
             (rank.term, rank.position, Some(now.mono_ns))
         } else if let State::Closed(Closed::Follower(following)) = &self.state
             && member.id == self.leader()
@@ -79,7 +96,7 @@ impl Member {
             let position = following.told.unwrap_or(following.base);
             (following.term, position, Some(following.heard_ns))
         } else {
-            let heard = self.common.evidence_of(member.id);
+            let heard = self.election.common().evidence_of(member.id);
             heard.map_or((NEVER, NEVER, None), |it| {
                 (it.term, it.position, Some(it.at_ns))
             })

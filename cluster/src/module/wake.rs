@@ -1,56 +1,177 @@
 //! Computes when a member needs its next duty cycle.
 
-use taranis_runtime::{clock::Now, cycle::Cycle};
+use taranis_runtime::{
+    clock::Now,
+    io::{Wake, desk::TICK_NS},
+};
 
-use super::member::Member;
-use crate::election::{Closed, State};
+use super::{component::Due, context::ModuleContext, running_clock::RunningClock};
 
-impl Member {
-    /// Sets the latest time for the member's next duty cycle, if nothing wakes it earlier.
-    pub(super) fn schedule_wake(&self, cycle: &mut Cycle<'_>) {
-        let is_quiet = match &self.state {
-            State::Closed(Closed::Leader(leading)) => leading.told >= self.common.commit(),
-            State::Closed(_) => true,
-            _ => false,
-        };
-        let now_ns = self.node.now.mono_ns;
-        let soon_ns = now_ns.saturating_add(self.soon_ns());
-        let is_busy = self.control.is_taking()
-            || self.control.transfer.is_some()
-            || self.control.expects_until_ns.is_some()
-            || self.control.node_order.is_some()
-            || self.retention.is_busy()
-            || self.orphans.is_busy()
-            || self.files.garbage.is_busy()
-            || self.snapshot_install.is_busy();
-        let mut wake_at = |mono_ns| cycle.wake.at(self.clock.to_system_ns(mono_ns));
-        if !is_quiet || !self.tasks.is_empty() || is_busy {
-            return wake_at(soon_ns);
+/// The interval between slow ticks, which do the housekeeping, while a component awaits something.
+const PENDING_NS: i64 = 10_000_000;
+/// The longest interval between the slow ticks of an idle member.
+const IDLE_NS: i64 = 100_000_000;
+/// How long after an election state change slow ticks run more often, so that streams to followers
+/// and clients connect quickly.
+const NEW_NS: i64 = 1_000_000_000;
+/// The polling interval while the module is starting or the member waits for something, such as an
+/// election, a task or a snapshot.
+pub(super) const SOON_NS: i64 = 1_000_000;
+/// The polling interval during the first `MOMENT_NS` after an election state change. It is short
+/// because clients are waiting, and a failover takes about a dozen polls.
+const AT_ONCE_NS: i64 = 100_000;
+const MOMENT_NS: i64 = 3_000_000;
+
+/// Returns whether the election state, which changed at `since_ns`, is so recent that new
+/// connections are expected.
+pub(super) const fn is_new(since_ns: i64, now_ns: i64) -> bool {
+    now_ns < since_ns.saturating_add(NEW_NS)
+}
+
+/// How urgently the member polls for what it awaits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Urgency {
+    is_new: bool,
+    is_urgent: bool,
+}
+
+impl Urgency {
+    /// `since_ns` is the time of the last election state change. Clients wait just after that, and
+    /// during a leadership transfer.
+    pub(super) const fn of(since_ns: i64, now_ns: i64, is_transferring: bool) -> Self {
+        Self {
+            is_new: is_new(since_ns, now_ns),
+            is_urgent: is_transferring || now_ns < since_ns.saturating_add(MOMENT_NS),
         }
-        if self.is_new(now_ns) {
-            wake_at(self.slow_tick_ns);
-        }
-        // Wake exactly when the leader's heartbeat times out, so that a failover does not wait for
-        // the next periodic wake-up.
-        if let State::Closed(Closed::Follower(following)) = &self.state {
-            wake_at(following.silent_ns(&self.settings));
-        }
-        if let Some(timer_ns) = self.next_timer_ns() {
-            let is_refused = timer_ns <= now_ns;
-            // An overdue timer could not be appended to the log, so retry soon.
-            wake_at(if is_refused { soon_ns } else { timer_ns });
-        }
-        cycle.wake.tick(cycle.now);
     }
 
-    /// Returns the monotonic time at which a leader's next timer is due. The wait is computed from
-    /// the system clock, because cluster time stands still while that clock is behind the log's
-    /// latest timestamp.
-    fn next_timer_ns(&self) -> Option<i64> {
-        let deadline = self.node.services.asked.timers.next_deadline()?;
-        let Now { mono_ns, epoch_ns } = self.node.now;
-        let deadline_ns = deadline.saturating_mul(self.node.context.time_unit.nanos());
-        let left_ns = deadline_ns.saturating_sub(epoch_ns);
-        (self.leads() && self.control.is_active()).then(|| mono_ns.saturating_add(left_ns))
+    const fn soon_ns(self) -> i64 {
+        if self.is_urgent { AT_ONCE_NS } else { SOON_NS }
+    }
+}
+
+/// The earliest deadlines of a member's parts, on the member's clock.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Schedule {
+    exact_ns: i64,
+    lax_ns: i64,
+    is_pending: bool,
+}
+
+impl Schedule {
+    pub(super) const IDLE: Self = Self {
+        exact_ns: i64::MAX,
+        lax_ns: i64::MAX,
+        is_pending: false,
+    };
+
+    #[inline]
+    pub(super) fn add(&mut self, due: Due) {
+        match due {
+            Due::Idle | Due::Periodic => {}
+            Due::Pending => self.is_pending = true,
+            Due::At(due_ns) => self.exact_ns = self.exact_ns.min(due_ns),
+            Due::By(due_ns) => self.lax_ns = self.lax_ns.min(due_ns),
+            Due::Busy => self.exact_ns = i64::MIN,
+        }
+    }
+}
+
+/// The times of a member's duty cycles and slow ticks, on the system's clock.
+#[derive(Debug)]
+pub(super) struct Pacing {
+    /// The interval between the slow ticks of an idle member.
+    idle_ns: i64,
+    last_tick_ns: i64,
+    next_tick_ns: i64,
+    /// The time from which the member has work without any input.
+    due_ns: i64,
+    /// When the member last woke the agents on which its tasks wait.
+    nudged_ns: i64,
+}
+
+impl Pacing {
+    /// Creates the pacing of a member whose first slow tick is due.
+    ///
+    /// An idle member must not sleep for so long that it takes that for a pause, or for a duty
+    /// cycle above the threshold. It sleeps whole ticks of the runtime, so that it wakes together
+    /// with the other agents of its thread.
+    pub(super) fn new(context: &ModuleContext) -> Self {
+        let shortest_ns = (context.leader_heartbeat_interval.0).min(context.cycle_threshold.0);
+        Self {
+            idle_ns: (shortest_ns / 2).clamp(TICK_NS, IDLE_NS) / TICK_NS * TICK_NS,
+            last_tick_ns: i64::MIN,
+            next_tick_ns: i64::MIN,
+            due_ns: i64::MIN,
+            nudged_ns: i64::MIN,
+        }
+    }
+
+    #[inline]
+    pub(super) const fn is_due(&self, system: Now) -> bool {
+        system.mono_ns >= self.due_ns
+    }
+
+    /// Makes a slow tick due at once.
+    pub(super) const fn hurry(&mut self) {
+        (self.last_tick_ns, self.next_tick_ns) = (i64::MIN, i64::MIN);
+    }
+
+    /// Returns whether this duty cycle is a slow tick.
+    pub(super) const fn take_slow_tick(&mut self, system: Now) -> bool {
+        let is_due = system.mono_ns >= self.next_tick_ns;
+        if is_due {
+            self.last_tick_ns = system.mono_ns;
+        }
+        is_due
+    }
+
+    /// Returns `true` at intervals while the member has tasks or clients are waiting. It then
+    /// reports work, which wakes the archive, the driver and the services, because they may not
+    /// have seen its requests yet.
+    pub(super) const fn take_nudge(
+        &mut self,
+        system: Now,
+        urgency: Urgency,
+        has_tasks: bool,
+    ) -> bool {
+        let is_due = (has_tasks || urgency.is_urgent)
+            && system.mono_ns >= self.nudged_ns.saturating_add(urgency.soon_ns());
+        if is_due {
+            self.nudged_ns = system.mono_ns;
+        }
+        is_due
+    }
+
+    /// Requests the member's next duty cycle.
+    pub(super) fn plan(
+        &mut self,
+        schedule: Schedule,
+        urgency: Urgency,
+        clock: &RunningClock,
+        system: Now,
+        wake: &mut Wake,
+    ) {
+        let exact_ns = clock.to_system_ns(schedule.exact_ns);
+        let lax_ns = clock.to_system_ns(schedule.lax_ns);
+        // An overdue deadline could not be met, for example because the log is full.
+        let is_busy = exact_ns.min(lax_ns) <= system.mono_ns || urgency.is_urgent;
+        self.next_tick_ns = if urgency.is_new {
+            self.last_tick_ns.saturating_add(urgency.soon_ns())
+        } else if is_busy || schedule.is_pending {
+            self.last_tick_ns.saturating_add(PENDING_NS)
+        } else {
+            let periods = self.last_tick_ns.div_euclid(self.idle_ns);
+            (periods + 1).saturating_mul(self.idle_ns)
+        };
+        if is_busy {
+            self.due_ns = i64::MIN;
+            return wake.at(system.mono_ns.saturating_add(urgency.soon_ns()));
+        }
+        self.due_ns = self.next_tick_ns.min(exact_ns).min(lax_ns);
+        wake.at(self.next_tick_ns.min(exact_ns).max(system.mono_ns));
+        if lax_ns < self.next_tick_ns {
+            wake.tick_from(lax_ns);
+        }
     }
 }

@@ -2,49 +2,82 @@
 //! they send. A digest is a hash of a service's output or state, which reveals a service that has
 //! diverged.
 
-use super::{Difference, DigestKind};
-use crate::{
-    codecs::digest::ServiceDigest,
-    diverged::StopDiverged,
-    election::To,
-    module::{error::ModuleError, member::Member},
+use super::{Difference, DigestKind, Digests};
+use crate::module::{
+    component::{Component, Due, needs},
+    counters::ModuleCounters,
+    error::ModuleError,
+    events::Event,
+    node::Node,
+    peers::Peers,
 };
+use crate::{codecs::digest::ServiceDigest, diverged::StopDiverged, election::To};
 
-impl Member {
-    /// Sends the local services' digests to the other members, and compares all digests.
-    pub(in crate::module) fn compare_services(&mut self) -> Result<(), ModuleError> {
-        while let Some(said) = self.node.services.next_digest() {
+needs! {
+    node: &'a mut Node,
+    peers: &'a mut Peers,
+    counters: &'a ModuleCounters,
+}
+
+/// The component that exchanges and compares the services' digests.
+#[derive(Debug, Default)]
+pub(in crate::module) struct DigestExchange(Digests);
+
+impl Component for DigestExchange {
+    type Needs<'a> = Needs<'a>;
+
+    fn new(_: &mut Needs<'_>) -> Self {
+        Self::default()
+    }
+
+    fn due(&self, needs: &Needs<'_>) -> Due {
+        Due::busy_if(needs.node.services.has_digests())
+    }
+
+    /// Sends the local services' digests to the other members.
+    fn poll(&mut self, needs: &mut Needs<'_>) -> Result<usize, ModuleError> {
+        let mut work = 0;
+        while let Some(said) = needs.node.services.next_digest() {
             let said = ServiceDigest {
-                member_id: self.settings.member_id,
+                member_id: needs.node.own.id,
                 ..said
             };
-            if self.settings.rules.ours() {
+            if needs.node.context.rules.ours() {
                 // Under Aeron's rules the other members may run Aeron, which would drop the digest.
-                self.peers.send_message(To::All, &said)?;
+                needs.peers.send_message(To::All, &said)?;
             }
-            self.compare(said);
+            self.compare(said, needs);
+            work += 1;
         }
-        while let Some(said) = self.peers.next_digest() {
-            let own = self.settings.member_id;
-            let is_other = said.member_id != own && self.settings.members.contains(&said.member_id);
-            if is_other {
-                self.compare(said);
-            }
+        Ok(work)
+    }
+
+    /// Digests cover only the committed log, so they stay valid.
+    fn on_election(&mut self, _: i64, _: &mut Needs<'_>) {}
+
+    fn on_event(&mut self, event: &Event, needs: &mut Needs<'_>) -> Result<(), ModuleError> {
+        if let Event::Digest(said) = event
+            && said.member_id != needs.node.own.id
+            && needs.node.members.get(said.member_id).is_some()
+        {
+            self.compare(*said, needs);
         }
         Ok(())
     }
+}
 
-    fn compare(&mut self, said: ServiceDigest) {
-        let members = self.settings.members.len();
-        for difference in self.control.digests.take(said, members) {
-            self.counters.on_difference();
-            let ends = match self.node.context.stop_diverged {
+impl DigestExchange {
+    fn compare(&mut self, said: ServiceDigest, needs: &mut Needs<'_>) {
+        let node = &mut *needs.node;
+        for difference in self.0.take(said, node.members.len()) {
+            needs.counters.on_difference();
+            let ends = match node.context.stop_diverged {
                 StopDiverged::Never => false,
                 StopDiverged::State => difference.what == DigestKind::State,
                 StopDiverged::Always => true,
             };
-            let stops = ends && difference.member_id == Some(self.settings.member_id);
-            self.node.report(error(&difference, stops));
+            let stops = ends && difference.member_id == Some(node.own.id);
+            node.report(error(&difference, stops));
         }
     }
 }

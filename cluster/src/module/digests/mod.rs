@@ -15,6 +15,8 @@ mod tests;
 
 use std::collections::VecDeque;
 
+pub(super) use member::DigestExchange;
+
 use crate::codecs::digest::ServiceDigest;
 
 /// The maximum number of rounds kept. A round holds the members' digests of one service for one log

@@ -9,6 +9,7 @@
 //! The list is stored in `garbage.dat`. A recording is deleted only if this node has listed it, the
 //! archive still has the very same recording, and the recording log on disk does not name it.
 
+mod collector;
 mod file;
 
 use std::path::Path;
@@ -19,6 +20,7 @@ use taranis_runtime::{
     retry_backoff::RetryBackoff,
 };
 
+pub(super) use self::collector::Collector;
 use self::file::{FILE_NAME, Fingerprint, Witnesses};
 use super::{
     archive_link::{ArchiveLink, RecordingInfo, Request},

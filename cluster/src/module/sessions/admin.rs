@@ -3,9 +3,9 @@
 
 use taranis_runtime::sbe::Message;
 
-use super::table::Sessions;
+use super::{admission::Authentication, open::OpenSessions};
 use crate::codecs::{
-    AdminRequestType, AdminResponseCode, CLUSTER, egress::AdminResponse, ingress::AdminRequest,
+    AdminRequestType, AdminResponseCode, egress::AdminResponse, ingress::AdminRequest,
 };
 
 /// An authorised client request for a snapshot, which the consensus module has yet to handle.
@@ -15,49 +15,56 @@ pub(crate) struct SnapshotRequest {
     correlation_id: i64,
 }
 
-impl Sessions {
-    pub(super) fn on_admin_request(&mut self, request: &AdminRequest<'_>) {
+/// The authorised requests that the consensus module has yet to handle.
+#[derive(Debug, Default)]
+pub(super) struct AdminRequests(Vec<SnapshotRequest>);
+
+impl AdminRequests {
+    /// Queues a request from a session's own client, or rejects it.
+    pub(super) fn on_request(
+        &mut self,
+        request: &AdminRequest<'_>,
+        open: &OpenSessions,
+        authentication: &mut Authentication,
+    ) {
         let asked = SnapshotRequest {
             cluster_session_id: request.cluster_session_id,
             correlation_id: request.correlation_id,
         };
-        let session = self.by_id.get(asked.cluster_session_id);
-        let Some(session) = session.filter(|session| session.is_open()) else {
+        let Some(session) = open.get(asked.cluster_session_id) else {
             return;
         };
         let request_type = request.request_type.map(|asked| asked as i32);
         let principal = &session.encoded_principal;
-        let authorisation = self.guards.authorisation.as_mut();
-        let is_authorised = authorisation.is_some_and(|authorisation| {
-            let template = i32::from(AdminRequest::TEMPLATE_ID);
-            authorisation.is_authorised(CLUSTER.id.into(), template, request_type, principal)
-        });
+        let is_authorised =
+            authentication.is_authorised(AdminRequest::TEMPLATE_ID, request_type, principal);
         let what = match request.request_type {
             Some(AdminRequestType::Snapshot) => "SNAPSHOT",
             None => "NULL_VAL",
         };
         let (code, message) = match request.request_type {
-            _ if !is_authorised => (
+            _ if is_authorised != Some(true) => (
                 AdminResponseCode::UnauthorisedAccess,
                 format!("Execution of the {what} request was not authorised"),
             ),
-            Some(AdminRequestType::Snapshot) => return self.snapshot_requests.push(asked),
+            Some(AdminRequestType::Snapshot) => return self.0.push(asked),
             None => (
                 AdminResponseCode::Error,
                 format!("Unknown request type: {what}"),
             ),
         };
-        self.answer_admin(asked, request.request_type, (code, &message));
+        asked.respond(open, request.request_type, code, &message);
     }
 
-    /// Removes and returns the pending snapshot requests.
-    pub(crate) fn take_snapshot_requests(&mut self) -> Vec<SnapshotRequest> {
-        std::mem::take(&mut self.snapshot_requests)
+    pub(super) fn take(&mut self) -> Vec<SnapshotRequest> {
+        std::mem::take(&mut self.0)
     }
+}
 
-    /// Responds to a snapshot request. `is_taken` is whether the snapshot will be taken.
-    pub(crate) fn answer_snapshot_request(&self, asked: SnapshotRequest, is_taken: bool) {
-        let answer = if is_taken {
+impl SnapshotRequest {
+    /// Responds to the request. `is_taken` is whether the snapshot will be taken.
+    pub(super) fn answer(self, open: &OpenSessions, is_taken: bool) {
+        let (code, message) = if is_taken {
             (AdminResponseCode::Ok, "")
         } else {
             (
@@ -65,20 +72,21 @@ impl Sessions {
                 "Failed to switch ClusterControl to the ToggleState.SNAPSHOT state",
             )
         };
-        self.answer_admin(asked, Some(AdminRequestType::Snapshot), answer);
+        self.respond(open, Some(AdminRequestType::Snapshot), code, message);
     }
 
     /// Sends an admin response. A failed send is not retried (09 §5.5).
-    fn answer_admin(
-        &self,
-        asked: SnapshotRequest,
+    fn respond(
+        self,
+        open: &OpenSessions,
         request_type: Option<AdminRequestType>,
-        (response_code, message): (AdminResponseCode, &str),
+        response_code: AdminResponseCode,
+        message: &str,
     ) {
-        if let Some(session) = self.by_id.get(asked.cluster_session_id) {
+        if let Some(session) = open.get(self.cluster_session_id) {
             session.egress.send(&AdminResponse {
-                cluster_session_id: asked.cluster_session_id,
-                correlation_id: asked.correlation_id,
+                cluster_session_id: self.cluster_session_id,
+                correlation_id: self.correlation_id,
                 request_type,
                 response_code,
                 message,

@@ -3,12 +3,8 @@
 
 use taranis_transport::security::{AccessControl, PRINCIPAL_MAX, Verdict};
 
-use super::{
-    fault::SessionFault,
-    pending::{Answer, Connecting},
-    table::{Sessions, Time},
-};
-use crate::codecs::{EventCode, egress::Challenge, ingress::ChallengeResponse};
+use super::{fault::SessionFault, messenger::Messenger, pending::Connecting, table::Time};
+use crate::codecs::{CLUSTER, ClusterTimeUnit, egress::Challenge, ingress::ChallengeResponse};
 
 /// The authentication state of a connecting client.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,20 +32,52 @@ impl AuthState {
     }
 }
 
-impl Sessions {
-    /// Sets the authenticator and the authorisation service for all later requests.
-    pub fn guard(&mut self, guards: AccessControl) {
+/// The authenticator and the authorisation service of a member.
+#[derive(Debug)]
+pub(super) struct Authentication {
+    guards: AccessControl,
+    /// The unit of [`Time::timestamp`], which is converted to milliseconds for the authenticator.
+    time_unit: ClusterTimeUnit,
+}
+
+impl Authentication {
+    /// Creates an authentication that accepts every client.
+    pub(super) fn new() -> Self {
+        Self {
+            guards: AccessControl::default(),
+            time_unit: ClusterTimeUnit::Millis,
+        }
+    }
+
+    pub(super) fn set_guards(&mut self, guards: AccessControl) {
         self.guards = guards;
+    }
+
+    pub(super) const fn set_time_unit(&mut self, time_unit: ClusterTimeUnit) {
+        self.time_unit = time_unit;
+    }
+
+    /// Returns whether clients must authenticate.
+    pub(super) const fn is_required(&self) -> bool {
+        self.guards.authenticator.is_some()
+    }
+
+    /// Returns whether the principal may send this message, or `None` if there is no authorisation
+    /// service.
+    pub(super) fn is_authorised(
+        &mut self,
+        template: u16,
+        request_type: Option<i32>,
+        encoded_principal: &[u8],
+    ) -> Option<bool> {
+        let service = self.guards.authorisation.as_mut()?;
+        let (schema, template) = (CLUSTER.id.into(), template.into());
+        Some(service.is_authorised(schema, template, request_type, encoded_principal))
     }
 
     /// Passes a client's credentials to the authenticator, and returns the initial authentication
     /// state.
-    pub(super) fn begin_authentication(
-        &mut self,
-        id: i64,
-        encoded_credentials: &[u8],
-        time: Time,
-    ) -> AuthState {
+    pub(super) fn begin(&mut self, id: i64, encoded_credentials: &[u8], time: Time) -> AuthState {
         match &mut self.guards.authenticator {
             None => AuthState::Authenticated(Box::default()),
             Some(authenticator) => {
@@ -63,29 +91,18 @@ impl Sessions {
         }
     }
 
-    /// Handles a challenge response from a backup or standby node on the consensus stream.
-    pub(in crate::module) fn on_challenge_response(
-        &mut self,
-        response: &ChallengeResponse<'_>,
-        time: Time,
-    ) {
-        self.on_response_from(None, response, time);
-    }
-
     /// Accepts a challenge response only if it arrives through the same ingress image as the
     /// request (`None` for the consensus stream). The request continues under the response's
     /// correlation id.
-    pub(super) fn on_response_from(
+    pub(super) fn on_challenge_response<'a>(
         &mut self,
+        mut requests: impl Iterator<Item = &'a mut Connecting>,
         ingress_image: Option<i64>,
         response: &ChallengeResponse<'_>,
         time: Time,
     ) {
         let id = response.cluster_session_id;
-        let connecting = self.connecting.iter_mut();
-        let backups = self.backups.iter_mut();
-        let mut connecting = connecting.chain(backups.map(|backup| &mut backup.request));
-        let challenged = connecting.find(|request| {
+        let challenged = requests.find(|request| {
             (request.id, request.ingress_image) == (id, ingress_image)
                 && request.auth_state == AuthState::Challenged
         });
@@ -102,7 +119,7 @@ impl Sessions {
     }
 
     /// Advances the authentication of a client whose response publication is connected.
-    pub(super) fn poll_authentication(&mut self, request: &mut Connecting, time: Time) {
+    pub(super) fn poll(&mut self, request: &mut Connecting, messenger: &mut Messenger, time: Time) {
         let Some(authenticator) = &mut self.guards.authenticator else {
             return;
         };
@@ -121,7 +138,7 @@ impl Sessions {
             Verdict::Challenge(challenge) => request.auth_state = AuthState::ToChallenge(challenge),
             Verdict::Authenticated(principal) if principal.len() > PRINCIPAL_MAX => {
                 let (id, length) = (request.id, principal.len());
-                self.report(SessionFault::Principal { id, length });
+                messenger.report(SessionFault::Principal { id, length });
                 request.auth_state = AuthState::Rejected;
             }
             Verdict::Authenticated(principal) => {
@@ -137,31 +154,6 @@ impl Sessions {
             })
         {
             request.auth_state = AuthState::Challenged;
-        }
-    }
-
-    /// Sends an authentication rejection. If the send fails, queues it if there is room.
-    pub(super) fn reject(&mut self, request: &mut Connecting) {
-        let (code, detail) = (
-            EventCode::AuthenticationRejected,
-            "session failed authentication",
-        );
-        let ids = (request.id, request.correlation_id);
-        if self.send_event(&request.egress, ids, code, detail) {
-            return;
-        }
-        let ingress_image = request.ingress_image.unwrap_or(-1);
-        if self.has_room_for_answer(ingress_image) {
-            self.answer(Answer {
-                id: request.id,
-                correlation_id: request.correlation_id,
-                response: request.response.clone(),
-                egress: std::mem::take(&mut request.egress),
-                ingress_image,
-                code,
-                detail: detail.to_owned(),
-                since_ns: request.since_ns,
-            });
         }
     }
 

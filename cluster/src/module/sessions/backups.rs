@@ -2,16 +2,17 @@
 //! single request has been served (09 §6.6).
 
 use super::{
-    admission::AuthState,
+    admission::{AuthState, Authentication},
     egress::{Egress, Progress, Response},
     fault::SessionFault,
+    messenger::Messenger,
     node_request::{NodeRequest, RequestKind},
     pending::{Connecting, is_over},
     requests::fault_of_version,
-    table::{Sessions, Time},
+    table::Time,
 };
 use crate::{
-    codecs::{CLUSTER, EventCode, backup::HeartbeatResponse},
+    codecs::{EventCode, backup::HeartbeatResponse},
     recording_log::layout::Entry,
 };
 
@@ -23,8 +24,8 @@ const NOTIFICATIONS_MAX: usize = 64;
 
 /// A request from a backup or standby node that is being served.
 #[derive(Debug)]
-pub(super) struct BackupSession {
-    pub(super) request: Connecting,
+struct BackupSession {
+    request: Connecting,
     request_kind: RequestKind,
     /// The rejection to send, if it was decided before the response publication connected.
     refusal: Option<(EventCode, String)>,
@@ -32,21 +33,54 @@ pub(super) struct BackupSession {
 
 /// A snapshot that a standby node has announced.
 #[derive(Debug)]
-pub(super) struct Notification {
+struct Notification {
     parts: Vec<Entry>,
     /// When the snapshot's log position was first seen to be committed.
     committed_ns: Option<i64>,
 }
 
-impl Sessions {
+/// The requests of backup and standby nodes.
+#[derive(Debug)]
+pub(super) struct NodeRequests {
+    backups: Vec<BackupSession>,
+    /// The session id under which the latest request was passed to the authenticator. These ids are
+    /// negative, so they never clash with clients' session ids.
+    last_backup_id: i64,
+    /// The snapshots announced by standby nodes, or `None` if they are not accepted.
+    notifications: Option<Vec<Notification>>,
+}
+
+impl NodeRequests {
+    pub(super) const fn new() -> Self {
+        Self {
+            backups: Vec::new(),
+            last_backup_id: -1,
+            notifications: None,
+        }
+    }
+
+    /// Returns whether a request is being served.
+    pub(super) const fn has_pending(&self) -> bool {
+        !self.backups.is_empty()
+    }
+
+    /// Returns whether an announced standby snapshot has yet to be taken.
+    pub(super) fn has_standby_snapshots(&self) -> bool {
+        self.notifications.as_ref().is_some_and(|it| !it.is_empty())
+    }
+
+    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Connecting> {
+        self.backups.iter_mut().map(|backup| &mut backup.request)
+    }
+
     /// Enables snapshot notifications from standby nodes.
-    pub(in crate::module) fn accept_standby_snapshots(&mut self) {
+    pub(super) fn accept_standby_snapshots(&mut self) {
         self.notifications = Some(Vec::new());
     }
 
     /// Removes a standby snapshot whose log position has been committed for `delay_ns`, and returns
     /// its recording log entries.
-    pub(in crate::module) fn next_standby_snapshot(
+    pub(super) fn next_standby_snapshot(
         &mut self,
         committed: i64,
         now_ns: i64,
@@ -62,13 +96,19 @@ impl Sessions {
 
     /// Handles a request from a backup or standby node. A backup query replaces an earlier one with
     /// the same response channel and stream.
-    pub(in crate::module) fn on_node_request(&mut self, question: NodeRequest, time: Time) {
-        let response = match self.settings.refine(&question.response_channel) {
+    pub(super) fn on_request(
+        &mut self,
+        question: NodeRequest,
+        authentication: &mut Authentication,
+        messenger: &mut Messenger,
+        time: Time,
+    ) {
+        let response = match messenger.settings().refine(&question.response_channel) {
             Ok(channel) => Response {
                 channel: channel.into(),
                 stream_id: question.response_stream_id,
             },
-            Err(error) => return self.report(SessionFault::ResponseChannel(error)),
+            Err(error) => return messenger.report(SessionFault::ResponseChannel(error)),
         };
         let is_given_up = |one: &BackupSession| {
             let wishes = (&one.request_kind, &question.request_kind);
@@ -80,7 +120,7 @@ impl Sessions {
         };
         if let Some(before) = self.backups.iter().position(is_given_up) {
             let id = self.backups.remove(before).request.id;
-            self.settle(id);
+            authentication.settle(id);
         }
         if self.backups.len() >= BACKUPS_MAX {
             return;
@@ -90,7 +130,7 @@ impl Sessions {
         let refusal = fault_of_version(question.version).map(|why| (EventCode::Error, why));
         let auth_state = match refusal {
             Some(_) => AuthState::Rejected,
-            None => self.begin_authentication(id, &question.encoded_credentials, time),
+            None => authentication.begin(id, &question.encoded_credentials, time),
         };
         self.backups.push(BackupSession {
             request: Connecting {
@@ -110,8 +150,10 @@ impl Sessions {
 
     /// Advances each backup and standby request, and returns the work count. `answer` encodes the
     /// backup response for a correlation id and a maximum snapshot position.
-    pub(in crate::module) fn answer_backups(
+    pub(super) fn poll(
         &mut self,
+        authentication: &mut Authentication,
+        messenger: &mut Messenger,
         time: Time,
         answer: impl Fn(i64, i64) -> Vec<u8>,
     ) -> usize {
@@ -121,9 +163,9 @@ impl Sessions {
         let mut backups = std::mem::take(&mut self.backups);
         let before = backups.len();
         backups.retain_mut(|backup| {
-            let stays = self.check_backup(backup, time, &answer);
+            let stays = self.check_backup(backup, authentication, messenger, time, &answer);
             if !stays {
-                self.settle(backup.request.id);
+                authentication.settle(backup.request.id);
             }
             stays
         });
@@ -136,39 +178,40 @@ impl Sessions {
     fn check_backup(
         &mut self,
         backup: &mut BackupSession,
+        authentication: &mut Authentication,
+        messenger: &mut Messenger,
         time: Time,
         answer: &impl Fn(i64, i64) -> Vec<u8>,
     ) -> bool {
         let request = &mut backup.request;
-        let timeout_ns = self.settings.session_timeout_ns;
+        let timeout_ns = messenger.settings().session_timeout_ns;
         if is_over(request.since_ns, time.mono_ns, timeout_ns) {
             return false;
         }
-        match (request.egress).poll(&self.aeron, &request.response, request.id) {
-            Ok(Progress::Connected) => request.was_connected = true,
-            Ok(Progress::NotConnected) if request.was_connected => return false,
-            Ok(Progress::Added) => {
+        match messenger.poll(&mut request.egress, &request.response, request.id) {
+            Progress::Connected => request.was_connected = true,
+            Progress::NotConnected if request.was_connected => return false,
+            Progress::Added => {
                 request.since_ns = Some(time.mono_ns);
                 return true;
             }
-            Ok(Progress::Awaited | Progress::NotConnected) => return true,
-            Ok(Progress::Absent) => return false,
-            Err(source) => {
-                let id = request.id;
-                self.report(SessionFault::Response { id, source });
-                return false;
-            }
+            Progress::Awaited | Progress::NotConnected => return true,
+            Progress::Absent => return false,
         }
-        self.poll_authentication(request, time);
+        authentication.poll(request, messenger, time);
         let rejected = |why| (EventCode::AuthenticationRejected, why);
         let (template, name) = backup.request_kind.action();
         let served = match &request.auth_state {
             AuthState::CredentialsReceived | AuthState::ToChallenge(_) | AuthState::Challenged => {
                 return true;
             }
-            AuthState::Authenticated(principal) if self.is_allowed(template, principal) => self
-                .serve(request, &backup.request_kind, answer)
-                .map_err(|why| (EventCode::Error, why)),
+            // Without an authorisation service every authenticated node is served, as in Aeron.
+            AuthState::Authenticated(principal)
+                if authentication.is_authorised(template, None, principal) != Some(false) =>
+            {
+                self.serve(request, &backup.request_kind, answer)
+                    .map_err(|why| (EventCode::Error, why))
+            }
             AuthState::Authenticated(_) => Err(rejected(format!("Not authorised for {name}"))),
             AuthState::Rejected => {
                 let refusal = backup.refusal.clone();
@@ -176,7 +219,7 @@ impl Sessions {
             }
         };
         let ids = (request.id, request.correlation_id);
-        !served.unwrap_or_else(|(code, why)| self.send_event(&request.egress, ids, code, &why))
+        !served.unwrap_or_else(|(code, why)| messenger.send_event(&request.egress, ids, code, &why))
     }
 
     /// Serves an authorised request. Returns whether it is complete, or the reason to reject it.
@@ -203,14 +246,5 @@ impl Sessions {
                 Ok(true)
             }
         }
-    }
-
-    /// Returns whether the principal may send this message type. Without an authorisation service
-    /// every authenticated node may, as in Aeron.
-    fn is_allowed(&mut self, template: u16, encoded_principal: &[u8]) -> bool {
-        let Some(authorisation) = &mut self.guards.authorisation else {
-            return true;
-        };
-        authorisation.is_authorised(CLUSTER.id.into(), template.into(), None, encoded_principal)
     }
 }

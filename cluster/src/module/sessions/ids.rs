@@ -10,8 +10,6 @@ use std::fmt;
 use taranis_archive::secret_rng::{Key, SecretRng, seeded_key, system_key};
 use taranis_runtime::{cycle::Rng, io::Disk};
 
-use super::table::Sessions;
-
 /// The lowest secret session id, which is also the size of the range of secret ids. The upper half
 /// of the positive numbers stays free, because a leader that uses sequential ids continues after
 /// the highest id in the log.
@@ -25,6 +23,12 @@ impl Entropy {
     pub(in crate::module) fn read(disk: &dyn Disk) -> Self {
         Self(system_key(disk))
     }
+
+    /// Returns the kernel's key. Without one, the key is derived from the agent's seed, so
+    /// simulated runs are reproducible.
+    pub(super) fn key(self, seeded: &mut Rng) -> Key {
+        self.0.unwrap_or_else(|| seeded_key(seeded))
+    }
 }
 
 impl fmt::Debug for Entropy {
@@ -33,38 +37,61 @@ impl fmt::Debug for Entropy {
     }
 }
 
-/// A cryptographic generator of session ids and tokens, so that the ids a client has seen reveal
-/// nothing about others.
+/// The source of a member's session ids and resume tokens.
 #[derive(Debug)]
-pub(super) struct SecretIds(Box<SecretRng>);
+pub(super) struct SessionIds {
+    next: i64,
+    /// The value of `next` as of the commit position.
+    next_committed: i64,
+    /// A cryptographic generator, so that the ids a client has seen reveal nothing about others.
+    secrets: Option<Box<SecretRng>>,
+}
 
-impl SecretIds {
-    pub(super) fn from_key(key: Key) -> Self {
-        Self(Box::new(SecretRng::from_key(key)))
+impl SessionIds {
+    pub(super) const fn new() -> Self {
+        Self {
+            next: 1,
+            next_committed: 1,
+            secrets: None,
+        }
+    }
+
+    pub(super) const fn next(&self) -> i64 {
+        self.next
+    }
+
+    pub(super) const fn next_committed(&self) -> i64 {
+        self.next_committed
+    }
+
+    /// Sets the next id from a snapshot.
+    pub(super) const fn load(&mut self, next: i64) {
+        (self.next, self.next_committed) = (next, next);
+    }
+
+    /// Notes that the opening of a session with an id below `next` is committed.
+    pub(super) fn on_committed(&mut self, next: i64) {
+        self.next = self.next.max(next);
+        self.next_committed = self.next_committed.max(next);
+    }
+
+    /// Enables resume tokens and secret session ids.
+    pub(super) fn use_key(&mut self, key: Key) {
+        self.secrets = Some(Box::new(SecretRng::from_key(key)));
     }
 
     /// Returns a token, which is never negative and therefore never SBE's null value.
-    pub(super) fn draw_token(&mut self) -> i64 {
-        self.0.draw_token()
-    }
-}
-
-impl Sessions {
-    /// Enables resume tokens, and secret session ids if clients are authenticated. Without a key
-    /// from the kernel they are derived from the agent's seed, so simulated runs are reproducible.
-    pub(in crate::module) fn use_secret_ids(&mut self, entropy: Entropy, seeded: &mut Rng) {
-        let key = entropy.0.unwrap_or_else(|| seeded_key(seeded));
-        self.secret_ids = Some(SecretIds::from_key(key));
+    pub(super) fn draw_token(&mut self) -> Option<i64> {
+        self.secrets.as_mut().map(|secrets| secrets.draw_token())
     }
 
     /// Returns the id for a connect request to this leader.
-    pub(super) fn take_session_id(&mut self) -> i64 {
-        let is_secret = self.guards.authenticator.is_some();
-        let id = match self.secret_ids.as_mut().filter(|_| is_secret) {
-            Some(SecretIds(rng)) => (FIRST + rng.next_u64() % FIRST).cast_signed(),
-            None => self.next_session_id,
+    pub(super) fn take(&mut self, is_secret: bool) -> i64 {
+        let id = match self.secrets.as_mut().filter(|_| is_secret) {
+            Some(rng) => (FIRST + rng.next_u64() % FIRST).cast_signed(),
+            None => self.next,
         };
-        self.next_session_id = self.next_session_id.max(id.saturating_add(1));
+        self.next = self.next.max(id.saturating_add(1));
         id
     }
 }

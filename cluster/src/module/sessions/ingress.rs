@@ -1,7 +1,7 @@
 //! Polls the ingress images for client messages, and gives each image a fair share (09 §6.1).
 
 use taranis_transport::{
-    client::{ClientError, Image, ImageChange, ImageInfo, Pending, Subscription},
+    client::{ClientError, ImageChange, ImageInfo, Pending, Subscription},
     log::{Action, Fragment},
 };
 
@@ -15,8 +15,8 @@ const SHARE: usize = 64;
 pub struct Ingress {
     subscription: Subscription,
     beside: SecondSubscription,
-    sources: Vec<Source>,
-    first: usize,
+    /// Whether the next round begins with the second subscription.
+    is_second_first: bool,
 }
 
 /// The state of the optional second ingress subscription.
@@ -28,12 +28,6 @@ enum SecondSubscription {
     Refused,
 }
 
-#[derive(Debug)]
-struct Source {
-    info: ImageInfo,
-    image: Image,
-}
-
 impl Ingress {
     /// Wraps an ingress subscription. Create a new `Ingress` for every leadership term.
     pub fn new(mut subscription: Subscription) -> Self {
@@ -41,8 +35,7 @@ impl Ingress {
         Self {
             subscription,
             beside: SecondSubscription::None,
-            sources: Vec::new(),
-            first: 0,
+            is_second_first: false,
         }
     }
 
@@ -73,12 +66,33 @@ impl Ingress {
         Ok(())
     }
 
-    /// Adopts new images, and passes the correlation id of each unavailable image to `gone` before
-    /// any later image is read.
+    /// Returns whether the second subscription has been neither added nor refused.
+    pub(in crate::module) const fn lacks_second_subscription(&self) -> bool {
+        matches!(
+            self.beside,
+            SecondSubscription::None | SecondSubscription::Adding(_)
+        )
+    }
+
+    /// Returns whether a message has arrived, or an image has come or gone.
+    #[inline]
+    pub(in crate::module) fn has_work(&mut self) -> bool {
+        self.subscriptions().any(Subscription::has_work)
+    }
+
+    /// Returns whether an image has come or gone.
+    pub(in crate::module) fn has_image_changes(&mut self) -> bool {
+        self.subscriptions().any(|it| it.has_image_changes())
+    }
+
+    /// Passes the correlation id of each unavailable image to `gone`.
     pub(super) fn track(&mut self, mut gone: impl FnMut(i64)) {
-        track(&mut self.subscription, &mut self.sources, &mut gone);
-        if let SecondSubscription::There(subscription) = &mut self.beside {
-            track(subscription, &mut self.sources, &mut gone);
+        for subscription in self.subscriptions() {
+            while let Some(change) = subscription.next_image_change() {
+                if let ImageChange::Unavailable(info) = change {
+                    gone(info.correlation_id());
+                }
+            }
         }
     }
 
@@ -89,43 +103,42 @@ impl Ingress {
         limit: usize,
         mut handler: impl FnMut(&ImageInfo, Fragment<'_>) -> Action,
     ) -> usize {
-        let first = if self.first < self.sources.len() {
-            self.first
-        } else {
-            0
-        };
-        self.first = first.saturating_add(1);
+        self.is_second_first = !self.is_second_first;
         let mut taken = 0;
         loop {
-            let before = taken;
-            let (later, sooner) = self.sources.split_at_mut(first);
-            for Source { info, image } in sooner.iter_mut().chain(later) {
-                let share = SHARE.min(limit - taken);
-                if share > 0 {
-                    taken += image.controlled_poll(share, |fragment| handler(info, fragment));
-                }
+            let (before, mut may_have_more, mut is_refused) = (taken, false, false);
+            for subscription in self.subscriptions() {
+                taken += subscription.poll_images(limit - taken, |image, left| {
+                    if !image.has_data() {
+                        return 0;
+                    }
+                    let info = image.info().clone();
+                    let read = image.controlled_poll(SHARE.min(left), |fragment| {
+                        let action = handler(&info, fragment);
+                        is_refused |= matches!(action, Action::Abort);
+                        action
+                    });
+                    may_have_more |= image.has_data();
+                    read
+                });
             }
-            // Stop after a round in which every image was empty or back-pressured by the log.
-            if taken == before || taken == limit {
+            // Stop at once if the log is full, so that the next image is the first to try again.
+            if !may_have_more || is_refused || taken == before || taken == limit {
                 return taken;
             }
         }
     }
-}
 
-fn track(subscription: &mut Subscription, sources: &mut Vec<Source>, gone: &mut impl FnMut(i64)) {
-    while let Some(change) = subscription.next_image_change() {
-        match change {
-            ImageChange::Available(info) => {
-                if let Some(image) = subscription.take_image(info.correlation_id()) {
-                    sources.push(Source { info, image });
-                }
-            }
-            ImageChange::Unavailable(info) => {
-                let id = info.correlation_id();
-                sources.retain(|source| source.info.correlation_id() != id);
-                gone(id);
-            }
+    #[inline]
+    fn subscriptions(&mut self) -> impl Iterator<Item = &mut Subscription> {
+        let second = match &mut self.beside {
+            SecondSubscription::There(subscription) => Some(&mut **subscription),
+            _ => None,
+        };
+        let mut both = [Some(&mut self.subscription), second];
+        if self.is_second_first {
+            both.reverse();
         }
+        both.into_iter().flatten()
     }
 }

@@ -8,17 +8,33 @@
 //!
 //! Start with [`Sessions`], the session table, which the consensus module's agent drives. It never
 //! blocks and reads no clock: each call passes in what it needs, including the [`Time`].
+//!
+//! `Sessions` only dispatches to these parts, each of which has its own state:
+//!
+//! | File | Part |
+//! |---|---|
+//! | `open`, `uncommitted` | The sessions whose open event is in the log |
+//! | `check` | The leader's timeouts, closes and unsent events |
+//! | `pending`, `admission`, `ids` | Connect requests, their authentication and their session ids |
+//! | `answers` | Redirects and rejections |
+//! | `admin`, `backups` | Admin requests of clients; requests of backup and standby nodes |
+//! | `transfer` | The messages to clients during a leadership transfer |
+//! | `messenger` | What all parts need to send an event or to report an error |
 
 mod admin;
 mod admission;
+mod answers;
 mod backups;
 mod check;
+mod dispatch;
 mod egress;
 mod fault;
 mod ids;
 mod ingress;
 mod log_publisher;
+mod messenger;
 mod node_request;
+mod open;
 mod pending;
 mod requests;
 mod resumption;

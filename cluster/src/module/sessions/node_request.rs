@@ -4,7 +4,7 @@
 use taranis_runtime::sbe::Message as _;
 use taranis_transport::uri::{HostPort, keys};
 
-use super::table::PROTOCOL_VERSION;
+use crate::client::PROTOCOL_VERSION;
 use crate::{
     codecs::backup::{BackupQuery, HeartbeatRequest, StandbySnapshot, StandbySnapshotEntry},
     module::SERVICES_MAX,

@@ -1,11 +1,19 @@
-//! Connect requests that have no session: those still in progress, and those that wait for a
-//! redirect or a rejection to be sent (09 §6.3).
+//! The leader's connect requests, from their arrival until their open event is appended (09 §6.3).
+
+use std::{collections::VecDeque, mem};
 
 use super::{
-    admission::AuthState,
-    egress::{Egress, Response},
+    admission::{AuthState, Authentication},
+    answers::{Answer, Answers},
+    check::{SLICE, Upkeep},
+    egress::{Egress, Progress, Response},
+    log_publisher::LogPublisher,
+    messenger::Messenger,
+    open::OpenSessions,
+    session::ClusterSession,
+    table::Time,
 };
-use crate::codecs::EventCode;
+use crate::codecs::{EventCode, log::SessionOpenEvent};
 
 /// A connect request on the leader whose open event has not been appended yet.
 #[derive(Debug)]
@@ -23,19 +31,158 @@ pub(super) struct Connecting {
     pub(super) since_ns: Option<i64>,
 }
 
-/// A redirect or rejection that is waiting for its response publication to connect.
-#[derive(Debug)]
-pub(super) struct Answer {
-    /// The id that the session would have had, or -1 on a follower.
-    pub(super) id: i64,
-    pub(super) correlation_id: i64,
-    pub(super) response: Response,
-    pub(super) egress: Egress,
-    /// The correlation id of the ingress image on which the request arrived.
-    pub(super) ingress_image: i64,
-    pub(super) code: EventCode,
-    pub(super) detail: String,
-    pub(super) since_ns: Option<i64>,
+/// The connect requests in progress.
+#[derive(Debug, Default)]
+pub(super) struct ConnectRequests(VecDeque<Connecting>);
+
+/// The other parts of the session table that a connect request passes through.
+pub(super) struct Admission<'a> {
+    pub(super) authentication: &'a mut Authentication,
+    pub(super) answers: &'a mut Answers,
+    pub(super) open: &'a mut OpenSessions,
+    pub(super) upkeep: &'a mut Upkeep,
+    pub(super) messenger: &'a mut Messenger,
+}
+
+impl ConnectRequests {
+    pub(super) fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    pub(super) fn push(&mut self, request: Connecting) {
+        self.0.push_back(request);
+    }
+
+    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Connecting> {
+        self.0.iter_mut()
+    }
+
+    /// Drops the requests of a client that has closed its ingress publication.
+    pub(super) fn forget_image(&mut self, image: i64, authentication: &mut Authentication) {
+        self.0.retain(|request| {
+            let is_its = request.ingress_image == Some(image);
+            if is_its {
+                authentication.settle(request.id);
+            }
+            !is_its
+        });
+    }
+
+    /// Ends all requests, because an election begins.
+    pub(super) fn close_all(&mut self, authentication: &mut Authentication, messenger: &Messenger) {
+        for request in self.0.drain(..) {
+            let ids = (request.id, request.correlation_id);
+            messenger.send_event(&request.egress, ids, EventCode::Closed, "election");
+            authentication.settle(request.id);
+        }
+    }
+
+    /// Advances the next slice of the requests, and returns how many have ended.
+    pub(super) fn check(
+        &mut self,
+        mut parts: Admission<'_>,
+        log: &mut LogPublisher,
+        time: Time,
+    ) -> usize {
+        let before = self.len();
+        for _ in 0..before.min(SLICE) {
+            let Some(mut request) = self.0.pop_front() else {
+                break;
+            };
+            if request.advance(&mut parts, log, time) {
+                self.0.push_back(request);
+            } else {
+                parts.authentication.settle(request.id);
+            }
+        }
+        before - self.len()
+    }
+}
+
+impl Connecting {
+    /// Advances the request, and returns whether it is still pending.
+    fn advance(&mut self, parts: &mut Admission<'_>, log: &mut LogPublisher, time: Time) -> bool {
+        let timeout_ns = parts.messenger.settings().session_timeout_ns;
+        if is_over(self.since_ns, time.mono_ns, timeout_ns) {
+            parts.upkeep.count_timeout();
+            return false;
+        }
+        match (parts.messenger).poll(&mut self.egress, &self.response, self.id) {
+            Progress::Added => self.since_ns = Some(time.mono_ns),
+            Progress::NotConnected if self.was_connected => return false,
+            Progress::Connected => {
+                self.was_connected = true;
+                parts.authentication.poll(self, parts.messenger, time);
+                match self.auth_state {
+                    AuthState::Authenticated(_) => return !self.open(parts, log, time),
+                    AuthState::Rejected => {
+                        self.reject(parts.answers, parts.messenger);
+                        return false;
+                    }
+                    AuthState::CredentialsReceived
+                    | AuthState::ToChallenge(_)
+                    | AuthState::Challenged => {}
+                }
+            }
+            Progress::Awaited | Progress::NotConnected => {}
+            Progress::Absent => return false,
+        }
+        true
+    }
+
+    /// Opens the session. Returns `false` if the open event could not be appended.
+    fn open(&mut self, parts: &mut Admission<'_>, log: &mut LogPublisher, time: Time) -> bool {
+        if !self.egress.has_window() {
+            return false;
+        }
+        let event = SessionOpenEvent {
+            leadership_term_id: log.leadership_term_id(),
+            correlation_id: self.correlation_id,
+            cluster_session_id: self.id,
+            timestamp: time.timestamp,
+            response_stream_id: self.response.stream_id,
+            response_channel: &self.response.channel,
+            encoded_principal: self.auth_state.principal(),
+        };
+        let position = match log.append_session_open(&event) {
+            Ok(position) => position,
+            Err(not_appended) => {
+                parts.messenger.report_lasting(not_appended);
+                return false;
+            }
+        };
+        let session = ClusterSession {
+            egress: mem::take(&mut self.egress),
+            heard_ns: time.mono_ns,
+            ingress_image: self.ingress_image,
+            ..ClusterSession::opened(&event, position)
+        };
+        parts.upkeep.watch(&session);
+        parts.open.on_open_appended(session);
+        true
+    }
+
+    /// Sends an authentication rejection. If the send fails, queues it if there is room.
+    fn reject(&mut self, answers: &mut Answers, messenger: &mut Messenger) {
+        let code = EventCode::AuthenticationRejected;
+        let detail = "session failed authentication";
+        if messenger.send_event(&self.egress, (self.id, self.correlation_id), code, detail) {
+            return;
+        }
+        let ingress_image = self.ingress_image.unwrap_or(-1);
+        if answers.has_room(ingress_image, messenger) {
+            answers.push(Answer {
+                id: self.id,
+                correlation_id: self.correlation_id,
+                response: self.response.clone(),
+                egress: mem::take(&mut self.egress),
+                ingress_image,
+                code,
+                detail: detail.to_owned(),
+                since_ns: self.since_ns,
+            });
+        }
+    }
 }
 
 /// Returns whether more than `timeout_ns` has passed since `since_ns`, if that is set.

@@ -6,9 +6,10 @@
 
 use super::{
     egress::{Egress, Progress, Response},
+    messenger::Messenger,
+    open::OpenSessions,
     pending::is_over,
     session::ClusterSession,
-    table::{Sessions, Time},
 };
 use crate::codecs::{
     pending_answers::AnswersPending,
@@ -17,7 +18,7 @@ use crate::codecs::{
 
 /// A final `HandingOver` message that could not be sent to a client, and is being retried.
 #[derive(Debug)]
-pub(super) struct HandoverNotice {
+struct HandoverNotice {
     egress: Egress,
     response: Response,
     /// An optional message to send before the `HandingOver` message. It tells the client not to
@@ -29,7 +30,7 @@ pub(super) struct HandoverNotice {
 
 /// The preparations of a member that expects to become leader.
 #[derive(Debug)]
-pub(super) struct LeaderPreparation {
+struct LeaderPreparation {
     /// The registration id of the ingress subscription kept through the election, if there is one.
     registration_id: Option<i64>,
     /// The sessions whose clients have yet to be sent an `Invitation`, because their egress is not
@@ -37,67 +38,93 @@ pub(super) struct LeaderPreparation {
     uninvited: Vec<i64>,
 }
 
-impl Sessions {
+/// The state of the clients' part in a leadership transfer, on the old leader and on its successor.
+#[derive(Debug, Default)]
+pub(super) struct Handover {
+    notices: Vec<HandoverNotice>,
+    /// Set while this member expects to become leader.
+    ahead: Option<LeaderPreparation>,
+}
+
+impl Handover {
+    /// Returns whether a final message has yet to be sent to a client.
+    pub(super) const fn has_notices(&self) -> bool {
+        !self.notices.is_empty()
+    }
+
+    pub(super) const fn expects_to_lead(&self) -> bool {
+        self.ahead.is_some()
+    }
+
     /// Announces to clients that this leader is about to transfer leadership. The send is not
     /// retried: a client that misses it merely gives up sooner on the final `HandingOver` message.
-    pub(in crate::module) fn announce_transfer(&self) {
-        for session in self.by_id.values().filter(|session| session.is_open()) {
+    pub(super) fn announce(open: &OpenSessions, leadership_term_id: i64) {
+        for session in open.iter().filter(|session| session.is_open()) {
             session.egress.send(&HandingOver {
                 ingress_position: None,
-                ..handover_message(session, self.leadership_term_id)
+                ..handover_message(session, leadership_term_id)
             });
         }
     }
 
     /// Sends each client the final `HandingOver` message, once everything this leader accepted is
     /// committed. With `are_answers_pending`, clients are told not to resend unanswered requests.
-    pub(in crate::module) fn take_leave(&mut self, time: Time, are_answers_pending: bool) {
-        self.by_id.for_each_mut(|_, session| {
-            let word = handover_message(session, self.leadership_term_id);
+    pub(super) fn take_leave(
+        &mut self,
+        open: &mut OpenSessions,
+        leadership_term_id: i64,
+        are_answers_pending: bool,
+        now_ns: i64,
+    ) {
+        open.for_each_mut(|session| {
+            let word = handover_message(session, leadership_term_id);
             let pending = are_answers_pending.then_some(AnswersPending {
                 cluster_session_id: session.id,
-                leadership_term_id: self.leadership_term_id,
+                leadership_term_id,
                 ingress_position: session.taken.position,
             });
             if session.is_open() && !send_last(&session.egress, pending.as_ref(), &word) {
-                self.handover_notices.push(HandoverNotice {
+                self.notices.push(HandoverNotice {
                     egress: std::mem::take(&mut session.egress),
                     response: session.response.clone(),
                     pending,
                     word,
-                    since_ns: time.mono_ns,
+                    since_ns: now_ns,
                 });
             }
         });
     }
 
     /// Retries unsent final messages until the leader heartbeat timeout, when clients stop waiting.
-    pub(in crate::module) fn retry_handover_notices(&mut self, time: Time) {
-        let (aeron, timeout_ns) = (&self.aeron, self.settings.leader_heartbeat_timeout_ns);
-        self.handover_notices.retain_mut(|farewell| {
-            let HandoverNotice {
-                egress,
-                pending,
-                word,
-                ..
-            } = farewell;
-            let is_done = match egress.poll(aeron, &farewell.response, word.cluster_session_id) {
+    /// Returns how many are no longer pending.
+    pub(super) fn retry_notices(&mut self, messenger: &Messenger, now_ns: i64) -> usize {
+        let timeout_ns = messenger.settings().leader_heartbeat_timeout_ns;
+        let before = self.notices.len();
+        self.notices.retain_mut(|notice| {
+            let (egress, word) = (&mut notice.egress, &notice.word);
+            let id = word.cluster_session_id;
+            let is_done = match egress.poll(messenger.aeron(), &notice.response, id) {
                 Ok(Progress::Absent) | Err(_) => true,
-                Ok(_) => send_last(egress, pending.as_ref(), word),
+                Ok(_) => send_last(egress, notice.pending.as_ref(), word),
             };
-            !is_done && !is_over(Some(farewell.since_ns), time.mono_ns, timeout_ns)
+            !is_done && !is_over(Some(notice.since_ns), now_ns, timeout_ns)
         });
+        before - self.notices.len()
     }
 
     /// Connects the egress of all open sessions in advance, because this follower expects to lead.
     /// The publications stay open through the election.
-    pub(in crate::module) fn get_ready(&mut self, registration_id: Option<i64>) {
-        let (aeron, cluster_id) = (&self.aeron, self.settings.cluster_id);
+    pub(super) fn get_ready(
+        &mut self,
+        open: &mut OpenSessions,
+        messenger: &Messenger,
+        registration_id: Option<i64>,
+    ) {
         let mut uninvited = Vec::new();
-        self.by_id.for_each_mut(|id, session| {
+        open.for_each_mut(|session| {
             if session.is_open() {
-                session.connect(aeron, cluster_id);
-                uninvited.push(id);
+                session.connect(messenger.aeron(), messenger.settings().cluster_id);
+                uninvited.push(session.id);
             }
         });
         self.ahead = Some(LeaderPreparation {
@@ -108,18 +135,18 @@ impl Sessions {
 
     /// Sends an `Invitation` to each client whose egress has connected. Returns the number of
     /// sessions that are no longer waiting for one.
-    pub(in crate::module) fn invite(&mut self) -> usize {
-        let Some(mut ahead) = self.ahead.take() else {
+    pub(super) fn invite(&mut self, open: &mut OpenSessions, messenger: &Messenger) -> usize {
+        let Some(ahead) = &mut self.ahead else {
             return 0;
         };
         let before = ahead.uninvited.len();
         ahead.uninvited.retain(|id| {
-            let Some(session) = self.by_id.get_mut(*id) else {
+            let Some(session) = open.get_mut(*id) else {
                 return false;
             };
-            match session.egress.poll(&self.aeron, &session.response, *id) {
+            match (session.egress).poll(messenger.aeron(), &session.response, *id) {
                 Ok(Progress::Connected) => (ahead.registration_id).is_some_and(|it| {
-                    let word = invitation(*id, None, it, self.settings.member_id);
+                    let word = invitation(*id, None, it, messenger.settings().member_id);
                     !session.egress.send(&word)
                 }),
                 Ok(Progress::Awaited | Progress::Added | Progress::NotConnected) => true,
@@ -128,26 +155,23 @@ impl Sessions {
                 Ok(Progress::Absent) | Err(_) => false,
             }
         });
-        let invited = before - ahead.uninvited.len();
-        self.ahead = Some(ahead);
-        invited
+        before - ahead.uninvited.len()
     }
 
     /// Confirms an earlier invitation to a client, now that this member is the leader.
-    pub(super) fn confirm_invitation(&self, session: &ClusterSession) {
+    pub(super) fn confirm_invitation(&self, session: &ClusterSession, messenger: &Messenger) {
         if let Some(it) = self.ahead.as_ref().and_then(|ahead| ahead.registration_id) {
-            let term = Some(self.leadership_term_id);
-            (session.egress).send(&invitation(session.id, term, it, self.settings.member_id));
+            let term = Some(messenger.leadership_term_id());
+            let member_id = messenger.settings().member_id;
+            (session.egress).send(&invitation(session.id, term, it, member_id));
         }
     }
 
     /// Ends the preparations to lead. Closes the egress publications unless this member is the
     /// leader.
-    pub(in crate::module) fn stand_down(&mut self) {
-        let leads = self.leader_member_id() == Some(self.settings.member_id);
-        if self.ahead.take().is_some() && !leads {
-            self.by_id
-                .for_each_mut(|_, session| session.egress.disconnect());
+    pub(super) fn stand_down(&mut self, open: &mut OpenSessions, messenger: &Messenger) {
+        if self.ahead.take().is_some() && !messenger.leads() {
+            open.for_each_mut(|session| session.egress.disconnect());
         }
     }
 }

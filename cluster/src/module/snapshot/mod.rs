@@ -10,9 +10,10 @@
 mod content;
 mod restoring;
 mod service_recordings;
+mod snapshots;
 mod taking;
 
 pub(super) use content::load;
 pub(super) use restoring::{LoadedSnapshot, SnapshotLoader};
 pub(super) use service_recordings::ServiceRecordings;
-pub(super) use taking::{PendingSnapshot, SnapshotProgress};
+pub(super) use snapshots::Snapshots;

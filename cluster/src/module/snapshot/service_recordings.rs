@@ -27,6 +27,11 @@ pub(in crate::module) struct ServiceRecordings {
 }
 
 impl ServiceRecordings {
+    /// Returns whether `poll` has work although no snapshot is in progress.
+    pub(in crate::module) fn has_work(&self, node: &Node) -> bool {
+        self.was_taking || node.services.acks.has_recordings_of_aerons()
+    }
+
     /// Adds new recordings to `garbage`, the list of recordings that may have to be deleted, and
     /// schedules their deletion when the snapshot ends. Those of a complete snapshot stay, because
     /// the recording log names them.

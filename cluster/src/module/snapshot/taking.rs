@@ -6,7 +6,6 @@ use taranis_runtime::retry_backoff::RetryBackoff;
 use super::content::{Content, Pieces};
 use crate::{
     codecs::service::ServiceAck,
-    login::ArchiveLogin,
     module::{
         archive_link::{END_BACKOFF, Request},
         error::ModuleError,
@@ -103,7 +102,7 @@ impl PendingSnapshot {
         node: &mut Node,
         sessions: &Sessions,
         files: &mut ModuleFiles,
-        (archive, is_replay): (&ArchiveLogin, bool),
+        is_replay: bool,
     ) -> Result<SnapshotProgress, ModuleError> {
         if self.awaits_acks() && self.is_over(node, is_replay) {
             return Err(self.given_up(node));
@@ -120,7 +119,7 @@ impl PendingSnapshot {
                 return Ok(SnapshotProgress::InProgress { holds: false });
             };
             let set = set_of(self.at, &acks)?;
-            let (aeron, now) = (&node.aeron, node.now);
+            let (aeron, archive, now) = (&node.aeron, &node.local_login, node.now);
             let stream_id = node.context.snapshot_stream_id.unwrap_or(MODULE_STREAM);
             let stream = (&*node.context.snapshot_channel, stream_id);
             let owner = Some(node.context.snapshot_owner());

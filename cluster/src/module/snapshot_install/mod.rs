@@ -18,20 +18,28 @@ mod partial_copy;
 
 use std::mem;
 
-use taranis_runtime::cycle::Cycle;
-
 pub(super) use note::NoteFile;
 use note::Source;
-pub(super) use offer::SnapshotMessage;
 use partial_copy::PartialCopy;
 
 pub(crate) use offer::{BackupInfo, Offer};
 
-use super::{copying::Copy, error::ModuleError, member::Member, replication::Origin};
+use crate::module::{
+    component::{Component, Due, needs},
+    control::{Activity, Control},
+    copying::Copy,
+    election_state::Election,
+    error::ModuleError,
+    events::{Event, Outbox},
+    files::ModuleFiles,
+    node::Node,
+    peers::Peers,
+    replication::Origin,
+};
 use crate::{
     client::PROTOCOL_VERSION,
     codecs::backup::BackupQuery,
-    election::{Input, Outcome, State, Ticket, To},
+    election::{Effect, Input, Outcome, Ticket, To},
     recording_log::{Part, SnapshotSet, Stamp},
 };
 
@@ -39,6 +47,15 @@ use crate::{
 const AGAIN_NS: i64 = 500_000_000;
 /// The maximum wait for the archive to delete the replaced recordings.
 const PURGING_NS: i64 = 5_000_000_000;
+
+needs! {
+    node: &'a mut Node,
+    files: &'a mut ModuleFiles,
+    peers: &'a mut Peers,
+    control: &'a mut Control,
+    outbox: &'a mut Outbox,
+    election: &'a Election,
+}
 
 /// A member's snapshot install state, which outlives a single attempt.
 #[derive(Debug)]
@@ -80,21 +97,6 @@ enum Step {
     Taken,
 }
 
-impl SnapshotInstaller {
-    pub(super) fn new(file: &mut NoteFile) -> Self {
-        Self {
-            under_way: None,
-            begun: PartialCopy::found_in(file),
-            told: None,
-        }
-    }
-
-    /// Whether an install is in progress.
-    pub(super) const fn is_busy(&self) -> bool {
-        self.under_way.is_some()
-    }
-}
-
 impl SnapshotInstall {
     fn leader_in_term(&self) -> (i64, i64) {
         (self.leader.into(), self.leadership_term_id)
@@ -115,153 +117,162 @@ impl SnapshotInstall {
     }
 }
 
-impl Member {
-    /// Starts replacing this member's log with the leader's newest snapshot, which must be at or
-    /// after `committed`.
-    pub(super) fn begin_snapshot_install(&mut self, ticket: Ticket, leader: i32, committed: i64) {
-        self.snapshot_install.under_way = Some(SnapshotInstall {
-            ticket,
-            leader,
-            leadership_term_id: self.common.leadership_term_id,
-            committed,
-            step: Step::Ask(0, None),
-        });
+impl Component for SnapshotInstaller {
+    type Needs<'a> = Needs<'a>;
+
+    const OUTLIVES_FILES: bool = true;
+
+    fn new(needs: &mut Needs<'_>) -> Self {
+        Self {
+            under_way: None,
+            begun: PartialCopy::found_in(&mut needs.files.snapshot_install),
+            told: None,
+        }
     }
 
-    /// Whether an install has finished and the node must restart.
-    pub(super) fn needs_restart(&self) -> bool {
-        let snapshot_install = self.snapshot_install.under_way.as_ref();
-        snapshot_install.is_some_and(|snapshot_install| matches!(snapshot_install.step, Step::Done))
+    fn due(&self, needs: &Needs<'_>) -> Due {
+        Due::busy_if(
+            self.under_way.is_some() || !self.begun.is_checked() || self.is_unneeded(needs),
+        )
     }
 
-    /// Whether an install has written files that the election does not know. The member then takes
-    /// no part in the cluster until it restarts.
-    pub(super) fn has_new_files(&self) -> bool {
-        self.snapshot_install
-            .under_way
-            .as_ref()
-            .is_some_and(SnapshotInstall::has_named)
-    }
-
-    /// Runs one duty cycle of a member whose files an install has replaced.
-    pub(super) fn finish_snapshot_install(
-        &mut self,
-        cycle: &mut Cycle<'_>,
-    ) -> Result<usize, ModuleError> {
-        self.files.work(cycle)?;
-        while self.files.next_done().is_some() {}
-        let work = self.node.archive.poll(&mut self.node.faults)?;
-        self.poll_snapshot_install(cycle);
-        self.poll_garbage(true);
-        self.has_ended = self.needs_restart();
-        Ok(work)
-    }
-
-    /// Does one duty cycle's work on the snapshot install.
-    pub(super) fn poll_snapshot_install(&mut self, cycle: &mut Cycle<'_>) {
-        let begun = &mut self.snapshot_install.begun;
-        begun.check(&mut self.node.archive, &mut self.files.snapshot_install);
-        let Some(mut snapshot_install) = self.snapshot_install.under_way.take() else {
-            if !begun.is_empty() && begun.is_checked() && matches!(self.state, State::Closed(_)) {
-                // The member has joined its cluster without the partial copy.
-                self.discard_partial_copy();
+    fn poll(&mut self, needs: &mut Needs<'_>) -> Result<usize, ModuleError> {
+        (self.begun).check(&mut needs.node.archive, &mut needs.files.snapshot_install);
+        let Some(mut install) = self.under_way.take() else {
+            let is_unneeded = self.is_unneeded(needs);
+            if is_unneeded {
+                self.discard_partial_copy(needs.files);
             }
-            return;
+            return Ok(is_unneeded.into());
         };
-        let step = mem::replace(&mut snapshot_install.step, Step::Taken);
-        match self.advance_install(&snapshot_install, step) {
-            Ok(step) => {
-                snapshot_install.step = step;
-                self.snapshot_install.under_way = Some(snapshot_install);
-            }
+        let step = mem::replace(&mut install.step, Step::Taken);
+        let before = mem::discriminant(&step);
+        match self.advance_install(&install, step, needs) {
+            Ok(step) => install.step = step,
             Err(error) => {
-                let ticket = snapshot_install.ticket;
-                self.snapshot_install.begun.on_failure(&error);
-                self.node.report(error);
-                self.step(cycle, Input::Done(ticket, Outcome::Failed));
+                self.begun.on_failure(&error);
+                needs.node.report(error);
+                (needs.outbox).submit(Input::Done(install.ticket, Outcome::Failed));
+                return Ok(1);
             }
         }
+        let has_advanced = mem::discriminant(&install.step) != before;
+        needs
+            .control
+            .set(Activity::FilesReplaced, install.has_named());
+        (needs.control).set(Activity::Installed, matches!(install.step, Step::Done));
+        self.under_way = Some(install);
+        Ok(has_advanced.into())
     }
 
-    /// Abandons the install in progress, because an election begins.
-    pub(super) fn give_up_snapshot_install(&mut self) {
-        self.snapshot_install.under_way = None;
+    /// The attempt is abandoned, and what it has copied is kept.
+    fn on_election(&mut self, _: i64, _: &mut Needs<'_>) {
+        self.under_way = None;
     }
 
-    fn discard_partial_copy(&mut self) {
-        let recordings = self
-            .snapshot_install
-            .begun
-            .forget(&mut self.files.snapshot_install);
-        self.delete_copies(recordings);
-    }
-
-    /// Schedules the recordings of abandoned copies for deletion. Their replications stop when
-    /// their `Order` handles are dropped.
-    pub(super) fn delete_copies(&mut self, recordings: Vec<i64>) {
-        self.files.garbage.discard(recordings);
-    }
-
-    /// Deletes unused recordings. A recording that the archive refuses to delete is left in place.
-    pub(super) fn delete_leftovers(&mut self) {
-        self.poll_garbage(!self.control.is_taking());
-    }
-
-    fn poll_garbage(&mut self, may_delete: bool) {
-        let (node, files) = (&mut self.node, &mut self.files);
-        let log = (&files.log, may_delete);
-        if let Err(error) = files.garbage.poll(&mut node.archive, log, node.now.mono_ns) {
-            node.report(error);
+    fn on_event(&mut self, event: &Event, needs: &mut Needs<'_>) -> Result<(), ModuleError> {
+        match *event {
+            Event::Effect(Effect::TakeSnapshot {
+                ticket,
+                leader,
+                committed,
+            }) => {
+                self.under_way = Some(SnapshotInstall {
+                    ticket,
+                    leader,
+                    leadership_term_id: needs.election.common().leadership_term_id,
+                    committed,
+                    step: Step::Ask(0, None),
+                });
+            }
+            Event::BackupInfo(ref told) => self.told = Some(told.clone()),
+            _ => {}
         }
+        Ok(())
+    }
+}
+
+impl SnapshotInstaller {
+    /// Whether the member has joined its cluster without the partial copy that it has.
+    fn is_unneeded(&self, needs: &Needs<'_>) -> bool {
+        !self.begun.is_empty() && self.begun.is_checked() && needs.election.is_closed()
+    }
+
+    /// Schedules the recordings of the partial copy for deletion. Their replications stop when
+    /// their `Order` handles are dropped.
+    fn discard_partial_copy(&mut self, files: &mut ModuleFiles) {
+        let recordings = self.begun.forget(&mut files.snapshot_install);
+        files.garbage.discard(recordings);
+    }
+
+    /// Takes the leader's response to the last query, if it has arrived.
+    fn take_offer(
+        &mut self,
+        install: &SnapshotInstall,
+        correlation_id: Option<i64>,
+        node: &Node,
+    ) -> Result<Option<Offer>, ModuleError> {
+        let told = self.told.take();
+        let Some(told) = told.filter(|told| Some(told.correlation_id) == correlation_id) else {
+            return Ok(None);
+        };
+        let (member, leader) = (node.own.id, install.leader);
+        let offer = told.into_offer(node.context.service_count, install.committed);
+        let offer = offer.map_err(|what| ModuleError::SnapshotNotTaken { leader, what })?;
+        let log_position = offer.at.log_position;
+        tracing::info!(
+            member,
+            leader,
+            log_position,
+            "the leader's log no longer has the data that this node needs, so its snapshot is copied and replaces this node's log"
+        );
+        Ok(Some(offer))
     }
 
     fn advance_install(
         &mut self,
-        snapshot_install: &SnapshotInstall,
+        install: &SnapshotInstall,
         step: Step,
+        needs: &mut Needs<'_>,
     ) -> Result<Step, ModuleError> {
-        let now_ns = self.node.now.mono_ns;
+        let now_ns = needs.node.now.mono_ns;
         Ok(match step {
             // Wait for the search for orphaned snapshot recordings. It could mistake a copy for an
             // orphan, and after the install it would miss the old orphans.
-            step @ Step::Ask(..) if self.orphans.is_busy() => step,
+            step @ Step::Ask(..) if needs.control.has(Activity::OrphanSearch) => step,
             // Wait until the recordings that the previous process listed have been looked up in the
             // archive. Otherwise one of them could be mistaken for a new copy.
-            step @ Step::Ask(..) if !self.files.garbage.is_checked() => step,
-            step @ Step::Ask(..) if !self.snapshot_install.begun.is_checked() => step,
+            step @ Step::Ask(..) if !needs.files.garbage.is_checked() => step,
+            step @ Step::Ask(..) if !self.begun.is_checked() => step,
             Step::Ask(asked_ns, correlation_id) => {
-                let begun = self.snapshot_install.begun.source();
-                match self.take_offer(snapshot_install, correlation_id)? {
-                    Some(offer)
-                        if begun.is_none_or(|it| it == snapshot_install.source_of(&offer)) =>
-                    {
-                        self.begin_copy(snapshot_install, offer, Vec::new())?
+                let begun = self.begun.source();
+                match self.take_offer(install, correlation_id, needs.node)? {
+                    Some(offer) if begun.is_none_or(|it| it == install.source_of(&offer)) => {
+                        self.begin_copy(install, offer, Vec::new(), needs)?
                     }
                     // The leader has deleted the snapshot that was partly copied.
                     Some(_) => {
-                        self.discard_partial_copy();
+                        self.discard_partial_copy(needs.files);
                         Step::Ask(0, None)
                     }
                     None if correlation_id.is_some() && now_ns < asked_ns + AGAIN_NS => {
                         Step::Ask(asked_ns, correlation_id)
                     }
-                    None => Step::Ask(now_ns, Some(self.ask_for_snapshots(snapshot_install)?)),
+                    None => Step::Ask(now_ns, Some(self.ask_for_snapshots(install, needs)?)),
                 }
             }
             Step::Copy(offer, parts, copy) => {
-                self.advance_copy(snapshot_install, offer, parts, copy)?
+                self.advance_copy(install, offer, parts, copy, needs)?
             }
-            Step::Note(offer, parts, log) => self.name(offer, parts, log),
-            Step::Write(before) if self.files.log.has_written_snapshots() => {
-                self.snapshot_install
-                    .begun
-                    .forget(&mut self.files.snapshot_install);
+            Step::Note(offer, parts, log) => Self::name(offer, parts, log, needs),
+            Step::Write(before) if needs.files.log.has_written_snapshots() => {
+                self.begun.forget(&mut needs.files.snapshot_install);
                 // The replays that were kept for services belong to the old log.
-                self.node.replays = super::replays::Replays::default();
-                self.files.garbage.discard(before);
+                needs.node.replays = super::replays::Replays::default();
+                needs.files.garbage.discard(before);
                 Step::Purge(now_ns.saturating_add(PURGING_NS))
             }
-            Step::Purge(until_ns) if now_ns < until_ns && self.files.garbage.has_unwanted() => {
+            Step::Purge(until_ns) if now_ns < until_ns && needs.files.garbage.has_unwanted() => {
                 Step::Purge(until_ns)
             }
             Step::Purge(_) => Step::Done,
@@ -273,25 +284,27 @@ impl Member {
     /// for the newest. Returns the correlation id.
     fn ask_for_snapshots(
         &mut self,
-        snapshot_install: &SnapshotInstall,
+        install: &SnapshotInstall,
+        needs: &mut Needs<'_>,
     ) -> Result<i64, ModuleError> {
-        let begun = self.snapshot_install.begun.source();
-        let begun = begun.filter(|it| it.leader == snapshot_install.leader_in_term());
+        let begun = self.begun.source();
+        let begun = begun.filter(|it| it.leader == install.leader_in_term());
         if begun.is_none() {
-            self.discard_partial_copy();
+            self.discard_partial_copy(needs.files);
         }
-        let correlation_id = self.node.aeron.next_correlation_id();
-        let channel = format!("aeron:udp?endpoint={}", self.node.own.consensus);
+        let correlation_id = needs.node.aeron.next_correlation_id();
+        let channel = format!("aeron:udp?endpoint={}", needs.node.own.consensus);
         let query = BackupQuery {
             correlation_id,
-            response_stream_id: self.node.context.consensus_stream_id,
+            response_stream_id: needs.node.context.consensus_stream_id,
             version: PROTOCOL_VERSION,
             log_position: Some(begun.map_or(i64::MAX, |begun| begun.log_position)),
             response_channel: &channel,
             encoded_credentials: &[],
         };
-        self.peers
-            .send_message(To::Member(snapshot_install.leader), &query)?;
+        needs
+            .peers
+            .send_message(To::Member(install.leader), &query)?;
         Ok(correlation_id)
     }
 
@@ -299,40 +312,42 @@ impl Member {
     /// to it.
     fn begin_copy(
         &mut self,
-        snapshot_install: &SnapshotInstall,
+        install: &SnapshotInstall,
         offer: Offer,
         parts: Vec<Part>,
+        needs: &mut Needs<'_>,
     ) -> Result<Step, ModuleError> {
         let wanted = offer.recording(parts.len());
-        let leader = snapshot_install.leader;
-        let origin = Origin::of(leader, &mut self.node)?;
+        let leader = install.leader;
+        let origin = Origin::of(leader, needs.node)?;
         let origin = origin.ok_or(ModuleError::NotCopied {
             leader,
             recording_id: wanted.0,
             what: "has no source: there is no such member",
         })?;
-        let mut copy = Copy::for_member(&self.node, origin, wanted);
-        if let Some(recording_id) = self.snapshot_install.begun.own(wanted.0) {
-            let member = self.node.own.id;
+        let mut copy = Copy::for_member(needs.node, origin, wanted);
+        if let Some(recording_id) = self.begun.own(wanted.0) {
+            let member = needs.node.own.id;
             tracing::info!(member, recording_id, "resuming an interrupted copy");
-            copy.resume(self.node.archive.archive_id(), recording_id);
+            copy.resume(needs.node.archive.archive_id(), recording_id);
         }
         Ok(Step::Copy(offer, parts, Box::new(copy)))
     }
 
     fn advance_copy(
         &mut self,
-        snapshot_install: &SnapshotInstall,
+        install: &SnapshotInstall,
         offer: Offer,
         mut parts: Vec<Part>,
         mut copy: Box<Copy>,
+        needs: &mut Needs<'_>,
     ) -> Result<Step, ModuleError> {
-        let (node, begun) = (&mut self.node, &mut self.snapshot_install.begun);
+        let (node, begun) = (&mut *needs.node, &mut self.begun);
         let archive = (&mut node.archive, &mut node.signals);
         let copied = copy.poll(archive, node.aeron.counters(), node.now.mono_ns);
         if let Some(own) = copy.recording_id() {
             let (theirs, _) = offer.recording(parts.len());
-            begun.add(snapshot_install.source_of(&offer), theirs, own);
+            begun.add(install.source_of(&offer), theirs, own);
         }
         if copy.has_grown() {
             begun.on_growth();
@@ -351,16 +366,16 @@ impl Member {
         if offer.is_seed() && parts.len() == offer.parts.len() {
             return Ok(Step::Note(offer, parts, None));
         }
-        self.begin_copy(snapshot_install, offer, parts)
+        self.begin_copy(install, offer, parts, needs)
     }
 
     /// Makes the complete copy valid with a single write of the recording log.
-    fn name(&mut self, offer: Offer, parts: Vec<Part>, log: Option<i64>) -> Step {
-        let files = &mut self.files.log;
+    fn name(offer: Offer, parts: Vec<Part>, log: Option<i64>, needs: &mut Needs<'_>) -> Step {
+        let files = &mut needs.files.log;
         let mut before = files.recordings_before(i64::MAX);
-        before.extend(self.node.recording.id());
+        before.extend(needs.node.recording.id());
         let successor = log.or_else(|| parts.first().map(|part| part.recording_id));
-        if !self.files.garbage.prepare_replacement(&before, successor) {
+        if !needs.files.garbage.prepare_replacement(&before, successor) {
             return Step::Note(offer, parts, log);
         }
         let set = SnapshotSet {

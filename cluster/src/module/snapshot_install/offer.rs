@@ -1,44 +1,14 @@
 //! The exchange in which one member describes its newest snapshot to another. It uses Aeron's
 //! messages for backup nodes (08 §1.8, 09 §18).
 
-use taranis_transport::uri::{ChannelUri, keys};
-
-use super::SnapshotInstall;
 use crate::{
-    codecs::{
-        backup::{BackupResponse, Snapshot},
-        ingress::ChallengeResponse,
-    },
-    election::To,
-    evidence::Rank,
-    module::{
-        error::ModuleError,
-        member::Member,
-        sessions::{NodeRequest, RequestKind},
-    },
+    codecs::backup::{BackupResponse, Snapshot},
     recording_log::{Part, layout::NO_SERVICE},
     snapshot::At,
 };
 
 /// The maximum number of snapshot entries read from one response.
 const SNAPSHOTS_MAX: usize = 64;
-
-/// A received request or response about snapshots.
-#[derive(Clone, Debug)]
-pub(in crate::module) enum SnapshotMessage {
-    Asked(NodeRequest),
-    /// A requester's response to an authentication challenge.
-    Proved(Proof),
-    BackupInfo(BackupInfo),
-}
-
-/// A response to an authentication challenge.
-#[derive(Clone, Debug)]
-pub(in crate::module) struct Proof {
-    correlation_id: i64,
-    session_id: i64,
-    encoded_credentials: Vec<u8>,
-}
 
 /// An owned copy of a `BackupResponse`, which describes a member's log and snapshots.
 #[derive(Clone, Debug, Default)]
@@ -66,20 +36,6 @@ pub(crate) struct Offer {
     pub(crate) log_recording_id: i64,
 }
 
-impl SnapshotMessage {
-    pub(in crate::module) fn proved(response: &ChallengeResponse<'_>) -> Self {
-        Self::Proved(Proof {
-            correlation_id: response.correlation_id,
-            session_id: response.cluster_session_id,
-            encoded_credentials: response.encoded_credentials.to_vec(),
-        })
-    }
-
-    pub(in crate::module) fn told(response: &BackupResponse<'_>) -> Self {
-        Self::BackupInfo(BackupInfo::of(response))
-    }
-}
-
 impl Offer {
     /// Returns the recording to copy after `copied` parts, with a stop position unless it is copied
     /// whole.
@@ -93,16 +49,6 @@ impl Offer {
     /// Whether an operator started a new log from this snapshot, so that no log precedes it.
     pub(crate) const fn is_seed(&self) -> bool {
         self.at.log_position == 0
-    }
-}
-
-impl Proof {
-    fn message(&self) -> ChallengeResponse<'_> {
-        ChallengeResponse {
-            correlation_id: self.correlation_id,
-            cluster_session_id: self.session_id,
-            encoded_credentials: &self.encoded_credentials,
-        }
     }
 }
 
@@ -162,80 +108,6 @@ impl BackupInfo {
             parts,
             log_recording_id: self.log_recording_id,
         })
-    }
-}
-
-impl Member {
-    /// Takes the leader's response to the last query, if it has arrived.
-    pub(super) fn take_offer(
-        &mut self,
-        snapshot_install: &SnapshotInstall,
-        correlation_id: Option<i64>,
-    ) -> Result<Option<Offer>, ModuleError> {
-        let told = self.snapshot_install.told.take();
-        let Some(told) = told.filter(|told| Some(told.correlation_id) == correlation_id) else {
-            return Ok(None);
-        };
-        let services = self.node.context.service_count;
-        let offer = told.into_offer(services, snapshot_install.committed);
-        let offer = offer.map_err(|what| ModuleError::SnapshotNotTaken {
-            leader: snapshot_install.leader,
-            what,
-        })?;
-        let (member, leader) = (self.node.own.id, snapshot_install.leader);
-        let log_position = offer.at.log_position;
-        tracing::info!(
-            member,
-            leader,
-            log_position,
-            "the leader's log no longer has the data that this node needs, so its snapshot is copied and replaces this node's log"
-        );
-        Ok(Some(offer))
-    }
-
-    /// Answers queries and stores responses about snapshots. Members are answered on their existing
-    /// consensus streams. Any other requester is a backup or standby node.
-    pub(in crate::module) fn poll_snapshot_messages(&mut self) -> Result<(), ModuleError> {
-        while let Some(heard) = self.peers.next_snapshot_message() {
-            match heard {
-                SnapshotMessage::BackupInfo(told) => self.snapshot_install.told = Some(told),
-                SnapshotMessage::Asked(question) => {
-                    match (self.member_at(&question), &question.request_kind) {
-                        (Some(id), RequestKind::Backup { up_to }) => {
-                            // If an operator started this log from a snapshot and the log's start
-                            // is unpurged, offer that snapshot, because the start of the log is
-                            // useless without it.
-                            let is_seed = self.files.log.is_seeded() && self.common.log_start == 0;
-                            let up_to = if is_seed { 0 } else { *up_to };
-                            if let Some(newest) = self.files.log.snapshot() {
-                                let (term, position) =
-                                    (newest.leadership_term_id, newest.log_position);
-                                self.purge_holds
-                                    .on_snapshot_request(id, Rank { term, position });
-                            }
-                            let log = self.backup_view();
-                            let answer = log.answer(question.correlation_id, up_to);
-                            self.peers.send_bytes(To::Member(id), &answer)?;
-                        }
-                        _ => self.sessions.on_node_request(question, self.time()),
-                    }
-                }
-                SnapshotMessage::Proved(response) => {
-                    let time = self.time();
-                    let response = response.message();
-                    self.sessions.on_challenge_response(&response, time);
-                }
-            }
-        }
-        Ok(())
-    }
-
-    fn member_at(&self, question: &NodeRequest) -> Option<i32> {
-        let channel = ChannelUri::parse(&question.response_channel).ok()?;
-        let endpoint = channel.get(keys::ENDPOINT)?;
-        let mut others = self.node.members.others(self.node.own.id);
-        let asking = others.find(|other| other.consensus == endpoint);
-        asking.map(|other| other.id)
     }
 }
 

@@ -1,12 +1,17 @@
 //! The leader's catch-up replays, which send followers the part of the log that they have missed
 //! (09 §13.6).
 
+use std::collections::BTreeMap;
+
 use taranis_archive::client::Replay;
 use taranis_runtime::retry_backoff::RetryBackoff;
 
+use crate::election::Effect;
 use crate::module::{
     channels,
+    component::{Component, Due, needs},
     error::ModuleError,
+    events::Event,
     node::Node,
     orders::{Kind, Order},
 };
@@ -14,9 +19,17 @@ use crate::module::{
 /// The backoff after the archive has refused or lost a replay.
 const BACKOFF: RetryBackoff = RetryBackoff::new(100_000_000, 500_000_000);
 
+needs! {
+    node: &'a mut Node,
+}
+
 /// The leader's catch-up replays, at most one per follower.
 #[derive(Debug, Default)]
-pub(in crate::module) struct Catchups(Vec<Catchup>);
+pub(in crate::module) struct Catchups {
+    replays: Vec<Catchup>,
+    /// The endpoints of the followers that have requested a catch-up, by member id.
+    endpoints: BTreeMap<i32, String>,
+}
 
 #[derive(Debug)]
 struct Catchup {
@@ -30,18 +43,78 @@ struct Catchup {
     asked_ns: i64,
 }
 
+impl Component for Catchups {
+    type Needs<'a> = Needs<'a>;
+
+    fn new(_: &mut Needs<'_>) -> Self {
+        Self::default()
+    }
+
+    fn due(&self, needs: &Needs<'_>) -> Due {
+        let is_running = |catchup: &Catchup| needs.node.archive.is_running(&catchup.order);
+        Due::busy_if(!self.replays.iter().all(is_running))
+    }
+
+    /// Starts the replays, and repeats one that fails while its follower still waits for it. For
+    /// example, the driver refuses a replay while it closes the previous one to the same endpoint.
+    fn poll(&mut self, needs: &mut Needs<'_>) -> Result<usize, ModuleError> {
+        let node = &mut *needs.node;
+        let now_ns = node.now.mono_ns;
+        let timeout_ns = node.context.leader_heartbeat_timeout.0;
+        let mut failed = 0;
+        self.replays.retain_mut(|catchup| {
+            let Err(error) = catchup.poll(node) else {
+                return true;
+            };
+            failed += 1;
+            if now_ns - catchup.asked_ns >= timeout_ns {
+                node.report(error);
+                return false;
+            }
+            let (member, follower) = (node.own.id, catchup.member);
+            tracing::info!(member, follower, "retrying a catch-up replay: {error}");
+            catchup.order = Order::new(Kind::Replay);
+            catchup.backoff.failed(now_ns);
+            true
+        });
+        Ok(failed)
+    }
+
+    fn on_election(&mut self, _: i64, _: &mut Needs<'_>) {
+        self.replays.clear();
+    }
+
+    fn on_event(&mut self, event: &Event, needs: &mut Needs<'_>) -> Result<(), ModuleError> {
+        match *event {
+            Event::CatchupEndpoint {
+                member,
+                ref endpoint,
+            } if needs.node.members.get(member).is_some() => {
+                self.endpoints.insert(member, endpoint.clone());
+            }
+            Event::Effect(Effect::StartCatchup { member, position }) => {
+                let started = self.start(needs.node, member, position);
+                needs.node.faults.extend(started.err());
+            }
+            Event::Effect(Effect::StopCatchup { member }) => {
+                self.replays.retain(|catchup| catchup.member != member);
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
 impl Catchups {
     /// Starts a replay from `position` to a member's endpoint, replacing any earlier one.
-    pub(in crate::module) fn start(
-        &mut self,
-        node: &Node,
-        (member, endpoint): (i32, &str),
-        position: i64,
-    ) -> Result<(), ModuleError> {
-        self.stop(member);
+    fn start(&mut self, node: &Node, member: i32, position: i64) -> Result<(), ModuleError> {
+        let Some(endpoint) = self.endpoints.get(&member) else {
+            return Ok(());
+        };
+        self.replays.retain(|catchup| catchup.member != member);
         let template = &node.context.follower_catchup_channel;
         let session_id = node.log.session_id;
-        self.0.push(Catchup {
+        self.replays.push(Catchup {
             member,
             channel: channels::catchup_replay(template, endpoint, session_id, member)?,
             position,
@@ -50,37 +123,6 @@ impl Catchups {
             asked_ns: node.now.mono_ns,
         });
         Ok(())
-    }
-
-    /// Stops the replay to a member.
-    pub(in crate::module) fn stop(&mut self, member: i32) {
-        self.0.retain(|catchup| catchup.member != member);
-    }
-
-    /// Stops all catch-up replays.
-    pub(in crate::module) fn stop_all(&mut self) {
-        self.0.clear();
-    }
-
-    /// Starts the replays, and repeats one that fails while its follower still waits for it. For
-    /// example, the driver refuses a replay while it closes the previous one to the same endpoint.
-    pub(in crate::module) fn poll(&mut self, node: &mut Node) {
-        let now_ns = node.now.mono_ns;
-        let timeout_ns = node.context.leader_heartbeat_timeout.0;
-        self.0.retain_mut(|catchup| match catchup.poll(node) {
-            Ok(()) => true,
-            Err(error) if now_ns - catchup.asked_ns < timeout_ns => {
-                let (member, follower) = (node.own.id, catchup.member);
-                tracing::info!(member, follower, "retrying a catch-up replay: {error}");
-                catchup.order = Order::new(Kind::Replay);
-                catchup.backoff.failed(now_ns);
-                true
-            }
-            Err(error) => {
-                node.report(error);
-                false
-            }
-        });
     }
 }
 

@@ -78,6 +78,7 @@ impl World {
             context,
             archive: ArchiveLink::new(session),
             login: crate::login::ArchiveLogin::default(),
+            local_login: crate::login::ArchiveLogin::default(),
             services,
             recording: LogRecording::stopped(ARCHIVE_ID, Some(0), stop_position),
             log: Log::default(),

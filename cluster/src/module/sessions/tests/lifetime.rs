@@ -1,9 +1,9 @@
 //! Tests of how sessions close (09 §6.1, §6.4).
 
-use super::world::{TERM, World};
+use super::world::{IPC, TERM, World};
 use crate::{
-    codecs::{CloseReason, ingress::SessionCloseRequest},
-    module::sessions::{SessionRole, SessionState},
+    codecs::{CloseReason, ingress::SessionCloseRequest, log::SessionOpenEvent},
+    module::sessions::{SessionRole, SessionState, check::SLICE},
 };
 
 const NOTHING: [&str; 0] = [];
@@ -140,4 +140,38 @@ fn a_session_whose_ingress_image_is_lost_ends_before_anything_later_of_it_is_rea
     assert_eq!(events.len(), 1, "{events:?}");
     assert!(events[0].1.contains("close_reason: Timeout"), "{events:?}");
     assert_eq!(world.sessions.timed_out_clients(), 1);
+}
+
+#[test]
+fn many_sessions_time_out_in_slices() {
+    let mut world = World::leader("sessions-slices");
+    world.events();
+    let count = 2 * SLICE + 1;
+    for cluster_session_id in (1..).take(count) {
+        let event = SessionOpenEvent {
+            leadership_term_id: TERM,
+            correlation_id: 1,
+            cluster_session_id,
+            timestamp: 0,
+            response_stream_id: 102,
+            response_channel: IPC,
+            encoded_principal: &[],
+        };
+        world.sessions.on_session_open(&event, 0);
+    }
+    for left in [SLICE + 1, 1, 0] {
+        world.lead();
+        assert_eq!(world.sessions.len(), left);
+        assert_eq!(world.sessions.is_check_behind(), left > 0);
+    }
+    assert_eq!(world.events().len(), count);
+}
+
+#[test]
+fn an_open_session_needs_no_check_until_it_may_time_out() {
+    let mut world = World::leader("sessions-at-rest");
+    world.open(1);
+    assert!(world.sessions.awaits_check());
+    world.commit(world.log.position());
+    assert!(!world.sessions.awaits_check());
 }

@@ -9,7 +9,6 @@ use crate::codecs::{
     ingress::{AdminRequest, ChallengeResponse, SessionCloseRequest},
     resumption::{self, ResumeToken},
 };
-use crate::module::sessions::ids::SecretIds;
 
 /// Opens session 1 for `ann`, then switches to the publication of a client that has failed
 /// authentication.
@@ -118,7 +117,7 @@ fn nobody_gets_a_session_whose_client_has_not_been_told_of_the_new_leader() {
 #[test]
 fn a_wrong_or_missing_token_gets_no_session_of_a_taranis_client() {
     let mut world = World::leader("sessions-token");
-    world.sessions.secret_ids = Some(SecretIds::from_key([7; 32]));
+    world.sessions.ids.use_key([7; 32]);
     let id = world.open(resumption::marked(1));
     elect_again(&mut world);
     let right = world.sessions.get(id).unwrap().resume_token;
@@ -145,4 +144,21 @@ fn elect_again(world: &mut World) {
         let mut heard = world.heard().into_iter();
         heard.find(|it| it.starts_with("NewLeaderEvent"))
     });
+}
+
+#[test]
+fn a_truncated_token_is_reported() {
+    let mut world = World::leader("sessions-short-token");
+    let token = ResumeToken {
+        cluster_session_id: 1,
+        leadership_term_id: TERM,
+        token: Some(1),
+    };
+    world.offer(&taranis_runtime::sbe::Message::to_vec(&token)[..12]);
+    world.lead();
+    let faults = world.faults();
+    assert!(
+        matches!(&faults[..], [only] if only.starts_with("ingress message")),
+        "{faults:?}"
+    );
 }

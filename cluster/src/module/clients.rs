@@ -1,0 +1,90 @@
+//! Drives the session table's housekeeping, and carries it through elections (09 §6.3, §12).
+
+use super::{
+    component::{Component, Due, needs},
+    control::Control,
+    counters::ModuleCounters,
+    election_state::Election,
+    error::ModuleError,
+    events::Event,
+    node::Node,
+    sessions::Sessions,
+};
+
+needs! {
+    node: &'a mut Node,
+    sessions: &'a mut Sessions,
+    control: &'a mut Control,
+    counters: &'a ModuleCounters,
+    election: &'a Election,
+}
+
+/// The component that opens sessions, times them out, and sends their clients' events.
+#[derive(Debug)]
+pub(super) struct Clients;
+
+impl Needs<'_> {
+    fn may_append(&self) -> bool {
+        self.election.leads() && self.control.is_active()
+    }
+}
+
+impl Component for Clients {
+    type Needs<'a> = Needs<'a>;
+
+    fn new(_: &mut Needs<'_>) -> Self {
+        Self
+    }
+
+    fn due(&self, needs: &Needs<'_>) -> Due {
+        let (sessions, may_append) = (&*needs.sessions, needs.may_append());
+        if needs.control.is_reactivated() || may_append && sessions.is_check_behind() {
+            Due::Busy
+        } else if sessions.has_unsent_answers() || may_append && sessions.awaits_check() {
+            Due::Pending
+        } else if may_append && !sessions.is_empty() {
+            Due::Periodic
+        } else {
+            Due::Idle
+        }
+    }
+
+    fn poll(&mut self, needs: &mut Needs<'_>) -> Result<usize, ModuleError> {
+        let (may_append, time) = (needs.may_append(), needs.node.time());
+        let sessions = &mut *needs.sessions;
+        // The ingress was not polled in the meantime, so restart the session timeouts.
+        if needs.control.take_reactivated() && needs.election.leads() {
+            sessions.refresh(time.mono_ns);
+        }
+        let mut work = sessions.retry_handover_notices(time) + sessions.send_answers(time);
+        if may_append && let Some(log) = &mut needs.node.log.publisher {
+            work += sessions.check(log, time) + usize::from(sessions.is_check_behind());
+            needs.counters.set_timed_out(sessions.timed_out_clients());
+        }
+        Ok(work)
+    }
+
+    fn on_election(&mut self, log_position: i64, needs: &mut Needs<'_>) {
+        needs.sessions.prepare_for_election(log_position);
+    }
+
+    fn on_event(&mut self, event: &Event, needs: &mut Needs<'_>) -> Result<(), ModuleError> {
+        match *event {
+            Event::Elected {
+                leader,
+                leadership_term_id,
+            } if leader == needs.node.own.id => {
+                needs.sessions.lead(leadership_term_id, needs.node.time());
+            }
+            Event::Elected {
+                leader,
+                leadership_term_id,
+            } => {
+                needs.sessions.follow(leadership_term_id, leader);
+                needs.sessions.stand_down();
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}

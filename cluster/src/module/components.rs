@@ -1,0 +1,148 @@
+//! The one list of a member's components, from which their creation, polling, deadlines, election
+//! resets and event delivery are all generated.
+
+use taranis_runtime::clock::Now;
+
+use super::{
+    component::{Component, Due, Resources},
+    control::Activity,
+    error::ModuleError,
+    events::Event,
+    wake::Schedule,
+};
+
+/// The progress of one duty cycle through the components.
+#[derive(Debug, Default)]
+pub(super) struct Pass {
+    pub(super) is_slow_tick: bool,
+    /// Whether the simulator verifies that the member has no work. Idle components are then polled.
+    pub(super) is_audit: bool,
+    pub(super) work: usize,
+    /// The number of components that have had their turn.
+    done: usize,
+}
+
+impl Pass {
+    pub(super) fn new(is_slow_tick: bool, is_audit: bool) -> Self {
+        Self {
+            is_slow_tick,
+            is_audit,
+            ..Self::default()
+        }
+    }
+
+    #[inline]
+    fn poll<C: Component>(&mut self, it: &mut C, all: &mut Resources) -> Result<(), ModuleError> {
+        if !C::OUTLIVES_FILES && all.control.has(Activity::FilesReplaced) {
+            return Ok(());
+        }
+        let now = all.node.now;
+        let needs = &mut C::Needs::from(all);
+        let is_due = match it.due(needs) {
+            Due::Idle => self.is_audit,
+            Due::Periodic | Due::Pending => self.is_slow_tick,
+            Due::At(due_ns) | Due::By(due_ns) => now.mono_ns >= due_ns || self.is_audit,
+            Due::Busy => true,
+        };
+        if is_due || it.has_input(needs, now) {
+            self.work += it.poll(needs)?;
+        }
+        Ok(())
+    }
+}
+
+macro_rules! components {
+    ($($name:ident: $type:ty,)+) => {
+        /// All components of a member.
+        pub(super) struct Components {
+            $($name: $type,)+
+        }
+
+        impl Components {
+            pub(super) fn new(all: &mut Resources) -> Self {
+                Self {
+                    $($name: <$type as Component>::new(&mut (&mut *all).into()),)+
+                }
+            }
+
+            /// Returns whether work has arrived for any component.
+            #[inline]
+            pub(super) fn has_input(&mut self, all: &mut Resources, now: Now) -> bool {
+                $(self.$name.has_input(&mut (&mut *all).into(), now))||+
+            }
+
+            /// Adds each component's deadline to `schedule`.
+            pub(super) fn add_deadlines(&self, all: &mut Resources, schedule: &mut Schedule) {
+                $(schedule.add(Component::due(&self.$name, &(&mut *all).into()));)+
+            }
+
+            /// Polls the components that have work. Returns `false` as soon as one has filled the
+            /// outbox. The caller then empties it, and calls this again with the same `pass`.
+            pub(super) fn poll(
+                &mut self,
+                all: &mut Resources,
+                pass: &mut Pass,
+            ) -> Result<bool, ModuleError> {
+                let mut place = 0;
+                $(
+                    place += 1;
+                    if place > pass.done {
+                        pass.done = place;
+                        pass.poll(&mut self.$name, all)?;
+                        if !all.outbox.is_empty() {
+                            return Ok(false);
+                        }
+                    }
+                )+
+                Ok(true)
+            }
+
+            pub(super) fn on_election(&mut self, all: &mut Resources, log_position: i64) {
+                $(self.$name.on_election(log_position, &mut (&mut *all).into());)+
+            }
+
+            pub(super) fn on_event(
+                &mut self,
+                all: &mut Resources,
+                event: &Event,
+            ) -> Result<(), ModuleError> {
+                $(self.$name.on_event(event, &mut (&mut *all).into())?;)+
+                Ok(())
+            }
+        }
+    };
+}
+
+// Components are polled and informed in this order.
+components! {
+    tasks: super::tasks::RunningTasks,
+    history_check: super::term_history_check::HistoryCheck,
+    catchups: super::tasks::Catchups,
+    // A transfer decides whether the leader may still append in this duty cycle.
+    transfers: super::transfer::Transfers,
+    succession: super::succession::Succession,
+    log_reader: super::log_reader::LogReader,
+    service_appends: super::service_appends::ServiceAppends,
+    // At an election, the ingress ends an expected succession before the sessions are rolled back.
+    ingress: super::ingress::ClientIngress,
+    clients: super::clients::Clients,
+    // These three roll the module's state back in turn, so the oldest change is undone last.
+    snapshots: super::snapshot::Snapshots,
+    termination: super::termination::Terminator,
+    commands: super::toggles::Commands,
+    service_watch: super::service_watch::ServiceWatch,
+    connections: super::connections::Connections,
+    lag: super::lag::LagWatch,
+    held_log: super::held_log::HeldLog,
+    introductions: super::introductions::Introductions,
+    digests: super::digests::DigestExchange,
+    tools: super::tools::ToolQueries,
+    backups: super::backups::BackupQueries,
+    validation: super::node_control::Validation,
+    standby: super::standby::StandbySnapshots,
+    orphans: super::orphans::OrphanSearch,
+    retention: super::retention::LogRetention,
+    garbage: super::garbage::Collector,
+    // It comes last, because the others must not act on the files that it has replaced.
+    snapshot_install: super::snapshot_install::SnapshotInstaller,
+}

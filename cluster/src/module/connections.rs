@@ -1,0 +1,58 @@
+//! Keeps up the streams to the other members: the consensus publications, and the destinations of
+//! the log (09 §5.4, §13.1).
+
+use super::{
+    component::{Component, Due, needs},
+    election_state::Election,
+    error::ModuleError,
+    node::Node,
+    notices::Notices,
+    peers::Peers,
+    wake,
+};
+
+needs! {
+    node: &'a mut Node,
+    peers: &'a mut Peers,
+    notices: &'a mut Notices,
+    election: &'a Election,
+}
+
+/// The component that adds missing streams, repeats unsent messages, and logs missing members.
+#[derive(Debug)]
+pub(super) struct Connections;
+
+impl Component for Connections {
+    type Needs<'a> = Needs<'a>;
+
+    fn new(_: &mut Needs<'_>) -> Self {
+        Self
+    }
+
+    fn due(&self, needs: &Needs<'_>) -> Due {
+        let is_there = |member| needs.election.is_heard(member, needs.node.now.mono_ns);
+        if needs.peers.is_connecting(is_there) || needs.node.log.is_connecting(is_there) {
+            Due::Pending
+        } else {
+            Due::Periodic
+        }
+    }
+
+    fn poll(&mut self, needs: &mut Needs<'_>) -> Result<usize, ModuleError> {
+        let (election, node) = (needs.election, &mut *needs.node);
+        let (now_ns, report) = (node.now.mono_ns, &mut node.faults);
+        let is_there = |member| election.is_heard(member, now_ns);
+        if wake::is_new(election.common().since_ns, now_ns) {
+            needs.peers.probe_tails(now_ns);
+        }
+        needs.notices.look(now_ns, is_there);
+        (needs.peers).connect(&node.aeron, now_ns, is_there, report, needs.notices);
+        needs.peers.send_again(&node.catchup_endpoint)?;
+        node.log.settle_changes(report);
+        node.log.reach_followers(now_ns, is_there, report);
+        Ok(0)
+    }
+
+    /// The consensus streams outlast elections, and the `Prepare` task closes those of the log.
+    fn on_election(&mut self, _: i64, _: &mut Needs<'_>) {}
+}

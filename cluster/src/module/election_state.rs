@@ -1,0 +1,187 @@
+//! The election's state as the consensus module holds it. Only [`Election::step`] changes it.
+
+use super::{component::Due, node::Node, tools::NOBODY, wake::Schedule};
+use crate::{
+    election::{
+        Closed, Common, Deadlines, Effect, Effects, ExecutorInput, Following, Image, Input,
+        Leading, Recovered, Settings, StartOptions, State, StepInputs, step_any,
+    },
+    recorded::Recorded,
+};
+
+/// The election state machine, and what decides when it needs a tick.
+pub(super) struct Election {
+    settings: Settings,
+    common: Common,
+    state: State,
+    effects: Effects,
+    /// What the last tick saw, or `None` if an input or a state change has come since.
+    ticked: Option<Observed>,
+    ticked_ns: i64,
+    /// `None` during an election, and while a tick is needed anyway.
+    deadlines: Option<Deadlines>,
+}
+
+/// The facts to whose changes a tick of an established leader or follower reacts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Observed {
+    recorded: Recorded,
+    is_recording: bool,
+    image: Option<Image>,
+    /// The consumed position, while the end of the term waits for it.
+    applied: Option<i64>,
+}
+
+impl Election {
+    pub(super) fn start(
+        settings: Settings,
+        recovered: Recovered,
+        options: StartOptions,
+        now_ns: i64,
+    ) -> Self {
+        let (common, state) = Common::start_with(&settings, recovered, options, now_ns);
+        Self {
+            effects: Effects::with_room_for(settings.members.len()),
+            settings,
+            common,
+            state,
+            ticked: None,
+            ticked_ns: now_ns,
+            deadlines: None,
+        }
+    }
+
+    pub(super) const fn settings(&self) -> &Settings {
+        &self.settings
+    }
+
+    pub(super) const fn common(&self) -> &Common {
+        &self.common
+    }
+
+    pub(super) const fn state(&self) -> &State {
+        &self.state
+    }
+
+    /// Returns whether no election is running.
+    #[inline]
+    pub(super) const fn is_closed(&self) -> bool {
+        matches!(self.state, State::Closed(_))
+    }
+
+    /// Returns whether this member is the leader and its election has finished.
+    #[inline]
+    pub(super) const fn leads(&self) -> bool {
+        self.leading().is_some()
+    }
+
+    /// Returns the data of an established leader.
+    #[inline]
+    pub(super) const fn leading(&self) -> Option<&Leading> {
+        match &self.state {
+            State::Closed(Closed::Leader(leading)) => Some(leading),
+            _ => None,
+        }
+    }
+
+    /// Returns the data of an established follower.
+    pub(super) const fn following(&self) -> Option<&Following> {
+        match &self.state {
+            State::Closed(Closed::Follower(following)) => Some(following),
+            _ => None,
+        }
+    }
+
+    /// Returns the leader's id, or `NOBODY` during an election.
+    pub(super) fn leader(&self) -> i32 {
+        if self.leads() {
+            return self.settings.member_id;
+        }
+        let leader = self
+            .following()
+            .and_then(|it| self.common.members.get(it.leader));
+        leader.map_or(NOBODY, |member| member.id)
+    }
+
+    /// Returns whether a member has sent a message within the leader heartbeat timeout.
+    pub(super) fn is_heard(&self, member: i32, now_ns: i64) -> bool {
+        let since_ns = now_ns.saturating_sub(self.settings.leader_heartbeat_timeout_ns);
+        self.common.is_heard_since(member, since_ns)
+    }
+
+    /// Returns whether this leader has a commit position that its followers have not been sent.
+    pub(super) fn holds_commit(&self) -> bool {
+        self.leading()
+            .is_some_and(|it| it.told < self.common.commit())
+    }
+
+    /// Returns whether anything but the time has changed since the last tick.
+    #[inline]
+    pub(super) fn has_input(&self, node: &mut Node) -> bool {
+        self.ticked != Some(self.observe(node))
+    }
+
+    /// Returns whether the time alone calls for a tick.
+    pub(super) fn is_due(&self, now_ns: i64) -> bool {
+        (self.deadlines).is_none_or(|it| now_ns >= it.exact_ns.min(it.lax_ns))
+    }
+
+    pub(super) fn add_deadlines(&self, schedule: &mut Schedule) {
+        match self.deadlines {
+            Some(deadlines) => {
+                schedule.add(Due::At(deadlines.exact_ns));
+                schedule.add(Due::By(deadlines.lax_ns));
+            }
+            None => schedule.add(Due::Busy),
+        }
+    }
+
+    #[inline]
+    fn observe(&self, node: &mut Node) -> Observed {
+        let recorded = node.recording.recorded();
+        let image = node.log.image(recorded.position(), self.settings.rules);
+        let is_called = self.common.called.is_some() && !self.leads();
+        let is_ending = is_called || image.is_some_and(|image| image.closed);
+        Observed {
+            recorded,
+            is_recording: node.is_recording(),
+            image,
+            applied: is_ending.then(|| node.consumed()),
+        }
+    }
+
+    /// Passes an input to the state machine, and returns the effects to perform.
+    pub(super) fn step(
+        &mut self,
+        input: ExecutorInput<'_>,
+        node: &mut Node,
+        random: u64,
+    ) -> impl Iterator<Item = Effect> + use<'_> {
+        let observed = self.observe(node);
+        let facts = StepInputs {
+            settings: &self.settings,
+            now_ns: node.now.mono_ns,
+            timestamp: node.timestamp(),
+            random,
+            recorded: observed.recorded,
+            applied: node.consumed(),
+            image: observed.image,
+        };
+        match input {
+            // The member reports a stopped recording before a tick. If it has stopped only since
+            // then, another tick must follow.
+            ExecutorInput::Public(Input::Tick) => {
+                let is_complete = self.is_closed() && observed.is_recording;
+                (self.ticked, self.ticked_ns) = (is_complete.then_some(observed), facts.now_ns);
+            }
+            ExecutorInput::LogAppended => {}
+            _ => self.ticked = None,
+        }
+        let state = std::mem::replace(&mut self.state, State::FollowerBallot);
+        self.state = step_any(state, &mut self.common, &facts, input, &mut self.effects);
+        self.deadlines = self.ticked.and_then(|_| {
+            Deadlines::after_tick(&self.state, &self.common, &self.settings, self.ticked_ns)
+        });
+        self.effects.drain()
+    }
+}

@@ -1,0 +1,105 @@
+//! The events through which a member and its components inform each other.
+
+use std::collections::VecDeque;
+
+use super::{
+    backups::Proof, order_outcome::OrderOutcome, sessions::NodeRequest,
+    snapshot_install::BackupInfo, termination::TerminationMessage,
+};
+use crate::{
+    codecs::{digest::ServiceDigest, log::ClusterActionRequest, transfer::GetReady},
+    election::{Effect, ExecutorInput},
+    evidence::Rank,
+    snapshot::At,
+};
+
+/// Something that components may react to. A client's message causes no event.
+#[derive(Debug)]
+pub(super) enum Event {
+    /// The election asks for something that a component carries out.
+    Effect(Effect),
+    /// An election has ended.
+    Elected {
+        leader: i32,
+        leadership_term_id: i64,
+    },
+    /// This member has stepped down in a leadership transfer.
+    HandedOver,
+
+    /// A follower has named the endpoint for its catch-up replay.
+    CatchupEndpoint { member: i32, endpoint: String },
+    /// Another member has sent a termination message.
+    Termination(TerminationMessage),
+    /// A member, a backup or a standby node has sent a request.
+    NodeRequest(NodeRequest),
+    /// A backup or standby node has answered an authentication challenge.
+    Proof(Proof),
+    /// Another member has described its log and snapshots.
+    BackupInfo(BackupInfo),
+    /// Another member has sent the digest of one of its services.
+    Digest(ServiceDigest),
+    /// A leader has named this member as its successor.
+    GetReady(GetReady),
+
+    /// A cluster action has been read from the log.
+    Action(ClusterActionRequest),
+    /// All members take a snapshot here.
+    TakeSnapshot(At),
+    /// The snapshot at this position is complete or has failed.
+    SnapshotEnded {
+        log_position: i64,
+        outcome: OrderOutcome,
+    },
+    /// The snapshot that an operator's command asked for is complete or has failed.
+    OrderedSnapshotEnded(OrderOutcome),
+    /// The recording log names a new snapshot.
+    SnapshotStored,
+    /// The archive lacks a snapshot that the recording log named.
+    SnapshotLost,
+    /// A member has asked for a snapshot to install. `newest` is this member's newest one.
+    SnapshotRequested { member: i32, newest: Rank },
+    /// An operator has told this leader to stop the cluster.
+    Terminate,
+    /// A stalled service blocks this leader's log, and another member can take over.
+    LogBlocked,
+    /// This member expects to become leader.
+    SuccessionBegan,
+    /// This member has not become leader in time.
+    SuccessionExpired,
+    /// The process is stopping, and the services still run.
+    Departing,
+    /// The module is being closed, and the services are gone.
+    Closing,
+}
+
+/// What components have produced for each other and for the election. The member delivers it before
+/// it polls the next component.
+#[derive(Debug, Default)]
+pub(super) struct Outbox {
+    events: VecDeque<Event>,
+    inputs: VecDeque<ExecutorInput<'static>>,
+}
+
+impl Outbox {
+    pub(super) fn publish(&mut self, event: Event) {
+        self.events.push_back(event);
+    }
+
+    /// Queues an input for the election.
+    pub(super) fn submit(&mut self, input: impl Into<ExecutorInput<'static>>) {
+        self.inputs.push_back(input.into());
+    }
+
+    #[inline]
+    pub(super) fn is_empty(&self) -> bool {
+        self.events.is_empty() && self.inputs.is_empty()
+    }
+
+    pub(super) fn next_event(&mut self) -> Option<Event> {
+        self.events.pop_front()
+    }
+
+    pub(super) fn next_input(&mut self) -> Option<ExecutorInput<'static>> {
+        self.inputs.pop_front()
+    }
+}

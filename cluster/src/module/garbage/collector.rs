@@ -1,0 +1,66 @@
+//! The component that deletes the recordings on a member's list of garbage.
+
+use super::State;
+use crate::module::{
+    component::{Component, Due, needs},
+    control::{Activity, Control},
+    error::ModuleError,
+    files::ModuleFiles,
+    node::Node,
+};
+
+needs! {
+    node: &'a mut Node,
+    files: &'a mut ModuleFiles,
+    control: &'a Control,
+}
+
+/// The time of the last poll.
+#[derive(Debug, Default)]
+pub(in crate::module) struct Collector(i64);
+
+impl Needs<'_> {
+    /// A snapshot in progress may come to name a discarded recording of a service.
+    const fn may_delete(&self) -> bool {
+        !self.control.has(Activity::Snapshot) || self.control.has(Activity::FilesReplaced)
+    }
+}
+
+impl Component for Collector {
+    type Needs<'a> = Needs<'a>;
+
+    const OUTLIVES_FILES: bool = true;
+
+    fn new(_: &mut Needs<'_>) -> Self {
+        Self::default()
+    }
+
+    /// Recordings that are in use, or whose deletion is backing off, wait for the slow ticks.
+    fn due(&self, needs: &Needs<'_>) -> Due {
+        let garbage = &needs.files.garbage;
+        let mut unwanted = garbage
+            .entries
+            .iter()
+            .filter(|it| it.state == State::Unwanted);
+        if garbage.is_busy() || needs.may_delete() && unwanted.any(|it| it.backoff.is_due(self.0)) {
+            Due::Busy
+        } else if garbage.entries.is_empty() {
+            Due::Idle
+        } else {
+            Due::Periodic
+        }
+    }
+
+    /// A recording that the archive refuses to delete is left in place.
+    fn poll(&mut self, needs: &mut Needs<'_>) -> Result<usize, ModuleError> {
+        let may_delete = needs.may_delete();
+        let (node, files) = (&mut *needs.node, &mut *needs.files);
+        self.0 = node.now.mono_ns;
+        let polled = (files.garbage).poll(&mut node.archive, (&files.log, may_delete), self.0);
+        node.faults.extend(polled.err());
+        Ok(0)
+    }
+
+    /// Garbage does not depend on who leads.
+    fn on_election(&mut self, _: i64, _: &mut Needs<'_>) {}
+}

@@ -1,0 +1,89 @@
+//! Carries out what services have asked for: timers, messages to the cluster, and the closing of
+//! sessions (09 §8, §9). Only a leader appends them to the log.
+
+use taranis_runtime::clock::Now;
+
+use super::{
+    component::{Component, Due, needs},
+    control::Control,
+    election_state::Election,
+    error::ModuleError,
+    node::Node,
+    sessions::Sessions,
+};
+
+needs! {
+    node: &'a mut Node,
+    sessions: &'a mut Sessions,
+    control: &'a Control,
+    election: &'a Election,
+}
+
+/// The component that appends the services' requests.
+#[derive(Debug)]
+pub(super) struct ServiceAppends;
+
+impl Needs<'_> {
+    #[inline]
+    fn may_append(&self) -> bool {
+        self.election.leads() && self.control.is_active()
+    }
+}
+
+impl Component for ServiceAppends {
+    type Needs<'a> = Needs<'a>;
+
+    fn new(_: &mut Needs<'_>) -> Self {
+        Self
+    }
+
+    /// The wait for a timer is computed from the system clock, because cluster time stands still
+    /// while that clock is behind the log's latest timestamp.
+    fn due(&self, needs: &Needs<'_>) -> Due {
+        let (node, asked) = (&*needs.node, &needs.node.services.asked);
+        if node.services.has_closings() || needs.may_append() && asked.has_messages_to_append() {
+            return Due::Busy;
+        }
+        let deadline = asked.timers.next_deadline().filter(|_| needs.may_append());
+        deadline.map_or(Due::Idle, |deadline| {
+            let deadline_ns = deadline.saturating_mul(node.context.time_unit.nanos());
+            let left_ns = deadline_ns.saturating_sub(node.now.epoch_ns);
+            Due::At(node.now.mono_ns.saturating_add(left_ns))
+        })
+    }
+
+    /// A step of the system clock can make a timer due before its deadline on the monotonic clock.
+    #[inline]
+    fn has_input(&mut self, needs: &mut Needs<'_>, now: Now) -> bool {
+        let node = &*needs.node;
+        let is_due = |deadline: i64| {
+            deadline <= node.log.time
+                || deadline.saturating_mul(node.context.time_unit.nanos()) <= now.epoch_ns
+        };
+        node.services
+            .asked
+            .timers
+            .next_deadline()
+            .is_some_and(is_due)
+            && needs.may_append()
+    }
+
+    fn poll(&mut self, needs: &mut Needs<'_>) -> Result<usize, ModuleError> {
+        let (may_append, time) = (needs.may_append(), needs.node.time());
+        let node = &mut *needs.node;
+        let mut work = 0;
+        if may_append && let Some(log) = &mut node.log.publisher {
+            let appended = (node.services.asked).append(log, time.timestamp, &mut node.faults);
+            work += appended.map_err(|_| ModuleError::LogEnded)?;
+        }
+        while let Some(id) = node.services.next_closing() {
+            (needs.sessions).on_service_close(id, node.log.session_role(may_append), time);
+            work += 1;
+        }
+        Ok(work)
+    }
+
+    fn on_election(&mut self, log_position: i64, needs: &mut Needs<'_>) {
+        needs.node.services.asked.take_back(log_position);
+    }
+}

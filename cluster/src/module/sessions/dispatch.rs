@@ -1,0 +1,169 @@
+//! The calls through which the consensus module drives the parts of the session table, apart from
+//! the log's events and the ingress.
+
+use taranis_runtime::cycle::Rng;
+
+use super::{
+    admin::SnapshotRequest,
+    ids::Entropy,
+    log_publisher::LogPublisher,
+    node_request::NodeRequest,
+    pending::Admission,
+    table::{Sessions, Time},
+    transfer::Handover,
+};
+use crate::{
+    codecs::{ClusterTimeUnit, ingress::ChallengeResponse},
+    recording_log::layout::Entry,
+};
+
+impl Sessions {
+    /// Sends pending redirects and rejections to clients that have connected, and drops those that
+    /// have timed out. Does nothing while the leader is unknown. Returns the work count.
+    pub fn send_answers(&mut self, time: Time) -> usize {
+        if self.leader_member_id().is_none() {
+            return 0;
+        }
+        self.answers.send(&mut self.messenger, time.mono_ns)
+    }
+
+    /// Does the leader's periodic work on sessions, and returns the work count.
+    ///
+    /// It opens sessions for connected and authenticated clients, closes sessions that have timed
+    /// out or are closing, and sends pending events to the other clients. One call handles a
+    /// bounded number of sessions, and the next call continues with the others.
+    pub fn check(&mut self, log: &mut LogPublisher, time: Time) -> usize {
+        if !log.has_begun() {
+            return 0;
+        }
+        let admission = Admission {
+            authentication: &mut self.authentication,
+            answers: &mut self.answers,
+            open: &mut self.open,
+            upkeep: &mut self.upkeep,
+            messenger: &mut self.messenger,
+        };
+        let ended = self.connecting.check(admission, log, time);
+        let (open, messenger) = (&mut self.open, &mut self.messenger);
+        let closed = self.upkeep.check(open, messenger, log, time);
+        ended + closed + self.upkeep.send_events(open, messenger, &self.handover)
+    }
+
+    /// Returns whether the last `check` left timeouts or closes for the next one.
+    pub(in crate::module) const fn is_check_behind(&self) -> bool {
+        self.upkeep.is_behind()
+    }
+
+    /// Returns whether `check` has work other than timeouts.
+    pub(in crate::module) fn awaits_check(&self) -> bool {
+        self.pending() > 0 || self.upkeep.has_pending()
+    }
+
+    /// Returns whether a redirect, a rejection or a final `HandingOver` message is unsent.
+    pub(in crate::module) const fn has_unsent_answers(&self) -> bool {
+        !self.answers.is_empty() || self.handover.has_notices()
+    }
+
+    /// Sets the unit of [`Time::timestamp`].
+    pub(in crate::module) const fn set_time_unit(&mut self, time_unit: ClusterTimeUnit) {
+        self.authentication.set_time_unit(time_unit);
+    }
+
+    /// Enables resume tokens, and secret session ids if clients are authenticated.
+    pub(in crate::module) fn use_secret_ids(&mut self, entropy: Entropy, seeded: &mut Rng) {
+        self.ids.use_key(entropy.key(seeded));
+    }
+
+    /// Removes and returns the pending snapshot requests.
+    pub(crate) fn take_snapshot_requests(&mut self) -> Vec<SnapshotRequest> {
+        self.admin.take()
+    }
+
+    /// Responds to a snapshot request. `is_taken` is whether the snapshot will be taken.
+    pub(crate) fn answer_snapshot_request(&self, asked: SnapshotRequest, is_taken: bool) {
+        asked.answer(&self.open, is_taken);
+    }
+
+    /// Handles a request from a backup or standby node.
+    pub(in crate::module) fn on_node_request(&mut self, request: NodeRequest, time: Time) {
+        (self.nodes).on_request(request, &mut self.authentication, &mut self.messenger, time);
+    }
+
+    /// Handles a challenge response from a backup or standby node on the consensus stream.
+    pub(in crate::module) fn on_challenge_response(
+        &mut self,
+        response: &ChallengeResponse<'_>,
+        time: Time,
+    ) {
+        let requests = self.nodes.iter_mut();
+        (self.authentication).on_challenge_response(requests, None, response, time);
+    }
+
+    /// Returns whether a request of a backup or standby node is being served.
+    pub(in crate::module) const fn has_node_requests(&self) -> bool {
+        self.nodes.has_pending()
+    }
+
+    /// Advances each backup and standby request, and returns the work count. `answer` encodes the
+    /// backup response for a correlation id and a maximum snapshot position.
+    pub(in crate::module) fn answer_backups(
+        &mut self,
+        time: Time,
+        answer: impl Fn(i64, i64) -> Vec<u8>,
+    ) -> usize {
+        (self.nodes).poll(&mut self.authentication, &mut self.messenger, time, answer)
+    }
+
+    /// Enables snapshot notifications from standby nodes.
+    pub(in crate::module) fn accept_standby_snapshots(&mut self) {
+        self.nodes.accept_standby_snapshots();
+    }
+
+    /// Returns whether an announced standby snapshot has yet to be taken.
+    pub(in crate::module) fn has_standby_snapshots(&self) -> bool {
+        self.nodes.has_standby_snapshots()
+    }
+
+    /// Removes a standby snapshot whose log position has been committed for `delay_ns`, and returns
+    /// its recording log entries.
+    pub(in crate::module) fn next_standby_snapshot(
+        &mut self,
+        committed: i64,
+        now_ns: i64,
+        delay_ns: i64,
+    ) -> Option<Vec<Entry>> {
+        self.nodes
+            .next_standby_snapshot(committed, now_ns, delay_ns)
+    }
+
+    /// See [`Handover::announce`].
+    pub(in crate::module) fn announce_transfer(&self) {
+        Handover::announce(&self.open, self.messenger.leadership_term_id());
+    }
+
+    /// See [`Handover::take_leave`].
+    pub(in crate::module) fn take_leave(&mut self, time: Time, are_answers_pending: bool) {
+        let term = self.messenger.leadership_term_id();
+        (self.handover).take_leave(&mut self.open, term, are_answers_pending, time.mono_ns);
+    }
+
+    /// See [`Handover::retry_notices`].
+    pub(in crate::module) fn retry_handover_notices(&mut self, time: Time) -> usize {
+        self.handover.retry_notices(&self.messenger, time.mono_ns)
+    }
+
+    /// See [`Handover::get_ready`].
+    pub(in crate::module) fn get_ready(&mut self, registration_id: Option<i64>) {
+        (self.handover).get_ready(&mut self.open, &self.messenger, registration_id);
+    }
+
+    /// See [`Handover::invite`].
+    pub(in crate::module) fn invite(&mut self) -> usize {
+        self.handover.invite(&mut self.open, &self.messenger)
+    }
+
+    /// See [`Handover::stand_down`].
+    pub(in crate::module) fn stand_down(&mut self) {
+        self.handover.stand_down(&mut self.open, &self.messenger);
+    }
+}

@@ -1,0 +1,121 @@
+//! What every part of the session table needs to send an event to a client or to report an error.
+
+use taranis_transport::client::Aeron;
+
+use super::{
+    egress::{Egress, Progress, Response},
+    fault::SessionFault,
+    log_publisher::NotAppended,
+    settings::SessionSettings,
+};
+use crate::{
+    client::PROTOCOL_VERSION,
+    codecs::{EventCode, egress::SessionEvent},
+};
+
+/// The maximum number of errors queued for reporting. Further errors are dropped.
+const FAULTS_MAX: usize = 64;
+
+/// This member as its clients see it, and the errors that it has yet to report.
+#[derive(Debug)]
+pub(super) struct Messenger {
+    settings: SessionSettings,
+    aeron: Aeron,
+    leadership_term_id: i64,
+    /// The id of the leader, or `None` until an election has completed.
+    leader_member_id: Option<i32>,
+    faults: Vec<SessionFault>,
+}
+
+impl Messenger {
+    pub(super) const fn new(settings: SessionSettings, aeron: Aeron) -> Self {
+        Self {
+            settings,
+            aeron,
+            leadership_term_id: -1,
+            leader_member_id: None,
+            faults: Vec::new(),
+        }
+    }
+
+    pub(super) const fn settings(&self) -> &SessionSettings {
+        &self.settings
+    }
+
+    pub(super) const fn aeron(&self) -> &Aeron {
+        &self.aeron
+    }
+
+    pub(super) const fn leadership_term_id(&self) -> i64 {
+        self.leadership_term_id
+    }
+
+    pub(super) const fn leader_member_id(&self) -> Option<i32> {
+        self.leader_member_id
+    }
+
+    pub(super) fn leads(&self) -> bool {
+        self.leader_member_id == Some(self.settings.member_id)
+    }
+
+    pub(super) const fn follow(&mut self, leadership_term_id: i64, leader_member_id: i32) {
+        self.leadership_term_id = leadership_term_id;
+        self.leader_member_id = Some(leader_member_id);
+    }
+
+    pub(super) const fn forget_leader(&mut self) {
+        self.leader_member_id = None;
+    }
+
+    /// Advances a response publication. One that cannot be added is reported, and is then absent.
+    pub(super) fn poll(&mut self, egress: &mut Egress, response: &Response, id: i64) -> Progress {
+        let polled = egress.poll(&self.aeron, response, id);
+        polled.unwrap_or_else(|source| {
+            self.report(SessionFault::Response { id, source });
+            Progress::Absent
+        })
+    }
+
+    /// Sends a `SessionEvent` with the leader and term known to this member. Returns whether it was
+    /// sent.
+    pub(super) fn send_event(
+        &self,
+        egress: &Egress,
+        (cluster_session_id, correlation_id): (i64, i64),
+        code: EventCode,
+        detail: &str,
+    ) -> bool {
+        egress.send(&SessionEvent {
+            cluster_session_id,
+            correlation_id,
+            leadership_term_id: self.leadership_term_id,
+            leader_member_id: self.leader_member_id.unwrap_or(self.settings.member_id),
+            code,
+            version: PROTOCOL_VERSION,
+            leader_heartbeat_timeout_ns: Some(self.settings.leader_heartbeat_timeout_ns),
+            detail,
+        })
+    }
+
+    /// Returns whether another error can be queued.
+    pub(super) const fn has_room_for_fault(&self) -> bool {
+        self.faults.len() < FAULTS_MAX
+    }
+
+    pub(super) fn report(&mut self, fault: SessionFault) {
+        if self.has_room_for_fault() {
+            self.faults.push(fault);
+        }
+    }
+
+    /// Reports a refused append, unless a later one may succeed.
+    pub(super) fn report_lasting(&mut self, not_appended: NotAppended) {
+        if !not_appended.is_temporary() {
+            self.report(SessionFault::Log(not_appended));
+        }
+    }
+
+    pub(super) fn take_faults(&mut self) -> impl Iterator<Item = SessionFault> + '_ {
+        self.faults.drain(..)
+    }
+}

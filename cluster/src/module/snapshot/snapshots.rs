@@ -1,0 +1,155 @@
+//! The component that takes this member's snapshots, one at a time, and pauses the log for them
+//! (09 §10.2).
+
+use super::taking::{PendingSnapshot, SnapshotProgress};
+use crate::module::{
+    component::{Component, Due, needs},
+    control::{Activity, Control},
+    counters::{ModuleCounters, ModuleState},
+    election_state::Election,
+    error::ModuleError,
+    events::{Event, Outbox},
+    files::ModuleFiles,
+    node::Node,
+    order_outcome::OrderOutcome,
+    sessions::Sessions,
+};
+use crate::snapshot::At;
+
+needs! {
+    node: &'a mut Node,
+    files: &'a mut ModuleFiles,
+    counters: &'a mut ModuleCounters,
+    control: &'a mut Control,
+    outbox: &'a mut Outbox,
+    sessions: &'a Sessions,
+    election: &'a Election,
+}
+
+/// The snapshot in progress, and the one that waits for it to finish.
+#[derive(Debug, Default)]
+pub(in crate::module) struct Snapshots {
+    taking: Option<Box<PendingSnapshot>>,
+    next: Option<At>,
+}
+
+impl Component for Snapshots {
+    type Needs<'a> = Needs<'a>;
+
+    fn new(_: &mut Needs<'_>) -> Self {
+        Self::default()
+    }
+
+    fn due(&self, _: &Needs<'_>) -> Due {
+        Due::busy_if(self.taking.is_some())
+    }
+
+    /// The log resumes as soon as the snapshot no longer needs the consensus module's state to stay
+    /// unchanged. During a log replay it stays paused, because the election step after the replay
+    /// would abandon an unfinished snapshot.
+    fn poll(&mut self, needs: &mut Needs<'_>) -> Result<usize, ModuleError> {
+        let Some(taking) = &mut self.taking else {
+            return Ok(0);
+        };
+        let log_position = taking.log_position();
+        let is_replay = needs.control.has(Activity::Replay);
+        let outcome = match taking.poll(needs.node, needs.sessions, needs.files, is_replay) {
+            Ok(SnapshotProgress::InProgress { holds }) => {
+                let is_last = needs.control.has(Activity::Termination);
+                let may_go_on = !holds && !is_last && !is_replay && self.next.is_none();
+                let resumes = may_go_on && needs.node.holds_log;
+                if resumes {
+                    resume_log(needs);
+                }
+                return Ok(resumes.into());
+            }
+            Ok(SnapshotProgress::Done { took_ns }) => {
+                let (member, took_ms) = (needs.node.own.id, took_ns / 1_000_000);
+                tracing::info!(member, log_position, took_ms, "took a snapshot");
+                needs.counters.on_snapshot(took_ns);
+                needs.outbox.publish(Event::SnapshotStored);
+                OrderOutcome::Done
+            }
+            Err(error) => {
+                self.give_up_acks(needs.node);
+                needs.node.report(error);
+                OrderOutcome::Failed
+            }
+        };
+        self.end(needs.control);
+        needs.outbox.publish(Event::SnapshotEnded {
+            log_position,
+            outcome,
+        });
+        match self.next.take() {
+            Some(at) => self.begin(at, needs),
+            None => resume_log(needs),
+        }
+        Ok(1)
+    }
+
+    /// A snapshot in progress is abandoned. It is retaken if the member reads the snapshot action
+    /// from the log again.
+    fn on_election(&mut self, _: i64, needs: &mut Needs<'_>) {
+        self.give_up_acks(needs.node);
+        self.end(needs.control);
+        if let Some(next) = self.next.take() {
+            needs.node.services.give_up_snapshot(next.log_position);
+        }
+        resume_log(needs);
+    }
+
+    fn on_event(&mut self, event: &Event, needs: &mut Needs<'_>) -> Result<(), ModuleError> {
+        if let Event::TakeSnapshot(at) = event {
+            self.begin(*at, needs);
+        }
+        Ok(())
+    }
+}
+
+impl Snapshots {
+    fn begin(&mut self, at: At, needs: &mut Needs<'_>) {
+        let node = &mut *needs.node;
+        needs.control.enter(ModuleState::Snapshot, needs.counters);
+        needs.control.set(Activity::Snapshot, true);
+        node.holds_log = true;
+        if let Some(taking) = self.taking.take_if(|taking| taking.is_late()) {
+            // The previous snapshot is still waiting for a late service. Abandon it rather than
+            // wait for services at two positions.
+            let given_up = taking.given_up(node);
+            node.services.give_up_snapshot(taking.log_position());
+            node.report(given_up);
+        }
+        match self.taking {
+            Some(_) => self.next = Some(at),
+            None => self.taking = Some(Box::new(PendingSnapshot::new(at, node.now.mono_ns))),
+        }
+    }
+
+    fn end(&mut self, control: &mut Control) {
+        self.taking = None;
+        control.set(Activity::Snapshot, false);
+    }
+
+    /// Marks the current snapshot's acks as abandoned, since services may still send them.
+    fn give_up_acks(&self, node: &mut Node) {
+        if let Some(taking) = self.taking.as_ref().filter(|taking| taking.awaits_acks()) {
+            node.services.give_up_snapshot(taking.log_position());
+        }
+    }
+}
+
+fn resume_log(needs: &mut Needs<'_>) {
+    needs.node.holds_log = false;
+    if needs.control.state() != ModuleState::Snapshot {
+        return;
+    }
+    // Nothing may be appended after a leader's final snapshot.
+    let is_last = needs.election.leads() && needs.control.has(Activity::Termination);
+    let state = if is_last {
+        ModuleState::Terminating
+    } else {
+        ModuleState::Active
+    };
+    needs.control.enter(state, needs.counters);
+}

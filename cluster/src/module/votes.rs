@@ -1,0 +1,39 @@
+//! The votes and vote requests that may be sent only once their candidate term is on disk
+//! (09 §19.4 P). They outlast election attempts, as their writes do.
+
+use super::{node::Node, peers::Peers};
+use crate::{
+    election::{Ticket, To, UnsentMessage},
+    proposed::TermProposed,
+};
+
+/// The messages that wait for a disk write, each with the ticket of that write.
+#[derive(Debug, Default)]
+pub(super) struct UnsentVotes(Vec<(Ticket, To, UnsentMessage)>);
+
+impl UnsentVotes {
+    pub(super) const fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(super) fn add(&mut self, ticket: Ticket, to: To, message: UnsentMessage) {
+        self.0.push((ticket, to, message));
+    }
+
+    /// Sends the messages that waited for a write, or drops them if the write has failed.
+    pub(super) fn send(
+        &mut self,
+        ticket: Ticket,
+        proof: Option<TermProposed>,
+        peers: &mut Peers,
+        node: &mut Node,
+    ) {
+        for (_, to, unsent) in self.0.extract_if(.., |(own, ..)| *own == ticket) {
+            if let Some(message) = proof.and_then(|proof| unsent.seal(proof))
+                && let Err(error) = peers.send(to, &message, &node.catchup_endpoint)
+            {
+                node.report(error);
+            }
+        }
+    }
+}
