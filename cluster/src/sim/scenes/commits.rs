@@ -24,7 +24,7 @@ fn heard(set: fn(&mut NodeSettings)) -> usize {
 
 #[test]
 fn followers_hear_of_commits_as_often_as_is_set() {
-    let rarely = heard(|it| it.cluster.context.commit_position_interval = Nanos(10_000_000));
+    let rarely = heard(|it| it.cluster.context.commit_position_interval = Nanos(100_000_000));
     let always = heard(|it| it.cluster.context.commit_position_interval = Nanos(0));
     let usually = heard(|_| {});
     assert!(

@@ -8,6 +8,7 @@ mod carrying;
 mod catch_ups;
 mod commits;
 mod connects;
+mod duty_cycles;
 mod failovers;
 mod foreign_archives;
 mod garbage;

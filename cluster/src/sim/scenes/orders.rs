@@ -38,8 +38,8 @@ fn a_snapshot_that_began_before_an_order_does_not_fulfil_it() {
     stage.pieces = 2_000;
     stage.set = |settings| settings.cluster.context.snapshot_log_length = Bytes(64 << 10);
     let leader = stage.start_all();
+    // The scheduled snapshot begins as soon as the last of these messages is in the log.
     stage.call(16);
-    stage.simulation.run_for(15_000_000);
     stage.call(1);
     let answered = stage.observer.shown(leader).unwrap().commit_position;
     assert_eq!(stage.snapshots(leader), [], "it is complete already");
