@@ -32,6 +32,7 @@ use crate::{
 };
 
 needs! {
+    struct BackupQueriesNeeds;
     sessions: &'a mut Sessions,
     peers: &'a mut Peers,
     outbox: &'a mut Outbox,
@@ -62,13 +63,13 @@ struct BackupView<'a> {
 }
 
 impl Component for BackupQueries {
-    type Needs<'a> = Needs<'a>;
+    type Needs<'a> = BackupQueriesNeeds<'a>;
 
-    fn new(_: &mut Needs<'_>) -> Self {
+    fn new(_: &mut BackupQueriesNeeds<'_>) -> Self {
         Self
     }
 
-    fn due(&self, needs: &Needs<'_>) -> Due {
+    fn due(&self, needs: &BackupQueriesNeeds<'_>) -> Due {
         if needs.sessions.has_node_requests() {
             Due::Pending
         } else {
@@ -78,7 +79,7 @@ impl Component for BackupQueries {
 
     /// Advances the requests of backup and standby nodes. They are answered only outside elections,
     /// and once the log has a term.
-    fn poll(&mut self, needs: &mut Needs<'_>) -> Result<usize, ModuleError> {
+    fn poll(&mut self, needs: &mut BackupQueriesNeeds<'_>) -> Result<usize, ModuleError> {
         let here = needs.view();
         let is_settled = needs.election.is_closed() && needs.control.is_active();
         if !is_settled || here.term_history.last().is_none() {
@@ -95,11 +96,15 @@ impl Component for BackupQueries {
     }
 
     /// Pending requests wait until the election has ended.
-    fn on_election(&mut self, _: i64, _: &mut Needs<'_>) {}
+    fn on_election(&mut self, _: i64, _: &mut BackupQueriesNeeds<'_>) {}
 
     /// Members are answered on their existing consensus streams. Any other requester is a backup or
     /// standby node.
-    fn on_event(&mut self, event: &Event, needs: &mut Needs<'_>) -> Result<(), ModuleError> {
+    fn on_event(
+        &mut self,
+        event: &Event,
+        needs: &mut BackupQueriesNeeds<'_>,
+    ) -> Result<(), ModuleError> {
         match event {
             Event::NodeRequest(request) => {
                 match (member_at(needs.node, request), &request.request_kind) {
@@ -118,7 +123,7 @@ impl Component for BackupQueries {
     }
 }
 
-impl<'a> Needs<'a> {
+impl<'a> BackupQueriesNeeds<'a> {
     fn view(&self) -> BackupView<'a> {
         BackupView {
             node: self.node,
@@ -141,7 +146,7 @@ fn answer_member(
     member: i32,
     correlation_id: i64,
     up_to: i64,
-    needs: &mut Needs<'_>,
+    needs: &mut BackupQueriesNeeds<'_>,
 ) -> Result<(), ModuleError> {
     // If an operator started this log from a snapshot and the log's start is unpurged, offer that
     // snapshot, because the start of the log is useless without it.

@@ -12,6 +12,7 @@ use super::{
 };
 
 needs! {
+    struct ClientsNeeds;
     node: &'a mut Node,
     sessions: &'a mut Sessions,
     control: &'a mut Control,
@@ -23,20 +24,20 @@ needs! {
 #[derive(Debug)]
 pub(super) struct Clients;
 
-impl Needs<'_> {
+impl ClientsNeeds<'_> {
     fn may_append(&self) -> bool {
         self.election.leads() && self.control.is_active()
     }
 }
 
 impl Component for Clients {
-    type Needs<'a> = Needs<'a>;
+    type Needs<'a> = ClientsNeeds<'a>;
 
-    fn new(_: &mut Needs<'_>) -> Self {
+    fn new(_: &mut ClientsNeeds<'_>) -> Self {
         Self
     }
 
-    fn due(&self, needs: &Needs<'_>) -> Due {
+    fn due(&self, needs: &ClientsNeeds<'_>) -> Due {
         let (sessions, may_append) = (&*needs.sessions, needs.may_append());
         if needs.control.is_reactivated() || may_append && sessions.is_check_behind() {
             Due::Busy
@@ -49,7 +50,7 @@ impl Component for Clients {
         }
     }
 
-    fn poll(&mut self, needs: &mut Needs<'_>) -> Result<usize, ModuleError> {
+    fn poll(&mut self, needs: &mut ClientsNeeds<'_>) -> Result<usize, ModuleError> {
         let (may_append, time) = (needs.may_append(), needs.node.time());
         let sessions = &mut *needs.sessions;
         // The ingress was not polled in the meantime, so restart the session timeouts.
@@ -64,11 +65,11 @@ impl Component for Clients {
         Ok(work)
     }
 
-    fn on_election(&mut self, log_position: i64, needs: &mut Needs<'_>) {
+    fn on_election(&mut self, log_position: i64, needs: &mut ClientsNeeds<'_>) {
         needs.sessions.prepare_for_election(log_position);
     }
 
-    fn on_event(&mut self, event: &Event, needs: &mut Needs<'_>) -> Result<(), ModuleError> {
+    fn on_event(&mut self, event: &Event, needs: &mut ClientsNeeds<'_>) -> Result<(), ModuleError> {
         match *event {
             Event::Elected {
                 leader,

@@ -37,15 +37,15 @@ pub(super) struct Resources {
     pub(super) outbox: Outbox,
 }
 
-/// Declares the struct `Needs<'a>`, which borrows the named fields of [`Resources`].
+/// Declares a struct with the lifetime `'a`, which borrows the named fields of [`Resources`].
 macro_rules! needs {
-    ($($field:ident: $type:ty,)+) => {
+    (struct $name:ident; $($field:ident: $type:ty,)+) => {
         /// The resources that this file's component borrows.
-        pub(in crate::module) struct Needs<'a> {
+        pub(in crate::module) struct $name<'a> {
             $($field: $type,)+
         }
 
-        impl<'a> From<&'a mut $crate::module::component::Resources> for Needs<'a> {
+        impl<'a> From<&'a mut $crate::module::component::Resources> for $name<'a> {
             #[inline]
             fn from(all: &'a mut $crate::module::component::Resources) -> Self {
                 Self {

@@ -12,6 +12,7 @@ use super::{
 };
 
 needs! {
+    struct ConnectionsNeeds;
     node: &'a mut Node,
     peers: &'a mut Peers,
     notices: &'a mut Notices,
@@ -23,13 +24,13 @@ needs! {
 pub(super) struct Connections;
 
 impl Component for Connections {
-    type Needs<'a> = Needs<'a>;
+    type Needs<'a> = ConnectionsNeeds<'a>;
 
-    fn new(_: &mut Needs<'_>) -> Self {
+    fn new(_: &mut ConnectionsNeeds<'_>) -> Self {
         Self
     }
 
-    fn due(&self, needs: &Needs<'_>) -> Due {
+    fn due(&self, needs: &ConnectionsNeeds<'_>) -> Due {
         let is_there = |member| needs.election.is_heard(member, needs.node.now.mono_ns);
         if needs.peers.is_connecting(is_there) || needs.node.log.is_connecting(is_there) {
             Due::Pending
@@ -38,7 +39,7 @@ impl Component for Connections {
         }
     }
 
-    fn poll(&mut self, needs: &mut Needs<'_>) -> Result<usize, ModuleError> {
+    fn poll(&mut self, needs: &mut ConnectionsNeeds<'_>) -> Result<usize, ModuleError> {
         let (election, node) = (needs.election, &mut *needs.node);
         let (now_ns, report) = (node.now.mono_ns, &mut node.faults);
         let is_there = |member| election.is_heard(member, now_ns);
@@ -54,5 +55,5 @@ impl Component for Connections {
     }
 
     /// The consensus streams outlast elections, and the `Prepare` task closes those of the log.
-    fn on_election(&mut self, _: i64, _: &mut Needs<'_>) {}
+    fn on_election(&mut self, _: i64, _: &mut ConnectionsNeeds<'_>) {}
 }

@@ -18,6 +18,7 @@ use super::{
 const PART: i64 = 4;
 
 needs! {
+    struct HeldLogNeeds;
     node: &'a mut Node,
     outbox: &'a mut Outbox,
     control: &'a Control,
@@ -29,19 +30,19 @@ needs! {
 pub(super) struct HeldLog(Option<(i64, i64)>);
 
 impl Component for HeldLog {
-    type Needs<'a> = Needs<'a>;
+    type Needs<'a> = HeldLogNeeds<'a>;
 
-    fn new(_: &mut Needs<'_>) -> Self {
+    fn new(_: &mut HeldLogNeeds<'_>) -> Self {
         Self::default()
     }
 
-    fn due(&self, _: &Needs<'_>) -> Due {
+    fn due(&self, _: &HeldLogNeeds<'_>) -> Due {
         Due::Periodic
     }
 
     /// Starts a leadership transfer once a service has blocked the log for a leader heartbeat
     /// timeout, provided that a transfer is possible.
-    fn poll(&mut self, needs: &mut Needs<'_>) -> Result<usize, ModuleError> {
+    fn poll(&mut self, needs: &mut HeldLogNeeds<'_>) -> Result<usize, ModuleError> {
         let (election, now_ns) = (needs.election, needs.node.now.mono_ns);
         if !election.leads() || needs.control.has(Activity::Transfer) {
             return Ok(0);
@@ -70,7 +71,7 @@ impl Component for HeldLog {
         Ok(1)
     }
 
-    fn on_election(&mut self, _: i64, _: &mut Needs<'_>) {
+    fn on_election(&mut self, _: i64, _: &mut HeldLogNeeds<'_>) {
         self.0 = None;
     }
 }

@@ -23,6 +23,7 @@ const IPC: &str = "aeron:ipc";
 const BACKOFF: RetryBackoff = RetryBackoff::new(100_000_000, 5_000_000_000);
 
 needs! {
+    struct ClientIngressNeeds;
     node: &'a mut Node,
     sessions: &'a mut Sessions,
     notices: &'a mut Notices,
@@ -49,7 +50,7 @@ enum Stream {
     Refused,
 }
 
-impl Needs<'_> {
+impl ClientIngressNeeds<'_> {
     /// A follower polls the ingress too, to redirect clients to the leader.
     #[inline]
     fn may_poll(&self) -> bool {
@@ -65,16 +66,16 @@ impl Needs<'_> {
 }
 
 impl Component for ClientIngress {
-    type Needs<'a> = Needs<'a>;
+    type Needs<'a> = ClientIngressNeeds<'a>;
 
-    fn new(_: &mut Needs<'_>) -> Self {
+    fn new(_: &mut ClientIngressNeeds<'_>) -> Self {
         Self {
             stream: Stream::None,
             backoff: BACKOFF,
         }
     }
 
-    fn due(&self, needs: &Needs<'_>) -> Due {
+    fn due(&self, needs: &ClientIngressNeeds<'_>) -> Due {
         match &self.stream {
             Stream::None => Due::Idle,
             Stream::Adding(_) => Due::Busy,
@@ -84,14 +85,14 @@ impl Component for ClientIngress {
     }
 
     #[inline]
-    fn has_input(&mut self, needs: &mut Needs<'_>, _: Now) -> bool {
+    fn has_input(&mut self, needs: &mut ClientIngressNeeds<'_>, _: Now) -> bool {
         match &mut self.stream {
             Stream::There(ingress) => needs.may_poll() && ingress.has_work(),
             Stream::None | Stream::Adding(_) | Stream::Refused => false,
         }
     }
 
-    fn poll(&mut self, needs: &mut Needs<'_>) -> Result<usize, ModuleError> {
+    fn poll(&mut self, needs: &mut ClientIngressNeeds<'_>) -> Result<usize, ModuleError> {
         let work = self.subscribe(needs);
         let Stream::There(ingress) = &mut self.stream else {
             return Ok(work);
@@ -121,14 +122,18 @@ impl Component for ClientIngress {
 
     /// The successor in a leadership transfer keeps its ingress, because it has already invited the
     /// clients to connect to it.
-    fn on_election(&mut self, _: i64, needs: &mut Needs<'_>) {
+    fn on_election(&mut self, _: i64, needs: &mut ClientIngressNeeds<'_>) {
         if !needs.control.has(Activity::Succession) {
             self.stream = Stream::None;
             needs.sessions.stand_down();
         }
     }
 
-    fn on_event(&mut self, event: &Event, needs: &mut Needs<'_>) -> Result<(), ModuleError> {
+    fn on_event(
+        &mut self,
+        event: &Event,
+        needs: &mut ClientIngressNeeds<'_>,
+    ) -> Result<(), ModuleError> {
         match event {
             Event::Elected { .. } => self.open(needs),
             Event::SuccessionBegan => needs.sessions.get_ready(match &self.stream {
@@ -149,7 +154,7 @@ impl Component for ClientIngress {
 
 impl ClientIngress {
     /// Advances the subscription until it is added, and returns the work count.
-    fn subscribe(&mut self, needs: &mut Needs<'_>) -> usize {
+    fn subscribe(&mut self, needs: &mut ClientIngressNeeds<'_>) -> usize {
         match &mut self.stream {
             Stream::Adding(pending) => match pending.poll() {
                 Ok(Some(added)) => self.stream = Stream::There(Box::new(Ingress::new(added))),
@@ -164,7 +169,7 @@ impl ClientIngress {
 
     /// Subscribes to the ingress channel. With multicast ingress only the leader subscribes,
     /// because followers would redirect every client that the leader accepts.
-    fn open(&mut self, needs: &mut Needs<'_>) {
+    fn open(&mut self, needs: &mut ClientIngressNeeds<'_>) {
         let (node, context) = (&*needs.node, &needs.node.context);
         if matches!(self.stream, Stream::There(_)) {
             return;
@@ -185,7 +190,7 @@ impl ClientIngress {
         }
     }
 
-    fn refuse(&mut self, error: ModuleError, needs: &mut Needs<'_>) {
+    fn refuse(&mut self, error: ModuleError, needs: &mut ClientIngressNeeds<'_>) {
         let now_ns = needs.node.now.mono_ns;
         needs.node.report(error);
         needs.notices.on_retry(now_ns, "listening for clients");

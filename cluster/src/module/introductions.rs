@@ -14,6 +14,7 @@ use super::{
 use crate::election::To;
 
 needs! {
+    struct IntroductionsNeeds;
     peers: &'a mut Peers,
     files: &'a mut ModuleFiles,
     rng: &'a mut Rng,
@@ -32,9 +33,9 @@ pub(super) struct Introductions {
 }
 
 impl Component for Introductions {
-    type Needs<'a> = Needs<'a>;
+    type Needs<'a> = IntroductionsNeeds<'a>;
 
-    fn new(needs: &mut Needs<'_>) -> Self {
+    fn new(needs: &mut IntroductionsNeeds<'_>) -> Self {
         needs
             .peers
             .identity
@@ -46,7 +47,7 @@ impl Component for Introductions {
         }
     }
 
-    fn due(&self, needs: &Needs<'_>) -> Due {
+    fn due(&self, needs: &IntroductionsNeeds<'_>) -> Due {
         if self.is_storing || needs.peers.identity.is_awaited() {
             Due::Pending
         } else {
@@ -54,7 +55,7 @@ impl Component for Introductions {
         }
     }
 
-    fn poll(&mut self, needs: &mut Needs<'_>) -> Result<usize, ModuleError> {
+    fn poll(&mut self, needs: &mut IntroductionsNeeds<'_>) -> Result<usize, ModuleError> {
         let (election, now, filter) = (needs.election, needs.node.now, &mut needs.peers.identity);
         let has_role = election.leads() || election.following().is_some();
         let is_settled = has_role && !election.common().is_impaired();
@@ -78,5 +79,5 @@ impl Component for Introductions {
     }
 
     /// The protocol uses neither leaders nor terms.
-    fn on_election(&mut self, _: i64, _: &mut Needs<'_>) {}
+    fn on_election(&mut self, _: i64, _: &mut IntroductionsNeeds<'_>) {}
 }

@@ -102,6 +102,7 @@ impl Lag {
 }
 
 needs! {
+    struct LagWatchNeeds;
     node: &'a mut Node,
     counters: &'a ModuleCounters,
     election: &'a Election,
@@ -113,13 +114,13 @@ needs! {
 pub(super) struct LagWatch(Lag);
 
 impl Component for LagWatch {
-    type Needs<'a> = Needs<'a>;
+    type Needs<'a> = LagWatchNeeds<'a>;
 
-    fn new(_: &mut Needs<'_>) -> Self {
+    fn new(_: &mut LagWatchNeeds<'_>) -> Self {
         Self::default()
     }
 
-    fn due(&self, needs: &Needs<'_>) -> Due {
+    fn due(&self, needs: &LagWatchNeeds<'_>) -> Due {
         let common = needs.election.common();
         let is_behind = needs.election.following().is_some() && common.notified > common.commit();
         if is_behind || self.0.goal.is_some() {
@@ -129,7 +130,7 @@ impl Component for LagWatch {
         }
     }
 
-    fn poll(&mut self, needs: &mut Needs<'_>) -> Result<usize, ModuleError> {
+    fn poll(&mut self, needs: &mut LagWatchNeeds<'_>) -> Result<usize, ModuleError> {
         let (lag, node, election) = (&mut self.0, &mut *needs.node, needs.election);
         if election.state().follows_live_log() {
             // Finding the slowest service scans all counters, so do it only if this follower lags.
@@ -149,7 +150,7 @@ impl Component for LagWatch {
         Ok(0)
     }
 
-    fn on_election(&mut self, _: i64, _: &mut Needs<'_>) {
+    fn on_election(&mut self, _: i64, _: &mut LagWatchNeeds<'_>) {
         self.0 = Lag::default();
     }
 }

@@ -16,6 +16,7 @@ use super::{
 use crate::{election::Input, quorum::Committed};
 
 needs! {
+    struct LogReaderNeeds;
     node: &'a mut Node,
     sessions: &'a mut Sessions,
     counters: &'a mut ModuleCounters,
@@ -29,18 +30,18 @@ needs! {
 pub(super) struct LogReader;
 
 impl Component for LogReader {
-    type Needs<'a> = Needs<'a>;
+    type Needs<'a> = LogReaderNeeds<'a>;
 
-    fn new(_: &mut Needs<'_>) -> Self {
+    fn new(_: &mut LogReaderNeeds<'_>) -> Self {
         Self
     }
 
-    fn due(&self, _: &Needs<'_>) -> Due {
+    fn due(&self, _: &LogReaderNeeds<'_>) -> Due {
         Due::Idle
     }
 
     #[inline]
-    fn has_input(&mut self, needs: &mut Needs<'_>, _: Now) -> bool {
+    fn has_input(&mut self, needs: &mut LogReaderNeeds<'_>, _: Now) -> bool {
         let node = &mut *needs.node;
         let Some(reading) = node.log.reading.as_ref() else {
             return false;
@@ -52,7 +53,7 @@ impl Component for LogReader {
         (is_behind || is_unshown) && needs.control.reads_log()
     }
 
-    fn poll(&mut self, needs: &mut Needs<'_>) -> Result<usize, ModuleError> {
+    fn poll(&mut self, needs: &mut LogReaderNeeds<'_>) -> Result<usize, ModuleError> {
         let node = &mut *needs.node;
         if !needs.control.reads_log() || node.log.reading.is_none() {
             return Ok(0);
@@ -76,5 +77,5 @@ impl Component for LogReader {
     }
 
     /// The `Prepare` task closes the image.
-    fn on_election(&mut self, _: i64, _: &mut Needs<'_>) {}
+    fn on_election(&mut self, _: i64, _: &mut LogReaderNeeds<'_>) {}
 }

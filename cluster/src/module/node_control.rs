@@ -43,6 +43,7 @@ impl NodeToggle {
 }
 
 needs! {
+    struct ValidationNeeds;
     node: &'a mut Node,
     files: &'a mut ModuleFiles,
     outbox: &'a mut Outbox,
@@ -62,22 +63,22 @@ pub(super) struct Validation {
 }
 
 impl Component for Validation {
-    type Needs<'a> = Needs<'a>;
+    type Needs<'a> = ValidationNeeds<'a>;
 
-    fn new(_: &mut Needs<'_>) -> Self {
+    fn new(_: &mut ValidationNeeds<'_>) -> Self {
         Self::default()
     }
 
-    fn due(&self, _: &Needs<'_>) -> Due {
+    fn due(&self, _: &ValidationNeeds<'_>) -> Due {
         Due::busy_if(self.sets.is_some())
     }
 
     #[inline]
-    fn has_input(&mut self, needs: &mut Needs<'_>, _: Now) -> bool {
+    fn has_input(&mut self, needs: &mut ValidationNeeds<'_>, _: Now) -> bool {
         NodeToggle::ValidateRecordingLog.is_ordered(needs.counters, needs.election, needs.control)
     }
 
-    fn poll(&mut self, needs: &mut Needs<'_>) -> Result<usize, ModuleError> {
+    fn poll(&mut self, needs: &mut ValidationNeeds<'_>) -> Result<usize, ModuleError> {
         if let Some(sets) = &mut self.sets {
             if !Self::validate(sets, &mut self.request, needs) {
                 return Ok(0);
@@ -97,13 +98,17 @@ impl Component for Validation {
     }
 
     /// The command stays in the toggle, and restarts after the election.
-    fn on_election(&mut self, _: i64, _: &mut Needs<'_>) {
+    fn on_election(&mut self, _: i64, _: &mut ValidationNeeds<'_>) {
         self.sets = None;
     }
 
     /// Activates the toggle after the first election. Standby snapshots are copied only from then
     /// on, so that startup never waits for an archive that may be gone.
-    fn on_event(&mut self, event: &Event, needs: &mut Needs<'_>) -> Result<(), ModuleError> {
+    fn on_event(
+        &mut self,
+        event: &Event,
+        needs: &mut ValidationNeeds<'_>,
+    ) -> Result<(), ModuleError> {
         if matches!(event, Event::Elected { .. }) && !self.is_activated {
             self.is_activated = true;
             let toggle = if needs.node.context.accept_standby_snapshots {
@@ -121,7 +126,11 @@ impl Validation {
     /// Checks the next snapshot recording against the archive, and returns whether the validation
     /// is complete. It completes at least one duty cycle after the last problem was found, so that
     /// the error has been counted and the recording log written by then.
-    fn validate(sets: &mut Vec<SnapshotSet>, request: &mut Request, needs: &mut Needs<'_>) -> bool {
+    fn validate(
+        sets: &mut Vec<SnapshotSet>,
+        request: &mut Request,
+        needs: &mut ValidationNeeds<'_>,
+    ) -> bool {
         sets.pop_if(|set| set.parts.is_empty());
         let Some((part, set)) = sets
             .last_mut()

@@ -25,6 +25,7 @@ use super::{
 use crate::snapshot::{MODULE_STREAM, SERVICE_STREAM};
 
 needs! {
+    struct OrphanSearchNeeds;
     node: &'a mut Node,
     files: &'a mut ModuleFiles,
     control: &'a mut Control,
@@ -51,9 +52,9 @@ pub(super) struct OrphanSearch {
 }
 
 impl Component for OrphanSearch {
-    type Needs<'a> = Needs<'a>;
+    type Needs<'a> = OrphanSearchNeeds<'a>;
 
-    fn new(needs: &mut Needs<'_>) -> Self {
+    fn new(needs: &mut OrphanSearchNeeds<'_>) -> Self {
         needs.control.set(Activity::OrphanSearch, true);
         let context = &needs.node.context;
         let defaults = vec![SERVICE_STREAM, MODULE_STREAM];
@@ -69,12 +70,12 @@ impl Component for OrphanSearch {
         }
     }
 
-    fn due(&self, needs: &Needs<'_>) -> Due {
+    fn due(&self, needs: &OrphanSearchNeeds<'_>) -> Due {
         let is_taking = needs.control.has(Activity::Snapshot);
         Due::busy_if(self.is_busy() || is_taking || self.services.has_work(needs.node))
     }
 
-    fn poll(&mut self, needs: &mut Needs<'_>) -> Result<usize, ModuleError> {
+    fn poll(&mut self, needs: &mut OrphanSearchNeeds<'_>) -> Result<usize, ModuleError> {
         let is_taking = needs.control.has(Activity::Snapshot);
         let work = !is_taking && self.services.has_work(needs.node);
         let searched = self.search(needs.node, needs.files, is_taking);
@@ -84,7 +85,7 @@ impl Component for OrphanSearch {
     }
 
     /// The search goes on, and finds what an abandoned snapshot has left.
-    fn on_election(&mut self, _: i64, _: &mut Needs<'_>) {}
+    fn on_election(&mut self, _: i64, _: &mut OrphanSearchNeeds<'_>) {}
 }
 
 impl OrphanSearch {

@@ -233,6 +233,7 @@ impl Retention {
 }
 
 needs! {
+    struct LogRetentionNeeds;
     node: &'a mut Node,
     files: &'a mut ModuleFiles,
     outbox: &'a mut Outbox,
@@ -250,9 +251,9 @@ pub(super) struct LogRetention {
 }
 
 impl Component for LogRetention {
-    type Needs<'a> = Needs<'a>;
+    type Needs<'a> = LogRetentionNeeds<'a>;
 
-    fn new(_: &mut Needs<'_>) -> Self {
+    fn new(_: &mut LogRetentionNeeds<'_>) -> Self {
         Self {
             retention: Retention::new(),
             holds: PurgeHolds::default(),
@@ -260,7 +261,7 @@ impl Component for LogRetention {
         }
     }
 
-    fn due(&self, _: &Needs<'_>) -> Due {
+    fn due(&self, _: &LogRetentionNeeds<'_>) -> Due {
         match self.retention.step {
             Step::Rest => Due::Idle,
             _ if self.is_held => Due::Periodic,
@@ -269,7 +270,7 @@ impl Component for LogRetention {
         }
     }
 
-    fn poll(&mut self, needs: &mut Needs<'_>) -> Result<usize, ModuleError> {
+    fn poll(&mut self, needs: &mut LogRetentionNeeds<'_>) -> Result<usize, ModuleError> {
         self.is_held = self.waits_for_a_member(needs);
         if self.is_held {
             return Ok(0);
@@ -296,12 +297,16 @@ impl Component for LogRetention {
 
     /// Only a leader delays purges. The round itself goes on, because the archive may already be
     /// purging.
-    fn on_election(&mut self, _: i64, _: &mut Needs<'_>) {
+    fn on_election(&mut self, _: i64, _: &mut LogRetentionNeeds<'_>) {
         self.holds.clear();
         self.is_held = false;
     }
 
-    fn on_event(&mut self, event: &Event, needs: &mut Needs<'_>) -> Result<(), ModuleError> {
+    fn on_event(
+        &mut self,
+        event: &Event,
+        needs: &mut LogRetentionNeeds<'_>,
+    ) -> Result<(), ModuleError> {
         match *event {
             // After an election too, since the node may have been restarted with a lower retention.
             Event::SnapshotStored | Event::Elected { .. } => self.begin(needs),
@@ -321,7 +326,7 @@ impl Component for LogRetention {
 
 impl LogRetention {
     /// Starts a round of purging.
-    fn begin(&mut self, needs: &Needs<'_>) {
+    fn begin(&mut self, needs: &LogRetentionNeeds<'_>) {
         let context = &needs.node.context;
         let kept = (context.snapshots_kept, context.service_count);
         let settled = context.settled_before(needs.node.timestamp());
@@ -330,7 +335,7 @@ impl LogRetention {
     }
 
     /// Whether another member still needs what is due to be deleted. Only a leader knows that.
-    fn waits_for_a_member(&mut self, needs: &Needs<'_>) -> bool {
+    fn waits_for_a_member(&mut self, needs: &LogRetentionNeeds<'_>) -> bool {
         let (node, election) = (&*needs.node, needs.election);
         let Some(position) = self.retention.due().filter(|_| election.leads()) else {
             return false;

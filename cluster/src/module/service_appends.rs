@@ -13,6 +13,7 @@ use super::{
 };
 
 needs! {
+    struct ServiceAppendsNeeds;
     node: &'a mut Node,
     sessions: &'a mut Sessions,
     control: &'a Control,
@@ -23,7 +24,7 @@ needs! {
 #[derive(Debug)]
 pub(super) struct ServiceAppends;
 
-impl Needs<'_> {
+impl ServiceAppendsNeeds<'_> {
     #[inline]
     fn may_append(&self) -> bool {
         self.election.leads() && self.control.is_active()
@@ -31,15 +32,15 @@ impl Needs<'_> {
 }
 
 impl Component for ServiceAppends {
-    type Needs<'a> = Needs<'a>;
+    type Needs<'a> = ServiceAppendsNeeds<'a>;
 
-    fn new(_: &mut Needs<'_>) -> Self {
+    fn new(_: &mut ServiceAppendsNeeds<'_>) -> Self {
         Self
     }
 
     /// The wait for a timer is computed from the system clock, because cluster time stands still
     /// while that clock is behind the log's latest timestamp.
-    fn due(&self, needs: &Needs<'_>) -> Due {
+    fn due(&self, needs: &ServiceAppendsNeeds<'_>) -> Due {
         let (node, asked) = (&*needs.node, &needs.node.services.asked);
         if node.services.has_closings() || needs.may_append() && asked.has_messages_to_append() {
             return Due::Busy;
@@ -54,7 +55,7 @@ impl Component for ServiceAppends {
 
     /// A step of the system clock can make a timer due before its deadline on the monotonic clock.
     #[inline]
-    fn has_input(&mut self, needs: &mut Needs<'_>, now: Now) -> bool {
+    fn has_input(&mut self, needs: &mut ServiceAppendsNeeds<'_>, now: Now) -> bool {
         let node = &*needs.node;
         let is_due = |deadline: i64| {
             deadline <= node.log.time
@@ -68,7 +69,7 @@ impl Component for ServiceAppends {
             && needs.may_append()
     }
 
-    fn poll(&mut self, needs: &mut Needs<'_>) -> Result<usize, ModuleError> {
+    fn poll(&mut self, needs: &mut ServiceAppendsNeeds<'_>) -> Result<usize, ModuleError> {
         let (may_append, time) = (needs.may_append(), needs.node.time());
         let node = &mut *needs.node;
         let mut work = 0;
@@ -83,7 +84,7 @@ impl Component for ServiceAppends {
         Ok(work)
     }
 
-    fn on_election(&mut self, log_position: i64, needs: &mut Needs<'_>) {
+    fn on_election(&mut self, log_position: i64, needs: &mut ServiceAppendsNeeds<'_>) {
         needs.node.services.asked.take_back(log_position);
     }
 }

@@ -13,6 +13,7 @@ use super::{
 const SERVICE_TIMEOUT: i64 = 3;
 
 needs! {
+    struct ServiceWatchNeeds;
     node: &'a mut Node,
     control: &'a Control,
 }
@@ -22,17 +23,17 @@ needs! {
 pub(super) struct ServiceWatch;
 
 impl Component for ServiceWatch {
-    type Needs<'a> = Needs<'a>;
+    type Needs<'a> = ServiceWatchNeeds<'a>;
 
-    fn new(_: &mut Needs<'_>) -> Self {
+    fn new(_: &mut ServiceWatchNeeds<'_>) -> Self {
         Self
     }
 
-    fn due(&self, _: &Needs<'_>) -> Due {
+    fn due(&self, _: &ServiceWatchNeeds<'_>) -> Due {
         Due::Periodic
     }
 
-    fn poll(&mut self, needs: &mut Needs<'_>) -> Result<usize, ModuleError> {
+    fn poll(&mut self, needs: &mut ServiceWatchNeeds<'_>) -> Result<usize, ModuleError> {
         // A node that is shutting down closes its services first, so their absence is no error.
         if needs.control.has(Activity::Leaving) || needs.control.has(Activity::Terminated) {
             return Ok(0);
@@ -54,5 +55,5 @@ impl Component for ServiceWatch {
     }
 
     /// Services are watched through elections too.
-    fn on_election(&mut self, _: i64, _: &mut Needs<'_>) {}
+    fn on_election(&mut self, _: i64, _: &mut ServiceWatchNeeds<'_>) {}
 }

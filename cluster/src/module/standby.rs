@@ -26,6 +26,7 @@ use crate::{
 };
 
 needs! {
+    struct StandbySnapshotsNeeds;
     node: &'a mut Node,
     files: &'a mut ModuleFiles,
     sessions: &'a mut Sessions,
@@ -98,13 +99,13 @@ impl StandbyFetch {
 }
 
 impl Component for StandbySnapshots {
-    type Needs<'a> = Needs<'a>;
+    type Needs<'a> = StandbySnapshotsNeeds<'a>;
 
-    fn new(_: &mut Needs<'_>) -> Self {
+    fn new(_: &mut StandbySnapshotsNeeds<'_>) -> Self {
         Self::default()
     }
 
-    fn due(&self, needs: &Needs<'_>) -> Due {
+    fn due(&self, needs: &StandbySnapshotsNeeds<'_>) -> Due {
         match self.0 {
             Some(_) => Due::Busy,
             None if needs.sessions.has_standby_snapshots() => Due::Periodic,
@@ -113,11 +114,11 @@ impl Component for StandbySnapshots {
     }
 
     #[inline]
-    fn has_input(&mut self, needs: &mut Needs<'_>, _: Now) -> bool {
+    fn has_input(&mut self, needs: &mut StandbySnapshotsNeeds<'_>, _: Now) -> bool {
         needs.is_ordered()
     }
 
-    fn poll(&mut self, needs: &mut Needs<'_>) -> Result<usize, ModuleError> {
+    fn poll(&mut self, needs: &mut StandbySnapshotsNeeds<'_>) -> Result<usize, ModuleError> {
         if let Some(fetching) = &mut self.0 {
             if !needs.fetch(fetching) {
                 return Ok(0);
@@ -138,14 +139,14 @@ impl Component for StandbySnapshots {
 
     /// The copy is abandoned, because the election waits until the archive has stopped copying. The
     /// command stays in the toggle and restarts afterwards.
-    fn on_election(&mut self, _: i64, needs: &mut Needs<'_>) {
+    fn on_election(&mut self, _: i64, needs: &mut StandbySnapshotsNeeds<'_>) {
         if let Some(mut fetching) = self.0.take() {
             needs.files.garbage.discard(fetching.give_up());
         }
     }
 }
 
-impl Needs<'_> {
+impl StandbySnapshotsNeeds<'_> {
     #[inline]
     fn is_ordered(&self) -> bool {
         NodeToggle::ReplicateStandbySnapshot.is_ordered(self.counters, self.election, self.control)

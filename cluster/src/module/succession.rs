@@ -13,6 +13,7 @@ use super::{
 };
 
 needs! {
+    struct SuccessionNeeds;
     sessions: &'a mut Sessions,
     control: &'a mut Control,
     outbox: &'a mut Outbox,
@@ -25,17 +26,17 @@ needs! {
 pub(super) struct Succession(Option<i64>);
 
 impl Component for Succession {
-    type Needs<'a> = Needs<'a>;
+    type Needs<'a> = SuccessionNeeds<'a>;
 
-    fn new(_: &mut Needs<'_>) -> Self {
+    fn new(_: &mut SuccessionNeeds<'_>) -> Self {
         Self::default()
     }
 
-    fn due(&self, _: &Needs<'_>) -> Due {
+    fn due(&self, _: &SuccessionNeeds<'_>) -> Due {
         Due::busy_if(self.0.is_some())
     }
 
-    fn poll(&mut self, needs: &mut Needs<'_>) -> Result<usize, ModuleError> {
+    fn poll(&mut self, needs: &mut SuccessionNeeds<'_>) -> Result<usize, ModuleError> {
         match self.0 {
             Some(until_ns) if needs.node.now.mono_ns < until_ns => {
                 return Ok(needs.sessions.invite());
@@ -50,9 +51,13 @@ impl Component for Succession {
     }
 
     /// The expected election is the one that makes this member the leader.
-    fn on_election(&mut self, _: i64, _: &mut Needs<'_>) {}
+    fn on_election(&mut self, _: i64, _: &mut SuccessionNeeds<'_>) {}
 
-    fn on_event(&mut self, event: &Event, needs: &mut Needs<'_>) -> Result<(), ModuleError> {
+    fn on_event(
+        &mut self,
+        event: &Event,
+        needs: &mut SuccessionNeeds<'_>,
+    ) -> Result<(), ModuleError> {
         match event {
             Event::GetReady(word) => {
                 let election = needs.election;

@@ -16,6 +16,7 @@ use crate::{
 };
 
 needs! {
+    struct HistoryCheckNeeds;
     node: &'a mut Node,
     files: &'a mut ModuleFiles,
     outbox: &'a mut Outbox,
@@ -41,17 +42,17 @@ struct Check {
 }
 
 impl Component for HistoryCheck {
-    type Needs<'a> = Needs<'a>;
+    type Needs<'a> = HistoryCheckNeeds<'a>;
 
-    fn new(_: &mut Needs<'_>) -> Self {
+    fn new(_: &mut HistoryCheckNeeds<'_>) -> Self {
         Self::default()
     }
 
-    fn due(&self, _: &Needs<'_>) -> Due {
+    fn due(&self, _: &HistoryCheckNeeds<'_>) -> Due {
         Due::busy_if(self.0.is_some())
     }
 
-    fn poll(&mut self, needs: &mut Needs<'_>) -> Result<usize, ModuleError> {
+    fn poll(&mut self, needs: &mut HistoryCheckNeeds<'_>) -> Result<usize, ModuleError> {
         let Some(check) = &mut self.0 else {
             return Ok(0);
         };
@@ -86,11 +87,15 @@ impl Component for HistoryCheck {
         Ok(1)
     }
 
-    fn on_election(&mut self, _: i64, _: &mut Needs<'_>) {
+    fn on_election(&mut self, _: i64, _: &mut HistoryCheckNeeds<'_>) {
         self.0 = None;
     }
 
-    fn on_event(&mut self, event: &Event, needs: &mut Needs<'_>) -> Result<(), ModuleError> {
+    fn on_event(
+        &mut self,
+        event: &Event,
+        needs: &mut HistoryCheckNeeds<'_>,
+    ) -> Result<(), ModuleError> {
         if let Event::Effect(Effect::CheckLadder { ticket }) = event {
             let append = needs.node.recording.recorded().position();
             self.0 = Some(Check::new(*ticket, needs.election.common(), append));

@@ -41,6 +41,7 @@ pub(super) enum TerminationMessage {
 }
 
 needs! {
+    struct TerminatorNeeds;
     node: &'a mut Node,
     peers: &'a mut Peers,
     control: &'a mut Control,
@@ -103,7 +104,7 @@ impl Termination {
     }
 
     /// Advances the termination, and returns whether this member must stop now.
-    fn advance(&mut self, needs: &mut Needs<'_>) -> Result<bool, ModuleError> {
+    fn advance(&mut self, needs: &mut TerminatorNeeds<'_>) -> Result<bool, ModuleError> {
         let (node, leads) = (&mut *needs.node, needs.election.leads());
         let (now_ns, place) = (node.now.mono_ns, self.log_position);
         let is_due =
@@ -162,17 +163,17 @@ impl Termination {
 }
 
 impl Component for Terminator {
-    type Needs<'a> = Needs<'a>;
+    type Needs<'a> = TerminatorNeeds<'a>;
 
-    fn new(_: &mut Needs<'_>) -> Self {
+    fn new(_: &mut TerminatorNeeds<'_>) -> Self {
         Self::default()
     }
 
-    fn due(&self, _: &Needs<'_>) -> Due {
+    fn due(&self, _: &TerminatorNeeds<'_>) -> Due {
         Due::busy_if(self.0.is_some())
     }
 
-    fn poll(&mut self, needs: &mut Needs<'_>) -> Result<usize, ModuleError> {
+    fn poll(&mut self, needs: &mut TerminatorNeeds<'_>) -> Result<usize, ModuleError> {
         let Some(termination) = &mut self.0 else {
             return Ok(0);
         };
@@ -187,7 +188,7 @@ impl Component for Terminator {
     }
 
     /// The termination is given up, unless this member only waits for the others.
-    fn on_election(&mut self, _: i64, needs: &mut Needs<'_>) {
+    fn on_election(&mut self, _: i64, needs: &mut TerminatorNeeds<'_>) {
         let given_up = self.0.take_if(|it| !matches!(it.step, Step::Others(_)));
         if let Some(termination) = given_up.filter(|it| it.step == Step::Services) {
             (needs.node.services).give_up_snapshot(termination.log_position);
@@ -198,7 +199,11 @@ impl Component for Terminator {
         }
     }
 
-    fn on_event(&mut self, event: &Event, needs: &mut Needs<'_>) -> Result<(), ModuleError> {
+    fn on_event(
+        &mut self,
+        event: &Event,
+        needs: &mut TerminatorNeeds<'_>,
+    ) -> Result<(), ModuleError> {
         match (event, &mut self.0) {
             (Event::Terminate, _) => self.begin(needs.node),
             (Event::Termination(message), _) => self.on_message(*message, needs),
@@ -227,7 +232,7 @@ impl Terminator {
     }
 
     /// Handles a termination message from another member.
-    fn on_message(&mut self, message: TerminationMessage, needs: &Needs<'_>) {
+    fn on_message(&mut self, message: TerminationMessage, needs: &TerminatorNeeds<'_>) {
         match (message, &mut self.0) {
             (TerminationMessage::Wanted(wanted), None) => {
                 let term = needs.election.following().map(|following| following.term);

@@ -56,6 +56,7 @@ impl Toggle {
 }
 
 needs! {
+    struct CommandsNeeds;
     node: &'a mut Node,
     control: &'a mut Control,
     outbox: &'a mut Outbox,
@@ -77,9 +78,9 @@ pub(super) struct Commands {
 }
 
 impl Component for Commands {
-    type Needs<'a> = Needs<'a>;
+    type Needs<'a> = CommandsNeeds<'a>;
 
-    fn new(needs: &mut Needs<'_>) -> Self {
+    fn new(needs: &mut CommandsNeeds<'_>) -> Self {
         Self {
             ordered: None,
             before: VecDeque::new(),
@@ -88,17 +89,17 @@ impl Component for Commands {
     }
 
     /// `has_input` sees that a scheduled snapshot is due at the next slow tick at the latest.
-    fn due(&self, _: &Needs<'_>) -> Due {
+    fn due(&self, _: &CommandsNeeds<'_>) -> Due {
         Due::Idle
     }
 
     #[inline]
-    fn has_input(&mut self, needs: &mut Needs<'_>, now: Now) -> bool {
+    fn has_input(&mut self, needs: &mut CommandsNeeds<'_>, now: Now) -> bool {
         self.is_committed(needs.node) || self.command(needs, now.mono_ns).is_some()
     }
 
     /// An action that cannot be appended to the log now is retried in the next duty cycle.
-    fn poll(&mut self, needs: &mut Needs<'_>) -> Result<usize, ModuleError> {
+    fn poll(&mut self, needs: &mut CommandsNeeds<'_>) -> Result<usize, ModuleError> {
         let is_committed = self.is_committed(needs.node);
         if is_committed {
             self.ordered = None;
@@ -113,7 +114,7 @@ impl Component for Commands {
     }
 
     /// Rolls back the actions that may be lost.
-    fn on_election(&mut self, log_position: i64, needs: &mut Needs<'_>) {
+    fn on_election(&mut self, log_position: i64, needs: &mut CommandsNeeds<'_>) {
         self.ordered = None;
         let kept = log_position.max(needs.node.applied);
         if let Some((_, state)) = self.before.drain(..).find(|(at, _)| *at > kept) {
@@ -122,7 +123,11 @@ impl Component for Commands {
         needs.counters.set_toggle(Toggle::Inactive);
     }
 
-    fn on_event(&mut self, event: &Event, needs: &mut Needs<'_>) -> Result<(), ModuleError> {
+    fn on_event(
+        &mut self,
+        event: &Event,
+        needs: &mut CommandsNeeds<'_>,
+    ) -> Result<(), ModuleError> {
         match *event {
             Event::Elected { leader, .. } => {
                 needs.control.on_elected(needs.counters);
@@ -162,7 +167,7 @@ impl Commands {
     /// Returns the toggle's value if this member can act on it now. `Neutral` stands for a
     /// scheduled snapshot.
     #[inline]
-    fn command(&self, needs: &Needs<'_>, now_ns: i64) -> Option<Toggle> {
+    fn command(&self, needs: &CommandsNeeds<'_>, now_ns: i64) -> Option<Toggle> {
         if !needs.election.leads() || needs.control.has(Activity::Transfer) {
             return None;
         }
@@ -199,7 +204,11 @@ impl Commands {
         is_time && grown() > 0 || length > 0 && grown() >= length
     }
 
-    fn carry_out(&mut self, command: Toggle, needs: &mut Needs<'_>) -> Result<(), NotAppended> {
+    fn carry_out(
+        &mut self,
+        command: Toggle,
+        needs: &mut CommandsNeeds<'_>,
+    ) -> Result<(), NotAppended> {
         match command {
             Toggle::Inactive => {}
             Toggle::Suspend => {
@@ -246,7 +255,7 @@ impl Commands {
         &mut self,
         action: ClusterAction,
         flags: i32,
-        needs: &mut Needs<'_>,
+        needs: &mut CommandsNeeds<'_>,
     ) -> Result<At, NotAppended> {
         let at = self.append_action(action, flags, needs)?;
         needs.counters.set_order_outcome(OrderOutcome::Pending);
@@ -265,7 +274,7 @@ impl Commands {
         &mut self,
         action: ClusterAction,
         flags: i32,
-        needs: &mut Needs<'_>,
+        needs: &mut CommandsNeeds<'_>,
     ) -> Result<At, NotAppended> {
         let (timestamp, committed) = (needs.node.timestamp(), needs.node.applied);
         let Some(log) = &mut needs.node.log.publisher else {
@@ -285,7 +294,7 @@ impl Commands {
 }
 
 /// Performs a cluster action that was read from the log.
-fn on_action(action: &ClusterActionRequest, needs: &mut Needs<'_>) {
+fn on_action(action: &ClusterActionRequest, needs: &mut CommandsNeeds<'_>) {
     match action.action {
         ClusterAction::Suspend => needs.control.enter(ModuleState::Suspended, needs.counters),
         ClusterAction::Resume => needs.control.enter(ModuleState::Active, needs.counters),

@@ -19,6 +19,7 @@ pub(super) const NOBODY: i32 = -1;
 const NEVER: i64 = -1;
 
 needs! {
+    struct ToolQueriesNeeds;
     node: &'a mut Node,
     election: &'a Election,
 }
@@ -28,18 +29,18 @@ needs! {
 pub(super) struct ToolQueries;
 
 impl Component for ToolQueries {
-    type Needs<'a> = Needs<'a>;
+    type Needs<'a> = ToolQueriesNeeds<'a>;
 
-    fn new(_: &mut Needs<'_>) -> Self {
+    fn new(_: &mut ToolQueriesNeeds<'_>) -> Self {
         Self
     }
 
-    fn due(&self, needs: &Needs<'_>) -> Due {
+    fn due(&self, needs: &ToolQueriesNeeds<'_>) -> Due {
         Due::busy_if(needs.node.services.has_queries())
     }
 
     /// If the offer fails, the tool asks again.
-    fn poll(&mut self, needs: &mut Needs<'_>) -> Result<usize, ModuleError> {
+    fn poll(&mut self, needs: &mut ToolQueriesNeeds<'_>) -> Result<usize, ModuleError> {
         let mut work = 0;
         while let Some(query) = needs.node.services.next_query() {
             let members = needs.node.members.clone();
@@ -65,10 +66,10 @@ impl Component for ToolQueries {
     }
 
     /// Queries are answered during elections too.
-    fn on_election(&mut self, _: i64, _: &mut Needs<'_>) {}
+    fn on_election(&mut self, _: i64, _: &mut ToolQueriesNeeds<'_>) {}
 }
 
-impl Needs<'_> {
+impl ToolQueriesNeeds<'_> {
     fn extended<'a>(
         &self,
         query: &ClusterMembersQuery,

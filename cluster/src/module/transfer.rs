@@ -55,6 +55,7 @@ fn wanted(toggle: i64) -> Option<Option<i32>> {
 }
 
 needs! {
+    struct TransfersNeeds;
     node: &'a mut Node,
     peers: &'a mut Peers,
     sessions: &'a mut Sessions,
@@ -109,22 +110,22 @@ impl Transfer {
 }
 
 impl Component for Transfers {
-    type Needs<'a> = Needs<'a>;
+    type Needs<'a> = TransfersNeeds<'a>;
 
-    fn new(_: &mut Needs<'_>) -> Self {
+    fn new(_: &mut TransfersNeeds<'_>) -> Self {
         Self::default()
     }
 
-    fn due(&self, _: &Needs<'_>) -> Due {
+    fn due(&self, _: &TransfersNeeds<'_>) -> Due {
         Due::busy_if(self.0.is_some())
     }
 
     #[inline]
-    fn has_input(&mut self, needs: &mut Needs<'_>, _: Now) -> bool {
+    fn has_input(&mut self, needs: &mut TransfersNeeds<'_>, _: Now) -> bool {
         needs.election.leads() && wanted(needs.counters.toggle()).is_some()
     }
 
-    fn poll(&mut self, needs: &mut Needs<'_>) -> Result<usize, ModuleError> {
+    fn poll(&mut self, needs: &mut TransfersNeeds<'_>) -> Result<usize, ModuleError> {
         let was_under_way = self.0.is_some();
         let asked =
             wanted(needs.counters.toggle()).filter(|_| needs.election.leads() && !was_under_way);
@@ -141,12 +142,16 @@ impl Component for Transfers {
         ))
     }
 
-    fn on_election(&mut self, _: i64, needs: &mut Needs<'_>) {
+    fn on_election(&mut self, _: i64, needs: &mut TransfersNeeds<'_>) {
         self.0 = None;
         self.show(needs.control);
     }
 
-    fn on_event(&mut self, event: &Event, needs: &mut Needs<'_>) -> Result<(), ModuleError> {
+    fn on_event(
+        &mut self,
+        event: &Event,
+        needs: &mut TransfersNeeds<'_>,
+    ) -> Result<(), ModuleError> {
         let leads = needs.election.leads();
         match event {
             Event::LogBlocked => self.begin(None, needs),
@@ -189,7 +194,7 @@ impl Transfers {
 
     /// Begins a transfer that waits for the services to answer all requests in the log before the
     /// leader changes.
-    fn begin_planned(&mut self, to: Option<i32>, needs: &mut Needs<'_>) {
+    fn begin_planned(&mut self, to: Option<i32>, needs: &mut TransfersNeeds<'_>) {
         self.begin(to, needs);
         let timeout_ns = needs.election.settings().leader_heartbeat_timeout_ns;
         if let Some(transfer) = &mut self.0 {
@@ -201,7 +206,7 @@ impl Transfers {
     }
 
     /// Begins a transfer that does not wait for the services.
-    fn begin(&mut self, to: Option<i32>, needs: &mut Needs<'_>) {
+    fn begin(&mut self, to: Option<i32>, needs: &mut TransfersNeeds<'_>) {
         let favourite = to.or_else(|| needs.favourite());
         if let (Some(id), Some(leading)) = (favourite, needs.election.leading()) {
             let word = GetReady {
@@ -227,7 +232,7 @@ impl Transfers {
     }
 
     /// Abandons the transfer, reports why, and resumes serving clients.
-    fn refuse(&mut self, to: Option<i32>, why: String, needs: &mut Needs<'_>) {
+    fn refuse(&mut self, to: Option<i32>, why: String, needs: &mut TransfersNeeds<'_>) {
         self.0 = None;
         needs.sessions.refresh(needs.node.now.mono_ns);
         needs.counters.set_toggle(Toggle::Neutral);
@@ -235,7 +240,7 @@ impl Transfers {
     }
 
     /// Does one duty cycle's work on the transfer.
-    fn advance(&mut self, needs: &mut Needs<'_>) {
+    fn advance(&mut self, needs: &mut TransfersNeeds<'_>) {
         let Some(transfer) = &mut self.0 else {
             return;
         };
@@ -278,13 +283,13 @@ impl Transfers {
     }
 
     /// Tells the clients that this member has stopped leading, and what it has committed.
-    fn take_leave(&self, needs: &mut Needs<'_>) {
+    fn take_leave(&self, needs: &mut TransfersNeeds<'_>) {
         let are_answers_pending = self.0.as_ref().is_some_and(|it| it.are_answers_pending);
         (needs.sessions).take_leave(needs.node.time(), are_answers_pending);
     }
 }
 
-impl Needs<'_> {
+impl TransfersNeeds<'_> {
     fn objection(&self, to: Option<i32>) -> Option<&'static str> {
         objection(to, self.election, self.control, self.node.now.mono_ns)
     }

@@ -14,6 +14,7 @@ use crate::module::{
 use crate::{codecs::digest::ServiceDigest, diverged::StopDiverged, election::To};
 
 needs! {
+    struct DigestExchangeNeeds;
     node: &'a mut Node,
     peers: &'a mut Peers,
     counters: &'a ModuleCounters,
@@ -24,18 +25,18 @@ needs! {
 pub(in crate::module) struct DigestExchange(Digests);
 
 impl Component for DigestExchange {
-    type Needs<'a> = Needs<'a>;
+    type Needs<'a> = DigestExchangeNeeds<'a>;
 
-    fn new(_: &mut Needs<'_>) -> Self {
+    fn new(_: &mut DigestExchangeNeeds<'_>) -> Self {
         Self::default()
     }
 
-    fn due(&self, needs: &Needs<'_>) -> Due {
+    fn due(&self, needs: &DigestExchangeNeeds<'_>) -> Due {
         Due::busy_if(needs.node.services.has_digests())
     }
 
     /// Sends the local services' digests to the other members.
-    fn poll(&mut self, needs: &mut Needs<'_>) -> Result<usize, ModuleError> {
+    fn poll(&mut self, needs: &mut DigestExchangeNeeds<'_>) -> Result<usize, ModuleError> {
         let mut work = 0;
         while let Some(said) = needs.node.services.next_digest() {
             let said = ServiceDigest {
@@ -53,9 +54,13 @@ impl Component for DigestExchange {
     }
 
     /// Digests cover only the committed log, so they stay valid.
-    fn on_election(&mut self, _: i64, _: &mut Needs<'_>) {}
+    fn on_election(&mut self, _: i64, _: &mut DigestExchangeNeeds<'_>) {}
 
-    fn on_event(&mut self, event: &Event, needs: &mut Needs<'_>) -> Result<(), ModuleError> {
+    fn on_event(
+        &mut self,
+        event: &Event,
+        needs: &mut DigestExchangeNeeds<'_>,
+    ) -> Result<(), ModuleError> {
         if let Event::Digest(said) = event
             && said.member_id != needs.node.own.id
             && needs.node.members.get(said.member_id).is_some()
@@ -67,7 +72,7 @@ impl Component for DigestExchange {
 }
 
 impl DigestExchange {
-    fn compare(&mut self, said: ServiceDigest, needs: &mut Needs<'_>) {
+    fn compare(&mut self, said: ServiceDigest, needs: &mut DigestExchangeNeeds<'_>) {
         let node = &mut *needs.node;
         for difference in self.0.take(said, node.members.len()) {
             needs.counters.on_difference();

@@ -10,6 +10,7 @@ use crate::module::{
 };
 
 needs! {
+    struct CollectorNeeds;
     node: &'a mut Node,
     files: &'a mut ModuleFiles,
     control: &'a Control,
@@ -19,7 +20,7 @@ needs! {
 #[derive(Debug, Default)]
 pub(in crate::module) struct Collector(i64);
 
-impl Needs<'_> {
+impl CollectorNeeds<'_> {
     /// A snapshot in progress may come to name a discarded recording of a service.
     const fn may_delete(&self) -> bool {
         !self.control.has(Activity::Snapshot) || self.control.has(Activity::FilesReplaced)
@@ -27,16 +28,16 @@ impl Needs<'_> {
 }
 
 impl Component for Collector {
-    type Needs<'a> = Needs<'a>;
+    type Needs<'a> = CollectorNeeds<'a>;
 
     const OUTLIVES_FILES: bool = true;
 
-    fn new(_: &mut Needs<'_>) -> Self {
+    fn new(_: &mut CollectorNeeds<'_>) -> Self {
         Self::default()
     }
 
     /// Recordings that are in use, or whose deletion is backing off, wait for the slow ticks.
-    fn due(&self, needs: &Needs<'_>) -> Due {
+    fn due(&self, needs: &CollectorNeeds<'_>) -> Due {
         let garbage = &needs.files.garbage;
         let mut unwanted = garbage
             .entries
@@ -52,7 +53,7 @@ impl Component for Collector {
     }
 
     /// A recording that the archive refuses to delete is left in place.
-    fn poll(&mut self, needs: &mut Needs<'_>) -> Result<usize, ModuleError> {
+    fn poll(&mut self, needs: &mut CollectorNeeds<'_>) -> Result<usize, ModuleError> {
         let may_delete = needs.may_delete();
         let (node, files) = (&mut *needs.node, &mut *needs.files);
         self.0 = node.now.mono_ns;
@@ -62,5 +63,5 @@ impl Component for Collector {
     }
 
     /// Garbage does not depend on who leads.
-    fn on_election(&mut self, _: i64, _: &mut Needs<'_>) {}
+    fn on_election(&mut self, _: i64, _: &mut CollectorNeeds<'_>) {}
 }

@@ -3,7 +3,7 @@
 
 use taranis_transport::security::{AccessControl, PRINCIPAL_MAX, Verdict};
 
-use super::{fault::SessionFault, messenger::Messenger, pending::Connecting, table::Time};
+use super::{fault::SessionFault, messenger::Messenger, pending::ConnectRequest, table::Time};
 use crate::codecs::{CLUSTER, ClusterTimeUnit, egress::Challenge, ingress::ChallengeResponse};
 
 /// The authentication state of a connecting client.
@@ -96,7 +96,7 @@ impl Authentication {
     /// correlation id.
     pub(super) fn on_challenge_response<'a>(
         &mut self,
-        mut requests: impl Iterator<Item = &'a mut Connecting>,
+        mut requests: impl Iterator<Item = &'a mut ConnectRequest>,
         ingress_image: Option<i64>,
         response: &ChallengeResponse<'_>,
         time: Time,
@@ -119,7 +119,12 @@ impl Authentication {
     }
 
     /// Advances the authentication of a client whose response publication is connected.
-    pub(super) fn poll(&mut self, request: &mut Connecting, messenger: &mut Messenger, time: Time) {
+    pub(super) fn poll(
+        &mut self,
+        request: &mut ConnectRequest,
+        messenger: &mut Messenger,
+        time: Time,
+    ) {
         let Some(authenticator) = &mut self.guards.authenticator else {
             return;
         };

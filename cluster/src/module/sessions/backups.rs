@@ -7,7 +7,7 @@ use super::{
     fault::SessionFault,
     messenger::Messenger,
     node_request::{NodeRequest, RequestKind},
-    pending::{Connecting, is_over},
+    pending::{ConnectRequest, is_over},
     requests::fault_of_version,
     table::Time,
 };
@@ -25,7 +25,7 @@ const NOTIFICATIONS_MAX: usize = 64;
 /// A request from a backup or standby node that is being served.
 #[derive(Debug)]
 struct BackupSession {
-    request: Connecting,
+    request: ConnectRequest,
     request_kind: RequestKind,
     /// The rejection to send, if it was decided before the response publication connected.
     refusal: Option<(EventCode, String)>,
@@ -69,7 +69,7 @@ impl NodeRequests {
         self.notifications.as_ref().is_some_and(|it| !it.is_empty())
     }
 
-    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Connecting> {
+    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = &mut ConnectRequest> {
         self.backups.iter_mut().map(|backup| &mut backup.request)
     }
 
@@ -133,7 +133,7 @@ impl NodeRequests {
             None => authentication.begin(id, &question.encoded_credentials, time),
         };
         self.backups.push(BackupSession {
-            request: Connecting {
+            request: ConnectRequest {
                 id,
                 correlation_id: question.correlation_id,
                 response,
@@ -225,7 +225,7 @@ impl NodeRequests {
     /// Serves an authorised request. Returns whether it is complete, or the reason to reject it.
     fn serve(
         &mut self,
-        request: &Connecting,
+        request: &ConnectRequest,
         request_kind: &RequestKind,
         answer: &impl Fn(i64, i64) -> Vec<u8>,
     ) -> Result<bool, String> {

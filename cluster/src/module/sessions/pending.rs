@@ -17,7 +17,7 @@ use crate::codecs::{EventCode, log::SessionOpenEvent};
 
 /// A connect request on the leader whose open event has not been appended yet.
 #[derive(Debug)]
-pub(super) struct Connecting {
+pub(super) struct ConnectRequest {
     pub(super) id: i64,
     pub(super) correlation_id: i64,
     pub(super) response: Response,
@@ -33,7 +33,7 @@ pub(super) struct Connecting {
 
 /// The connect requests in progress.
 #[derive(Debug, Default)]
-pub(super) struct ConnectRequests(VecDeque<Connecting>);
+pub(super) struct ConnectRequests(VecDeque<ConnectRequest>);
 
 /// The other parts of the session table that a connect request passes through.
 pub(super) struct Admission<'a> {
@@ -49,11 +49,11 @@ impl ConnectRequests {
         self.0.len()
     }
 
-    pub(super) fn push(&mut self, request: Connecting) {
+    pub(super) fn push(&mut self, request: ConnectRequest) {
         self.0.push_back(request);
     }
 
-    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Connecting> {
+    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = &mut ConnectRequest> {
         self.0.iter_mut()
     }
 
@@ -99,7 +99,7 @@ impl ConnectRequests {
     }
 }
 
-impl Connecting {
+impl ConnectRequest {
     /// Advances the request, and returns whether it is still pending.
     fn advance(&mut self, parts: &mut Admission<'_>, log: &mut LogPublisher, time: Time) -> bool {
         let timeout_ns = parts.messenger.settings().session_timeout_ns;

@@ -11,7 +11,7 @@ use super::{
     fault::SessionFault,
     ingress::Ingress,
     log_publisher::{LogPublisher, NotAppended},
-    pending::Connecting,
+    pending::ConnectRequest,
     session::IngressPosition,
     table::{SessionRole, Sessions, Time},
 };
@@ -235,7 +235,7 @@ impl Sessions {
                 .begin(id, request.encoded_credentials, time);
             let info = session_info(request.client_info, image);
             let cluster_id = self.messenger.settings().cluster_id;
-            self.connecting.push(Connecting {
+            self.connecting.push(ConnectRequest {
                 id,
                 correlation_id,
                 response,

@@ -17,6 +17,7 @@ use crate::module::{
 use crate::snapshot::At;
 
 needs! {
+    struct SnapshotsNeeds;
     node: &'a mut Node,
     files: &'a mut ModuleFiles,
     counters: &'a mut ModuleCounters,
@@ -34,20 +35,20 @@ pub(in crate::module) struct Snapshots {
 }
 
 impl Component for Snapshots {
-    type Needs<'a> = Needs<'a>;
+    type Needs<'a> = SnapshotsNeeds<'a>;
 
-    fn new(_: &mut Needs<'_>) -> Self {
+    fn new(_: &mut SnapshotsNeeds<'_>) -> Self {
         Self::default()
     }
 
-    fn due(&self, _: &Needs<'_>) -> Due {
+    fn due(&self, _: &SnapshotsNeeds<'_>) -> Due {
         Due::busy_if(self.taking.is_some())
     }
 
     /// The log resumes as soon as the snapshot no longer needs the consensus module's state to stay
     /// unchanged. During a log replay it stays paused, because the election step after the replay
     /// would abandon an unfinished snapshot.
-    fn poll(&mut self, needs: &mut Needs<'_>) -> Result<usize, ModuleError> {
+    fn poll(&mut self, needs: &mut SnapshotsNeeds<'_>) -> Result<usize, ModuleError> {
         let Some(taking) = &mut self.taking else {
             return Ok(0);
         };
@@ -90,7 +91,7 @@ impl Component for Snapshots {
 
     /// A snapshot in progress is abandoned. It is retaken if the member reads the snapshot action
     /// from the log again.
-    fn on_election(&mut self, _: i64, needs: &mut Needs<'_>) {
+    fn on_election(&mut self, _: i64, needs: &mut SnapshotsNeeds<'_>) {
         self.give_up_acks(needs.node);
         self.end(needs.control);
         if let Some(next) = self.next.take() {
@@ -99,7 +100,11 @@ impl Component for Snapshots {
         resume_log(needs);
     }
 
-    fn on_event(&mut self, event: &Event, needs: &mut Needs<'_>) -> Result<(), ModuleError> {
+    fn on_event(
+        &mut self,
+        event: &Event,
+        needs: &mut SnapshotsNeeds<'_>,
+    ) -> Result<(), ModuleError> {
         if let Event::TakeSnapshot(at) = event {
             self.begin(*at, needs);
         }
@@ -108,7 +113,7 @@ impl Component for Snapshots {
 }
 
 impl Snapshots {
-    fn begin(&mut self, at: At, needs: &mut Needs<'_>) {
+    fn begin(&mut self, at: At, needs: &mut SnapshotsNeeds<'_>) {
         let node = &mut *needs.node;
         needs.control.enter(ModuleState::Snapshot, needs.counters);
         needs.control.set(Activity::Snapshot, true);
@@ -139,7 +144,7 @@ impl Snapshots {
     }
 }
 
-fn resume_log(needs: &mut Needs<'_>) {
+fn resume_log(needs: &mut SnapshotsNeeds<'_>) {
     needs.node.holds_log = false;
     if needs.control.state() != ModuleState::Snapshot {
         return;

@@ -49,6 +49,7 @@ const AGAIN_NS: i64 = 500_000_000;
 const PURGING_NS: i64 = 5_000_000_000;
 
 needs! {
+    struct SnapshotInstallerNeeds;
     node: &'a mut Node,
     files: &'a mut ModuleFiles,
     peers: &'a mut Peers,
@@ -118,11 +119,11 @@ impl SnapshotInstall {
 }
 
 impl Component for SnapshotInstaller {
-    type Needs<'a> = Needs<'a>;
+    type Needs<'a> = SnapshotInstallerNeeds<'a>;
 
     const OUTLIVES_FILES: bool = true;
 
-    fn new(needs: &mut Needs<'_>) -> Self {
+    fn new(needs: &mut SnapshotInstallerNeeds<'_>) -> Self {
         Self {
             under_way: None,
             begun: PartialCopy::found_in(&mut needs.files.snapshot_install),
@@ -130,13 +131,13 @@ impl Component for SnapshotInstaller {
         }
     }
 
-    fn due(&self, needs: &Needs<'_>) -> Due {
+    fn due(&self, needs: &SnapshotInstallerNeeds<'_>) -> Due {
         Due::busy_if(
             self.under_way.is_some() || !self.begun.is_checked() || self.is_unneeded(needs),
         )
     }
 
-    fn poll(&mut self, needs: &mut Needs<'_>) -> Result<usize, ModuleError> {
+    fn poll(&mut self, needs: &mut SnapshotInstallerNeeds<'_>) -> Result<usize, ModuleError> {
         (self.begun).check(&mut needs.node.archive, &mut needs.files.snapshot_install);
         let Some(mut install) = self.under_way.take() else {
             let is_unneeded = self.is_unneeded(needs);
@@ -166,11 +167,15 @@ impl Component for SnapshotInstaller {
     }
 
     /// The attempt is abandoned, and what it has copied is kept.
-    fn on_election(&mut self, _: i64, _: &mut Needs<'_>) {
+    fn on_election(&mut self, _: i64, _: &mut SnapshotInstallerNeeds<'_>) {
         self.under_way = None;
     }
 
-    fn on_event(&mut self, event: &Event, needs: &mut Needs<'_>) -> Result<(), ModuleError> {
+    fn on_event(
+        &mut self,
+        event: &Event,
+        needs: &mut SnapshotInstallerNeeds<'_>,
+    ) -> Result<(), ModuleError> {
         match *event {
             Event::Effect(Effect::TakeSnapshot {
                 ticket,
@@ -194,7 +199,7 @@ impl Component for SnapshotInstaller {
 
 impl SnapshotInstaller {
     /// Whether the member has joined its cluster without the partial copy that it has.
-    fn is_unneeded(&self, needs: &Needs<'_>) -> bool {
+    fn is_unneeded(&self, needs: &SnapshotInstallerNeeds<'_>) -> bool {
         !self.begun.is_empty() && self.begun.is_checked() && needs.election.is_closed()
     }
 
@@ -233,7 +238,7 @@ impl SnapshotInstaller {
         &mut self,
         install: &SnapshotInstall,
         step: Step,
-        needs: &mut Needs<'_>,
+        needs: &mut SnapshotInstallerNeeds<'_>,
     ) -> Result<Step, ModuleError> {
         let now_ns = needs.node.now.mono_ns;
         Ok(match step {
@@ -285,7 +290,7 @@ impl SnapshotInstaller {
     fn ask_for_snapshots(
         &mut self,
         install: &SnapshotInstall,
-        needs: &mut Needs<'_>,
+        needs: &mut SnapshotInstallerNeeds<'_>,
     ) -> Result<i64, ModuleError> {
         let begun = self.begun.source();
         let begun = begun.filter(|it| it.leader == install.leader_in_term());
@@ -315,7 +320,7 @@ impl SnapshotInstaller {
         install: &SnapshotInstall,
         offer: Offer,
         parts: Vec<Part>,
-        needs: &mut Needs<'_>,
+        needs: &mut SnapshotInstallerNeeds<'_>,
     ) -> Result<Step, ModuleError> {
         let wanted = offer.recording(parts.len());
         let leader = install.leader;
@@ -340,7 +345,7 @@ impl SnapshotInstaller {
         offer: Offer,
         mut parts: Vec<Part>,
         mut copy: Box<Copy>,
-        needs: &mut Needs<'_>,
+        needs: &mut SnapshotInstallerNeeds<'_>,
     ) -> Result<Step, ModuleError> {
         let (node, begun) = (&mut *needs.node, &mut self.begun);
         let archive = (&mut node.archive, &mut node.signals);
@@ -370,7 +375,12 @@ impl SnapshotInstaller {
     }
 
     /// Makes the complete copy valid with a single write of the recording log.
-    fn name(offer: Offer, parts: Vec<Part>, log: Option<i64>, needs: &mut Needs<'_>) -> Step {
+    fn name(
+        offer: Offer,
+        parts: Vec<Part>,
+        log: Option<i64>,
+        needs: &mut SnapshotInstallerNeeds<'_>,
+    ) -> Step {
         let files = &mut needs.files.log;
         let mut before = files.recordings_before(i64::MAX);
         before.extend(needs.node.recording.id());

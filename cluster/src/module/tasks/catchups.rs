@@ -20,6 +20,7 @@ use crate::module::{
 const BACKOFF: RetryBackoff = RetryBackoff::new(100_000_000, 500_000_000);
 
 needs! {
+    struct CatchupsNeeds;
     node: &'a mut Node,
 }
 
@@ -44,20 +45,20 @@ struct Catchup {
 }
 
 impl Component for Catchups {
-    type Needs<'a> = Needs<'a>;
+    type Needs<'a> = CatchupsNeeds<'a>;
 
-    fn new(_: &mut Needs<'_>) -> Self {
+    fn new(_: &mut CatchupsNeeds<'_>) -> Self {
         Self::default()
     }
 
-    fn due(&self, needs: &Needs<'_>) -> Due {
+    fn due(&self, needs: &CatchupsNeeds<'_>) -> Due {
         let is_running = |catchup: &Catchup| needs.node.archive.is_running(&catchup.order);
         Due::busy_if(!self.replays.iter().all(is_running))
     }
 
     /// Starts the replays, and repeats one that fails while its follower still waits for it. For
     /// example, the driver refuses a replay while it closes the previous one to the same endpoint.
-    fn poll(&mut self, needs: &mut Needs<'_>) -> Result<usize, ModuleError> {
+    fn poll(&mut self, needs: &mut CatchupsNeeds<'_>) -> Result<usize, ModuleError> {
         let node = &mut *needs.node;
         let now_ns = node.now.mono_ns;
         let timeout_ns = node.context.leader_heartbeat_timeout.0;
@@ -80,11 +81,15 @@ impl Component for Catchups {
         Ok(failed)
     }
 
-    fn on_election(&mut self, _: i64, _: &mut Needs<'_>) {
+    fn on_election(&mut self, _: i64, _: &mut CatchupsNeeds<'_>) {
         self.replays.clear();
     }
 
-    fn on_event(&mut self, event: &Event, needs: &mut Needs<'_>) -> Result<(), ModuleError> {
+    fn on_event(
+        &mut self,
+        event: &Event,
+        needs: &mut CatchupsNeeds<'_>,
+    ) -> Result<(), ModuleError> {
         match *event {
             Event::CatchupEndpoint {
                 member,

@@ -18,6 +18,7 @@ use crate::{
 };
 
 needs! {
+    struct RunningTasksNeeds;
     node: &'a mut Node,
     control: &'a mut Control,
     bound: &'a mut Committed,
@@ -30,17 +31,17 @@ needs! {
 pub(in crate::module) struct RunningTasks(Vec<(Ticket, Task)>);
 
 impl Component for RunningTasks {
-    type Needs<'a> = Needs<'a>;
+    type Needs<'a> = RunningTasksNeeds<'a>;
 
-    fn new(_: &mut Needs<'_>) -> Self {
+    fn new(_: &mut RunningTasksNeeds<'_>) -> Self {
         Self::default()
     }
 
-    fn due(&self, _: &Needs<'_>) -> Due {
+    fn due(&self, _: &RunningTasksNeeds<'_>) -> Due {
         Due::busy_if(!self.0.is_empty())
     }
 
-    fn poll(&mut self, needs: &mut Needs<'_>) -> Result<usize, ModuleError> {
+    fn poll(&mut self, needs: &mut RunningTasksNeeds<'_>) -> Result<usize, ModuleError> {
         let mut outcomes = 0;
         self.0.retain_mut(|(ticket, task)| {
             let (outcome, stays) = match task.poll(needs.node) {
@@ -56,12 +57,16 @@ impl Component for RunningTasks {
         Ok(outcomes)
     }
 
-    fn on_election(&mut self, _: i64, needs: &mut Needs<'_>) {
+    fn on_election(&mut self, _: i64, needs: &mut RunningTasksNeeds<'_>) {
         self.0.clear();
         self.show(needs.control);
     }
 
-    fn on_event(&mut self, event: &Event, needs: &mut Needs<'_>) -> Result<(), ModuleError> {
+    fn on_event(
+        &mut self,
+        event: &Event,
+        needs: &mut RunningTasksNeeds<'_>,
+    ) -> Result<(), ModuleError> {
         match event {
             // The archive link notices the dropped handle and stops the replication.
             Event::Effect(Effect::StopReplication) => {
@@ -85,7 +90,7 @@ impl RunningTasks {
 }
 
 /// Creates the task for an effect, if a task carries it out.
-fn begin(effect: Effect, needs: &mut Needs<'_>) -> Option<(Ticket, Task)> {
+fn begin(effect: Effect, needs: &mut RunningTasksNeeds<'_>) -> Option<(Ticket, Task)> {
     Some(match effect {
         Effect::Prepare { ticket, .. } => (ticket, Task::Prepare(Prepare::new(needs.node))),
         Effect::TruncateLog { ticket, to } => {
