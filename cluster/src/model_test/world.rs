@@ -13,8 +13,8 @@ use super::purge::{Purges, SnapshotInstall};
 use super::rng::Rng;
 use super::transfer::LeadershipTransfer;
 use crate::election::{
-    Closed, Code, Effect, Effects, ExecutorInput, Input, Outcome, Packet, Reason, Settings, State, Ticket,
-    To,
+    Closed, Code, Effect, Effects, ExecutorInput, Input, Outcome, Packet, Reason, Settings, State,
+    Ticket, To,
 };
 use crate::rules::Rules;
 use crate::term_history::TermEvent;

@@ -24,6 +24,7 @@ use super::{
     peers::{FromMember, Peers},
     running_clock::RunningClock,
     sessions::{LogPublisher, Sessions},
+    statistics::Statistics,
     votes::UnsentVotes,
     wake::{Pacing, Schedule, Urgency},
 };
@@ -39,6 +40,8 @@ pub(super) struct Member {
     pub(super) pacing: Pacing,
     pub(super) votes: UnsentVotes,
     pub(super) fatal: Option<ModuleError>,
+    /// It observes the whole duty cycle, and so is not one of the components.
+    statistics: Statistics,
     /// The source of `node.now`.
     clock: RunningClock,
     /// A reusable buffer for the effects of the current election step while they are performed.
@@ -90,6 +93,7 @@ impl Member {
         };
         Self {
             components: Components::new(&mut all),
+            statistics: Statistics::new(&all.node.aeron, &all.node.context, now_ns),
             pacing: Pacing::new(&all.node.context),
             all,
             votes: UnsentVotes::default(),
@@ -168,7 +172,19 @@ impl Member {
             self.work += node.services.poll(&mut node.faults);
             self.tick(is_audit);
         }
-        self.poll_components(Pass::new(is_slow_tick, is_audit))
+        self.poll_components(Pass::new(is_slow_tick, is_audit))?;
+        let all = &self.all;
+        let log = all
+            .node
+            .log
+            .publisher
+            .as_ref()
+            .filter(|_| all.election.leads());
+        (self.statistics).on_duty_cycle(log.map(LogPublisher::position), all.bound, cycle.now);
+        if is_slow_tick {
+            (self.statistics).publish(all.node.now, all.election.common(), &all.files.log);
+        }
+        Ok(())
     }
 
     /// Sets the member's time from the system time, excluding the member's own pauses.

@@ -90,8 +90,8 @@ impl ToolQueriesNeeds<'_> {
         let (leadership_term_id, log_position, heard_ns) = if member.id == self.node.own.id {
             let rank = self.election.common().rank(recorded);
             (rank.term, rank.position, Some(now.mono_ns))
-        } else if let State::Closed(Closed::Follower(following)) = &self.state
-            && member.id == self.leader()
+        } else if let Some(following) = self.election.following()
+            && member.id == self.election.leader()
         {
             // A leader sends its followers no log position, only its commit position.
             let position = following.told.unwrap_or(following.base);

@@ -86,6 +86,7 @@ impl ImageSet {
 
     /// Passes whole messages to `handler`, and returns the number of fragments read. It reads at
     /// most `limit` fragments, and at most `share` from one image before the others have a turn.
+    /// An aborted message ends the poll, and the next poll begins with the following image.
     pub fn poll(
         &mut self,
         limit: usize,
@@ -93,21 +94,22 @@ impl ImageSet {
         mut handler: impl FnMut(&ImageInfo, Fragment<'_>) -> Action,
     ) -> usize {
         self.read_arrivals();
-        let mut taken = 0;
-        // Stop after a round in which every image was empty or its message was aborted.
-        let mut fruitless = 0;
-        while taken < limit && fruitless < self.polled.len() {
+        let (mut taken, mut empty, mut is_aborted) = (0, 0, false);
+        while taken < limit && empty < self.polled.len() && !is_aborted {
             let id = self.polled[0];
             self.polled.rotate_left(1);
             let read = self
                 .entries
                 .get_mut(id)
                 .map_or(0, |Entry { image, info, .. }| {
-                    image
-                        .controlled_poll(share.min(limit - taken), |message| handler(info, message))
+                    image.controlled_poll(share.min(limit - taken), |message| {
+                        let action = handler(info, message);
+                        is_aborted = action == Action::Abort;
+                        action
+                    })
                 });
             taken += read;
-            fruitless = if read == 0 { fruitless + 1 } else { 0 };
+            empty = if read == 0 { empty + 1 } else { 0 };
         }
         self.rest_idle_images();
         taken

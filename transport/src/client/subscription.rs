@@ -145,18 +145,6 @@ impl Subscription {
         })
     }
 
-    /// Passes the images to `poll` in round-robin order, for a reader that must know the image of
-    /// each message. `poll` receives the remaining fragment limit, and returns the number of
-    /// fragments that it has read. Images without data may be skipped. Returns the total.
-    #[inline]
-    pub fn poll_images(
-        &mut self,
-        fragment_limit: usize,
-        poll: impl FnMut(&mut Image, usize) -> usize,
-    ) -> usize {
-        self.poll_round_robin(fragment_limit, poll)
-    }
-
     /// Passes one block of complete frames from each image to the handler, each at most
     /// `limit_bytes` long. Returns their total length in bytes.
     #[inline]

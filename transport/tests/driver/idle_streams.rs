@@ -230,3 +230,16 @@ fn a_thousand_idle_streams_cost_few_instructions_and_little_latency() {
     many.work_of_timer();
     assert!(limit.load_acquire() > 0);
 }
+
+/// A further publisher may be Aeron's client, which sends no notifications.
+#[test]
+fn the_sender_relies_on_notifications_only_until_a_publication_is_shared() {
+    let mut turns = SteppedDriver::new("idle-shared");
+    let channel = format!("aeron:udp?endpoint=127.0.0.1:{}", free_ports(1)[0]);
+    let mut publications = Vec::new();
+    for notice in [b"ntf.", b"ntf-"] {
+        publications.push(turns.answer(|aeron| aeron.async_add_publication(&channel, 1).unwrap()));
+        let log = turns.log_in("publications");
+        assert_eq!(&log[log.len() - 4_096 + 2_052..][..4], notice);
+    }
+}

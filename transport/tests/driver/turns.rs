@@ -204,7 +204,7 @@ impl SteppedDriver {
         (publication, subscription)
     }
 
-    fn answer<T>(&mut self, ask: impl FnOnce(&Aeron) -> Pending<T>) -> T {
+    pub(crate) fn answer<T>(&mut self, ask: impl FnOnce(&Aeron) -> Pending<T>) -> T {
         let (aeron, _) = self.client.as_ref().expect("it is connected");
         let mut pending = ask(aeron);
         loop {

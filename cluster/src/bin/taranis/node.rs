@@ -42,14 +42,20 @@ impl Node {
                 "process.metrics_endpoint has no effect with --no-driver; set it for the driver"
             );
         }
-        let HaltReason { by, why } = Supervisor::new()?.run(|parts| run_once(parts, &settings, self.no_driver)).map_err(|error| error.naming_setting(&settings))?;
+        let HaltReason { by, why } = Supervisor::new()?
+            .run(|parts| run_once(parts, &settings, self.no_driver))
+            .map_err(|error| error.naming_setting(&settings))?;
         crate::CLI.print_info(&format!("node ended: {by} {why}\n"));
         Ok(ExitCode::SUCCESS)
     }
 }
 
 /// Starts a node, waits until it stops, and returns the reason.
-fn run_once(mut parts: NodeBuilder, settings: &NodeSettings, no_driver: bool) -> Result<HaltReason, NodeError> {
+fn run_once(
+    mut parts: NodeBuilder,
+    settings: &NodeSettings,
+    no_driver: bool,
+) -> Result<HaltReason, NodeError> {
     let service: Option<Box<dyn ClusteredService>> = match settings.cluster.parts.service {
         ServiceChoice::Auction => Some(Box::new(Auction::new())),
         ServiceChoice::None => None,

@@ -89,6 +89,14 @@ impl Upkeep {
         }
     }
 
+    /// Tells the client of an open session once more that the session is open.
+    pub(super) fn confirm_again(&mut self, session: &mut ClusterSession) {
+        if session.unsent == UnsentEvents::default() {
+            self.untold.push_back(session.id);
+        }
+        session.unsent.open = true;
+    }
+
     /// Marks a session as closing. A leader appends its close event in a later check at the latest.
     pub(super) fn close(&mut self, session: &mut ClusterSession, reason: CloseReason) {
         if self.is_leading && session.is_open() {

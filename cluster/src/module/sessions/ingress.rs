@@ -1,7 +1,7 @@
 //! Polls the ingress images for client messages, and gives each image a fair share (09 §6.1).
 
 use taranis_transport::{
-    client::{ClientError, ImageChange, ImageInfo, Pending, Subscription},
+    client::{ClientError, ImageChange, ImageInfo, ImageSet, Pending, Subscription},
     log::{Action, Fragment},
 };
 
@@ -15,8 +15,7 @@ const SHARE: usize = 64;
 pub struct Ingress {
     subscription: Subscription,
     beside: SecondSubscription,
-    /// Whether the next round begins with the second subscription.
-    is_second_first: bool,
+    images: ImageSet,
 }
 
 /// The state of the optional second ingress subscription.
@@ -28,14 +27,23 @@ enum SecondSubscription {
     Refused,
 }
 
+impl SecondSubscription {
+    fn get(&mut self) -> Option<&mut Subscription> {
+        match self {
+            Self::There(subscription) => Some(subscription),
+            Self::None | Self::Adding(_) | Self::Refused => None,
+        }
+    }
+}
+
 impl Ingress {
     /// Wraps an ingress subscription. Create a new `Ingress` for every leadership term.
     pub fn new(mut subscription: Subscription) -> Self {
         subscription.track_images();
         Self {
+            images: ImageSet::new(&subscription),
             subscription,
             beside: SecondSubscription::None,
-            is_second_first: false,
         }
     }
 
@@ -77,20 +85,33 @@ impl Ingress {
     /// Returns whether a message has arrived, or an image has come or gone.
     #[inline]
     pub(in crate::module) fn has_work(&mut self) -> bool {
-        self.subscriptions().any(Subscription::has_work)
+        self.images.has_data() || self.has_image_changes()
     }
 
     /// Returns whether an image has come or gone.
     pub(in crate::module) fn has_image_changes(&mut self) -> bool {
-        self.subscriptions().any(|it| it.has_image_changes())
+        let second = self.beside.get();
+        self.subscription.has_image_changes() || second.is_some_and(|it| it.has_image_changes())
     }
 
-    /// Passes the correlation id of each unavailable image to `gone`.
+    /// Adopts new images, and passes the correlation id of each unavailable image to `gone` before
+    /// any later image is read.
     pub(super) fn track(&mut self, mut gone: impl FnMut(i64)) {
-        for subscription in self.subscriptions() {
+        for subscription in [Some(&mut self.subscription), self.beside.get()]
+            .into_iter()
+            .flatten()
+        {
             while let Some(change) = subscription.next_image_change() {
-                if let ImageChange::Unavailable(info) = change {
-                    gone(info.correlation_id());
+                match change {
+                    ImageChange::Available(info) => {
+                        if let Some(image) = subscription.take_image(info.correlation_id()) {
+                            self.images.insert(image);
+                        }
+                    }
+                    ImageChange::Unavailable(info) => {
+                        self.images.remove(info.correlation_id());
+                        gone(info.correlation_id());
+                    }
                 }
             }
         }
@@ -101,44 +122,8 @@ impl Ingress {
     pub(super) fn poll(
         &mut self,
         limit: usize,
-        mut handler: impl FnMut(&ImageInfo, Fragment<'_>) -> Action,
+        handler: impl FnMut(&ImageInfo, Fragment<'_>) -> Action,
     ) -> usize {
-        self.is_second_first = !self.is_second_first;
-        let mut taken = 0;
-        loop {
-            let (before, mut may_have_more, mut is_refused) = (taken, false, false);
-            for subscription in self.subscriptions() {
-                taken += subscription.poll_images(limit - taken, |image, left| {
-                    if !image.has_data() {
-                        return 0;
-                    }
-                    let info = image.info().clone();
-                    let read = image.controlled_poll(SHARE.min(left), |fragment| {
-                        let action = handler(&info, fragment);
-                        is_refused |= matches!(action, Action::Abort);
-                        action
-                    });
-                    may_have_more |= image.has_data();
-                    read
-                });
-            }
-            // Stop at once if the log is full, so that the next image is the first to try again.
-            if !may_have_more || is_refused || taken == before || taken == limit {
-                return taken;
-            }
-        }
-    }
-
-    #[inline]
-    fn subscriptions(&mut self) -> impl Iterator<Item = &mut Subscription> {
-        let second = match &mut self.beside {
-            SecondSubscription::There(subscription) => Some(&mut **subscription),
-            _ => None,
-        };
-        let mut both = [Some(&mut self.subscription), second];
-        if self.is_second_first {
-            both.reverse();
-        }
-        both.into_iter().flatten()
+        self.images.poll(limit, SHARE, handler)
     }
 }

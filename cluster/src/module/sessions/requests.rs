@@ -17,7 +17,7 @@ use super::{
 };
 use crate::codecs::{
     CloseReason, EventCode, SessionMessage, SessionMessageHeader, ingress::SessionConnectRequest,
-    streams::FromClient,
+    resumption, streams::FromClient,
 };
 use crate::{client::PROTOCOL_VERSION, dropped};
 
@@ -202,6 +202,24 @@ impl Sessions {
         })
     }
 
+    /// Returns whether a Taranis client repeats a connect request that this leader has accepted. If
+    /// its session is open already, the client is told so again.
+    fn is_repetition(&mut self, correlation_id: i64, image: i64) -> bool {
+        if !resumption::is_marked(correlation_id) {
+            return false;
+        }
+        let request = (correlation_id, Some(image));
+        let mut connecting = self.connecting.iter_mut();
+        let mut is_known = connecting.any(|it| (it.correlation_id, it.ingress_image) == request);
+        self.open.for_each_mut(|session| {
+            if (session.correlation_id, session.ingress_image) == request && session.is_open() {
+                self.upkeep.confirm_again(session);
+                is_known = true;
+            }
+        });
+        is_known
+    }
+
     fn on_connect(
         &mut self,
         request: &SessionConnectRequest<'_>,
@@ -212,6 +230,9 @@ impl Sessions {
             Ok(channel) => channel.into_boxed_str(),
             Err(error) => return self.messenger.report(SessionFault::ResponseChannel(error)),
         };
+        if is_leader && self.is_repetition(request.correlation_id, image.correlation_id()) {
+            return;
+        }
         let refusal = if is_leader {
             self.refusal(request.version)
         } else {

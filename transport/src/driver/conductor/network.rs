@@ -415,6 +415,11 @@ impl NetworkPublications {
             return Ok(());
         };
         publication.log.hold();
+        if request.correlation_id != id {
+            // This further publisher may be Aeron's, which would not notify the sender.
+            publication.log.buffer().append_notice().withdraw();
+            publication.shared.notifier.notify();
+        }
         // If the publication was created for a client that is refused, it ends as if it had been
         // closed.
         let held = clients.hold(context, request, PublicationRef::Network(id));
