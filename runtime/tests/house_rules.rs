@@ -126,7 +126,7 @@ fn no_product_code_comes_in_by_the_door_for_tests() {
 
 /// Returns the `SYNC` labels that occur only once: a release without its acquire, or the reverse.
 fn unpaired_labels(texts: &[(String, String)]) -> Vec<String> {
-    let mut labels = std::collections::BTreeMap::<String, usize>::new();
+    let mut labels = BTreeMap::<String, usize>::new();
     for (_, text) in texts {
         for line in text.lines() {
             let Some((_, label)) = line.split_once("// SYNC ") else {
