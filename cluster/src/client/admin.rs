@@ -54,7 +54,9 @@ impl ClusterSession {
             request_type: Some(AdminRequestType::Snapshot),
             payload: &[],
         };
-        self.send(&[&request.to_vec()], now)
+        let position = self.send(&[&request.to_vec()], now)?;
+        self.offered += 1;
+        Ok(position)
     }
 
     /// Removes and returns the oldest queued admin response. Only the latest 64 are kept.

@@ -66,8 +66,9 @@ pub struct Reconnection {
     pub old_session_id: i64,
     /// The cluster session id of the new session.
     pub new_session_id: i64,
-    /// The number of messages that were offered on the old session, not counting requests. Any of
-    /// them that the service has not responded to may be lost. The client does not resend them.
+    /// The number of messages that were offered on the old session, including admin requests but
+    /// not other requests. Any of them that have had no response may be lost. The client does not
+    /// resend them.
     pub offered: u64,
     /// Whether a request was sent on the old session and is now sent again, so that the service may
     /// apply it twice.

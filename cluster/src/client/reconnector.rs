@@ -32,7 +32,6 @@ pub struct Reconnector {
     /// The pending request, kept so that it can be sent on the next session.
     request: Vec<u8>,
     request_deadline_ns: Option<i64>,
-    offered: u64,
     /// The reason that the cluster gave when it closed the current session.
     close_detail: Option<String>,
     /// The report on the last session, until the next one is open.
@@ -61,7 +60,6 @@ impl Reconnector {
             link: Link::Pausing { until_ns: i64::MIN },
             request: Vec::new(),
             request_deadline_ns: None,
-            offered: 0,
             close_detail: None,
             ended: None,
             last_failure: None,
@@ -90,12 +88,8 @@ impl Reconnector {
     pub fn offer(&mut self, message: &[u8], now: Now) -> Result<i64, Refused> {
         let session = self.session().ok_or(Refused::NotConnected)?;
         match session.offer(message, now) {
-            Ok(position) => {
-                self.offered += 1;
-                Ok(position)
-            }
             Err(Refused::Closed | Refused::MaxPositionExceeded) => Err(Refused::NotConnected),
-            refused => refused,
+            offered => offered,
         }
     }
 
@@ -229,7 +223,7 @@ impl Reconnector {
             why: detail.map_or_else(|| why.to_owned(), |detail| format!("{why}: {detail}")),
             old_session_id: requester.session().cluster_session_id(),
             new_session_id: -1,
-            offered: mem::take(&mut self.offered),
+            offered: requester.session().offered,
             resends_request: requester.is_in_flight(),
         });
     }

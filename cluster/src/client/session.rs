@@ -55,6 +55,8 @@ pub struct ClusterSession {
     transfer: Transfer,
     resumption: Resumption,
     may_have_lost: bool,
+    /// The number of messages and admin requests sent, not counting the requests of `Requester`.
+    pub(super) offered: u64,
     /// Set if the connect request was repeated, and may open further sessions.
     pub(super) spares: Option<Spares>,
     /// The last `AnswersPending` notice received, until `Requester` takes it. In this notice, a
@@ -128,6 +130,7 @@ impl ClusterSession {
             transfer: Transfer::default(),
             resumption: Resumption::default(),
             may_have_lost: false,
+            offered: 0,
             spares: None,
             answers_pending: None,
             admin_responses: VecDeque::new(),
@@ -194,7 +197,9 @@ impl ClusterSession {
     /// permanent if the message is too long or the session is closed.
     pub fn offer(&mut self, message: &[u8], now: Now) -> Result<i64, Refused> {
         self.carry_over(now)?;
-        self.send_message(message, 0, now)
+        let position = self.send_message(message, 0, now)?;
+        self.offered += 1;
+        Ok(position)
     }
 
     /// Like `offer`, but the session never resends this message after a leadership transfer

@@ -501,3 +501,18 @@ fn a_request_is_not_sent_again_while_the_old_leaders_answer_is_unread() {
         assert_eq!(requests, 1);
     }
 }
+
+#[test]
+fn a_session_counts_offers_and_admin_requests_but_no_requests_or_keep_alives() {
+    let mut asking = RequestFixture::new("client-offered");
+    asking.ask(4, "one");
+    let (session, now) = (asking.world.requester.session(), asking.now);
+    session.keep_alive(now).unwrap();
+    session.offer(&[0; 9_000], now).unwrap_err();
+    assert_eq!(session.offered, 0);
+    session.offer(b"two", now).unwrap();
+    session
+        .send_admin_request_to_take_a_snapshot(1, now)
+        .unwrap();
+    assert_eq!(session.offered, 2);
+}
