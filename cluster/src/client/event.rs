@@ -57,6 +57,9 @@ impl ClientEvent<'_> {
 ///
 /// The service sees the old session close and a new one open, so it no longer associates anything
 /// with this client. Whatever it sent to the old session after the last message received is lost.
+///
+/// [`take_reconnection`](super::ReconnectingCluster::take_reconnection) also uses this type for a
+/// leader change that may have lost offers. The session continues then, and both ids are equal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Reconnection {
@@ -78,7 +81,11 @@ pub struct Reconnection {
 impl fmt::Display for Reconnection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (old, new) = (self.old_session_id, self.new_session_id);
-        write!(f, "cluster session {new} replaces {old} ({})", self.why)?;
+        if old == new {
+            write!(f, "cluster session {new} has reconnected ({})", self.why)?;
+        } else {
+            write!(f, "cluster session {new} replaces {old} ({})", self.why)?;
+        }
         if self.offered > 0 {
             let offered = self.offered;
             write!(f, "; of {offered} offers, the unanswered may be lost")?;

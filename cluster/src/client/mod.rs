@@ -38,6 +38,7 @@ mod session;
 mod session_tests;
 mod spares;
 mod transfer;
+mod unreported;
 
 pub use admin::AdminResponse;
 pub use cluster::AeronCluster;

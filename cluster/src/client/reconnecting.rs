@@ -1,6 +1,6 @@
 //! The blocking cluster client that outlives its sessions and its media driver.
 
-use std::{collections::VecDeque, time::Duration};
+use std::time::Duration;
 
 use taranis_runtime::{clock::Now, config::Nanos, idle::IdleStrategy, mem::RegionMapper};
 use taranis_transport::client::{Context, DriverState, Handlers, SharedClient, driver_state};
@@ -12,12 +12,11 @@ use super::{
     reconnector::Reconnector,
     requester::Matcher,
     session::ClusterSession,
+    unreported::Unreported,
 };
 
 /// The interval at which a client without a media driver looks for a new one.
 const DRIVER_CHECK_NS: i64 = 100_000_000;
-/// The maximum number of unreported reconnections. Beyond it, the oldest is dropped.
-const UNREPORTED_MAX: usize = 64;
 
 /// A blocking cluster client that reconnects by itself: after a session timeout, after a restart of
 /// the cluster, and after a restart of its own media driver.
@@ -43,7 +42,7 @@ pub struct ReconnectingCluster {
     driver: Context,
     driver_check_ns: i64,
     idle: IdleStrategy,
-    unreported: VecDeque<Reconnection>,
+    unreported: Unreported,
 }
 
 impl ReconnectingCluster {
@@ -71,7 +70,7 @@ impl ReconnectingCluster {
             driver_check_ns: i64::MIN,
             idle: reconnector.context().idle_strategy,
             reconnector,
-            unreported: VecDeque::new(),
+            unreported: Unreported::default(),
         };
         let deadline_ns = cluster.deadline_ns();
         while cluster.session().is_none() {
@@ -111,8 +110,12 @@ impl ReconnectingCluster {
 
     /// Removes and returns the oldest reconnection that happened during a request. One that is not
     /// taken goes to the handler of the next call that has one.
+    ///
+    /// A leader change during a request is returned too, if it may have lost earlier offers. The
+    /// session continues then, so both session ids are equal. A handler receives it as
+    /// [`ClientEvent::NewLeader`] instead.
     pub fn take_reconnection(&mut self) -> Option<Reconnection> {
-        self.unreported.pop_front()
+        self.unreported.take()
     }
 
     /// Sends a message, retrying and reconnecting for up to `request_timeout`. Events that arrive
@@ -126,7 +129,7 @@ impl ReconnectingCluster {
         message: &[u8],
         mut handler: impl FnMut(ClientEvent<'_>),
     ) -> Result<i64, ClusterError> {
-        self.report(&mut handler);
+        self.unreported.report(&mut handler);
         let mut deadline_ns = None;
         loop {
             match self.reconnector.offer(message, Now::read()) {
@@ -155,7 +158,7 @@ impl ReconnectingCluster {
         &mut self,
         mut handler: impl FnMut(ClientEvent<'_>),
     ) -> Result<usize, ClusterError> {
-        self.report(&mut handler);
+        self.unreported.report(&mut handler);
         let now = Now::read();
         self.replace_closed_client(now);
         (self.reconnector).work(self.client.aeron(), now, &mut None, handler)
@@ -195,26 +198,16 @@ impl ReconnectingCluster {
         loop {
             let now = Now::read();
             self.replace_closed_client(now);
-            let keep = |event: ClientEvent<'_>| {
-                if let ClientEvent::Reconnected(reconnection) = event {
-                    if self.unreported.len() == UNREPORTED_MAX {
-                        self.unreported.pop_front();
-                    }
-                    self.unreported.push_back(reconnection.clone());
-                }
-            };
+            let (session_id, offered) = self
+                .session()
+                .map_or((-1, 0), |it| (it.cluster_session_id(), it.offered));
+            let keep = |event: ClientEvent<'_>| self.unreported.keep(event, session_id, offered);
             let worked = (self.reconnector).work(self.client.aeron(), now, &mut matcher, keep);
             let work = worked.inspect_err(|_| self.reconnector.abandon())?;
             if self.reconnector.conclude(now)? {
                 return Ok(self.reconnector.answer());
             }
             self.idle.pause(work);
-        }
-    }
-
-    fn report(&mut self, handler: &mut impl FnMut(ClientEvent<'_>)) {
-        while let Some(reconnection) = self.unreported.pop_front() {
-            handler(ClientEvent::Reconnected(&reconnection));
         }
     }
 
