@@ -232,11 +232,17 @@ impl Remote {
         if let Some(id) = only_on {
             self.links.status().check_member(id)?;
         }
+        let others = Wait::of_ns(OTHERS_NS);
         loop {
             let status = self.links.status();
             if let Some(leader) = status.leader() {
-                if only_on.is_some_and(|id| id != leader) {
-                    return Ok((String::new(), leader));
+                if let Some(id) = only_on.filter(|id| *id != leader) {
+                    // The first report may come from a deposed leader, whom `id` has succeeded.
+                    if status.has_report_of(id) || others.is_over() {
+                        return Ok((String::new(), leader));
+                    }
+                    self.poll()?;
+                    continue;
                 }
                 if let Some(index) = self.links.index_of(leader)
                     && let Some((text, successor)) = self.run(index, action, wait, &mut progress)?

@@ -142,6 +142,11 @@ impl ClusterStatus {
         self.leader
     }
 
+    /// Returns whether the member has reported on itself.
+    pub(super) fn has_report_of(&self, id: i32) -> bool {
+        (self.members.iter()).any(|it| it.id == id && it.version.is_some())
+    }
+
     pub(super) fn check_member(&self, id: i32) -> Result<(), OperatorError> {
         let members: Vec<_> = self.members.iter().map(|it| it.id).collect();
         if members.contains(&id) {
@@ -436,5 +441,19 @@ mod tests {
         let status = status([Some(report(0, Code::Closed, &[])), Some(later), None]);
         assert_eq!(status.leader(), Some(1));
         assert!(!status.members[0].health.is_healthy());
+    }
+
+    #[test]
+    fn a_deposed_leader_appears_to_lead_until_its_successor_has_reported() {
+        let deposed = Some(report(0, Code::Closed, &[]));
+        let successor = Report {
+            role: operator::LEADER,
+            leadership_term_id: 4,
+            ..report(1, Code::Closed, &[])
+        };
+        let first = status([deposed, None, None]);
+        assert_eq!((first.leader(), first.has_report_of(1)), (Some(0), false));
+        let later = status([deposed, Some(successor), None]);
+        assert_eq!((later.leader(), later.has_report_of(1)), (Some(1), true));
     }
 }
