@@ -1,6 +1,6 @@
 //! The list of ingress endpoints, indexed by member id (08 §3.5).
 
-use std::{collections::BTreeMap, fmt, net::SocketAddr, str::FromStr};
+use std::{cell::RefCell, collections::BTreeMap, fmt, net::SocketAddr, str::FromStr};
 
 use taranis_transport::uri::{ChannelUri, keys};
 
@@ -16,14 +16,16 @@ pub struct Endpoints {
 impl Endpoints {
     /// Parses a list such as `0=host:port,1=host:port`. An empty string gives an empty list.
     ///
+    /// An entry without a port only causes a warning, because the other members can be reached.
+    ///
     /// # Errors
-    /// Returns [`ClusterError::Endpoints`] if an entry is malformed.
+    /// Returns [`ClusterError::Endpoints`] if an entry is malformed, or if no entry has a port.
     pub fn parse(text: &str) -> Result<Self, ClusterError> {
         let refuse = |rule| ClusterError::Endpoints {
             endpoints: text.to_owned(),
             rule,
         };
-        let mut members = BTreeMap::new();
+        let mut members = BTreeMap::<i32, String>::new();
         for entry in text
             .split(',')
             .map(str::trim)
@@ -36,10 +38,20 @@ impl Endpoints {
                 .trim()
                 .parse()
                 .map_err(|_| refuse("a 32-bit number as member id"))?;
-            if !is_endpoint(endpoint.trim()) {
+            if endpoint.is_empty() {
                 return Err(refuse("`host:port` after the `=`"));
             }
             members.insert(id, endpoint.trim().to_owned());
+        }
+        let portless: Vec<_> = (members.iter())
+            .filter(|(_, endpoint)| !is_endpoint(endpoint))
+            .map(|(id, endpoint)| format!("{id}={}", endpoint.escape_debug()))
+            .collect();
+        if !portless.is_empty() {
+            if portless.len() == members.len() {
+                return Err(refuse("`host:port` after the `=`"));
+            }
+            warn_once(&portless.join(","));
         }
         Ok(Self { members })
     }
@@ -78,6 +90,17 @@ impl Endpoints {
         let mut uri = ChannelUri::parse(template)?;
         uri.put(keys::ENDPOINT, endpoint)?;
         Ok(uri.to_string())
+    }
+}
+
+/// Warns of entries without a port, unless this thread's last warning named the same ones. A client
+/// parses its list again at each attempt to connect, redirect and leader change.
+fn warn_once(entries: &str) {
+    thread_local! {
+        static LAST: RefCell<String> = const { RefCell::new(String::new()) };
+    }
+    if LAST.replace(entries.to_owned()) != entries {
+        tracing::warn!("the ingress endpoints `{entries}` cannot be reached; expected host:port");
     }
 }
 
@@ -122,12 +145,19 @@ mod tests {
             ("x=a:1", "32-bit number"),
             ("0=", "host:port"),
             ("0=a", "host:port"),
-            ("0=a:1,1=b:", "host:port"),
+            ("0=a,1=b:", "host:port"),
             ("0=[::1]", "host:port"),
             ("0=a:65536", "host:port"),
         ] {
             let error = Endpoints::parse(text).unwrap_err().to_string();
             assert!(error.contains(rule) && error.contains(text), "{error}");
+        }
+    }
+
+    #[test]
+    fn one_entry_with_a_port_is_enough() {
+        for text in ["0=a:9002,1=b", "0=a:,1=b:1"] {
+            assert_eq!(Endpoints::parse(text).unwrap().to_string(), text);
         }
     }
 }
