@@ -9,8 +9,13 @@ use taranis_runtime::{
 };
 
 use super::{
-    agents::Agents, builder::NodeBuilder, error::NodeError, process::Process, run::Running,
+    agents::{Agents, MODULE_ROLE},
+    builder::NodeBuilder,
+    error::NodeError,
+    process::Process,
+    run::Running,
 };
+use crate::admin::AdminAgent;
 
 /// The longest time for which [`Invoked::wait`] parks between duty cycles.
 const PARK_NS: u64 = 1_000_000;
@@ -40,9 +45,10 @@ impl NodeBuilder {
     /// thread. The caller runs their duty cycles through the returned value.
     ///
     /// The roles are those of thread layouts: `conductor`, `sender`, `receiver`, `chores`,
-    /// `signals`, `archive-conductor`, `consensus-client`, `consensus`, `service-client` and
-    /// `service`. Further services have `service-1-client`, `service-1` and so on. A dedicated
-    /// archive also has `archive-recorder` and `archive-replayer`.
+    /// `signals`, `archive-conductor`, `consensus-client`, `consensus`, `consensus-admin`,
+    /// `service-client` and `service`. Further services have `service-1-client`, `service-1` and so
+    /// on. A dedicated archive also has `archive-recorder` and `archive-replayer`. Invoking
+    /// `consensus` also invokes `consensus-admin`.
     ///
     /// A role that ends in `*` matches all roles with that prefix. Keep a component together with
     /// its Aeron client, as `consensus*` does.
@@ -75,7 +81,7 @@ impl NodeBuilder {
     pub fn invoke(mut self, process: &Process, roles: &[&str]) -> Result<Invoked, NodeError> {
         self.add_marks();
         let may_be_held_up = self.may_be_held_up();
-        let mine = self.take(roles)?;
+        let mine = take(&mut self.agents, roles)?;
         let running = self.start(process, may_be_held_up)?;
         let (layer, invoker) = running.invoker(mine)?;
         Ok(Invoked {
@@ -83,28 +89,6 @@ impl NodeBuilder {
             layer,
             running,
         })
-    }
-
-    /// Removes and returns the agents with the given roles, preserving their order.
-    fn take(&mut self, roles: &[&str]) -> Result<Agents, NodeError> {
-        let known: Vec<_> = self.agents.iter().map(|(role, _)| *role).collect();
-        let nobodys = roles
-            .iter()
-            .filter(|role| !known.iter().any(|known| matches_role(role, known)));
-        let errors: Vec<_> = nobodys
-            .map(|role| LayoutError::UnknownRole {
-                thread: "invoker".to_owned(),
-                role: (*role).to_owned(),
-                known: known.iter().map(|role| (*role).to_owned()).collect(),
-            })
-            .collect();
-        if !errors.is_empty() {
-            return Err(NodeError::Layout(errors));
-        }
-        let is_mine = |role: &str| roles.iter().any(|entry| matches_role(entry, role));
-        let (mine, rest) = (self.agents.drain(..)).partition(|(role, _)| is_mine(role));
-        self.agents = rest;
-        Ok(mine)
     }
 }
 
@@ -167,10 +151,60 @@ impl Invoked {
     }
 }
 
+/// Removes and returns the agents with the given roles, preserving their order.
+pub(super) fn take(agents: &mut Agents, roles: &[&str]) -> Result<Agents, NodeError> {
+    let known: Vec<_> = agents.iter().map(|(role, _)| *role).collect();
+    let nobodys = roles
+        .iter()
+        .filter(|role| !known.iter().any(|known| matches_role(role, known)));
+    let errors: Vec<_> = nobodys
+        .map(|role| LayoutError::UnknownRole {
+            thread: "invoker".to_owned(),
+            role: (*role).to_owned(),
+            known: known.iter().map(|role| (*role).to_owned()).collect(),
+        })
+        .collect();
+    if !errors.is_empty() {
+        return Err(NodeError::Layout(errors));
+    }
+    let is_named = |role: &str| roles.iter().any(|entry| matches_role(entry, role));
+    // Left behind, the admin agent would get a thread of its own on the consensus module's core.
+    let is_mine = |role: &str| is_named(role) || role == AdminAgent::ROLE && is_named(MODULE_ROLE);
+    let (mine, rest) = agents.drain(..).partition(|(role, _)| is_mine(role));
+    *agents = rest;
+    Ok(mine)
+}
+
 /// Returns whether a layout entry, which may end in `*`, matches a role.
 fn matches_role(entry: &str, role: &str) -> bool {
     match entry.strip_suffix('*') {
         Some(beginning) => role.starts_with(beginning),
         None => role == entry,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use taranis_runtime::io::BlockingWorker;
+
+    use super::*;
+
+    #[test]
+    fn the_admin_agent_moves_with_the_consensus_module() {
+        let all = [
+            "consensus-client",
+            "consensus",
+            "consensus-admin",
+            "service",
+        ];
+        for (named, expected) in [(&all[..2], &all[..3]), (&all[3..], &all[3..])] {
+            let mut agents = Agents::new();
+            for role in all {
+                agents.push((role, Box::new(BlockingWorker::new().0)));
+            }
+            let taken = take(&mut agents, named).unwrap();
+            let taken: Vec<_> = taken.iter().map(|(role, _)| *role).collect();
+            assert_eq!(taken, expected);
+        }
     }
 }
