@@ -4,10 +4,10 @@ use taranis_runtime::config::ConfigError;
 use taranis_transport::{client::Aeron, security::AccessControl};
 
 use super::{agents::Agents, builder::NodeBuilder, error::NodeError, settings::NodeSettings};
-use crate::admin::{Access, AdminAgent};
+use crate::admin::{Access, AdminAgent, AdminSettings};
 
-/// Returns the admin agent of a consensus module, or nothing if it is disabled. `aeron` and
-/// `of_clients` are the module's client and access control.
+/// Returns the admin agent of a consensus module, or nothing if it is disabled. `aeron` is the
+/// module's client, and `of_clients` is the access control that the application has set.
 pub(super) fn agent(
     builder: &mut NodeBuilder,
     settings: &NodeSettings,
@@ -19,6 +19,14 @@ pub(super) fn agent(
         return Ok(Vec::new());
     }
     if admin.stream_id == cluster.context.ingress_stream_id {
+        if admin.stream_id == AdminSettings::default().stream_id {
+            tracing::warn!(
+                "remote administration is off, because cluster.ingress_stream_id is {}; set \
+                 admin.stream_id to another stream",
+                admin.stream_id
+            );
+            return Ok(Vec::new());
+        }
         return Err(NodeError::Settings(vec![ConfigError::Contradiction(
             format!(
                 "admin.stream_id=`{}` is invalid; expected other than cluster.ingress_stream_id",
@@ -26,14 +34,16 @@ pub(super) fn agent(
             ),
         )]));
     }
+    let has_authenticator = of_clients.authenticator.is_some();
+    let readers = (cluster.parts.users.as_deref()).filter(|_| !has_authenticator);
     let mut users = |section, file| {
         let guards = builder.with_users(AccessControl::default(), section, file);
         guards.map(|guards| guards.authenticator)
     };
     let access = Access {
         admins: users("admin", admin.users.as_deref())?,
-        readers: users("cluster", cluster.parts.users.as_deref())?,
-        is_status_private: of_clients.authenticator.is_some(),
+        readers: users("cluster", readers)?,
+        is_status_private: has_authenticator || readers.is_some(),
     };
     let agent = AdminAgent::new(aeron.clone(), &cluster.context, admin.stream_id, access);
     Ok(vec![(AdminAgent::ROLE, Box::new(agent))])

@@ -388,8 +388,8 @@ impl NodeBuilder {
         let name = settings.cluster.context.name();
         let connected = self.connect(settings, &name)?;
         let guards = std::mem::take(&mut self.cluster_guards);
-        let guards = self.with_users(guards, "cluster", settings.cluster.parts.users.as_deref())?;
         let admin = super::admin::agent(self, settings, &connected.0, &guards)?;
+        let guards = self.with_users(guards, "cluster", settings.cluster.parts.users.as_deref())?;
         let settings = settings.filled();
         let files = ModuleFiles::open_with_archive(
             &mut *self.environment.disk,

@@ -3,8 +3,9 @@
 use std::{cell::Cell, rc::Rc};
 
 use taranis_runtime::{clock::Now, halt::Halt, testing::FreshDir};
+use taranis_transport::security::{AccessControl, Authenticator, Verdict};
 
-use super::{NodeBuilder, NodeSettings, environment::Environment};
+use super::{NodeBuilder, NodeSettings, admin, environment::Environment};
 
 /// Opening an archive with many recordings can take longer than the driver timeout. A client
 /// that connects afterwards must still find the driver's heartbeat recent.
@@ -27,4 +28,46 @@ fn clients_find_the_driver_alive_however_long_the_process_takes_to_open() {
     parts.add_driver(&settings).unwrap();
     late_ns.set(60_000_000_000);
     parts.connect(&settings, "late").unwrap();
+}
+
+struct RejectsAll;
+
+impl Authenticator for RejectsAll {
+    fn on_connect_request(&mut self, _: i64, _: &[u8], _: i64) {}
+
+    fn on_connected_session(&mut self, _: i64, _: i64) -> Verdict {
+        Verdict::Rejected
+    }
+
+    fn on_decided_session(&mut self, _: i64) {}
+}
+
+#[test]
+fn the_admin_agent_does_not_refuse_settings_that_work_without_it() {
+    let fresh = FreshDir::in_shm("parts-admin");
+    let mut settings = NodeSettings::default();
+    settings.driver.dir = Some(fresh.join("driver"));
+    let mut parts = NodeBuilder::without_signals();
+    parts.add_driver(&settings).unwrap();
+    let (aeron, _conductor) = parts.connect(&settings, "admin").unwrap();
+    let mut count_agents = |settings: &NodeSettings, guards: &AccessControl| {
+        let agents = admin::agent(&mut parts, settings, &aeron, guards);
+        agents.ok().map(|agents| agents.len())
+    };
+    let none = AccessControl::default();
+    let own = AccessControl {
+        authenticator: Some(Box::new(RejectsAll)),
+        ..AccessControl::default()
+    };
+
+    settings.cluster.parts.users = Some(fresh.join("missing"));
+    assert_eq!(count_agents(&settings, &own), Some(1));
+    assert_eq!(count_agents(&settings, &none), None);
+
+    settings.cluster.parts.users = None;
+    settings.cluster.context.ingress_stream_id = settings.added.admin.stream_id;
+    assert_eq!(count_agents(&settings, &none), Some(0));
+    settings.cluster.context.ingress_stream_id = 7;
+    settings.added.admin.stream_id = 7;
+    assert_eq!(count_agents(&settings, &none), None);
 }
