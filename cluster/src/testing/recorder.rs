@@ -160,10 +160,10 @@ impl<S: ClusteredService> ClusteredService for Recorder<S> {
     }
 
     fn on_take_snapshot(&mut self, cluster: &mut Cluster<'_>) -> Result<Snapshot, ServiceError> {
-        self.report_state(cluster, "saving a snapshot");
         let taken = self.service.on_take_snapshot(cluster);
         match taken {
             Ok(Snapshot::InPieces(pieces)) => {
+                self.report_state(cluster, "saving a snapshot");
                 return Ok(Snapshot::InPieces(Box::new(RecordedPieces {
                     pieces,
                     record: Some(self.pieces_record(cluster)),
@@ -188,6 +188,7 @@ impl<S: ClusteredService> ClusteredService for Recorder<S> {
             (_, None) => {}
             (Err(error), _) => report(&self.notes, Note::SnapshotError(error.to_string())),
             (Ok(()), Some(pieces)) => {
+                self.report_state(cluster, "saving a snapshot");
                 let mut record = self.pieces_record(cluster);
                 record.outputs = pieces;
                 report(&self.notes, Note::Record(record));

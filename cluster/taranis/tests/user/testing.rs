@@ -16,6 +16,8 @@ use taranis::{
 enum Quirk {
     #[default]
     None,
+    CountsSnapshotAtOnce,
+    CountsSnapshotInPieces,
     ListsInHashOrder,
     OmitsWritesFromSnapshot,
     RespondsOnlyAsLeader,
@@ -88,6 +90,13 @@ impl ClusteredService for Store {
     }
 
     fn on_take_snapshot(&mut self, _: &mut Cluster<'_>) -> Result<Snapshot, ServiceError> {
+        if self.quirk == Quirk::CountsSnapshotInPieces {
+            self.writes += 1;
+            let mut pieces = vec![self.writes.to_string().into_bytes()];
+            let entries = self.entries.iter();
+            pieces.extend(entries.map(|(key, value)| format!("{key}={value}").into_bytes()));
+            return Ok(Snapshot::InPieces(Box::new(pieces.into_iter())));
+        }
         Ok(Snapshot::AtOnce)
     }
 
@@ -96,6 +105,9 @@ impl ClusteredService for Store {
         cluster: &mut Cluster<'_>,
         snapshot: &mut SnapshotWriter<'_>,
     ) -> Result<(), ServiceError> {
+        if self.quirk == Quirk::CountsSnapshotAtOnce {
+            self.writes += 1;
+        }
         if self.quirk == Quirk::SavesMemberId {
             let comment = format!("#{:?}", cluster.member_id());
             snapshot.write(cluster, comment.as_bytes())?;
@@ -184,6 +196,20 @@ fn a_description_of_the_state_shows_the_field_that_no_output_shows() {
     });
     let parts = ["after loading the snapshot", "writes: 1", "writes: 0"];
     assert_fails(outcome, FailureKind::Snapshot, &parts);
+}
+
+#[test]
+fn a_service_that_changes_its_state_while_it_saves_a_snapshot_passes() -> Result<(), Failure> {
+    for quirk in [Quirk::CountsSnapshotAtOnce, Quirk::CountsSnapshotInPieces] {
+        let test = test_of(quirk).with_state(|store| format!("{store:?}"));
+        test.run(|cluster| {
+            let client = cluster.connect()?;
+            cluster.request(client, "a=1")?;
+            cluster.snapshot()?;
+            cluster.restart(0)
+        })?;
+    }
+    Ok(())
 }
 
 #[test]
