@@ -1,18 +1,17 @@
 //! Builds the agent that serves a member's remote administration.
 
 use taranis_runtime::config::ConfigError;
-use taranis_transport::{client::Aeron, security::AccessControl};
+use taranis_transport::client::Aeron;
 
 use super::{agents::Agents, builder::NodeBuilder, error::NodeError, settings::NodeSettings};
 use crate::admin::{Access, AdminAgent, AdminSettings};
 
 /// Returns the admin agent of a consensus module, or nothing if it is disabled. `aeron` is the
-/// module's client, and `of_clients` is the access control that the application has set.
+/// module's client. Call this before the module takes its access control from the builder.
 pub(super) fn agent(
     builder: &mut NodeBuilder,
     settings: &NodeSettings,
     aeron: &Aeron,
-    of_clients: &AccessControl,
 ) -> Result<Agents, NodeError> {
     let (admin, cluster) = (&settings.added.admin, &settings.cluster);
     if !builder.serves_admin || !admin.enabled {
@@ -34,11 +33,10 @@ pub(super) fn agent(
             ),
         )]));
     }
-    let has_authenticator = of_clients.authenticator.is_some();
+    let has_authenticator = builder.security.cluster.authenticator.is_some();
     let readers = (cluster.parts.users.as_deref()).filter(|_| !has_authenticator);
     let mut users = |section, file| {
-        let guards = builder.with_users(AccessControl::default(), section, file);
-        guards.map(|guards| guards.authenticator)
+        (builder.security).users(section, file, &mut builder.environment, &mut builder.agents)
     };
     let access = Access {
         admins: users("admin", admin.users.as_deref())?,

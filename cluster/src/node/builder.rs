@@ -19,18 +19,17 @@ use taranis_transport::{
     client::{Connect, Handlers},
     cnc::DriverHeartbeat,
     driver::{TerminationRule, TerminationValidator, directory::Takeover},
-    security::{AccessControl, PasswordQueue, PasswordWorker, UserAuthenticator, Users},
+    security::AccessControl,
 };
 
 use super::{
-    agents::{
-        self, Agents, Connected, CredentialOverrides, MODULE_ROLE, client_context, service_roles,
-    },
+    agents::{self, Agents, Connected, MODULE_ROLE, client_context, service_roles},
     cluster_settings::ModuleChoice,
     directories::{LockedDirectory, Role, hold},
     environment::Environment,
     error::NodeError,
     metrics::Component,
+    security::Security,
     settings::{NodeSettings, ProcessRole},
 };
 use crate::{
@@ -77,14 +76,8 @@ pub struct NodeBuilder {
     pub(super) make_scheduler: Option<super::run::SchedulerFactory>,
     /// How long the kernel busy-polls the driver's sockets.
     pub(super) busy_poll: std::time::Duration,
-    environment: Environment,
-    /// The access control for the next archive and the next consensus module to be added.
-    archive_guards: AccessControl,
-    cluster_guards: AccessControl,
-    credential_overrides: CredentialOverrides,
-    /// The queue of the password verification worker. It is created when the first users file is
-    /// loaded.
-    passwords: Option<PasswordQueue>,
+    pub(super) environment: Environment,
+    pub(super) security: Security,
     /// Whether a member gets an admin agent. A simulated member has no remote tools to serve.
     pub(super) serves_admin: bool,
 }
@@ -170,10 +163,7 @@ impl NodeBuilder {
             make_scheduler: None,
             busy_poll: std::time::Duration::ZERO,
             environment,
-            archive_guards: AccessControl::default(),
-            cluster_guards: AccessControl::default(),
-            credential_overrides: CredentialOverrides::default(),
-            passwords: None,
+            security: Security::default(),
             serves_admin: false,
         }
     }
@@ -229,9 +219,8 @@ impl NodeBuilder {
         self.archive_directory = Some(settings.archive.storage.dir.clone());
         self.components.push(Component::archive(settings));
         self.add_flushes();
-        let guards = std::mem::take(&mut self.archive_guards);
         let guards =
-            self.with_users(guards, "archive", settings.archive.access.users.as_deref())?;
+            (self.security).take_archive(settings, &mut self.environment, &mut self.agents)?;
         let its = (before, guards);
         let made = agents::archive(&settings.filled(), &mut self.environment, its)?;
         self.add_marked(made);
@@ -291,7 +280,7 @@ impl NodeBuilder {
     /// # }
     /// ```
     pub fn set_cluster_access_control(&mut self, guards: AccessControl) {
-        self.cluster_guards = guards;
+        self.security.cluster = guards;
     }
 
     /// Sets the access control of the archive that [`Self::add_archive`] adds later.
@@ -300,7 +289,7 @@ impl NodeBuilder {
     /// which present `archive.credentials`. An authenticator that is set here takes precedence over
     /// the file in `archive.users`.
     pub fn set_archive_access_control(&mut self, guards: AccessControl) {
-        self.archive_guards = guards;
+        self.security.archive = guards;
     }
 
     /// Sets the credentials that components added from now on present to their own archive and to
@@ -309,40 +298,13 @@ impl NodeBuilder {
     /// An archive that replicates from another archive presents them too, but does not answer
     /// challenges.
     pub fn set_archive_credentials(&mut self, credentials: Credentials) {
-        self.credential_overrides.to_archives = Some(credentials);
+        self.security.credentials.to_archives = Some(credentials);
     }
 
     /// Sets the credentials with which the backup that [`Self::add_backup`] adds later
     /// authenticates to members and answers their challenges. They override `backup.credentials`.
     pub fn set_backup_credentials(&mut self, credentials: Credentials) {
-        self.credential_overrides.to_members = Some(credentials);
-    }
-
-    /// Adds an authenticator for the users in `file`, unless the application has set its own.
-    pub(super) fn with_users(
-        &mut self,
-        mut guards: AccessControl,
-        section: &str,
-        file: Option<&Path>,
-    ) -> Result<AccessControl, NodeError> {
-        let Some(file) = file.filter(|_| guards.authenticator.is_none()) else {
-            return Ok(guards);
-        };
-        let refused = |fault: String| {
-            let fault = format!("{section}.users=`{}` is refused: {fault}", file.display());
-            NodeError::Settings(vec![ConfigError::Contradiction(fault)])
-        };
-        let read = self.environment.disk.read(file);
-        let read = read.map_err(|error| refused(format!("{error}; expected a readable file")))?;
-        let users = Users::parse(&read).map_err(|error| refused(error.to_string()))?;
-        let worker = self.passwords.take().unwrap_or_else(|| {
-            let (worker, counter) = PasswordWorker::new();
-            self.add("passwords", Box::new(worker));
-            counter
-        });
-        self.passwords = Some(worker.clone());
-        guards.authenticator = Some(Box::new(UserAuthenticator::new(users, worker)));
-        Ok(guards)
+        self.security.credentials.to_members = Some(credentials);
     }
 
     /// Adds the components that turn a driver and an archive into a cluster member: the consensus
@@ -387,9 +349,9 @@ impl NodeBuilder {
         self.add_flushes();
         let name = settings.cluster.context.name();
         let connected = self.connect(settings, &name)?;
-        let guards = std::mem::take(&mut self.cluster_guards);
-        let admin = super::admin::agent(self, settings, &connected.0, &guards)?;
-        let guards = self.with_users(guards, "cluster", settings.cluster.parts.users.as_deref())?;
+        let admin = super::admin::agent(self, settings, &connected.0)?;
+        let guards =
+            (self.security).take_cluster(settings, &mut self.environment, &mut self.agents)?;
         let settings = settings.filled();
         let files = ModuleFiles::open_with_archive(
             &mut *self.environment.disk,
@@ -403,7 +365,7 @@ impl NodeBuilder {
             connected,
             (files, before, guards),
             (self.halt.clone(), self.departure.clone()),
-            &self.credential_overrides,
+            &self.security.credentials,
         )?;
         self.add_marked(made);
         self.agents.extend(admin);
@@ -435,7 +397,7 @@ impl NodeBuilder {
             &mut self.environment,
             connected,
             (identity, before),
-            &self.credential_overrides,
+            &self.security.credentials,
         )?;
         self.add_marked(made);
         Ok(())
@@ -533,7 +495,7 @@ impl NodeBuilder {
             &self.environment,
             connected,
             its,
-            &self.credential_overrides,
+            &self.security.credentials,
         )?;
         self.add_marked(made);
         Ok(())

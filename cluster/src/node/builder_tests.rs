@@ -50,24 +50,25 @@ fn the_admin_agent_does_not_refuse_settings_that_work_without_it() {
     let mut parts = NodeBuilder::without_signals();
     parts.add_driver(&settings).unwrap();
     let (aeron, _conductor) = parts.connect(&settings, "admin").unwrap();
-    let mut count_agents = |settings: &NodeSettings, guards: &AccessControl| {
-        let agents = admin::agent(&mut parts, settings, &aeron, guards);
+    let mut count_agents = |settings: &NodeSettings, guards: AccessControl| {
+        parts.set_cluster_access_control(guards);
+        let agents = admin::agent(&mut parts, settings, &aeron);
         agents.ok().map(|agents| agents.len())
     };
-    let none = AccessControl::default();
+    let none = AccessControl::default;
     let own = AccessControl {
         authenticator: Some(Box::new(RejectsAll)),
         ..AccessControl::default()
     };
 
     settings.cluster.parts.users = Some(fresh.join("missing"));
-    assert_eq!(count_agents(&settings, &own), Some(1));
-    assert_eq!(count_agents(&settings, &none), None);
+    assert_eq!(count_agents(&settings, own), Some(1));
+    assert_eq!(count_agents(&settings, none()), None);
 
     settings.cluster.parts.users = None;
     settings.cluster.context.ingress_stream_id = settings.added.admin.stream_id;
-    assert_eq!(count_agents(&settings, &none), Some(0));
+    assert_eq!(count_agents(&settings, none()), Some(0));
     settings.cluster.context.ingress_stream_id = 7;
     settings.added.admin.stream_id = 7;
-    assert_eq!(count_agents(&settings, &none), None);
+    assert_eq!(count_agents(&settings, none()), None);
 }

@@ -10,9 +10,7 @@ use taranis_runtime::{
 
 use super::{
     agents::{Agents, MODULE_ROLE},
-    builder::NodeBuilder,
     error::NodeError,
-    process::Process,
     run::Running,
 };
 use crate::admin::AdminAgent;
@@ -40,59 +38,17 @@ pub struct Invoked {
     running: Running,
 }
 
-impl NodeBuilder {
-    /// Starts the node as [`Self::run`] does, except that the agents with the given roles get no
-    /// thread. The caller runs their duty cycles through the returned value.
-    ///
-    /// The roles are those of thread layouts: `conductor`, `sender`, `receiver`, `chores`,
-    /// `signals`, `archive-conductor`, `consensus-client`, `consensus`, `consensus-admin`,
-    /// `service-client` and `service`. Further services have `service-1-client`, `service-1` and so
-    /// on. A dedicated archive also has `archive-recorder` and `archive-replayer`. Invoking
-    /// `consensus` also invokes `consensus-admin`.
-    ///
-    /// A role that ends in `*` matches all roles with that prefix. Keep a component together with
-    /// its Aeron client, as `consensus*` does.
-    ///
-    /// ```no_run
-    /// use taranis_cluster::node::{NodeSettings, NodeBuilder};
-    /// use taranis_runtime::{config::system_environment, invoker::CycleStatus};
-    ///
-    /// # fn my_own_work() -> usize { 0 }
-    /// let settings = NodeSettings::load(&["node.toml".into()], system_environment, &[])?;
-    /// let mut parts = NodeBuilder::new()?;
-    /// parts.add_driver(&settings)?;
-    /// parts.add_archive(&settings)?;
-    /// parts.add_member(&settings, None)?;
-    ///
-    /// let mut node = parts.invoke(&settings.process, &["consensus*"])?;
-    /// while let CycleStatus::Worked(work) = node.cycle()? {
-    ///     if work + my_own_work() == 0 {
-    ///         std::hint::spin_loop();
-    ///     }
-    /// }
-    /// let reason = node.wait()?;
-    /// println!("{}: {}", reason.by, reason.why);
-    /// # Ok::<(), Box<dyn std::error::Error>>(())
-    /// ```
-    ///
-    /// # Errors
-    /// [`NodeError::Layout`] if a role matches no agent or the thread layout does not fit the
-    /// machine. It also fails if a thread or an `io_uring` instance cannot be created.
-    pub fn invoke(mut self, process: &Process, roles: &[&str]) -> Result<Invoked, NodeError> {
-        self.add_marks();
-        let may_be_held_up = self.may_be_held_up();
-        let mine = take(&mut self.agents, roles)?;
-        let running = self.start(process, may_be_held_up)?;
-        let (layer, invoker) = running.invoker(mine)?;
-        Ok(Invoked {
+impl Invoked {
+    /// Joins the threads that are running with the agents that the caller drives.
+    pub(super) fn new(running: Running, agents: Agents) -> Result<Self, NodeError> {
+        let (layer, invoker) = running.invoker(agents)?;
+        Ok(Self {
             invoker,
             layer,
             running,
         })
     }
-}
 
-impl Invoked {
     /// Runs one duty cycle of each invoked agent.
     ///
     /// # Errors

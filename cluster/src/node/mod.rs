@@ -40,6 +40,9 @@ mod properties;
 mod renamed;
 mod resolvers;
 mod run;
+#[cfg(test)]
+mod run_tests;
+mod security;
 mod session_capacity;
 mod setters;
 mod settings;

@@ -30,6 +30,7 @@ use super::{
     agents::{ARCHIVE_WORKERS, Agents},
     builder::{BY_CLIENT, BY_PROGRAM, NodeBuilder},
     error::NodeError,
+    invoked::{self, Invoked},
     metrics,
     process::{AgentGroup, Process},
     resolvers,
@@ -115,6 +116,51 @@ impl NodeBuilder {
     pub fn run(self, process: &Process) -> Result<Running, NodeError> {
         let may_be_held_up = self.may_be_held_up();
         self.start(process, may_be_held_up)
+    }
+
+    /// Starts the node as [`Self::run`] does, except that the agents with the given roles get no
+    /// thread. The caller runs their duty cycles through the returned value.
+    ///
+    /// The roles are those of thread layouts: `conductor`, `sender`, `receiver`, `chores`,
+    /// `signals`, `archive-conductor`, `consensus-client`, `consensus`, `consensus-admin`,
+    /// `service-client` and `service`. Further services have `service-1-client`, `service-1` and so
+    /// on. A dedicated archive also has `archive-recorder` and `archive-replayer`. Invoking
+    /// `consensus` also invokes `consensus-admin`.
+    ///
+    /// A role that ends in `*` matches all roles with that prefix. Keep a component together with
+    /// its Aeron client, as `consensus*` does.
+    ///
+    /// ```no_run
+    /// use taranis_cluster::node::{NodeSettings, NodeBuilder};
+    /// use taranis_runtime::{config::system_environment, invoker::CycleStatus};
+    ///
+    /// # fn my_own_work() -> usize { 0 }
+    /// let settings = NodeSettings::load(&["node.toml".into()], system_environment, &[])?;
+    /// let mut parts = NodeBuilder::new()?;
+    /// parts.add_driver(&settings)?;
+    /// parts.add_archive(&settings)?;
+    /// parts.add_member(&settings, None)?;
+    ///
+    /// let mut node = parts.invoke(&settings.process, &["consensus*"])?;
+    /// while let CycleStatus::Worked(work) = node.cycle()? {
+    ///     if work + my_own_work() == 0 {
+    ///         std::hint::spin_loop();
+    ///     }
+    /// }
+    /// let reason = node.wait()?;
+    /// println!("{}: {}", reason.by, reason.why);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    /// [`NodeError::Layout`] if a role matches no agent or the thread layout does not fit the
+    /// machine. It also fails if a thread or an `io_uring` instance cannot be created.
+    pub fn invoke(mut self, process: &Process, roles: &[&str]) -> Result<Invoked, NodeError> {
+        self.add_marks();
+        let may_be_held_up = self.may_be_held_up();
+        let mine = invoked::take(&mut self.agents, roles)?;
+        let running = self.start(process, may_be_held_up)?;
+        Invoked::new(running, mine)
     }
 
     /// Starts threads for the agents that remain in the builder. `invoke` removes its agents first.
@@ -470,107 +516,4 @@ fn fault_handler(
 /// create a new [`NodeBuilder`] with a new service instance.
 pub fn needs_restart(reason: &HaltReason) -> bool {
     reason.why == NEEDS_RESTART
-}
-
-#[cfg(test)]
-mod tests {
-    use taranis_runtime::{
-        agent::{Agent, WorkStatus},
-        cycle::Cycle,
-    };
-
-    use super::*;
-
-    /// A stand-in for the conductor that fails in its first duty cycle.
-    struct Failing(fn() -> Result<WorkStatus, Fault>);
-
-    impl Agent for Failing {
-        fn name(&self) -> &str {
-            "conductor"
-        }
-
-        fn do_work(&mut self, _cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
-            (self.0)()
-        }
-    }
-
-    /// An application that embeds a node does not call `wait` at once, but must learn of failures.
-    #[test]
-    fn a_fault_and_a_panic_are_told_while_nobody_waits_for_the_end() {
-        let fault: fn() -> Result<WorkStatus, Fault> = || Err(Fault::stop("out of counters"));
-        let panic: fn() -> Result<WorkStatus, Fault> = || panic!("a bug");
-        for (failure, why) in [(fault, "out of counters"), (panic, "panicked: a bug")] {
-            let mut parts = NodeBuilder::without_signals();
-            parts.agents.push(("conductor", Box::new(Failing(failure))));
-            let running = parts.run(&Process::default()).unwrap();
-            let mut looks = 0;
-            let reason = loop {
-                if let Some(reason) = running.reason() {
-                    break reason;
-                }
-                looks += 1;
-                assert!(looks < 10_000, "the failure was not reported");
-                thread::park_timeout(Duration::from_millis(1));
-            };
-            assert_eq!(
-                (reason.by.as_str(), reason.why.as_str()),
-                ("conductor", why)
-            );
-            let ended = running.wait().unwrap_err().to_string();
-            assert!(ended.contains(why), "{ended}");
-        }
-    }
-
-    /// An agent that requests a shutdown, and then fails while closing.
-    struct FailingAtTheEnd(Halt);
-
-    impl Agent for FailingAtTheEnd {
-        fn name(&self) -> &str {
-            "archive"
-        }
-
-        fn do_work(&mut self, _cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
-            self.0.request(BY_PROGRAM, "enough");
-            Ok(WorkStatus::Worked(0))
-        }
-
-        fn close_work(&mut self, _cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
-            Err(Fault::stop("the disk is gone"))
-        }
-    }
-
-    #[test]
-    fn an_end_that_was_wished_and_went_wrong_is_told_as_a_fault() {
-        let mut parts = NodeBuilder::without_signals();
-        let agent = Box::new(FailingAtTheEnd(parts.halt()));
-        parts.agents.push(("archive-conductor", agent));
-        let running = parts.run(&Process::default()).unwrap();
-        let ended = running.wait().unwrap_err().to_string();
-        assert!(ended.contains("the disk is gone"), "{ended}");
-    }
-
-    #[test]
-    fn the_threads_of_a_node_use_its_scheduler() {
-        use taranis_runtime::{
-            mem::Word64,
-            scheduler::{self, RoundRobin},
-            testing::wait_for,
-        };
-
-        struct Counting(Word64);
-
-        impl Scheduler for Counting {
-            fn run_cycle(&mut self, agents: &mut scheduler::Agents<'_>) {
-                self.0.fetch_add(1);
-                RoundRobin::default().run_cycle(agents);
-            }
-        }
-
-        let cycles = Word64::alone(0);
-        let (mut builder, shared) = (NodeBuilder::without_signals(), cycles.clone());
-        builder.set_scheduler(move || Counting(shared.clone()));
-        let running = builder.run(&Process::default()).unwrap();
-        wait_for("the scheduler runs", || cycles.load_acquire() > 0);
-        running.stop().unwrap();
-    }
 }

@@ -1,0 +1,105 @@
+//! Tests of a node's threads and of its shutdown.
+
+use std::{thread, time::Duration};
+
+use taranis_runtime::{
+    agent::{Agent, Fault, WorkStatus},
+    cycle::Cycle,
+    halt::Halt,
+    scheduler::Scheduler,
+};
+
+use super::{NodeBuilder, Process, builder::BY_PROGRAM};
+
+/// A stand-in for the conductor that fails in its first duty cycle.
+struct Failing(fn() -> Result<WorkStatus, Fault>);
+
+impl Agent for Failing {
+    fn name(&self) -> &str {
+        "conductor"
+    }
+
+    fn do_work(&mut self, _cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
+        (self.0)()
+    }
+}
+
+/// An application that embeds a node does not call `wait` at once, but must learn of failures.
+#[test]
+fn a_fault_and_a_panic_are_told_while_nobody_waits_for_the_end() {
+    let fault: fn() -> Result<WorkStatus, Fault> = || Err(Fault::stop("out of counters"));
+    let panic: fn() -> Result<WorkStatus, Fault> = || panic!("a bug");
+    for (failure, why) in [(fault, "out of counters"), (panic, "panicked: a bug")] {
+        let mut parts = NodeBuilder::without_signals();
+        parts.agents.push(("conductor", Box::new(Failing(failure))));
+        let running = parts.run(&Process::default()).unwrap();
+        let mut looks = 0;
+        let reason = loop {
+            if let Some(reason) = running.reason() {
+                break reason;
+            }
+            looks += 1;
+            assert!(looks < 10_000, "the failure was not reported");
+            thread::park_timeout(Duration::from_millis(1));
+        };
+        assert_eq!(
+            (reason.by.as_str(), reason.why.as_str()),
+            ("conductor", why)
+        );
+        let ended = running.wait().unwrap_err().to_string();
+        assert!(ended.contains(why), "{ended}");
+    }
+}
+
+/// An agent that requests a shutdown, and then fails while closing.
+struct FailingAtTheEnd(Halt);
+
+impl Agent for FailingAtTheEnd {
+    fn name(&self) -> &str {
+        "archive"
+    }
+
+    fn do_work(&mut self, _cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
+        self.0.request(BY_PROGRAM, "enough");
+        Ok(WorkStatus::Worked(0))
+    }
+
+    fn close_work(&mut self, _cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
+        Err(Fault::stop("the disk is gone"))
+    }
+}
+
+#[test]
+fn an_end_that_was_wished_and_went_wrong_is_told_as_a_fault() {
+    let mut parts = NodeBuilder::without_signals();
+    let agent = Box::new(FailingAtTheEnd(parts.halt()));
+    parts.agents.push(("archive-conductor", agent));
+    let running = parts.run(&Process::default()).unwrap();
+    let ended = running.wait().unwrap_err().to_string();
+    assert!(ended.contains("the disk is gone"), "{ended}");
+}
+
+#[test]
+fn the_threads_of_a_node_use_its_scheduler() {
+    use taranis_runtime::{
+        mem::Word64,
+        scheduler::{self, RoundRobin},
+        testing::wait_for,
+    };
+
+    struct Counting(Word64);
+
+    impl Scheduler for Counting {
+        fn run_cycle(&mut self, agents: &mut scheduler::Agents<'_>) {
+            self.0.fetch_add(1);
+            RoundRobin::default().run_cycle(agents);
+        }
+    }
+
+    let cycles = Word64::alone(0);
+    let (mut builder, shared) = (NodeBuilder::without_signals(), cycles.clone());
+    builder.set_scheduler(move || Counting(shared.clone()));
+    let running = builder.run(&Process::default()).unwrap();
+    wait_for("the scheduler runs", || cycles.load_acquire() > 0);
+    running.stop().unwrap();
+}

@@ -1,0 +1,88 @@
+//! The access control and credentials of the components that a node builder adds.
+
+use std::{mem, path::Path};
+
+use taranis_runtime::config::ConfigError;
+use taranis_transport::security::{
+    AccessControl, Authenticator, PasswordQueue, PasswordWorker, UserAuthenticator, Users,
+};
+
+use super::{
+    agents::{Agents, CredentialOverrides},
+    environment::Environment,
+    error::NodeError,
+    settings::NodeSettings,
+};
+
+/// What the application has set, and the authenticators for the users files of the settings.
+#[derive(Default)]
+pub(super) struct Security {
+    /// The access control for the next archive and the next consensus module to be added.
+    pub(super) archive: AccessControl,
+    pub(super) cluster: AccessControl,
+    pub(super) credentials: CredentialOverrides,
+    /// The queue of the password verification worker. It is created when the first users file is
+    /// loaded.
+    passwords: Option<PasswordQueue>,
+}
+
+impl Security {
+    /// Removes and returns an archive's access control. `archive.users` applies unless the
+    /// application has set an authenticator.
+    pub(super) fn take_archive(
+        &mut self,
+        settings: &NodeSettings,
+        environment: &mut Environment,
+        agents: &mut Agents,
+    ) -> Result<AccessControl, NodeError> {
+        let mut guards = mem::take(&mut self.archive);
+        if guards.authenticator.is_none() {
+            let file = settings.archive.access.users.as_deref();
+            guards.authenticator = self.users("archive", file, environment, agents)?;
+        }
+        Ok(guards)
+    }
+
+    /// Removes and returns a consensus module's access control. `cluster.users` applies unless the
+    /// application has set an authenticator.
+    pub(super) fn take_cluster(
+        &mut self,
+        settings: &NodeSettings,
+        environment: &mut Environment,
+        agents: &mut Agents,
+    ) -> Result<AccessControl, NodeError> {
+        let mut guards = mem::take(&mut self.cluster);
+        if guards.authenticator.is_none() {
+            let file = settings.cluster.parts.users.as_deref();
+            guards.authenticator = self.users("cluster", file, environment, agents)?;
+        }
+        Ok(guards)
+    }
+
+    /// Returns an authenticator for the users in `file`, if there is one. The first file adds the
+    /// password verification worker to `agents`.
+    pub(super) fn users(
+        &mut self,
+        section: &str,
+        file: Option<&Path>,
+        environment: &mut Environment,
+        agents: &mut Agents,
+    ) -> Result<Option<Box<dyn Authenticator>>, NodeError> {
+        let Some(file) = file else {
+            return Ok(None);
+        };
+        let refused = |fault: String| {
+            let fault = format!("{section}.users=`{}` is refused: {fault}", file.display());
+            NodeError::Settings(vec![ConfigError::Contradiction(fault)])
+        };
+        let read = environment.disk.read(file);
+        let read = read.map_err(|error| refused(format!("{error}; expected a readable file")))?;
+        let users = Users::parse(&read).map_err(|error| refused(error.to_string()))?;
+        let queue = self.passwords.get_or_insert_with(|| {
+            let (worker, queue) = PasswordWorker::new();
+            agents.push(("passwords", Box::new(worker)));
+            queue
+        });
+        Ok(Some(Box::new(UserAuthenticator::new(users, queue.clone()))))
+    }
+}
