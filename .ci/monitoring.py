@@ -17,7 +17,7 @@ import urllib.request
 from pathlib import Path
 
 TARANIS = sys.argv[1]
-SHIPPED = Path("deploy/monitoring")
+SHIPPED = Path("cluster/deploy/monitoring")
 TIMEOUT_S = 90
 # A proxy in the environment must not get the requests for the loopback address.
 HTTP = urllib.request.build_opener(urllib.request.ProxyHandler({}))

@@ -1,5 +1,5 @@
 # Three members on one machine. From the top of the repository:
-#   docker compose -f deploy/compose.yaml up --build --wait
+#   docker compose -f cluster/deploy/compose.yaml up --build --wait
 name: taranis
 
 x-environment: &environment
@@ -12,7 +12,7 @@ x-environment: &environment
 # The image has the command, the health check and the other settings.
 x-node: &node
   build:
-    context: ..
+    context: ../..
     dockerfile: cluster/deploy/Containerfile
   shm_size: 2g
   # On SIGTERM, a leader transfers the leadership before it exits.
