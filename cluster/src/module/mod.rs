@@ -36,6 +36,7 @@
 //! | `termination`, `transfer`, `succession`, `held_log` | Cluster shutdown; leadership transfer, on the leader and on its successor; transfer because a service blocks the log |
 //! | `service_requests`, `service_appends`, `timers/`, `service_messages/` | Timers and messages that services add to the log |
 //! | `digests/` | Detection of services that diverge between members |
+//! | `statistics` | The counters for monitoring: heartbeat, lag, snapshot age and commit latency |
 //! | `peers`, `services`, `acks`, `tools` | Communication with other members, services and Aeron's tools |
 //! | `connections`, `service_watch`, `lag` | Upkeep of the streams to other members; liveness of services; a follower's lag |
 //! | `introductions`, `identity_filter` | The cluster identity, and filtering of messages from other clusters |

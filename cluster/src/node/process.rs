@@ -288,7 +288,7 @@ settings! {
         /// Whether a thread polls the kernel for readable sockets and receives only from those. If
         /// false, it tries every socket in every duty cycle.
         pub ask_first: bool = "true", env "TARANIS_ASK_FIRST", allowed "true or false";
-        /// The endpoint on which a process with a driver serves all its counters to Prometheus,
+        /// The endpoint on which a process with a driver serves `/metrics`, `/livez` and `/readyz`,
         /// over HTTP and without authentication. Empty: disabled.
         pub metrics_endpoint: Option<String> = "", env "TARANIS_METRICS_ENDPOINT",
             allowed "host:port with a port from 1 to 65535, or empty" if |at: &Option<String>| at.as_deref().is_none_or(is_endpoint);
