@@ -112,15 +112,34 @@ impl UnwrittenRanges {
     }
 }
 
+/// The place from which a recording has lost data, or may have lost it.
+pub(super) struct Loss {
+    /// The stream position at which the intact frames end.
+    pub(super) position: i64,
+    /// The segment file and the offset of the frame at that position, if that frame may be intact.
+    pub(super) doubtful: Option<(PathBuf, u64)>,
+}
+
+impl Loss {
+    /// Returns the loss in the segment at `base`, whose frames should reach the offset `limit`.
+    fn in_segment(found: &Frames, path: PathBuf, base: i64, limit: u64) -> Option<Self> {
+        let end = found.doubtful.unwrap_or(found.end);
+        (end < limit).then(|| Self {
+            position: base.saturating_add_unsigned(end),
+            doubtful: found.doubtful.map(|begin| (path, begin)),
+        })
+    }
+}
+
 /// Checks the segments that start before the stream position `before` for lost data. Returns the
-/// position at which the recording's contiguous frames end, or `None` if nothing is missing.
+/// first loss, or `None` if nothing is missing.
 pub(super) fn end_before(
     disk: &dyn Disk,
     directory: &Path,
     recording: &Recording,
     files: &SegmentFiles,
     (before, checksum): (i64, Option<Checksum>),
-) -> io::Result<Option<i64>> {
+) -> io::Result<Option<Loss>> {
     let (geometry, start) = (&recording.geometry, recording.start_position);
     let marks = FrameExpectations::of(recording, checksum).after_power_failure(disk, directory);
     // Only the last `UNSYNCED_SEGMENTS` segments can be unsynced, and the one that starts at
@@ -129,7 +148,10 @@ pub(super) fn end_before(
     for base in geometry.bases(start, start, before) {
         let from = first_frame(geometry, start, base);
         let Some(there) = length_at(files, recording.id, base) else {
-            return Ok(Some(base.max(start)));
+            return Ok(Some(Loss {
+                position: base.max(start),
+                doubtful: None,
+            }));
         };
         let path = path_of(directory, recording.id, base);
         let length = u64::from(geometry.segment_length().unsigned_abs());
@@ -139,25 +161,24 @@ pub(super) fn end_before(
         if !is_suspect {
             continue;
         }
-        let Frames { end, .. } =
-            frames(disk, &path, geometry, (from, length), (&unwritten, marks))?;
-        if end < length {
-            return Ok(Some(base.saturating_add_unsigned(end).max(start)));
+        let found = frames(disk, &path, geometry, (from, length), (&unwritten, marks))?;
+        if let Some(loss) = Loss::in_segment(&found, path, base, length) {
+            return Ok(Some(loss));
         }
     }
     Ok(None)
 }
 
-/// Returns the position at which a stopped recording's contiguous frames end, or `None` if nothing
-/// is missing. Checks only the segments that may not have been synced when it stopped. A missing
-/// file is assumed to have been removed by an operator.
+/// Returns the first loss in a stopped recording, or `None` if nothing is missing. Checks only the
+/// segments that may not have been synced when it stopped. A missing file is assumed to have been
+/// removed by an operator.
 pub(super) fn end_of_stopped(
     disk: &dyn Disk,
     directory: &Path,
     recording: &Recording,
     files: &SegmentFiles,
     (stop, checksum): (i64, Option<Checksum>),
-) -> io::Result<Option<i64>> {
+) -> io::Result<Option<Loss>> {
     let (geometry, start) = (&recording.geometry, recording.start_position);
     let marks = FrameExpectations::of(recording, checksum).after_power_failure(disk, directory);
     let back = length_of(geometry, UNSYNCED_SEGMENTS - 1);
@@ -171,9 +192,9 @@ pub(super) fn end_of_stopped(
         let limit = (stop - base).unsigned_abs();
         let limit = limit.min(geometry.segment_length().unsigned_abs().into());
         let unwritten = UnwrittenRanges::of_short(disk, &path, there, limit)?;
-        let Frames { end, .. } = frames(disk, &path, geometry, (from, limit), (&unwritten, marks))?;
-        if end < limit {
-            return Ok(Some(base.saturating_add_unsigned(end).max(start)));
+        let found = frames(disk, &path, geometry, (from, limit), (&unwritten, marks))?;
+        if let Some(loss) = Loss::in_segment(&found, path, base, limit) {
+            return Ok(Some(loss));
         }
     }
     Ok(None)

@@ -11,7 +11,7 @@ use taranis_runtime::io::Disk;
 use super::{
     index::Catalog,
     layout::FILE_NAME,
-    losses::{end_before, end_of_stopped, path_of, written_until_ms},
+    losses::{Loss, end_before, end_of_stopped, path_of, written_until_ms},
     recording::{Recording, Stop},
     recover::{Facts, Verdict, first_frame, judge, run_tag},
     remnants, setup,
@@ -123,10 +123,9 @@ pub fn repair(
             Some(stop) => {
                 let how = (stop.position, rules.checksum);
                 let end = end_of_stopped(disk, directory, recording, &files, how);
-                repairs.extend(
-                    end.map_err(failed(directory))?
-                        .map(|end| repair_for_lost_data(recording, end)),
-                );
+                if let Some(loss) = end.map_err(failed(directory))? {
+                    repairs.push(repair_for_lost_data(recording, loss, rules)?);
+                }
             }
         }
     }
@@ -188,20 +187,29 @@ pub(crate) fn id_of(name: &str) -> Option<i64> {
     segment.map(|segment| segment.recording_id)
 }
 
-/// Logs that a power failure lost part of a recording, and returns the repair that ends it at
-/// `end`.
-fn repair_for_lost_data(recording: &Recording, end: i64) -> Repair {
-    let id = recording.id;
+/// Logs that a power failure lost part of a recording, and returns the repair that ends it before
+/// the loss. If that would cut off a frame that may be intact, the policy for torn tails decides.
+fn repair_for_lost_data(
+    recording: &Recording,
+    loss: Loss,
+    rules: Rules,
+) -> Result<Repair, RepairError> {
+    let (id, end) = (recording.id, loss.position.max(recording.start_position));
+    if let Some((path, begin)) = loss.doubtful
+        && rules.torn_tail == TornTail::Refuse
+    {
+        return Err(RepairError::Torn { path, begin });
+    }
     tracing::warn!(
         "recording {id} lost data from position {end} that never reached the disk; it now ends there"
     );
-    Repair {
+    Ok(Repair {
         recording_id: id,
         stop: end,
         cut: None,
         added: None,
         torn: true,
-    }
+    })
 }
 
 pub(crate) fn plan(
@@ -255,8 +263,8 @@ pub(crate) fn plan(
                     path: directory.to_owned(),
                     error,
                 })?;
-                if let Some(end) = end {
-                    return Ok(repair_for_lost_data(recording, end));
+                if let Some(loss) = end {
+                    return repair_for_lost_data(recording, loss, rules);
                 }
             }
             let path = path_of(directory, recording.id, from.base);

@@ -111,7 +111,11 @@ pub(super) fn walk_marked(
     let limit = u64::from(geometry.segment_length().unsigned_abs());
     let unwritten = UnwrittenRanges::of(disk, path, limit)?;
     let mut file = Window::new(disk, path);
-    let Frames { end, last } = file.frames(geometry, (from, limit), (&unwritten, marks))?;
+    let found = file.frames(geometry, (from, limit), (&unwritten, marks))?;
+    let Frames { end, last, .. } = found;
+    if let Some(begin) = found.doubtful {
+        return Ok(Tail::Doubtful { begin, end });
+    }
     let doubtful =
         last.filter(|frame| frame.may_be_torn() && !unwritten.proves_written(&frame.bytes()));
     match doubtful {
@@ -127,6 +131,9 @@ pub(super) fn walk_marked(
 pub(super) struct Frames {
     /// The file offset after the last frame.
     pub(super) end: u64,
+    /// The file offset of the last frame, if one of its pages may hold only the zeros that a mapped
+    /// recording wrote ahead.
+    pub(super) doubtful: Option<u64>,
     last: Option<FrameAt>,
 }
 
@@ -269,14 +276,19 @@ impl<'a> Window<'a> {
             end = frame.end();
             last = Some(frame);
         }
+        let mut doubtful = None;
         if let Some(frame) = last
             && marks.has_pages_written_ahead
             && end < u64::from(geometry.segment_length().unsigned_abs())
             && self.ends_in_empty_page(&frame)?
         {
-            (end, last) = (frame.begin, None);
+            doubtful = Some(frame.begin);
         }
-        Ok(Frames { end, last })
+        Ok(Frames {
+            end,
+            doubtful,
+            last,
+        })
     }
 
     /// Returns whether the last frame of a scan may have lost one of its later pages.

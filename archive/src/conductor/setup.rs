@@ -323,7 +323,7 @@ fn recover(
         );
         repaired.push(repair.recording_id);
     }
-    mapped_note::remove_if_spent(disk, &directory, &catalog);
+    mapped_note::retire(disk, &directory, &catalog)?;
     let progress = Progress::create(names, &path, cache_id).map_err(at)?;
     Ok((catalog, progress, repaired))
 }

@@ -281,6 +281,11 @@ fn a_mapped_recording_ends_before_a_frame_whose_page_holds_the_zeros_written_ahe
         if is_stopped {
             directory.stop(0, END, NOW_MS);
         }
+        if has_note && stream.len() < END {
+            let refused = directory.recover(TornTail::Refuse, None).unwrap_err();
+            assert!(matches!(refused, RepairError::Torn { begin, .. } if begin == TORN_AT as u64));
+            return Some(directory.recover(TornTail::Cut, None).unwrap() as usize);
+        }
         Some(directory.recover(TornTail::Refuse, None).unwrap() as usize)
     };
     for is_stopped in [false, true] {
