@@ -161,7 +161,8 @@ pub(super) fn end_before(
         if !is_suspect {
             continue;
         }
-        let found = frames(disk, &path, geometry, (from, length), (&unwritten, marks))?;
+        let mut found = frames(disk, &path, geometry, (from, length), (&unwritten, marks))?;
+        trust_if_continued(&mut found, disk, directory, recording, (files, base))?;
         if let Some(loss) = Loss::in_segment(&found, path, base, length) {
             return Ok(Some(loss));
         }
@@ -192,12 +193,39 @@ pub(super) fn end_of_stopped(
         let limit = (stop - base).unsigned_abs();
         let limit = limit.min(geometry.segment_length().unsigned_abs().into());
         let unwritten = UnwrittenRanges::of_short(disk, &path, there, limit)?;
-        let found = frames(disk, &path, geometry, (from, limit), (&unwritten, marks))?;
+        let mut found = frames(disk, &path, geometry, (from, limit), (&unwritten, marks))?;
+        trust_if_continued(&mut found, disk, directory, recording, (files, base))?;
         if let Some(loss) = Loss::in_segment(&found, path, base, limit) {
             return Ok(Some(loss));
         }
     }
     Ok(None)
+}
+
+/// Drops the doubt about a frame that fills the segment at `base` if a frame follows in the next
+/// segment, because it is then not the last frame.
+fn trust_if_continued(
+    found: &mut Frames,
+    disk: &dyn Disk,
+    directory: &Path,
+    recording: &Recording,
+    (files, base): (&SegmentFiles, i64),
+) -> io::Result<()> {
+    let geometry = &recording.geometry;
+    let next = geometry.next_base(base);
+    if found.doubtful.is_none()
+        || base.saturating_add_unsigned(found.end) < next
+        || length_at(files, recording.id, next).is_none()
+    {
+        return Ok(());
+    }
+    let path = path_of(directory, recording.id, next);
+    let from = first_frame(geometry, recording.start_position, next);
+    let (unwritten, marks) = (UnwrittenRanges::default(), FrameExpectations::default());
+    if frames(disk, &path, geometry, (from, 1), (&unwritten, marks))?.end > 0 {
+        found.doubtful = None;
+    }
+    Ok(())
 }
 
 /// Returns a cutoff time: recordings that stopped before it were on disk when the power failed. It

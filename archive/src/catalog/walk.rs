@@ -279,7 +279,6 @@ impl<'a> Window<'a> {
         let mut doubtful = None;
         if let Some(frame) = last
             && marks.has_pages_written_ahead
-            && end < u64::from(geometry.segment_length().unsigned_abs())
             && self.ends_in_empty_page(&frame)?
         {
             doubtful = Some(frame.begin);

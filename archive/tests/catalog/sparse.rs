@@ -297,3 +297,30 @@ fn a_mapped_recording_ends_before_a_frame_whose_page_holds_the_zeros_written_ahe
         assert_eq!(stop_of(&whole[..PAGE], is_stopped, false), Some(END));
     }
 }
+
+#[test]
+fn a_mapped_frame_that_fills_its_segment_is_doubtful_unless_a_frame_follows() {
+    const TORN_AT: usize = SEGMENT - 2 * PAGE;
+    let last = frame(TORN_AT as i64, &[5; 2 * PAGE - 32]);
+    let mut first = [frames(0, TORN_AT as i64), last].concat();
+    first[SEGMENT - PAGE..].fill(0);
+    let following = frame(SEGMENT as i64, &[3; 992]);
+    for (next, end, expected) in [
+        (Vec::new(), SEGMENT, TORN_AT),
+        (vec![0; PAGE], SEGMENT, TORN_AT),
+        (following, SEGMENT + 1024, SEGMENT + 1024),
+    ] {
+        let stream = [first.clone(), next].concat();
+        for is_stopped in [false, true] {
+            let Some(mut directory) = Directory::new(&stream, Zeros::WrittenAhead) else {
+                return;
+            };
+            std::fs::write(directory.path("mapped-recording.note"), []).unwrap();
+            if is_stopped {
+                directory.stop(0, end, NOW_MS);
+            }
+            let stop = directory.recover(TornTail::Cut, None).unwrap();
+            assert_eq!(stop, expected as i64);
+        }
+    }
+}
