@@ -4,7 +4,7 @@ use taranis_runtime::bus_error::ReadMapping;
 use taranis_transport::log::{Fragment, Header, frame::aligned};
 
 use crate::{
-    catalog::Recording,
+    catalog::{Recording, walk::PAGE_LENGTH},
     checksum::Checksum,
     frame::{self, FrameHeader, HEADER},
 };
@@ -61,7 +61,13 @@ impl Segment {
             false => (length as usize, header.length as usize),
         };
         let summed = rest.get(HEADER..stored).ok_or(UNREADABLE)?;
-        self.mapping.probe(offset + stored - 1);
+        // A handler must not see the zeros of an unreadable page. Copying the header has read the
+        // first page, so only a frame of more than two pages enters the loop.
+        let (last, page_length) = (offset + stored - 1, PAGE_LENGTH as usize);
+        for page in (offset / page_length + 1)..(last / page_length) {
+            self.mapping.probe(page * page_length);
+        }
+        self.mapping.probe(last);
         if self.mapping.has_faulted() {
             return Err(UNREADABLE.to_owned());
         }
