@@ -280,3 +280,16 @@ fn a_checksum_can_be_required_or_ignored() {
     recorded.flip(START + 12);
     assert_eq!(recorded.read(&mut with(None), 0).0, 200);
 }
+
+#[test]
+fn a_mismatch_names_the_remedy_only_if_the_checksum_was_inferred() {
+    let recorded = Recorded::new(&[Mark::Session(-3), Mark::Sum(Checksum::Crc32)]);
+    // The last message without a checksum has three fragments.
+    let open = || recorded.open(recorded.messages[99].0 + 2 * 1408).unwrap();
+    let poll = |mut reader: RecordingReader| reader.poll_fragments(2, |_| {});
+    let inferred = poll(open()).unwrap_err().to_string();
+    assert!(inferred.contains("with_checksum(None)"), "{inferred}");
+    let required = poll(open().with_checksum(Some(Checksum::Crc32)));
+    assert!(!required.unwrap_err().to_string().contains("with_checksum"));
+    assert_eq!(poll(open().with_checksum(None)).unwrap(), 2);
+}

@@ -176,12 +176,12 @@ impl Verifier {
     ) -> Result<(), String> {
         let mismatch = |checksum: Checksum| {
             let (recorded, computed) = (frame.mark, checksum.of(frame.summed));
-            Err(format!(
+            format!(
                 "CRC checksum mismatch: recorded checksum={recorded}, computed checksum={computed}"
-            ))
+            )
         };
         let before = match self.expected {
-            Expected::Checksum(checksum) if self.is_fixed => return mismatch(checksum),
+            Expected::Checksum(checksum) if self.is_fixed => return Err(mismatch(checksum)),
             Expected::Checksum(checksum) => Some(checksum),
             Expected::SessionId(_) | Expected::Anything => None,
         };
@@ -193,7 +193,11 @@ impl Verifier {
         let is_session_id = frame.mark == session_id
             || after.is_none() && next.is_some_and(|next| next.mark == frame.mark);
         match before.or(after) {
-            Some(checksum) if !is_session_id => mismatch(checksum),
+            Some(checksum) if !is_session_id => Err(format!(
+                "{} (the checksum was inferred from a neighbouring frame; if this frame was \
+                 recorded without one, read it with with_checksum(None))",
+                mismatch(checksum)
+            )),
             _ => {
                 self.expected = Expected::SessionId(frame.mark);
                 Ok(())

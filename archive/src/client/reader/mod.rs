@@ -96,6 +96,10 @@ impl RecordingReader {
     ///
     /// By default the reader finds out from the frames whether they have checksums, and verifies
     /// them if so. That needs an intact frame beside a damaged one.
+    ///
+    /// Detection can mistake an intact frame for a damaged one. That happens if the reader starts
+    /// at the last frame of a part without checksums, and an extension with checksums and another
+    /// session id follows. Start at an earlier frame then, or pass `None`.
     #[must_use]
     pub fn with_checksum(mut self, checksum: Option<Checksum>) -> Self {
         self.cursor.verifier = Verifier::fixed(checksum);
