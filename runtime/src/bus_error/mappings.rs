@@ -16,6 +16,8 @@ use crate::mem::{Region, Span};
 
 /// The number of leading bytes that [`WriteMapping::store`] stores last.
 const COMMIT_LENGTH: usize = size_of::<u32>();
+/// The number of bytes that [`WriteMapping::store`] copies at once.
+const CHUNK_LENGTH: usize = 512;
 
 /// A read-only mapping of a whole file. Pages that cannot be read appear as zeros, and
 /// [`Self::has_faulted`] then returns `true`.
@@ -42,8 +44,20 @@ impl ReadMapping {
 
     /// Returns the file's bytes, up to the length that it had when it was opened.
     ///
-    /// As with a log buffer, a protocol must keep writers away from the bytes that are read. A
-    /// process that breaks it can change them, so copy a length or an offset before checking it.
+    /// # Soundness
+    /// This is an ordinary slice of memory that other threads and processes can write to. It exists
+    /// only for the archive's reader, which follows these rules:
+    ///
+    /// - *Only finished bytes are read.* The reader stays below a recorded position or a stop
+    ///   position. The recorder publishes that position after it has written the bytes before it,
+    ///   and does not write them again.
+    /// - *Bounds never depend on another party.* The slice's length is fixed, and a length or an
+    ///   offset from the file is copied before it is checked.
+    ///
+    /// The type system cannot enforce the first rule, and Rust's memory model does not cover a file
+    /// that is changed regardless. After a truncation, a read error or a foreign write, the slice
+    /// stays mapped but may hold zeros or garbage, and two reads of the same byte may differ.
+    #[doc(hidden)]
     #[inline]
     pub fn bytes(&self) -> &[u8] {
         &self.map
@@ -103,25 +117,37 @@ impl WriteMapping {
     /// The first four bytes are stored last. If they are a frame's length, a process that is killed
     /// during the copy leaves no partial frame.
     ///
+    /// Both sides are accessed atomically, so a concurrent writer can tear the copy but causes no
+    /// data race.
+    ///
     /// # Panics
     /// Panics unless the bytes fit, `at` is a multiple of four, and there are at least four.
+    #[doc(hidden)]
     #[must_use]
     #[inline]
     pub fn store(&mut self, at: usize, bytes: &Span) -> bool {
         let room = self.region.len().saturating_sub(at);
         assert!((COMMIT_LENGTH..=room).contains(&bytes.len()) && at.is_multiple_of(COMMIT_LENGTH));
-        let (from, to) = (bytes.as_ptr(), self.region.as_ptr().wrapping_add(at));
-        let rest = bytes.len() - COMMIT_LENGTH;
-        // SAFETY: both ranges are in bounds. As for a write by the kernel, the caller keeps the
-        // span unchanged, and is the only writer of this part of the file.
-        unsafe { ptr::copy(from.add(COMMIT_LENGTH), to.add(COMMIT_LENGTH), rest) };
+        let mut buffer = [0; CHUNK_LENGTH];
+        for offset in (COMMIT_LENGTH..bytes.len()).step_by(CHUNK_LENGTH) {
+            let length = CHUNK_LENGTH.min(bytes.len() - offset);
+            self.copy(at, bytes, offset, &mut buffer[..length]);
+        }
         if self.guard.has_faulted() {
             return false;
         }
         fence(Ordering::Release);
-        // SAFETY: as above. The target is aligned, because the region and `at` are.
-        unsafe { ptr::write_volatile(to.cast(), from.cast::<u32>().read_unaligned()) };
+        self.copy(at, bytes, 0, &mut buffer[..COMMIT_LENGTH]);
         !self.guard.has_faulted()
+    }
+
+    /// Copies the part of `bytes` that starts at `offset` through `buffer` to `at + offset`.
+    #[inline]
+    fn copy(&self, at: usize, bytes: &Span, offset: usize, buffer: &mut [u8]) {
+        let read = bytes.region().read(bytes.offset() + offset, buffer);
+        read.expect("a span lies inside its region");
+        let written = self.region.write(at + offset, buffer);
+        written.expect("the caller has checked that the bytes fit");
     }
 }
 
@@ -174,6 +200,21 @@ mod tests {
         let file = fs::read(&path).unwrap();
         assert_eq!(file[32..96], [9; 64]);
         assert_eq!(file[PART - 32..][..COMMIT_LENGTH], [0; COMMIT_LENGTH]);
+    }
+
+    #[test]
+    fn a_store_of_several_chunks_copies_exactly_its_bytes() {
+        let directory = FreshDir::on_disk("chunked-mapping");
+        let path = directory.join("file");
+        let mut expected = vec![0; PART];
+        fs::write(&path, &expected).unwrap();
+        let mut mapping = WriteMapping::new(FileRegions.open(&path).unwrap()).unwrap();
+        let content: Vec<u8> = (1..=251).cycle().take(2 * CHUNK_LENGTH + 32).collect();
+        let bytes = Region::heap(PART).span(64, content.len()).unwrap();
+        bytes.write(&content);
+        assert!(mapping.store(32, &bytes));
+        expected[32..][..content.len()].copy_from_slice(&content);
+        assert!(fs::read(&path).unwrap() == expected);
     }
 
     #[test]
