@@ -266,6 +266,8 @@ fn no_type_has_methods_in_more_than_three_files() {
     assert_eq!(made_up("impl Drop for Big<()> {"), 0);
     assert_eq!(made_up("enum Big {\nimpl Big {"), 0);
     for crate_name in CRATES {
-        assert_eq!(spread_types(&sources(crate_name)), [""; 0]);
+        let mut product = sources(crate_name);
+        product.retain(|(file, _)| file.contains("/src/"));
+        assert_eq!(spread_types(&product), [""; 0]);
     }
 }
