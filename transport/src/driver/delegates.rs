@@ -398,6 +398,8 @@ pub(crate) struct ReceiverSeed {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ReceiverSettings {
     pub(crate) reliable: bool,
+    /// Whether the sender serves a group of receivers, which share its retransmission slots.
+    pub(crate) is_group: bool,
     /// The age that a gap behind the first one must have before it is requested.
     pub(crate) nak_delay_ns: i64,
     pub(crate) max_window: i32,
