@@ -113,6 +113,7 @@ impl NewImage<'_> {
             control: request.control,
             settings: ReceiverSettings {
                 reliable: params.is_reliable,
+                is_group,
                 nak_delay_ns: match nak_delay {
                     NakDelay::Unicast { delay_ns, .. } => delay_ns,
                     NakDelay::None | NakDelay::Multicast { .. } => 0,

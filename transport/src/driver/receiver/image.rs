@@ -100,7 +100,11 @@ impl Image {
             complete: join,
             high_water_mark: seed.high_water_mark,
             naks_sent: seed.naks_sent,
-            repairs: Repairs::new(seed.settings.reliable, seed.settings.nak_delay_ns),
+            repairs: Repairs::new(
+                seed.settings.reliable,
+                seed.settings.is_group,
+                seed.settings.nak_delay_ns,
+            ),
             settings: seed.settings,
             connections,
             join,
@@ -508,8 +512,12 @@ impl Image {
         let shape = *self.inserter.shape();
         let begin = shape.position(gap.term_id, gap.term_offset);
         let first = begin..begin + i64::from(gap.length);
-        // The first gap is requested last, because a unicast sender that does not answer at once
-        // may keep only the latest NAK.
+        // A sender to a group drops the NAKs for which it has no slot, so the first gap goes first.
+        // A unicast sender may keep only the latest NAK, so there it goes last.
+        let is_due = self.repairs.ask_first(first.clone(), now_ns);
+        if is_due && self.settings.is_group {
+            self.send_nak(gap, control_sender, now_ns);
+        }
         while control_sender.net.remaining() >= 2 * self.connections.len().max(1)
             && let Some((range, is_new)) = self.repairs.next_later(first.end, now_ns)
         {
@@ -524,7 +532,7 @@ impl Image {
                 self.state.report_later_gap(later);
             }
         }
-        if self.repairs.ask_first(first, now_ns) {
+        if is_due && !self.settings.is_group {
             self.send_nak(gap, control_sender, now_ns);
         }
     }

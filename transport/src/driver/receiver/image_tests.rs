@@ -75,6 +75,7 @@ pub(super) fn seed(
         control: source(FIRST),
         settings: ReceiverSettings {
             reliable,
+            is_group: false,
             nak_delay_ns: 0,
             max_window: WINDOW,
             status_message_timeout_ns: SM_TIMEOUT,

@@ -11,9 +11,11 @@ use std::ops::Range;
 
 /// The maximum number of gaps that are tracked.
 const GAPS_MAX: usize = 256;
-/// The maximum number of later gaps that are requested within `BURST_NS`. By default, a sender to a
-/// group has 16 retransmissions, each of which lingers for 10 ms, and drops further NAKs.
+/// The maximum number of later gaps that are requested within `BURST_NS`.
 pub(crate) const BURST: usize = 12;
+/// The same limit for a receiver in a group. By default, all receivers share the sender's 16
+/// retransmissions, each of which lingers for 10 ms, and the sender drops further NAKs.
+const GROUP_BURST: usize = 2;
 const BURST_NS: i64 = 12_000_000;
 /// The longest time that a stream waits for its first gap without a NAK. It limits the harm of a
 /// round-trip time that is estimated too high.
@@ -55,19 +57,22 @@ pub(super) struct Repairs {
     sampled_ns: i64,
     /// The end of the current burst, and the number of NAKs that it has left.
     burst: (i64, usize),
+    /// The number of NAKs in a full burst.
+    burst_max: usize,
     /// The position of the first gap, and the time since which it has been the first without a NAK.
     stalled: Option<(i64, i64)>,
 }
 
 impl Repairs {
     /// Creates the tracker. That of an unreliable image tracks nothing.
-    pub(super) fn new(is_reliable: bool, delay_ns: i64) -> Self {
+    pub(super) fn new(is_reliable: bool, is_group: bool, delay_ns: i64) -> Self {
         Self {
             gaps: Vec::with_capacity(if is_reliable { GAPS_MAX } else { 0 }),
             delay_ns,
             samples: [None; SAMPLES],
             sampled_ns: i64::MIN,
             burst: (i64::MIN, 0),
+            burst_max: if is_group { GROUP_BURST } else { BURST },
             stalled: None,
         }
     }
@@ -118,7 +123,7 @@ impl Repairs {
     /// intervals that double.
     pub(super) fn next_later(&mut self, from: i64, now_ns: i64) -> Option<(Range<i64>, bool)> {
         if now_ns >= self.burst.0 {
-            self.burst.1 = BURST;
+            self.burst.1 = self.burst_max;
         }
         let left = self.burst.1.checked_sub(1)?;
         let timeout_ns = self.timeout_ns().map(|ns| ns.max(BURST_NS));
@@ -129,7 +134,7 @@ impl Repairs {
                 timeout_ns.is_some_and(|ns| now_ns - asked_ns >= ns.max(asked_ns - gap.since_ns))
             }
         })?;
-        if self.burst.1 == BURST {
+        if self.burst.1 == self.burst_max {
             self.burst.0 = now_ns + BURST_NS;
         }
         self.burst.1 = left;
@@ -167,7 +172,7 @@ mod tests {
 
     /// Returns gaps of 100 bytes at each multiple of 1,000.
     fn with_gaps(count: i64) -> Repairs {
-        let mut repairs = Repairs::new(true, 0);
+        let mut repairs = Repairs::new(true, false, 0);
         (0..count).for_each(|at| repairs.on_missing(at * 1_000..at * 1_000 + 100, 0));
         repairs
     }
@@ -182,6 +187,15 @@ mod tests {
         let mut repairs = with_gaps(20);
         let counts = [0, 11, 12, 24, 10_000].map(|ms| later(&mut repairs, 100, ms * MS).len());
         assert_eq!(counts, [BURST, 0, 19 - BURST, 0, 0]);
+    }
+
+    #[test]
+    fn a_receiver_in_a_group_requests_twenty_gaps_in_small_bursts() {
+        let mut repairs = Repairs::new(true, true, 0);
+        (0..20).for_each(|at| repairs.on_missing(at * 1_000..at * 1_000 + 100, 0));
+        let counts = (0..=20).map(|step| later(&mut repairs, 100, step * 6 * MS).len());
+        let expected = [[2, 0].repeat(9), vec![1, 0, 0]].concat();
+        assert_eq!(counts.collect::<Vec<_>>(), expected);
     }
 
     #[test]
