@@ -89,6 +89,28 @@ fn a_log_that_is_not_sparse_is_mapped_completely_in_the_client() {
 }
 
 #[test]
+fn an_invoked_client_maps_at_most_64_kib_per_duty_cycle() {
+    let mut turns = SteppedDriver::new("prefault-inline");
+    let _stream = turns.stream("aeron:ipc?term-length=2m|sparse=false");
+    // The driver's mapping is complete from the start, so the smaller one is the client's.
+    let of_client = |turns: &SteppedDriver| {
+        until("both mappings are listed", || match resident(turns)[..] {
+            [one, other] => Some(one.min(other)),
+            _ => None,
+        })
+    };
+    let mut before = of_client(&turns);
+    while before < 6_144 * KIB {
+        for _ in 0..8 {
+            turns.turn();
+        }
+        let after = of_client(&turns);
+        assert!(after - before <= 8 * 64 * KIB, "{before} and {after}");
+        before = after;
+    }
+}
+
+#[test]
 fn only_the_first_streams_take_memory_before_they_carry_data() {
     let mut turns = SteppedDriver::new("prefault-many");
     let mut streams = Vec::new();

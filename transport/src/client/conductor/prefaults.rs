@@ -8,12 +8,14 @@ use taranis_runtime::{idmap::IdMap, io::BlockingOp};
 use super::logs::Mapper;
 use crate::log::{LogBuffer, prefault::Prefault};
 
-/// The minimum time between two checks, unless a log was added.
+/// The minimum time between two checks, unless a log was added or an inline check fell short.
 const INTERVAL_NS: i64 = 4_000_000;
 /// The maximum number of logs of each queue that one check looks at.
 const LOGS_PER_CHECK: usize = 64;
 /// The maximum number of bytes that one check faults in.
 const BYTES_PER_CHECK: usize = 4 << 20;
+/// The same limit on the application's thread, where the next duty cycle continues the work.
+const INLINE_BYTES_PER_CHECK: usize = 64 << 10;
 /// The extent from which a log counts as busy.
 const BUSY_BYTES: usize = 256 << 10;
 
@@ -51,7 +53,12 @@ impl Prefaults {
             return;
         }
         self.next_ns = Some(now_ns.saturating_add(INTERVAL_NS));
-        let mut left = BYTES_PER_CHECK;
+        let is_inline = matches!(mapper, Mapper::Now(_));
+        let mut left = if is_inline {
+            INLINE_BYTES_PER_CHECK
+        } else {
+            BYTES_PER_CHECK
+        };
         for queue in 0..self.queues.len() {
             for _ in 0..self.queues[queue].len().min(LOGS_PER_CHECK) {
                 if left > 0
@@ -60,6 +67,9 @@ impl Prefaults {
                     left -= self.check_one(id, left, mapper);
                 }
             }
+        }
+        if is_inline && left == 0 {
+            self.next_ns = None;
         }
     }
 
