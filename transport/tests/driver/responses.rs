@@ -162,6 +162,30 @@ fn each_client_reads_its_own_responses_and_nothing_is_left_of_them() {
 }
 
 #[test]
+fn a_removed_ipc_destination_loses_the_images_of_all_its_responses() {
+    let [there, back] = IPC;
+    let mut server = Server::new(Settings::seeded(8), IPC);
+    let manual = "aeron:udp?control-mode=manual";
+    let responses = server.world.subscribe(0, manual, RESPONSES);
+    let added = responses.async_add_destination(back).unwrap();
+    server.world.answer(added);
+    let there = naming(there, responses.registration_id());
+    let requests = server.world.publish(0, &there, REQUESTS);
+    let channel = naming(back, server.image_of(&requests));
+    let mut caller = Caller {
+        requests,
+        responses,
+        channel,
+    };
+    let _answers = [server.answer(&mut caller), server.answer(&mut caller)];
+    assert_eq!(caller.responses.images().len(), 2);
+    let removed = caller.responses.async_remove_destination(back).unwrap();
+    server.world.answer(removed);
+    server.world.run_for(SECOND);
+    assert!(caller.responses.images().is_empty());
+}
+
+#[test]
 fn the_session_is_told_at_once_and_until_the_client_has_it_however_busy_it_is() {
     let mut server = Server::new(Settings::seeded(2), UDP);
     let mut caller = server.caller(1, "");

@@ -76,10 +76,24 @@ impl Subscription {
 
     /// Returns the ids of the existing sources that match the subscription.
     fn wanted(&self, sources: &Sources<'_>) -> Vec<i64> {
+        self.matching(sources, self.session_id)
+    }
+
+    /// Returns the only session that the subscription can be linked to, if there is just one. An
+    /// IPC response subscription keeps the images of its earlier sessions.
+    fn linked_session(&self) -> Option<i32> {
+        match self.kind {
+            SubscriptionKind::Ipc => self.params.session_id,
+            SubscriptionKind::Spy(_) | SubscriptionKind::Network(_) => self.session_id,
+        }
+    }
+
+    /// Returns the ids of the sources on the subscription's channel, of one session or of all.
+    fn matching(&self, sources: &Sources<'_>, session_id: Option<i32>) -> Vec<i64> {
         if self.awaits_session() {
             return Vec::new();
         }
-        let mut ids = sources.ids(self.place(), self.stream_id, self.session_id);
+        let mut ids = sources.ids(self.place(), self.stream_id, session_id);
         if let SubscriptionKind::Spy(channel) = &self.kind {
             ids.retain(|id| sources.is_spied_by(*id, channel));
         }
@@ -313,12 +327,7 @@ impl Subscriptions {
     ) {
         for gone in keys.iter().filter_map(|key| self.take(*key)) {
             context.note(Code::SubscriptionCleanup, &gone.channel);
-            // An IPC response subscription keeps the images of its earlier sessions.
-            let session_id = match gone.kind {
-                SubscriptionKind::Ipc => gone.params.session_id,
-                SubscriptionKind::Spy(_) | SubscriptionKind::Network(_) => gone.session_id,
-            };
-            for id in sources.ids(gone.place(), gone.stream_id, session_id) {
+            for id in sources.ids(gone.place(), gone.stream_id, gone.linked_session()) {
                 if let Some(source) = sources.get_mut(gone.place(), id) {
                     links::drop_subscriber(context, source, gone.registration_id);
                 }
@@ -358,7 +367,7 @@ impl Subscriptions {
         };
         let left = self.entries(registration_id);
         let kept: BTreeSet<i64> = left.flat_map(|(_, one)| one.wanted(sources)).collect();
-        for id in gone.wanted(sources) {
+        for id in gone.matching(sources, gone.linked_session()) {
             if let Some(source) = sources.get_mut(gone.place(), id)
                 && !kept.contains(&id)
             {
