@@ -164,7 +164,8 @@ impl PublicationCommand<'_> {
         let Self {
             request, context, ..
         } = self;
-        let (id, region) = (request.correlation_id, context.logs.mapped(outcome)?);
+        let id = request.correlation_id;
+        let region = context.logs.mapped(id, outcome)?;
         let new = NewPublication {
             request,
             add: &step.add,
@@ -250,7 +251,8 @@ impl PublicationCommand<'_> {
             request, context, ..
         } = self;
         let (add, endpoint) = (&step.add, step.endpoint);
-        let (id, region) = (request.correlation_id, context.logs.mapped(outcome)?);
+        let id = request.correlation_id;
+        let region = context.logs.mapped(id, outcome)?;
         let is_used = |id| self.network.holds_session(endpoint, add.stream_id, id);
         let session_id = match add.params.session_id {
             Some(session_id) => session_id,

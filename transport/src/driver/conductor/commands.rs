@@ -224,9 +224,13 @@ impl Commands {
                     components.on_channel(context, request, *channel)
                 }
                 Ok(Progress::Maps(step, log)) => {
-                    let created = context
-                        .logs
-                        .create(log, cycle.names, &mut context.reply, now_ms);
+                    let created = context.logs.create(
+                        log,
+                        cycle.names,
+                        &context.prefaults,
+                        &mut context.reply,
+                        now_ms,
+                    );
                     if created.is_err() {
                         components.end_pending(context, request.correlation_id);
                     }

@@ -92,14 +92,18 @@ impl ImageRequests {
         };
         let correlation_id = self.cnc.next_correlation_id();
         let log = NewLog {
+            id: correlation_id,
             path: context.logs.image_path(correlation_id),
             len,
             is_sparse: new.subscription.params.is_sparse,
         };
-        let created =
-            context
-                .logs
-                .create(log, cycle.names, &mut context.reply, cycle.now.epoch_ms());
+        let created = context.logs.create(
+            log,
+            cycle.names,
+            &context.prefaults,
+            &mut context.reply,
+            cycle.now.epoch_ms(),
+        );
         match created.map(|blocking_op| cycle.chores.ask(blocking_op)) {
             Ok(Ok(ticket)) => self.mapping.push(Mapping {
                 request,
@@ -108,7 +112,10 @@ impl ImageRequests {
             }),
             // The queue of blocking operations is full, so give up on this image. The sender's next
             // SETUP requests it again.
-            Ok(Err(_)) => forget(context, &request),
+            Ok(Err(_)) => {
+                context.logs.cancel(correlation_id);
+                forget(context, &request);
+            }
             Err(refusal) => fail(context, &request, &refusal),
         }
     }
@@ -162,7 +169,7 @@ impl ImageTables<'_> {
         outcome: Outcome,
     ) -> Result<(), Refusal> {
         let (request, id) = (&*mapped.request, mapped.correlation_id);
-        let region = context.logs.mapped(outcome)?;
+        let region = context.logs.mapped(id, outcome)?;
         let made = self
             .wanted(request)
             .map(|new| new.init(context, id, &region));

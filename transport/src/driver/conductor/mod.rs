@@ -38,6 +38,7 @@ mod publication_log;
 mod publication_setup;
 mod receive_endpoints;
 pub(crate) mod reply;
+mod reservations;
 mod resolve;
 mod responses;
 mod rounds;

@@ -9,6 +9,7 @@ use std::collections::VecDeque;
 use taranis_runtime::{
     idmap::IdMap,
     io::{BlockingOp, BlockingOps, Ticket},
+    mem::Region,
 };
 
 use super::completions::Completions;
@@ -34,7 +35,10 @@ pub(crate) struct Prefaults {
     logs: IdMap<Log>,
     /// The logs whose extent is not faulted in completely.
     queue: VecDeque<i64>,
-    in_progress: Option<Ticket>,
+    /// The piece that is being faulted in, and the id of its log.
+    in_progress: Option<(i64, Ticket)>,
+    /// A piece that waits for room among the blocking operations, and the id of its log.
+    unsent: Option<(i64, Region)>,
     head_starts: usize,
 }
 
@@ -55,6 +59,7 @@ impl Prefaults {
             logs: IdMap::new(),
             queue: VecDeque::new(),
             in_progress: None,
+            unsent: None,
             head_starts: 0,
         }
     }
@@ -132,8 +137,16 @@ impl Prefaults {
         log.prefault.publish(log.extent);
     }
 
+    /// Returns the most bytes of a log's extent that are not faulted in yet, if the log is known.
+    pub(super) fn left_of(&self, id: i64) -> Option<usize> {
+        let log = self.logs.get(id)?;
+        let has_piece = self.in_progress.is_some_and(|(of, _)| of == id)
+            || self.unsent.as_ref().is_some_and(|(of, _)| *of == id);
+        Some(log.extent.len - log.prefault.done() + usize::from(has_piece) * PIECE)
+    }
+
     pub(super) fn has_work(&self) -> bool {
-        self.in_progress.is_none() && !self.queue.is_empty()
+        self.in_progress.is_none() && (self.unsent.is_some() || !self.queue.is_empty())
     }
 
     /// Submits the next piece once the previous one is done, and returns the work count. The logs
@@ -144,9 +157,13 @@ impl Prefaults {
         completions: &mut Completions,
     ) -> usize {
         self.in_progress
-            .take_if(|ticket| completions.take(*ticket).is_some());
+            .take_if(|(_, ticket)| completions.take(*ticket).is_some());
         if self.in_progress.is_some() {
             return 0;
+        }
+        if let Some((id, region)) = self.unsent.take() {
+            self.submit(id, region, blocking_ops);
+            return usize::from(self.in_progress.is_some());
         }
         let Some(id) = self.queue.pop_front() else {
             return 0;
@@ -154,12 +171,23 @@ impl Prefaults {
         if let Some(log) = self.logs.get_mut(id)
             && let Some(region) = log.prefault.next_piece(log.extent, PIECE)
         {
-            // If too many operations are in flight, these pages are faulted in on first use.
-            self.in_progress = blocking_ops.ask(BlockingOp::Touch { region }).ok();
             if log.prefault.done() < log.extent.len {
                 self.queue.push_back(id);
             }
+            self.submit(id, region, blocking_ops);
         }
         1
+    }
+
+    /// Submits a piece, or keeps it for later. It must not be skipped, because a log that is not
+    /// sparse may rely on it for its allocation.
+    fn submit(&mut self, id: i64, region: Region, blocking_ops: &mut BlockingOps) {
+        let touch = BlockingOp::Touch {
+            region: region.clone(),
+        };
+        match blocking_ops.ask(touch) {
+            Ok(ticket) => self.in_progress = Some((id, ticket)),
+            Err(_) => self.unsent = Some((id, region)),
+        }
     }
 }

@@ -24,6 +24,7 @@ use crate::{
 
 pub(super) fn log_to_map(context: &Context, id: i64, params: &PublicationParams) -> NewLog {
     NewLog {
+        id,
         path: context.logs.publication_path(id),
         len: log_length(
             params.term_length.value,

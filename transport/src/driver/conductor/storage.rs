@@ -10,7 +10,9 @@ use taranis_runtime::{
 
 use super::{
     counters::DriverCounters,
+    prefaults::Prefaults,
     reply::{Refusal, Reply},
+    reservations::{Reservation, Reservations},
     work::unexpected,
 };
 use crate::{
@@ -25,6 +27,8 @@ const QUEUED_MAX: usize = 64;
 /// A log buffer that is to be created.
 #[derive(Debug)]
 pub(crate) struct NewLog {
+    /// The registration id of the publication, or the correlation id of the image.
+    pub(crate) id: i64,
     pub(crate) path: PathBuf,
     pub(crate) len: usize,
     pub(crate) is_sparse: bool,
@@ -37,6 +41,8 @@ pub(crate) struct LogStore {
     low_threshold: Option<u64>,
     is_low: bool,
     defers_allocation: bool,
+    /// Empty unless allocation is deferred.
+    reservations: Reservations,
     mapped_bytes: AtomicCounter,
     /// Queued blocking operations whose result is not awaited: unlinking and unmapping logs.
     queued: VecDeque<BlockingOp>,
@@ -55,15 +61,17 @@ impl LogStore {
                 .then_some(settings.low_file_store_warning_threshold.0),
             is_low: false,
             defers_allocation: false,
+            reservations: Reservations::default(),
             mapped_bytes: counters.system(SystemCounter::BytesCurrentlyMapped).clone(),
             queued: VecDeque::new(),
         }
     }
 
     /// Leaves the allocation of logs that are not sparse to the pre-faulting, because huge pages
-    /// must be requested before any page is allocated.
+    /// must be requested before any page is allocated. Only the storage check can reserve their
+    /// space until then, so without it nothing is deferred.
     pub(super) fn defer_allocation(&mut self) {
-        self.defers_allocation = true;
+        self.defers_allocation = self.low_threshold.is_some();
     }
 
     pub(super) fn publication_path(&self, registration_id: i64) -> PathBuf {
@@ -82,21 +90,25 @@ impl LogStore {
     ///
     /// Touching a sparse page on a full file system kills the process, which may be a client. When
     /// storage is low, the pages are therefore allocated up front, even if a sparse log was
-    /// requested.
+    /// requested. Space that is reserved for other logs does not count as usable.
     pub(super) fn create(
         &mut self,
         log: NewLog,
         names: &RegionMapper,
+        prefaults: &Prefaults,
         reply: &mut Reply,
         now_ms: i64,
     ) -> Result<BlockingOp, Refusal> {
         let NewLog {
+            id,
             path,
             len,
             is_sparse,
         } = log;
         let usable = if self.low_threshold.is_some() {
-            names.free_bytes(&self.directory).unwrap_or(0)
+            let reserved = self.reservations.bytes(|id| prefaults.left_of(id));
+            let free = names.free_bytes(&self.directory).unwrap_or(0);
+            free.saturating_sub(reserved)
         } else {
             u64::MAX
         };
@@ -123,14 +135,29 @@ impl LogStore {
         } else {
             Pages::Populated
         };
+        if self.defers_allocation && (!is_sparse || is_low) {
+            self.reservations.add(Reservation {
+                id,
+                path: path.clone(),
+                len,
+                is_deferred: !is_low,
+            });
+        }
         Ok(BlockingOp::CreateShared { path, len, pages })
     }
 
+    /// Releases the space of a log buffer whose creation was not submitted.
+    pub(super) fn cancel(&mut self, id: i64) {
+        self.reservations.on_failed(id);
+    }
+
     /// Returns the log buffer that a blocking operation has mapped, and counts its bytes as mapped.
-    pub(super) fn mapped(&self, outcome: Outcome) -> Result<Region, Refusal> {
+    pub(super) fn mapped(&mut self, id: i64, outcome: Outcome) -> Result<Region, Refusal> {
         let Outcome::Region(region) = outcome else {
+            self.reservations.on_failed(id);
             return Err(unexpected("map log buffer", &outcome));
         };
+        self.reservations.on_created(id);
         self.mapped_bytes.add(region.len() as i64);
         Ok(region)
     }
@@ -138,6 +165,7 @@ impl LogStore {
     /// Queues the unmapping of a log buffer and the removal of its file, both of which may block.
     pub(super) fn free(&mut self, path: PathBuf, region: Region, reply: &Reply) {
         self.mapped_bytes.add(-(region.len() as i64));
+        self.reservations.on_removed(&path);
         let is_image = path.parent().is_some_and(|it| it.ends_with("images"));
         let code = if is_image {
             Code::ImageCleanup
