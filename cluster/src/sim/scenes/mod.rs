@@ -10,6 +10,7 @@ mod commits;
 mod connects;
 mod duty_cycles;
 mod failovers;
+mod floods;
 mod foreign_archives;
 mod garbage;
 mod handovers;
