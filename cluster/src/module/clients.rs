@@ -1,8 +1,10 @@
 //! Drives the session table's housekeeping, and carries it through elections (09 §6.3, §12).
 
+use taranis_runtime::clock::Now;
+
 use super::{
     component::{Component, Due, needs},
-    control::Control,
+    control::{Activity, Control},
     counters::ModuleCounters,
     election_state::Election,
     error::ModuleError,
@@ -50,6 +52,18 @@ impl Component for Clients {
         }
     }
 
+    /// An open or close event that the log has refused is retried as soon as there is room. The
+    /// ingress would take that room before the next slow tick.
+    #[inline]
+    fn has_input(&mut self, needs: &mut ClientsNeeds<'_>, _: Now) -> bool {
+        if !(needs.sessions.awaits_log() && needs.may_append()) {
+            return false;
+        }
+        let log = needs.node.log.publisher.as_mut();
+        let window = log.and_then(|log| log.publication().available_window());
+        window.is_some_and(|window| window > 0)
+    }
+
     fn poll(&mut self, needs: &mut ClientsNeeds<'_>) -> Result<usize, ModuleError> {
         let (may_append, time) = (needs.may_append(), needs.node.time());
         let sessions = &mut *needs.sessions;
@@ -65,7 +79,11 @@ impl Component for Clients {
         Ok(work)
     }
 
+    /// A succession that is no longer expected ends first, or the rollback would keep the egress.
     fn on_election(&mut self, log_position: i64, needs: &mut ClientsNeeds<'_>) {
+        if !needs.control.has(Activity::Succession) {
+            needs.sessions.stand_down();
+        }
         needs.sessions.prepare_for_election(log_position);
     }
 

@@ -122,14 +122,16 @@ components! {
     transfers: super::transfer::Transfers,
     succession: super::succession::Succession,
     log_reader: super::log_reader::LogReader,
-    service_appends: super::service_appends::ServiceAppends,
-    // At an election, the ingress ends an expected succession before the sessions are rolled back.
-    ingress: super::ingress::ClientIngress,
-    clients: super::clients::Clients,
+    // A snapshot must contain the closes that services have asked for before its position.
+    service_closings: super::service_closings::ServiceClosings,
     // These three roll the module's state back in turn, so the oldest change is undone last.
     snapshots: super::snapshot::Snapshots,
     termination: super::termination::Terminator,
     commands: super::toggles::Commands,
+    clients: super::clients::Clients,
+    // These two can fill the log's window, so they follow all others that append.
+    service_appends: super::service_appends::ServiceAppends,
+    ingress: super::ingress::ClientIngress,
     service_watch: super::service_watch::ServiceWatch,
     connections: super::connections::Connections,
     lag: super::lag::LagWatch,

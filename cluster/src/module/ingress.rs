@@ -125,7 +125,6 @@ impl Component for ClientIngress {
     fn on_election(&mut self, _: i64, needs: &mut ClientIngressNeeds<'_>) {
         if !needs.control.has(Activity::Succession) {
             self.stream = Stream::None;
-            needs.sessions.stand_down();
         }
     }
 

@@ -34,7 +34,7 @@
 //! | `garbage/` | The durable list of recordings that are to be deleted |
 //! | `replication`, `copying`, `purging` | Copying recordings from another archive, and deleting recordings |
 //! | `termination`, `transfer`, `succession`, `held_log` | Cluster shutdown; leadership transfer, on the leader and on its successor; transfer because a service blocks the log |
-//! | `service_requests`, `service_appends`, `timers/`, `service_messages/` | Timers and messages that services add to the log |
+//! | `service_requests`, `service_appends`, `service_closings`, `timers/`, `service_messages/` | Timers, messages and session closes that services add to the log |
 //! | `digests/` | Detection of services that diverge between members |
 //! | `statistics` | The counters for monitoring: heartbeat, lag, snapshot age and commit latency |
 //! | `peers`, `services`, `acks`, `tools` | Communication with other members, services and Aeron's tools |
@@ -95,6 +95,7 @@ pub(crate) mod retention;
 mod retry;
 mod running_clock;
 mod service_appends;
+mod service_closings;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod service_messages;
 mod service_requests;

@@ -1,5 +1,5 @@
-//! Carries out what services have asked for: timers, messages to the cluster, and the closing of
-//! sessions (09 §8, §9). Only a leader appends them to the log.
+//! Carries out what services have asked for: timers, and messages to the cluster (09 §8, §9). Only
+//! a leader appends them to the log.
 
 use taranis_runtime::clock::Now;
 
@@ -9,13 +9,11 @@ use super::{
     election_state::Election,
     error::ModuleError,
     node::Node,
-    sessions::Sessions,
 };
 
 needs! {
     struct ServiceAppendsNeeds;
     node: &'a mut Node,
-    sessions: &'a mut Sessions,
     control: &'a Control,
     election: &'a Election,
 }
@@ -42,7 +40,7 @@ impl Component for ServiceAppends {
     /// while that clock is behind the log's latest timestamp.
     fn due(&self, needs: &ServiceAppendsNeeds<'_>) -> Due {
         let (node, asked) = (&*needs.node, &needs.node.services.asked);
-        if node.services.has_closings() || needs.may_append() && asked.has_messages_to_append() {
+        if needs.may_append() && asked.has_messages_to_append() {
             return Due::Busy;
         }
         let deadline = asked.timers.next_deadline().filter(|_| needs.may_append());
@@ -72,16 +70,11 @@ impl Component for ServiceAppends {
     fn poll(&mut self, needs: &mut ServiceAppendsNeeds<'_>) -> Result<usize, ModuleError> {
         let (may_append, time) = (needs.may_append(), needs.node.time());
         let node = &mut *needs.node;
-        let mut work = 0;
-        if may_append && let Some(log) = &mut node.log.publisher {
-            let appended = (node.services.asked).append(log, time.timestamp, &mut node.faults);
-            work += appended.map_err(|_| ModuleError::LogEnded)?;
-        }
-        while let Some(id) = node.services.next_closing() {
-            (needs.sessions).on_service_close(id, node.log.session_role(may_append), time);
-            work += 1;
-        }
-        Ok(work)
+        let Some(log) = node.log.publisher.as_mut().filter(|_| may_append) else {
+            return Ok(0);
+        };
+        let appended = (node.services.asked).append(log, time.timestamp, &mut node.faults);
+        appended.map_err(|_| ModuleError::LogEnded)
     }
 
     fn on_election(&mut self, log_position: i64, needs: &mut ServiceAppendsNeeds<'_>) {

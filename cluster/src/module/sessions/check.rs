@@ -54,9 +54,15 @@ impl Upkeep {
         self.is_behind
     }
 
+    /// Returns whether a close event has yet to be appended.
+    #[inline]
+    pub(super) fn has_closing(&self) -> bool {
+        !self.closing.is_empty()
+    }
+
     /// Returns whether a close or an event is waiting to be sent.
     pub(super) fn has_pending(&self) -> bool {
-        !self.closing.is_empty() || !self.untold.is_empty()
+        self.has_closing() || !self.untold.is_empty()
     }
 
     /// Starts watching all sessions, because this member has become the leader.

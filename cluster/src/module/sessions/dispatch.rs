@@ -54,6 +54,12 @@ impl Sessions {
         self.upkeep.is_behind()
     }
 
+    /// Returns whether an open or close event waits for room in the log.
+    #[inline]
+    pub(in crate::module) fn awaits_log(&self) -> bool {
+        self.connecting.awaits_log() || self.upkeep.has_closing()
+    }
+
     /// Returns whether `check` has work other than timeouts.
     pub(in crate::module) fn awaits_check(&self) -> bool {
         self.pending() > 0 || self.upkeep.has_pending()

@@ -33,7 +33,11 @@ pub(super) struct ConnectRequest {
 
 /// The connect requests in progress.
 #[derive(Debug, Default)]
-pub(super) struct ConnectRequests(VecDeque<ConnectRequest>);
+pub(super) struct ConnectRequests {
+    queue: VecDeque<ConnectRequest>,
+    /// Whether the log has refused an open event in the last pass over the requests.
+    awaits_log: bool,
+}
 
 /// The other parts of the session table that a connect request passes through.
 pub(super) struct Admission<'a> {
@@ -46,20 +50,26 @@ pub(super) struct Admission<'a> {
 
 impl ConnectRequests {
     pub(super) fn len(&self) -> usize {
-        self.0.len()
+        self.queue.len()
+    }
+
+    /// Returns whether an open event waits for room in the log.
+    #[inline]
+    pub(super) const fn awaits_log(&self) -> bool {
+        self.awaits_log
     }
 
     pub(super) fn push(&mut self, request: ConnectRequest) {
-        self.0.push_back(request);
+        self.queue.push_back(request);
     }
 
     pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = &mut ConnectRequest> {
-        self.0.iter_mut()
+        self.queue.iter_mut()
     }
 
     /// Drops the requests of a client that has closed its ingress publication.
     pub(super) fn forget_image(&mut self, image: i64, authentication: &mut Authentication) {
-        self.0.retain(|request| {
+        self.queue.retain(|request| {
             let is_its = request.ingress_image == Some(image);
             if is_its {
                 authentication.settle(request.id);
@@ -70,7 +80,8 @@ impl ConnectRequests {
 
     /// Ends all requests, because an election begins.
     pub(super) fn close_all(&mut self, authentication: &mut Authentication, messenger: &Messenger) {
-        for request in self.0.drain(..) {
+        self.awaits_log = false;
+        for request in self.queue.drain(..) {
             let ids = (request.id, request.correlation_id);
             messenger.send_event(&request.egress, ids, EventCode::Closed, "election");
             authentication.settle(request.id);
@@ -85,12 +96,13 @@ impl ConnectRequests {
         time: Time,
     ) -> usize {
         let before = self.len();
+        self.awaits_log = false;
         for _ in 0..before.min(SLICE) {
-            let Some(mut request) = self.0.pop_front() else {
+            let Some(mut request) = self.queue.pop_front() else {
                 break;
             };
-            if request.advance(&mut parts, log, time) {
-                self.0.push_back(request);
+            if request.advance(&mut parts, log, time, &mut self.awaits_log) {
+                self.queue.push_back(request);
             } else {
                 parts.authentication.settle(request.id);
             }
@@ -100,8 +112,15 @@ impl ConnectRequests {
 }
 
 impl ConnectRequest {
-    /// Advances the request, and returns whether it is still pending.
-    fn advance(&mut self, parts: &mut Admission<'_>, log: &mut LogPublisher, time: Time) -> bool {
+    /// Advances the request, and returns whether it is still pending. Sets `awaits_log` if the log
+    /// refuses its open event.
+    fn advance(
+        &mut self,
+        parts: &mut Admission<'_>,
+        log: &mut LogPublisher,
+        time: Time,
+        awaits_log: &mut bool,
+    ) -> bool {
         let timeout_ns = parts.messenger.settings().session_timeout_ns;
         if is_over(self.since_ns, time.mono_ns, timeout_ns) {
             parts.upkeep.count_timeout();
@@ -114,12 +133,17 @@ impl ConnectRequest {
                 self.was_connected = true;
                 parts.authentication.poll(self, parts.messenger, time);
                 match self.auth_state {
-                    AuthState::Authenticated(_) => return !self.open(parts, log, time),
+                    AuthState::Authenticated(_) if self.egress.has_window() => {
+                        let is_open = self.open(parts, log, time);
+                        *awaits_log |= !is_open;
+                        return !is_open;
+                    }
                     AuthState::Rejected => {
                         self.reject(parts.answers, parts.messenger);
                         return false;
                     }
-                    AuthState::CredentialsReceived
+                    AuthState::Authenticated(_)
+                    | AuthState::CredentialsReceived
                     | AuthState::ToChallenge(_)
                     | AuthState::Challenged => {}
                 }
@@ -132,9 +156,6 @@ impl ConnectRequest {
 
     /// Opens the session. Returns `false` if the open event could not be appended.
     fn open(&mut self, parts: &mut Admission<'_>, log: &mut LogPublisher, time: Time) -> bool {
-        if !self.egress.has_window() {
-            return false;
-        }
         let event = SessionOpenEvent {
             leadership_term_id: log.leadership_term_id(),
             correlation_id: self.correlation_id,

@@ -7,7 +7,7 @@ use taranis_transport::{
 
 use super::{
     answers::Answer,
-    egress::{Egress, Response},
+    egress::{Egress, Progress, Response},
     fault::SessionFault,
     ingress::Ingress,
     log_publisher::{LogPublisher, NotAppended},
@@ -256,15 +256,17 @@ impl Sessions {
                 .begin(id, request.encoded_credentials, time);
             let info = session_info(request.client_info, image);
             let cluster_id = self.messenger.settings().cluster_id;
+            let mut egress = Egress::connect(self.messenger.aeron(), cluster_id, (id, &info));
+            let since_ns = self.request_publication(&mut egress, &response, id, time);
             self.connecting.push(ConnectRequest {
                 id,
                 correlation_id,
                 response,
-                egress: Egress::connect(self.messenger.aeron(), cluster_id, (id, &info)),
+                egress,
                 ingress_image: Some(ingress_image),
                 auth_state,
                 was_connected: false,
-                since_ns: None,
+                since_ns,
             });
             return;
         };
@@ -276,16 +278,30 @@ impl Sessions {
                 id,
             });
         }
+        let mut egress = Egress::for_one_answer();
+        let since_ns = self.request_publication(&mut egress, &response, id, time);
         self.answers.push(Answer {
             id,
             correlation_id,
             response,
-            egress: Egress::for_one_answer(),
+            egress,
             ingress_image,
             code,
             detail,
-            since_ns: None,
+            since_ns,
         });
+    }
+
+    /// Requests a new client's response publication without waiting for the next slow tick. Returns
+    /// the monotonic time if it is added at once.
+    fn request_publication(
+        &mut self,
+        egress: &mut Egress,
+        response: &Response,
+        id: i64,
+        time: Time,
+    ) -> Option<i64> {
+        (self.messenger.poll(egress, response, id) == Progress::Added).then_some(time.mono_ns)
     }
 
     /// Returns the event code and detail with which to reject a connect request, if it must be
