@@ -3,7 +3,13 @@
 use super::world::{IPC, TERM, World};
 use crate::{
     codecs::{CloseReason, ingress::SessionCloseRequest, log::SessionOpenEvent},
-    module::sessions::{SessionRole, SessionState, check::SLICE},
+    module::sessions::{
+        SessionRole, SessionState,
+        admission::AuthState,
+        check::SLICE,
+        egress::{Egress, Response},
+        pending::ConnectRequest,
+    },
 };
 
 const NOTHING: [&str; 0] = [];
@@ -147,18 +153,7 @@ fn many_sessions_time_out_in_slices() {
     let mut world = World::leader("sessions-slices");
     world.events();
     let count = 2 * SLICE + 1;
-    for cluster_session_id in (1..).take(count) {
-        let event = SessionOpenEvent {
-            leadership_term_id: TERM,
-            correlation_id: 1,
-            cluster_session_id,
-            timestamp: 0,
-            response_stream_id: 102,
-            response_channel: IPC,
-            encoded_principal: &[],
-        };
-        world.sessions.on_session_open(&event, 0);
-    }
+    add_sessions(&mut world, count);
     for left in [SLICE + 1, 1, 0] {
         world.lead();
         assert_eq!(world.sessions.len(), left);
@@ -174,4 +169,57 @@ fn an_open_session_needs_no_check_until_it_may_time_out() {
     assert!(world.sessions.awaits_check());
     world.commit(world.log.position());
     assert!(!world.sessions.awaits_check());
+}
+
+/// Adds sessions that have no egress, and whose clients were last heard at time 0.
+fn add_sessions(world: &mut World, count: usize) {
+    for cluster_session_id in (1..).take(count) {
+        let event = SessionOpenEvent {
+            leadership_term_id: TERM,
+            correlation_id: 1,
+            cluster_session_id,
+            timestamp: 0,
+            response_stream_id: 102,
+            response_channel: IPC,
+            encoded_principal: &[],
+        };
+        world.sessions.on_session_open(&event, 0);
+    }
+}
+
+#[test]
+fn a_pass_over_unsent_events_continues_until_it_has_visited_each_session_once() {
+    let mut world = World::leader("sessions-event-pass");
+    world.time.mono_ns = 0;
+    add_sessions(&mut world, 2 * SLICE + 1);
+    for is_behind in [true, true, false, true, true, false] {
+        world.lead();
+        assert_eq!(world.sessions.is_check_behind(), is_behind);
+        assert!(world.sessions.awaits_check());
+    }
+}
+
+#[test]
+fn a_pass_over_connect_requests_continues_until_it_has_visited_each_once() {
+    let mut world = World::leader("sessions-request-pass");
+    for id in (1..).take(2 * SLICE + 1) {
+        world.sessions.connecting.push(ConnectRequest {
+            id,
+            correlation_id: id,
+            response: Response {
+                channel: IPC.into(),
+                stream_id: 102,
+            },
+            egress: Egress::default(),
+            ingress_image: Some(id),
+            auth_state: AuthState::CredentialsReceived,
+            was_connected: false,
+            since_ns: Some(0),
+        });
+    }
+    for left in [SLICE + 1, 1, 0] {
+        world.lead();
+        assert_eq!(world.sessions.pending(), left);
+        assert_eq!(world.sessions.is_check_behind(), left > 0);
+    }
 }
