@@ -35,7 +35,9 @@ pub(super) struct Upkeep {
     closing: VecDeque<i64>,
     /// The sessions with unsent events.
     untold: VecDeque<i64>,
-    /// Whether the last check left work that did not fit into its slices.
+    /// The number of entries of `untold` that the current pass has yet to visit.
+    untold_left: usize,
+    /// Whether the last check left timeouts or closes that did not fit into its slices.
     is_behind: bool,
     timed_out: i64,
 }
@@ -51,7 +53,12 @@ impl Upkeep {
     }
 
     pub(super) const fn is_behind(&self) -> bool {
-        self.is_behind
+        self.is_behind || self.untold_left > 0
+    }
+
+    /// Begins a pass in which `send_events` visits each session with unsent events once.
+    pub(super) fn begin_pass(&mut self) {
+        self.untold_left = self.untold.len();
     }
 
     /// Returns whether a close event has yet to be appended.
@@ -193,7 +200,7 @@ impl Upkeep {
         true
     }
 
-    /// Sends the pending events of the next slice of sessions, and returns how many. Nothing is
+    /// Sends the pending events of the next slice of the pass, and returns how many. Nothing is
     /// sent until the open event is committed, or a client could wait for a new leader that does
     /// not know its session.
     pub(super) fn send_events(
@@ -204,7 +211,9 @@ impl Upkeep {
     ) -> usize {
         let committed = open.committed();
         let mut sent = 0;
-        for _ in 0..self.untold.len().min(SLICE) {
+        let slice = self.untold_left.min(SLICE);
+        self.untold_left -= slice;
+        for _ in 0..slice {
             let session = self.untold.pop_front().and_then(|id| open.get_mut(id));
             let Some(session) = session.filter(|session| session.is_open()) else {
                 continue;

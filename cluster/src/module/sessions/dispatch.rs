@@ -36,6 +36,11 @@ impl Sessions {
         if !log.has_begun() {
             return 0;
         }
+        // Both passes end before either begins again, or they could keep each other going.
+        let begins = !self.is_check_behind();
+        if begins {
+            self.connecting.begin_pass();
+        }
         let admission = Admission {
             authentication: &mut self.authentication,
             answers: &mut self.answers,
@@ -44,14 +49,17 @@ impl Sessions {
             messenger: &mut self.messenger,
         };
         let ended = self.connecting.check(admission, log, time);
+        if begins {
+            self.upkeep.begin_pass();
+        }
         let (open, messenger) = (&mut self.open, &mut self.messenger);
         let closed = self.upkeep.check(open, messenger, log, time);
         ended + closed + self.upkeep.send_events(open, messenger, &self.handover)
     }
 
-    /// Returns whether the last `check` left timeouts or closes for the next one.
+    /// Returns whether the last `check` left work that did not fit into its slices.
     pub(in crate::module) const fn is_check_behind(&self) -> bool {
-        self.upkeep.is_behind()
+        self.connecting.is_behind() || self.upkeep.is_behind()
     }
 
     /// Returns whether an open or close event waits for room in the log.

@@ -35,6 +35,8 @@ pub(super) struct ConnectRequest {
 #[derive(Debug, Default)]
 pub(super) struct ConnectRequests {
     queue: VecDeque<ConnectRequest>,
+    /// The number of requests that the current pass has yet to visit.
+    left: usize,
     /// Whether the log has refused an open event in the last pass over the requests.
     awaits_log: bool,
 }
@@ -59,6 +61,17 @@ impl ConnectRequests {
         self.awaits_log
     }
 
+    /// Returns whether the current pass has requests left to visit.
+    pub(super) const fn is_behind(&self) -> bool {
+        self.left > 0
+    }
+
+    /// Begins a pass in which `check` visits each request once.
+    pub(super) fn begin_pass(&mut self) {
+        self.left = self.len();
+        self.awaits_log = false;
+    }
+
     pub(super) fn push(&mut self, request: ConnectRequest) {
         self.queue.push_back(request);
     }
@@ -80,6 +93,7 @@ impl ConnectRequests {
 
     /// Ends all requests, because an election begins.
     pub(super) fn close_all(&mut self, authentication: &mut Authentication, messenger: &Messenger) {
+        self.left = 0;
         self.awaits_log = false;
         for request in self.queue.drain(..) {
             let ids = (request.id, request.correlation_id);
@@ -88,7 +102,7 @@ impl ConnectRequests {
         }
     }
 
-    /// Advances the next slice of the requests, and returns how many have ended.
+    /// Advances the next slice of the pass, and returns how many have ended.
     pub(super) fn check(
         &mut self,
         mut parts: Admission<'_>,
@@ -96,8 +110,9 @@ impl ConnectRequests {
         time: Time,
     ) -> usize {
         let before = self.len();
-        self.awaits_log = false;
-        for _ in 0..before.min(SLICE) {
+        let left = self.left.min(before);
+        self.left = left.saturating_sub(SLICE);
+        for _ in 0..left.min(SLICE) {
             let Some(mut request) = self.queue.pop_front() else {
                 break;
             };

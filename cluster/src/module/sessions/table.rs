@@ -220,6 +220,7 @@ impl Sessions {
     pub fn sweep(&mut self, committed: Committed) {
         if let Some(next) = self.open.sweep(committed.position()) {
             self.ids.on_committed(next);
+            self.upkeep.begin_pass();
             (self.upkeep).send_events(&mut self.open, &mut self.messenger, &self.handover);
         }
     }
