@@ -162,3 +162,29 @@ fn a_truncated_token_is_reported() {
         "{faults:?}"
     );
 }
+
+/// An Aeron client claims its session with a message, and a Taranis client with its token.
+#[test]
+fn a_session_that_was_claimed_after_an_election_ends_with_its_image() {
+    for correlation_id in [1, resumption::marked(1)] {
+        let mut world = World::leader("sessions-claimed-image");
+        world.sessions.ids.use_key([7; 32]);
+        let id = world.open(correlation_id);
+        elect_again(&mut world);
+        let token = world.sessions.get(id).unwrap().resume_token;
+        if token.is_some() {
+            world.send_message(&ResumeToken {
+                cluster_session_id: id,
+                leadership_term_id: TERM,
+                token,
+            });
+        } else {
+            world.keep_alive(TERM, id);
+        }
+        world.lead();
+        assert_eq!(world.sessions.len(), 1);
+        world.replace_client();
+        world.lead();
+        assert!(world.sessions.is_empty(), "{correlation_id}");
+    }
+}
