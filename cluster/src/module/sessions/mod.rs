@@ -14,6 +14,7 @@
 //! | File | Part |
 //! |---|---|
 //! | `open`, `uncommitted` | The sessions whose open event is in the log |
+//! | `image_index` | The sessions and connect requests of each ingress image |
 //! | `check` | The leader's timeouts, closes and unsent events |
 //! | `pending`, `admission`, `ids` | Connect requests, their authentication and their session ids |
 //! | `answers` | Redirects and rejections |
@@ -30,6 +31,7 @@ mod dispatch;
 mod egress;
 mod fault;
 mod ids;
+mod image_index;
 mod ingress;
 mod log_publisher;
 mod messenger;

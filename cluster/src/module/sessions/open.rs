@@ -5,14 +5,17 @@ use taranis_runtime::idmap::IdMap;
 use taranis_transport::client::ImageInfo;
 
 use super::{
-    fault::SessionFault, messenger::Messenger, session::ClusterSession, uncommitted::Uncommitted,
+    fault::SessionFault, image_index::ImageIndex, messenger::Messenger, session::ClusterSession,
+    uncommitted::Uncommitted,
 };
-use crate::codecs::EventCode;
+use crate::codecs::{EventCode, resumption::ResumeToken};
 
 /// The open and closing sessions.
 #[derive(Debug, Default)]
 pub(super) struct OpenSessions {
     by_id: IdMap<ClusterSession>,
+    /// The sessions that are bound to an ingress image.
+    by_image: ImageIndex,
     uncommitted: Uncommitted,
     /// The commit position of the log.
     committed: i64,
@@ -48,12 +51,52 @@ impl OpenSessions {
 
     /// Adds a session whose open event is committed.
     pub(super) fn insert(&mut self, session: ClusterSession) {
+        self.by_image.add(session.ingress_image, session.id);
         self.by_id.insert(session.id, session);
+        // Each session can be claimed once after an election.
+        self.by_image.reserve(self.by_id.len());
     }
 
     /// Removes a session whose close event is committed.
     pub(super) fn remove(&mut self, id: i64) {
-        self.by_id.remove(id);
+        self.take(id);
+    }
+
+    fn take(&mut self, id: i64) -> Option<ClusterSession> {
+        let session = self.by_id.remove(id)?;
+        self.by_image.remove(session.ingress_image, id);
+        Some(session)
+    }
+
+    /// Visits the open sessions that are bound to `image`.
+    pub(super) fn for_each_of_image(
+        &mut self,
+        image: i64,
+        mut visit: impl FnMut(&mut ClusterSession),
+    ) {
+        for id in self.by_image.ids(image) {
+            if let Some(session) = self.by_id.get_mut(id).filter(|session| session.is_open()) {
+                visit(session);
+            }
+        }
+    }
+
+    /// Releases all sessions from their images, because clients open new ones for a new leader.
+    pub(super) fn unbind_all(&mut self) {
+        self.by_image.clear();
+        self.for_each_mut(|session| session.ingress_image = None);
+    }
+
+    /// See [`ClusterSession::on_token`].
+    pub(super) fn on_token(&mut self, message: &ResumeToken, image: i64) {
+        let Some(session) = self.by_id.get_mut(message.cluster_session_id) else {
+            return;
+        };
+        let was_unbound = session.ingress_image.is_none();
+        session.on_token(message, image);
+        if was_unbound {
+            self.by_image.add(session.ingress_image, session.id);
+        }
     }
 
     /// Adds a session whose open event this leader has appended.
@@ -65,7 +108,7 @@ impl OpenSessions {
 
     /// Removes a session whose close event this leader has appended up to `position`.
     pub(super) fn on_close_appended(&mut self, id: i64, position: i64) {
-        if let Some(session) = self.by_id.remove(id) {
+        if let Some(session) = self.take(id) {
             self.uncommitted.closed(position, session);
         }
     }
@@ -84,6 +127,7 @@ impl OpenSessions {
         let sender = image.correlation_id();
         if session.is_claimable() {
             session.ingress_image = Some(sender);
+            self.by_image.add(Some(sender), id);
         }
         if session.ingress_image == Some(sender) {
             return Some(session);
@@ -116,12 +160,12 @@ impl OpenSessions {
                 messenger.send_event(&session.egress, ids, EventCode::Closed, "election");
                 return false;
             }
-            session.ingress_image = None;
             if !keeps_egress {
                 session.egress.disconnect();
             }
             true
         });
+        self.unbind_all();
         let (next, restored) = self.uncommitted.restore(log_position);
         for session in restored {
             self.insert(session);

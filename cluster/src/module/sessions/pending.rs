@@ -7,6 +7,7 @@ use super::{
     answers::{Answer, Answers},
     check::{SLICE, Upkeep},
     egress::{Egress, Progress, Response},
+    image_index::ImageIndex,
     log_publisher::LogPublisher,
     messenger::Messenger,
     open::OpenSessions,
@@ -35,6 +36,7 @@ pub(super) struct ConnectRequest {
 #[derive(Debug, Default)]
 pub(super) struct ConnectRequests {
     queue: VecDeque<ConnectRequest>,
+    by_image: ImageIndex,
     /// The number of requests that the current pass has yet to visit.
     left: usize,
     /// Whether the log has refused an open event in the last pass over the requests.
@@ -73,7 +75,22 @@ impl ConnectRequests {
     }
 
     pub(super) fn push(&mut self, request: ConnectRequest) {
+        self.by_image.add(request.ingress_image, request.id);
         self.queue.push_back(request);
+    }
+
+    /// Returns whether a request with this correlation id has arrived through `image`.
+    pub(super) fn contains(&mut self, correlation_id: i64, image: i64) -> bool {
+        let request = (correlation_id, Some(image));
+        self.has_image(image)
+            && self
+                .queue
+                .iter()
+                .any(|it| (it.correlation_id, it.ingress_image) == request)
+    }
+
+    fn has_image(&mut self, image: i64) -> bool {
+        self.by_image.ids(image).next().is_some()
     }
 
     pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = &mut ConnectRequest> {
@@ -82,9 +99,13 @@ impl ConnectRequests {
 
     /// Drops the requests of a client that has closed its ingress publication.
     pub(super) fn forget_image(&mut self, image: i64, authentication: &mut Authentication) {
+        if !self.has_image(image) {
+            return;
+        }
         self.queue.retain(|request| {
             let is_its = request.ingress_image == Some(image);
             if is_its {
+                self.by_image.remove(request.ingress_image, request.id);
                 authentication.settle(request.id);
             }
             !is_its
@@ -93,6 +114,7 @@ impl ConnectRequests {
 
     /// Ends all requests, because an election begins.
     pub(super) fn close_all(&mut self, authentication: &mut Authentication, messenger: &Messenger) {
+        self.by_image.clear();
         self.left = 0;
         self.awaits_log = false;
         for request in self.queue.drain(..) {
@@ -119,6 +141,7 @@ impl ConnectRequests {
             if request.advance(&mut parts, log, time, &mut self.awaits_log) {
                 self.queue.push_back(request);
             } else {
+                self.by_image.remove(request.ingress_image, request.id);
                 parts.authentication.settle(request.id);
             }
         }

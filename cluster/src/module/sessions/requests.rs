@@ -54,10 +54,8 @@ impl Sessions {
     /// Closes the sessions of an unavailable image. Messages may have been lost with the image, and
     /// services must never see a gap.
     fn on_unavailable_image(&mut self, image: i64) {
-        self.open.for_each_mut(|session| {
-            if session.is_open() && session.ingress_image == Some(image) {
-                self.upkeep.close(session, CloseReason::Timeout);
-            }
+        self.open.for_each_of_image(image, |session| {
+            self.upkeep.close(session, CloseReason::Timeout);
         });
     }
 
@@ -128,9 +126,7 @@ impl Sessions {
                     .on_challenge_response(requests, image, &response, time);
             }
             (FromClient::ResumeToken(token), SessionRole::Leader(_)) => {
-                if let Some(session) = self.open.get_mut(token.cluster_session_id) {
-                    session.on_token(&token, image.correlation_id());
-                }
+                self.open.on_token(&token, image.correlation_id());
             }
             // Ignore messages for another term, leader-only messages on a follower, and unknown
             // messages from newer clients.
@@ -208,11 +204,9 @@ impl Sessions {
         if !resumption::is_marked(correlation_id) {
             return false;
         }
-        let request = (correlation_id, Some(image));
-        let mut connecting = self.connecting.iter_mut();
-        let mut is_known = connecting.any(|it| (it.correlation_id, it.ingress_image) == request);
-        self.open.for_each_mut(|session| {
-            if (session.correlation_id, session.ingress_image) == request && session.is_open() {
+        let mut is_known = self.connecting.contains(correlation_id, image);
+        self.open.for_each_of_image(image, |session| {
+            if session.correlation_id == correlation_id {
                 self.upkeep.confirm_again(session);
                 is_known = true;
             }

@@ -263,12 +263,12 @@ impl Sessions {
             ..
         } = self.messenger.settings();
         self.messenger.follow(leadership_term_id, member_id);
+        self.open.unbind_all();
         self.open.for_each_mut(|session| {
             if !session.is_open() {
                 return;
             }
             session.connect(self.messenger.aeron(), cluster_id);
-            session.ingress_image = None;
             let has_token = resumption::is_marked(session.correlation_id);
             session.resume_token = has_token.then(|| self.ids.draw_token()).flatten();
             session.taken = IngressPosition::default();
