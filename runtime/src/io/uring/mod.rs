@@ -78,7 +78,7 @@ pub struct RingBackend {
     agents: Vec<AgentIo>,
     shared: ManuallyDrop<SharedWithKernel>,
     work: IoWork,
-    /// The start of the next round of receives. It rotates, so that no agent or socket starves the
+    /// The start of the next round of receives. It rotates, so that no agent starves the
     /// others.
     first: usize,
     /// Whether the thread's waker is attached, so that other threads can end a park.
@@ -207,6 +207,12 @@ impl RingBackend {
         if !ring.arrivals.is_empty() {
             post_arrivals(ring, agents, receives, work);
         }
+        // This follows the arrivals, so that no later receive overtakes them.
+        for (agent, socket) in ring.ended_polls.drain(..) {
+            if let Some(io) = agents.iter_mut().find(|io| io.agent == agent) {
+                io.sockets.on_poll_ended(socket);
+            }
+        }
         files.settle(ring, work, &mut |ticket, outcome| {
             post(agents, ticket, outcome);
         });
@@ -239,39 +245,31 @@ impl RingBackend {
         self.shared.ring.drain();
     }
 
-    /// Receives on all sockets. The receives are submitted as one batch ("round") if they fit into
+    /// Receives on the unarmed sockets. The receives are submitted as one batch ("round") if they fit into
     /// the ring, and as several otherwise.
     fn receive(&mut self) {
-        let (first, count) = (self.first, self.agents.len());
-        if self.are_all_armed() {
+        if self.agents.iter().all(|io| io.sockets.unarmed.is_empty()) {
             return;
         }
+        let (first, count) = (self.first, self.agents.len());
         for at in (0..count).map(|step| (first + step) % count) {
-            let slots = self.agents[at].sockets.slots();
-            let start = first.wrapping_add(self.agents[at].sockets.lead);
-            let unserved = (0..slots).find(|step| !self.ask(at, start.wrapping_add(*step) % slots));
-            if let Some(step) = unserved {
-                // Start the agent's next pass at the first socket that was not served. Subtract
-                // one, because `first` also advances by one.
-                let lead = &mut self.agents[at].sockets.lead;
-                *lead = lead.wrapping_add(step.saturating_sub(1));
+            // A socket that has been served goes to the back, so that none starves.
+            for _ in 0..self.agents[at].sockets.unarmed.len() {
+                if !self.ask(at, self.agents[at].sockets.unarmed[0].into()) {
+                    break;
+                }
+                self.agents[at].sockets.unarmed.rotate_left(1);
             }
         }
         self.finish_receives();
         self.first = first.wrapping_add(1);
         if self.asking == Asking::First {
             for io in &mut self.agents {
-                for slot in 0..io.sockets.slots() {
-                    io.sockets.arm_if_empty(slot, &mut self.shared.ring);
-                }
+                io.sockets.arm_emptied(&mut self.shared.ring);
             }
         }
         self.shared.ring.flush();
         self.settle();
-    }
-
-    fn are_all_armed(&self) -> bool {
-        self.shared.ring.armed() == self.receiving()
     }
 
     /// Replaces the provided buffers that the kernel has used, unless that could take an agent
@@ -290,17 +288,7 @@ impl RingBackend {
     /// Queues receives on one socket, within the limits for one duty cycle. Returns `false` if the
     /// agent has reached those limits.
     fn ask(&mut self, at: usize, slot: usize) -> bool {
-        // An earlier round may have reaped the last datagrams of this socket's multishot receive.
-        // They must be delivered before those that are received now.
-        if !self.shared.ring.arrivals.is_empty() {
-            let SharedWithKernel { ring, receives, .. } = &mut *self.shared;
-            post_arrivals(ring, &mut self.agents, receives, &mut self.work);
-        }
-        let ring = &self.shared.ring;
-        let sockets = &mut self.agents[at].sockets;
-        let Some((count, target)) = sockets.receives(slot, self.first, ring) else {
-            return true;
-        };
+        let (count, target) = self.agents[at].sockets.receives(slot, self.first);
         for _ in 0..count {
             if !self.may_ask(at) {
                 self.finish_receives();
@@ -459,10 +447,8 @@ impl Backend for RingBackend {
         }
         self.provide_buffers();
         let mut all_end_it = self.has_waker;
-        if !self.are_all_armed() {
-            for io in &self.agents {
-                all_end_it &= io.sockets.arm(&mut self.shared.ring);
-            }
+        for io in &mut self.agents {
+            all_end_it &= io.sockets.arm(&mut self.shared.ring);
         }
         let is_quiet = self.blocking_ops_under_way == 0
             && self.shared.files.is_quiet()

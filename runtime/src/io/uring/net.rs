@@ -1,6 +1,9 @@
 //! An agent's sockets in the `io_uring` backend.
 
-use std::os::fd::{AsRawFd, OwnedFd};
+use std::{
+    collections::VecDeque,
+    os::fd::{AsRawFd, OwnedFd},
+};
 
 use super::{
     ring::{PollSlot, Ring, Target},
@@ -20,10 +23,9 @@ use crate::io::{
 #[derive(Default)]
 pub(super) struct AgentSockets {
     open: Vec<Option<OpenSocket>>,
-    /// An offset that is added to the backend's rotating start index to choose the socket that
-    /// receives first. It grows when the agent reaches its receive limit, so that no socket starves
-    /// while more sockets are busy than one duty cycle can serve.
-    pub(super) lead: usize,
+    /// The slots of the receiving sockets whose polls are not armed, in the order in which they are
+    /// read. The others get no receives, which could overtake their multishot receive.
+    pub(super) unarmed: VecDeque<u16>,
     /// The number of sockets that receive.
     receiving: usize,
     /// The slots of the sockets whose send mode has changed in this duty cycle.
@@ -103,23 +105,17 @@ impl AgentSockets {
         }
     }
 
-    /// Returns the number of slots, including those of closed sockets.
-    pub(super) fn slots(&self) -> usize {
-        self.open.len()
+    /// Returns the number of receives to queue for the socket in `slot`, and its ring target.
+    pub(super) fn receives(&mut self, slot: usize, turn: usize) -> (usize, Target) {
+        let socket = self.get(slot as u16);
+        (socket.burst.next(turn), socket.target)
     }
 
-    /// Returns the number of receives to queue for the socket in `slot`, and its ring target.
-    /// Returns `None` if the socket only sends, or its poll is armed.
-    pub(super) fn receives(
-        &mut self,
-        slot: usize,
-        turn: usize,
-        ring: &Ring,
-    ) -> Option<(usize, Target)> {
-        let socket = self.open[slot].as_mut()?;
-        let is_empty = socket.poll.as_ref().is_some_and(|poll| ring.is_armed(poll));
-        let receives = socket.interest == Interest::Receive && !is_empty;
-        receives.then(|| (socket.burst.next(turn), socket.target))
+    /// Notes that a socket must be read again, unless it has been closed.
+    pub(super) fn on_poll_ended(&mut self, socket: Socket) {
+        if self.holds(socket) {
+            self.unarmed.push_back(socket.slot);
+        }
     }
 
     /// Records that a receive on the socket in `slot` returned data, and returns the socket's
@@ -154,27 +150,29 @@ impl AgentSockets {
         }
     }
 
-    /// Arms the poll of the socket in `slot` if its receives have emptied it.
-    pub(super) fn arm_if_empty(&mut self, slot: usize, ring: &mut Ring) {
-        if let Some(socket) = &mut self.open[slot]
-            && let Some(poll) = &socket.poll
-            && socket.burst.has_emptied_socket()
-        {
-            socket.burst.reset();
-            ring.arm(poll, socket.target);
-        }
+    /// Arms the polls of the sockets that their receives have emptied.
+    pub(super) fn arm_emptied(&mut self, ring: &mut Ring) {
+        self.arm_if(ring, Burst::has_emptied_socket);
     }
 
     /// Arms the polls of all receiving sockets, and returns whether each of them has one.
-    pub(super) fn arm(&self, ring: &mut Ring) -> bool {
-        let mut all = true;
-        for socket in self.open.iter().flatten() {
-            match &socket.poll {
-                Some(poll) => ring.arm(poll, socket.target),
-                None => all &= socket.interest == Interest::SendOnly,
+    pub(super) fn arm(&mut self, ring: &mut Ring) -> bool {
+        self.arm_if(ring, |_| true);
+        self.unarmed.is_empty()
+    }
+
+    fn arm_if(&mut self, ring: &mut Ring, is_due: impl Fn(&Burst) -> bool) {
+        self.unarmed.retain(|slot| {
+            if let Some(socket) = &mut self.open[usize::from(*slot)]
+                && let Some(poll) = &socket.poll
+                && is_due(&socket.burst)
+            {
+                socket.burst.reset();
+                ring.arm(poll, socket.target);
+                return false;
             }
-        }
-        all
+            true
+        });
     }
 
     pub(super) fn get(&mut self, slot: u16) -> &mut OpenSocket {
@@ -195,6 +193,8 @@ impl AgentSockets {
             Interest::Receive => {
                 prepare_arrivals(fd.as_raw_fd(), token.is_offloaded, token.times_arrivals);
                 self.receiving += 1;
+                self.unarmed.reserve(self.receiving);
+                self.unarmed.push_back(handle.slot);
                 ring.take_poll((agent, handle))
             }
             Interest::SendOnly => None,
@@ -223,6 +223,8 @@ impl AgentSockets {
             return;
         };
         self.receiving -= usize::from(socket.interest == Interest::Receive);
+        self.unarmed
+            .retain(|unarmed| *unarmed != socket.handle.slot);
         if let Some(poll) = socket.poll.take() {
             ring.give_back_poll(poll);
         }

@@ -23,7 +23,7 @@ use crate::io::{
 };
 
 /// The number of provided buffers. It must be a power of two.
-pub(super) const PROVIDED_BUFFERS: usize = 8;
+pub(super) const PROVIDED_BUFFERS: usize = 16;
 /// The id of the thread's only buffer group.
 pub(super) const GROUP: u16 = 0;
 /// The bytes that the kernel writes before the payload: its own header, the sender's address and

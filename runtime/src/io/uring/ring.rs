@@ -56,6 +56,8 @@ pub(super) struct Ring {
     pub(super) provided: Option<ProvidedBuffers>,
     /// The reaped completions of multishot receives: the owner, the socket and the buffer's id.
     pub(super) arrivals: Vec<(AgentId, Socket, u16)>,
+    /// The sockets whose polls have ended, with their owners.
+    pub(super) ended_polls: Vec<(AgentId, Socket)>,
     wakers: Vec<WakerPoll>,
     /// The number of file transfers whose completions have not been reaped.
     transfers: usize,
@@ -165,6 +167,7 @@ impl Ring {
             .ok();
         Ok(Self {
             provided,
+            ended_polls: Vec::new(),
             arrivals: Vec::with_capacity(super::provided::PROVIDED_BUFFERS),
             uring,
             sizes,
@@ -297,6 +300,7 @@ impl Ring {
             free.push(armed.len() as u32);
             armed.push(false);
             owners.push(owner);
+            self.ended_polls.reserve(owners.len());
         }
         let slot = free.pop()?;
         owners[slot as usize] = owner;
@@ -314,12 +318,6 @@ impl Ring {
             self.reap();
         }
         self.polls.free.push(slot);
-    }
-
-    /// Returns whether a poll is armed. The socket then needs no other receives, and must get none,
-    /// because they could overtake its multishot receive.
-    pub(super) fn is_armed(&self, poll: &PollSlot) -> bool {
-        self.polls.armed[poll.0 as usize]
     }
 
     /// Queues a poll for datagrams, unless the previous one is still armed.
@@ -410,6 +408,7 @@ impl Ring {
                     if !cqueue::more(completion.flags()) {
                         self.polls.armed[index as usize] = false;
                         self.polls.armed_count -= 1;
+                        self.ended_polls.push(self.polls.owners[index as usize]);
                     }
                 }
                 WAKER => {
@@ -449,6 +448,7 @@ impl Ring {
     }
 
     /// Returns the number of armed socket polls.
+    #[cfg(test)]
     pub(super) fn armed(&self) -> usize {
         self.polls.armed_count
     }
