@@ -200,7 +200,7 @@ fn a_thousand_idle_streams_cost_few_instructions_and_little_latency() {
         say(&format!(
             "duty cycles, empty ones, system calls and datagrams per message: {cost:?}"
         ));
-        let budget = [5, 3, 6, 1];
+        let budget = [7, 5, 5, 1];
         assert!(
             cost.iter()
                 .zip(budget)

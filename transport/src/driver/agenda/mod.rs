@@ -31,9 +31,12 @@ use taranis_runtime::{
 pub(crate) use self::watches::Watches;
 use super::notifications::{Notifications, bit_of};
 
-/// The maximum number of housekeeping visits per duty cycle. Those are the visits that `wake_all`
-/// or an expired deadline causes. The limit keeps them from delaying streams that have data.
-const BACKLOG_SLICE: usize = 16;
+/// The usual number of housekeeping visits per duty cycle. Those are the visits that an expired deadline
+/// causes. The limit keeps them from delaying streams that have data.
+const BACKLOG_SLICE: usize = 4;
+/// A longer backlog gets one visit per duty cycle for this many of its streams, so that it does not
+/// fall behind.
+const BACKLOG_PER_VISIT: usize = 256;
 /// The number of streams that may be polled in each cycle, however long they have been idle.
 const ALWAYS_POLLED: usize = 8;
 /// The idle time after which a stream is no longer polled in each cycle, but only by the slower
@@ -98,7 +101,7 @@ pub(crate) struct Agenda {
     indexes: IdMap<usize>,
     /// The streams to visit in the next duty cycle.
     busy: VecDeque<i64>,
-    /// The streams that wait for a housekeeping visit, because of `wake_all` or an expired
+    /// The streams that wait for a housekeeping visit, because of an expired
     /// deadline.
     backlog: VecDeque<i64>,
     deadlines: BinaryHeap<Reverse<(i64, i64)>>,
@@ -198,15 +201,6 @@ impl Agenda {
         }
     }
 
-    /// Schedules a housekeeping visit to every stream. These visits are spread over several duty
-    /// cycles, at most `BACKLOG_SLICE` in each.
-    #[cfg(test)]
-    pub(crate) fn wake_all(&mut self) {
-        for entry in &mut self.entries {
-            entry.postpone(&mut self.backlog);
-        }
-    }
-
     /// Checks notifications, deadlines and watched words, and returns whether any stream needs a
     /// visit.
     pub(crate) fn poll(&mut self, probe: Probe) -> bool {
@@ -242,7 +236,8 @@ impl Agenda {
             self.poll(probe);
         }
         self.polled = None;
-        for _ in 0..BACKLOG_SLICE.min(self.backlog.len()) {
+        let slice = BACKLOG_SLICE.max(self.backlog.len() / BACKLOG_PER_VISIT);
+        for _ in 0..slice.min(self.backlog.len()) {
             let index = self.backlog.pop_front().and_then(|id| self.indexes.get(id));
             if let Some(entry) = index.map(|index| &mut self.entries[*index]) {
                 entry.is_in_backlog = false;

@@ -158,7 +158,10 @@ fn visits_that_find_no_change_do_not_keep_a_stream_polled() {
 #[test]
 fn housekeeping_runs_in_slices_behind_the_data() {
     let mut fixture = Fixture::idle();
-    fixture.agenda.wake_all();
+    (0..STREAMS).for_each(|id| fixture.agenda.wake(id));
+    let due_ns = fixture.now_ns + 1;
+    fixture.cycle_with(0, Depth::Quick, |_| Next::RestUntil(due_ns));
+    fixture.now_ns = due_ns;
     fixture.agenda.wake(999);
     let mut visited = fixture.cycle(0, Depth::Quick);
     assert_eq!((visited[0], visited.len()), (999, 1 + BACKLOG_SLICE));

@@ -11,7 +11,7 @@ use crate::driver::{
 
 /// The interval at which idle streams are polled for changes, one stream at a time. Polling can be
 /// this slow, because a publisher's or sender's window lasts for many messages.
-const SWEEP_NS: i64 = 512;
+const SWEEP_NS: i64 = 4_096;
 
 /// The schedule of which images, network publications and IPC publications the conductor visits.
 /// One `Agenda` serves all three kinds, because their ids never collide.
