@@ -320,6 +320,11 @@ fn ping(
         taken.check(is_ordered)?;
         waiter.idle(work)?;
     }
+    if trips.histogram().is_empty() {
+        return Err(BenchError::Failed(format!(
+            "none of {sent} messages was sent after the warm-up"
+        )));
+    }
     Ok(format_latencies(&trips, sent, clock.ns() - warm_ns))
 }
 

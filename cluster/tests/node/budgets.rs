@@ -83,10 +83,10 @@ fn spent(members: &[Invoked], scheduler: &CountingScheduler) -> [u64; 5] {
     ]
 }
 
-/// Bids are sent one at a time, which is the most expensive case. The seven datagrams are the log
-/// entry to two followers, their two append positions, the commit position to both, and the answer.
+/// Bids are sent one at a time, which is the most expensive case. The five datagrams are the log
+/// entry to two followers, their two append positions, and the answer. The commit position is held back.
 #[test]
-fn a_bid_costs_three_members_seven_datagrams() {
+fn a_bid_costs_three_members_five_datagrams() {
     let shared = [("process", "threading_mode = \"SHARED\"")];
     let nodes = Nodes::configure(
         "node-budgets",
@@ -130,11 +130,11 @@ fn a_bid_costs_three_members_seven_datagrams() {
         "a bid: {datagrams} datagrams, {calls} system calls, {entries} ring entries, \
          {duty_cycles} duty cycles, {empty} of them empty"
     ));
-    assert!((3..=7).contains(&datagrams), "{datagrams}");
-    assert!(duty_cycles <= 40 && empty <= 20, "{duty_cycles}, {empty}");
+    assert!((3..=5).contains(&datagrams), "{datagrams}");
+    assert!(duty_cycles <= 45 && empty <= 28, "{duty_cycles}, {empty}");
     // Without io_uring every duty cycle makes a system call, and the number of cycles depends on
     // timing.
     if members[0].io_work().unwrap().0 == "io_uring" {
-        assert!(calls <= 24 && entries <= 26, "{calls}, {entries}");
+        assert!(calls <= 16 && entries <= 4, "{calls}, {entries}");
     }
 }
