@@ -37,6 +37,7 @@ pub(crate) fn tick(mut init: Init, turn: &mut StepContext<'_>) -> State {
 
 const fn following(stage: Stage) -> Option<Stage> {
     match stage {
+        Stage::TransferVote => Some(Stage::Prepare),
         Stage::Prepare => Some(Stage::Flag),
         Stage::Flag => Some(Stage::Invalidate),
         Stage::Invalidate => Some(Stage::Intent),
@@ -54,6 +55,8 @@ const fn following(stage: Stage) -> Option<Stage> {
 fn begin(init: &Init, turn: &mut StepContext<'_>) -> Option<Ticket> {
     let ours = turn.rules().ours();
     match init.stage {
+        // The write was requested when this state was entered. A failed one is not repeated.
+        Stage::TransferVote => None,
         Stage::Prepare => {
             let ticket = turn.common.next_ticket();
             turn.out.push(Effect::Prepare {

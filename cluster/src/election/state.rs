@@ -143,6 +143,9 @@ impl State {
 /// The stages of `INIT`, in order. A stage with nothing to do is skipped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Stage {
+    /// A leader that transfers its leadership waits until its vote is on disk and sent. Only then
+    /// does it end its log, because that starts an election which any member could win.
+    TransferVote,
     Prepare,
     Flag,
     Invalidate,

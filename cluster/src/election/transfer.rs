@@ -4,7 +4,7 @@
 //! ```text
 //!   leader of term T   stops appending; waits until its log is committed and recorded by N
 //!                      stores term T' on disk ──► sends an unsolicited Vote(T', for N, TRUE)
-//!                      steps down, which ends its log stream
+//!                      steps down, and ends its log stream after the vote
 //!   follower N         has consumed the whole log ──► becomes a candidate in T' without a canvass,
 //!                      and already holds that vote
 //! ```
@@ -16,10 +16,10 @@
 
 use super::common::Common;
 use super::edges::Code;
-use super::effect::To;
+use super::effect::{Ticket, To};
 use super::message::{CommitPosition, Message, UnsentMessage, Vote};
 use super::reason::Reason;
-use super::state::{Closed, Leading, State};
+use super::state::{Closed, Init, Leading, Stage, State};
 use super::turn::StepContext;
 use crate::evidence::{Kind, Rank};
 use crate::rules::PROTOCOL_JAVA;
@@ -60,10 +60,11 @@ pub(crate) fn hand_over(
         leader_member_id: turn.own_id(),
     };
     turn.send(To::All, Message::CommitPosition(commit));
+    let mut init = Init::new(Stage::TransferVote, None);
     if turn.rules().ours() {
-        turn.call(successor);
+        init.waiting = turn.call(successor);
     }
-    turn.enter_init(Code::Closed, Reason::HandedOver)
+    turn.enter(Code::Closed, State::Init(init), Reason::HandedOver)
 }
 
 /// Handles a vote that arrives outside this member's own ballot, which may be a leadership
@@ -162,12 +163,11 @@ impl StepContext<'_> {
         ready.min_by_key(runs_java)
     }
 
-    /// Writes the next term to disk, and then votes for `successor` in that term.
-    fn call(&mut self, successor: usize) {
+    /// Writes the next term to disk, and then votes for `successor` in that term. Returns the id
+    /// of the write's completion.
+    fn call(&mut self, successor: usize) -> Option<Ticket> {
         let highest = self.common.candidate_term.max(self.common.promise);
-        let Some(next) = highest.checked_add(1) else {
-            return;
-        };
+        let next = highest.checked_add(1)?;
         self.common.raise_promise(next);
         self.common.yields_until_ns = Some(self.now() + self.facts.settings.election_timeout_ns);
         self.common.voted_term = Some(next);
@@ -181,9 +181,7 @@ impl StepContext<'_> {
             follower_member_id: self.own_id(),
             vote: true,
         };
-        self.persist(Some((
-            To::Member(candidate_member_id),
-            UnsentMessage::Vote(vote),
-        )));
+        let then = (To::Member(candidate_member_id), UnsentMessage::Vote(vote));
+        Some(self.persist(Some(then)))
     }
 }
