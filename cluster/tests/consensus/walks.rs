@@ -164,7 +164,7 @@ fn miscount_of_loss(plan: &Plan, seed: u64) -> Option<String> {
 /// rare for a short run to find, so their seeds are fixed here. A long run prints such seeds.
 #[test]
 fn known_losses_with_two_java_members_are_traced_to_a_miscount_09_19_3() {
-    for (seed, flaw) in [(26_504, "(A1)"), (120_817, "(A2)"), (51_385, "(A3)")] {
+    for (seed, flaw) in [(135_702, "(A1)"), (120_817, "(A2)"), (51_385, "(A3)")] {
         let cause = miscount_of_loss(&with_java(Java::Fixed(2)), seed);
         let is_expected = cause.as_ref().is_some_and(|cause| cause.ends_with(flaw));
         assert!(is_expected, "seed {seed}: {cause:?}");
