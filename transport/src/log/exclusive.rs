@@ -1,6 +1,8 @@
 //! The appender of an exclusive publication, whose single producer tracks the tail locally
 //! (02 §4.8).
 
+use std::sync::atomic::{Ordering, compiler_fence};
+
 use taranis_runtime::mem::{Word32, Word64};
 
 use super::{
@@ -350,11 +352,16 @@ impl Appender {
             return None;
         }
         let (offset, position) = (self.offset, self.position());
+        if position >= limit {
+            return None;
+        }
+        // The fence keeps the two conditions apart. Merged into one, they take more instructions.
+        compiler_fence(Ordering::Acquire);
         let room = frame_room(length);
         let end = offset + room;
         // A frame that ends within a term cannot exceed the maximum position, so that needs no
         // check.
-        if end > self.free_to || position >= limit {
+        if end > self.free_to {
             return None;
         }
         self.move_tail(end);

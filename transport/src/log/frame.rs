@@ -138,8 +138,8 @@ impl HeaderWords {
     pub(super) fn new(frame_type: u16, term_offset: i32, term_id: i32, source: Source) -> Self {
         Self {
             kind: kind(FLAGS_UNFRAGMENTED, frame_type),
-            offset_session: join(term_offset, source.session_id),
-            stream_term: join(source.stream_id, term_id),
+            offset_session: join(term_offset, 0) | source.session,
+            stream_term: source.stream | join(0, term_id),
         }
     }
 
@@ -185,11 +185,21 @@ pub(super) fn reserved_value(header: &[u8]) -> i64 {
         .map_or(0, |bytes| i64::from_le_bytes(*bytes))
 }
 
-/// The session id and stream id, which are the same in every frame header of a log.
+/// The session id and stream id, which are the same in every frame header of a log. Each is kept at
+/// its place in a word of [`HeaderWords`], so that an append need not shift it there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Source {
-    pub(super) session_id: i32,
-    pub(super) stream_id: i32,
+    session: u64,
+    stream: u64,
+}
+
+impl Source {
+    pub(super) fn new(session_id: i32, stream_id: i32) -> Self {
+        Self {
+            session: join(0, session_id),
+            stream: join(stream_id, 0),
+        }
+    }
 }
 
 /// Packs version 0, the flags and the type into bytes 4 to 7 of a header.
@@ -242,10 +252,7 @@ mod tests {
     /// 03 §1.3).
     #[test]
     fn header_words_lie_where_the_format_says() {
-        let source = Source {
-            session_id: -2,
-            stream_id: 7,
-        };
+        let source = Source::new(-2, 7);
         let words = HeaderWords::new(TYPE_DATA, 0x40, i32::MIN, source);
         assert_eq!(words.kind.to_le_bytes(), [0, 0xC0, 1, 0]);
         assert_eq!(

@@ -180,10 +180,7 @@ impl Constants {
     }
 
     pub(super) fn source(&self) -> Source {
-        Source {
-            session_id: self.session_id,
-            stream_id: self.stream_id,
-        }
+        Source::new(self.session_id, self.stream_id)
     }
 
     /// Encodes the constant part of the metadata section.
