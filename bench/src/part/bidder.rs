@@ -182,6 +182,19 @@ impl ClusterBenchmark {
         print_line(&format!("STEADY {}", self.session.leader_member_id()))
     }
 
+    /// Fails if there was an election since `term`. The messages that it lost are not sent again,
+    /// so their responses would be awaited in vain.
+    fn check_term(&self, term: i64) -> Result<(), BenchError> {
+        let current = self.session.leadership_term_id();
+        if current == term {
+            return Ok(());
+        }
+        Err(BenchError::Failed(format!(
+            "the cluster held an election during the measurement (term {term}, then {current}); \
+             a busy machine may need a longer cluster.leader_heartbeat_timeout"
+        )))
+    }
+
     /// Returns a count that expects the response to the next message.
     fn responses(&self) -> MessageCount {
         MessageCount {
@@ -197,7 +210,7 @@ impl ClusterBenchmark {
         let (warm_ns, end_ns) = (plan.warmup_ns, plan.warmup_ns + plan.steady_ns);
         let (first, mut taken, mut is_steady) = (self.next, self.responses(), false);
         let due_ns = |number: u64| plan.due_ns(number.saturating_sub(first));
-        let clock = Stopwatch::new();
+        let (clock, term) = (Stopwatch::new(), self.session.leadership_term_id());
         loop {
             let now_ns = clock.ns();
             if !is_steady && now_ns >= warm_ns {
@@ -208,6 +221,7 @@ impl ClusterBenchmark {
                 break;
             }
             check_timeout(now_ns, end_ns)?;
+            self.check_term(term)?;
             let before = self.next;
             while self.next < before + BURST
                 && due_ns(self.next) <= now_ns.min(end_ns.saturating_sub(1))
@@ -237,11 +251,12 @@ impl ClusterBenchmark {
         let (clock, end_ns) = (Stopwatch::new(), plan.warmup_ns + plan.steady_ns);
         let mut message = Message::of(plan.longest());
         let (first, mut taken, mut steady) = (self.next, self.responses(), None);
-        let mut result = None;
+        let (mut result, term) = (None, self.session.leadership_term_id());
         // Drain the remaining responses so that the next command starts with none in flight.
         while result.is_none() || taken.next < self.next {
             let now_ns = clock.ns();
             check_timeout(now_ns, end_ns)?;
+            self.check_term(term)?;
             match steady {
                 None if now_ns >= plan.warmup_ns => {
                     self.print_steady()?;

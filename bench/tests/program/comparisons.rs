@@ -87,12 +87,18 @@ fn clusters_answer_at_a_rate_in_a_flood_and_after_a_kill() {
         "cluster-1000",
         "cluster-flood",
         "cluster-cpu-idle",
-        "cluster-outage",
         "durable-1000",
     ];
-    let (_, json) = compared(&fresh, &rows, false);
+    // With the benchmark's timeout of 1 s, a pause of this machine would cause an election.
+    let timeouts = [
+        "--set=cluster.leader_heartbeat_timeout=10s",
+        "--set=cluster.startup_canvass_timeout=20s",
+    ];
+    let (_, json) = compared(&fresh, &[&rows[..], &timeouts].concat(), false);
     assert_eq!(json.matches("\"taranis\":{").count(), rows.len(), "{json}");
     assert_eq!(json.matches("\"bare machine\":{").count(), 3, "{json}");
+    let (_, json) = compared(&fresh, &["cluster-outage"], false);
+    assert_eq!(json.matches("\"taranis\":{").count(), 1, "{json}");
 }
 
 #[test]
