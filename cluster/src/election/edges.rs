@@ -109,7 +109,12 @@ impl Code {
                 Self::FollowerReplay,
                 Self::Closed,
             ],
-            Self::Nominate => &[Self::Init, Self::CandidateBallot, Self::FollowerBallot],
+            Self::Nominate => &[
+                Self::Init,
+                Self::Canvass,
+                Self::CandidateBallot,
+                Self::FollowerBallot,
+            ],
             Self::CandidateBallot => &[
                 Self::Init,
                 Self::Canvass,

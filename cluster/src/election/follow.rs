@@ -8,7 +8,7 @@ use super::effect::{Fatal, Truncation};
 use super::message::{CommitPosition, NewLeadershipTerm};
 use super::reason::Reason;
 use super::state::{
-    Canvass, Closed, CopyStage, FollowerLogReplication, FollowerReplay, Following, State,
+    Canvass, Closed, CopyStage, FollowerLogReplication, FollowerReplay, Following, Nominate, State,
 };
 use super::turn::StepContext;
 use super::{init, restore};
@@ -111,6 +111,10 @@ pub(crate) fn new_leadership_term(
     }
     match state {
         State::Canvass(_) => consider(state, turn, leader, message),
+        State::Nominate(ref nominate) if gives_way(nominate, turn, leader, term) => {
+            let canvass = turn.enter_canvass(code, Reason::NewLeader);
+            consider(canvass, turn, leader, message)
+        }
         State::FollowerBallot | State::CandidateBallot(_) if term == turn.common.candidate_term => {
             consider(state, turn, leader, message)
         }
@@ -146,6 +150,14 @@ pub(crate) fn new_leadership_term(
             told(state, turn, leader, term, message.commit_position)
         }
     }
+}
+
+/// Returns whether a member that waits to become a candidate follows a leader instead. It has
+/// missed that leader's ballot or abstained from it, and its own vote request would end a healthy
+/// term (09 §19.4 M).
+fn gives_way(nominate: &Nominate, turn: &StepContext<'_>, leader: usize, term: i64) -> bool {
+    let is_waiting = nominate.proposing.is_none() && nominate.called.is_none();
+    turn.rules().ours() && is_waiting && turn.may_follow(leader, term)
 }
 
 const fn is_below_promise(turn: &StepContext<'_>, term: i64) -> bool {
