@@ -120,17 +120,23 @@ impl Contender {
             .map(|count| count as f64 * 1e3 / sample.total.max(1) as f64))
     }
 
-    /// Adds the last words of a server that has ended to `error`, which is then only its effect.
+    /// Adds to `error` the last words of a server that has ended, of which `error` is then only the
+    /// effect, and the logs of the other servers.
     pub(super) fn explain(&mut self, error: BenchError) -> BenchError {
-        let mut servers = self.servers.iter_mut();
-        let ended = servers.find_map(|server| match server.line(Duration::ZERO) {
-            Err(ended @ PeerError::Ended { .. }) => Some(ended),
-            _ => None,
-        });
-        match ended {
-            Some(ended) => BenchError::Failed(format!("{ended}\n{error}")),
-            None => error,
+        let (mut causes, mut logs) = (String::new(), String::new());
+        for server in &mut self.servers {
+            match server.line(Duration::ZERO) {
+                Err(ended @ PeerError::Ended { .. }) => causes += &format!("{ended}\n"),
+                Err(PeerError::Silent {
+                    name, complaints, ..
+                }) if !complaints.is_empty() => logs += &format!("\n{name} logged:\n{complaints}"),
+                _ => {}
+            }
         }
+        if causes.is_empty() && logs.is_empty() {
+            return error;
+        }
+        BenchError::Failed(format!("{causes}{error}{logs}"))
     }
 
     /// Ends the processes. They are killed, unless they are instrumented for profile-guided

@@ -121,7 +121,7 @@ impl<'a> Session<'a> {
         Ok(())
     }
 
-    /// Starts each system anew in each round, because they would compete for the cores.
+    /// Restarts each system in each round, because they would compete for the cores.
     fn one_at_a_time(&mut self, stage: Stage, outcomes: &mut [Outcome]) -> Result<(), BenchError> {
         for round in 0..self.options.rounds {
             if stage == Stage::Embedded {

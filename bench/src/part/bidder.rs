@@ -23,7 +23,7 @@ use super::{
     command::{Command, Program, TimedPlan},
     invoked, node_cycles, print_line,
     site::Site,
-    timed::{MessageCount, format_latencies},
+    timed::format_latencies,
 };
 use crate::{
     error::BenchError,
@@ -42,6 +42,25 @@ const BURST: u64 = 32;
 const FLOOD_BURST: u64 = 640;
 /// The longest sleep between commands, and while a message is overdue.
 const PAUSE_NS: u64 = 1_000_000;
+
+/// Counts the responses, which must arrive in the order of their messages.
+struct Responses {
+    /// The number of the next message whose response is due.
+    next: u64,
+    /// The number in the first response that was not due.
+    unexpected: Option<u64>,
+}
+
+impl Responses {
+    fn take(&mut self, response: &[u8]) {
+        let number = read(response).map_or(u64::MAX, |(number, _)| number);
+        if number == self.next {
+            self.next += 1;
+        } else {
+            self.unexpected.get_or_insert(number);
+        }
+    }
+}
 
 struct ClusterBenchmark {
     session: ClusterSession,
@@ -182,24 +201,41 @@ impl ClusterBenchmark {
         print_line(&format!("STEADY {}", self.session.leader_member_id()))
     }
 
-    /// Fails if there was an election since `term`. The messages that it lost are not sent again,
-    /// so their responses would be awaited in vain.
-    fn check_term(&self, term: i64) -> Result<(), BenchError> {
+    /// Fails if an awaited response cannot arrive any more, or is overdue.
+    fn check_progress(
+        &self,
+        term: i64,
+        taken: &Responses,
+        now_ns: u64,
+        end_ns: u64,
+    ) -> Result<(), BenchError> {
         let current = self.session.leadership_term_id();
-        if current == term {
+        let problem = if current != term {
+            // The messages that an election has lost are not sent again.
+            format!(
+                "the cluster held an election during the measurement (term {term}, then \
+                 {current}); a busy machine may need a longer cluster.leader_heartbeat_timeout"
+            )
+        } else if let Some(number) = taken.unexpected {
+            format!("the response to message {number} came out of order")
+        } else if let Err(stalled) = check_timeout(now_ns, end_ns) {
+            stalled.to_string()
+        } else {
             return Ok(());
-        }
+        };
         Err(BenchError::Failed(format!(
-            "the cluster held an election during the measurement (term {term}, then {current}); \
-             a busy machine may need a longer cluster.leader_heartbeat_timeout"
+            "{problem}; {} messages were sent, {} were answered, and the session is {:?}",
+            self.next,
+            taken.next,
+            self.session.state()
         )))
     }
 
     /// Returns a count that expects the response to the next message.
-    fn responses(&self) -> MessageCount {
-        MessageCount {
+    fn responses(&self) -> Responses {
+        Responses {
             next: self.next,
-            bytes: 0,
+            unexpected: None,
         }
     }
 
@@ -217,11 +253,10 @@ impl ClusterBenchmark {
                 self.print_steady()?;
                 is_steady = true;
             }
-            if now_ns >= end_ns && self.next == taken.next {
+            if now_ns >= end_ns && due_ns(self.next) >= end_ns && self.next == taken.next {
                 break;
             }
-            check_timeout(now_ns, end_ns)?;
-            self.check_term(term)?;
+            self.check_progress(term, &taken, now_ns, end_ns)?;
             let before = self.next;
             while self.next < before + BURST
                 && due_ns(self.next) <= now_ns.min(end_ns.saturating_sub(1))
@@ -255,8 +290,7 @@ impl ClusterBenchmark {
         // Drain the remaining responses so that the next command starts with none in flight.
         while result.is_none() || taken.next < self.next {
             let now_ns = clock.ns();
-            check_timeout(now_ns, end_ns)?;
-            self.check_term(term)?;
+            self.check_progress(term, &taken, now_ns, end_ns)?;
             match steady {
                 None if now_ns >= plan.warmup_ns => {
                     self.print_steady()?;
@@ -288,7 +322,7 @@ impl ClusterBenchmark {
         Ok(format!("{} total={total}", result.unwrap_or_default()))
     }
 
-    fn take_responses(&mut self, taken: &mut MessageCount) -> Result<usize, BenchError> {
+    fn take_responses(&mut self, taken: &mut Responses) -> Result<usize, BenchError> {
         Ok(self.session.poll(self.now, |egress| {
             if let Egress::Message { payload, .. } = egress {
                 taken.take(payload);

@@ -1,7 +1,7 @@
 //! The server processes of a comparison: a Taranis driver, archive or cluster node. Each runs until
 //! its standard input closes.
 
-use std::time::Duration;
+use std::{io, time::Duration};
 
 use taranis_cluster::{
     node::{NodeBuilder, NodeSettings},
@@ -56,6 +56,8 @@ pub(super) fn node(
     membership: site::Membership<'_>,
     service: Box<dyn ClusteredService>,
 ) -> Result<(), BenchError> {
+    // The parent process shows this log if a measurement fails. A steady cluster logs nothing.
+    tracing_subscriber::fmt().with_writer(io::stderr).init();
     let mut settings = site.settings(&site::node(&site.aeron_dir, &site.disk, membership))?;
     run(member(&mut settings, service)?, &settings)
 }

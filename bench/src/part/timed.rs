@@ -292,7 +292,9 @@ fn ping(
             print_line("STEADY")?;
             is_steady = true;
         }
-        if now_ns >= end_ns && sent == taken.next {
+        // A thread that was preempted for the whole steady phase goes on until it has a result.
+        let has_result = !trips.histogram().is_empty();
+        if now_ns >= end_ns && sent == taken.next && has_result {
             break;
         }
         let due_ns = match plan.rate {
@@ -300,7 +302,7 @@ fn ping(
             Some(_) => Some(start_ns + plan.due_ns(sent)).filter(|due_ns| now_ns >= *due_ns),
         };
         let mut work = 0;
-        if let Some(due_ns) = due_ns.filter(|due_ns| *due_ns < end_ns)
+        if let Some(due_ns) = due_ns.filter(|due_ns| *due_ns < end_ns || !has_result)
             && near.ping(&message.write(sent, due_ns)[..plan.size(sent)])?
         {
             sent += 1;
@@ -319,11 +321,6 @@ fn ping(
         })?;
         taken.check(is_ordered)?;
         waiter.idle(work)?;
-    }
-    if trips.histogram().is_empty() {
-        return Err(BenchError::Failed(format!(
-            "none of {sent} messages was sent after the warm-up"
-        )));
     }
     Ok(format_latencies(&trips, sent, clock.ns() - warm_ns))
 }

@@ -32,7 +32,12 @@ fn compared(fresh: &FreshDir, rows: &[&str], has_peers: bool) -> (String, String
     }
     let output = command.output().unwrap();
     let (tables, complaint) = (text(&output.stdout), text(&output.stderr));
-    assert_eq!(output.status.code(), Some(0), "{tables}{complaint}");
+    // The reasons come first, because a summary of failed tests shows only the first lines.
+    let failures: Vec<_> = tables
+        .lines()
+        .filter(|it| it.starts_with("Failed"))
+        .collect();
+    assert!(output.status.success(), "{failures:?}\n{complaint}{tables}");
     let json = fs::read_to_string(json).unwrap();
     assert_eq!(json.matches('{').count(), json.matches('}').count());
     (tables, json)
@@ -89,9 +94,10 @@ fn clusters_answer_at_a_rate_in_a_flood_and_after_a_kill() {
         "cluster-cpu-idle",
         "durable-1000",
     ];
-    // With the benchmark's timeout of 1 s, a pause of this machine would cause an election.
+    // With the benchmark's timeouts, a pause of this machine would cause an election.
     let timeouts = [
         "--set=cluster.leader_heartbeat_timeout=10s",
+        "--set=cluster.election_timeout=5s",
         "--set=cluster.startup_canvass_timeout=20s",
     ];
     let (_, json) = compared(&fresh, &[&rows[..], &timeouts].concat(), false);
