@@ -15,6 +15,8 @@ use crate::admin::{
 pub(super) const QUERY_INTERVAL_NS: i64 = 250 * MS;
 /// The age at which an answer no longer describes a member.
 const STALE_NS: i64 = 3_000 * MS;
+/// The time without an answer after which the other members' reports may overrule the last one.
+const LATE_NS: i64 = 4 * QUERY_INTERVAL_NS;
 /// The pause after the driver has refused the publication, for example for an unknown hostname.
 const RETRY_NS: i64 = 2_000 * MS;
 
@@ -28,6 +30,8 @@ pub(super) struct Link {
     failure: Option<String>,
     /// The last report or refusal, and when it arrived.
     answer: Option<(Vec<u8>, i64)>,
+    /// Whether several queries have gone unanswered since then.
+    pub(super) is_late: bool,
     outcome: Vec<u8>,
 }
 
@@ -41,6 +45,7 @@ impl Link {
             next_ns: i64::MIN,
             failure: None,
             answer: None,
+            is_late: false,
             outcome: Vec::new(),
         }
     }
@@ -77,7 +82,7 @@ impl Link {
         if Report::decode(message).is_ok_and(|it| it.token == self.token)
             || Refusal::decode(message).is_ok_and(|it| it.token == self.token)
         {
-            self.answer = Some((message.to_vec(), now_ns));
+            (self.answer, self.is_late) = (Some((message.to_vec(), now_ns)), false);
         } else if Outcome::decode(message).is_ok_and(|it| it.token == self.token) {
             self.outcome = message.to_vec();
         }
@@ -95,6 +100,7 @@ impl Link {
         now_ns: i64,
     ) -> Result<(), ClientError> {
         self.answer.take_if(|(_, at_ns)| now_ns - *at_ns > STALE_NS);
+        self.is_late = (self.answer.as_ref()).is_some_and(|(_, at_ns)| now_ns - at_ns > LATE_NS);
         if now_ns < self.next_ns {
             return Ok(());
         }

@@ -125,11 +125,12 @@ impl Links {
                     id: *id,
                     endpoint,
                     report: link.and_then(Link::report),
+                    is_late: link.is_some_and(|link| link.is_late),
                     problem: link.and_then(Link::problem),
                 }
             })
             .collect();
-        ClusterStatus::of(&sightings)
+        ClusterStatus::of(sightings)
     }
 }
 

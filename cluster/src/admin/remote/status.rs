@@ -12,6 +12,14 @@ use crate::{
 const TEXT_HEADS: [&str; 10] = [
     "id", "endpoint", "role", "term", "commit", "lag", "contact", "snapshot", "version", "health",
 ];
+const NARROWER_HEADS: [&[&str]; 2] = [
+    &[
+        "id", "endpoint", "role", "term", "commit", "lag", "contact", "snapshot", "health",
+    ],
+    &[
+        "id", "endpoint", "role", "term", "commit", "lag", "contact", "health",
+    ],
+];
 const DATA_HEADS: [&str; 15] = [
     "id",
     "endpoint",
@@ -35,6 +43,8 @@ pub(super) struct Sighting<'a> {
     pub(super) id: i32,
     pub(super) endpoint: &'a str,
     pub(super) report: Option<Report<'a>>,
+    /// Whether the member has not answered the last few queries, so that its report may be outdated.
+    pub(super) is_late: bool,
     /// Why there is no report, if that is known.
     pub(super) problem: Option<String>,
 }
@@ -116,8 +126,22 @@ fn leader_of(reports: &[Report<'_>]) -> Option<i32> {
     claims.max().map(|(_, id)| id)
 }
 
+/// Drops the report of each member that has stopped answering, if the members that still answer do
+/// not hear it either. A killed member would otherwise look healthy for some seconds.
+fn drop_outdated(sightings: &mut [Sighting<'_>]) {
+    let current = sightings.iter().filter(|it| !it.is_late);
+    let current: Vec<_> = current.filter_map(|it| it.report).collect();
+    for sighting in sightings.iter_mut().filter(|it| it.is_late) {
+        let mut heard = current.iter().filter_map(|it| peer(it, sighting.id));
+        if !current.is_empty() && !heard.any(|peer| peer.is_in_contact) {
+            sighting.report = None;
+        }
+    }
+}
+
 impl ClusterStatus {
-    pub(super) fn of(sightings: &[Sighting<'_>]) -> Self {
+    pub(super) fn of(mut sightings: Vec<Sighting<'_>>) -> Self {
+        drop_outdated(&mut sightings);
         let reports: Vec<_> = sightings.iter().filter_map(|it| it.report).collect();
         let leader = leader_of(&reports);
         let member = |sighting| MemberStatus::of(sighting, &reports, leader);
@@ -166,11 +190,27 @@ impl ClusterStatus {
 
     /// Formats the status as a table for people.
     pub fn to_text(&self) -> String {
-        let mut table = Table::new(&TEXT_HEADS);
+        self.text_of(&TEXT_HEADS)
+    }
+
+    /// Like [`Self::to_text`], but leaves out the versions, and then the snapshots, if the table
+    /// would otherwise be wider than `width` characters.
+    pub fn to_text_within(&self, width: usize) -> String {
+        let mut text = self.to_text();
+        for heads in NARROWER_HEADS {
+            if text.lines().any(|line| line.chars().count() > width) {
+                text = self.text_of(heads);
+            }
+        }
+        text
+    }
+
+    fn text_of(&self, heads: &'static [&'static str]) -> String {
+        let mut table = Table::new(heads);
         let text = |text: Option<String>| text.map_or(Cell::Nothing, Cell::Text);
         for member in &self.members {
             let snapshot = member.snapshot_position.zip(member.snapshot_age_ms);
-            table.add(vec![
+            let cells = [
                 Cell::Number(member.id.into()),
                 Cell::Text(member.endpoint.clone()),
                 text(member.role.map(str::to_owned)),
@@ -181,7 +221,10 @@ impl ClusterStatus {
                 text(snapshot.map(|(at, age_ms)| format!("{} ({})", grouped(at), ago(age_ms)))),
                 text(member.version.clone()),
                 Cell::Text(member.health.to_text()),
-            ]);
+            ];
+            let cells = TEXT_HEADS.iter().zip(cells);
+            let shown = cells.filter_map(|(head, cell)| heads.contains(head).then_some(cell));
+            table.add(shown.collect());
         }
         table.to_text()
     }
@@ -380,13 +423,18 @@ mod tests {
     }
 
     fn status(reports: [Option<Report<'_>>; 3]) -> ClusterStatus {
+        status_with_late(reports, None)
+    }
+
+    fn status_with_late(reports: [Option<Report<'_>>; 3], late: Option<i32>) -> ClusterStatus {
         let sighting = |(id, report)| Sighting {
             id,
             endpoint: "h:1",
             report,
+            is_late: late == Some(id),
             problem: None,
         };
-        ClusterStatus::of(&(0..).zip(reports).map(sighting).collect::<Vec<_>>())
+        ClusterStatus::of((0..).zip(reports).map(sighting).collect())
     }
 
     #[test]
@@ -403,6 +451,31 @@ mod tests {
              unreachable\n"
         );
         assert!(!status.is_healthy());
+    }
+
+    #[test]
+    fn the_last_report_of_a_member_that_nobody_hears_any_more_does_not_count() {
+        for (silent_ms, health) in [(100, "ok"), (1_500, "unreachable")] {
+            let peers = [heard(0, 4_000, silent_ms)];
+            let reports = [
+                report(0, Code::Closed, &[]),
+                report(1, Code::Closed, &peers),
+            ];
+            let status = status_with_late([Some(reports[0]), Some(reports[1]), None], Some(0));
+            assert_eq!(status.members[0].health.word, health);
+        }
+    }
+
+    #[test]
+    fn a_narrow_table_keeps_the_health_column() {
+        let status = status([Some(report(0, Code::Closed, &[])), None, None]);
+        let width = status.to_text().lines().map(str::len).max().unwrap();
+        assert_eq!(status.to_text_within(width), status.to_text());
+        for (width, end) in [(width - 1, "snapshot  health"), (1, "contact  health")] {
+            let text = status.to_text_within(width);
+            assert!(text.lines().next().unwrap().ends_with(end), "{text}");
+            assert!(text.lines().nth(1).unwrap().ends_with(" ok"), "{text}");
+        }
     }
 
     #[test]

@@ -4,7 +4,7 @@ use std::{error::Error, path::PathBuf, process::ExitCode};
 
 use clap::{Args, Subcommand};
 use taranis_cluster::{
-    client::{AeronCluster, ClusterContext, Connect, Endpoints},
+    client::{AeronCluster, ClusterContext, ClusterError, Connect, Endpoints},
     command_line::number,
     node::NodeError,
 };
@@ -81,8 +81,16 @@ impl Bid {
             .clone()
             .unwrap_or(cluster.egress_channel);
         // Validate the context now, so that errors are reported before waiting for a driver.
-        Connect::new(cluster.clone(), Now::read())?;
-        Ok((client, cluster))
+        match Connect::new(cluster.clone(), Now::read()) {
+            Ok(_) => Ok((client, cluster)),
+            Err(
+                error @ ClusterError::NotSet {
+                    key: "egress_channel",
+                    ..
+                },
+            ) => Err(format!("{error}; give it with --egress-channel").into()),
+            Err(error) => Err(error.into()),
+        }
     }
 
     fn send(&self, (client, cluster): (Context, ClusterContext)) -> Result<(), Box<dyn Error>> {

@@ -72,7 +72,7 @@ impl Status {
         crate::CLI.print(&if self.json {
             crate::json::table(&status.to_table())
         } else {
-            status.to_text()
+            status.to_text_within(output_width())
         })?;
         Ok(ExitCode::from(u8::from(
             self.mode.wait && !status.is_healthy(),
@@ -101,7 +101,8 @@ impl Status {
         if self.json {
             return crate::json::line(&Cell::Rows(status.to_table()));
         }
-        let table = status.to_text();
+        let width = output_width();
+        let table = status.to_text_within(width);
         if !is_terminal {
             return table + "\n";
         }
@@ -109,15 +110,19 @@ impl Status {
             0 => String::new(),
             lines => cursor::Up(lines).to_string(),
         };
-        // A terminal that does not know its width reports 0.
-        let width = termion::terminal_size()
-            .ok()
-            .filter(|(width, _)| *width > 0);
-        let width = width.map_or(usize::MAX, |(width, _)| width.into());
         let lines = table
             .lines()
             .map(|line| line.chars().count().div_ceil(width));
         *lines_shown = u16::try_from(lines.sum::<usize>()).unwrap_or(u16::MAX);
         format!("{back}\r{}{table}", clear::AfterCursor)
+    }
+}
+
+/// Returns the width of the terminal on standard output, or `usize::MAX` if there is none.
+fn output_width() -> usize {
+    // A terminal that does not know its width reports 0.
+    match termion::terminal_size() {
+        Ok((width @ 1.., _)) if io::stdout().is_terminal() => width.into(),
+        _ => usize::MAX,
     }
 }
