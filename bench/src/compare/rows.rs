@@ -128,11 +128,12 @@ use Stage::{Archives, Cluster, Drivers, Embedded, SpinningNode};
 const BATCHED: &[Target] = &[Target(Rate, AtLeast(2.0), BetterPeer)];
 const BATCH_OPTIONS: &str = "batches of 64, read as blocks; the peers offer single messages";
 const BESIDE_SESSIONS: &[Target] = &[Target(P50, AtMost(1.3), The(Reference))];
-const SESSION_OPTIONS: &str = "invoked, spinning; cluster.max_sessions; terms of 64 KiB";
+const SESSION_OPTIONS: &str =
+    "invoked, spinning; terms of 64 KiB; idle heartbeats and status messages at 1 s";
 const NO_OTHER_SESSION: &[Entrant] = &[Entrant {
     column: Reference,
     label: "taranis with no other session",
-    command: "sessions spin=true size=32",
+    command: "sessions spin=true size=32 steady_ms=2000",
 }];
 const SPINNING: &str = "invoked, spinning";
 
@@ -369,7 +370,7 @@ pub(super) static ROWS: [Row; 33] = [
         "sessions-1000",
         "three members on one thread, 1,000 open sessions",
         Embedded,
-        "sessions spin=true size=32 idle=1000",
+        "sessions spin=true size=32 idle=1000 warmup_ms=1500 steady_ms=2000",
     )
     .with_further(NO_OTHER_SESSION)
     .with_floor("bare-three-members spin=true size=32")
@@ -379,7 +380,7 @@ pub(super) static ROWS: [Row; 33] = [
         "sessions-5000",
         "three members on one thread, 5,000 open sessions",
         Embedded,
-        "sessions spin=true size=32 idle=5000",
+        "sessions spin=true size=32 idle=5000 warmup_ms=1500 steady_ms=2000",
     )
     .with_further(NO_OTHER_SESSION)
     .with_floor("bare-three-members spin=true size=32")

@@ -36,6 +36,11 @@ const SETTINGS: [&str; 4] = [
     "cluster.leader_heartbeat_timeout=30s",
     "cluster.startup_canvass_timeout=60s",
 ];
+/// With these settings an idle session costs 4 datagrams per second instead of 30.
+const RARE_CONTROL_FRAMES: [&str; 2] = [
+    "tuning.idle_heartbeat_interval=1s",
+    "driver.rcv_status_message_timeout=1s",
+];
 /// The client's own timeout. It is long, because the set-up has a shorter one.
 const MESSAGE_TIMEOUT: Nanos = Nanos(600_000_000_000);
 /// The maximum number of consecutive duty cycles of a node that keeps finding work.
@@ -153,7 +158,9 @@ pub(super) fn beside_sessions(
     command: &Command,
 ) -> Result<String, BenchError> {
     let count = command.idle;
-    let cluster = Cluster::new(site, 3, &[format!("cluster.max_sessions={}", count + 1)])?;
+    let mut settings = RARE_CONTROL_FRAMES.map(str::to_owned).to_vec();
+    settings.push(format!("cluster.max_sessions={}", count + 1));
+    let cluster = Cluster::new(site, 3, &settings)?;
     let opened = Word64::alone(0);
     let near = || {
         let mut caller = cluster.caller_with_all()?;
@@ -265,7 +272,12 @@ struct Crowd {
 impl Crowd {
     fn open(cluster: &Cluster<'_>, count: usize) -> Result<Self, BenchError> {
         let (site, context) = (cluster.site.named("crowd"), cluster.udp_context("64k"));
-        let mut driver = invoked::driver(&site, &["driver.counters_buffer_length=16m"])?;
+        let settings = [
+            &RARE_CONTROL_FRAMES[..],
+            &["driver.counters_buffer_length=16m"],
+        ]
+        .concat();
+        let mut driver = invoked::driver(&site, &settings)?;
         let client = invoked::client(&site)?;
         let (mut sessions, mut opening) = (Vec::new(), Vec::new());
         while sessions.len() < count {

@@ -111,7 +111,8 @@ pub(crate) fn driver(
         (environment.time.now(), environment.rng.fork()),
         on_terminate,
     )?
-    .with_threading_mode(settings.threading_label());
+    .with_threading_mode(settings.threading_label())
+    .with_idle_heartbeat_interval(settings.added.tuning.idle_heartbeat_interval);
     if !settings.added.tuning.prefault {
         driver = driver.without_prefaulting();
     }

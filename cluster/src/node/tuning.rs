@@ -19,5 +19,10 @@ settings! {
         /// a system call for each. It needs `archive.file_sync_level = 0` and buffered writes.
         pub mapped_recording: bool = "false", env "TARANIS_MAPPED_RECORDING",
             allowed "true or false";
+        /// The interval between the heartbeats of a UDP publication that has sent no data for a
+        /// second. Keep it well below the `image_liveness_timeout` of every receiver.
+        pub idle_heartbeat_interval: Nanos = "100ms", env "TARANIS_IDLE_HEARTBEAT_INTERVAL",
+            allowed "a duration from 100ms to 2s"
+            if |v: &Nanos| (100_000_000..=2_000_000_000).contains(&v.0);
     }
 }

@@ -56,7 +56,7 @@ impl PublicationInfo {
                 .notifier(ids.original_registration_id)
         });
         let notice = log.append_notice().clone();
-        if sender.is_some() && ids.registration_id == ids.original_registration_id {
+        if sender.is_some() {
             notice.offer();
         }
         let append_waker = AppendWaker::new(

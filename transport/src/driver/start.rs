@@ -8,7 +8,7 @@ use std::{
 
 use taranis_runtime::{
     clock::Now,
-    config::{Bytes, ConfigError},
+    config::{Bytes, ConfigError, Nanos},
     cycle::Rng,
     mem::{
         OutOfRegion, Pages, RegionSource,
@@ -50,6 +50,7 @@ use super::{
 use crate::{
     cnc::{CNC_FILE, NewCnc, create::DriverIdentity},
     counters::{SystemCounter, VERSION_INFO},
+    frame::limits::HEARTBEAT_INTERVAL_NS,
     loss_report::{LOSS_REPORT_FILE, LossReport},
 };
 
@@ -123,6 +124,15 @@ impl MediaDriver {
     #[must_use]
     pub fn without_prefaulting(mut self) -> Self {
         self.conductor.disable_prefaulting();
+        self
+    }
+
+    /// Sets the interval between the heartbeats of a network publication that has sent no data for
+    /// a second. It is at least Aeron's 100 ms, which is the default. It must be well below the
+    /// image liveness timeout of every receiver.
+    #[must_use]
+    pub fn with_idle_heartbeat_interval(mut self, interval: Nanos) -> Self {
+        self.sender.idle_heartbeat_ns = interval.0.clamp(HEARTBEAT_INTERVAL_NS, i64::MAX / 4);
         self
     }
 

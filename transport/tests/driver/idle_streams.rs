@@ -3,6 +3,7 @@
 
 use taranis_runtime::{
     clock::Now,
+    config::Nanos,
     invoker::BackendMaker,
     io::{Backend, BackendChoice, Backends, IoQueues, IoWork},
     mem::{RegionMapper, Word64},
@@ -12,8 +13,9 @@ use taranis_runtime::{
     },
 };
 use taranis_transport::{
-    client::{ExclusivePublication, Subscription},
+    client::{Aeron, ExclusivePublication, Subscription},
     cnc::{CNC_FILE, CncProbe, probe_cnc},
+    driver::MediaDriver,
 };
 
 use super::turns::{SteppedDriver, TERM_LENGTH};
@@ -21,6 +23,8 @@ use super::turns::{SteppedDriver, TERM_LENGTH};
 /// The virtual time that passes between two readings of the clock on a busy-spinning thread.
 const SPINNING_STEP_NS: i64 = 50;
 const FAST_STEP_NS: i64 = 5_000;
+/// The id of Aeron's system counter "Heartbeats sent".
+const HEARTBEATS_SENT: i32 = 9;
 
 /// A clock that advances by a fixed step at each reading.
 #[derive(Clone)]
@@ -91,6 +95,10 @@ struct IdleDriver {
 
 impl IdleDriver {
     fn with_streams(count: usize) -> Self {
+        Self::with(count, |driver| driver)
+    }
+
+    fn with(count: usize, change: fn(MediaDriver) -> MediaDriver) -> Self {
         let clock = Clock {
             start: Now::read(),
             elapsed_ns: Word64::alone(0),
@@ -103,8 +111,8 @@ impl IdleDriver {
             Box::new(move || Box::new(Clocked(make(), clock)))
         };
         let (settings, read) = (SteppedDriver::settings(TERM_LENGTH), clock.clone());
-        let mut turns =
-            SteppedDriver::with_clock("idle", settings, backend, Box::new(move || read.read()));
+        let now = Box::new(move || read.read());
+        let mut turns = SteppedDriver::build("idle", settings, backend, now, change);
         let port = free_ports(1)[0];
         let channel = format!("aeron:udp?endpoint=127.0.0.1:{port}");
         let streams = (0..count).map(|_| turns.stream(&channel)).collect();
@@ -158,15 +166,28 @@ impl IdleDriver {
         (0..1_000).map(|_| self.turns.turn()).collect()
     }
 
-    /// Overwrites a publication's limit counter and returns it. A visit to the stream restores it.
-    fn spoil_limit(&self, stream: usize) -> Word64 {
+    /// Lets `seconds` pass, and returns the number of heartbeats that were sent meanwhile.
+    fn heartbeats_in(&mut self, seconds: i64) -> i64 {
+        let counter = self.counter(HEARTBEATS_SENT);
+        let before = counter.load_acquire();
+        for _ in 0..seconds * 1_000 {
+            self.clock.elapsed_ns.fetch_add(1_000_000);
+            self.turns.turn();
+        }
+        counter.load_acquire() - before
+    }
+
+    fn counter(&self, id: i32) -> Word64 {
         let path = self.turns.directory().join(CNC_FILE);
         let Ok(CncProbe::Found(cnc)) = probe_cnc(&RegionMapper::of_files(), &path) else {
             panic!("the driver is running");
         };
-        let limit = cnc
-            .counter_value(self.streams[stream].0.position_limit_id())
-            .unwrap();
+        cnc.counter_value(id).unwrap()
+    }
+
+    /// Overwrites a publication's limit counter and returns it. A visit to the stream restores it.
+    fn spoil_limit(&self, stream: usize) -> Word64 {
+        let limit = self.counter(self.streams[stream].0.position_limit_id());
         limit.store_release(0);
         limit
     }
@@ -231,15 +252,45 @@ fn a_thousand_idle_streams_cost_few_instructions_and_little_latency() {
     assert!(limit.load_acquire() > 0);
 }
 
+#[test]
+fn heartbeats_are_rare_only_while_a_stream_is_idle_and_only_on_request() {
+    let mut usual = IdleDriver::with_streams(1);
+    usual.heartbeats_in(2);
+    assert!((48..=50).contains(&usual.heartbeats_in(5)));
+
+    let rare = |it: MediaDriver| it.with_idle_heartbeat_interval(Nanos(1_000_000_000));
+    let mut driver = IdleDriver::with(1, rare);
+    driver.heartbeats_in(2);
+    let idle = driver.heartbeats_in(20);
+    assert!((19..=21).contains(&idle), "{idle}");
+    assert!(driver.latency_ns(0) < 1_000_000);
+    let after_data = driver.heartbeats_in(1);
+    assert!((9..=11).contains(&after_data), "{after_data}");
+}
+
 /// A further publisher may be Aeron's client, which sends no notifications.
 #[test]
-fn the_sender_relies_on_notifications_only_until_a_publication_is_shared() {
+fn the_sender_relies_on_notifications_only_while_every_publisher_has_offered_them() {
     let mut turns = SteppedDriver::new("idle-shared");
     let channel = format!("aeron:udp?endpoint=127.0.0.1:{}", free_ports(1)[0]);
-    let mut publications = Vec::new();
-    for notice in [b"ntf.", b"ntf-"] {
-        publications.push(turns.answer(|aeron| aeron.async_add_publication(&channel, 1).unwrap()));
+    let add = |aeron: &Aeron| aeron.async_add_publication(&channel, 1).unwrap();
+    let notice = |turns: &SteppedDriver| {
         let log = turns.log_in("publications");
-        assert_eq!(&log[log.len() - 4_096 + 2_052..][..4], notice);
+        log[log.len() - 4_096 + 2_052..][..4].to_vec()
+    };
+    let mut publications = Vec::new();
+    for _ in 0..2 {
+        publications.push(turns.answer(add));
+        assert_eq!(notice(&turns), b"ntf.");
     }
+    // Until the client has read the driver's response, it is like one that makes no offer.
+    let mut unread = Vec::new();
+    for (count, expected) in [(1, b"\0\0\0\0"), (2, b"ntf-")] {
+        unread.extend((0..count).map(|_| add(turns.aeron())));
+        turns.turn();
+        (0..100).for_each(|_| turns.cycle_driver());
+        assert_eq!(notice(&turns), expected);
+    }
+    publications.push(turns.answer(add));
+    assert_eq!(notice(&turns), b"ntf-");
 }

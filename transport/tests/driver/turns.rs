@@ -66,18 +66,7 @@ impl SteppedDriver {
 
     pub(crate) fn on(test: &str, settings: DriverSettings, io: &Backends) -> Self {
         let backend = || io.maker(RegionMapper::of_files(), None).unwrap();
-        Self::with_clock(test, settings, backend, Box::new(Now::read))
-    }
-
-    /// Creates a driver and a client that take the time from `clock`. The I/O backends that
-    /// `backend` makes must read the same clock.
-    pub(crate) fn with_clock(
-        test: &str,
-        settings: DriverSettings,
-        backend: impl Fn() -> BackendMaker,
-        clock: Box<dyn Fn() -> Now>,
-    ) -> Self {
-        Self::build(test, settings, backend, clock, |driver| driver)
+        Self::build(test, settings, backend, Box::new(Now::read), |it| it)
     }
 
     /// Creates a driver with the options that `change` sets.
@@ -93,7 +82,9 @@ impl SteppedDriver {
         )
     }
 
-    fn build(
+    /// Creates a driver with the options that `change` sets, and a client. Both take the time from
+    /// `clock`. The I/O backends that `backend` makes must read the same clock.
+    pub(crate) fn build(
         test: &str,
         settings: DriverSettings,
         backend: impl Fn() -> BackendMaker,
@@ -204,9 +195,12 @@ impl SteppedDriver {
         (publication, subscription)
     }
 
+    pub(crate) fn aeron(&self) -> &Aeron {
+        &self.client.as_ref().expect("it is connected").0
+    }
+
     pub(crate) fn answer<T>(&mut self, ask: impl FnOnce(&Aeron) -> Pending<T>) -> T {
-        let (aeron, _) = self.client.as_ref().expect("it is connected");
-        let mut pending = ask(aeron);
+        let mut pending = ask(self.aeron());
         loop {
             self.turn();
             if let Some(answer) = pending.poll().unwrap() {

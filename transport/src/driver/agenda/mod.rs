@@ -45,12 +45,12 @@ const RECENT_NS: i64 = 100_000_000;
 /// How long a stream is still polled after a notification was requested. A write that missed the
 /// request is visible long before then.
 const NOTICE_GRACE_NS: i64 = 1_000_000;
-/// The maximum number of streams that a quick check sweeps, so that the sweep after a long system
-/// call does not delay a message.
+/// The number of streams that a quick check may always sweep. It is small, so that the sweep after a
+/// long system call does not delay a message.
 const SWEEP_SLICE: usize = 16;
-/// The time between two checks from which the thread is taken to have slept. The sweep then catches
-/// up at once.
-const SLEEP_NS: i64 = 50_000;
+/// After a long time between two checks, a quick check may sweep one stream for each such interval.
+/// Polling a stream takes a small part of it, so that catching up never makes the next check late.
+const CATCH_UP_NS: i64 = 512;
 
 /// How the agenda finds out that a stream's watched words have changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -333,9 +333,11 @@ impl Agenda {
     fn sweep(&mut self, probe: Probe, ns_per_stream: i64) {
         let (now_ns, count) = (probe.now.mono_ns, self.entries.len());
         let elapsed_ns = (now_ns - self.swept_ns).max(0);
-        let due = match (probe.depth, (elapsed_ns / ns_per_stream) as usize) {
-            (Depth::Quick, due) if elapsed_ns < SLEEP_NS => due.min(SWEEP_SLICE),
-            (Depth::Quick, due) => due,
+        let due = match probe.depth {
+            Depth::Quick => {
+                let limit = SWEEP_SLICE.max((elapsed_ns / CATCH_UP_NS) as usize);
+                limit.min((elapsed_ns / ns_per_stream) as usize)
+            }
             _ => count,
         };
         if due == 0 {

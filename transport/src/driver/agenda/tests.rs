@@ -86,6 +86,15 @@ fn a_thread_that_sleeps_between_its_cycles_sweeps_all_streams_each_time() {
     assert_eq!(fixture.cycle(1_000_000, Depth::Quick), [900]);
 }
 
+/// A sweep that caught up at its usual rate would itself take as long as the delay before it.
+#[test]
+fn a_busy_thread_sweeps_only_a_part_of_its_streams_in_each_cycle() {
+    let mut fixture = Fixture::idle();
+    (0..STREAMS).for_each(|id| fixture.write(id));
+    let found = fixture.cycle(100 * CATCH_UP_NS, Depth::Quick).len();
+    assert!((100..=100 + ALWAYS_POLLED).contains(&found), "{found}");
+}
+
 #[test]
 fn no_write_is_missed_before_the_thread_parks() {
     let mut fixture = Fixture::idle();
@@ -111,7 +120,7 @@ fn a_notification_wakes_its_stream_at_once() {
 }
 
 #[test]
-fn streams_whose_writers_notify_are_not_swept_until_the_offer_is_withdrawn() {
+fn streams_whose_writers_notify_are_not_swept_until_another_writer_joins() {
     let mut fixture = Fixture::idle();
     fixture.notices = (0..STREAMS)
         .map(|_| AppendNotice::new(Word32::alone(0)))
@@ -130,7 +139,7 @@ fn streams_whose_writers_notify_are_not_swept_until_the_offer_is_withdrawn() {
     fixture.write(500);
     assert_eq!(fixture.cycle(0, Depth::Thorough), []);
     assert!(fixture.notices[500].take_request());
-    fixture.notices[600].withdraw();
+    fixture.notices[600].add_publisher();
     for id in [500, 600] {
         fixture.agenda.notifications().notifier(id).notify();
         assert_eq!(fixture.cycle(0, Depth::Quick), [id]);

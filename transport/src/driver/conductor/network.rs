@@ -417,7 +417,7 @@ impl NetworkPublications {
         publication.log.hold();
         if request.correlation_id != id {
             // This further publisher may be Aeron's, which would not notify the sender.
-            publication.log.buffer().append_notice().withdraw();
+            publication.log.buffer().append_notice().add_publisher();
             publication.shared.notifier.notify();
         }
         // If the publication was created for a client that is refused, it ends as if it had been

@@ -48,6 +48,7 @@ use super::{
     stall::StallTracker,
     tap::Tap,
 };
+use crate::frame::limits::HEARTBEAT_INTERVAL_NS;
 
 /// The maximum number of conductor commands executed per duty cycle.
 const COMMANDS_PER_CYCLE: usize = 4;
@@ -79,6 +80,8 @@ pub struct Sender {
     system: SenderSystem,
     stall: StallTracker,
     rounds: IntervalTimer,
+    /// The interval between the heartbeats of an idle stream.
+    pub(super) idle_heartbeat_ns: i64,
     pub(super) tap: Tap,
 }
 
@@ -113,6 +116,7 @@ impl Sender {
             system,
             stall,
             rounds,
+            idle_heartbeat_ns: HEARTBEAT_INTERVAL_NS,
             tap: Tap::default(),
         }
     }
@@ -270,6 +274,7 @@ impl Sender {
         match Stream::new(seed, group, now_ns) {
             Ok(mut stream) => {
                 stream.log_to(&self.tap.events);
+                stream.idle_heartbeat_ns = self.idle_heartbeat_ns;
                 if let Some(endpoint) = self.endpoints.get_mut(endpoint.0) {
                     endpoint.streams += 1;
                 }

@@ -83,6 +83,8 @@ pub(super) struct Stream {
     gathers_until_ns: i64,
     last_sent_ns: i64,
     last_data_ns: i64,
+    /// The interval between heartbeats once the stream has been idle for a while.
+    pub(super) idle_heartbeat_ns: i64,
     tail_probe: TailProbe,
     is_eos_sent: bool,
     counts_limits: bool,
@@ -157,6 +159,7 @@ impl Stream {
             },
             last_sent_ns: now_ns - HEARTBEAT_INTERVAL_NS - 1,
             last_data_ns: i64::MIN,
+            idle_heartbeat_ns: HEARTBEAT_INTERVAL_NS,
             tail_probe: TailProbe::new(now_ns),
             is_eos_sent: false,
             counts_limits: false,
@@ -436,7 +439,7 @@ impl Stream {
                 || self.status.is_publication_revoked()
                 || now_ns >= self.last_data_ns + self.settings.end_delay_ns);
         let is_due = is_news
-            || now_ns > self.last_sent_ns + HEARTBEAT_INTERVAL_NS
+            || now_ns > self.last_sent_ns + self.heartbeat_interval_ns()
             || self.tail_probe_ns().is_some_and(|due_ns| now_ns >= due_ns);
         if !self.was_connected || !is_due || !self.flights.is_empty() {
             return Ok(());

@@ -12,6 +12,10 @@ use crate::{
     log::Available,
 };
 
+/// The time without data after which a stream counts as idle. The heartbeats until then reveal a
+/// loss of its last datagram.
+const IDLE_NS: i64 = 10 * HEARTBEAT_INTERVAL_NS;
+
 impl Stream {
     /// Runs the publication's duty cycle, and returns when it needs the next one.
     ///
@@ -58,8 +62,19 @@ impl Stream {
         }
     }
 
+    /// Returns the time from the last data or heartbeat to the next regular heartbeat.
+    pub(super) fn heartbeat_interval_ns(&self) -> i64 {
+        let is_idle = self.last_sent_ns - self.last_data_ns.max(self.begun_ns) >= IDLE_NS;
+        if is_idle && !self.state.is_end_of_stream() {
+            self.idle_heartbeat_ns
+        } else {
+            HEARTBEAT_INTERVAL_NS
+        }
+    }
+
     /// Returns when the next SETUP, heartbeat or end-of-stream is due.
     fn deadline_ns(&self, now_ns: i64) -> i64 {
+        let interval_ns = self.heartbeat_interval_ns();
         let setup_ns = self
             .wants_setup()
             .then(|| self.last_setup_ns + self.setup_pause_ns() + 1);
@@ -67,14 +82,10 @@ impl Stream {
             .then(|| self.last_data_ns.saturating_add(self.settings.end_delay_ns));
         // Ignore deadlines that have passed. Such a frame is waiting for another event, such as a
         // completed send, which will wake the stream.
-        [
-            setup_ns,
-            end_ns,
-            Some(self.last_sent_ns + HEARTBEAT_INTERVAL_NS + 1),
-        ]
-        .into_iter()
-        .flatten()
-        .filter(|due_ns| *due_ns > now_ns)
-        .fold(now_ns + HEARTBEAT_INTERVAL_NS + 1, i64::min)
+        [setup_ns, end_ns, Some(self.last_sent_ns + interval_ns + 1)]
+            .into_iter()
+            .flatten()
+            .filter(|due_ns| *due_ns > now_ns)
+            .fold(now_ns + interval_ns + 1, i64::min)
     }
 }
