@@ -421,6 +421,15 @@ impl<In, Out> Queues<In, Out> {
     pub(crate) fn has_work(&self) -> bool {
         !self.inbox.is_empty() || !self.outbox.is_flushed()
     }
+
+    /// Takes the next message from the inbox. An empty inbox costs no memory fence, which `try_recv`
+    /// alone would execute in each duty cycle.
+    pub(crate) fn receive(&self) -> Option<In> {
+        if self.inbox.is_empty() {
+            return None;
+        }
+        self.inbox.try_recv().ok()
+    }
 }
 
 /// The sending end of a queue. Messages that do not fit are buffered here in order, so sending

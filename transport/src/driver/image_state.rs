@@ -18,12 +18,18 @@
 //! The counters `rcv-hwm` and `rcv-pos` are only for tools. Any client can write to them, so the
 //! driver does not rely on their values.
 
+use std::mem;
+
 use taranis_runtime::mem::{
     OutOfRegion, Region, Word64,
     seqlock::{SeqReader, SeqWriter, seqlock},
 };
 
-use super::{notifications::Notifier, receiver::repairs::BURST};
+use super::{
+    agenda::{Watches, crosses_stride},
+    notifications::Notifier,
+    receiver::repairs::BURST,
+};
 
 const WINDOW_UPDATE: usize = 0;
 const GAP: usize = 32;
@@ -59,6 +65,8 @@ pub(crate) struct ReceiverImageState {
     window_update: SeqReader<2>,
     gap: SeqReader<2>,
     later_gaps: crossbeam_channel::Sender<Gap>,
+    /// The contiguous position at the last report of progress, and whether a gap followed it.
+    progress: (i64, bool),
     last_packet: Word64,
     end_of_stream: Word64,
     high_water_mark: Word64,
@@ -113,6 +121,7 @@ pub(crate) fn image_state(
         window_update,
         gap,
         later_gaps: later_sender,
+        progress: (join, false),
         last_packet: conductor.last_packet.clone(),
         end_of_stream: conductor.end_of_stream.clone(),
         high_water_mark: conductor.high_water_mark.clone(),
@@ -158,6 +167,11 @@ impl ConductorImageState {
     /// Returns the end position of the furthest packet received.
     pub(crate) fn high_water_mark(&self) -> i64 {
         self.high_water_mark.load_acquire()
+    }
+
+    /// Adds the contiguous position to `watches`, because the receiver reports only its longer moves.
+    pub(crate) fn watch(&self, watches: &mut Watches) {
+        watches.add(&self.complete);
     }
 
     /// Returns the position up to which the received data is contiguous.
@@ -222,14 +236,23 @@ impl ReceiverImageState {
     /// Records the end position of the furthest packet received.
     pub(crate) fn set_high_water_mark(&self, position: i64) {
         self.high_water_mark.store_release(position);
-        self.notifier.notify();
     }
 
     /// Records the position up to which the data is contiguous. Call this only after the data is in
     /// the log buffer.
     pub(crate) fn set_complete(&self, position: i64) {
         self.complete.store_release(position);
-        self.notifier.notify();
+    }
+
+    /// Notifies the conductor if a gap exists or has just closed, or if the contiguous data has grown
+    /// by a stride. Call this after setting the high-water mark or the contiguous position.
+    pub(crate) fn report_progress(&mut self) {
+        let complete = self.complete.load_relaxed();
+        let has_gap = complete < self.high_water_mark.load_relaxed();
+        let (before, had_gap) = mem::replace(&mut self.progress, (complete, has_gap));
+        if has_gap || had_gap || crosses_stride(before, complete) {
+            self.notifier.notify();
+        }
     }
 
     /// Records a measured round-trip time.

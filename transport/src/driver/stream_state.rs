@@ -17,7 +17,10 @@
 
 use taranis_runtime::mem::{OutOfRegion, Region, Word64};
 
-use super::notifications::Notifier;
+use super::{
+    agenda::{Watches, crosses_stride},
+    notifications::Notifier,
+};
 
 const HAS_RECEIVERS: usize = 0;
 const UNICAST_EOS: usize = 8;
@@ -115,6 +118,11 @@ impl ConductorState {
         self.sent_position.load_acquire()
     }
 
+    /// Adds the sent position to `watches`, because the sender reports only its longer moves.
+    pub(crate) fn watch(&self, watches: &mut Watches) {
+        watches.add(&self.sent_position);
+    }
+
     /// Publishes the position of the furthest spy, or `None` if there are no spies.
     pub(crate) fn set_spies(&self, furthest: Option<i64>) {
         let has_moved = furthest.is_some_and(|position| update(&self.spy_position, position));
@@ -147,7 +155,8 @@ impl SenderState {
 
     /// Publishes the position up to which the stream has been sent.
     pub(crate) fn set_sent_position(&self, position: i64) {
-        if update(&self.sent_position, position) {
+        let before = self.sent_position.load_relaxed();
+        if update(&self.sent_position, position) && crosses_stride(before, position) {
             self.notifier.notify();
         }
     }

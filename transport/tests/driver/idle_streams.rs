@@ -13,7 +13,7 @@ use taranis_runtime::{
     },
 };
 use taranis_transport::{
-    client::{Aeron, ExclusivePublication, Subscription},
+    client::{Aeron, ExclusivePublication, ImageHandlers, Subscription},
     cnc::{CNC_FILE, CncProbe, probe_cnc},
     driver::MediaDriver,
 };
@@ -221,7 +221,7 @@ fn a_thousand_idle_streams_cost_few_instructions_and_little_latency() {
         say(&format!(
             "duty cycles, empty ones, system calls and datagrams per message: {cost:?}"
         ));
-        let budget = [7, 5, 5, 1];
+        let budget = [5, 3, 5, 1];
         assert!(
             cost.iter()
                 .zip(budget)
@@ -250,6 +250,27 @@ fn a_thousand_idle_streams_cost_few_instructions_and_little_latency() {
     assert_eq!(limit.load_acquire(), 0);
     many.work_of_timer();
     assert!(limit.load_acquire() > 0);
+}
+
+/// The conductor has not visited the stream since the message, because it was short.
+#[test]
+fn a_new_subscriber_does_not_get_a_message_that_the_others_have_just_read() {
+    let udp = format!("aeron:udp?endpoint=127.0.0.1:{}", free_ports(1)[0]);
+    for channel in ["aeron:ipc", &udp] {
+        let mut driver = IdleDriver::with_streams(0);
+        driver.streams.push(driver.turns.stream(channel));
+        for _ in 0..3 {
+            driver.latency_ns(0);
+            let (publication, first) = &driver.streams[0];
+            let (id, handlers) = (first.stream_id(), ImageHandlers::default());
+            let mut late = (driver.turns)
+                .answer(|aeron| aeron.async_add_subscription(channel, id, handlers).unwrap());
+            while !late.is_connected() {
+                driver.turns.turn();
+            }
+            assert_eq!(late.poll(1, |_| {}), 0, "{}", publication.channel());
+        }
+    }
 }
 
 #[test]

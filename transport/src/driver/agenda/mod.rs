@@ -13,6 +13,9 @@
 //! Streams whose words changed recently are polled in each cycle. After that, a Taranis publisher is
 //! asked to send a notification instead. The remaining streams are swept at a fixed rate per stream,
 //! and all of them before the thread parks.
+//!
+//! The conductor's streams declare their window. A position that moves by a small part of it, as
+//! with a single short message, causes a visit only within a millisecond or before the thread parks.
 
 #[cfg(test)]
 mod tests;
@@ -28,7 +31,7 @@ use taranis_runtime::{
     scheduler::{Depth, Probe},
 };
 
-pub(crate) use self::watches::Watches;
+pub(crate) use self::watches::{Watches, crosses_stride};
 use super::notifications::{Notifications, bit_of};
 
 /// The usual number of housekeeping visits per duty cycle. Those are the visits that an expired deadline
@@ -38,10 +41,12 @@ const BACKLOG_SLICE: usize = 4;
 /// fall behind.
 const BACKLOG_PER_VISIT: usize = 256;
 /// The number of streams that may be polled in each cycle, however long they have been idle.
-const ALWAYS_POLLED: usize = 8;
+const ALWAYS_POLLED: usize = 2;
 /// The idle time after which a stream is no longer polled in each cycle, but only by the slower
 /// sweep. This applies only beyond `ALWAYS_POLLED` streams.
 const RECENT_NS: i64 = 100_000_000;
+/// The longest time for which a busy thread ignores a change that is not urgent.
+const DEFERRAL_NS: i64 = 1_000_000;
 /// How long a stream is still polled after a notification was requested. A write that missed the
 /// request is visible long before then.
 const NOTICE_GRACE_NS: i64 = 1_000_000;
@@ -115,6 +120,8 @@ pub(crate) struct Agenda {
     sweep_ns_per_stream: Option<i64>,
     swept_ns: i64,
     sweep_index: usize,
+    /// The time until which quick checks look only for urgent changes.
+    deferred_until_ns: i64,
     /// The number of streams that are `Polling::Notified`.
     notified: usize,
     /// The time of the last poll.
@@ -138,6 +145,7 @@ impl Agenda {
             sweep_ns_per_stream,
             swept_ns: 0,
             sweep_index: 0,
+            deferred_until_ns: i64::MIN,
             notified: 0,
             now_ns: 0,
             polled: None,
@@ -207,7 +215,7 @@ impl Agenda {
         self.now_ns = probe.now.mono_ns;
         self.poll_notifications();
         self.poll_deadlines(probe.now.mono_ns);
-        self.poll_recent(probe.now.mono_ns);
+        self.poll_recent(probe);
         if let Some(ns_per_stream) = self.sweep_ns_per_stream
             && self.recent.len() + self.notified < self.entries.len()
         {
@@ -311,11 +319,20 @@ impl Agenda {
         }
     }
 
-    fn poll_recent(&mut self, now_ns: i64) {
+    fn poll_recent(&mut self, probe: Probe) {
+        let now_ns = probe.now.mono_ns;
+        let defers = probe.depth == Depth::Quick && now_ns < self.deferred_until_ns;
+        if !defers {
+            self.deferred_until_ns = now_ns + DEFERRAL_NS;
+        }
         let mut at = 0;
         while let Some(index) = self.recent.get(at) {
             let entry = &mut self.entries[*index];
-            if entry.watches.have_changed() {
+            let needs_visit = match defers {
+                true => entry.watches.are_urgent(),
+                false => entry.watches.have_changed(),
+            };
+            if needs_visit {
                 entry.polling = Polling::Recent(now_ns);
                 entry.make_busy(&mut self.busy);
             } else if self.recent.len() > ALWAYS_POLLED {
@@ -334,15 +351,13 @@ impl Agenda {
         let (now_ns, count) = (probe.now.mono_ns, self.entries.len());
         let elapsed_ns = (now_ns - self.swept_ns).max(0);
         let due = match probe.depth {
+            Depth::Quick if elapsed_ns < ns_per_stream => return,
             Depth::Quick => {
                 let limit = SWEEP_SLICE.max((elapsed_ns / CATCH_UP_NS) as usize);
                 limit.min((elapsed_ns / ns_per_stream) as usize)
             }
             _ => count,
         };
-        if due == 0 {
-            return;
-        }
         self.swept_ns = now_ns;
         for _ in 0..count.min(due) {
             self.sweep_index += 1;

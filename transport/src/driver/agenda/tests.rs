@@ -18,6 +18,8 @@ struct Fixture {
     words: Vec<Word64>,
     /// The requests for notifications, if the writers of the words send any.
     notices: Vec<AppendNotice>,
+    /// The window of each stream, if the words are positions.
+    window: Option<i64>,
     now_ns: i64,
 }
 
@@ -31,6 +33,7 @@ impl Fixture {
                 .map(|at| region.word64(8 * at).unwrap())
                 .collect(),
             notices: Vec::new(),
+            window: None,
             now_ns: 0,
         };
         (0..STREAMS).for_each(|id| fixture.agenda.add(id));
@@ -55,6 +58,7 @@ impl Fixture {
             self.agenda.visit_next(|id, watches| {
                 watches.add(&self.words[id as usize]);
                 watches.notice = self.notices.get(id as usize).cloned();
+                self.window.inspect(|window| watches.set_window(*window));
                 visited.push(id);
                 next(id)
             });
@@ -101,6 +105,25 @@ fn no_write_is_missed_before_the_thread_parks() {
     fixture.write(500);
     assert_eq!(fixture.cycle(0, Depth::Quick), []);
     assert_eq!(fixture.cycle(0, Depth::Thorough), [500]);
+}
+
+#[test]
+fn a_short_move_of_a_position_waits_for_the_deferral_or_for_a_park() {
+    for (window, stride) in [(1 << 20, 4_096), (32 << 10, 2_048), (1_408, 64)] {
+        let mut fixture = Fixture::idle();
+        fixture.window = Some(window);
+        fixture.write(5);
+        assert_eq!(fixture.cycle(0, Depth::Thorough), [5]);
+        fixture.words[5].store_release(stride - 1);
+        assert_eq!(fixture.cycle(0, Depth::Quick), []);
+        fixture.write(5);
+        assert_eq!(fixture.cycle(0, Depth::Quick), [5]);
+        for (step_ns, depth) in [(DEFERRAL_NS, Depth::Quick), (0, Depth::Thorough)] {
+            fixture.write(5);
+            assert_eq!(fixture.cycle(0, Depth::Quick), []);
+            assert_eq!(fixture.cycle(step_ns, depth), [5]);
+        }
+    }
 }
 
 #[test]

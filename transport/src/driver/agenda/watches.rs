@@ -5,6 +5,17 @@ use taranis_runtime::mem::Word64;
 
 use crate::log::append_notice::AppendNotice;
 
+/// The longest stride, in bytes. A position crosses a stride when it passes a multiple of its length.
+const STRIDE_MAX: i64 = 4_096;
+/// The least number of strides in a window. A limit or a window moves in steps of an eighth.
+const STRIDES_PER_WINDOW: i64 = 16;
+
+/// Returns whether a position that has moved must be reported to the conductor at once. The
+/// conductor finds shorter moves by polling.
+pub(crate) const fn crosses_stride(from: i64, to: i64) -> bool {
+    (from ^ to) & -STRIDE_MAX != 0
+}
+
 /// The words that one stream watches, each with the value that was last seen.
 #[derive(Debug, Default)]
 pub(crate) struct Watches {
@@ -13,6 +24,8 @@ pub(crate) struct Watches {
     /// as the one before, whose handles are therefore kept.
     added: usize,
     has_seen_change: bool,
+    /// The low bits of the words, whose change needs no visit at once.
+    within_stride: i64,
     /// The means to ask the writer for a notification instead of polling the words, if there is any.
     pub(crate) notice: Option<AppendNotice>,
 }
@@ -40,9 +53,25 @@ impl Watches {
         std::mem::take(&mut self.has_seen_change)
     }
 
+    /// Declares that the words are positions in a stream with this window. A move that is short
+    /// compared with the window then needs no visit at once.
+    pub(crate) fn set_window(&mut self, window: i64) {
+        let stride = (window / STRIDES_PER_WINDOW).clamp(1, STRIDE_MAX);
+        self.within_stride = (1 << stride.ilog2()) - 1;
+    }
+
     pub(super) fn have_changed(&self) -> bool {
+        self.differ_in(!0)
+    }
+
+    /// Returns whether a word has changed in a way that needs a visit at once.
+    pub(super) fn are_urgent(&self) -> bool {
+        self.differ_in(!self.within_stride)
+    }
+
+    fn differ_in(&self, bits: i64) -> bool {
         let mut words = self.words.iter();
-        words.any(|(word, seen)| word.load_relaxed() != *seen)
+        words.any(|(word, seen)| (word.load_relaxed() ^ seen) & bits != 0)
     }
 
     /// Requests a notification of the next change, and returns whether one will come.

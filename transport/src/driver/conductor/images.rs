@@ -145,6 +145,8 @@ impl PublicationImage {
         if !self.is_followed() {
             return Visited::default();
         }
+        watches.set_window(self.rebuild.window().into());
+        self.shared.watch(watches);
         self.subscribers.watch(watches);
         let work = self.track(now, rng, report);
         // A congestion window grows with time alone, until it has its full size.
@@ -163,8 +165,9 @@ impl PublicationImage {
         let now_ns = now.mono_ns;
         let mut work = 0;
         // The receiver tracks where the contiguous data ends, so scan only beyond that.
-        let known = self.rebuilt.max(self.shared.complete());
-        let found = self.rebuild.scan(known, self.shared.high_water_mark());
+        let found = self
+            .rebuild
+            .scan(self.contiguous(), self.shared.high_water_mark());
         if found.position > self.rebuilt {
             self.rebuilt = found.position;
             self.counters.position.word.store_release(found.position);
@@ -201,6 +204,11 @@ impl PublicationImage {
         work
     }
 
+    /// Returns where the contiguous data ends now. `rebuilt` is only as new as the last visit.
+    fn contiguous(&self) -> i64 {
+        self.rebuilt.max(self.shared.complete())
+    }
+
     /// Adds a gap to the loss report, unless the report already covers it.
     fn observe(&mut self, gap: Gap, report: &mut LossReport, now: Now) {
         let end = self.log.shape().position(gap.term_id, gap.term_offset) + i64::from(gap.length);
@@ -214,7 +222,7 @@ impl PublicationImage {
     fn is_at_end(&self, now_ns: i64, liveness_ns: i64) -> bool {
         let silent = now_ns - self.shared.last_packet_ns() > liveness_ns;
         let complete =
-            self.shared.is_end_of_stream() && self.rebuilt >= self.shared.high_water_mark();
+            self.shared.is_end_of_stream() && self.contiguous() >= self.shared.high_water_mark();
         let revoked = self.log.status().is_publication_revoked();
         !self.subscribers.has_working() || silent || complete || revoked
     }
@@ -231,7 +239,7 @@ impl PublicationImage {
             }
             State::Active => {
                 let window = i64::from(self.rebuild.window());
-                if let Some(furthest) = self.subscribers.max_working(self.rebuilt) {
+                if let Some(furthest) = self.subscribers.max_working(self.contiguous()) {
                     links::check_untethered(context, self, furthest - window + window / 4);
                 }
             }
@@ -249,7 +257,10 @@ impl PublicationImage {
     fn check_draining(&mut self, context: &mut Context, endpoints: &mut ReceiveEndpoints) {
         let status_timeout_ns = context.settings.rcv_status_message_timeout.0;
         let grace_ns = status_timeout_ns.saturating_mul(EOS_STATUS_MESSAGE_MULTIPLE);
-        let (end, waited) = (self.rebuilt, context.now_ns() - self.since_ns > grace_ns);
+        let (end, waited) = (
+            self.contiguous(),
+            context.now_ns() - self.since_ns > grace_ns,
+        );
         if self.log.status().is_publication_revoked() {
             let position = self.log.status().end_of_stream_position();
             links::note(
@@ -344,7 +355,7 @@ impl Source for PublicationImage {
         match self.state {
             State::Active => self.subscribers.has_working(),
             State::Draining => {
-                self.subscribers.has_working() && !self.subscribers.are_drained(self.rebuilt)
+                self.subscribers.has_working() && !self.subscribers.are_drained(self.contiguous())
             }
             State::Linger | State::Done => false,
         }
@@ -353,9 +364,8 @@ impl Source for PublicationImage {
     /// Returns the position at which a new subscriber joins: that of the slowest subscriber, but no
     /// further than the rebuild position.
     fn join_position(&self) -> i64 {
-        self.subscribers
-            .min_working(self.rebuilt)
-            .unwrap_or(self.rebuilt)
+        let end = self.contiguous();
+        self.subscribers.min_working(end).unwrap_or(end)
     }
 }
 

@@ -99,9 +99,7 @@ impl Source for IpcPublication {
     }
 
     fn join_position(&self) -> i64 {
-        self.subscribers
-            .min_working(self.consumed)
-            .unwrap_or(self.consumed)
+        self.consumer_position()
     }
 
     /// Removes a subscriber. Returns `None` if it was not one, and otherwise the id of its position
@@ -153,6 +151,7 @@ impl IpcPublication {
         if self.state != State::Active {
             return Visited::default();
         }
+        watches.set_window(self.window);
         self.subscribers.watch(watches);
         Visited {
             is_unwatched: !self.log.watch(watches),

@@ -101,12 +101,14 @@ impl Source for NetworkPublication {
 }
 
 impl NetworkPublication {
-    /// Updates the limit of an active publication. Adds its log tail and spy positions to
-    /// `watches`, so that the conductor calls this again when one of them moves.
+    /// Updates the limit of an active publication. Adds its log tail, sent position and spy
+    /// positions to `watches`, so that the conductor calls this again when one of them moves.
     fn visit(&mut self, watches: &mut Watches) -> Visited {
         if self.state != State::Active {
             return Visited::default();
         }
+        watches.set_window(window(&self.params));
+        self.shared.watch(watches);
         self.spies.watch(watches);
         Visited {
             is_unwatched: !self.log.watch(watches),

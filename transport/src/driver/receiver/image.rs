@@ -221,6 +221,7 @@ impl Image {
                 // polling the bytes that it covers, so none of it is copied.
                 self.inserter.reach(proposed);
                 self.raise_high_water_mark();
+                self.state.report_progress();
                 return ReceiveOutcome::Joined(walked.copied);
             } else {
                 // Data that arrived earlier must not be overwritten, so insert one datagram at a
@@ -238,6 +239,7 @@ impl Image {
                         .on_arrived(position..end, self.complete, now_ns);
                 }
             }
+            self.state.report_progress();
             return ReceiveOutcome::Joined(whole.copied);
         }
         ReceiveOutcome::Taken
@@ -317,6 +319,7 @@ impl Image {
         self.state.set_last_packet_ns(now_ns);
         self.inserter.reach(position);
         self.raise_high_water_mark();
+        self.state.report_progress();
         system.heartbeats_received.increment();
     }
 
@@ -506,6 +509,7 @@ impl Image {
                 let shape = self.inserter.shape();
                 let begin = shape.position(gap.term_id, gap.term_offset);
                 self.is_there(begin, begin + i64::from(gap.length));
+                self.state.report_progress();
             }
             return;
         }

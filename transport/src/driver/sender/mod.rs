@@ -181,7 +181,7 @@ impl Sender {
     fn take_commands(&mut self, cycle: &mut Cycle<'_>) -> usize {
         let mut taken = 0;
         while taken < COMMANDS_PER_CYCLE {
-            let Ok(command) = self.queues.inbox.try_recv() else {
+            let Some(command) = self.queues.receive() else {
                 break;
             };
             self.execute(command, cycle);
