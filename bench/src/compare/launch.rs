@@ -10,7 +10,8 @@ use nix::{
     sched::{CpuSet, sched_getaffinity, sched_setaffinity},
     unistd::Pid,
 };
-use taranis_runtime::{pin, testing::peer::Peer};
+use taranis_cluster::admin::{Remote, RemoteContext, parse_endpoint};
+use taranis_runtime::{pin, signals::Signals, testing::peer::Peer};
 
 use super::{
     contender::Contender,
@@ -38,6 +39,8 @@ pub(super) struct Launch<'a> {
     settings: &'a [String],
     /// The timeout for each process to become ready.
     timeout: Duration,
+    /// The ingress endpoints of a cluster that must be healthy before its client starts.
+    awaited: Vec<String>,
     // Field order matters: the processes must end before their directories are removed.
     servers: Vec<Peer>,
     place: ScratchDir,
@@ -61,6 +64,7 @@ impl<'a> Launch<'a> {
             system,
             settings: if is_ours { settings } else { &[] },
             timeout,
+            awaited: Vec::new(),
             servers: Vec::new(),
             place: ScratchDir::make()?,
             disk: ScratchDir::on_disk()?,
@@ -87,6 +91,7 @@ impl<'a> Launch<'a> {
                 server.ready(self.timeout)?;
             }
         }
+        self.await_health()?;
         let mut contender = Contender {
             label: self.system.label(stage),
             client: programs::start("the client", client)?,
@@ -98,6 +103,24 @@ impl<'a> Launch<'a> {
             Ok(_) => Ok(Some(contender)),
             Err(error) => Err(contender.explain(error.into())),
         }
+    }
+
+    /// Waits until every member has joined the leader. One that is still catching up for the first
+    /// time may not vote, so the cluster would not survive the kill of its leader.
+    fn await_health(&self) -> Result<(), BenchError> {
+        if self.awaited.is_empty() {
+            return Ok(());
+        }
+        let mut context = RemoteContext::default();
+        context.endpoints.clone_from(&self.awaited);
+        let status = Remote::connect(context, Signals::default())?.await_health(self.timeout)?;
+        if status.is_healthy() {
+            return Ok(());
+        }
+        Err(BenchError::Failed(format!(
+            "the cluster did not become healthy:\n{}",
+            status.to_text()
+        )))
     }
 
     /// Starts a server, and returns whether there was a command for it.
@@ -195,6 +218,11 @@ impl<'a> Launch<'a> {
             if !self.serve(&format!("node {member}"), self.node(membership, &[])?)? {
                 return Ok(None);
             }
+        }
+        // Neither Java's members nor those of the first release answer status queries.
+        if self.system == System::Taranis {
+            let ingress = endpoints.ingress.iter();
+            self.awaited = ingress.filter_map(|it| parse_endpoint(it).ok()).collect();
         }
         Ok(Some(self.bidder(&endpoints)))
     }
