@@ -51,8 +51,11 @@ fn a_cluster_that_has_lost_everything_goes_on_from_its_backup() {
     bidder.hold_and_compare(&nodes);
     backup.await_snapshots(1);
     backup.await_position(committed(&nodes));
-    let described = run_admin_command(&nodes, "describe", backup.driver_dir()).unwrap();
-    assert!(described.contains("BACKING_UP"), "{described}");
+    // The backup leaves this state for each of its periodic queries.
+    nodes.until("`describe` shows the state BACKING_UP", || {
+        let described = run_admin_command(&nodes, "describe", backup.driver_dir()).unwrap();
+        described.contains("BACKING_UP").then_some(())
+    });
     backup.terminate();
     for id in ALL {
         nodes.kill(id);
