@@ -58,7 +58,9 @@ fn restoring(state: &FollowerLogReplication, turn: &mut StepContext<'_>) -> Copy
     turn.out.push(Effect::TakeSnapshot {
         ticket,
         leader: turn.common.members[state.following.leader].id,
-        committed: turn.common.protected(),
+        // Committed data that this member has already lost cannot be lost by the install. A leader
+        // that needs this member for its quorum could never take a later snapshot.
+        committed: turn.common.protected().min(turn.append().position()),
     });
     CopyStage::Restoring(ticket)
 }
