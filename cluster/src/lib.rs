@@ -104,6 +104,7 @@ pub mod quorum;
 pub mod recorded;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod recording_log;
+mod roster;
 pub mod rules;
 pub mod service;
 #[cfg_attr(not(clippy), doc(hidden))]

@@ -188,12 +188,13 @@ impl Member {
         })
     }
 
-    fn show(&self) -> String {
+    /// Formats the member as one entry of `cluster.members`.
+    pub(crate) fn show(&self) -> String {
         let endpoints: Vec<_> = self.endpoints().collect();
         format!("{},{}", self.id, endpoints.join(","))
     }
 
-    fn endpoints(&self) -> impl Iterator<Item = &str> {
+    pub(crate) fn endpoints(&self) -> impl Iterator<Item = &str> {
         let needed = [
             &self.ingress,
             &self.consensus,

@@ -22,6 +22,7 @@ use super::{
     },
     pending_answers::AnswersPending,
     resumption::ResumeToken,
+    roster::{ChangeAnswer, ChangeRequest, Hello, RosterMessage},
     transfer::{GetReady, HandingOver, Invitation},
 };
 
@@ -47,6 +48,10 @@ sbe::dispatch! {
         ServiceDigest,
         GetReady,
         Introduction<'a>,
+        Hello<'a>,
+        RosterMessage<'a>,
+        ChangeRequest<'a>,
+        ChangeAnswer<'a>,
     }
 }
 

@@ -6,7 +6,7 @@ use super::effect::{Effect, Report};
 use super::message::{CommitPosition, Message, NewLeadershipTerm};
 use super::state::Leading;
 use super::turn::{StepContext, passed};
-use crate::quorum::{Question, Quorum, quorum};
+use crate::quorum::{Question, Quorum};
 use crate::rules::{PROTOCOL_JAVA, Rules};
 use crate::term_history::Next;
 
@@ -16,6 +16,7 @@ impl StepContext<'_> {
     pub(crate) fn lead(&mut self, term: i64) -> Leading {
         let base = self.append().position();
         self.common.leadership_term_id = term;
+        self.common.roles.end_change();
         let opening = self.common.next_ticket();
         self.out.push(Effect::OpenLog {
             ticket: opening,
@@ -36,7 +37,7 @@ impl StepContext<'_> {
 
     /// Computes the quorum position from the members' latest reports.
     pub(crate) fn count(&self, leading: &Leading) -> Quorum {
-        quorum(&Question {
+        self.common.count_voters(&Question {
             rules: self.rules(),
             members: &self.common.evidence,
             own: self.common.own,
@@ -253,7 +254,9 @@ impl StepContext<'_> {
         (log_term, next): (i64, (i64, i64, i64)),
         commit: i64,
     ) -> Option<NewLeadershipTerm> {
-        let log_session_id = leading.log_session_id?;
+        // A leader announces itself only once its roster has its term (09 §19.4 K 5).
+        let has_roster = self.common.has_roster_of(leading.term);
+        let log_session_id = leading.log_session_id.filter(|_| has_roster)?;
         Some(NewLeadershipTerm {
             log_leadership_term_id: log_term,
             next_leadership_term_id: next.0,

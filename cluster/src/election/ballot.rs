@@ -168,15 +168,14 @@ pub(crate) fn vote(state: State, turn: &mut StepContext<'_>, member: usize, vote
 
 pub(crate) fn candidate_tick(ballot: CandidateBallot, turn: &mut StepContext<'_>) -> State {
     let cast = |granted| {
-        turn.common
-            .members
-            .iter()
-            .filter(|member| member.vote == Some((ballot.term, granted)))
+        let voters = turn.common.other_voters().chain([turn.common.own]);
+        voters
+            .filter(|&at| turn.common.members[at].vote == Some((ballot.term, granted)))
             .count()
     };
     let (granted, refused) = (cast(true), cast(false));
     let closed = turn.common.gracefully_closed_leader;
-    let missing = turn.common.others().any(|member| {
+    let missing = turn.common.other_voters().any(|member| {
         Some(member) != closed && turn.common.members[member].vote != Some((ballot.term, true))
     });
     let has_quorum = granted >= turn.needed();
@@ -187,7 +186,7 @@ pub(crate) fn candidate_tick(ballot: CandidateBallot, turn: &mut StepContext<'_>
         if has_quorum {
             return elected(ballot, turn, Reason::QuorumLeader);
         }
-        if refused > turn.common.members.len() - turn.needed() {
+        if refused > turn.common.voter_count() - turn.needed() {
             return turn.enter_canvass(Code::CandidateBallot, Reason::Refused);
         }
         if refused < turn.needed() && breaks_tie(&ballot, turn) {
@@ -234,8 +233,8 @@ fn breaks_tie(ballot: &CandidateBallot, turn: &StepContext<'_>) -> bool {
         None => is_lost_leader(at),
     };
     common.impaired.is_none()
-        && common.others().any(|at| vote_of(at) == Some(false))
-        && common.others().all(is_no_obstacle)
+        && common.other_voters().any(|at| vote_of(at) == Some(false))
+        && common.other_voters().all(is_no_obstacle)
 }
 
 /// Starts a new candidacy after a split vote, which no candidate can win. The ballot has shown

@@ -56,7 +56,8 @@ pub(crate) fn tick(mut canvass: Canvass, turn: &mut StepContext<'_>) -> State {
 }
 
 fn send_positions(turn: &mut StepContext<'_>) {
-    if !turn.interval_passed(turn.facts.settings.election_status_interval_ns) {
+    let is_member = !turn.common.roles.vacant.contains(turn.common.own);
+    if !is_member || !turn.interval_passed(turn.facts.settings.election_status_interval_ns) {
         return;
     }
     let message = turn.canvass_position();
@@ -87,6 +88,7 @@ fn may_nominate(canvass: &Canvass, turn: &StepContext<'_>) -> Option<Reason> {
     if settings
         .appointed_leader
         .is_some_and(|id| id != settings.member_id)
+        || !turn.common.votes(turn.common.own)
         || !turn.may_elect(turn.common.own, turn.rank())
         || !turn.may_try()
         || turn.common.yields_until_ns > Some(turn.now())
@@ -99,18 +101,19 @@ fn may_nominate(canvass: &Canvass, turn: &StepContext<'_>) -> Option<Reason> {
     // elected a leader since.
     let since_ns = turn.common.yields_until_ns.filter(|_| turn.majority_wins());
     let not_better = |member: usize| {
-        turn.common.evidence[member]
+        (turn.common.evidence_at_stamp(member))
             .is_some_and(|evidence| evidence.rank() <= own && Some(evidence.at_ns) >= since_ns)
     };
     let count = 1 + turn
         .common
-        .others()
+        .other_voters()
         .filter(|&member| not_better(member))
         .count();
-    let unanimous = turn
-        .common
-        .others()
-        .all(|member| not_better(member) || turn.common.gracefully_closed_leader == Some(member));
+    let is_gone = |member: usize| {
+        turn.common.gracefully_closed_leader == Some(member) || turn.common.members[member].is_wiped
+    };
+    let unanimous =
+        (turn.common.other_voters()).all(|member| not_better(member) || is_gone(member));
     if unanimous && count >= turn.needed() {
         return Some(Reason::UnanimousCanvass);
     }

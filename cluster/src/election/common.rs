@@ -7,13 +7,15 @@ use super::executor_input::StartOptions;
 use super::facts::Settings;
 use super::impaired::Impaired;
 use super::message::RequestVote;
-use super::state::{Init, Stage, State};
+use super::state::{Init, Progress, Stage, State};
 use super::transfer::TransferVote;
+use super::voters::Roles;
 use taranis_runtime::retry_backoff::RetryBackoff;
 
 use crate::evidence::{FollowerProgress, Rank};
 use crate::proposed::TermProposed;
 use crate::recorded::Recorded;
+use crate::roster::{Incarnation, Stamp};
 use crate::rules::Rules;
 use crate::term_history::TermHistory;
 
@@ -72,6 +74,12 @@ pub(crate) struct Member {
     /// the moment when the member came near it.
     pub(crate) catchup_end: Option<i64>,
     pub(crate) protocol_version: i32,
+    /// The member's incarnation in the roster.
+    pub(super) incarnation: Option<Incarnation>,
+    /// The stamp that came with the member's latest report.
+    pub(super) stamp: Option<Stamp>,
+    /// Whether a node without files has taken the member's place since this node entered `CANVASS`.
+    pub(super) is_wiped: bool,
 }
 
 /// The state of a member's catch-up replay from this leader. Once the member has requested one, all
@@ -100,6 +108,9 @@ pub(crate) enum Startup {
 pub struct Common {
     pub(crate) own: usize,
     pub(crate) members: Vec<Member>,
+    pub(super) roles: Roles,
+    /// The progress of a standby's replay.
+    pub(super) replay_progress: Progress,
     /// The latest report from each member since this node last entered `CANVASS`.
     pub(crate) evidence: Vec<Option<FollowerProgress>>,
     pub(crate) term_history: TermHistory,
@@ -221,6 +232,11 @@ impl Common {
                 .iter()
                 .map(|&id| Member::unknown(id))
                 .collect(),
+            roles: Roles::default(),
+            replay_progress: Progress {
+                position: 0,
+                at_ns: now_ns,
+            },
             evidence: vec![None; settings.members.len()],
             recording_id: recovered.recording_id,
             log_start: recovered.log_start,
@@ -355,7 +371,8 @@ impl Common {
     }
 
     pub(crate) fn index_of(&self, id: i32) -> Option<usize> {
-        self.members.iter().position(|member| member.id == id)
+        let index = self.members.iter().position(|member| member.id == id);
+        index.filter(|_| id != Member::VACANT)
     }
 
     /// Returns the latest log position report from member `id` since `CANVASS` was last entered.
@@ -373,8 +390,8 @@ impl Common {
     }
 
     pub(crate) fn others(&self) -> impl Iterator<Item = usize> + use<> {
-        let own = self.own;
-        (0..self.members.len()).filter(move |&index| index != own)
+        let (own, vacant) = (self.own, self.roles.vacant);
+        (0..self.members.len()).filter(move |&index| index != own && !vacant.contains(index))
     }
 
     pub(crate) fn next_ticket(&mut self) -> Ticket {
@@ -404,7 +421,10 @@ const fn backoff(settings: &Settings) -> RetryBackoff {
 }
 
 impl Member {
-    const fn unknown(id: i32) -> Self {
+    /// The id at an index that belongs to no member.
+    pub(super) const VACANT: i32 = -1;
+
+    pub(super) const fn unknown(id: i32) -> Self {
         Self {
             id,
             vote: None,
@@ -419,6 +439,9 @@ impl Member {
             misdirected_since_ns: None,
             catchup_end: None,
             protocol_version: 0,
+            incarnation: None,
+            stamp: None,
+            is_wiped: false,
         }
     }
 }

@@ -257,7 +257,7 @@ pub enum Effect {
         ticket: Ticket,
         /// The leader's member id.
         leader: i32,
-        /// The position that this member knows to be committed. The snapshot must cover it.
+        /// The end of the committed data in this member's log. The snapshot must cover it.
         committed: i64,
     },
     /// Subscribes to the leader's log and resolves the local endpoint. Completes with

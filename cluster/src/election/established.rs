@@ -85,7 +85,7 @@ impl StepContext<'_> {
     fn is_acknowledged(&self) -> bool {
         let since_ns = self.now() - self.facts.settings.leader_heartbeat_timeout_ns;
         let reports = |member: usize| self.common.members[member].reported_ns > Some(since_ns);
-        let reporting = self.common.others().filter(|&member| reports(member));
+        let reporting = self.common.other_voters().filter(|&at| reports(at));
         !self.rules().ours()
             || self.common.since_ns > since_ns
             || reporting.count() + 1 >= self.needed()

@@ -9,6 +9,8 @@ use super::facts::StepInputs;
 use super::state::{Closed, State};
 use super::step::{Input, Outcome, step};
 use super::turn::StepContext;
+use super::voters::{self, RosterInput};
+use crate::roster::Stamp;
 
 /// The options of [`Common::start_with`].
 #[derive(Clone, Copy, Debug, Default)]
@@ -33,6 +35,9 @@ pub(crate) enum ExecutorInput<'a> {
     },
     /// The leader has just appended to its log, so its followers are about to be woken.
     LogAppended,
+    /// A message whose trailer has this stamp. A node with a roster gets all messages this way.
+    Stamped(Option<Stamp>, Input<'a>),
+    Roster(Box<RosterInput>),
 }
 
 impl<'a> From<Input<'a>> for ExecutorInput<'a> {
@@ -51,6 +56,14 @@ pub(crate) fn step_any(
 ) -> State {
     match input {
         ExecutorInput::Public(input) => return step(state, common, facts, input, out),
+        ExecutorInput::Stamped(stamp, input) => {
+            common.roles.incoming = stamp;
+            let state = step(state, common, facts, input, out);
+            return voters::watch_replay(state, &mut StepContext { common, facts, out });
+        }
+        ExecutorInput::Roster(input) => {
+            return voters::on_input(state, &mut StepContext { common, facts, out }, *input);
+        }
         ExecutorInput::Resumed { paused_ns } => common.on_pause(facts.now_ns, paused_ns),
         ExecutorInput::TermEventAppended { ticket, end } => {
             common.term_event_end = Some(end);

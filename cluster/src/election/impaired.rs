@@ -71,10 +71,17 @@ impl Impaired {
 }
 
 impl StepContext<'_> {
+    /// Returns this node's recovery progress if it may have forgotten a promise. A node with a
+    /// roster cannot have: it syncs its votes, and its stamp holds the term of its last leader
+    /// (09 §19.4 K 1).
+    fn with_lost_promise(&self) -> Option<Impaired> {
+        (self.common.impaired).filter(|_| self.common.stamp().is_none())
+    }
+
     /// Returns whether this node may follow `leader` yet. A node that has lost state first waits to
     /// learn the other members' terms (09 §19.4 D 1).
     pub(crate) fn may_follow(&self, leader: usize, term: i64) -> bool {
-        let Some(impaired) = self.common.impaired else {
+        let Some(impaired) = self.with_lost_promise() else {
             return true;
         };
         self.common.voted_term == Some(term)
@@ -86,7 +93,7 @@ impl StepContext<'_> {
     /// leader nothing until all members have reported a term, or its wait for the silent ones has
     /// timed out (09 §19.4 D 1).
     pub(crate) fn may_canvass(&mut self, member: usize) -> bool {
-        let Some(impaired) = self.common.impaired else {
+        let Some(impaired) = self.with_lost_promise() else {
             return true;
         };
         let Some(term) = self.common.members[member].leads else {
@@ -115,15 +122,17 @@ impl StepContext<'_> {
     }
 
     /// Returns whether this node may vote for `candidate`, which may be itself. A node that has
-    /// lost state may do so only if all other members have reported since it entered `CANVASS`, and
+    /// lost state may do so only if all other voters have reported since it entered `CANVASS`, and
     /// no log is better than the candidate's last term and position, `rank` (09 §19.4 D 2).
     pub(crate) fn may_elect(&self, candidate: usize, rank: Rank) -> bool {
         if self.common.impaired.is_none() {
             return true;
         }
-        let mut others = self.common.others().filter(|&member| member != candidate);
+        let common = &*self.common;
+        let mut others = common.other_voters().filter(|&member| member != candidate);
         let is_best = others.all(|member| {
-            self.common.evidence[member].is_some_and(|evidence| evidence.rank() <= rank)
+            let evidence = common.evidence_at_stamp(member);
+            common.members[member].is_wiped || evidence.is_some_and(|it| it.rank() <= rank)
         });
         is_best && self.rank() <= rank
     }
@@ -161,11 +170,12 @@ impl StepContext<'_> {
             .members
             .iter()
             .any(|member| member.leads.is_some());
-        if impaired.is_reported || is_led || self.now() < due_ns {
+        let votes = self.common.votes(self.common.own);
+        if impaired.is_reported || is_led || !votes || self.now() < due_ns {
             return;
         }
         let is_missing = |member: &usize| self.common.evidence[*member].is_none();
-        let Some(missing) = self.common.others().find(is_missing) else {
+        let Some(missing) = self.common.other_voters().find(is_missing) else {
             return;
         };
         let missing = self.common.members[missing].id;
@@ -244,7 +254,7 @@ impl StepContext<'_> {
     /// promised term to the highest one reported.
     pub(crate) fn note_term(&mut self, member: usize, term: i64) {
         self.note_term_reported(member);
-        if self.common.impaired.is_some() {
+        if self.with_lost_promise().is_some() {
             self.common.raise_promise(term);
         }
     }

@@ -130,7 +130,7 @@ fn write_entry(turn: &mut StepContext<'_>) -> Option<Ticket> {
     Some(ticket)
 }
 
-/// Sets the terms from which this election starts. In a single-member cluster, also starts writing
+/// Sets the terms from which this election starts. On the only voter, also starts writing
 /// the next candidate term, with which the member elects itself.
 fn propose(turn: &mut StepContext<'_>) -> Option<Ticket> {
     let ours = turn.rules().ours();
@@ -140,7 +140,7 @@ fn propose(turn: &mut StepContext<'_>) -> Option<Ticket> {
     if ours {
         common.raise_promise(common.term_history.last_term());
     }
-    if turn.facts.settings.members.len() > 1 {
+    if !common.is_only_voter() {
         return None;
     }
     turn.common.candidate_term += 1;
@@ -184,7 +184,9 @@ pub(crate) fn done(
             init.stage = stage;
             State::Init(init)
         }
-        None => elect_self(turn),
+        None if turn.common.is_only_voter() => elect_self(turn),
+        // A roster with a second voter has reached the disk meanwhile.
+        None => turn.enter_canvass(Code::Init, Reason::Cleaned),
     }
 }
 

@@ -27,7 +27,7 @@ pub(crate) fn replication_tick(
     if let Some(reason) = turn.must_step_down(&state.leading) {
         return turn.enter_init(Code::LeaderLogReplication, reason);
     }
-    if state.leading.log_session_id.is_none() {
+    if state.leading.log_session_id.is_none() || !turn.common.has_roster_of(state.leading.term) {
         return State::LeaderLogReplication(state);
     }
     let count = turn.count(&state.leading);
@@ -302,7 +302,7 @@ impl StepContext<'_> {
                 .heard_ns
                 .is_some_and(|at| at + limit_ns > self.now())
         };
-        let heard = self.common.others().filter(|&member| fresh(member)).count();
+        let heard = self.common.other_voters().filter(|&at| fresh(at)).count();
         if heard + 1 < self.needed() {
             return Some(Reason::InactiveQuorum);
         }
@@ -411,7 +411,8 @@ fn greater_promise(
     promise: i64,
 ) -> State {
     let count: Quorum = turn.count(leading);
-    let member_is_active = usize::from(turn.common.evidence[member].is_some());
+    let member_is_active =
+        usize::from(turn.common.evidence[member].is_some() && turn.common.votes(member));
     let has_others = leading.gate_open && count.active - member_is_active >= turn.needed();
     // Do not adopt the member's greater term yet, because that would depose this leader at once.
     // `depose` adopts it when the leader steps down.
@@ -463,6 +464,7 @@ pub(crate) fn append_position(
     turn.common.members[member].reported_ns = Some(turn.now());
     turn.common.members[member].paused_since_report_ns = 0;
     if (catchup == Catchup::Replaying || is_catchup)
+        && !turn.common.is_standby_at(member)
         && message.log_position >= turn.catchup_end(member, message.log_position)
     {
         turn.end_catchup(member);

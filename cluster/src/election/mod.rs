@@ -22,6 +22,7 @@
 //! | `commit_pacing.rs` `deadlines.rs` | When an established leader sends its commit position, and when `CLOSED` needs a tick |
 //! | `executor_input.rs` | The inputs and start options that are not public |
 //! | `transfer.rs` | Leadership transfer |
+//! | `voters.rs` | Voters and learners, and the arrival of a new roster (§19.4 K) |
 //! | `pause.rs` | A leader that resumes after a pause |
 //! | `impaired.rs` | A member that may have lost votes or log data (§19.4 D) |
 //! | `java.rs` | Peers that run Aeron's Java implementation |
@@ -55,6 +56,7 @@ mod state;
 mod step;
 mod transfer;
 mod turn;
+mod voters;
 
 pub use crate::compat::election::*;
 pub(crate) use commit_pacing::CommitPacing;
@@ -79,3 +81,4 @@ pub use state::{
     LeaderReplay, Leading, Nominate, State, Subscribing,
 };
 pub use step::{Input, Outcome, step};
+pub(crate) use voters::RosterInput;

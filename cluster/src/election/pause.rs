@@ -33,7 +33,7 @@ pub(crate) fn is_unconfirmed(state: &State, turn: &StepContext<'_>) -> bool {
         return false;
     }
     let since_ns = turn.now() - turn.facts.settings.leader_heartbeat_timeout_ns;
-    let reporting = common.others().filter(|&index| {
+    let reporting = common.other_voters().filter(|&index| {
         let member = &common.members[index];
         member.reported_ns > Some(since_ns + member.paused_since_report_ns)
     });

@@ -22,7 +22,7 @@ pub(crate) fn nomination_delay(turn: &StepContext<'_>) -> i64 {
     if !turn.majority_wins() {
         return uniform(turn.facts.random, 0, half);
     }
-    let others = || turn.common.others();
+    let others = || turn.common.other_voters();
     let place: i64 = others().map(|at| i64::from(goes_first(turn, at))).sum();
     let is_known = |member: usize| {
         turn.common.evidence[member].is_some() || turn.common.members[member].leads.is_some()

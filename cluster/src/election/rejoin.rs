@@ -30,7 +30,7 @@ pub(crate) fn replay_tick(mut state: FollowerReplay, turn: &mut StepContext<'_>)
             }
             turn.report(&mut state.following, 0);
             let (applied, append) = (turn.facts.applied, turn.append().position());
-            if state.replay.is_none() && applied == append {
+            if state.replay.is_none() && applied == append && may_join(&state.following, turn) {
                 return to_log(state.following, turn);
             }
             if turn.now()
@@ -86,7 +86,19 @@ fn replay(turn: &mut StepContext<'_>, from: i64, to: i64) -> Ticket {
     ticket
 }
 
-fn to_log(following: Following, turn: &mut StepContext<'_>) -> State {
+/// Returns whether this member may subscribe to its leader's log. It first needs the leader's
+/// roster, because its reports do not count without it, and because that sets its role. A standby
+/// also waits for the term's first event: until then, a replay of the leader's recording would end.
+fn may_join(following: &Following, turn: &StepContext<'_>) -> bool {
+    let common = &*turn.common;
+    let is_recording = !common.is_standby() || common.notified > following.base;
+    common.has_roster_of(following.term) && is_recording
+}
+
+fn to_log(mut following: Following, turn: &mut StepContext<'_>) -> State {
+    if turn.common.is_standby() {
+        following.join = following.join.max(Some(turn.common.notified));
+    }
     if following.join.is_none() {
         let state = FollowerLogInit {
             following,
@@ -274,7 +286,10 @@ pub(crate) fn catchup_tick(mut state: FollowerCatchup, turn: &mut StepContext<'_
     turn.report(&mut state.following, APPEND_POSITION_FLAG_CATCHUP);
     turn.consume();
     let target = state.target(turn);
-    if !state.live_added && image.position >= target - turn.facts.settings.live_join_window {
+    if turn.common.is_standby() {
+        // A standby completes its election on the replay, and never joins the live log.
+        state.live_from = state.following.join;
+    } else if !state.live_added && image.position >= target - turn.facts.settings.live_join_window {
         turn.out.push(Effect::AddLiveDestination);
         state.live_added = true;
     }
@@ -319,7 +334,7 @@ pub(crate) fn stop_catchup(
     let reported = turn.report_term(&catchup.following, APPEND_POSITION_FLAG_CATCHUP);
     let is_mine =
         message.follower_member_id == turn.own_id() && message.leadership_term_id == reported;
-    if is_mine && catchup.live_from.is_none() {
+    if is_mine && catchup.live_from.is_none() && !turn.common.is_standby() {
         if !catchup.live_added {
             turn.out.push(Effect::AddLiveDestination);
             catchup.live_added = true;
@@ -387,7 +402,12 @@ impl StepContext<'_> {
     /// has passed (09 §5.3). Except under Aeron's rules, sends nothing until the term is on disk.
     pub(crate) fn report(&mut self, following: &mut Following, flags: u8) {
         let position = self.append().position();
-        if position > following.reported {
+        // No commit waits for a standby, so it wakes its leader only for a large advance.
+        let least = match self.common.is_standby() {
+            true => self.facts.settings.live_join_window / 4,
+            false => 0,
+        };
+        if position > following.reported.saturating_add(least) {
             following.reported_ns = None;
         }
         let Some(message) = self.append_position(self.report_term(following, flags), flags) else {

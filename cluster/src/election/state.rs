@@ -112,6 +112,13 @@ impl State {
         )
     }
 
+    /// Returns whether this is one of the follower states.
+    pub(crate) const fn is_following(&self) -> bool {
+        let code = self.code() as u8;
+        matches!(self, Self::Closed(Closed::Follower(_)))
+            || code >= Code::FollowerLogReplication as u8 && code <= Code::FollowerReady as u8
+    }
+
     /// Returns the follower's data if this is one of the follower states.
     pub(crate) const fn following_mut(&mut self) -> Option<&mut Following> {
         match self {
@@ -361,7 +368,8 @@ pub struct FollowerCatchup {
     pub(crate) following: Following,
     pub(crate) live_added: bool,
     /// The leader's announced position when the catch-up replay ended and only the live log
-    /// remained. This member has caught up once it has applied the log that far.
+    /// remained, or when a standby joined. This member has caught up once it has applied the log
+    /// that far.
     pub(crate) live_from: Option<i64>,
     pub(crate) progress: Progress,
 }

@@ -184,6 +184,9 @@ pub fn step(
                 turn.common.members[member].leads = None;
                 turn.common.abdicated.take_if(|leader| *leader == member);
                 turn.note_term_reported(member);
+                if !turn.common.shares_ballot_with(member) {
+                    return state;
+                }
                 ballot::request_vote(state, turn, member, message)
             },
         ),
@@ -276,6 +279,7 @@ fn heard<'a>(
         return state;
     }
     turn.common.members[member].heard_ns = Some(turn.now());
+    turn.common.members[member].is_wiped = false;
     handle(state, turn, member)
 }
 

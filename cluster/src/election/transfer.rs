@@ -24,6 +24,10 @@ use super::turn::StepContext;
 use crate::evidence::{Kind, Rank};
 use crate::rules::PROTOCOL_JAVA;
 
+/// The number of election timeouts for which a leader that is to stop voting does not stand after
+/// its transfer. If it won against a slow successor, it would only transfer again.
+const DEPARTING_TIMEOUTS: i64 = 4;
+
 /// The unsolicited vote with which a leader transfers leadership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct TransferVote {
@@ -46,7 +50,8 @@ pub(crate) fn hand_over(
     };
     let is_all_committed = turn.append().position() == log_position
         && turn.common.commit >= log_position
-        && turn.common.impaired.is_none();
+        && turn.common.impaired.is_none()
+        && !turn.common.roles.is_changing();
     if !is_all_committed {
         return state;
     }
@@ -99,7 +104,8 @@ pub(crate) fn on_vote(
         | State::Closed(Closed::Leader(_) | Closed::Stopped(_)) => false,
     };
     let is_for_this = vote.vote && vote.candidate_member_id == turn.own_id();
-    if is_of_its_leader && is_for_this && turn.rules().ours() {
+    let is_valid = turn.rules().ours() && turn.common.shares_ballot_with(member);
+    if is_of_its_leader && is_for_this && is_valid {
         turn.common.called = Some(TransferVote {
             term: vote.candidate_term_id,
             by: member,
@@ -149,17 +155,20 @@ impl StepContext<'_> {
         let is_ready = |&member: &usize| {
             let id = self.common.members[member].id;
             let may_lead = |wanted: Option<i32>| wanted.is_none_or(|wanted| wanted == id);
-            let has_all = self.common.evidence[member].is_some_and(|evidence| {
-                evidence.kind == Kind::Append
-                    && evidence.term == leading.term
-                    && evidence.position >= log_position
-                    && evidence.at_ns > since_ns
-            });
+            let has_all = self
+                .common
+                .evidence_at_stamp(member)
+                .is_some_and(|evidence| {
+                    evidence.kind == Kind::Append
+                        && evidence.term == leading.term
+                        && evidence.position >= log_position
+                        && evidence.at_ns > since_ns
+                });
             has_all && may_lead(to) && may_lead(settings.appointed_leader)
         };
         let runs_java =
             |&member: &usize| self.common.members[member].protocol_version == PROTOCOL_JAVA;
-        let ready = self.common.others().filter(is_ready);
+        let ready = self.common.other_voters().filter(is_ready);
         ready.min_by_key(runs_java)
     }
 
@@ -169,7 +178,10 @@ impl StepContext<'_> {
         let highest = self.common.candidate_term.max(self.common.promise);
         let next = highest.checked_add(1)?;
         self.common.raise_promise(next);
-        self.common.yields_until_ns = Some(self.now() + self.facts.settings.election_timeout_ns);
+        let is_departing = self.common.roles.departing.contains(self.common.own);
+        let timeouts = if is_departing { DEPARTING_TIMEOUTS } else { 1 };
+        let yield_ns = timeouts * self.facts.settings.election_timeout_ns;
+        self.common.yields_until_ns = Some(self.now() + yield_ns);
         self.common.voted_term = Some(next);
         let rank = self.rank();
         let candidate_member_id = self.common.members[successor].id;

@@ -50,7 +50,7 @@ impl StepContext<'_> {
     }
 
     pub(crate) const fn needed(&self) -> usize {
-        crate::quorum::threshold(self.facts.settings.members.len())
+        self.common.quorum_size()
     }
 
     /// Returns whether a simple majority wins a ballot (09 §19.4 M). This requires the strict
@@ -155,7 +155,7 @@ impl StepContext<'_> {
     /// waits before it begins `INIT`. Others wait before they become a candidate or follower.
     pub(crate) fn enter_init(&mut self, from: Code, reason: Reason) -> State {
         let mut init = Init::new(Stage::Prepare, None);
-        init.has_failed = reason.is_failure() && self.common.members.len() == 1;
+        init.has_failed = reason.is_failure() && self.common.is_only_voter();
         self.enter(from, State::Init(init), reason)
     }
 
@@ -181,6 +181,7 @@ impl StepContext<'_> {
             member.fenced_since_ns = None;
             member.catchup = Catchup::NotAsked;
             member.catchup_end = None;
+            member.is_wiped = false;
         }
         self.common.evidence.fill(None);
     }
@@ -188,6 +189,7 @@ impl StepContext<'_> {
     pub(crate) fn report_of(&mut self, member: usize, kind: Kind, rank: Rank, promise: i64) {
         let protocol_version = self.common.members[member].protocol_version;
         let at_ns = self.now();
+        self.common.members[member].stamp = self.common.roles.incoming;
         self.common.evidence[member] = Some(FollowerProgress {
             kind,
             term: rank.term,

@@ -6,15 +6,22 @@
 //!   28 member id   32 flags   36 magic
 //! ```
 //!
-//! The incarnation, the term and version of the roster (the member list) and the flags are reserved
-//! for changes of membership. They are written as zero and not read.
+//! A member whose membership is static writes the incarnation, the roster's stamp and the flags as
+//! zero. The flags are 1 if the sender is impaired, and 2 if it follows the live log.
 
 use taranis_runtime::sbe::MessageHeader;
 
 use super::Identity;
+use crate::roster::{Incarnation, Sender, Stamp};
 
 const LENGTH: usize = 40;
+const INCARNATION_AT: usize = 8;
+const TERM_AT: usize = 16;
+const VERSION_AT: usize = 24;
 const MEMBER_ID_AT: usize = 28;
+const FLAGS_AT: usize = 32;
+const IMPAIRED: u8 = 1;
+const LIVE: u8 = 2;
 const MAGIC_AT: usize = 36;
 /// Marks the end of a trailer. No consensus message otherwise ends in these bytes: they are not
 /// UTF-8, and as an integer, or the high half of one, they are far below -1.
@@ -26,6 +33,8 @@ pub(crate) struct Trailer {
     /// The sender's confirmed identity.
     pub(crate) identity: Option<Identity>,
     pub(crate) member_id: i32,
+    /// `None` if the sender's membership is static.
+    pub(crate) sender: Option<Sender>,
 }
 
 impl Trailer {
@@ -34,6 +43,14 @@ impl Trailer {
         bytes[..8].copy_from_slice(&self.identity.map_or(0, Identity::get).to_le_bytes());
         bytes[MEMBER_ID_AT..MEMBER_ID_AT + 4].copy_from_slice(&self.member_id.to_le_bytes());
         bytes[MAGIC_AT..].copy_from_slice(&MAGIC);
+        if let Some(sender) = self.sender {
+            let (term, version) = sender.stamp.map_or((0, 0), |it| (it.term, it.version));
+            bytes[INCARNATION_AT..TERM_AT].copy_from_slice(&sender.incarnation.get().to_le_bytes());
+            bytes[TERM_AT..VERSION_AT].copy_from_slice(&term.to_le_bytes());
+            bytes[VERSION_AT..MEMBER_ID_AT].copy_from_slice(&version.to_le_bytes());
+            bytes[FLAGS_AT] =
+                (u8::from(sender.is_impaired) * IMPAIRED) | (u8::from(sender.is_live) * LIVE);
+        }
         bytes
     }
 
@@ -51,7 +68,18 @@ impl Trailer {
         if !bytes.ends_with(&MAGIC) {
             return None;
         }
+        let incarnation = u64::from_le_bytes(*bytes[INCARNATION_AT..].first_chunk()?);
+        let stamp = Stamp {
+            term: i64::from_le_bytes(*bytes[TERM_AT..].first_chunk()?),
+            version: u32::from_le_bytes(*bytes[VERSION_AT..].first_chunk()?),
+        };
         Some(Self {
+            sender: Incarnation::new(incarnation).map(|incarnation| Sender {
+                incarnation,
+                stamp: (stamp.version > 0).then_some(stamp),
+                is_impaired: bytes[FLAGS_AT] & IMPAIRED != 0,
+                is_live: bytes[FLAGS_AT] & LIVE != 0,
+            }),
             identity: Identity::new(u64::from_le_bytes(*bytes.first_chunk()?)),
             member_id: i32::from_le_bytes(*bytes[MEMBER_ID_AT..].first_chunk()?),
         })
@@ -77,9 +105,21 @@ mod tests {
         for length in 0..=bytes.len() {
             assert_eq!(Trailer::of(&bytes[..length]), None);
         }
-        for identity in [None, Identity::new(u64::MAX)] {
+        let sender = |stamp, is_live: bool| Sender {
+            incarnation: Incarnation::drawn(u64::MAX - 1),
+            stamp,
+            is_impaired: !is_live,
+            is_live,
+        };
+        for (identity, sender) in [
+            (None, None),
+            (Identity::new(u64::MAX), None),
+            (None, Some(sender(None, false))),
+            (Identity::new(7), Some(sender(Some(Stamp::FOUNDING), true))),
+        ] {
             let trailer = Trailer {
                 identity,
+                sender,
                 member_id: 2,
             };
             bytes.extend(trailer.to_bytes());

@@ -193,7 +193,8 @@ impl World {
             return;
         };
         let leader = reading.leader;
-        if leader == index || !self.network.is_up(leader, index) {
+        let is_stalled = self.members[index].log_stalls_until > self.round;
+        if leader == index || is_stalled || !self.network.is_up(leader, index) {
             return;
         }
         let source = &self.members[leader];
@@ -205,10 +206,9 @@ impl World {
             self.set_reading(index, reading);
             return;
         }
-        let replays = source
-            .process
-            .as_ref()
-            .is_some_and(|process| process.common.members[index].catchup == Catchup::Replaying);
+        let id = self.members[index].settings.member_id;
+        let known = source.process.iter().flat_map(|it| &it.common.members);
+        let replays = (known.into_iter()).any(|it| it.id == id && it.catchup == Catchup::Replaying);
         if let Some((ticket, position)) = reading.joining
             && (!reading.catchup || replays)
         {

@@ -4,6 +4,7 @@
 use crate::election::{NodeStateEntry, Recovered};
 use crate::proposed::TermProposed;
 use crate::recorded::Recorded;
+use crate::roster::Stored;
 use crate::term_history::{Change, TermEvent, TermHistory, TermHistoryWritten};
 
 use super::snapshot::Snapshot;
@@ -126,6 +127,8 @@ pub(crate) struct Disk {
     pub(crate) has_recording: bool,
     /// The snapshots in ascending order, at most one per position.
     pub(crate) snapshots: Vec<Snapshot>,
+    /// The content of `roster.dat`.
+    pub(crate) roster: Option<Stored>,
 }
 
 impl Disk {

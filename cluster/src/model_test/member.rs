@@ -6,6 +6,7 @@ use std::collections::VecDeque;
 use super::archive::Copy;
 use super::disk::Disk;
 use super::purge::SnapshotInstall;
+use super::rosters::RosterProcess;
 use super::snapshot::{ServiceState, Snapshot, SnapshotWrite};
 use super::transfer::LeadershipTransfer;
 use crate::election::{
@@ -69,6 +70,8 @@ pub(crate) struct Process {
     /// The running install of the leader's snapshot.
     pub(crate) restoring: Option<SnapshotInstall>,
     pub(crate) handing_over: Option<LeadershipTransfer>,
+    /// `None` if the members are static.
+    pub(crate) roster: Option<RosterProcess>,
 }
 
 #[derive(Debug)]
@@ -84,6 +87,10 @@ pub(crate) struct Member {
     pub(crate) life: u32,
     /// The round until which the process is suspended, as if by a debugger.
     pub(crate) asleep_until: u64,
+    /// The round until which the member receives nothing of the log.
+    pub(crate) log_stalls_until: u64,
+    /// The round until which every `Roster` and `Hello` to the member is lost.
+    pub(crate) hears_no_roster_until: u64,
 }
 
 impl Member {
@@ -97,6 +104,8 @@ impl Member {
             copies: Vec::new(),
             life: 0,
             asleep_until: 0,
+            log_stalls_until: 0,
+            hears_no_roster_until: 0,
             archive_owner: None,
         }
     }
@@ -120,6 +129,7 @@ impl Member {
             replay: None,
             restoring: None,
             handing_over: None,
+            roster: None,
         });
     }
 

@@ -10,7 +10,8 @@
 //! The model runs the same [`step`](crate::election::step) function as a real node. It is the
 //! simplest executor of that function's effects, which it applies to models of the files, the
 //! archive and the network. [`random::run`] injects random faults from a seed, and [`links`] cuts
-//! links permanently. [`play`] runs a script for a whole cluster, and [`play_core`] runs one for a
+//! links permanently. [`rosters`] changes the members meanwhile.
+//! [`play`] runs a script for a whole cluster, and [`play_core`] runs one for a
 //! single core.
 //!
 //! Members take snapshots, restart from them and purge the log before them. They install the
@@ -31,6 +32,7 @@ mod network;
 mod purge;
 pub mod random;
 mod rng;
+pub mod rosters;
 mod script;
 mod show;
 mod snapshot;

@@ -2,6 +2,7 @@
 
 use super::rng::Rng;
 use crate::election::Packet;
+use crate::roster::Sender;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct InFlight {
@@ -9,6 +10,8 @@ pub(crate) struct InFlight {
     pub(crate) from: usize,
     pub(crate) to: usize,
     pub(crate) packet: Packet,
+    /// The trailer of a sender that uses a roster.
+    pub(crate) sender: Option<Sender>,
 }
 
 #[derive(Clone, Debug)]
@@ -131,6 +134,7 @@ impl InFlight {
             from,
             to,
             packet,
+            sender: None,
         }
     }
 }

@@ -75,6 +75,8 @@ impl SingleCoreRunner {
             copies: Vec::new(),
             life: 0,
             asleep_until: 0,
+            log_stalls_until: 0,
+            hears_no_roster_until: 0,
         };
         Self {
             member,

@@ -21,14 +21,19 @@ impl LeadershipTransfer {
         let members = world.members.len();
         let to = (world.rng.one_in(2))
             .then(|| world.members[world.rng.index(members)].settings.member_id);
-        let until = world.round + TIMEOUT;
         let leads = |index: &usize| matches!(world.members[*index].is_settled(), Some((_, true)));
         let leaders: Vec<usize> = (0..members).filter(leads).collect();
         for index in leaders {
-            world.note(index, "is to hand over");
-            if let Some(process) = &mut world.members[index].process {
-                process.handing_over = Some(Self { to, until });
-            }
+            Self::begin_on(world, index, to);
+        }
+    }
+
+    /// Starts a transfer on the leader `index`.
+    pub(crate) fn begin_on(world: &mut World, index: usize, to: Option<i32>) {
+        world.note(index, "is to hand over");
+        if let Some(process) = &mut world.members[index].process {
+            let until = world.round + TIMEOUT;
+            process.handing_over = Some(Self { to, until });
         }
     }
 

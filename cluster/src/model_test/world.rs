@@ -11,6 +11,7 @@ use super::member::{BlockingOp, LogReplay, Member};
 use super::network::{InFlight, Network};
 use super::purge::{Purges, SnapshotInstall};
 use super::rng::Rng;
+use super::rosters::Rosters;
 use super::transfer::LeadershipTransfer;
 use crate::election::{
     Closed, Code, Effect, Effects, ExecutorInput, Input, Outcome, Packet, Reason, Settings, State,
@@ -54,6 +55,8 @@ pub(crate) struct World {
     pub(crate) transfers: u64,
     /// The bug, if any, that a test has deliberately planted in the model's execution of effects.
     pub(crate) planted: Option<Planted>,
+    /// `None` if the members are static.
+    pub(crate) rosters: Option<Rosters>,
     pub(crate) edges: BTreeSet<Edge>,
     /// The event trace, if tracing is enabled.
     pub(crate) trace: Option<Vec<String>>,
@@ -101,6 +104,7 @@ impl World {
             replaced: 0,
             transfers: 0,
             planted: None,
+            rosters: None,
             edges: BTreeSet::new(),
             trace: None,
             audit: None,
@@ -124,6 +128,7 @@ impl World {
             Purges::wipe_if_unstartable(self, index);
             self.members[index].start(now_ns);
             self.restore(index);
+            Rosters::start(self, index);
         }
     }
 
@@ -185,6 +190,7 @@ impl World {
             self.purges.work(self, index);
             SnapshotInstall::work(self, index);
             self.step(index, Input::Tick);
+            Rosters::work(self, index);
             LeadershipTransfer::work(self, index);
             self.append_as_leader(index);
         }
@@ -197,7 +203,7 @@ impl World {
         self.network
             .take_due(round, &mut due, |to| members[to].asleep_until <= round);
         for flight in &due {
-            self.step(flight.to, flight.packet.input());
+            Rosters::deliver(self, flight);
         }
         self.due = due;
     }
@@ -349,7 +355,8 @@ impl World {
                 To::Member(id) => self.members[receiver].settings.member_id == id,
             };
             if is_meant {
-                let flight = InFlight::new(index, receiver, packet);
+                let mut flight = InFlight::new(index, receiver, packet);
+                flight.sender = Rosters::sender(self, index);
                 self.network.send(self.round, &mut self.rng, flight);
             }
         }
@@ -476,7 +483,8 @@ impl World {
             let reading = member.process.as_ref().and_then(|process| process.reading);
             reading.is_some_and(|reading| reading.joined && reading.log_session_id == session)
         };
-        !self.needs_readers || self.members.len() == 1 || self.members.iter().any(reads)
+        let is_alone = process.is_some_and(|process| process.common.is_only_voter());
+        !self.needs_readers || is_alone || self.members.iter().any(reads)
     }
 
     pub(crate) fn push_block(&mut self, index: usize, length: i64, event: Option<TermEvent>) {

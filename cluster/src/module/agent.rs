@@ -30,6 +30,8 @@ use super::{
 pub(crate) const NEEDS_RESTART: &str =
     "has installed its leader's snapshot; its node must be restarted to load that snapshot";
 
+const REMOVED: &str = "stopped because it was removed from its cluster; its files are kept";
+
 /// The agent that makes its node a member of a cluster.
 ///
 /// The module uses an Aeron client whose conductor is run elsewhere: earlier in the same thread's
@@ -230,11 +232,13 @@ impl Agent for ConsensusModule {
             Stage::Closing(_) => return self.terminate(cycle),
             Stage::Ended => return Ok(WorkStatus::Finished),
         };
-        if matches!(&self.stage, Stage::Member(member) if member.needs_restart())
-            && let Some(halt) = &self.on_termination
-        {
+        if let (Stage::Member(member), Some(halt)) = (&self.stage, &self.on_termination) {
             // Halt first, so that the services' own termination does not become the halt reason.
-            halt.request(&self.name, NEEDS_RESTART);
+            if member.needs_restart() {
+                halt.request(&self.name, NEEDS_RESTART);
+            } else if member.is_removed() {
+                halt.request(&self.name, REMOVED);
+            }
         }
         if matches!(&self.stage, Stage::Member(member) if member.has_ended())
             && let Stage::Member(member) = std::mem::replace(&mut self.stage, Stage::Ended)

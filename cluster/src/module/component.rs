@@ -18,7 +18,7 @@ use super::{
     peers::Peers,
     sessions::Sessions,
 };
-use crate::quorum::Committed;
+use crate::{quorum::Committed, roster::Membership};
 
 /// What a member's components can borrow.
 pub(super) struct Resources {
@@ -30,6 +30,8 @@ pub(super) struct Resources {
     pub(super) control: Control,
     /// Components only read it. They give it inputs through `outbox`.
     pub(super) election: Election,
+    /// `None` if the members are static.
+    pub(super) membership: Option<Box<Membership>>,
     pub(super) notices: Notices,
     /// The position up to which the log may be consumed.
     pub(super) bound: Committed,

@@ -133,6 +133,8 @@ components! {
     service_appends: super::service_appends::ServiceAppends,
     ingress: super::ingress::ClientIngress,
     service_watch: super::service_watch::ServiceWatch,
+    change_requests: super::change_requests::ChangeRequests,
+    roster: super::roster::RosterKeeper,
     connections: super::connections::Connections,
     lag: super::lag::LagWatch,
     held_log: super::held_log::HeldLog,

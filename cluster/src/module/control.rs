@@ -31,6 +31,8 @@ pub(super) enum Activity {
     FilesReplaced,
     /// `SnapshotInstaller`: the install has finished, and the node must restart.
     Installed,
+    /// `RosterKeeper`: the cluster has removed this member, so the node stops.
+    Removed,
 }
 
 /// The module's state, as shown in the counter of type 200, and the activities in progress.

@@ -15,6 +15,8 @@ pub(super) struct Destinations(Vec<Destination>);
 struct Destination {
     member: i32,
     channel: String,
+    /// Whether the member still follows the live log at this destination.
+    is_wanted: bool,
     state: State,
 }
 
@@ -27,25 +29,42 @@ enum State {
         pending: Pending<()>,
     },
     Added,
+    Removing(Pending<()>),
 }
 
 impl Destinations {
     /// Creates the destinations from member ids and channels, without adding any of them yet.
-    pub(super) fn of(channels: impl Iterator<Item = (i32, String)>) -> Self {
+    pub(super) fn of(channels: Vec<(i32, String)>) -> Self {
+        let mut destinations = Self::default();
+        destinations.update(channels);
+        destinations
+    }
+
+    /// Makes `channels` the wanted destinations. The next poll removes all others.
+    pub(super) fn update(&mut self, mut channels: Vec<(i32, String)>) {
+        self.0.retain_mut(|old| {
+            let is_it =
+                |(member, channel): &mut _| (*member, &*channel) == (old.member, &old.channel);
+            let is_wanted = old.is_wanted && channels.extract_if(.., is_it).count() > 0;
+            old.is_wanted = is_wanted;
+            is_wanted || !matches!(old.state, State::Missing(_))
+        });
         let missing = |(member, channel)| Destination {
             member,
             channel,
+            is_wanted: true,
             state: State::Missing(Retry::AT_ONCE),
         };
-        Self(channels.map(missing).collect())
+        self.0.extend(channels.into_iter().map(missing));
     }
 
-    /// Returns whether a destination is being added, or is missing although its member is there.
+    /// Returns whether a destination is being added or removed, or is missing although its member
+    /// is there.
     pub(super) fn is_connecting(&self, is_there: impl Fn(i32) -> bool) -> bool {
         self.0.iter().any(|destination| match destination.state {
             State::Missing(_) => is_there(destination.member),
-            State::Adding { .. } => true,
-            State::Added => false,
+            State::Adding { .. } | State::Removing(_) => true,
+            State::Added => !destination.is_wanted,
         })
     }
 
@@ -58,12 +77,15 @@ impl Destinations {
         is_there: impl Fn(i32) -> bool,
         report: &mut Vec<ModuleError>,
     ) {
+        // A destination is added again only once the driver has removed it.
+        let is_removing = self.0.iter().any(|destination| !destination.is_wanted);
         for destination in &mut self.0 {
-            let is_there = is_there(destination.member);
+            let is_there = !is_removing && is_there(destination.member);
             if let Err(error) = destination.poll(publication, now_ns, is_there) {
                 report.push(error);
             }
         }
+        (self.0).retain(|it| it.is_wanted || !matches!(it.state, State::Missing(_)));
     }
 }
 
@@ -84,6 +106,14 @@ impl Destination {
             State::Adding { since_ns, pending } => {
                 let added = pending.poll().map(|added| added.map(|()| State::Added));
                 (*since_ns, added)
+            }
+            State::Added if !self.is_wanted => {
+                let asked = publication.async_remove_destination(&self.channel);
+                (now_ns, asked.map(|pending| Some(State::Removing(pending))))
+            }
+            State::Removing(pending) => {
+                let missing = |()| State::Missing(Retry::AT_ONCE);
+                (now_ns, pending.poll().map(|removed| removed.map(missing)))
             }
             State::Missing(_) | State::Added => return Ok(()),
         };

@@ -103,6 +103,12 @@ impl Election {
         leader.map_or(NOBODY, |member| member.id)
     }
 
+    /// Returns the ids of the other voters.
+    pub(super) fn other_voters(&self) -> impl Iterator<Item = i32> {
+        let indices = self.common.other_voters();
+        indices.filter_map(|index| Some(self.common.members.get(index)?.id))
+    }
+
     /// Returns whether a member has sent a message within the leader heartbeat timeout.
     pub(super) fn is_heard(&self, member: i32, now_ns: i64) -> bool {
         let since_ns = now_ns.saturating_sub(self.settings.leader_heartbeat_timeout_ns);

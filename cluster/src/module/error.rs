@@ -394,6 +394,13 @@ pub enum ModuleError {
         /// The ids that this member lists.
         ours: String,
     },
+    /// Another node has sent an invalid roster, or invalid endpoints of its own.
+    #[error("a membership message is dropped: {}", fault.escape_debug())]
+    #[non_exhaustive]
+    BadRoster {
+        /// What is wrong with the message.
+        fault: String,
+    },
     /// The recording log names a recording that the archive does not have.
     #[error("unknown recording id: {recording_id}")]
     UnknownRecording {

@@ -3,11 +3,13 @@
 use std::collections::VecDeque;
 
 use super::{
-    backups::Proof, order_outcome::OrderOutcome, sessions::NodeRequest,
-    snapshot_install::BackupInfo, termination::TerminationMessage,
+    backups::Proof, change_requests::Request, order_outcome::OrderOutcome, roster::RosterEvent,
+    sessions::NodeRequest, snapshot_install::BackupInfo, termination::TerminationMessage,
 };
 use crate::{
-    codecs::{digest::ServiceDigest, log::ClusterActionRequest, transfer::GetReady},
+    codecs::{
+        digest::ServiceDigest, log::ClusterActionRequest, roster::ChangeVerdict, transfer::GetReady,
+    },
     election::{Effect, ExecutorInput},
     evidence::Rank,
     snapshot::At,
@@ -40,6 +42,16 @@ pub(super) enum Event {
     Digest(ServiceDigest),
     /// A leader has named this member as its successor.
     GetReady(GetReady),
+    /// Another node has sent its roster, or asks for this one's.
+    Roster(RosterEvent),
+    /// A follower has passed on an operator's request to change the members.
+    ChangeRequest(Request),
+    /// The leader has answered a request that this member has passed on.
+    ChangeAnswer {
+        correlation_id: i64,
+        verdict: ChangeVerdict,
+        text: Vec<u8>,
+    },
 
     /// A cluster action has been read from the log.
     Action(ClusterActionRequest),
@@ -62,6 +74,8 @@ pub(super) enum Event {
     Terminate,
     /// A stalled service blocks this leader's log, and another member can take over.
     LogBlocked,
+    /// This leader is to stop voting, and so must transfer its leadership.
+    Demoted { successor: i32 },
     /// This member expects to become leader.
     SuccessionBegan,
     /// This member has not become leader in time.

@@ -1,5 +1,6 @@
 //! The files that the consensus module stores: `recording.log`, `node-state.dat`, `healing.dat` (an
-//! unfinished snapshot install), `garbage.dat` (recordings to delete) and the cluster identity.
+//! unfinished snapshot install), `garbage.dat` (recordings to delete), `roster.dat` and the cluster
+//! identity.
 
 use std::path::Path;
 
@@ -12,9 +13,10 @@ use super::{error::ModuleError, garbage::Garbage, sessions::Entropy, snapshot_in
 use crate::{
     election::{NodeStateEntry, Outcome, Ticket},
     identity::IdentityFiles,
-    node_state::{self, NodeState, PageCache},
+    node_state::{self, Format, NodeState, PageCache},
     proposed::TermProposed,
     recording_log::{RecordingLog, Stamp, layout},
+    roster::{self, Incarnation, MembershipSettings, Mode, RosterFile, Standing, Stored},
     term_history::{Change, PlannedHistory},
 };
 
@@ -30,6 +32,10 @@ pub struct ModuleFiles {
     pub(super) garbage: Garbage,
     pub(super) entropy: Entropy,
     pub(super) identity: IdentityFiles,
+    /// `None` if the members are static.
+    pub(super) roster: Option<RosterFile>,
+    /// What the membership starts with, until the member takes it.
+    pub(super) membership: Option<(Stored, MembershipSettings)>,
 }
 
 impl ModuleFiles {
@@ -64,6 +70,74 @@ impl ModuleFiles {
         archive_directory: Option<&Path>,
         file_sync_level: u32,
     ) -> Result<Self, ModuleError> {
+        let directories = (directory, archive_directory);
+        Self::open_as(disk, directories, file_sync_level, Format::Static)
+    }
+
+    /// Opens the files like [`Self::open_with_archive`], for a node with these membership settings.
+    /// `random` is called if the node may need a new incarnation.
+    pub(crate) fn open_for(
+        disk: &mut dyn Disk,
+        directories: (&Path, Option<&Path>),
+        file_sync_level: u32,
+        (settings, random): (&MembershipSettings, impl FnOnce(&dyn Disk) -> u64),
+    ) -> Result<Self, ModuleError> {
+        if settings.mode == Mode::Static {
+            return Self::open_as(disk, directories, file_sync_level, Format::Static);
+        }
+        let mut files = Self::open_as(disk, directories, file_sync_level, Format::Roster)?;
+        let (directory, format) = (directories.0, files.state.format_found());
+        let has_log = files.log.term_history().last().is_some();
+        let drawn = Incarnation::drawn(random(disk));
+        let stored = Stored::at_start(Stored::read(disk, directory)?, format, has_log, drawn);
+        files.check_identity(&stored, settings, directory)?;
+        // The old incarnation must be gone before a new `node-state.dat` can vouch for it.
+        files.roster = Some(RosterFile::open(disk, directory, &stored)?);
+        if format == Some(Format::Static) {
+            (Format::Roster.store(disk, directory)).map_err(|error| ModuleError::File {
+                path: directory.join(node_state::FILE_NAME),
+                cause: error.into(),
+            })?;
+        }
+        files.membership = Some((stored, settings.clone()));
+        Ok(files)
+    }
+
+    /// Checks that the roster, the log and the settings belong to one cluster.
+    fn check_identity(
+        &self,
+        stored: &Stored,
+        settings: &MembershipSettings,
+        directory: &Path,
+    ) -> Result<(), ModuleError> {
+        let named = [
+            (roster::FILE_NAME, stored.roster().map(|it| it.identity)),
+            ("cluster-identity.txt", self.identity.claim().confirmed()),
+            ("membership.identity", settings.identity),
+        ];
+        let mut known = (named.into_iter()).filter_map(|(name, it)| Some((name, it?)));
+        let has_data = self.log.term_history().last().is_some() || self.log.is_seeded();
+        let fault = match known.next() {
+            Some((name, ours)) => known.find(|(_, it)| *it != ours).map(|(other, theirs)| {
+                format!("{name} names cluster {ours}, but {other} names cluster {theirs}")
+            }),
+            None => (stored.standing == Standing::Blank && has_data).then(|| {
+                "the log belongs to no known cluster. Empty the directories, or set \
+                 membership.identity to the identity of the cluster that wrote it"
+                    .to_owned()
+            }),
+        };
+        let refused =
+            |fault| ModuleError::Contradiction(format!("{}: {fault}", directory.display()));
+        fault.map(refused).map_or(Ok(()), Err)
+    }
+
+    fn open_as(
+        disk: &mut dyn Disk,
+        (directory, archive_directory): (&Path, Option<&Path>),
+        file_sync_level: u32,
+        format: Format,
+    ) -> Result<Self, ModuleError> {
         let durability = if file_sync_level > 0 {
             Durability::OnDisk
         } else {
@@ -75,10 +149,13 @@ impl ModuleFiles {
         };
         disk.create_directory(directory)
             .map_err(|error| failed("")(error.into()))?;
+        if format == Format::Static && disk.read(&directory.join(roster::FILE_NAME)).is_ok() {
+            return Err(failed(roster::FILE_NAME)(node_state::NEEDS_ROSTER.into()));
+        }
         let identity = IdentityFiles::open(disk, directory, archive_directory)?;
         let directories: Vec<&Path> = [directory].into_iter().chain(archive_directory).collect();
         let cache = PageCache::of(disk, &directories, durability);
-        let state = NodeState::open(disk, directory, durability, cache)
+        let state = NodeState::open_as(format, disk, directory, durability, cache)
             .map_err(|error| failed(node_state::FILE_NAME)(error.into()))?;
         // Fsync at every sync level: after a power failure, a term's data must not exist without
         // its TERM entry, nor an entry without the entries before it.
@@ -93,6 +170,8 @@ impl ModuleFiles {
             garbage,
             entropy: Entropy::read(disk),
             identity,
+            roster: None,
+            membership: None,
         })
     }
 
@@ -125,6 +204,7 @@ impl ModuleFiles {
             snapshot_install,
             garbage,
             identity,
+            roster,
             ..
         } = self;
         for completion in cycle.mail.take_completions() {
@@ -132,10 +212,11 @@ impl ModuleFiles {
                 && let Some(completion) = state.take(completion, cycle.files, cycle.chores)
                 && let Some(completion) = identity.take(completion, cycle.files, cycle.chores)
                 && let Some(completion) = garbage.take(completion, cycle.files, cycle.chores)
+                && let Some(completion) =
+                    (snapshot_install.writer).take(completion, cycle.files, cycle.chores)
+                && let Some(roster) = roster
             {
-                snapshot_install
-                    .writer
-                    .take(completion, cycle.files, cycle.chores);
+                roster.take(completion, cycle.files, cycle.chores);
             }
         }
         log.work(cycle.files, cycle.chores)?;
@@ -143,6 +224,9 @@ impl ModuleFiles {
         identity.work(cycle.files, cycle.chores)?;
         snapshot_install.writer.work(cycle.files, cycle.chores)?;
         garbage.work(cycle.files, cycle.chores);
+        if let Some(roster) = roster {
+            roster.work(cycle.files, cycle.chores)?;
+        }
         Ok(())
     }
 
@@ -153,6 +237,7 @@ impl ModuleFiles {
             && self.snapshot_install.writer.is_idle()
             && self.garbage.is_idle()
             && self.identity.is_idle()
+            && self.roster.as_ref().is_none_or(RosterFile::is_idle)
     }
 
     /// Returns the next completed write of `node-state.dat` or `recording.log`: the ticket that

@@ -11,6 +11,7 @@ use crate::{
     codecs::identity::Introduction,
     identity::{Agreement, Claim, Identity, IdentityFiles, Trailer},
     members::Members,
+    roster::Sender,
 };
 
 /// The interval, while nothing changes, between introductions: the messages in which a member
@@ -39,6 +40,8 @@ pub(super) struct IdentityFilter {
     is_awaited: bool,
     /// The time of the last call of `advance`, which runs with the member's periodic housekeeping.
     now_ns: i64,
+    /// This member's part of the trailer, unless its membership is static.
+    pub(super) sender: Option<Sender>,
     reported: Vec<(i32, Conflict)>,
     report_again_ns: i64,
 }
@@ -64,6 +67,7 @@ impl IdentityFilter {
             admitted: None,
             is_awaited: true,
             now_ns: 0,
+            sender: None,
             reported: Vec::new(),
             report_again_ns: i64::MIN,
         }
@@ -82,7 +86,13 @@ impl IdentityFilter {
         Trailer {
             identity: self.claim.confirmed(),
             member_id: self.own_id,
+            sender: self.sender,
         }
+    }
+
+    /// Returns the identity that this member has confirmed on disk.
+    pub(super) const fn confirmed(&self) -> Option<Identity> {
+        self.claim.confirmed()
     }
 
     /// Returns the identity of this member's cluster, even if it is not stored yet.
@@ -94,14 +104,15 @@ impl IdentityFilter {
     /// `introduction` is the decoded message if it is one.
     pub(super) fn admit(
         &mut self,
-        message: &[u8],
+        trailer: Option<Trailer>,
         introduction: Option<&Introduction<'_>>,
         report: &mut Vec<ModuleError>,
     ) -> bool {
         let Some(Trailer {
             identity,
             member_id,
-        }) = Trailer::of(message)
+            ..
+        }) = trailer
         else {
             return true;
         };
@@ -204,6 +215,29 @@ impl IdentityFilter {
         now_ns: i64,
         random: impl FnOnce() -> u64,
     ) -> bool {
+        if !self.take_stored(files, now_ns) {
+            return false;
+        }
+        let next = self.agreement.next(self.claim, is_settled, now_ns, random);
+        next.inspect(|claim| files.store(*claim, self.own_id))
+            .is_none()
+    }
+
+    /// Confirms the identity of this member's roster, if it has one. It needs no agreement.
+    pub(super) fn follow_roster(
+        &mut self,
+        files: &mut IdentityFiles,
+        identity: Option<Identity>,
+        now_ns: i64,
+    ) {
+        if self.take_stored(files, now_ns) && identity.is_some() && self.confirmed() != identity {
+            files.store(identity.map_or(Claim::None, Claim::Confirmed), self.own_id);
+        }
+        self.is_awaited = false;
+    }
+
+    /// Takes the claim that is on disk. Returns `false` while a write is pending.
+    fn take_stored(&mut self, files: &IdentityFiles, now_ns: i64) -> bool {
         self.now_ns = now_ns;
         if !files.is_idle() {
             return false;
@@ -215,9 +249,7 @@ impl IdentityFilter {
                 tracing::info!(target: NOTICE, "member {own_id} belongs to cluster {identity}");
             }
         }
-        let next = self.agreement.next(self.claim, is_settled, now_ns, random);
-        next.inspect(|claim| files.store(*claim, self.own_id))
-            .is_none()
+        true
     }
 
     /// Returns this member's introduction, which the caller sends to all others.

@@ -11,7 +11,10 @@ use super::{
     node::Node,
     peers::Peers,
 };
-use crate::election::To;
+use crate::{
+    election::To,
+    roster::{Membership, Standing},
+};
 
 needs! {
     struct IntroductionsNeeds;
@@ -19,6 +22,7 @@ needs! {
     files: &'a mut ModuleFiles,
     rng: &'a mut Rng,
     node: &'a Node,
+    membership: &'a Option<Box<Membership>>,
     election: &'a Election,
 }
 
@@ -57,6 +61,13 @@ impl Component for Introductions {
 
     fn poll(&mut self, needs: &mut IntroductionsNeeds<'_>) -> Result<usize, ModuleError> {
         let (election, now, filter) = (needs.election, needs.node.now, &mut needs.peers.identity);
+        let stored = needs.membership.as_deref().map(Membership::stored);
+        if let Some(stored) = stored.filter(|it| it.standing != Standing::Static) {
+            let identity = stored.roster().map(|roster| roster.identity);
+            filter.follow_roster(&mut needs.files.identity, identity, now.mono_ns);
+            self.is_storing = !needs.files.identity.is_idle();
+            return Ok(0);
+        }
         let has_role = election.leads() || election.following().is_some();
         let is_settled = has_role && !election.common().is_impaired();
         // Mixing in the clock keeps identities distinct even if two processes have the same seed.

@@ -140,11 +140,13 @@ impl Component for LagWatch {
                 let interval_ns = election.settings().leader_heartbeat_interval_ns;
                 lag.update(at, node.now.mono_ns, interval_ns);
             }
-            if lag.is_overrun() && !node.log.is_overrun {
+            // A standby reads a replay, which never skips data.
+            let is_overrun = lag.is_overrun() && !election.common().is_standby();
+            if is_overrun && !node.log.is_overrun {
                 let (member, missing) = (node.own.id, lag.bytes());
                 tracing::info!(member, missing, "the live log has overrun this follower");
             }
-            node.log.is_overrun = lag.is_overrun();
+            node.log.is_overrun = is_overrun;
         }
         needs.counters.set_lag(lag.bytes());
         Ok(0)

@@ -31,6 +31,7 @@ use super::{
 use crate::{
     election::{self, CommitPacing, Effect, ExecutorInput, Input, Outcome, Packet, StartOptions},
     quorum::Committed,
+    roster::Membership,
 };
 
 /// A running cluster member, which exists once recovery has finished.
@@ -63,6 +64,7 @@ pub(super) struct MemberParts {
     pub(super) files: ModuleFiles,
     pub(super) settings: election::Settings,
     pub(super) recovered: election::Recovered,
+    pub(super) membership: Option<Box<Membership>>,
     pub(super) rng: Rng,
     /// The errors from startup that have not been reported yet.
     pub(super) faults: VecDeque<String>,
@@ -82,6 +84,7 @@ impl Member {
             bound: Committed::told(parts.node.applied, parts.node.recording.recorded()),
             notices: Notices::new(settings.member_id, &settings.members, now_ns),
             election: Election::start(settings, parts.recovered, options, now_ns),
+            membership: parts.membership,
             node: parts.node,
             peers: parts.peers,
             sessions: parts.sessions,
@@ -91,9 +94,9 @@ impl Member {
             rng: parts.rng,
             outbox: Outbox::default(),
         };
-        Self {
+        let mut member = Self {
             components: Components::new(&mut all),
-            statistics: Statistics::new(&all.node.aeron, &all.node.context, now_ns),
+            statistics: Statistics::new(&all.node, now_ns),
             pacing: Pacing::new(&all.node.context),
             all,
             votes: UnsentVotes::default(),
@@ -103,7 +106,10 @@ impl Member {
             faults: parts.faults,
             awaits_io: true,
             work: 0,
-        }
+        };
+        // The election needs the roster before its first tick.
+        member.deliver();
+        member
     }
 
     /// Returns whether a duty cycle might find work. It takes a few loads.
@@ -182,6 +188,7 @@ impl Member {
             .filter(|_| all.election.leads());
         (self.statistics).on_duty_cycle(log.map(LogPublisher::position), all.bound, cycle.now);
         if is_slow_tick {
+            self.statistics.set_members(&all.node);
             (self.statistics).publish(all.node.now, all.election.common(), &all.files.log);
         }
         Ok(())
@@ -212,10 +219,12 @@ impl Member {
     }
 
     fn poll_members(&mut self) -> Result<(), ModuleError> {
-        self.work += self.all.peers.poll(&mut self.all.node.faults);
+        let (node, membership) = (&mut self.all.node, self.all.membership.as_deref_mut());
+        self.work += (self.all.peers).poll(membership, node.now.mono_ns, &mut node.faults);
         while let Some(FromMember {
             packet,
             catchup_endpoint,
+            stamp,
         }) = self.all.peers.next()
         {
             match (&packet, catchup_endpoint) {
@@ -229,7 +238,10 @@ impl Member {
                 }
                 _ => {}
             }
-            self.step(packet.input().into());
+            self.step(match self.all.membership {
+                Some(_) => ExecutorInput::Stamped(stamp, packet.input()),
+                None => packet.input().into(),
+            });
         }
         while let Some(event) = self.all.peers.next_event() {
             self.publish(event);
@@ -280,6 +292,10 @@ impl Member {
     fn step_once(&mut self, input: ExecutorInput<'_>) {
         let (all, mut effects) = (&mut self.all, std::mem::take(&mut self.effects));
         effects.extend(all.election.step(input, &mut all.node, all.rng.u64(..)));
+        if let Some(membership) = &all.membership {
+            let sender = membership.sender(all.election.common(), all.election.state());
+            all.peers.identity.sender = Some(sender);
+        }
         if effects.iter().any(|it| matches!(it, Effect::Enter { .. })) {
             // Unsent messages belong to the previous state, and this step's messages to the new
             // one.
@@ -366,9 +382,15 @@ impl Member {
         }
     }
 
-    /// Returns whether the member has completed its part of a shutdown, or needs a restart.
+    /// Returns whether the member has completed its part of a shutdown, needs a restart, or has been
+    /// removed.
     pub(super) const fn has_ended(&self) -> bool {
-        self.all.control.has(Activity::Terminated) || self.needs_restart()
+        self.all.control.has(Activity::Terminated) || self.needs_restart() || self.is_removed()
+    }
+
+    /// Returns whether the cluster has removed this member.
+    pub(super) const fn is_removed(&self) -> bool {
+        self.all.control.has(Activity::Removed)
     }
 
     /// Returns whether a snapshot install has finished and the node must restart.

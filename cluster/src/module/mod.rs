@@ -40,6 +40,7 @@
 //! | `peers`, `services`, `acks`, `tools` | Communication with other members, services and Aeron's tools |
 //! | `connections`, `service_watch`, `lag` | Upkeep of the streams to other members; liveness of services; a follower's lag |
 //! | `introductions`, `identity_filter` | The cluster identity, and filtering of messages from other clusters |
+//! | `roster`, `change_requests` | Membership changes: the roster, and operators' requests |
 //! | `replays`, `unjoined`, `awaited` | Replays kept for late services; services that wait for a closed log; reports of long waits |
 //! | `snapshot_requests` | Timers and service messages as of a snapshot position that a service has not reached |
 //! | `archive_link`, `orders` | The archive control session; archive operations that must be stopped again |
@@ -52,6 +53,7 @@ pub(crate) mod archive_link;
 mod awaited;
 mod backups;
 mod category;
+mod change_requests;
 pub(crate) mod channels;
 mod clients;
 mod component;
@@ -93,6 +95,7 @@ mod replays;
 pub(crate) mod replication;
 pub(crate) mod retention;
 mod retry;
+mod roster;
 mod running_clock;
 mod service_appends;
 mod service_closings;

@@ -3,10 +3,11 @@
 
 use taranis_archive::client::Signal;
 use taranis_runtime::clock::Now;
-use taranis_transport::client::Aeron;
+use taranis_transport::{client::Aeron, uri::ChannelUri};
 
 use super::{
     archive_link::ArchiveLink,
+    channels,
     context::ModuleContext,
     error::ModuleError,
     log::{Log, Read},
@@ -16,8 +17,10 @@ use super::{
     sessions::{Sessions, Time},
 };
 use crate::{
+    identity::Identity,
     login::ArchiveLogin,
     members::{Member, Members},
+    roster::{Entry, Roster},
 };
 
 /// The parts of a node that its consensus module works with.
@@ -25,7 +28,12 @@ use crate::{
 pub(super) struct Node {
     pub(super) aeron: Aeron,
     pub(super) context: ModuleContext,
+    /// The voters and learners, and this node even if it is neither.
     pub(super) members: Members,
+    /// The roster in force. Without one, all of `members` vote.
+    pub(super) roster: Option<Roster>,
+    /// The identity of the only cluster that this node's settings let it join.
+    pub(super) joins_only: Option<Identity>,
     pub(super) own: Member,
     pub(super) archive: ArchiveLink,
     /// The login for the local archive. Other members' archives use the same control stream id and
@@ -114,6 +122,32 @@ impl Node {
             let reading = positions(self.aeron.counters()).find(its);
             reading.map(|(.., at)| at)
         })
+    }
+
+    pub(super) fn is_voter(&self, id: i32) -> bool {
+        match &self.roster {
+            Some(roster) => roster.entry(id).is_some_and(|entry| entry.is_voter),
+            None => self.members.get(id).is_some(),
+        }
+    }
+
+    /// Returns the ids of the voters.
+    pub(super) fn voters(&self) -> impl Iterator<Item = i32> {
+        let ids = self.members.iter().map(|member| member.id);
+        ids.filter(|id| self.is_voter(*id))
+    }
+
+    /// Returns the id and the destination of each member to which a leader sends the live log.
+    pub(super) fn log_destinations(&self) -> Result<Vec<(i32, String)>, ModuleError> {
+        let log_channel = &self.context.log_channel;
+        if !channels::is_log_mdc(&ChannelUri::parse(log_channel)?) {
+            return Ok(Vec::new());
+        }
+        let entry = |id| self.roster.as_ref().and_then(|roster| roster.entry(id));
+        (self.members.others(self.own.id))
+            .filter(|member| !entry(member.id).is_some_and(Entry::is_standby))
+            .map(|it| Ok((it.id, channels::log_destination(log_channel, &it.log)?)))
+            .collect()
     }
 
     pub(super) fn report(&mut self, error: impl Into<ModuleError>) {

@@ -47,6 +47,12 @@ impl Notices {
         }
     }
 
+    pub(super) fn set_members(&mut self, members: &[i32]) {
+        let was_missed = |id: i32| self.others.contains(&(id, true));
+        let others = members.iter().filter(|id| **id != self.own);
+        self.others = others.map(|id| (*id, was_missed(*id))).collect();
+    }
+
     pub(super) fn on_elected(&mut self, leader: i32, term: i64) {
         let own = self.own;
         self.leads = leader == own;

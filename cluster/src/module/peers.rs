@@ -9,14 +9,17 @@ use taranis_transport::{
 };
 
 use super::{
-    backups::Proof, channels, context::ModuleContext, error::ModuleError, events::Event,
-    identity_filter::IdentityFilter, notices::Notices, retry::Retry, snapshot_install::BackupInfo,
-    tail_probe::TailProbe, termination::TerminationMessage,
+    backups::Proof, change_requests::Request, channels, context::ModuleContext, error::ModuleError,
+    events::Event, identity_filter::IdentityFilter, notices::Notices, retry::Retry,
+    roster::RosterEvent, snapshot_install::BackupInfo, tail_probe::TailProbe,
+    termination::TerminationMessage,
 };
 use crate::{
-    codecs::{consensus, streams::PeerMessage},
+    codecs::{consensus, roster::RosterMessage, streams::PeerMessage},
     election::{self, Packet, To},
-    members::Members,
+    identity::Trailer,
+    members::{Member, Members},
+    roster::{self, Contact, Membership, Stamp},
 };
 
 /// The maximum number of fragments read in one poll.
@@ -32,6 +35,8 @@ pub(super) struct FromMember {
     pub(super) packet: Packet,
     /// The endpoint on which a member that requests a catch-up listens.
     pub(super) catchup_endpoint: Option<String>,
+    /// The stamp of the sender's roster.
+    pub(super) stamp: Option<Stamp>,
 }
 
 /// The consensus streams between this member and the others.
@@ -55,6 +60,8 @@ pub(super) struct Peers {
 struct Peer {
     id: i32,
     channel: String,
+    /// Whether messages to all members go to this node.
+    is_member: bool,
     link: Link,
     tail_probe: TailProbe,
     /// The number of frames sent since the last call of `Peers::take_sent`.
@@ -98,13 +105,8 @@ impl Connecting {
         let stream_id = context.consensus_stream_id;
         let mut peers = Vec::with_capacity(members.len());
         for other in members.others(context.member_id) {
-            peers.push(Peer {
-                id: other.id,
-                channel: channels::consensus_publication(context, own, other)?,
-                link: Link::None(Retry::AT_ONCE),
-                tail_probe: TailProbe::default(),
-                sent: 0,
-            });
+            let channel = channels::consensus_publication(context, own, other)?;
+            peers.push(Peer::new(other.id, channel));
         }
         Ok(Self {
             subscription: aeron.async_add_subscription(
@@ -152,6 +154,29 @@ impl Peers {
             Link::Adding { .. } => true,
             Link::There(_) => lacks(peer.id) && is_there(peer.id),
         })
+    }
+
+    /// Replaces the other nodes. The stream to a node stays if its endpoint does.
+    pub(super) fn set_contacts<'a>(
+        &mut self,
+        context: &ModuleContext,
+        own: &Member,
+        contacts: impl Iterator<Item = &'a Contact>,
+    ) -> Result<(), ModuleError> {
+        let (mut old, mut result) = (std::mem::take(&mut self.peers), Ok(()));
+        for Contact { member, is_member } in contacts {
+            match channels::consensus_publication(context, own, member) {
+                Ok(channel) => {
+                    let is_it = |peer: &mut Peer| peer.id == member.id && peer.channel == channel;
+                    let kept = old.extract_if(.., is_it).next();
+                    let mut peer = kept.unwrap_or_else(|| Peer::new(member.id, channel));
+                    peer.is_member = *is_member;
+                    self.peers.push(peer);
+                }
+                Err(error) => result = Err(error.into()),
+            }
+        }
+        result
     }
 
     /// Adds any missing publications to other members.
@@ -212,8 +237,13 @@ impl Peers {
     }
 
     /// Receives messages from other members, and queues each for the election or as an event.
-    /// Drops those that come from another cluster.
-    pub(super) fn poll(&mut self, report: &mut Vec<ModuleError>) -> usize {
+    /// Drops those that come from another cluster, or from a node that the roster does not name.
+    pub(super) fn poll(
+        &mut self,
+        mut membership: Option<&mut Membership>,
+        now_ns: i64,
+        report: &mut Vec<ModuleError>,
+    ) -> usize {
         self.subscription.poll(FRAGMENT_LIMIT, |fragment| {
             let decoded = PeerMessage::decode(fragment.payload);
             let introduction = match &decoded {
@@ -221,11 +251,26 @@ impl Peers {
                 _ => None,
             };
             let is_query = decoded.as_ref().is_ok_and(is_query);
-            if !is_query && !self.identity.admit(fragment.payload, introduction, report) {
+            let trailer = Trailer::of(fragment.payload);
+            if !is_query && !self.identity.admit(trailer, introduction, report) {
                 return;
             }
+            if let Some(membership) = membership.as_mut().filter(|_| !is_query) {
+                match decoded
+                    .as_ref()
+                    .ok()
+                    .and_then(|it| roster_event(it, trailer))
+                {
+                    Some(Ok(event)) => return self.events.push_back(Event::Roster(event)),
+                    Some(Err(fault)) => return report.push(ModuleError::BadRoster { fault }),
+                    None if membership
+                        .admit(trailer.map(|it| (it.member_id, it.sender)), now_ns) => {}
+                    None => return,
+                }
+            }
+            let stamp = trailer.and_then(|it| it.sender?.stamp);
             match decoded {
-                Ok(message) => match from_member(&message) {
+                Ok(message) => match from_member(&message, stamp) {
                     Some(for_election) => self.received.push_back(for_election),
                     None => self.events.extend(event_of(message)),
                 },
@@ -266,7 +311,7 @@ impl Peers {
     pub(super) fn send_bytes(&mut self, to: To, message: &[u8]) -> Result<(), ModuleError> {
         let bytes = self.identity.trailer().behind(message, &mut self.framed);
         for peer in &mut self.peers {
-            if to == To::All || to == To::Member(peer.id) {
+            if peer.is_meant(to) {
                 peer.offer(bytes)?;
             }
         }
@@ -289,11 +334,10 @@ impl Peers {
                 !is_older || (to != To::All && *whom != to)
             });
             for at in 0..self.peers.len() {
-                let Some(id) = self.peers.get(at).map(|peer| peer.id) else {
+                let Some(&Peer { id, .. }) = self.peers.get(at).filter(|it| it.is_meant(to)) else {
                     continue;
                 };
-                let is_meant = to == To::All || to == To::Member(id);
-                if is_meant && !self.offer(To::Member(id), message, endpoint)? {
+                if !self.offer(To::Member(id), message, endpoint)? {
                     self.unsent.push((To::Member(id), *message));
                 }
             }
@@ -316,7 +360,7 @@ impl Peers {
         let bytes = self.identity.trailer().behind(bytes, &mut self.framed);
         let mut is_taken = true;
         for peer in &mut self.peers {
-            if to == To::All || to == To::Member(peer.id) {
+            if peer.is_meant(to) {
                 is_taken &= peer.offer(bytes)?;
             }
         }
@@ -325,6 +369,21 @@ impl Peers {
 }
 
 impl Peer {
+    fn new(id: i32, channel: String) -> Self {
+        Self {
+            id,
+            channel,
+            is_member: true,
+            link: Link::None(Retry::AT_ONCE),
+            tail_probe: TailProbe::default(),
+            sent: 0,
+        }
+    }
+
+    fn is_meant(&self, to: To) -> bool {
+        to == To::Member(self.id) || to == To::All && self.is_member
+    }
+
     fn connect(
         &mut self,
         (aeron, stream_id): (&Aeron, i32),
@@ -448,6 +507,23 @@ const fn is_query(message: &PeerMessage<'_>) -> bool {
     )
 }
 
+/// Parses a `Hello` or a `Roster`, which any node may send. Returns `None` for other messages.
+fn roster_event(
+    message: &PeerMessage<'_>,
+    trailer: Option<Trailer>,
+) -> Option<Result<RosterEvent, String>> {
+    match message {
+        PeerMessage::Hello(hello) => {
+            let sender = trailer?.sender?;
+            Some(roster::member_of(hello.member).map(|it| RosterEvent::Hello(it, sender)))
+        }
+        &PeerMessage::RosterMessage(RosterMessage { is_settled, roster }) => {
+            Some((roster.parse()).map(|roster| RosterEvent::Roster { roster, is_settled }))
+        }
+        _ => None,
+    }
+}
+
 /// Converts a message for the components.
 fn event_of(message: PeerMessage<'_>) -> Option<Event> {
     use {PeerMessage as M, TerminationMessage as T};
@@ -461,6 +537,12 @@ fn event_of(message: PeerMessage<'_>) -> Option<Event> {
         M::BackupResponse(response) => Event::BackupInfo(BackupInfo::of(&response)),
         M::ServiceDigest(digest) => Event::Digest(digest),
         M::GetReady(word) => Event::GetReady(word),
+        M::ChangeRequest(request) => Event::ChangeRequest(Request::of(&request)),
+        M::ChangeAnswer(answer) => Event::ChangeAnswer {
+            correlation_id: answer.correlation_id,
+            verdict: answer.verdict,
+            text: answer.text.to_vec(),
+        },
         M::CanvassPosition(_)
         | M::RequestVote(_)
         | M::Vote(_)
@@ -470,13 +552,15 @@ fn event_of(message: PeerMessage<'_>) -> Option<Event> {
         | M::CatchupPosition(_)
         | M::StopCatchup(_)
         | M::Introduction(_)
+        | M::Hello(_)
+        | M::RosterMessage(_)
         | M::Unknown(_) => return None,
     })
 }
 
 /// Converts a message for the election. Returns `None` for other messages, such as those of backup
 /// and standby nodes.
-fn from_member(message: &PeerMessage<'_>) -> Option<FromMember> {
+fn from_member(message: &PeerMessage<'_>, stamp: Option<Stamp>) -> Option<FromMember> {
     use election as e;
     let mut catchup_endpoint = None;
     let packet = match message {
@@ -531,6 +615,7 @@ fn from_member(message: &PeerMessage<'_>) -> Option<FromMember> {
     Some(FromMember {
         packet,
         catchup_endpoint,
+        stamp,
     })
 }
 

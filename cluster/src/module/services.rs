@@ -14,6 +14,7 @@ use taranis_transport::{
 use super::{
     acks::Acks,
     awaited::{ServiceWait, Step, patience_ns},
+    change_requests::Request,
     context::{ModuleContext, SERVICES_MAX},
     error::ModuleError,
     replays::{positions, read_by},
@@ -25,6 +26,7 @@ use crate::{
     codecs::{
         CLUSTER, SessionMessage,
         digest::ServiceDigest,
+        roster::ChangeRequest,
         service::{
             CancelTimer, CloseSession, ClusterMembersQuery, JoinLog, ScheduleTimer, ServiceAck,
             ServiceTerminationPosition,
@@ -54,8 +56,7 @@ const MESSAGE_MAX: usize = 8192;
 
 sbe::dispatch! {
     schema CLUSTER;
-    /// A message from a service or a tool on the control stream. Only Taranis services send the
-    /// last three.
+    /// A message from a service or a tool on the control stream. Only Taranis sends the last four.
     pub enum FromService<'a> {
         SessionMessage<'a>,
         CloseSession,
@@ -63,6 +64,7 @@ sbe::dispatch! {
         CancelTimer,
         ServiceAck,
         ClusterMembersQuery,
+        ChangeRequest<'a>,
         ServiceDigest,
         ServiceFailure<'a>,
         SnapshotMarker,
@@ -89,6 +91,8 @@ pub(super) struct Services {
     closings: VecDeque<i64>,
     /// The unanswered membership queries from tools.
     queries: VecDeque<ClusterMembersQuery>,
+    /// The latest unanswered request to change the members. A tool repeats one that is dropped.
+    pub(super) change_request: Option<Request>,
     /// The services' digests, to be sent to the other members.
     digests: VecDeque<ServiceDigest>,
     /// Why services have stopped, by service id.
@@ -136,6 +140,7 @@ impl Connecting {
                     next_look_ns: 0,
                     closings: VecDeque::new(),
                     queries: VecDeque::new(),
+                    change_request: None,
                     digests: VecDeque::new(),
                     failures: BTreeMap::new(),
                     buffer: vec![0; MESSAGE_MAX],
@@ -178,6 +183,7 @@ impl Services {
             kept,
             closings,
             queries,
+            change_request,
             digests,
             failures,
             ..
@@ -202,6 +208,7 @@ impl Services {
                 Ok(FromService::ClusterMembersQuery(query)) if queries.len() < QUERIES_MAX => {
                     queries.push_back(query);
                 }
+                Ok(FromService::ChangeRequest(it)) => *change_request = Some(Request::of(&it)),
                 Ok(FromService::ScheduleTimer(timer)) => {
                     if let Some(kept) = kept {
                         kept.on_schedule(&timer, message.payload);

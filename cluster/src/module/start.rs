@@ -47,6 +47,7 @@ use crate::{
     quorum::Committed,
     recorded::Recorded,
     recording_log::{SnapshotSet, layout},
+    roster::{Membership, Options},
 };
 
 /// The term length assumed for a log channel that does not specify one.
@@ -474,11 +475,21 @@ impl Starting {
         let settings = self
             .context
             .election(&self.members, self.live_join_window()?);
+        let start = files.membership.take();
+        let joins_only = start.as_ref().and_then(|(_, settings)| settings.identity);
+        let can_grow = ChannelUri::parse(&self.context.log_channel)?.is_udp();
+        let membership = start.map(|(stored, wanted)| {
+            let mut options = Options::new(own.clone(), self.members.clone(), &settings);
+            (options.reach, options.can_grow) = (wanted.reach, can_grow);
+            Box::new(Membership::new(options, stored, now.mono_ns))
+        });
         let node = Node {
             aeron: self.aeron.clone(),
             context: self.context.clone(),
             own: own.clone(),
             members: self.members.clone(),
+            roster: None,
+            joins_only,
             login: self.archive.clone(),
             local_login: self.archive_context()?,
             archive: recovering.archive,
@@ -501,6 +512,7 @@ impl Starting {
             files,
             settings,
             recovered,
+            membership,
             rng,
             faults: mem::take(&mut self.faults),
         })))

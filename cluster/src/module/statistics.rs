@@ -8,9 +8,9 @@
 use std::collections::VecDeque;
 
 use taranis_runtime::clock::Now;
-use taranis_transport::client::{Adding, Aeron, ClientError, Counter};
+use taranis_transport::client::{Adding, ClientError, Counter};
 
-use super::ModuleContext;
+use super::node::Node;
 use crate::{
     codecs::ClusterTimeUnit,
     election::Common,
@@ -140,6 +140,8 @@ impl Quantity {
 #[derive(Debug)]
 pub(super) struct Statistics {
     counters: Vec<(Quantity, Adding<Counter>)>,
+    /// The ids of the members whose counters have been requested.
+    others: Vec<i32>,
     latency: CommitLatency,
     time_unit: ClusterTimeUnit,
     /// The latest snapshot, and its time in epoch milliseconds.
@@ -152,10 +154,7 @@ pub(super) struct Statistics {
 
 impl Statistics {
     /// Requests the counters from the driver.
-    pub(super) fn new(aeron: &Aeron, context: &ModuleContext, now_ns: i64) -> Self {
-        let (cluster_id, member_id) = (context.cluster_id, context.member_id);
-        let stall_ms = STALL_MIN_MS.max(context.leader_heartbeat_timeout.0 / MS);
-        let others = context.members.iter().flat_map(|all| all.others(member_id));
+    pub(super) fn new(node: &Node, now_ns: i64) -> Self {
         // Readiness depends on the first two, so they come before those that only metrics use.
         let quantities = [
             Quantity::Impaired,
@@ -165,28 +164,35 @@ impl Statistics {
             Quantity::LatencySum,
         ]
         .into_iter()
-        .chain((0..BOUNDS_NS.len()).map(Quantity::LatencyBucket))
-        .chain(others.flat_map(|it| [Quantity::Lag(it.id), Quantity::Silence(it.id)]));
-        let add = |quantity: Quantity| {
-            let (type_id, parameter, name) = quantity.describe(stall_ms);
-            let key = Key {
-                cluster_id,
-                member_id,
-                parameter,
-            };
-            let label = format!("Cluster {name} - clusterId={cluster_id}");
-            let pending = aeron.async_add_counter(type_id, &key.encode(), &label);
-            Some((quantity, Adding::Pending(pending.inspect_err(warn).ok()?)))
-        };
-        Self {
-            counters: quantities.filter_map(add).collect(),
+        .chain((0..BOUNDS_NS.len()).map(Quantity::LatencyBucket));
+        let mut statistics = Self {
+            counters: quantities.filter_map(|it| add(it, node)).collect(),
+            others: Vec::new(),
             latency: CommitLatency::new(),
-            time_unit: context.time_unit,
+            time_unit: node.context.time_unit,
             snapshot: None,
             next_search_ns: now_ns,
             start_ns: now_ns,
             leads: false,
+        };
+        statistics.set_members(node);
+        statistics
+    }
+
+    /// Adds and removes the counters of the other members, if those have changed.
+    pub(super) fn set_members(&mut self, node: &Node) {
+        let others = || node.members.others(node.own.id).map(|member| member.id);
+        if others().eq(self.others.iter().copied()) {
+            return;
         }
+        self.counters.retain(|(quantity, _)| match quantity {
+            Quantity::Lag(id) | Quantity::Silence(id) => node.members.get(*id).is_some(),
+            _ => true,
+        });
+        let added = others().filter(|id| !self.others.contains(id));
+        let quantities = added.flat_map(|id| [Quantity::Lag(id), Quantity::Silence(id)]);
+        (self.counters).extend(quantities.filter_map(|it| add(it, node)));
+        self.others = others().collect();
     }
 
     /// Samples the commit latency at the end of a duty cycle. `appended` is the position of the log
@@ -255,6 +261,21 @@ impl Statistics {
             Quantity::LatencyBucket(at) => self.latency.counts.get(at).copied().unwrap_or(0),
         }
     }
+}
+
+/// Requests a counter from the driver.
+fn add(quantity: Quantity, node: &Node) -> Option<(Quantity, Adding<Counter>)> {
+    let (cluster_id, member_id) = (node.context.cluster_id, node.context.member_id);
+    let stall_ms = STALL_MIN_MS.max(node.context.leader_heartbeat_timeout.0 / MS);
+    let (type_id, parameter, name) = quantity.describe(stall_ms);
+    let key = Key {
+        cluster_id,
+        member_id,
+        parameter,
+    };
+    let label = format!("Cluster {name} - clusterId={cluster_id}");
+    let pending = node.aeron.async_add_counter(type_id, &key.encode(), &label);
+    Some((quantity, Adding::Pending(pending.inspect_err(warn).ok()?)))
 }
 
 fn warn(error: &ClientError) {

@@ -93,7 +93,7 @@ impl Termination {
     }
 
     /// Returns the outcome of the shutdown or abort command, which depends on how many acks are
-    /// still missing. `members` is the size of the cluster.
+    /// still missing. `members` is the number of voters.
     fn outcome(&self, members: usize) -> OrderOutcome {
         match self.missing.len() {
             missing if 2 * missing >= members => OrderOutcome::EndedWithMinority,
@@ -180,7 +180,8 @@ impl Component for Terminator {
         let before = termination.step;
         let ends = termination.advance(needs)?;
         if ends && termination.is_own {
-            let outcome = termination.outcome(needs.node.members.len());
+            termination.missing.retain(|id| needs.node.is_voter(*id));
+            let outcome = termination.outcome(needs.node.voters().count());
             needs.counters.set_order_outcome(outcome);
         }
         needs.control.set(Activity::Terminated, ends);
@@ -205,7 +206,7 @@ impl Component for Terminator {
         needs: &mut TerminatorNeeds<'_>,
     ) -> Result<(), ModuleError> {
         match (event, &mut self.0) {
-            (Event::Terminate, _) => self.begin(needs.node),
+            (Event::Terminate, _) => self.begin(needs.node, needs.election),
             (Event::Termination(message), _) => self.on_message(*message, needs),
             (Event::OrderedSnapshotEnded(outcome), Some(termination)) => {
                 termination.lacks_snapshot = *outcome == OrderOutcome::Failed;
@@ -219,12 +220,14 @@ impl Component for Terminator {
 
 impl Terminator {
     /// Starts terminating all members at the end of what this leader has appended.
-    fn begin(&mut self, node: &Node) {
+    fn begin(&mut self, node: &Node, election: &Election) {
         let Some(log) = &node.log.publisher else {
             return;
         };
         let place = (log.leadership_term_id(), log.position());
         let missing = node.members.others(node.own.id).map(|member| member.id);
+        let missing =
+            missing.filter(|id| node.is_voter(*id) || election.is_heard(*id, node.now.mono_ns));
         self.0 = Some(Termination {
             is_own: true,
             ..Termination::new(place, missing.collect())

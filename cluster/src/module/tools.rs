@@ -47,8 +47,10 @@ impl Component for ToolQueries {
             let told = if query.extended {
                 let recorded = needs.node.recording.recorded();
                 let entry = |member| needs.entry(member, recorded);
-                let entries: Vec<_> = members.iter().map(entry).collect();
-                let answer = needs.extended(&query, &entries);
+                let votes = |entry: &MemberEntry<'_>| needs.node.is_voter(entry.member_id);
+                let (voters, learners): (Vec<_>, Vec<_>) =
+                    members.iter().map(entry).partition(votes);
+                let answer = needs.extended(&query, &voters, &learners);
                 needs.node.services.send_message(&answer)
             } else {
                 let answer = ClusterMembersResponse {
@@ -73,15 +75,16 @@ impl ToolQueriesNeeds<'_> {
     fn extended<'a>(
         &self,
         query: &ClusterMembersQuery,
-        entries: &'a [MemberEntry<'a>],
+        voters: &'a [MemberEntry<'a>],
+        learners: &'a [MemberEntry<'a>],
     ) -> ClusterMembersExtendedResponse<'a> {
         ClusterMembersExtendedResponse {
             correlation_id: query.correlation_id,
             current_time_ns: self.node.now.epoch_ns,
             leader_member_id: self.election.leader(),
             member_id: self.node.own.id,
-            active_members: entries.into(),
-            passive_members: [].as_slice().into(),
+            active_members: voters.into(),
+            passive_members: learners.into(),
         }
     }
 

@@ -155,6 +155,11 @@ impl Component for Transfers {
         let leads = needs.election.leads();
         match event {
             Event::LogBlocked => self.begin(None, needs),
+            &Event::Demoted { successor }
+                if leads && self.0.is_none() && needs.objection(Some(successor)).is_none() =>
+            {
+                self.begin_planned(Some(successor), needs);
+            }
             Event::HandedOver => self.take_leave(needs),
             // A leader that can still commit begins a final transfer. If there is no successor, the
             // transfer only waits for the services to process the log, and clients resend
@@ -162,7 +167,7 @@ impl Component for Transfers {
             Event::Departing => {
                 let now_ns = needs.node.now.mono_ns;
                 let can_commit =
-                    needs.node.members.len() == 1 || hears_others(needs.election, now_ns);
+                    needs.election.common().is_only_voter() || hears_others(needs.election, now_ns);
                 if leads && can_commit && needs.control.is_active() && self.0.is_none() {
                     self.begin_planned(None, needs);
                 }
@@ -269,8 +274,8 @@ impl Transfers {
             let to = to.or_else(|| favourite.filter(|_| waited_ns < NOTICE_NS));
             return needs.outbox.submit(Input::HandOver { to, log_position });
         }
-        let (ids, common) = (settings.members.iter(), needs.election.common());
-        let reports = ids.filter_map(|id| Some((id, common.evidence_of(*id)?.position)));
+        let (ids, common) = (needs.election.other_voters(), needs.election.common());
+        let reports = ids.filter_map(|id| Some((id, common.evidence_of(id)?.position)));
         let reports: Vec<String> = reports
             .map(|(id, position)| format!("member {id} has {position}"))
             .collect();
@@ -296,7 +301,7 @@ impl TransfersNeeds<'_> {
 
     /// Returns the eligible Taranis member with the highest log position.
     fn favourite(&self) -> Option<i32> {
-        let members = self.election.settings().members.iter().copied();
+        let members = self.election.other_voters();
         let heard = members.filter(|id| self.objection(Some(*id)).is_none());
         let known = heard.filter_map(|id| Some((id, self.election.common().evidence_of(id)?)));
         let ours = known.filter(|(_, evidence)| evidence.protocol_version != PROTOCOL_JAVA);
@@ -316,7 +321,8 @@ pub(super) fn objection(
     match to {
         _ if control.state() != ModuleState::Active => Some("the cluster is not ACTIVE"),
         Some(id) if id == own => Some("it is already the leader"),
-        Some(id) if !settings.members.contains(&id) => Some("there is no such member"),
+        Some(id) if election.common().index_of(id).is_none() => Some("there is no such member"),
+        Some(id) if !election.common().is_voter(id) => Some("that member is a learner"),
         Some(id) if appointed.is_some_and(|appointed| appointed != id) => {
             Some("cluster.appointed_leader_id names another")
         }
@@ -328,12 +334,7 @@ pub(super) fn objection(
 }
 
 fn hears_others(election: &Election, now_ns: i64) -> bool {
-    let settings = election.settings();
-    let mut others = settings
-        .members
-        .iter()
-        .filter(|id| **id != settings.member_id);
-    others.any(|id| election.is_heard(*id, now_ns))
+    (election.other_voters()).any(|id| election.is_heard(id, now_ns))
 }
 
 #[cfg(test)]

@@ -62,5 +62,6 @@ macro_rules! added_sections {
 
 added_sections! {
     admin: crate::admin::AdminSettings,
+    membership: crate::roster::MembershipSettings,
     tuning: super::tuning::TuningSettings,
 }

@@ -1,17 +1,18 @@
 //! The factory that builds agents from settings and an `Environment`. It accesses files, the clock
 //! and the process only through that environment, and the network only if that is not simulated.
 
-use std::io;
+use std::{io, path::Path};
 
 use taranis_archive::{
     client::ArchiveContext,
     conductor::{ArchiveSetup, SetupError},
+    secret_rng::system_key,
 };
 use taranis_runtime::{
     agent::Agent,
     config::Settings,
     halt::Halt,
-    io::Durability,
+    io::{Disk, Durability},
     mem::{dir_lock::Predecessors, mark_file::MarkRelay},
 };
 use taranis_transport::{
@@ -307,4 +308,27 @@ pub(crate) fn client_context(settings: &NodeSettings, name: &str) -> Context {
         client_name: name.to_owned(),
         ..Context::new(settings.aeron_dir())
     }
+}
+
+/// Opens the consensus module's files.
+pub(super) fn module_files(
+    settings: &NodeSettings,
+    environment: &mut Environment,
+    archive_directory: Option<&Path>,
+) -> Result<ModuleFiles, NodeError> {
+    let (context, membership) = (&settings.cluster.context, &settings.added.membership);
+    if let Some(fault) = membership.contradictions(context).first() {
+        return Err(ModuleError::Contradiction(format!("membership.{fault}")).into());
+    }
+    // The kernel's entropy keeps the incarnations of two processes with one seed apart.
+    let random = |disk: &dyn Disk| {
+        let key = system_key(disk).unwrap_or_default();
+        environment.rng.u64(..) ^ u64::from_le_bytes(key.first_chunk().copied().unwrap_or_default())
+    };
+    Ok(ModuleFiles::open_for(
+        &mut *environment.disk,
+        (&context.dir, archive_directory),
+        settings.archive.storage.file_sync_level,
+        (membership, random),
+    )?)
 }

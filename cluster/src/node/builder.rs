@@ -35,7 +35,6 @@ use super::{
 use crate::{
     identity::IdentityFiles,
     login::Credentials,
-    module::ModuleFiles,
     service::{ClusteredService, ServiceContext},
 };
 
@@ -353,12 +352,8 @@ impl NodeBuilder {
         let guards =
             (self.security).take_cluster(settings, &mut self.environment, &mut self.agents)?;
         let settings = settings.filled();
-        let files = ModuleFiles::open_with_archive(
-            &mut *self.environment.disk,
-            &settings.cluster.context.dir,
-            self.archive_directory.as_deref(),
-            settings.archive.storage.file_sync_level,
-        )?;
+        let archive_directory = self.archive_directory.as_deref();
+        let files = agents::module_files(&settings, &mut self.environment, archive_directory)?;
         let made = agents::module(
             &settings,
             &mut self.environment,

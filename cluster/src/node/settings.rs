@@ -204,6 +204,9 @@ impl NodeSettings {
             ProcessRole::Backup => {}
             ProcessRole::Node => {
                 faults.extend(self.cluster.contradictions());
+                let membership = self.added.membership.contradictions(&self.cluster.context);
+                let placed = |fault| ConfigError::Contradiction(format!("membership.{fault}"));
+                faults.extend(membership.into_iter().map(placed));
                 faults.extend(self.cluster.check_sessions(&self.driver).err());
                 let access = &self.archive.access;
                 if access.users.is_some() && access.credentials.as_bytes().is_empty() {

@@ -14,6 +14,7 @@
 //! footer, so it never sees the entries that Taranis adds after it.
 
 mod cache;
+mod format;
 
 use std::{
     io,
@@ -22,7 +23,10 @@ use std::{
 
 use taranis_runtime::io::{BlockingOps, Completion, Disk, Durability, FileOps};
 
-pub(crate) use self::cache::PageCache;
+pub(crate) use self::{
+    cache::PageCache,
+    format::{Format, NEEDS_ROSTER},
+};
 use crate::{
     election::{NodeStateEntry, Outcome, Ticket, Truncation},
     file_writer::{FileWriter, Step, WriteFailed, write_again},
@@ -32,7 +36,6 @@ use crate::{
 /// The file's name in the cluster directory.
 pub(crate) const FILE_NAME: &str = "node-state.dat";
 const LENGTH: usize = 1 << 20;
-const VERSION: i32 = 3 << 8;
 const SCHEMA: u16 = 112;
 const SCHEMA_VERSION: u16 = 10;
 const CANDIDATE_TERM: u16 = 301;
@@ -91,6 +94,10 @@ struct Candidate {
 pub(crate) struct NodeState {
     writer: FileWriter<(Ticket, PendingWrite)>,
     durability: Durability,
+    /// The format in which a missing file is created.
+    format: Format,
+    /// The format of the file at startup.
+    format_found: Option<Format>,
     /// The candidate term as it will be once all queued writes have completed.
     candidate: Candidate,
     entry: Option<NodeStateEntry>,
@@ -118,8 +125,10 @@ impl NodeState {
     /// state.
     ///
     /// A node that does not sync its writes is also impaired unless `cache` is the page cache that
-    /// it used before. It may have lost votes and log data that other members rely on.
-    pub(crate) fn open(
+    /// it used before. It may have lost votes and log data that other members rely on. In the
+    /// `Roster` format, this file is synced whatever the `durability` of the log.
+    pub(crate) fn open_as(
+        format: Format,
         disk: &mut dyn Disk,
         directory: &Path,
         durability: Durability,
@@ -141,13 +150,20 @@ impl NodeState {
             what,
         };
         let mut read = file.as_deref().map(decode).transpose().map_err(bad)?;
+        let format_found = file.as_deref().and_then(|it| Format::of(i32_at(it, 0)?));
+        let log_durability = durability;
+        let durability = match (format, format_found) {
+            (Format::Static, Some(Format::Roster)) => return Err(bad((0, NEEDS_ROSTER))),
+            (Format::Static, _) => log_durability,
+            (Format::Roster, _) => Durability::OnDisk,
+        };
         let mut lost = None;
         // Update the file only if its footer is at the usual offset. Otherwise the bytes where
         // Taranis writes may belong to other entries.
         let file = file.filter(|file| matches!(entry_at(file, FOOTER_AT), Ok((FOOTER, _))));
         if let (Some(mut file), Some((_, entry))) = (file, &mut read) {
             let stored = cache_of(&file);
-            if durability == Durability::Taken && !cache.is_trusted_after(stored, directory) {
+            if log_durability == Durability::Taken && !cache.is_trusted_after(stored, directory) {
                 lost = Some(stored.into_lost());
                 let before = entry.unwrap_or(NodeStateEntry::ABSENT);
                 *entry = Some(NodeStateEntry {
@@ -175,6 +191,8 @@ impl NodeState {
         Ok(Self {
             writer: FileWriter::new(directory.to_path_buf(), FILE_NAME),
             durability,
+            format,
+            format_found,
             candidate,
             entry,
             cache,
@@ -182,6 +200,21 @@ impl NodeState {
             exists: read.is_some(),
             recovered,
         })
+    }
+
+    #[cfg(test)]
+    pub(crate) fn open(
+        disk: &mut dyn Disk,
+        directory: &Path,
+        durability: Durability,
+        cache: PageCache,
+    ) -> Result<Self, NodeStateError> {
+        Self::open_as(Format::Static, disk, directory, durability, cache)
+    }
+
+    /// Returns the format that the file had at startup, or `None` if there was no file.
+    pub(crate) const fn format_found(&self) -> Option<Format> {
+        self.format_found
     }
 
     /// Returns the state that was read at startup, or `None` if there was no file.
@@ -279,13 +312,10 @@ impl NodeState {
             };
         }
         self.exists = true;
-        Step::Replace {
-            image: encode(
-                &self.candidate,
-                self.entry.as_ref(),
-                self.lost.unwrap_or(self.cache),
-            ),
-        }
+        let cache = self.lost.unwrap_or(self.cache);
+        let mut image = encode(&self.candidate, self.entry.as_ref(), cache);
+        image[..4].copy_from_slice(&self.format.version().to_le_bytes());
+        Step::Replace { image }
     }
 }
 
@@ -305,7 +335,7 @@ impl Candidate {
 
 fn encode(candidate: &Candidate, entry: Option<&NodeStateEntry>, cache: PageCache) -> Vec<u8> {
     let mut file = Vec::with_capacity(LENGTH);
-    file.extend(VERSION.to_le_bytes());
+    file.extend(Format::Static.version().to_le_bytes());
     file.extend([0; 4]);
     file.extend(header(CANDIDATE_LENGTH, CANDIDATE_TERM));
     file.extend(candidate.encode());
@@ -381,10 +411,8 @@ type Bad = (usize, &'static str);
 
 /// Decodes the candidate term, and the Taranis entry if the file has one.
 fn decode(file: &[u8]) -> Result<(Candidate, Option<NodeStateEntry>), Bad> {
-    let major = i32_at(file, 0).ok_or((0, "the file is empty; expected a version"))? >> 16;
-    if major != 0 {
-        return Err((0, "unsupported major version; expected 0"));
-    }
+    let version = i32_at(file, 0).ok_or((0, "the file is empty; expected a version"))?;
+    Format::of(version).ok_or((0, "unsupported major version; expected 0 or 1"))?;
     let mut candidate = None;
     let mut at = FIRST_AT;
     loop {

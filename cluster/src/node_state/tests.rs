@@ -103,7 +103,9 @@ fn a_damaged_file_is_refused_with_path_and_place() {
         empty.contains("node-state.dat: byte 0: the file is empty"),
         "{empty}"
     );
-    let major = refusal(|file| file[2] = 1);
+    let roster = refusal(|file| file[2] = 1);
+    assert!(roster.contains("has used a roster"), "{roster}");
+    let major = refusal(|file| file[2] = 2);
     assert!(
         major.contains("byte 0: unsupported major version"),
         "{major}"

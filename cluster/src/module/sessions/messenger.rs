@@ -42,6 +42,10 @@ impl Messenger {
         &self.settings
     }
 
+    pub(super) fn set_ingress_endpoints(&mut self, endpoints: String) {
+        self.settings.ingress_endpoints = endpoints;
+    }
+
     pub(super) const fn aeron(&self) -> &Aeron {
         &self.aeron
     }

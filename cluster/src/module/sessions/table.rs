@@ -138,6 +138,11 @@ impl Sessions {
         self.upkeep.timed_out()
     }
 
+    /// Sets the members' endpoints that later redirects and `NewLeaderEvent`s list.
+    pub(in crate::module) fn set_ingress_endpoints(&mut self, endpoints: String) {
+        self.messenger.set_ingress_endpoints(endpoints);
+    }
+
     /// Drains the queued errors. The caller must check each with [`SessionFault::ends_leadership`].
     pub fn take_faults(&mut self) -> impl Iterator<Item = SessionFault> + '_ {
         self.messenger.take_faults()

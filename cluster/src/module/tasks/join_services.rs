@@ -83,7 +83,7 @@ impl JoinServices {
     pub(super) fn has_timed_out(&self, node: &Node) -> bool {
         let timeouts_ns = node.context.leader_heartbeat_timeout.0 * ALONE_TIMEOUTS;
         let waited_ns = self.requested_ns.map_or(0, |at| node.now.mono_ns - at);
-        let has_others = node.members.iter().count() > 1;
+        let has_others = node.voters().count() > 1;
         has_others && node.services.read_from_archive() && waited_ns > timeouts_ns
     }
 }

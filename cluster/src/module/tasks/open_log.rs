@@ -54,7 +54,7 @@ impl OpenLog {
                 if let Some(publication) = pending.poll()? {
                     let log_session_id = publication.session_id();
                     node.log.tags = Some(*tags);
-                    node.log.followers = destinations(node)?;
+                    node.log.followers = Destinations::of(node.log_destinations()?);
                     node.log.publication = Some(publication);
                     return Ok(Progress::Done(Outcome::Published { log_session_id }));
                 }
@@ -69,7 +69,7 @@ fn add(node: &Node, shape: Option<LogShape>, position: i64) -> Result<Step, Modu
         channel: node.aeron.next_correlation_id(),
         entity: node.aeron.next_correlation_id(),
     };
-    let is_alone = node.members.len() == 1;
+    let is_alone = node.voters().count() == 1;
     let at = (shape, position);
     let channel = channels::log_publication(&node.context, &node.own, tags, at, is_alone)?;
     let stream_id = node.context.log_stream_id;
@@ -77,21 +77,4 @@ fn add(node: &Node, shape: Option<LogShape>, position: i64) -> Result<Step, Modu
         .aeron
         .async_add_exclusive_publication(&channel, stream_id)?;
     Ok(Step::Add(tags, pending))
-}
-
-fn destinations(node: &Node) -> Result<Destinations, ModuleError> {
-    let log_channel = &node.context.log_channel;
-    if !channels::is_log_mdc(&taranis_transport::uri::ChannelUri::parse(log_channel)?) {
-        return Ok(Destinations::default());
-    }
-    let others = node.members.others(node.own.id);
-    let channels: Result<Vec<_>, ModuleError> = others
-        .map(|member| {
-            Ok((
-                member.id,
-                channels::log_destination(log_channel, &member.log)?,
-            ))
-        })
-        .collect();
-    Ok(Destinations::of(channels?.into_iter()))
 }

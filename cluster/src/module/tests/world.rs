@@ -75,6 +75,8 @@ impl World {
             aeron: aeron.clone(),
             own: members.get(0).unwrap().clone(),
             members,
+            roster: None,
+            joins_only: None,
             context,
             archive: ArchiveLink::new(session),
             login: crate::login::ArchiveLogin::default(),

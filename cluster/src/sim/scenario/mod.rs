@@ -10,6 +10,7 @@ mod cuts;
 mod disks;
 mod installs;
 mod kills;
+mod member_changes;
 mod mistakes;
 mod overruns;
 mod purges;
@@ -47,12 +48,14 @@ use super::{
     observer::{Observer, WATCHED},
     options::Options,
     plan::Plan,
+    roster::{Operator, found},
     stray,
     timer_workload::TimerWorkload,
 };
 use crate::{
     demo::{Sizes, bids::Bids, verify::verify, workload::Workload},
     node::Members,
+    roster::Mode,
 };
 
 /// The timeout of each wait in the scenario, in virtual time.
@@ -127,6 +130,10 @@ fn run_scenario(mut scenario: Scenario<'_>) -> Result<Outcome, SimError> {
     let (Options { bids, members, .. }, plan) = (*scenario.options, scenario.plan);
     scenario.wait("a leader", |scenario| scenario.observer.leader().is_some())?;
     let election_ns = scenario.simulation.now_ns();
+    let has_roster = member_changes::has_roster(scenario.options);
+    if has_roster {
+        scenario.wait("all members to vote", |scenario| scenario.all(|_| true))?;
+    }
     if let Some(overrun) = Overrun::of(scenario.options, &plan) {
         overrun.inject(&mut scenario)?;
     }
@@ -141,6 +148,9 @@ fn run_scenario(mut scenario: Scenario<'_>) -> Result<Outcome, SimError> {
     // Each fault gets a share of the remaining bids, and so does the final fault-free phase. The
     // disk fault's share is large enough to fill a segment.
     let shares = |eighths: usize| sent + (bids - sent) * eighths / 8;
+    if has_roster && members > 2 {
+        member_changes::inject(&mut scenario, shares(1))?;
+    }
     if let Some(trouble) = plan.trouble.filter(|_| members > 2) {
         trouble.inject(&mut scenario, shares(5))?;
     }
@@ -182,6 +192,7 @@ struct Scenario<'o> {
     /// The members' machines, followed by the client's.
     machines: Vec<Machine>,
     observer: Observer,
+    operator: Operator,
     heard: Receiver<ClientEvent>,
     orders: Sender<ClientCommand>,
     /// The total number of bids that the client may send so far.
@@ -233,6 +244,7 @@ impl<'o> Scenario<'o> {
             members: configs::members(options.members),
             machines,
             observer: Observer::new(options.members, options.application.counters),
+            operator: Operator::new(),
             heard,
             orders,
             allowed: 0,
@@ -246,6 +258,10 @@ impl<'o> Scenario<'o> {
             done: None,
             sessions_lost: Vec::new(),
         };
+        if member_changes::has_roster(options) {
+            let (host, random) = (scenario.machines[0].host, options.seed ^ KILLS);
+            found(&mut scenario.simulation, host, &scenario.members, random);
+        }
         for member in 0..options.members {
             scenario.start(member)?;
         }
@@ -270,6 +286,10 @@ impl<'o> Scenario<'o> {
         if Overrun::of(self.options, &self.plan).is_some() {
             Overrun::shorten_log_terms(&mut settings);
         }
+        let has_roster = member_changes::has_roster(self.options);
+        if has_roster {
+            settings.added.membership.mode = Mode::Roster;
+        }
         let storage = &mut settings.archive.storage;
         storage.file_sync_level = self.plan.sync_level();
         storage.catalog_file_sync_level = storage.file_sync_level;
@@ -289,6 +309,9 @@ impl<'o> Scenario<'o> {
         let machine = &mut self.machines[member];
         machine.start(&mut self.simulation, &settings, |parts| {
             machine::add_member(parts, &settings, service)?;
+            if has_roster {
+                self.operator.attach(parts, &settings)?;
+            }
             if self.bug == Some(Bug::StrayRecordings) {
                 stray::add_recorder(parts, &settings)?;
             }
@@ -368,6 +391,7 @@ impl<'o> Scenario<'o> {
         self.wait("a restarted member to catch up", |scenario| {
             let shown = scenario.observer.shown(member);
             shown.is_some_and(|shown| shown.is_settled() && shown.service.count >= goal)
+                && scenario.do_all_vote()
         })
     }
 
@@ -449,8 +473,14 @@ impl<'o> Scenario<'o> {
         }
     }
 
+    /// Returns whether all members vote, and `is_so` holds for each.
     fn all(&mut self, is_so: impl Fn(super::observer::MemberState) -> bool) -> bool {
         (0..self.options.members).all(|member| self.observer.shown(member).is_some_and(&is_so))
+            && self.do_all_vote()
+    }
+
+    fn do_all_vote(&self) -> bool {
+        !member_changes::has_roster(self.options) || member_changes::do_all_vote(self)
     }
 
     fn faults(&mut self) -> String {

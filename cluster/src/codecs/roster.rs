@@ -1,0 +1,60 @@
+//! The messages of membership changes (09 §19.4 K). Aeron has none of them.
+
+use taranis_runtime::sbe;
+
+use super::CLUSTER;
+
+sbe::messages! {
+    schema CLUSTER;
+
+    /// The announcement of a node that knows no leader. Its incarnation and its stamp are in the
+    /// trailer. A node with a newer roster answers with that.
+    Hello<'a> = 1010, block 0 {
+        ;
+        /// The sender's id and endpoints, as in `cluster.members`.
+        member: &'a str,
+    }
+
+    /// The sender's roster.
+    RosterMessage<'a> = 1011, block 4 {
+        /// Whether the sender leads, and a majority of the voters has stored this roster.
+        is_settled: bool,
+        ;
+        roster: &'a str,
+    }
+
+    /// An operator's request to change the members. A tool sends it on the control stream until
+    /// the answer is final, and a follower passes it on to its leader.
+    ChangeRequest<'a> = 1012, block 16 {
+        correlation_id: i64,
+        /// The follower that has passed the request on.
+        via_member_id: Option<i32>,
+        /// Whether an earlier answer to this request was `Accepted`.
+        is_accepted: bool,
+        ;
+        /// One change on each line.
+        changes: &'a str,
+    }
+
+    /// The answer to a [`ChangeRequest`], which takes the same way back.
+    ChangeAnswer<'a> = 1014, block 12 {
+        correlation_id: i64,
+        verdict: ChangeVerdict,
+        ;
+        text: &'a [u8],
+    }
+}
+
+sbe::enums! {
+    /// The state of a request to change the members.
+    pub enum ChangeVerdict {
+        /// The changes have taken effect.
+        Done = 0,
+        /// The changes are accepted, and have not taken effect yet.
+        Accepted = 1,
+        /// The request cannot be judged now.
+        Later = 2,
+        /// The request has changed nothing.
+        Refused = 3,
+    }
+}

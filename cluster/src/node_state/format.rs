@@ -1,0 +1,43 @@
+//! The version at the start of `node-state.dat`.
+
+use std::{io, path::Path};
+
+use taranis_runtime::io::Disk;
+
+use super::FILE_NAME;
+
+/// Why a node with static members refuses the files of a node that has used a roster.
+pub(crate) const NEEDS_ROSTER: &str = "this node has used a roster; expected \
+    `membership.mode = \"roster\"`. To return to static members, run `taranis cluster static` on \
+    every stopped member";
+
+/// The format of the file. The two differ only in the major version.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Format {
+    /// Aeron's format.
+    Static,
+    /// The format of a node with a roster, which syncs every vote (09 §19.4 K 1). Aeron and older
+    /// releases refuse it, because they would count a quorum of the wrong members.
+    Roster,
+}
+
+impl Format {
+    pub(super) const fn version(self) -> i32 {
+        match self {
+            Self::Static => 3 << 8,
+            Self::Roster => 1 << 16 | 3 << 8,
+        }
+    }
+
+    pub(super) fn of(version: i32) -> Option<Self> {
+        let all = [Self::Static, Self::Roster];
+        (all.into_iter()).find(|format| format.version() >> 16 == version >> 16)
+    }
+
+    /// Changes the format of the existing file in a cluster directory. This function blocks.
+    pub(crate) fn store(self, disk: &mut dyn Disk, directory: &Path) -> io::Result<()> {
+        let path = directory.join(FILE_NAME);
+        disk.write_at(&path, 0, &self.version().to_le_bytes())?;
+        disk.sync(&path)
+    }
+}

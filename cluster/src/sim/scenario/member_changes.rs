@@ -1,0 +1,104 @@
+//! Membership changes under load, with a kill in the middle (09 §19.4 K). A run that has them uses a
+//! roster from its start, so all its other faults meet the roster too.
+
+use super::Scenario;
+use crate::{
+    roster::{Change, Stored},
+    sim::{error::SimError, options::Options, roster::stored_on},
+};
+
+/// Every seed from this one on uses a roster. Of the lower ones, two in nine do.
+const ALWAYS_FROM: u64 = 1_000;
+/// The kill comes within this time after a request.
+const KILL_WITHIN_NS: u64 = 60_000_000;
+
+pub(super) fn has_roster(options: &Options) -> bool {
+    options.seed >= ALWAYS_FROM || matches!(options.seed % 9, 4 | 7)
+}
+
+/// Takes a random member out of the voters and back, while the client sends requests (bids) up to
+/// a total of `bids`. The member is demoted and promoted, or removed and added again.
+pub(super) fn inject(scenario: &mut Scenario<'_>, bids: usize) -> Result<(), SimError> {
+    scenario.wait_for_followers()?;
+    scenario.observer.rules.release_leader();
+    let member = scenario.rng.usize(..scenario.options.members);
+    let endpoints = scenario.members.iter().nth(member).cloned();
+    let endpoints = endpoints.expect("each machine has a member");
+    let (id, kills_first) = (endpoints.id, scenario.rng.bool());
+    scenario.let_send(scenario.allowed.midpoint(bids));
+    let back = if scenario.rng.bool() {
+        change(scenario, Change::Demote(id), kills_first.then_some(member))?;
+        Change::Promote(id)
+    } else {
+        // The member's process is expected to end.
+        let process = scenario.machines[member].process.take();
+        change(scenario, Change::Remove(id), kills_first.then_some(member))?;
+        scenario.wait("a removed member to stop", |scenario| {
+            process.is_none_or(|process| !scenario.simulation.is_alive(process))
+        })?;
+        scenario.observer.on_kill(member);
+        if scenario.rng.bool() {
+            scenario.machines[member].wipe(&mut scenario.simulation);
+        }
+        scenario.start(member)?;
+        Change::AddVoter(endpoints)
+    };
+    scenario.let_send(bids);
+    change(scenario, back, (!kills_first).then_some(member))?;
+    scenario.wait_for_bids("bids during a change of members", bids)?;
+    scenario.wait_for_all("all members to vote again")
+}
+
+/// Requests a change until it has taken effect. If `spared` is given, another member than that one
+/// is killed and restarted meanwhile.
+fn change(
+    scenario: &mut Scenario<'_>,
+    change: Change,
+    spared: Option<usize>,
+) -> Result<(), SimError> {
+    let changes = [change];
+    scenario.operator.begin(&changes);
+    let mut is_done = false;
+    let mut poll = |scenario: &mut Scenario<'_>| {
+        let now_ns = scenario.simulation.now_ns();
+        match scenario.operator.poll(now_ns).filter(|_| !is_done) {
+            Some(true) => is_done = true,
+            // An answer may be lost, and a removal is then refused because it has taken effect.
+            Some(false) if scenario.operator.text.contains("there is no member") => is_done = true,
+            // The members' condition may be the reason, and an operator would try again.
+            Some(false) => scenario.operator.begin(&changes),
+            None => {}
+        }
+        is_done
+    };
+    if let Some(spared) = spared {
+        let kill_ns = scenario.simulation.now_ns() + scenario.rng.u64(..KILL_WITHIN_NS);
+        scenario.wait("the time of a kill", |scenario| {
+            poll(scenario);
+            scenario.simulation.now_ns() >= kill_ns
+        })?;
+        let members = scenario.options.members;
+        let victim = (spared + scenario.rng.usize(1..members)) % members;
+        scenario.kill(victim)?;
+        scenario.start(victim)?;
+    }
+    scenario.wait("a change of members", poll)
+}
+
+/// Returns whether each member is a voter in the roster of every member.
+pub(super) fn do_all_vote(scenario: &Scenario<'_>) -> bool {
+    let machines = &scenario.machines[..scenario.options.members];
+    let stored = machines
+        .iter()
+        .map(|it| stored_on(&scenario.simulation, it.host));
+    let Some(stored) = stored.collect::<Option<Vec<Stored>>>() else {
+        return false;
+    };
+    stored.iter().all(|one| {
+        one.roster().is_some_and(|roster| {
+            let mut all = (0..).zip(&stored);
+            roster.voters().count() == stored.len()
+                && all.all(|(id, it)| roster.names(id, it.incarnation))
+        })
+    })
+}

@@ -1,0 +1,63 @@
+//! Randomised model tests of membership changes (09 §19.4 K). `TARANIS_WALKS` sets their number, as
+//! for `walks`.
+
+use taranis_cluster::model_test::rosters::{Flaw, RosterPlan, replay, run};
+use taranis_runtime::testing::skip::say;
+
+use crate::walks::walks;
+
+fn plan(is_harsh: bool, flaw: Option<Flaw>) -> RosterPlan {
+    let mut plan = RosterPlan::default();
+    (plan.is_harsh, plan.flaw) = (is_harsh, flaw);
+    plan
+}
+
+fn assert_no_violation(plan: &RosterPlan) {
+    let report = run(plan, 0, walks());
+    say(&format!("{plan:?}: {report:?}"));
+    if let Some((seed, violation)) = report.broken.first() {
+        let trace = replay(plan, *seed);
+        let from = trace.len().saturating_sub(160);
+        panic!("seed {seed}: {violation}\n{}", trace[from..].join("\n"));
+    }
+    let walks = report.walks;
+    assert!(
+        report.converged > walks / 2
+            && report.voter_changes > walks
+            && report.power_failures > walks / 4
+            && report.departures > walks / 4
+            && (plan.is_harsh || report.wipes > walks / 4),
+        "walks in which nothing happens show nothing: {report:?}"
+    );
+}
+
+#[test]
+fn changing_members_lose_nothing_and_reach_their_wanted_roles_09_19_4_k() {
+    assert_no_violation(&plan(false, None));
+}
+
+#[test]
+fn changing_members_survive_one_power_failure_at_a_time_09_19_4_k() {
+    assert_no_violation(&plan(true, None));
+}
+
+/// Random walks find the other flaws too rarely, so `model_test/rosters/scripts.rs` shows those.
+#[test]
+fn walks_fail_without_each_rule_09_19_4_k() {
+    for (flaw, is_harsh) in [
+        (Flaw::UsedBeforeStored, true),
+        (Flaw::OnlyLeadersSpread, true),
+        (Flaw::LearnersCount, false),
+        (Flaw::TwoVotersAtOnce, false),
+        (Flaw::NewVotersUnchecked, true),
+        (Flaw::IncarnationKept, false),
+        (Flaw::ImpairedVotesAlone, true),
+    ] {
+        let report = run(&plan(is_harsh, Some(flaw)), 0, 2_000);
+        let Some(&(seed, violation)) = report.broken.first() else {
+            panic!("no walk fails with {flaw:?}");
+        };
+        say(&format!("{flaw:?}: seed {seed}: {violation}"));
+        assert_eq!(run(&plan(is_harsh, None), seed, 1).broken, [], "{flaw:?}");
+    }
+}
