@@ -76,6 +76,11 @@ impl<'a> Launch<'a> {
     pub(super) fn start(mut self, stage: Stage) -> Result<Option<Contender>, BenchError> {
         let client = match (stage, self.system) {
             (Stage::Cluster(sync_level), System::Machine) => Some(self.bare_cluster(sync_level)?),
+            (Stage::Roster, System::Machine) => Some(self.bare_cluster(0)?),
+            (Stage::Roster, _) => {
+                let (aeron, disk) = (self.place.join("aeron"), self.disk.join("files"));
+                Some(self.own("roster", &[&text(&aeron), &text(&disk)]))
+            }
             (Stage::Embedded, _) | (_, System::Machine) => Some(self.own_client()),
             (Stage::Drivers, _) => self.driver()?,
             (Stage::Archives, _) => self.archive()?,

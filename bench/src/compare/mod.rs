@@ -17,6 +17,7 @@ mod memory;
 mod outcome;
 mod profile;
 mod programs;
+mod roster_rows;
 mod rows;
 mod sample;
 mod session;

@@ -2,6 +2,7 @@
 
 use super::{
     outcome::Column::{self, Baseline, Machine, Reference},
+    roster_rows::{change, learner},
     system::Entrant,
     target::{
         Against::{BetterPeer, Nothing, PeersInEveryRound, The},
@@ -47,6 +48,8 @@ pub(super) enum Stage {
     SpinningNode,
     /// A three-node cluster with the given archive file sync level.
     Cluster(u32),
+    /// A cluster with a roster, which the client starts anew for each measurement.
+    Roster,
 }
 
 /// The kind of result that a scenario reports.
@@ -138,7 +141,7 @@ const NO_OTHER_SESSION: &[Entrant] = &[Entrant {
 const SPINNING: &str = "invoked, spinning";
 
 /// All scenarios.
-pub(super) static ROWS: [Row; 33] = [
+pub(super) static ROWS: [Row; 42] = [
     Row::new(
         "udp-1344",
         "UDP, 1,344 B",
@@ -436,6 +439,15 @@ pub(super) static ROWS: [Row; 33] = [
         "outage rate=1000 size=32 steady_ms=2000",
     )
     .with_metric(Metric::Outage),
+    learner("learner-far", "cluster, 1,000/s, beside a learner 100 ms away", "learner case=far rate=1000 size=32 steady_ms=4000"),
+    learner("learner-stopped", "cluster, 1,000/s, beside a stopped learner", "learner case=stopped rate=1000 size=32 steady_ms=4000"),
+    change("change-add", "longest wait while a learner is added", "change case=add rate=1000 size=32"),
+    change("change-promote", "longest wait while a learner is promoted", "change case=promote rate=1000 size=32"),
+    change("change-demote", "longest wait while a follower is demoted", "change case=demote rate=1000 size=32"),
+    change("change-remove", "longest wait while a follower is removed", "change case=remove rate=1000 size=32"),
+    change("change-replace", "longest wait while a follower is replaced", "change case=replace rate=1000 size=32"),
+    change("change-replace-leader", "longest wait while the leader is replaced", "change case=replace-leader rate=1000 size=32"),
+    change("change-move", "longest wait while a follower is moved", "change case=move rate=1000 size=32"),
     Row::new(
         "durable-1000",
         "cluster on disk (level 2), 32 B, 1,000/s",

@@ -29,12 +29,13 @@ const QUICK: &str = "warmup_ms=50 steady_ms=100";
 /// measured.
 const WARM_UP: &str = "throughput size=32 warmup_ms=0 steady_ms=1000";
 const FIRST_STREAM: i32 = 1_001;
-const STAGES: [Stage; 6] = [
+const STAGES: [Stage; 7] = [
     Stage::SpinningNode,
     Stage::Embedded,
     Stage::Drivers,
     Stage::Archives,
     Stage::Cluster(0),
+    Stage::Roster,
     Stage::Cluster(2),
 ];
 

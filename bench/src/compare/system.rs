@@ -32,7 +32,7 @@ impl System {
     /// turns in going first, so that a drift of the machine favours neither.
     pub(super) fn all(stage: Stage, round: usize) -> Vec<Self> {
         let mut all = vec![Self::Taranis];
-        if stage != Stage::Embedded {
+        if !matches!(stage, Stage::Embedded | Stage::Roster) {
             all.insert(1 - round % 2, Self::Baseline);
         }
         all.push(Self::Machine);
@@ -41,7 +41,7 @@ impl System {
                 all.extend([Self::C, Self::COurClient, Self::Java, Self::JavaOurClient]);
             }
             Stage::Archives | Stage::Cluster(_) => all.push(Self::JavaOurClient),
-            Stage::Embedded | Stage::SpinningNode => {}
+            Stage::Embedded | Stage::SpinningNode | Stage::Roster => {}
         }
         all
     }

@@ -62,7 +62,7 @@ impl Responses {
     }
 }
 
-struct ClusterBenchmark {
+pub(super) struct ClusterBenchmark {
     session: ClusterSession,
     now: Now,
     last_send_ns: i64,
@@ -114,7 +114,7 @@ fn lines() -> Result<Receiver<String>, BenchError> {
 }
 
 impl ClusterBenchmark {
-    fn connect(site: &Site, endpoints: &str) -> Result<Self, BenchError> {
+    pub(super) fn connect(site: &Site, endpoints: &str) -> Result<Self, BenchError> {
         let mut driver = invoked::driver(site, &["driver.term_buffer_length=4m"])?;
         let client = invoked::client(site)?;
         let context = ClusterContext {
@@ -188,7 +188,7 @@ impl ClusterBenchmark {
     fn measure(&mut self, command: &Command) -> Result<String, BenchError> {
         match command.program {
             Program::Throughput => self.flood(command.plan),
-            Program::Outage => self.outage(command.plan),
+            Program::Outage => self.outage(command.plan, || true),
             Program::NodeCycles => {
                 let file = self.cycles_file.clone();
                 node_cycles::measure(&file, command.plan, || self.keep_session())
@@ -241,7 +241,7 @@ impl ClusterBenchmark {
 
     /// Measures latency at a fixed rate, from each message's scheduled send time to the response
     /// that follows its commit.
-    fn round_trips(&mut self, plan: TimedPlan) -> Result<String, BenchError> {
+    pub(super) fn round_trips(&mut self, plan: TimedPlan) -> Result<String, BenchError> {
         let (mut message, mut trips) = (Message::of(plan.longest()), Trips::new());
         let (warm_ns, end_ns) = (plan.warmup_ns, plan.warmup_ns + plan.steady_ns);
         let (first, mut taken, mut is_steady) = (self.next, self.responses(), false);
@@ -331,8 +331,12 @@ impl ClusterBenchmark {
     }
 
     /// Measures the longest gap between responses while the parent process kills the leader.
-    /// Messages that were offered to the dead leader are not resent.
-    fn outage(&mut self, plan: TimedPlan) -> Result<String, BenchError> {
+    /// Messages that were offered to the dead leader are not resent. It goes on until `may_end`.
+    pub(super) fn outage(
+        &mut self,
+        plan: TimedPlan,
+        may_end: impl Fn() -> bool,
+    ) -> Result<String, BenchError> {
         let (clock, end_ns) = (Stopwatch::new(), plan.warmup_ns + plan.steady_ns);
         let mut message = Message::of(plan.longest());
         let (mut sent, mut is_steady) = (0, false);
@@ -344,7 +348,7 @@ impl ClusterBenchmark {
                 is_steady = true;
             }
             // If the outage outlasts the measurement, continue until the first response.
-            if now_ns >= end_ns && last_ns >= end_ns {
+            if now_ns >= end_ns && last_ns >= end_ns && may_end() {
                 break;
             }
             check_timeout(now_ns, end_ns)?;

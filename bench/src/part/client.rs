@@ -75,7 +75,12 @@ fn measure(site: &Site, command: &Command) -> Result<String, BenchError> {
         Program::BareOneMember => bare::trips::one_member(pair, disk, plan),
         Program::BareThreeMembers => bare::cluster::on_one_thread(pair, disk, plan),
         Program::BareLeaderApart => bare::cluster::leader_apart(pair, disk, plan),
-        Program::Outage | Program::NodeCycles | Program::Replay | Program::ReplayInPlace => {
+        Program::Learner
+        | Program::Change
+        | Program::Outage
+        | Program::NodeCycles
+        | Program::Replay
+        | Program::ReplayInPlace => {
             let refused = "this client has no cluster or archive";
             Err(BenchError::Settings(refused.to_owned()))
         }

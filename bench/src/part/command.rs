@@ -34,6 +34,10 @@ pub(super) enum Program {
     ThreeMembers,
     LeaderApart,
     Sessions,
+    /// Round trips beside a learner.
+    Learner,
+    /// The longest time without a response during a membership change.
+    Change,
     /// The floors of the programs above.
     BareThroughput,
     BareInvokedThroughput,
@@ -52,7 +56,7 @@ pub(super) enum Program {
     BareLeaderApart,
 }
 
-const PROGRAMS: [(&str, Program); 31] = [
+const PROGRAMS: [(&str, Program); 33] = [
     ("throughput", Program::Throughput),
     ("batch-throughput", Program::BatchThroughput),
     ("rtt", Program::RoundTrip),
@@ -69,6 +73,8 @@ const PROGRAMS: [(&str, Program); 31] = [
     ("three-members", Program::ThreeMembers),
     ("leader-apart", Program::LeaderApart),
     ("sessions", Program::Sessions),
+    ("learner", Program::Learner),
+    ("change", Program::Change),
     ("bare-throughput", Program::BareThroughput),
     ("bare-invoked-throughput", Program::BareInvokedThroughput),
     ("bare-lines", Program::BareLines),
@@ -103,6 +109,8 @@ pub(super) struct Command {
     pub(super) spins: bool,
     /// Whether the publisher pads its datagrams to equal length.
     pub(super) pads: bool,
+    /// The variant of a program that has several.
+    pub(super) case: String,
 }
 
 /// The message sizes, duration and rate of a fixed-duration measurement.
@@ -176,6 +184,7 @@ impl Command {
             idle: 0,
             spins: false,
             pads: false,
+            case: String::new(),
         };
         for word in words {
             let (key, value) = word.split_once('=').ok_or_else(refused)?;
@@ -188,6 +197,7 @@ impl Command {
         let ns = |value: &str| value.parse::<u64>().ok()?.checked_mul(1_000_000);
         match key {
             "channel" => value.clone_into(&mut self.channel),
+            "case" => value.clone_into(&mut self.case),
             "size" => {
                 let (least, most) = value.split_once("..").unwrap_or((value, value));
                 let sizes = (least.parse().ok()?, most.parse().ok()?);

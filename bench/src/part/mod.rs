@@ -18,9 +18,11 @@ mod client;
 mod command;
 mod gaps;
 mod invoked;
+mod long_link;
 mod members;
 mod node_cycles;
 pub(crate) mod ports;
+mod roster;
 mod servers;
 pub(crate) mod site;
 mod streams;
@@ -76,6 +78,7 @@ pub fn take(part: &str, arguments: &[String]) -> Result<(), BenchError> {
         ("bidder", [aeron_dir, endpoints]) => {
             bidder::bidder(&site(aeron_dir, aeron_dir), endpoints)
         }
+        ("roster", [aeron_dir, disk]) => roster::client(&site(aeron_dir, disk)),
         ("bare-node", [file, member, endpoints, sync_level]) => {
             let member = member.parse().map_err(|_| refused())?;
             bare::cluster::node(file.as_ref(), member, endpoints, *sync_level != "0")

@@ -108,6 +108,24 @@ fn clusters_answer_at_a_rate_in_a_flood_and_after_a_kill() {
 }
 
 #[test]
+fn a_distant_learner_and_a_membership_change_are_measured_beside_their_references() {
+    let fresh = FreshDir::on_disk("compare-roster");
+    let arguments = [
+        "learner-far",
+        "change-replace",
+        // With the benchmark's timeouts, a pause of this machine would cause an election.
+        "--set=cluster.leader_heartbeat_timeout=10s",
+        "--set=cluster.election_timeout=5s",
+        "--set=cluster.startup_canvass_timeout=20s",
+    ];
+    let (_, json) = compared(&fresh, &arguments, false);
+    assert_eq!(json.matches("\"taranis\":{").count(), 2, "{json}");
+    for reference in ["taranis with no learner", "taranis during a transfer"] {
+        assert!(json.contains(reference), "{json}");
+    }
+}
+
+#[test]
 fn other_makes_stand_beside_ours() {
     let fresh = FreshDir::on_disk("compare-peers");
     let (tables, json) = compared(&fresh, &["udp-32", "udp-rtt"], true);

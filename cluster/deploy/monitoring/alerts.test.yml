@@ -80,11 +80,11 @@ tests:
   - name: two of three members, and a backup does not count
     interval: 1m
     input_series:
-      - series: 'taranis_cluster_members{job="taranis", instance="a", cluster_id="0", member_id="0"}'
+      - series: 'taranis_cluster_voters{job="taranis", instance="a", cluster_id="0", member_id="0"}'
         values: 3x19
-      - series: 'taranis_cluster_members{job="taranis", instance="b", cluster_id="0", member_id="1"}'
+      - series: 'taranis_cluster_voters{job="taranis", instance="b", cluster_id="0", member_id="1"}'
         values: 3x19
-      - series: 'taranis_cluster_members{job="taranis", instance="c", cluster_id="0", member_id="2"}'
+      - series: 'taranis_cluster_voters{job="taranis", instance="c", cluster_id="0", member_id="2"}'
         values: 3x19
       - series: 'taranis_ready{job="taranis", instance="a"}'
         values: 1x19
@@ -94,7 +94,7 @@ tests:
         values: 1x9 0x9
       - series: 'taranis_ready{job="taranis", instance="backup"}'
         values: 1x19
-      - series: 'taranis_cluster_members{job="single", instance="a", cluster_id="0"}'
+      - series: 'taranis_cluster_voters{job="single", instance="a", cluster_id="0"}'
         values: 1x19
       - series: 'taranis_ready{job="single", instance="a"}'
         values: 1x19
@@ -107,6 +107,42 @@ tests:
             exp_annotations:
               summary: "Cluster taranis cannot lose another member: 2 are ready."
               action: Restore the missing members before any other maintenance.
+
+  - name: a learner that follows its leader is no fault, and adds no redundancy
+    interval: 1m
+    input_series:
+      - series: 'taranis_cluster_voters{job="taranis", instance="a", cluster_id="0", member_id="0"}'
+        values: 3x19
+      - series: 'taranis_cluster_voters{job="taranis", instance="b", cluster_id="0", member_id="1"}'
+        values: 3x19
+      - series: 'taranis_cluster_voters{job="taranis", instance="d", cluster_id="0", member_id="3"}'
+        values: 3x19
+      - series: 'taranis_cluster_learner{job="taranis", instance="d", cluster_id="0", member_id="3"}'
+        values: 1x19
+      - series: 'taranis_cluster_in_election{job="taranis", instance="d", cluster_id="0", member_id="3"}'
+        values: 0x9 1x9
+      - series: 'taranis_ready{job="taranis", instance="a"}'
+        values: 1x19
+      - series: 'taranis_ready{job="taranis", instance="b"}'
+        values: 1x19
+      - series: 'taranis_ready{job="taranis", instance="d"}'
+        values: 0x19
+    alert_rule_test:
+      - {eval_time: 9m, alertname: TaranisNotReady, exp_alerts: []}
+      - eval_time: 9m
+        alertname: TaranisNoRedundancy
+        exp_alerts:
+          - exp_labels: {severity: critical, job: "taranis", cluster_id: "0"}
+            exp_annotations:
+              summary: "Cluster taranis cannot lose another member: 2 are ready."
+              action: Restore the missing members before any other maintenance.
+      - eval_time: 16m
+        alertname: TaranisNotReady
+        exp_alerts:
+          - exp_labels: {severity: warning, job: "taranis", instance: "d"}
+            exp_annotations:
+              summary: "d has not been ready for 5 minutes."
+              action: Get /readyz, which says why.
 
   - name: only the silent member
     interval: 1m

@@ -10,8 +10,11 @@ groups:
           summary: "{{ $labels.instance }} does not answer, or its driver has stopped."
           action: Read the process's log, and start it again.
 
+      # A learner is never ready, so it counts only while it does not follow a leader.
       - alert: TaranisNotReady
-        expr: taranis_ready == 0
+        expr: >-
+          taranis_ready == 0
+          unless on (job, instance) (taranis_cluster_learner == 1 and taranis_cluster_in_election == 0)
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -31,8 +34,8 @@ groups:
 
       - alert: TaranisNoRedundancy
         expr: >-
-          count by (job, cluster_id) (taranis_cluster_members and on (job, instance) taranis_ready == 1)
-          <= floor(max by (job, cluster_id) (taranis_cluster_members > 2) / 2) + 1
+          count by (job, cluster_id) (taranis_cluster_voters and on (job, instance) taranis_ready == 1)
+          <= floor(max by (job, cluster_id) (taranis_cluster_voters > 2) / 2) + 1
         for: 5m
         labels: {severity: critical}
         annotations:

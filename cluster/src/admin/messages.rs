@@ -6,7 +6,10 @@
 
 use taranis_runtime::sbe::{self, Group};
 
-use crate::{codecs::CLUSTER, operator::AdminCommand};
+use crate::{
+    codecs::{CLUSTER, roster::ChangeVerdict},
+    operator::AdminCommand,
+};
 
 sbe::messages! {
     schema CLUSTER;
@@ -24,7 +27,7 @@ sbe::messages! {
     }
 
     /// A member's state, and what it knows about the other members.
-    Report<'a> = 1041, block 104 {
+    Report<'a> = 1041, block 112 {
         token: i64,
         challenge: i64,
         cluster_id: i32,
@@ -44,6 +47,8 @@ sbe::messages! {
         /// The log position and the age of the newest complete snapshot.
         snapshot_position: Option<i64>,
         snapshot_age_ms: Option<i64>,
+        /// The version of the roster that `members` comes from, or 0 if it comes from the settings.
+        roster_version: i64,
         ;
         members: Group<'a, Peer<'a>>,
         version: &'a str,
@@ -84,11 +89,33 @@ sbe::messages! {
     Goodbye = 1045, block 8 {
         token: i64,
     }
+
+    /// A request to change the members. The tool repeats it until its result is final, and the
+    /// member passes each repetition on to its consensus module.
+    ChangeCommand<'a> = 1046, block 28 {
+        token: i64,
+        challenge: i64,
+        command_id: i64,
+        /// Whether an earlier answer to this request was `Accepted`.
+        is_accepted: bool,
+        ;
+        /// One change on each line.
+        changes: &'a str,
+    }
+
+    /// The latest answer to a [`ChangeCommand`].
+    ChangeOutcome<'a> = 1047, block 20 {
+        token: i64,
+        command_id: i64,
+        verdict: ChangeVerdict,
+        ;
+        text: &'a [u8],
+    }
 }
 
 sbe::entries! {
     /// A member, as the sender of a [`Report`] sees it.
-    Peer<'a>, block 36 {
+    Peer<'a>, block 40 {
         leadership_term_id: Option<i64>,
         log_position: Option<i64>,
         /// The time since the sender last heard this member's position.
@@ -97,6 +124,8 @@ sbe::entries! {
         /// Whether that time is short, compared with the heartbeat interval.
         is_in_contact: bool,
         leads: bool,
+        /// The member's role in the roster, as in its counter. A static member is a voter.
+        roster_role: i32,
         ;
         ingress_endpoint: &'a str,
     }

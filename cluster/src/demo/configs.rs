@@ -15,6 +15,8 @@ use crate::{
 
 /// The number of members in the demo's cluster.
 pub(super) const NODES: usize = 3;
+/// The id of the node that replaces a member.
+pub(super) const SPARE: usize = NODES;
 /// The number of ports that a member needs: ingress, consensus, log and archive.
 const PORTS: usize = 4;
 
@@ -35,11 +37,11 @@ const SEGMENT: Bytes = Bytes(512 << 10);
 /// The number of snapshots that a node keeps. It keeps its log from the oldest of them on.
 pub(super) const SNAPSHOTS_KEPT: usize = 2;
 
-/// Returns three members that use free ports on the loopback interface.
-pub(super) fn members() -> Result<Members, DemoError> {
-    let ports = free_ports(NODES * PORTS).map_err(DemoError::system(PORTS_NAME))?;
+/// Returns three members that use free ports on the loopback interface, without and with the spare.
+pub(super) fn members() -> Result<(Members, Members), DemoError> {
+    let ports = free_ports((NODES + 1) * PORTS).map_err(DemoError::system(PORTS_NAME))?;
     let mut id = 0;
-    let members = ports
+    let all: Vec<_> = ports
         .chunks(PORTS)
         .map(|chunk| {
             let endpoint = |at: usize| format!("127.0.0.1:{}", chunk.get(at).copied().unwrap_or(0));
@@ -57,7 +59,8 @@ pub(super) fn members() -> Result<Members, DemoError> {
             member
         })
         .collect();
-    Ok(Members::new(members).expect("ids count up, and the endpoints have ports"))
+    let list = |members| Members::new(members).expect("ids count up, and endpoints have ports");
+    Ok((list(all.iter().take(NODES).cloned().collect()), list(all)))
 }
 
 /// Returns the settings of one member.
@@ -106,7 +109,7 @@ mod tests {
     #[test]
     fn configurations_are_complete_and_can_be_taken() {
         let directories = Directories::make(None).unwrap();
-        let members = members().unwrap();
+        let (members, _) = members().unwrap();
         assert_eq!(members.iter().count(), NODES);
         for member in 0..NODES {
             let settings = node(&directories, &members, member);

@@ -1,7 +1,8 @@
 //! The implementation of `taranis demo`, which runs three nodes on this machine and verifies that
 //! failures lose no data.
 //!
-//! While a client sends requests (bids), the demo kills the leader and wipes a follower's disk.
+//! While a client sends requests (bids), the demo replaces a member, kills the leader and wipes a
+//! follower's disk.
 //!
 //! ```text
 //!   Directories, settings, ports ─► Nodes (child processes) ◄── killed and restarted
@@ -20,16 +21,20 @@ mod client;
 mod configs;
 mod directories;
 mod error;
+mod faults;
 mod floor;
+mod load;
 mod narrator;
 mod nodes;
 mod options;
 #[doc(hidden)]
 pub mod ports;
+mod replacement;
 mod report;
 mod run;
 pub(crate) mod schedule;
 mod soak;
+mod supervisor;
 pub(crate) mod verify;
 mod views;
 pub(crate) mod workload;

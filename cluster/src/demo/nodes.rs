@@ -37,6 +37,8 @@ struct Node {
     config: PathBuf,
     output: PathBuf,
     child: Option<Child>,
+    /// Whether the node is expected to exit with status 0 by itself.
+    may_exit: bool,
 }
 
 impl Nodes {
@@ -58,6 +60,7 @@ impl Nodes {
             config: path,
             output: directory.join("output.log"),
             child: None,
+            may_exit: false,
         });
         Ok(())
     }
@@ -137,7 +140,17 @@ impl Nodes {
         (memory, lengths.sum())
     }
 
-    /// Returns an error if any started node has exited.
+    /// Lets a node exit with status 0, because it is being removed from its cluster.
+    pub(super) fn allow_exit(&mut self, member: usize) {
+        self.node(member).may_exit = true;
+    }
+
+    /// Returns whether a node was running at the last check.
+    pub(super) fn is_running(&mut self, member: usize) -> bool {
+        self.node(member).child.is_some()
+    }
+
+    /// Returns an error if any started node has exited unexpectedly.
     pub(super) fn check(&mut self) -> Result<(), DemoError> {
         for (member, node) in self.nodes.iter_mut().enumerate() {
             let Some(child) = &mut node.child else {
@@ -146,8 +159,10 @@ impl Nodes {
             let ended = child
                 .try_wait()
                 .map_err(DemoError::system(format!("node {member}")))?;
-            if let Some(status) = ended {
-                return Err(ended_by_itself(member, status, &node.output));
+            match ended {
+                Some(status) if status.success() && node.may_exit => node.child = None,
+                Some(status) => return Err(ended_by_itself(member, status, &node.output)),
+                None => {}
             }
         }
         Ok(())

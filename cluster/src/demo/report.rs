@@ -46,7 +46,7 @@ pub struct Report {
     /// The machine's latency floor: the time of four plain UDP hops between blocking threads. A bid
     /// and its response take the same number of hops.
     pub floor: Percentiles,
-    /// The final state of the service on node 0.
+    /// The final state of the service on the member with the lowest id.
     pub first_state: Option<ServiceState>,
     /// The result of the verification.
     pub verdict: Verdict,

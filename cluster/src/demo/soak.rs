@@ -14,12 +14,16 @@ use super::{
     configs::{self, NODES, SNAPSHOTS_KEPT},
     directories::Directories,
     error::DemoError,
+    load::Load,
     options::Options,
     report::{Report, millis},
-    run::{Load, Supervisor},
-    verify::{Verdict, verify},
+    supervisor::Supervisor,
+    verify::Verdict,
 };
-use crate::command_line::{bytes, grouped};
+use crate::{
+    command_line::{bytes, grouped},
+    roster::Mode,
+};
 
 const SECOND_NS: i64 = 1_000_000_000;
 const KILL_NS: i64 = 60 * SECOND_NS;
@@ -79,7 +83,7 @@ pub fn soak(
         directories.describe()
     ))?;
     let mut unused = Report::default();
-    let mut load = supervisor.begin(&directories, &mut unused)?;
+    let mut load = supervisor.begin(&directories, Mode::Static, &mut unused)?;
     load.progress_ns = SAMPLE_NS;
     let paced = options.rate.saturating_mul(minutes.saturating_mul(60));
     let at_once = options.messages.saturating_sub(paced) as usize;
@@ -164,8 +168,7 @@ impl Soak {
     /// archives have not kept growing.
     fn conclude(mut self, load: &mut Load<'_>) -> Result<SoakReport, DemoError> {
         load.finish_bids()?;
-        let members = load.settle()?;
-        let mut verdict = verify(&load.bids, load.work(), &members);
+        let (mut verdict, _) = load.verify()?;
         let most = |of: fn(&Sample) -> u64, quarter: i64| {
             let from_ns = self.length_ns / 4 * quarter;
             let within = from_ns..from_ns + self.length_ns / 4;

@@ -40,8 +40,18 @@ impl Verdict {
 /// `None` if that member's counters could not be read.
 pub(crate) fn verify(
     bids: &Bids,
-    (application, workload): (&Application, &Workload),
+    work: (&Application, &Workload),
     members: &[Option<ServiceState>],
+) -> Verdict {
+    let members: Vec<_> = members.iter().copied().enumerate().collect();
+    verify_members(bids, work, &members)
+}
+
+/// Like [`verify`], for members whose ids have gaps.
+pub(super) fn verify_members(
+    bids: &Bids,
+    (application, workload): (&Application, &Workload),
+    members: &[(usize, Option<ServiceState>)],
 ) -> Verdict {
     let mut verdict = Verdict {
         acknowledged: bids.acknowledged() as u64,
@@ -59,7 +69,7 @@ pub(crate) fn verify(
     verdict.duplicated += bids.conflicts().len() as u64;
     let digest = client_digest(bids, (application, workload), &mut verdict);
     let (mut missing, mut surplus) = (0, 0);
-    for (member, state) in members.iter().enumerate() {
+    for (member, state) in members {
         let Some(state) = state else {
             verdict.digest_equal = false;
             verdict.differ(format!(
@@ -86,16 +96,13 @@ pub(crate) fn verify(
             ));
         }
     }
-    let mut positions = members.iter().flatten().map(|state| state.position);
+    let states = members.iter().filter_map(|(_, state)| *state);
+    let mut positions = states.clone().map(|state| state.position);
     if let Some(first) = positions.next()
         && positions.any(|position| position != first)
     {
         verdict.digest_equal = false;
-        let all: Vec<_> = members
-            .iter()
-            .flatten()
-            .map(|state| state.position.to_string())
-            .collect();
+        let all: Vec<_> = states.map(|state| state.position.to_string()).collect();
         verdict.differ(format!(
             "log positions after the last bid differ: {}",
             all.join(", ")

@@ -12,7 +12,10 @@ use taranis_transport::{
 };
 
 use super::{application::CounterTypes, verify::ServiceState};
-use crate::election::Code;
+use crate::{
+    election::Code,
+    module::{MemberRole, statistics::MEMBER_ROLE},
+};
 
 /// The role names, indexed by the value of the node role counter (09 §0.2).
 const ROLES: [&str; 3] = ["follower", "candidate", "leader"];
@@ -37,6 +40,8 @@ pub(super) struct NodeCounters {
     pub(super) election: Option<i64>,
     pub(super) commit_position: Option<i64>,
     pub(super) service: Option<ServiceState>,
+    /// The numbers of voters and of all members, if the node uses a roster.
+    pub(super) voters: Option<(usize, usize)>,
 }
 
 impl CounterView {
@@ -83,6 +88,11 @@ impl CounterView {
                 type_id::COMMIT_POSITION => shown.commit_position = Some(value),
                 id if id == types.digest => digest = Some(value),
                 id if id == types.position => position = Some(value),
+                MEMBER_ROLE => {
+                    let (voters, all) = shown.voters.get_or_insert((0, 0));
+                    *voters += usize::from(value == MemberRole::Voter as i64);
+                    *all += 1;
+                }
                 _ => {}
             }
         }
@@ -169,6 +179,7 @@ mod tests {
                 digest: 0,
                 position: 0,
             }),
+            voters: None,
         }
     }
 

@@ -19,7 +19,7 @@ use crate::{
     module::ModuleError,
 };
 
-const FILE_NAME: &str = "cluster-identity.txt";
+pub(crate) const FILE_NAME: &str = "cluster-identity.txt";
 /// The owner id of a backup node.
 pub(crate) const BACKUP: i32 = -1;
 /// The indices of the cluster directory's and the archive directory's file in `copies`.
@@ -161,6 +161,25 @@ pub(crate) fn stored_in(disk: &dyn Disk, directory: &Path) -> Option<Identity> {
         .content
         .claim
         .confirmed()
+}
+
+/// Replaces the file of a stopped node's directory. This function blocks.
+pub(crate) fn write_in(
+    disk: &mut dyn Disk,
+    directory: &Path,
+    claim: Claim,
+    owner: Option<i32>,
+) -> Result<(), ModuleError> {
+    let (path, text) = (directory.join(FILE_NAME), Content { claim, owner }.encode());
+    let new = path.with_extension("txt.new");
+    // An earlier attempt may have left the file. If it cannot be removed, `create` says why.
+    let _ = disk.remove(&new);
+    (disk.create(&new, text.as_bytes(), text.len() as u64))
+        .and_then(|()| disk.rename(&new, &path))
+        .map_err(|error| ModuleError::File {
+            path,
+            cause: error.into(),
+        })
 }
 
 fn content_of(copies: &[Stored], at: usize) -> Content {

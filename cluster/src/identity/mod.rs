@@ -14,7 +14,7 @@ mod trailer;
 use std::{fmt, num::NonZeroU64};
 
 pub(crate) use agreement::Agreement;
-pub(crate) use files::{BACKUP, IdentityFiles, stored_in};
+pub(crate) use files::{BACKUP, FILE_NAME, IdentityFiles, stored_in, write_in};
 pub(crate) use trailer::Trailer;
 
 /// The identity of a cluster. On the wire, zero stands for none.

@@ -96,7 +96,7 @@ impl Member {
         };
         let mut member = Self {
             components: Components::new(&mut all),
-            statistics: Statistics::new(&all.node, now_ns),
+            statistics: Statistics::new(&all.node, all.membership.is_some(), now_ns),
             pacing: Pacing::new(&all.node.context),
             all,
             votes: UnsentVotes::default(),
@@ -189,7 +189,11 @@ impl Member {
         (self.statistics).on_duty_cycle(log.map(LogPublisher::position), all.bound, cycle.now);
         if is_slow_tick {
             self.statistics.set_members(&all.node);
-            (self.statistics).publish(all.node.now, all.election.common(), &all.files.log);
+            let stored = all.membership.as_deref().map(Membership::stored);
+            (self.statistics).publish(all.node.now, all.election.common(), &all.files.log, stored);
+        }
+        if self.is_removed() {
+            self.statistics.show_removal();
         }
         Ok(())
     }

@@ -1,6 +1,6 @@
 //! The counters that a consensus module publishes only for monitoring: its heartbeat, whether it is
-//! impaired, its latest snapshot, the other members' progress, and the commit latency. Aeron has
-//! none of them.
+//! impaired, its latest snapshot, the other members' progress, the commit latency, and the roster.
+//! Aeron has none of them.
 //!
 //! Nothing here runs per message. The commit latency is sampled once per duty cycle at most, and
 //! the counters are written in the slow tick.
@@ -10,12 +10,13 @@ use std::collections::VecDeque;
 use taranis_runtime::clock::Now;
 use taranis_transport::client::{Adding, ClientError, Counter};
 
-use super::node::Node;
+use super::{MemberRole, node::Node};
 use crate::{
     codecs::ClusterTimeUnit,
     election::Common,
     quorum::Committed,
     recording_log::{RecordingLog, SnapshotEntry},
+    roster::Stored,
 };
 
 /// The epoch time of the last slow tick, in milliseconds, or 0 before the first. The key's
@@ -35,6 +36,10 @@ pub(crate) const MEMBER_SILENCE: i32 = 2_135;
 pub(crate) const LATENCY_SUM: i32 = 2_136;
 /// The number of samples in one bucket. The key's parameter is its upper bound in nanoseconds.
 pub(crate) const LATENCY_BUCKET: i32 = 2_137;
+/// The [`MemberRole`] of the member in the key's parameter. A static member has no such counter.
+pub(crate) const MEMBER_ROLE: i32 = 2_138;
+/// The version of the roster, or 0 if there is none yet. A static member has no such counter.
+pub(crate) const ROSTER_VERSION: i32 = 2_139;
 
 /// The value of a member's lag or silence if this node does not know it.
 pub(crate) const UNKNOWN: i64 = -1;
@@ -106,6 +111,8 @@ enum Quantity {
     LatencySum,
     LatencyBucket(usize),
     Heartbeat,
+    Role(i32),
+    RosterVersion,
 }
 
 impl Quantity {
@@ -131,6 +138,8 @@ impl Quantity {
                 (LATENCY_BUCKET, bound_ns, label)
             }
             Self::Heartbeat => (HEARTBEAT, stall_ms, "module heartbeat in ms".to_owned()),
+            Self::Role(id) => (MEMBER_ROLE, id.into(), format!("member {id} roster role")),
+            Self::RosterVersion => plain(ROSTER_VERSION, "roster version"),
         }
     }
 }
@@ -142,6 +151,8 @@ pub(super) struct Statistics {
     counters: Vec<(Quantity, Adding<Counter>)>,
     /// The ids of the members whose counters have been requested.
     others: Vec<i32>,
+    own_id: i32,
+    uses_roster: bool,
     latency: CommitLatency,
     time_unit: ClusterTimeUnit,
     /// The latest snapshot, and its time in epoch milliseconds.
@@ -154,8 +165,11 @@ pub(super) struct Statistics {
 
 impl Statistics {
     /// Requests the counters from the driver.
-    pub(super) fn new(node: &Node, now_ns: i64) -> Self {
-        // Readiness depends on the first two, so they come before those that only metrics use.
+    pub(super) fn new(node: &Node, uses_roster: bool, now_ns: i64) -> Self {
+        let of_roster = [Quantity::Role(node.own.id), Quantity::RosterVersion];
+        let of_roster = of_roster.into_iter().filter(|_| uses_roster);
+        // Readiness depends on the role and the next two, so they come before those that only
+        // metrics use.
         let quantities = [
             Quantity::Impaired,
             Quantity::Heartbeat,
@@ -166,8 +180,10 @@ impl Statistics {
         .into_iter()
         .chain((0..BOUNDS_NS.len()).map(Quantity::LatencyBucket));
         let mut statistics = Self {
-            counters: quantities.filter_map(|it| add(it, node)).collect(),
+            counters: (of_roster.chain(quantities).filter_map(|it| add(it, node))).collect(),
             others: Vec::new(),
+            own_id: node.own.id,
+            uses_roster,
             latency: CommitLatency::new(),
             time_unit: node.context.time_unit,
             snapshot: None,
@@ -186,11 +202,18 @@ impl Statistics {
             return;
         }
         self.counters.retain(|(quantity, _)| match quantity {
-            Quantity::Lag(id) | Quantity::Silence(id) => node.members.get(*id).is_some(),
+            Quantity::Lag(id) | Quantity::Silence(id) | Quantity::Role(id) => {
+                node.members.get(*id).is_some()
+            }
             _ => true,
         });
         let added = others().filter(|id| !self.others.contains(id));
-        let quantities = added.flat_map(|id| [Quantity::Lag(id), Quantity::Silence(id)]);
+        let quantities = added.flat_map(|id| {
+            let role = self.uses_roster.then_some(Quantity::Role(id));
+            [Quantity::Lag(id), Quantity::Silence(id)]
+                .into_iter()
+                .chain(role)
+        });
         (self.counters).extend(quantities.filter_map(|it| add(it, node)));
         self.others = others().collect();
     }
@@ -213,7 +236,13 @@ impl Statistics {
     }
 
     /// Writes the counters. `now` is the member's own time, in which `common` has its timestamps.
-    pub(super) fn publish(&mut self, now: Now, common: &Common, log: &RecordingLog) {
+    pub(super) fn publish(
+        &mut self,
+        now: Now,
+        common: &Common,
+        log: &RecordingLog,
+        stored: Option<&Stored>,
+    ) {
         if now.mono_ns >= self.next_search_ns {
             self.next_search_ns = now.mono_ns.saturating_add(SEARCH_INTERVAL_NS);
             self.find_snapshot(log);
@@ -222,7 +251,7 @@ impl Statistics {
         counters.retain_mut(|(quantity, adding)| {
             let polled = adding.poll_mut().inspect_err(warn);
             if let Ok(Some(counter)) = &polled {
-                let value = self.value(*quantity, now, common);
+                let value = self.value(*quantity, now, common, stored);
                 if counter.get() != value {
                     counter.set(value);
                 }
@@ -230,6 +259,19 @@ impl Statistics {
             polled.is_ok()
         });
         self.counters = counters;
+    }
+
+    /// Shows that this member has been removed. A tool that has asked for that through this member
+    /// gets no other answer.
+    #[cold]
+    pub(super) fn show_removal(&mut self) {
+        for (quantity, adding) in &mut self.counters {
+            if matches!(quantity, Quantity::Role(id) if *id == self.own_id)
+                && let Ok(Some(counter)) = adding.poll_mut()
+            {
+                counter.set(MemberRole::Removed as i64);
+            }
+        }
     }
 
     fn find_snapshot(&mut self, log: &RecordingLog) {
@@ -241,7 +283,7 @@ impl Statistics {
         }
     }
 
-    fn value(&self, quantity: Quantity, now: Now, common: &Common) -> i64 {
+    fn value(&self, quantity: Quantity, now: Now, common: &Common, stored: Option<&Stored>) -> i64 {
         match quantity {
             Quantity::Impaired => common.is_impaired().into(),
             Quantity::Heartbeat => now.epoch_ms(),
@@ -256,6 +298,10 @@ impl Statistics {
                 let member = common.members.iter().find(|member| member.id == id);
                 let heard_ns = member.and_then(|member| member.heard_ns);
                 (now.mono_ns - heard_ns.unwrap_or(self.start_ns)).max(0) / MS
+            }
+            Quantity::Role(id) => stored.map_or(0, |it| MemberRole::of(id, it, self.own_id) as i64),
+            Quantity::RosterVersion => {
+                (stored.and_then(Stored::roster)).map_or(0, |roster| roster.stamp.version.into())
             }
             Quantity::LatencySum => self.latency.sum_ns,
             Quantity::LatencyBucket(at) => self.latency.counts.get(at).copied().unwrap_or(0),

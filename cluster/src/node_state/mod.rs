@@ -15,6 +15,7 @@
 
 mod cache;
 mod format;
+mod inspect;
 
 use std::{
     io,
@@ -26,6 +27,7 @@ use taranis_runtime::io::{BlockingOps, Completion, Disk, Durability, FileOps};
 pub(crate) use self::{
     cache::PageCache,
     format::{Format, NEEDS_ROSTER},
+    inspect::inspect,
 };
 use crate::{
     election::{NodeStateEntry, Outcome, Ticket, Truncation},

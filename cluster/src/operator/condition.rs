@@ -11,10 +11,14 @@ use taranis_transport::{
 
 use super::{
     ACTIVE, SUSPENDED,
-    counters::{cluster_of, role_name},
+    counters::{LEARNER, cluster_of, own_role, role_name},
     state_name,
 };
-use crate::{backup::BackupState, election::Code, module::counters::FOLLOWER_LAG};
+use crate::{
+    backup::BackupState,
+    election::Code,
+    module::{MemberRole, counters::FOLLOWER_LAG, statistics::MEMBER_ROLE},
+};
 
 /// The state code of a consensus module that is taking a snapshot (08 §6.1).
 const SNAPSHOT: i64 = 3;
@@ -47,7 +51,11 @@ impl Condition {
             };
             match counter.type_id {
                 type_id::ARCHIVE_CONTROL_SESSIONS => Some(Self::of_archive(counter.value, &value)),
-                type_id::CONSENSUS_MODULE_STATE => Some(Self::of_member(counter.value, &value)),
+                type_id::CONSENSUS_MODULE_STATE => {
+                    let (mut roles, of) = (sample.of_type(MEMBER_ROLE), cluster_of(&counter.key));
+                    let role = roles.find_map(|it| own_role(&it.key, it.value, of));
+                    Some(Self::of_member(counter.value, role, &value))
+                }
                 type_id::BACKUP_STATE => Some(Self::of_backup(counter.value, &value)),
                 _ => None,
             }
@@ -71,11 +79,14 @@ impl Condition {
         }
     }
 
-    fn of_member(state: i64, value: &dyn Fn(i32) -> i64) -> Self {
+    fn of_member(state: i64, in_roster: Option<MemberRole>, value: &dyn Fn(i32) -> i64) -> Self {
         let code = value(type_id::ELECTION_STATE);
         let election = Code::ALL.iter().find(|it| **it as i64 == code);
         let is_elected = election == Some(&Code::Closed);
-        let role = role_name(value(type_id::CLUSTER_NODE_ROLE));
+        let role = match in_roster {
+            Some(role) if role.is_learner() => LEARNER,
+            _ => role_name(value(type_id::CLUSTER_NODE_ROLE)),
+        };
         let lag = value(FOLLOWER_LAG);
         let does = if is_elected && lag > 0 {
             format!(
@@ -85,6 +96,8 @@ impl Condition {
             )
         } else if is_elected {
             format!("{role} {}", state_name(state))
+        } else if in_roster == Some(MemberRole::Outside) {
+            "not in the roster".to_owned()
         } else {
             format!("electing ({})", election.map_or("unknown", |it| it.name()))
         };
@@ -127,7 +140,7 @@ mod tests {
     use super::*;
 
     fn follower(lag: i64) -> Condition {
-        Condition::of_member(ACTIVE, &|counter| match counter {
+        Condition::of_member(ACTIVE, None, &|counter| match counter {
             type_id::ELECTION_STATE => Code::Closed as i64,
             FOLLOWER_LAG => lag,
             _ => 0,

@@ -21,12 +21,18 @@ use super::{
     outcome::CounterReading,
     vitals::{Streams, Vitals},
 };
-use crate::module::{ORDER_OUTCOME, OrderOutcome, counters::FOLLOWER_LAG};
+use crate::module::{
+    MemberRole, ORDER_OUTCOME, OrderOutcome,
+    counters::FOLLOWER_LAG,
+    statistics::{Key, MEMBER_ROLE, ROSTER_VERSION},
+};
 
 /// The leader's value of the node role counter (type 201), and the value of the election state
 /// counter (type 207) once the election is closed.
 pub(crate) const LEADER: i64 = 2;
 const ELECTED: i64 = 17;
+/// The role that tools show for a learner, whose node role counter says `FOLLOWER`.
+pub(crate) const LEARNER: &str = "LEARNER";
 
 /// The heartbeat age at which a driver is considered dead.
 const DRIVER_TIMEOUT_MS: i64 = 10_000;
@@ -124,6 +130,7 @@ impl View {
             term: self.term(),
             commit_position: self.commit_position(),
             lag: self.value(FOLLOWER_LAG),
+            roster_version: self.value(ROSTER_VERSION),
             recorded_position: self.recorded_position(streams),
             snapshot_bytes: self.snapshot_bytes(streams),
         }
@@ -181,7 +188,27 @@ impl View {
     }
 
     pub(super) fn role_name(&self) -> &'static str {
+        let is_learner = self.counters.iter().any(|it| {
+            it.type_id() == MEMBER_ROLE
+                && own_role(&it.key(), it.value(), self.cluster_id)
+                    .is_some_and(MemberRole::is_learner)
+        });
+        if is_learner {
+            return LEARNER;
+        }
         role_name(self.value(type_id::CLUSTER_NODE_ROLE))
+    }
+
+    /// Returns the counter with a member's [`MemberRole`]. Its last value stays readable after the
+    /// module has freed it.
+    pub(super) fn role_counter(&self, member_id: i32) -> Option<ReadableCounter> {
+        let wanted = (self.cluster_id, i64::from(member_id));
+        let found = self.counters.iter().find(|it| {
+            it.type_id() == MEMBER_ROLE
+                && Key::decode(&it.key())
+                    .is_some_and(|key| (key.cluster_id, key.parameter) == wanted)
+        })?;
+        self.counters.readable(found.id())
     }
 
     pub(super) fn election(&self) -> i64 {
@@ -279,12 +306,19 @@ pub(crate) fn role_name(role: i64) -> &'static str {
     }
 }
 
+/// Returns the value of a role counter, if it describes the member of this cluster that publishes it.
+pub(crate) fn own_role(key: &[u8], value: i64, cluster_id: i32) -> Option<MemberRole> {
+    let key = Key::decode(key)?;
+    let is_own = key.cluster_id == cluster_id && key.parameter == i64::from(key.member_id);
+    MemberRole::from_code(value).filter(|_| is_own)
+}
+
 /// Returns whether the driver's heartbeat is recent. A killed driver leaves its files behind.
 fn is_alive(heartbeat_ms: i64) -> bool {
     Now::read().epoch_ms().saturating_sub(heartbeat_ms) < DRIVER_TIMEOUT_MS
 }
 
-pub(super) fn cluster_of(key: &[u8]) -> i32 {
+pub(crate) fn cluster_of(key: &[u8]) -> i32 {
     key.first_chunk().map_or(0, |id| i32::from_le_bytes(*id))
 }
 

@@ -4,6 +4,8 @@ use std::path::{Path, PathBuf};
 
 use taranis_transport::{client::ClientError, cnc::AttachError};
 
+use crate::module::ModuleError;
+
 /// The reason why an admin command was rejected or failed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -55,6 +57,9 @@ pub enum OperatorError {
         /// The underlying error.
         cause: Box<dyn std::error::Error + Send + Sync>,
     },
+    /// The files of a stopped node are damaged, do not belong together, or cannot be written.
+    #[error(transparent)]
+    Module(Box<ModuleError>),
     /// The node is not the leader, and only the leader accepts this command.
     #[error(
         "{}: this node does not lead its cluster, and only the leader accepts this command; `taranis cluster leader` shows the leader",
@@ -178,6 +183,29 @@ pub enum OperatorError {
         /// The ids of all members.
         members: Vec<i32>,
     },
+    /// A change of the members or of a roster was refused.
+    #[error("refused, and nothing was changed: {why}")]
+    #[non_exhaustive]
+    Refused {
+        /// The reason for the refusal.
+        why: String,
+    },
+    /// A change of the members has not been seen to take effect.
+    #[error("{}: {why}. {}", acceptance(*is_accepted), advice(*is_accepted))]
+    #[non_exhaustive]
+    ChangeUnfinished {
+        /// Whether a leader has accepted the request. If so, the cluster goes on working on it.
+        is_accepted: bool,
+        /// What the request was waiting for.
+        why: String,
+    },
+    /// A leader has refused a change of the members that was accepted before.
+    #[error("{why}")]
+    #[non_exhaustive]
+    ChangeOvertaken {
+        /// The leader's explanation.
+        why: String,
+    },
     /// A signal has ended the wait for a cluster.
     #[error("interrupted by {signal}; a command that was already sent is not cancelled")]
     #[non_exhaustive]
@@ -185,6 +213,12 @@ pub enum OperatorError {
         /// The name of the signal.
         signal: &'static str,
     },
+}
+
+impl From<ModuleError> for OperatorError {
+    fn from(error: ModuleError) -> Self {
+        Self::Module(Box::new(error))
+    }
 }
 
 /// The possible reasons why a member does not answer a remote tool.
@@ -199,6 +233,22 @@ where
     move |cause| OperatorError::File {
         path: path.to_owned(),
         cause: cause.into(),
+    }
+}
+
+const fn acceptance(is_accepted: bool) -> &'static str {
+    if is_accepted {
+        "the request was accepted, but the outcome is open"
+    } else {
+        "no leader has accepted the request"
+    }
+}
+
+const fn advice(is_accepted: bool) -> &'static str {
+    if is_accepted {
+        "The cluster goes on with it; run the command again to wait for it"
+    } else {
+        "It is safe to run the command again"
     }
 }
 

@@ -25,7 +25,7 @@ use crate::{
 
 /// The interval at which the query is resent. A member in an election may miss a query.
 const RESEND_INTERVAL_NS: i64 = 200_000_000;
-const HEADS: [&str; 7] = [
+const HEADS: [&str; 8] = [
     "id",
     "leads",
     "leadership_term_id",
@@ -33,12 +33,14 @@ const HEADS: [&str; 7] = [
     "silent_ms",
     "ingress_endpoint",
     "archive_endpoint",
+    "votes",
 ];
 
 /// The indexes of columns in `HEADS`.
 const ID: usize = 0;
 const LOG_POSITION: usize = 3;
 const SILENT_MS: usize = 4;
+const VOTES: usize = 7;
 
 /// The cluster's members, as one member sees them.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -79,7 +81,7 @@ impl Control {
     }
 }
 
-/// A connection to a member, for sending one membership query at a time.
+/// A connection to a member's control streams, for sending one query or request at a time.
 pub(super) struct MembersQueryClient {
     aeron_dir: PathBuf,
     answers: Subscription,
@@ -96,6 +98,19 @@ impl MembersQueryClient {
             questions: client.add_publication(&control.channel, control.module_stream_id)?,
             client,
         })
+    }
+
+    pub(super) fn next_correlation_id(&self) -> i64 {
+        self.client.aeron().next_correlation_id()
+    }
+
+    /// Offers a message once its answer can be received, and returns whether it was accepted.
+    pub(super) fn send(&mut self, message: &[u8]) -> bool {
+        self.answers.is_connected() && self.questions.offer(message).is_ok()
+    }
+
+    pub(super) fn poll(&mut self, mut handler: impl FnMut(&[u8])) {
+        self.answers.poll(64, |message| handler(message.payload));
     }
 
     pub(super) fn ask(&mut self, timeout: Duration) -> Result<Members, OperatorError> {
@@ -155,10 +170,18 @@ impl Members {
         MembersQueryClient::connect(aeron_dir, control)?.ask(timeout)
     }
 
+    pub(super) fn ids(&self) -> impl Iterator<Item = i32> {
+        self.table.numbers(ID).filter_map(|id| id.try_into().ok())
+    }
+
     /// Returns the reason, if any, why the queried member cannot transfer the leadership to `to`.
     pub(super) fn objection(&self, to: Option<i32>) -> Option<String> {
         let own = i64::from(self.member_id);
         let ids = || self.table.numbers(ID);
+        let voters = || {
+            let all = ids().zip(self.table.flags(VOTES));
+            all.filter_map(|(id, votes)| votes.then_some(id))
+        };
         match to.map(i64::from) {
             Some(id) if id == own => {
                 Some("the leader cannot transfer the leadership to itself".to_owned())
@@ -170,7 +193,11 @@ impl Members {
                     known.join(", ")
                 ))
             }
+            Some(id) if !voters().any(|voter| voter == id) => {
+                Some("it is a learner; promote it first".to_owned())
+            }
             None if ids().count() < 2 => Some("the cluster has only one member".to_owned()),
+            None if voters().count() < 2 => Some("the cluster has only one voter".to_owned()),
             Some(_) | None => None,
         }
     }
@@ -198,7 +225,9 @@ impl Members {
 
     pub(crate) fn of(answer: &ClusterMembersExtendedResponse<'_>) -> Self {
         let mut table = Table::new(&HEADS);
-        for member in &answer.active_members {
+        let voters = answer.active_members.into_iter().map(|it| (it, true));
+        let learners = answer.passive_members.into_iter().map(|it| (it, false));
+        for (member, votes) in voters.chain(learners) {
             let heard_ns = member.time_of_last_append_ns;
             let silent_ms = match heard_ns {
                 -1 => -1,
@@ -212,6 +241,7 @@ impl Members {
                 Cell::Number(silent_ms),
                 Cell::Text(member.ingress_endpoint.to_owned()),
                 Cell::Text(member.archive_endpoint.to_owned()),
+                Cell::Is(votes),
             ]);
         }
         Self {

@@ -4,21 +4,26 @@
 //! [`Member::find`] inspects a node through its driver's counters, so it needs neither an Aeron
 //! client nor the node's files. [`Member::order`] gives the leader an admin command and waits for
 //! the result. [`recording_log`], [`recovery_plan`] and [`ErrorLogs`] read a node's files, and
-//! [`StoppedNode`] modifies the files of a stopped node. The `taranis cluster` command is built on
-//! this module.
+//! [`StoppedNode`] modifies the files of a stopped node. [`MemberChanges`] changes the members of a
+//! running cluster, and [`StoppedMember`] writes the roster of a stopped one. The `taranis cluster`
+//! command is built on this module.
 
 mod backup;
+mod changes;
 mod condition;
 mod counters;
 mod error;
 mod error_logs;
 mod files;
+mod local_change;
 mod members;
 mod node_orders;
 mod outcome;
 mod pending;
 mod plan;
+mod roster_files;
 mod stopped;
+mod stopped_member;
 mod table;
 mod transfer;
 mod vitals;
@@ -28,11 +33,13 @@ use std::{path::Path, thread, time::Duration};
 use taranis_runtime::{clock::Now, mem::counters::CountersReader};
 
 pub use crate::compat::operator::*;
-use crate::{command_line::Progress, election::Code};
+use crate::{command_line::Progress, election::Code, module::MemberRole};
 pub use backup::Backup;
+pub use changes::MemberChanges;
+pub(crate) use changes::PendingChange;
 pub use condition::Condition;
 use counters::View;
-pub(crate) use counters::{LEADER, role_name};
+pub(crate) use counters::{LEADER, LEARNER, cluster_of, own_role, role_name};
 pub use error::OperatorError;
 pub use error_logs::{ErrorLogs, is_warning};
 pub use files::recording_log;
@@ -40,6 +47,7 @@ pub use members::{Control, Members};
 pub(crate) use pending::{PendingOrder, PendingTransfer};
 pub use plan::recovery_plan;
 pub use stopped::StoppedNode;
+pub use stopped_member::StoppedMember;
 pub use table::{Cell, Table};
 use vitals::Vitals;
 pub(crate) use vitals::{Streams, progress_of};
@@ -143,6 +151,11 @@ impl Member {
 
     pub(crate) fn snapshots(&self) -> i64 {
         self.view.snapshots()
+    }
+
+    /// Returns the role that a member has in this member's roster.
+    pub(crate) fn role_of(&self, member_id: i32) -> Option<MemberRole> {
+        MemberRole::from_code(self.view.role_counter(member_id)?.get())
     }
 
     pub(crate) fn vitals(&self, streams: Streams) -> Vitals {

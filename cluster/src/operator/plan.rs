@@ -4,19 +4,31 @@
 //! start.
 
 use std::{
-    fs,
+    fs, io,
     path::{Path, PathBuf},
 };
 
-use taranis_archive::catalog::{Catalog, Recording, layout};
-use taranis_runtime::io::{Durability, OsDisk};
+use taranis_archive::{
+    catalog::{
+        Catalog, Recording, layout,
+        recover::first_frame,
+        walk::{Tail, walk},
+    },
+    segment::{SegmentFiles, SegmentName},
+};
+use taranis_runtime::io::{Disk as _, Durability, OsDisk};
 
 use super::{
     error::{OperatorError, of_file},
     files::entries_in,
     table::{Cell, Table},
 };
-use crate::recording_log::{RecordingLog, SnapshotSet};
+use crate::{
+    election::NodeStateEntry,
+    node_state,
+    recording_log::{RecordingLog, SnapshotSet},
+    roster::{Roster, Stored},
+};
 
 /// The catalog of a running or stopped archive, as read from its file.
 pub(super) struct ArchiveCatalog {
@@ -51,37 +63,96 @@ impl ArchiveCatalog {
     }
 }
 
+/// What a node's files say about its next start.
+pub(super) struct Plan {
+    pub(super) can_start: bool,
+    pub(super) last_term: i64,
+    last_term_base: i64,
+    /// The end of the log according to its segment files, which is known after a crash too.
+    pub(super) log_end: i64,
+    pub(super) node_state: NodeStateEntry,
+    pub(super) stored: Option<Stored>,
+    snapshot: Option<SnapshotSet>,
+    log: Option<Recording>,
+}
+
+impl Plan {
+    pub(super) fn read(
+        cluster_dir: &Path,
+        archive_dir: &Path,
+        services: usize,
+    ) -> Result<Self, OperatorError> {
+        // Check that the file exists, because opening the recording log would create it.
+        entries_in(cluster_dir)?;
+        let files = RecordingLog::open(&mut OsDisk, cluster_dir, Durability::Taken);
+        let files = files.map_err(of_file(cluster_dir))?;
+        let archive = ArchiveCatalog::read(archive_dir)?;
+        let log = files.recording_id().map(|id| archive.log(id)).transpose()?;
+        let end = log.map_or(Some(0), |log| log.stop.map(|stop| stop.position));
+        let snapshot = files.snapshots(services).into_iter().find(|set| {
+            let mut parts = set.parts.iter();
+            end.is_none_or(|end| set.at.log_position <= end)
+                && parts.all(|part| archive.has(part.recording_id, part.end))
+        });
+        let snapshot_term = snapshot.as_ref().map_or(-1, |it| it.at.leadership_term_id);
+        let last = files.term_history().last();
+        let log_end = log.map_or(Ok(0), |log| end_of(log, archive_dir));
+        let state = node_state::inspect(&OsDisk, cluster_dir).map_err(of_file(cluster_dir))?;
+        Ok(Self {
+            can_start: files.is_enough(snapshot.as_ref(), log.map_or(0, |it| it.start_position)),
+            last_term: last.map_or(snapshot_term, |last| last.term),
+            last_term_base: last.map_or(0, |last| last.base),
+            log_end: log_end.map_err(of_file(archive_dir))?,
+            node_state: state.map_or(NodeStateEntry::ABSENT, |(_, entry)| entry),
+            stored: Stored::read(&OsDisk, cluster_dir)?,
+            snapshot,
+            log: log.cloned(),
+        })
+    }
+
+    pub(super) const fn has_data(&self) -> bool {
+        self.log.is_some() || self.snapshot.is_some()
+    }
+}
+
+/// Returns the position after the last whole frame of a recording.
+fn end_of(recording: &Recording, archive_dir: &Path) -> io::Result<i64> {
+    if let Some(stop) = recording.stop {
+        return Ok(stop.position);
+    }
+    let (recording_id, start) = (recording.id, recording.start_position);
+    let files = SegmentFiles::among(&OsDisk.list(archive_dir)?).map_err(io::Error::other)?;
+    // The last segment files may have been created ahead of their first frame.
+    for (base, _) in files.of(recording_id).rev() {
+        let from = first_frame(&recording.geometry, start, base);
+        let path = SegmentName { recording_id, base }.path_in(archive_dir);
+        let (Tail::Whole { end } | Tail::Doubtful { begin: end, .. }) =
+            walk(&OsDisk, &path, &recording.geometry, from, None)?;
+        if end > from.offset {
+            return Ok(base.saturating_add_unsigned(end).max(start));
+        }
+    }
+    Ok(start)
+}
+
 /// Returns the snapshot that a node with `services` services would load, and the part of the log
 /// that it would then replay. It does not modify any file.
 ///
-/// The log's end position is -1 while the log is being recorded, and after a crash until the
-/// archive has restarted.
+/// `appended_log_position` is -1 while the log is being recorded, and after a crash until the
+/// archive has restarted. `log_end_position` is then read from the segment files. Of the survivors
+/// of one cluster, the best has the highest last term, and then the highest log end.
 ///
 /// # Errors
-/// [`OperatorError::File`] if `recording.log` or the archive's catalog cannot be read, or if the
-/// catalog lacks the node's log.
+/// [`OperatorError::File`] or [`OperatorError::Module`] if a file cannot be read, or if the catalog
+/// lacks the node's log.
 pub fn recovery_plan(
     cluster_dir: &Path,
     archive_dir: &Path,
     services: usize,
 ) -> Result<Table, OperatorError> {
-    // Check that the file exists, because opening the recording log would create it.
-    entries_in(cluster_dir)?;
-    let files = RecordingLog::open(&mut OsDisk, cluster_dir, Durability::Taken);
-    let files = files.map_err(of_file(cluster_dir))?;
-    let archive = ArchiveCatalog::read(archive_dir)?;
-    let log = files.recording_id().map(|id| archive.log(id)).transpose()?;
-    let end = log.map_or(Some(0), |log| log.stop.map(|stop| stop.position));
-    let snapshot = files.snapshots(services).into_iter().find(|set| {
-        let mut parts = set.parts.iter();
-        end.is_none_or(|end| set.at.log_position <= end)
-            && parts.all(|part| archive.has(part.recording_id, part.end))
-    });
-    let (term, from) = snapshot.as_ref().map_or((-1, 0), |set| {
-        (set.at.leadership_term_id, set.at.log_position)
-    });
-    let last = files.term_history().last();
-    let log_start = log.map_or(0, |log| log.start_position);
+    let plan = Plan::read(cluster_dir, archive_dir, services)?;
+    let (log, snapshot) = (plan.log.as_ref(), plan.snapshot.as_ref());
+    let from = snapshot.map_or(0, |set| set.at.log_position);
     let mut table = Table::new(&[
         "can_start",
         "last_leadership_term_id",
@@ -89,16 +160,42 @@ pub fn recovery_plan(
         "appended_log_position",
         "snapshots",
         "log",
+        "log_end_position",
+        "known_commit_position",
+        "roster",
     ]);
     table.add(vec![
-        Cell::Is(files.is_enough(snapshot.as_ref(), log_start)),
-        Cell::Number(last.map_or(term, |last| last.term)),
-        Cell::Number(last.map_or(0, |last| last.base)),
-        Cell::Number(end.unwrap_or(-1)),
-        Cell::Rows(parts(snapshot.as_ref())),
-        Cell::Rows(replayed(log, from.max(log_start))),
+        Cell::Is(plan.can_start),
+        Cell::Number(plan.last_term),
+        Cell::Number(plan.last_term_base),
+        Cell::Number(log.map_or(0, |log| log.stop.map_or(-1, |stop| stop.position))),
+        Cell::Rows(parts(snapshot)),
+        Cell::Rows(replayed(
+            log,
+            from.max(log.map_or(0, |it| it.start_position)),
+        )),
+        Cell::Number(plan.log_end),
+        Cell::Number(plan.node_state.commit),
+        Cell::Rows(members(plan.stored.as_ref().and_then(Stored::roster))),
     ]);
     Ok(table)
+}
+
+fn members(roster: Option<&Roster>) -> Table {
+    let mut table = Table::new(&["identity", "version", "id", "votes", "wanted", "member"]);
+    if let Some(roster) = roster {
+        for entry in &roster.entries {
+            table.add(vec![
+                Cell::Text(roster.identity.to_string()),
+                Cell::Number(roster.stamp.version.into()),
+                Cell::Number(entry.id().into()),
+                Cell::Is(entry.is_voter),
+                Cell::Text(entry.wanted.name().to_owned()),
+                Cell::Text(entry.member.show()),
+            ]);
+        }
+    }
+    table
 }
 
 fn parts(snapshot: Option<&SnapshotSet>) -> Table {

@@ -53,38 +53,7 @@ impl StoppedNode {
         // directory.
         let path = cluster_dir.join(FILE_NAME);
         fs::metadata(&path).map_err(of_file(&path))?;
-        let running = |pid| OperatorError::Running {
-            cluster_dir: cluster_dir.to_owned(),
-            pid,
-        };
-        let me = Owner {
-            pid: std::process::id(),
-            start_ms: Now::read().epoch_ms(),
-        };
-        let lock = match DirectoryLock::acquire(cluster_dir, me) {
-            Ok(lock) => Some(lock),
-            Err(LockError::Unsupported { .. }) => None,
-            Err(LockError::Held { holder, .. }) => {
-                return Err(running(holder.map(|it| it.pid.into())));
-            }
-            Err(error) => return Err(of_file(cluster_dir)(error)),
-        };
-        // Aeron's nodes take no lock, so check the mark file's heartbeat too. If the mark file
-        // belongs to a Taranis node that held the lock before, that node is dead, however recent
-        // its heartbeat is.
-        if let Some(mark) = mark_at(cluster_dir, MODULE_MARK)? {
-            let signed = (mark.get64(PID), mark.get64(START_TIMESTAMP));
-            let previous = lock
-                .as_ref()
-                .map(DirectoryLock::previous)
-                .unwrap_or_default();
-            let is_dead = previous
-                .iter()
-                .any(|it| signed == (Some(it.pid.into()), Some(it.start_ms)));
-            if !is_dead && mark.is_active(me.start_ms, LIVENESS_MS) {
-                return Err(running(signed.0));
-            }
-        }
+        let lock = lock_stopped(cluster_dir)?;
         Ok(Self {
             dir: cluster_dir.to_owned(),
             entries: entries_in(cluster_dir)?,
@@ -201,4 +170,42 @@ impl StoppedNode {
         fs::rename(&draft, path)?;
         OpenOptions::new().read(true).open(&self.dir)?.sync_all()
     }
+}
+
+/// Locks a directory in which no Taranis or Aeron node runs. Returns `None` if the file system does
+/// not support locks.
+pub(super) fn lock_stopped(directory: &Path) -> Result<Option<DirectoryLock>, OperatorError> {
+    let running = |pid| OperatorError::Running {
+        cluster_dir: directory.to_owned(),
+        pid,
+    };
+    let me = Owner {
+        pid: std::process::id(),
+        start_ms: Now::read().epoch_ms(),
+    };
+    let lock = match DirectoryLock::acquire(directory, me) {
+        Ok(lock) => Some(lock),
+        Err(LockError::Unsupported { .. }) => None,
+        Err(LockError::Held { holder, .. }) => {
+            return Err(running(holder.map(|it| it.pid.into())));
+        }
+        Err(error) => return Err(of_file(directory)(error)),
+    };
+    // Aeron's nodes take no lock, so check the mark file's heartbeat too. If the mark file
+    // belongs to a Taranis node that held the lock before, that node is dead, however recent
+    // its heartbeat is.
+    if let Some(mark) = mark_at(directory, MODULE_MARK)? {
+        let signed = (mark.get64(PID), mark.get64(START_TIMESTAMP));
+        let previous = lock
+            .as_ref()
+            .map(DirectoryLock::previous)
+            .unwrap_or_default();
+        let is_dead = previous
+            .iter()
+            .any(|it| signed == (Some(it.pid.into()), Some(it.start_ms)));
+        if !is_dead && mark.is_active(me.start_ms, LIVENESS_MS) {
+            return Err(running(signed.0));
+        }
+    }
+    Ok(lock)
 }

@@ -53,6 +53,11 @@ impl Table {
             })
     }
 
+    /// Returns whether each cell of a column is true.
+    pub(super) fn flags(&self, column: usize) -> impl Iterator<Item = bool> {
+        (self.rows.iter()).map(move |row| row.get(column) == Some(&Cell::Is(true)))
+    }
+
     /// Formats the table as aligned columns under a header line. Nested tables follow the last row.
     pub fn to_text(&self) -> String {
         let heads = self.heads.iter().map(|head| (*head).to_owned()).collect();

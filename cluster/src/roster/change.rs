@@ -120,7 +120,7 @@ pub(super) fn apply(
             (Change::Remove(_), None) if is_accepted => {}
             (_, None) => {
                 let members = facts.roster.summary();
-                return Err(format!("there is no member {id} in the roster: {members}"));
+                return Err(format!("{}: {members}", no_member(id)));
             }
             (Change::Move(member), Some(entry)) => entry.member = member.clone(),
             (Change::Promote(_) | Change::Demote(_) | Change::Remove(_), Some(entry)) => {
@@ -135,6 +135,11 @@ pub(super) fn apply(
         }
     }
     Ok(next)
+}
+
+/// Returns the start of the refusal of a request that names an unknown member.
+pub(crate) fn no_member(id: i32) -> String {
+    format!("there is no member {id} in the roster")
 }
 
 fn duplicate_id(entry: &Entry) -> String {

@@ -36,7 +36,7 @@ mod view;
 
 use std::{fmt, num::NonZeroU64};
 
-pub(crate) use change::{Answer, Change};
+pub(crate) use change::{Answer, Change, no_member};
 pub(crate) use file::{FILE_NAME, RosterFile, Standing, Stored};
 pub(crate) use gossip::Contact;
 pub(crate) use membership::{Action, Membership, Options};

@@ -11,7 +11,7 @@ use taranis_runtime::testing::FreshDir;
 
 use crate::harness::{output, taranis, text, until};
 
-/// A demo process that has started its three nodes. It is killed on drop.
+/// A demo process that has started its three members and its spare node. It is killed on drop.
 struct Demo {
     child: Child,
     output: BufReader<ChildStdout>,
@@ -32,7 +32,7 @@ impl Demo {
             .unwrap();
         let mut output = BufReader::new(child.stdout.take().unwrap());
         let (mut nodes, mut aeron) = (Vec::new(), None);
-        while nodes.len() < 3 {
+        while nodes.len() < 4 {
             let mut line = String::new();
             assert_ne!(output.read_line(&mut line).unwrap(), 0, "it ended");
             if let Some((_, shared)) = line.split_once("for shared memory, ") {
@@ -175,6 +175,8 @@ fn it_kills_a_leader_and_verifies_that_nothing_was_lost() {
     assert!(result.starts_with(begin), "{result}");
     for line in [
         "was elected leader after",
+        "node 3 replaced node ",
+        "learned of its removal and exited",
         "was killed",
         "caught up in",
         "its files were deleted",
@@ -184,7 +186,7 @@ fn it_kills_a_leader_and_verifies_that_nothing_was_lost() {
     ] {
         assert!(said.contains(line), "{line}\n{said}");
     }
-    for node in 0..3 {
+    for node in 0..4 {
         assert!(
             dir.join(format!("node-{node}/archive/archive.catalog"))
                 .exists()

@@ -4,6 +4,7 @@
 use std::{
     collections::VecDeque,
     fs,
+    path::PathBuf,
     process::{Child, Command, Stdio},
     sync::{
         Arc, Mutex,
@@ -43,7 +44,8 @@ impl ClientDriver {
         Self::run(test, Command::new(env!("CARGO_BIN_EXE_taranis")))
     }
 
-    fn run(test: &str, mut command: Command) -> Self {
+    /// Starts the driver with `command`, which runs `taranis`.
+    pub(crate) fn run(test: &str, mut command: Command) -> Self {
         let dir = FreshDir::in_shm(&format!("{test}-client"));
         end_with_this_thread(&mut command);
         let child = command
@@ -58,6 +60,10 @@ impl ClientDriver {
             .spawn()
             .unwrap();
         Self { child, dir }
+    }
+
+    pub(crate) fn dir(&self) -> PathBuf {
+        self.dir.join("driver")
     }
 
     pub(crate) fn client(&self) -> Client {

@@ -173,7 +173,8 @@ impl Nodes {
         self.command(self.nodes.len())
     }
 
-    fn command(&self, host: usize) -> Command {
+    /// Returns a command that runs `taranis` on a host.
+    pub(crate) fn command(&self, host: usize) -> Command {
         let taranis = env!("CARGO_BIN_EXE_taranis");
         let hosts = self.hosts.as_ref();
         hosts.map_or_else(
@@ -236,6 +237,11 @@ impl Nodes {
         assert!(status.success(), "{status}: {}", self.log(id));
     }
 
+    /// Returns whether a node was started, and has not been killed or awaited since.
+    pub(crate) fn is_started(&self, id: usize) -> bool {
+        self.nodes[id].child.is_some()
+    }
+
     pub(crate) fn pid(&self, id: usize) -> u32 {
         self.nodes[id].child.as_ref().unwrap().id()
     }
@@ -286,7 +292,7 @@ impl Nodes {
             .collect()
     }
 
-    fn auction(&self, id: usize) -> Option<Auction> {
+    pub(crate) fn auction(&self, id: usize) -> Option<Auction> {
         Some(Auction {
             count: self.counter(id, 1_201)?,
             digest: self.counter(id, 1_202)?,

@@ -33,6 +33,7 @@ mod placements;
 mod purged_logs;
 mod remote;
 mod remount;
+mod roster;
 mod sessions;
 mod silent_clients;
 mod slow_callbacks;

@@ -24,7 +24,7 @@ const ALL: [usize; 3] = [0, 1, 2];
 /// A member logs this text when it recovers from a snapshot.
 const RECOVERY: &str = "starts from a snapshot";
 
-fn released_binary() -> PathBuf {
+pub(crate) fn released_binary() -> PathBuf {
     let Some(path) = env::var_os(RELEASED_BINARY) else {
         panic!("{RELEASED_BINARY} is not set; set it to a `taranis` binary built from bb080b1");
     };
@@ -37,7 +37,7 @@ fn running_binary(nodes: &Nodes, id: usize) -> PathBuf {
     fs::read_link(format!("/proc/{}/exe", nodes.pid(id))).unwrap()
 }
 
-fn start_released(nodes: &mut Nodes, id: usize, released: &Path) {
+pub(crate) fn start_released(nodes: &mut Nodes, id: usize, released: &Path) {
     let mut command = Command::new(released);
     command
         .env_clear()

@@ -12,7 +12,8 @@ use crate::{
         MS,
         messages::{Peer, Report},
     },
-    module::ModuleContext,
+    codecs::service::{ClusterMembersExtendedResponse, MemberEntry},
+    module::{MemberRole, ModuleContext},
     operator::{Control, Member, Members, Streams},
 };
 
@@ -26,7 +27,7 @@ pub(super) struct Local {
     context: ModuleContext,
     /// The consensus module's counters, once it has added them.
     member: Option<Member>,
-    membership: Membership,
+    pub(super) membership: Membership,
     snapshot: NewestSnapshot,
 }
 
@@ -43,6 +44,10 @@ impl Local {
 
     pub(super) const fn cluster_id(&self) -> i32 {
         self.context.cluster_id
+    }
+
+    pub(super) fn next_correlation_id(&self) -> i64 {
+        self.aeron.next_correlation_id()
     }
 
     pub(super) const fn member(&self) -> Option<&Member> {
@@ -99,29 +104,10 @@ impl Local {
             return None;
         }
         let context = &self.context;
-        let contact_ns = (context.leader_heartbeat_interval.0)
-            .saturating_mul(CONTACT_INTERVALS)
-            .min(context.leader_heartbeat_timeout.0);
-        let members = context.members.iter().flat_map(|members| members.iter());
-        let peers: Vec<_> = members
-            .map(|member| {
-                let heard = answer.as_ref().and_then(|answer| {
-                    let mut entries = answer.active_members.into_iter();
-                    let entry = entries.find(|entry| entry.member_id == member.id)?;
-                    let at_ns = Some(entry.time_of_last_append_ns).filter(|ns| *ns != -1)?;
-                    Some((entry, answer.current_time_ns.saturating_sub(at_ns)))
-                });
-                Peer {
-                    leadership_term_id: heard.map(|(entry, _)| entry.leadership_term_id),
-                    log_position: heard.map(|(entry, _)| entry.log_position),
-                    silent_ms: heard.map(|(_, silent_ns)| silent_ns / MS),
-                    member_id: member.id,
-                    is_in_contact: heard.is_some_and(|(_, silent_ns)| silent_ns < contact_ns),
-                    leads: (answer.as_ref()).is_some_and(|it| it.leader_member_id == member.id),
-                    ingress_endpoint: &member.ingress,
-                }
-            })
-            .collect();
+        let peers = match &answer {
+            Some(answer) => self.heard_peers(answer),
+            None => self.configured_peers(),
+        };
         let vitals = self.member().map(|it| it.vitals(Streams::of(context)));
         let (vitals, snapshot) = (vitals.unwrap_or_default(), self.snapshot.found());
         let age_ms = |timestamp| {
@@ -143,9 +129,67 @@ impl Local {
             snapshot_bytes: vitals.snapshot_bytes,
             snapshot_position: snapshot.map(|(position, _)| position),
             snapshot_age_ms: snapshot.map(|(_, timestamp)| age_ms(timestamp)),
+            roster_version: answer.map_or(0, |_| vitals.roster_version),
             members: peers.as_slice().into(),
             version: env!("CARGO_PKG_VERSION"),
         };
         Some(report.to_vec())
+    }
+
+    /// Returns the members according to the consensus module, sorted by id.
+    fn heard_peers<'a>(&self, answer: &ClusterMembersExtendedResponse<'a>) -> Vec<Peer<'a>> {
+        let contact_ns = (self.context.leader_heartbeat_interval.0)
+            .saturating_mul(CONTACT_INTERVALS)
+            .min(self.context.leader_heartbeat_timeout.0);
+        let voters = answer.active_members.into_iter().map(|it| (it, true));
+        let learners = answer.passive_members.into_iter().map(|it| (it, false));
+        let peer = |(entry, votes): (MemberEntry<'a>, bool)| {
+            let at_ns = Some(entry.time_of_last_append_ns).filter(|ns| *ns != -1);
+            let silent_ns = at_ns.map(|ns| answer.current_time_ns.saturating_sub(ns));
+            Peer {
+                leadership_term_id: at_ns.map(|_| entry.leadership_term_id),
+                log_position: at_ns.map(|_| entry.log_position),
+                silent_ms: silent_ns.map(|ns| ns / MS),
+                member_id: entry.member_id,
+                is_in_contact: silent_ns.is_some_and(|ns| ns < contact_ns),
+                leads: answer.leader_member_id == entry.member_id,
+                roster_role: self.role_of(entry.member_id, votes) as i32,
+                ingress_endpoint: entry.ingress_endpoint,
+            }
+        };
+        let mut peers: Vec<_> = voters.chain(learners).map(peer).collect();
+        peers.sort_by_key(|peer| peer.member_id);
+        peers
+    }
+
+    /// Returns the members in the settings, sorted by id.
+    fn configured_peers(&self) -> Vec<Peer<'_>> {
+        let members = self.context.members.iter().flat_map(|it| it.iter());
+        let peers = members.map(|member| Peer {
+            leadership_term_id: None,
+            log_position: None,
+            silent_ms: None,
+            member_id: member.id,
+            is_in_contact: false,
+            leads: false,
+            roster_role: MemberRole::Voter as i32,
+            ingress_endpoint: &member.ingress,
+        });
+        let mut peers: Vec<_> = peers.collect();
+        peers.sort_by_key(|peer| peer.member_id);
+        peers
+    }
+
+    /// Returns a member's role. `votes` is the consensus module's answer, which may be newer than
+    /// its counters.
+    fn role_of(&self, id: i32, votes: bool) -> MemberRole {
+        match self.member().and_then(|member| member.role_of(id)) {
+            Some(MemberRole::Outside | MemberRole::Removed) if id == self.context.member_id => {
+                MemberRole::Outside
+            }
+            _ if votes => MemberRole::Voter,
+            Some(MemberRole::Learner) => MemberRole::Learner,
+            _ => MemberRole::Joining,
+        }
     }
 }

@@ -1,5 +1,8 @@
 //! Asks the local consensus module what it knows about the other members, without blocking. It uses
-//! the membership query of Aeron's tools (08 §7.3).
+//! the membership query of Aeron's tools (08 §7.3). Requests to change the members take the same
+//! streams.
+
+use std::collections::VecDeque;
 
 use taranis_runtime::sbe::{Decode as _, Message as _};
 use taranis_transport::{
@@ -9,7 +12,10 @@ use taranis_transport::{
 
 use crate::{
     admin::MS,
-    codecs::service::{ClusterMembersExtendedResponse, ClusterMembersQuery},
+    codecs::{
+        roster::{ChangeAnswer, ChangeRequest, ChangeVerdict},
+        service::{ClusterMembersExtendedResponse, ClusterMembersQuery},
+    },
     operator::Control,
 };
 
@@ -20,6 +26,8 @@ const RESEND_NS: i64 = 200 * MS;
 /// The answers share a stream with the module's messages to its services. No status query is sent
 /// while a service has this many bytes left to read, so that a stalled service's window stays open.
 const UNREAD_MAX: i64 = 4_096;
+/// The number of answers to changes that are kept. Some are meant for tools on this machine.
+const CHANGE_ANSWERS_MAX: usize = 32;
 
 /// A need for an answer to a query that was sent at or after a given time.
 #[derive(Clone, Copy, Debug)]
@@ -38,6 +46,8 @@ pub(super) struct Membership {
     next_query_ns: i64,
     /// The last answer, and the time of its query.
     answer: Option<(Vec<u8>, i64)>,
+    /// The answers to changes that no session has taken, with their correlation ids.
+    change_answers: VecDeque<(i64, ChangeVerdict, Vec<u8>)>,
 }
 
 impl Membership {
@@ -48,6 +58,7 @@ impl Membership {
             asked: None,
             next_query_ns: i64::MIN,
             answer: None,
+            change_answers: VecDeque::new(),
         }
     }
 
@@ -65,7 +76,24 @@ impl Membership {
         ClusterMembersExtendedResponse::decode(answer).ok()
     }
 
+    /// Offers a request once, if its answer can be received.
+    pub(super) fn offer_change(&mut self, request: &ChangeRequest<'_>) {
+        if let Some((Adding::Added(requests), Adding::Added(answers))) = &mut self.streams
+            && answers.is_connected()
+        {
+            // The tool repeats a request that gets no answer.
+            let _ = requests.offer(&request.to_vec());
+        }
+    }
+
+    pub(super) fn take_change_answer(&mut self, id: i64) -> Option<(ChangeVerdict, Vec<u8>)> {
+        let at = self.change_answers.iter().position(|(of, ..)| *of == id)?;
+        let (_, verdict, text) = self.change_answers.remove(at)?;
+        Some((verdict, text))
+    }
+
     pub(super) fn release(&mut self) {
+        self.change_answers.clear();
         (self.streams, self.asked, self.answer) = (None, None, None);
     }
 
@@ -104,6 +132,12 @@ impl Membership {
             {
                 self.answer = Some((message.payload.to_vec(), asked_ns));
                 (self.asked, self.next_query_ns) = (None, asked_ns + INTERVAL_NS);
+            } else if let Ok(answer) = ChangeAnswer::decode(message.payload) {
+                if self.change_answers.len() == CHANGE_ANSWERS_MAX {
+                    self.change_answers.pop_front();
+                }
+                let text = answer.text.to_vec();
+                (self.change_answers).push_back((answer.correlation_id, answer.verdict, text));
             }
         });
         let answered_ns = self.answer.as_ref().map(|(_, at_ns)| *at_ns);

@@ -1,6 +1,7 @@
 //! The agent with which a member answers remote status queries and runs remote admin commands.
 
 mod access;
+mod change_relay;
 mod commands;
 mod listener;
 mod local;

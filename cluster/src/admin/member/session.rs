@@ -7,13 +7,14 @@ use taranis_transport::client::{
 
 use super::{
     access::{Access, Login},
+    change_relay::ChangeRelay,
     commands::Commands,
     local::Local,
     membership::Demand,
 };
 use crate::admin::{
     MS, channel_to,
-    messages::{Command, Query, Refusal},
+    messages::{ChangeCommand, Command, Query, Refusal},
 };
 
 /// How long a session lasts without a request, and how long its reply stream may take to connect.
@@ -40,6 +41,7 @@ pub(super) struct Session {
     owes_outcome: bool,
     is_refusal_logged: bool,
     commands: Commands,
+    changes: ChangeRelay,
 }
 
 impl Session {
@@ -66,6 +68,7 @@ impl Session {
             owes_outcome: false,
             is_refusal_logged: false,
             commands: Commands::new(format!("{} at {source}", user_of(query.credentials))),
+            changes: ChangeRelay::default(),
         }
     }
 
@@ -81,6 +84,14 @@ impl Session {
             let objection = access.objection(self.login);
             self.commands.take(command, objection, now_ns);
             (self.owes_outcome, self.heard_ns) = (true, now_ns);
+        }
+    }
+
+    pub(super) fn on_change(&mut self, command: &ChangeCommand<'_>, access: &Access, now_ns: i64) {
+        if command.challenge == self.challenge {
+            let objection = access.objection(self.login);
+            (self.changes).take(command, self.commands.sender(), objection);
+            self.heard_ns = now_ns;
         }
     }
 
@@ -100,7 +111,10 @@ impl Session {
 
     /// Returns whether the session waits for something that wakes no agent.
     pub(super) fn is_busy(&self) -> bool {
-        self.asked_ns.is_some() || self.owes_outcome || self.commands.is_running()
+        self.asked_ns.is_some()
+            || self.owes_outcome
+            || self.commands.is_running()
+            || self.changes.is_busy()
     }
 
     /// Returns what the session needs from the consensus module.
@@ -108,11 +122,15 @@ impl Session {
         let may_read = matches!(self.login, Login::Admin | Login::Reader) && self.is_connected();
         let asked_ns = self.asked_ns.filter(|_| may_read);
         let of_report = asked_ns.map(Local::demand_of_report);
-        self.commands.demand().or(of_report)
+        self.commands
+            .demand()
+            .or(of_report)
+            .or_else(|| self.changes.demand())
     }
 
-    /// Advances the running command.
-    pub(super) fn run_command(&mut self, local: &Local, now_ns: i64) {
+    /// Advances the running command and the request to change the members.
+    pub(super) fn run_command(&mut self, local: &mut Local, now_ns: i64) {
+        self.changes.poll(local);
         if self.commands.poll(local, now_ns) {
             (self.owes_outcome, self.heard_ns) = (true, now_ns);
         }
@@ -140,6 +158,9 @@ impl Session {
             let outcome = self.commands.outcome(self.token);
             sent += outcome.map_or(0, |outcome| self.send(&outcome));
             self.owes_outcome = false;
+        }
+        if let Some(outcome) = self.changes.take_outcome(self.token) {
+            sent += self.send(&outcome);
         }
         if let Some(answer) = self
             .asked_ns

@@ -8,7 +8,7 @@ use taranis_transport::client::{Aeron, ImageInfo};
 use super::{access::Access, local::Local, membership::Demand, session::Session};
 use crate::admin::{
     MS,
-    messages::{Command, Goodbye, Query},
+    messages::{ChangeCommand, Command, Goodbye, Query},
 };
 
 /// The maximum number of sessions. Each has a socket and a log buffer of 196 KiB.
@@ -84,6 +84,10 @@ impl Sessions {
             if command.token == token {
                 session.on_command(&command, &self.access, now_ns);
             }
+        } else if let Ok(command) = ChangeCommand::decode(message) {
+            if command.token == token {
+                session.on_change(&command, &self.access, now_ns);
+            }
         } else if Goodbye::decode(message).is_ok_and(|goodbye| goodbye.token == token) {
             // A command outlives its tool, so that its result is logged.
             self.remove(|session| session.id == id && !session.commands().is_running());
@@ -93,7 +97,7 @@ impl Sessions {
     }
 
     /// Advances every session, and returns the number of messages sent.
-    pub(super) fn poll(&mut self, local: &Local, now: Now) -> usize {
+    pub(super) fn poll(&mut self, local: &mut Local, now: Now) -> usize {
         let (mut sent, mut failed) = (0, Vec::new());
         for session in &mut self.open {
             session.run_command(local, now.mono_ns);

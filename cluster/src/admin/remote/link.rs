@@ -1,14 +1,17 @@
 //! A remote tool's session with one member.
 
-use std::net::SocketAddr;
+use std::{collections::VecDeque, net::SocketAddr};
 
 use taranis_runtime::sbe::{Decode as _, Message as _};
 use taranis_transport::client::{Aeron, ClientError, ExclusivePublication, RetriedRequest};
 
 use super::{RemoteContext, random, replies::Replies};
-use crate::admin::{
-    MS, channel_to,
-    messages::{Goodbye, Outcome, Query, Refusal, Report},
+use crate::{
+    admin::{
+        MS, channel_to,
+        messages::{ChangeOutcome, Goodbye, Outcome, Query, Refusal, Report},
+    },
+    codecs::roster::ChangeVerdict,
 };
 
 /// The interval between queries, which also keep the session open.
@@ -33,6 +36,8 @@ pub(super) struct Link {
     /// Whether several queries have gone unanswered since then.
     pub(super) is_late: bool,
     outcome: Vec<u8>,
+    /// The answers to changes that have not been taken, with their command ids.
+    change_outcomes: VecDeque<(i64, ChangeVerdict, Vec<u8>)>,
 }
 
 impl Link {
@@ -47,6 +52,7 @@ impl Link {
             answer: None,
             is_late: false,
             outcome: Vec::new(),
+            change_outcomes: VecDeque::new(),
         }
     }
 
@@ -56,6 +62,13 @@ impl Link {
 
     pub(super) fn outcome(&self) -> Option<Outcome<'_>> {
         Outcome::decode(&self.outcome).ok()
+    }
+
+    /// Takes the oldest answer to a request to change the members.
+    pub(super) fn take_change_outcome(&mut self, id: i64) -> Option<(ChangeVerdict, Vec<u8>)> {
+        self.change_outcomes.retain(|(of, ..)| *of == id);
+        let (_, verdict, text) = self.change_outcomes.pop_front()?;
+        Some((verdict, text))
     }
 
     /// Returns why the member has refused the login, or why it cannot be addressed.
@@ -85,6 +98,10 @@ impl Link {
             (self.answer, self.is_late) = (Some((message.to_vec(), now_ns)), false);
         } else if Outcome::decode(message).is_ok_and(|it| it.token == self.token) {
             self.outcome = message.to_vec();
+        } else if let Ok(it) = ChangeOutcome::decode(message)
+            && it.token == self.token
+        {
+            (self.change_outcomes).push_back((it.command_id, it.verdict, it.text.to_vec()));
         }
     }
 

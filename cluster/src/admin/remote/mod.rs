@@ -1,5 +1,6 @@
 //! The tool's side of remote administration (`Remote`).
 
+mod change;
 mod driver;
 mod link;
 mod links;
@@ -177,7 +178,8 @@ impl Remote {
         Ok(self.links.status())
     }
 
-    /// Waits up to `timeout` until all members are healthy, and returns the last status.
+    /// Waits up to `timeout` until the cluster [is healthy](ClusterStatus::is_healthy), and returns
+    /// the last status.
     ///
     /// # Errors
     /// As [`Self::status`].

@@ -6,6 +6,7 @@ use crate::{
     admin::messages::{Peer, Report},
     command_line::bytes,
     election::Code,
+    module::MemberRole,
     operator::{self, Cell, OperatorError, Table},
 };
 
@@ -20,7 +21,7 @@ const NARROWER_HEADS: [&[&str]; 2] = [
         "id", "endpoint", "role", "term", "commit", "lag", "contact", "health",
     ],
 ];
-const DATA_HEADS: [&str; 15] = [
+const DATA_HEADS: [&str; 16] = [
     "id",
     "endpoint",
     "answers",
@@ -36,12 +37,14 @@ const DATA_HEADS: [&str; 15] = [
     "healthy",
     "health",
     "detail",
+    "votes",
 ];
 
 /// What a tool has heard from one member.
 pub(super) struct Sighting<'a> {
     pub(super) id: i32,
     pub(super) endpoint: &'a str,
+    pub(super) roster_role: MemberRole,
     pub(super) report: Option<Report<'a>>,
     /// Whether the member has not answered the last few queries, so that its report may be outdated.
     pub(super) is_late: bool,
@@ -62,6 +65,7 @@ struct MemberStatus {
     id: i32,
     endpoint: String,
     role: Option<&'static str>,
+    roster_role: MemberRole,
     term: Option<i64>,
     commit_position: Option<i64>,
     lag: Option<i64>,
@@ -81,7 +85,7 @@ struct Health {
     detail: String,
 }
 
-/// The words for members that count towards a majority and keep up with the leader.
+/// The words for members that keep up with the leader.
 const HEALTHY: [&str; 3] = ["ok", "suspended", "taking snapshot"];
 
 impl Health {
@@ -152,9 +156,16 @@ impl ClusterStatus {
         }
     }
 
-    /// Returns whether every member is healthy, which implies that one of them leads.
+    /// Returns whether every voter is healthy, which implies that one of them leads, and no learner
+    /// awaits its promotion. Other learners do not count.
     pub fn is_healthy(&self) -> bool {
-        self.members.iter().all(|it| it.health.is_healthy())
+        self.troubled().next().is_none()
+    }
+
+    /// Returns the members that keep the cluster from being healthy.
+    fn troubled(&self) -> impl Iterator<Item = &MemberStatus> {
+        let all = self.members.iter();
+        all.filter(|it| it.roster_role != MemberRole::Learner && !it.health.is_healthy())
     }
 
     /// Returns whether no member's answer is outstanding.
@@ -182,8 +193,9 @@ impl ClusterStatus {
 
     /// Describes the members that are not healthy, in one line.
     pub(super) fn summary(&self) -> String {
-        let unhealthy = self.members.iter().filter(|it| !it.health.is_healthy());
-        let texts = unhealthy.map(|it| format!("member {} ({})", it.id, it.health.to_text()));
+        let texts = self
+            .troubled()
+            .map(|it| format!("member {} ({})", it.id, it.health.to_text()));
         let summary = texts.collect::<Vec<_>>().join(", ");
         summary.replace(char::is_control, " ")
     }
@@ -251,6 +263,7 @@ impl ClusterStatus {
                 Cell::Is(member.health.is_healthy()),
                 text(Some(member.health.word)),
                 text(Some(&member.health.detail)),
+                Cell::Is(member.roster_role == MemberRole::Voter),
             ]);
         }
         table
@@ -277,13 +290,24 @@ impl MemberStatus {
         };
         let target = of_leader.map(|it| it.commit_position);
         let lag = (target.zip(position)).map(|(to, at)| to.saturating_sub(at).max(0));
+        let roster_role = sighting.roster_role;
         let role = match report {
+            _ if roster_role.is_learner() => Some(operator::LEARNER),
+            _ if roster_role == MemberRole::Outside => None,
             Some(report) => Some(operator::role_name(report.role)),
             None if leader == Some(id) => Some("LEADER"),
             None => in_contact.and(leader).map(|_| "FOLLOWER"),
         };
         let health = match (report, &sighting.problem) {
-            (Some(report), _) => health_of(report, leader, target),
+            (Some(_), _) if roster_role == MemberRole::Outside => {
+                Health::new("not a member", "it has not been added, or has been removed")
+            }
+            (Some(report), _) => match health_of(report, leader, target) {
+                health if health.is_healthy() && roster_role == MemberRole::Joining => {
+                    Health::new("joining", "it awaits its promotion")
+                }
+                health => health,
+            },
             (None, Some(problem)) => Health::new("no answer", problem),
             (None, None) if in_contact.is_some() => {
                 Health::new("no answer", "but in contact (Java or an older release?)")
@@ -294,6 +318,7 @@ impl MemberStatus {
             id,
             endpoint: sighting.endpoint.to_owned(),
             role,
+            roster_role,
             term: (report.map(|it| it.leadership_term_id))
                 .or_else(|| in_contact?.leadership_term_id.filter(|term| *term >= 0)),
             commit_position: report.map(|it| it.commit_position),
@@ -397,6 +422,7 @@ mod tests {
             member_id,
             is_in_contact: silent_ms < 1_000,
             leads: member_id == 0,
+            roster_role: MemberRole::Voter as i32,
             ingress_endpoint: "",
         }
     }
@@ -417,6 +443,7 @@ mod tests {
             snapshot_bytes: None,
             snapshot_position: None,
             snapshot_age_ms: None,
+            roster_version: 0,
             members: peers.into(),
             version: "1.2.3",
         }
@@ -430,6 +457,7 @@ mod tests {
         let sighting = |(id, report)| Sighting {
             id,
             endpoint: "h:1",
+            roster_role: MemberRole::Voter,
             report,
             is_late: late == Some(id),
             problem: None,
@@ -464,6 +492,27 @@ mod tests {
             let status = status_with_late([Some(reports[0]), Some(reports[1]), None], Some(0));
             assert_eq!(status.members[0].health.word, health);
         }
+    }
+
+    #[test]
+    fn a_learner_affects_the_health_of_the_cluster_only_while_it_awaits_its_promotion() {
+        let with = |roster_role, answers: bool| {
+            let roles = [(0, MemberRole::Voter, true), (1, roster_role, answers)];
+            let sightings = roles.map(|(id, roster_role, answers)| Sighting {
+                id,
+                endpoint: "h:1",
+                roster_role,
+                report: answers.then(|| report(id, Code::Closed, &[])),
+                is_late: false,
+                problem: None,
+            });
+            let status = ClusterStatus::of(sightings.into());
+            assert_eq!(status.members[1].role, Some("LEARNER"));
+            (status.members[1].health.word, status.is_healthy())
+        };
+        assert_eq!(with(MemberRole::Learner, true), ("ok", true));
+        assert_eq!(with(MemberRole::Learner, false), ("unreachable", true));
+        assert_eq!(with(MemberRole::Joining, true), ("joining", false));
     }
 
     #[test]

@@ -18,7 +18,8 @@ const MESSAGES_QUICK: u32 = 5_000;
 /// Run a local three-node cluster, kill its leader under load, and verify that nothing is lost.
 ///
 /// Each node is a process with a media driver, an archive, a consensus module and an auction
-/// service. The leader is killed halfway through the bids, and is then restarted and catches up.
+/// service. A fourth node replaces a member while the cluster serves. The leader is killed halfway
+/// through the bids, and is then restarted and catches up.
 ///
 /// The exit status is 0 only if every acknowledged bid is on all three nodes, exactly once and in
 /// the same order. Ctrl-C stops all nodes and cleans up.

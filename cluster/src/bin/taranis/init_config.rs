@@ -10,6 +10,15 @@ use crate::{
     member_files::{self, Host, quoted, refused},
 };
 
+/// The settings that `--roster` adds.
+const ROSTER: &str = "
+[membership]
+# Once the cluster has changed, cluster.members only needs this node's own entry to be current.
+mode = \"roster\"
+";
+/// The maximum number of members in a roster.
+const ROSTER_MAX: usize = 16;
+
 /// Write a settings file for each member of a new cluster.
 ///
 /// The files are node-0.toml, node-1.toml and so on. No file is ever overwritten.
@@ -22,11 +31,14 @@ pub(crate) struct InitConfig {
     hosts: Vec<Host>,
     /// The first of a member's four UDP ports. Each further member on the same host begins 100
     /// higher.
-    #[arg(long, default_value_t = 9002, value_parser = number::<u16>(1..=65_532))]
+    #[arg(long, default_value_t = member_files::FIRST_PORT, value_parser = number::<u16>(1..=65_532))]
     port: u16,
     /// The directory for the files.
     #[arg(long, value_name = "DIR", default_value = ".")]
     into: PathBuf,
+    /// Give the cluster a roster, so that its members can change while it runs.
+    #[arg(long)]
+    roster: bool,
 }
 
 impl InitConfig {
@@ -39,10 +51,25 @@ impl InitConfig {
                 loopback.as_str()
             )));
         }
+        if self.roster && self.hosts.len() > ROSTER_MAX {
+            let count = self.hosts.len();
+            return Err(refused(format!(
+                "--hosts has {count} hosts; expected at most {ROSTER_MAX} with --roster"
+            )));
+        }
         let ports = member_files::ports_from(self.port, &self.hosts)?;
         let members = member_files::members(&self.hosts, &ports)?;
-        let files = member_files::write_all(&members, &self.into)?;
-        let mut text = "Copy each file to its host, and start all members:\n".to_owned();
+        let more = if self.roster { ROSTER } else { "" };
+        let files = member_files::write_all(&members, more, &self.into)?;
+        let mut text = match files.iter().zip(&self.hosts).next().filter(|_| self.roster) {
+            Some((file, host)) => format!(
+                "Copy each file to its host, and found the cluster on the first:\n  \
+                 taranis cluster init --config {}    # on {}\nStart all members:\n",
+                quoted(file),
+                host.as_str()
+            ),
+            None => "Copy each file to its host, and start all members:\n".to_owned(),
+        };
         for (file, host) in files.iter().zip(&self.hosts) {
             let (file, host) = (quoted(file), host.as_str());
             text += &format!("  taranis node --config {file}    # on {host}\n");

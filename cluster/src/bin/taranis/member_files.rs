@@ -7,11 +7,16 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use taranis_cluster::node::{Member, Members, NodeError};
+use taranis_cluster::{
+    command_line::number,
+    node::{Member, Members, NodeError},
+};
 use taranis_runtime::config::ConfigError;
 
 /// The number of consecutive ports that a member has.
 pub(crate) const PORTS_PER_MEMBER: u16 = 4;
+/// The first of those ports, unless the user chooses another.
+pub(crate) const FIRST_PORT: u16 = 9002;
 /// The distance between the first ports of members that share a host.
 const PORT_STEP: u16 = 100;
 
@@ -88,7 +93,37 @@ pub(crate) fn ports_from(first: u16, hosts: &[Host]) -> Result<Vec<u16>, NodeErr
 /// Returns the list of members, with `PORTS_PER_MEMBER` of `ports` for each host.
 pub(crate) fn members(hosts: &[Host], ports: &[u16]) -> Result<Members, NodeError> {
     let places = hosts.iter().zip(ports.chunks(PORTS_PER_MEMBER.into()));
-    let members = (0..).zip(places).map(|(id, (Host(host), ports))| Member {
+    let members = (0..)
+        .zip(places)
+        .map(|(id, (host, ports))| member(id, host, ports));
+    Members::new(members.collect()).ok_or_else(|| refused("expected at least one host".to_owned()))
+}
+
+/// Parses one entry of `cluster.members`, or its short form `ID,HOST[:PORT]`.
+pub(crate) fn parse_member(text: &str) -> Result<Member, String> {
+    let Some((id, place)) = text.split_once(',').filter(|(_, rest)| !rest.contains(',')) else {
+        let members = text.parse::<Members>().map_err(|fault| {
+            format!("{fault}; expected ID,HOST[:PORT] or ID,INGRESS,CONSENSUS,LOG,CATCHUP,ARCHIVE")
+        })?;
+        let only = members.iter().next().filter(|_| members.len() == 1);
+        return (only.cloned()).ok_or_else(|| "expected one member in each argument".to_owned());
+    };
+    let parsed = id.trim().parse().ok().filter(|id| *id >= 0);
+    let id = parsed.ok_or_else(|| format!("id `{id}` is invalid; expected a number from 0"))?;
+    let (host, first) = match (Host::parse(place), place.rsplit_once(':')) {
+        (Err(_), Some((host, port))) => {
+            let parsed = number::<u16>(1..=65_532)(port);
+            let first = parsed.map_err(|allowed| format!("port `{port}`: {allowed}"))?;
+            (Host::parse(host)?, first)
+        }
+        (host, _) => (host?, FIRST_PORT),
+    };
+    let ports: Vec<_> = (0..PORTS_PER_MEMBER).map(|at| first + at).collect();
+    Ok(member(id, &host, &ports))
+}
+
+fn member(id: i32, Host(host): &Host, ports: &[u16]) -> Member {
+    Member {
         id,
         ingress: format!("{host}:{}", ports[0]),
         consensus: format!("{host}:{}", ports[1]),
@@ -97,8 +132,7 @@ pub(crate) fn members(hosts: &[Host], ports: &[u16]) -> Result<Members, NodeErro
         archive: format!("{host}:{}", ports[3]),
         archive_response: None,
         egress_response: None,
-    });
-    Members::new(members.collect()).ok_or_else(|| refused("expected at least one host".to_owned()))
+    }
 }
 
 /// Returns the name of a member's settings file.
@@ -133,9 +167,13 @@ members = """\
     )
 }
 
-/// Writes a file for each member into `dir`, and returns their paths. If any of them exists or
-/// cannot be written, it leaves the directory's files as they were.
-pub(crate) fn write_all(members: &Members, dir: &Path) -> Result<Vec<PathBuf>, NodeError> {
+/// Writes a file for each member into `dir`, with `more` at its end, and returns their paths. If any
+/// of them exists or cannot be written, it leaves the directory's files as they were.
+pub(crate) fn write_all(
+    members: &Members,
+    more: &str,
+    dir: &Path,
+) -> Result<Vec<PathBuf>, NodeError> {
     fs::create_dir_all(dir).map_err(system(dir))?;
     let mut written = Vec::new();
     for id in members.ids() {
@@ -146,7 +184,7 @@ pub(crate) fn write_all(members: &Members, dir: &Path) -> Result<Vec<PathBuf>, N
             .open(&path);
         let done = file.and_then(|mut file| {
             written.push(path.clone());
-            file.write_all(text(members, id).as_bytes())
+            file.write_all((text(members, id) + more).as_bytes())
         });
         if let Err(cause) = done {
             for path in &written {
@@ -181,5 +219,36 @@ pub(crate) fn quoted(path: &Path) -> String {
         text
     } else {
         format!("'{}'", text.replace('\'', r"'\''"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_member_is_an_entry_or_a_host_with_an_optional_first_port() {
+        for (short, entry) in [
+            ("3,A", "3,a:9002,a:9003,a:9004,a:0,a:9005"),
+            ("3,a:10", "3,a:10,a:11,a:12,a:0,a:13"),
+            (
+                "0,::1",
+                "0,[::1]:9002,[::1]:9003,[::1]:9004,[::1]:0,[::1]:9005",
+            ),
+            ("0,[::1]:7", "0,[::1]:7,[::1]:8,[::1]:9,[::1]:0,[::1]:10"),
+        ] {
+            assert_eq!(parse_member(short).unwrap(), parse_member(entry).unwrap());
+        }
+        for (text, fault) in [
+            ("3", "expected ID,HOST[:PORT] or"),
+            ("-1,a", "id `-1` is invalid"),
+            ("3,a:65533", "port `65533`"),
+            ("3,0.0.0.0", "one machine"),
+            ("3,a:1,a:2", "has 3 values"),
+            ("3,a:1,a:2,a:3,a:0,a:5|4,b:1,b:2,b:3,b:0,b:5", "one member"),
+        ] {
+            let error = parse_member(text).unwrap_err();
+            assert!(error.contains(fault), "{text}: {error}");
+        }
     }
 }

@@ -15,8 +15,8 @@ pub(crate) struct SettingsFlags {
     /// The driver's directory. Default: driver.dir, or else /dev/shm/aeron-$USER.
     #[arg(long, value_name = "DIR")]
     dir: Option<String>,
-    /// A TOML file with the sections `process`, `driver`, `archive`, `cluster`, `backup`, `admin`
-    /// and `tuning`. Later files override earlier ones.
+    /// A TOML file with the sections `process`, `driver`, `archive`, `cluster`, `backup`, `admin`,
+    /// `membership` and `tuning`. Later files override earlier ones.
     #[arg(long, value_name = "FILE")]
     config: Vec<PathBuf>,
     /// Set any setting, such as driver.mtu_length=8k or process.threading_mode=SHARED.

@@ -12,10 +12,11 @@ use taranis_transport::{
 use crate::{
     election::{Code, Role},
     module::{
+        MemberRole,
         counters::DIFFERENCES,
         statistics::{
             BOUNDS_NS, HEARTBEAT, IMPAIRED, Key, LATENCY_BUCKET, LATENCY_SUM, MEMBER_LAG,
-            MEMBER_SILENCE, SNAPSHOT_POSITION, SNAPSHOT_TIME, UNKNOWN,
+            MEMBER_ROLE, MEMBER_SILENCE, ROSTER_VERSION, SNAPSHOT_POSITION, SNAPSHOT_TIME, UNKNOWN,
         },
     },
 };
@@ -25,7 +26,7 @@ use crate::{
 type Row = (&'static str, &'static str, i32, fn(i64) -> Value);
 
 /// The metrics with one series for the member itself.
-const OWN: [Row; 8] = [
+const OWN: [Row; 9] = [
     (
         "commit_position_bytes",
         "The log position up to which this member has committed.",
@@ -63,6 +64,12 @@ const OWN: [Row; 8] = [
         |code| Value::Gauge((code != Code::Closed as i64).into()),
     ),
     (
+        "roster_version",
+        "The version of this member's roster, or 0 if it has none yet.",
+        ROSTER_VERSION,
+        Value::Gauge,
+    ),
+    (
         "snapshots",
         "The snapshots that this member has taken since its start.",
         type_id::SNAPSHOT_COUNT,
@@ -94,7 +101,7 @@ const OF_OTHERS: [Row; 2] = [
 
 /// Returns whether a counter exists only for monitoring. An application may use the same type ids.
 pub(super) fn is_statistic(counter: &Reading) -> bool {
-    (HEARTBEAT..=LATENCY_BUCKET).contains(&counter.type_id) && counter.label.starts_with("Cluster ")
+    (HEARTBEAT..=ROSTER_VERSION).contains(&counter.type_id) && counter.label.starts_with("Cluster ")
 }
 
 /// Adds the metrics of every consensus module in the sample.
@@ -127,7 +134,7 @@ impl Member<'_> {
         let own = OWN.map(|(name, help, of, convert)| (name, help, self.value(of).map(convert)));
         let heartbeat = self.counters(HEARTBEAT).next();
         let member_id = heartbeat.map(|(key, _)| key.member_id.into());
-        for (name, help, value) in own.into_iter().chain(self.derived()) {
+        for (name, help, value) in own.into_iter().chain(self.derived()).chain(self.roles()) {
             if let Some(value) = value {
                 add(name, help, member_id, value);
             }
@@ -155,13 +162,49 @@ impl Member<'_> {
             ),
             (
                 "members",
-                "The number of members in this member's settings.",
+                "The number of voters and learners that this member knows.",
                 self.value(HEARTBEAT).map(|_| Value::Gauge(1 + others)),
             ),
             (
                 "snapshot_age_seconds",
                 "The age of this member's latest snapshot. It is absent if there is none.",
                 self.snapshot_age_ms().map(from_millis),
+            ),
+        ]
+    }
+
+    /// Returns the metrics of the roles. Without a roster, all members vote.
+    fn roles(&self) -> [(&'static str, &'static str, Option<Value>); 3] {
+        let roles =
+            || (self.counters(MEMBER_ROLE)).map(|(key, it)| (key, MemberRole::from_code(it)));
+        let (own, voters) = match roles().find(|(key, _)| key.parameter == key.member_id.into()) {
+            Some((_, own)) => (
+                own,
+                roles()
+                    .filter(|(_, it)| *it == Some(MemberRole::Voter))
+                    .count(),
+            ),
+            None => (
+                Some(MemberRole::Voter),
+                1 + self.counters(MEMBER_LAG).count(),
+            ),
+        };
+        let gauge = |value: i64| self.value(HEARTBEAT).map(|_| Value::Gauge(value));
+        [
+            (
+                "learner",
+                "Whether this member is a learner, which does not vote.",
+                gauge(own.is_some_and(MemberRole::is_learner).into()),
+            ),
+            (
+                "voter",
+                "Whether this member is a voter.",
+                gauge((own == Some(MemberRole::Voter)).into()),
+            ),
+            (
+                "voters",
+                "The number of voters that this member knows.",
+                gauge(voters as i64),
             ),
         ]
     }

@@ -4,8 +4,11 @@ use taranis_transport::tools::sample::{Life, Reading, Sample};
 
 use super::{Component, cluster::is_statistic};
 use crate::{
-    module::statistics::{HEARTBEAT, IMPAIRED, Key},
-    operator::Condition,
+    module::{
+        MemberRole,
+        statistics::{HEARTBEAT, IMPAIRED, Key, MEMBER_ROLE},
+    },
+    operator::{Condition, cluster_of, own_role},
 };
 
 /// Returns why the process should be restarted, if it should. The state of a member does not
@@ -30,6 +33,11 @@ pub(super) fn why_not_ready(sample: &Sample, expected: &[Component]) -> Vec<Stri
     if statistics(IMPAIRED).any(|it| it.value != 0) {
         let why = "it is new or may have lost data, and has not caught up with a leader yet";
         reasons.push(format!("member: impaired; {why}"));
+    }
+    let mut roles =
+        statistics(MEMBER_ROLE).filter_map(|it| own_role(&it.key, it.value, cluster_of(&it.key)));
+    if roles.any(MemberRole::is_learner) {
+        reasons.push("member: learner; it does not count towards a majority".to_owned());
     }
     let now_ms = sample.at.epoch_ms();
     reasons.extend(statistics(HEARTBEAT).filter_map(|it| stall(it, now_ms)));

@@ -1,9 +1,11 @@
 //! The `taranis cluster` command, with which an operator controls and inspects a cluster.
 
+mod change;
 mod files;
 mod look;
 mod order;
 mod remote;
+mod roster;
 mod status;
 mod transfer;
 
@@ -12,11 +14,12 @@ use std::{path::PathBuf, process::ExitCode, time::Duration};
 use clap::{Args, Subcommand};
 use taranis_cluster::{
     node::{Flag, NodeError, NodeSettings},
-    operator::{AdminCommand, Member, StoppedNode},
+    operator::{AdminCommand, Member, MemberChanges, StoppedNode},
 };
 use taranis_runtime::config::system_environment;
 
-/// Administer a cluster: send commands to its leader, inspect members and repair their files.
+/// Administer a cluster: send commands to its leader, change and inspect its members, and repair
+/// their files.
 #[derive(Debug, Args)]
 #[command(
     after_help = "Examples:\n  taranis cluster status --endpoints 10.0.0.1:9002\n  taranis cluster snapshot --endpoints 10.0.0.1:9002 --user ann\n  taranis cluster snapshot --dir /dev/shm/aeron-0"
@@ -31,6 +34,20 @@ enum Sub {
     /// Show the role, position and health of every member, from any machine.
     Status(status::Status),
     InitConfig(crate::init_config::InitConfig),
+    /// Found a cluster with a roster, in the empty directories of one of its nodes.
+    Init(roster::Stopped),
+    /// Add learners, which run the services but do not vote, or voters.
+    Add(change::Add),
+    /// Make learners that have caught up voters.
+    Promote(change::Ids),
+    /// Make voters learners.
+    Demote(change::Ids),
+    /// Remove members, which then stop by themselves.
+    Remove(change::Ids),
+    /// Add a voter, and remove a member once the new one has caught up.
+    Replace(change::Replace),
+    /// Change the endpoints of members, which you then start at their new addresses.
+    Move(change::Move),
     /// Take a snapshot on all nodes, from which they can restart.
     Snapshot(order::LeaderTarget),
     /// Stop accepting messages from clients.
@@ -62,7 +79,7 @@ enum Sub {
     /// Show the error logs of the consensus module, driver and services of a running or stopped
     /// node.
     Errors(files::Errors),
-    /// Show the snapshot and the log that a node would start from.
+    /// Show the snapshot, the log and the roster that a node would start from.
     RecoveryPlan(files::RecoveryPlan),
     /// Mark the latest snapshot of a stopped node as invalid.
     #[command(alias = "invalidate-latest-snapshot")]
@@ -76,6 +93,11 @@ enum Sub {
     /// Repair a stopped node's recording log: invalidate the snapshots that are missing from its
     /// archive, and drop a partly written last entry.
     Repair(files::WithArchive),
+    /// Make a stopped survivor the only member of a new cluster, after the loss of a majority.
+    /// Whatever its log lacks is lost.
+    Force(roster::Force),
+    /// Remove the roster of a stopped member, so that cluster.members lists the members again.
+    Static(roster::Stopped),
 }
 
 /// The flags that identify a running node by its driver.
@@ -110,6 +132,13 @@ impl Cluster {
         match self.sub {
             Sub::Status(status) => status.run(),
             Sub::InitConfig(init) => init.run(),
+            Sub::Init(node) => node.init(),
+            Sub::Add(add) => add.run(),
+            Sub::Promote(ids) => ids.run(MemberChanges::promote),
+            Sub::Demote(ids) => ids.run(MemberChanges::demote),
+            Sub::Remove(ids) => ids.run(MemberChanges::remove),
+            Sub::Replace(replace) => replace.run(),
+            Sub::Move(members) => members.run(),
             Sub::Snapshot(leader) => leader.order(AdminCommand::Snapshot),
             Sub::Suspend(leader) => leader.order(AdminCommand::Suspend),
             Sub::Resume(leader) => leader.order(AdminCommand::Resume),
@@ -129,6 +158,8 @@ impl Cluster {
             Sub::Seed(files) => files.change(StoppedNode::seed_from_snapshot),
             Sub::Sort(files) => files.change(StoppedNode::sort),
             Sub::Repair(files) => files.repair(),
+            Sub::Force(force) => force.run(),
+            Sub::Static(node) => node.make_static(),
         }
     }
 }

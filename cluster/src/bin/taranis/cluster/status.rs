@@ -47,7 +47,8 @@ struct Mode {
     /// Update the status every second, until Ctrl-C.
     #[arg(long)]
     watch: bool,
-    /// Wait until all members are healthy. Exit with status 1 if they are not by the timeout.
+    /// Wait until all voters, present and future, are healthy. Exit with status 1 if they are not
+    /// by the timeout.
     #[arg(long)]
     wait: bool,
 }

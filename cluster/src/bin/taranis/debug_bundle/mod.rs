@@ -33,8 +33,8 @@ const MODE: u32 = 0o600;
 /// Collect a node's settings, counters and errors into a tar file, without secrets.
 ///
 /// Run it with the node's flags, environment and working directory. The node may be running or
-/// dead. The file also has versions, the doctor's findings and the recording log, but no messages,
-/// snapshots, passwords or values of environment variables.
+/// dead. The file also has versions, the doctor's findings, the recording log and the roster, but
+/// no messages, snapshots, passwords or values of environment variables.
 #[derive(Debug, Args)]
 #[command(after_help = "Example: taranis debug-bundle --config node.toml --output node-0.tar")]
 pub(crate) struct DebugBundle {
@@ -97,7 +97,7 @@ fn collect(settings: &NodeSettings, secrets: &mut Secrets) -> Vec<Item> {
     let (archive, cluster_dir) = (&settings.archive, &settings.cluster.context.dir);
     let archive_marks = archive.server.mark_file_dir.as_ref();
     let log = recording_log(cluster_dir).map_err(|error| error.to_string());
-    vec![
+    let mut items = vec![
         (
             "settings.toml",
             Ok(secrets.mask_settings(&settings.to_toml())),
@@ -122,7 +122,13 @@ fn collect(settings: &NodeSettings, secrets: &mut Secrets) -> Vec<Item> {
         ("errors-cluster.txt", marks(cluster_dir)),
         ("recording-log.txt", log.map(|table| table.to_text())),
         ("doctor.txt", Ok(doctor::Report::of(settings).to_text())),
-    ]
+    ];
+    // A static member has no roster, which is not worth a remark.
+    match fs::read_to_string(cluster_dir.join("roster.dat")) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+        read => items.push(("roster.txt", read.map_err(|error| error.to_string()))),
+    }
+    items
 }
 
 /// Lists the names of Aeron's and Taranis's variables. The settings show the effect of those that

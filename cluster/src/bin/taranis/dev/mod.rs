@@ -96,7 +96,7 @@ impl Dev {
             port => member_files::ports_from(port.unwrap_or(9002), &hosts)?,
         };
         let members = member_files::members(&hosts, &ports)?;
-        member_files::write_all(&members, root)?;
+        member_files::write_all(&members, "", root)?;
         Ok(members)
     }
 

@@ -1,0 +1,79 @@
+//! The `taranis cluster` subcommands that write or remove the roster of a stopped node.
+
+use std::process::ExitCode;
+
+use clap::Args;
+use taranis_cluster::{
+    node::{NodeError, NodeSettings, ProcessRole},
+    operator::StoppedMember,
+};
+
+use crate::{CLI, settings::SettingsFlags};
+
+/// The flags of `taranis cluster init` and `taranis cluster static`.
+#[derive(Debug, Args)]
+#[command(after_help = "Run it with the node's settings, user and working directory.")]
+pub(super) struct Stopped {
+    #[command(flatten)]
+    settings: SettingsFlags,
+}
+
+/// The flags of `taranis cluster force`.
+#[derive(Debug, Args)]
+pub(super) struct Force {
+    /// Write the files. Without this flag, the command only prints what it would keep and lose, and
+    /// exits with status 1.
+    #[arg(long)]
+    accept_loss: bool,
+    #[command(flatten)]
+    node: Stopped,
+}
+
+impl Stopped {
+    pub(super) fn init(&self) -> Result<ExitCode, NodeError> {
+        self.run(|settings| {
+            let done = StoppedMember::init(settings)?;
+            CLI.print(&format!("{done}\n"))?;
+            CLI.note("Start all members. Do not run this command for the others.");
+            Ok(ExitCode::SUCCESS)
+        })
+    }
+
+    pub(super) fn make_static(&self) -> Result<ExitCode, NodeError> {
+        self.run(|settings| {
+            let done = StoppedMember::hold(settings)?.make_static()?;
+            CLI.print(&format!("{done}\n"))?;
+            CLI.note(
+                "Do this on every voter before you start any, and remove the [membership] settings.",
+            );
+            Ok(ExitCode::SUCCESS)
+        })
+    }
+
+    fn run(
+        &self,
+        command: impl FnOnce(&NodeSettings) -> Result<ExitCode, NodeError>,
+    ) -> Result<ExitCode, NodeError> {
+        let settings = self.settings.load(ProcessRole::Node)?;
+        settings.as_ref().map_or(Ok(ExitCode::SUCCESS), command)
+    }
+}
+
+impl Force {
+    pub(super) fn run(&self) -> Result<ExitCode, NodeError> {
+        self.node.run(|settings| {
+            let member = StoppedMember::hold(settings)?;
+            CLI.print(&member.describe_force()?)?;
+            if !self.accept_loss {
+                CLI.print_error(
+                    "nothing was changed. Make sure that no majority of the old voters can run \
+                     again, and then add --accept-loss",
+                );
+                return Ok(ExitCode::FAILURE);
+            }
+            CLI.print(&format!("{}\n", member.force()?))?;
+            CLI.note("Start this node, and then add the others with empty directories.");
+            Ok(ExitCode::SUCCESS)
+        })
+    }
+}
