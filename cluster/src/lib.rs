@@ -72,6 +72,7 @@ pub mod admin;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod auction;
 pub mod backup;
+mod buffer_pool;
 pub mod client;
 pub mod codecs;
 pub mod command_line;
@@ -100,6 +101,7 @@ pub mod operator;
 pub mod proposed;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod quorum;
+mod read_index;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod recorded;
 #[cfg_attr(not(clippy), doc(hidden))]

@@ -15,6 +15,8 @@ pub(super) enum Column {
     Baseline,
     /// This build without the scenario's idle streams or sessions.
     Reference,
+    /// This build, with writes in the place of the scenario's reads.
+    Writes,
     C,
     Java,
     /// The machine's floor, without any Aeron implementation.
@@ -23,12 +25,13 @@ pub(super) enum Column {
 
 impl Column {
     /// The columns that Taranis is divided by, in the order of the table.
-    pub(super) const OTHERS: [Self; 5] = [
+    pub(super) const OTHERS: [Self; 6] = [
         Self::C,
         Self::Java,
         Self::Machine,
         Self::Baseline,
         Self::Reference,
+        Self::Writes,
     ];
 
     pub(super) fn name(self) -> &'static str {
@@ -36,6 +39,7 @@ impl Column {
             Self::Taranis => "taranis",
             Self::Baseline => "baseline",
             Self::Reference => "taranis with nothing idle",
+            Self::Writes => "taranis writing",
             Self::C => "C",
             Self::Java => "Java",
             Self::Machine => "bare machine",

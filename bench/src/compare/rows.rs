@@ -1,7 +1,7 @@
 //! The scenarios of the comparison, one for each row of its table.
 
 use super::{
-    outcome::Column::{self, Baseline, Machine, Reference},
+    outcome::Column::{self, Baseline, Machine, Reference, Writes},
     roster_rows::{change, learner},
     system::Entrant,
     target::{
@@ -139,9 +139,19 @@ const NO_OTHER_SESSION: &[Entrant] = &[Entrant {
     command: "sessions spin=true size=32 steady_ms=2000",
 }];
 const SPINNING: &str = "invoked, spinning";
+const WRITES_1000: &str = "rtt rate=1000 size=32 steady_ms=2000";
+const WRITE_FLOOD: &str = "throughput size=32 steady_ms=1000";
+
+const fn writing(command: &'static str) -> Entrant {
+    Entrant {
+        column: Writes,
+        label: "taranis writing",
+        command,
+    }
+}
 
 /// All scenarios.
-pub(super) static ROWS: [Row; 42] = [
+pub(super) static ROWS: [Row; 44] = [
     Row::new(
         "udp-1344",
         "UDP, 1,344 B",
@@ -415,6 +425,31 @@ pub(super) static ROWS: [Row; 42] = [
         "cluster, 32 B, flood",
         Cluster(0),
         "throughput size=32 steady_ms=1000",
+    ),
+    // Other builds and Aeron can read linearizably only through the log.
+    Row::new(
+        "reads-1000",
+        "linearizable reads on the leader, 32 B, 1,000/s",
+        Cluster(0),
+        "rtt access=read rate=1000 size=32 steady_ms=2000",
+    )
+    .for_others(WRITES_1000)
+    .with_further(&[writing(WRITES_1000)])
+    .with_targets(
+        "the log must not grow",
+        &[Target(P50, AtMost(1.0), The(Writes))],
+    ),
+    Row::new(
+        "reads-flood",
+        "linearizable reads on the leader, 32 B, flood",
+        Cluster(0),
+        "throughput access=read size=32 steady_ms=1000",
+    )
+    .for_others(WRITE_FLOOD)
+    .with_further(&[writing(WRITE_FLOOD)])
+    .with_targets(
+        "the log must not grow; queries share frames, and writes do not",
+        &[Target(Rate, AtLeast(3.0), The(Writes))],
     ),
     Row::new(
         "cluster-cpu-idle",

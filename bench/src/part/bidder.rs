@@ -20,8 +20,9 @@ use taranis_runtime::{clock::Now, config::Nanos, runner::end_waits_on_time};
 use taranis_transport::client::Client;
 
 use super::{
-    command::{Command, Program, TimedPlan},
+    command::{Access, Command, Program, TimedPlan},
     invoked, node_cycles, print_line,
+    reads::Reads,
     site::Site,
     timed::format_latencies,
 };
@@ -69,6 +70,8 @@ pub(super) struct ClusterBenchmark {
     /// The number of the next message. The auction would take a repeated number for a duplicate.
     next: u64,
     cycles_file: PathBuf,
+    /// The state of a measurement whose messages are queries.
+    reads: Option<Reads>,
     // Field order matters: the client must close while its driver still exists.
     _client: Client,
     driver: Invoked,
@@ -142,6 +145,7 @@ impl ClusterBenchmark {
             last_send_ns: 0,
             next: 0,
             cycles_file: node_cycles::cycles_file(&site.aeron_dir),
+            reads: None,
             _client: client,
             driver,
         })
@@ -153,11 +157,7 @@ impl ClusterBenchmark {
         let mut work = invoked::cycle(&mut self.driver)?;
         self.now = Now::read();
         let now = self.now;
-        work += self.session.poll(now, |egress| {
-            if let Egress::Message { payload, .. } = egress {
-                take(payload);
-            }
-        })?;
+        work += self.receive(&mut take)?;
         if self.session.state() == State::Connected
             && now.mono_ns - self.last_send_ns > KEEP_ALIVE_NS
             && self.session.keep_alive(now).is_ok()
@@ -170,6 +170,19 @@ impl ClusterBenchmark {
         Ok(())
     }
 
+    /// Polls the session, and passes the responses and answers to `take`.
+    fn receive(&mut self, mut take: impl FnMut(&[u8])) -> Result<usize, BenchError> {
+        let polled = self.session.poll(self.now, |egress| {
+            if let Egress::Message { payload, .. } = egress {
+                take(payload);
+            }
+        })?;
+        if let Some(reads) = &mut self.reads {
+            reads.take_answers(&mut self.session, take)?;
+        }
+        Ok(polled)
+    }
+
     fn keep_session(&mut self) -> Result<(), BenchError> {
         self.poll(PAUSE_NS, |_| {})
     }
@@ -177,7 +190,10 @@ impl ClusterBenchmark {
     /// Offers the next message, and returns whether it was accepted.
     fn offer(&mut self, message: &mut Message, plan: TimedPlan) -> bool {
         let message = &message.write(self.next, 0)[..plan.size(self.next)];
-        let is_taken = self.session.offer(message, self.now).is_ok();
+        let is_taken = match &mut self.reads {
+            Some(reads) => reads.offer(&mut self.session, message, self.now),
+            None => self.session.offer(message, self.now).is_ok(),
+        };
         if is_taken {
             self.last_send_ns = self.now.mono_ns;
             self.next += 1;
@@ -186,6 +202,7 @@ impl ClusterBenchmark {
     }
 
     fn measure(&mut self, command: &Command) -> Result<String, BenchError> {
+        self.reads = (command.access == Access::Read).then(Reads::default);
         match command.program {
             Program::Throughput => self.flood(command.plan),
             Program::Outage => self.outage(command.plan, || true),
@@ -316,18 +333,10 @@ impl ClusterBenchmark {
                 taken.take(answer);
             })?;
             // One poll reads only a few of the responses that a duty cycle has received.
-            while self.take_responses(&mut taken)? > 0 {}
+            while self.receive(|answer| taken.take(answer))? > 0 {}
         }
         let total = self.next - first;
         Ok(format!("{} total={total}", result.unwrap_or_default()))
-    }
-
-    fn take_responses(&mut self, taken: &mut Responses) -> Result<usize, BenchError> {
-        Ok(self.session.poll(self.now, |egress| {
-            if let Egress::Message { payload, .. } = egress {
-                taken.take(payload);
-            }
-        })?)
     }
 
     /// Measures the longest gap between responses while the parent process kills the leader.

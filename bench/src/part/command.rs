@@ -111,6 +111,16 @@ pub(super) struct Command {
     pub(super) pads: bool,
     /// The variant of a program that has several.
     pub(super) case: String,
+    pub(super) access: Access,
+}
+
+/// How a client's messages reach a cluster's service.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Access {
+    /// Through the log.
+    Write,
+    /// As linearizable queries to the leader.
+    Read,
 }
 
 /// The message sizes, duration and rate of a fixed-duration measurement.
@@ -185,6 +195,7 @@ impl Command {
             spins: false,
             pads: false,
             case: String::new(),
+            access: Access::Write,
         };
         for word in words {
             let (key, value) = word.split_once('=').ok_or_else(refused)?;
@@ -210,6 +221,7 @@ impl Command {
             "pause_us" => self.plan.pause_ns = ns(value)? / 1_000,
             "idle" => self.idle = value.parse().ok()?,
             "pad" => self.pads = value.parse().ok()?,
+            "access" if value == "read" => self.access = Access::Read,
             "spin" => self.spins = value.parse().ok()?,
             "stream" => self.stream = value.parse().ok()?,
             "window" => self.window = value.parse().ok().filter(|window| *window >= 4_096)?,

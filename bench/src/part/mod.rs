@@ -22,6 +22,7 @@ mod long_link;
 mod members;
 mod node_cycles;
 pub(crate) mod ports;
+mod reads;
 mod roster;
 mod servers;
 pub(crate) mod site;

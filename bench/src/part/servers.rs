@@ -5,7 +5,7 @@ use std::{io, time::Duration};
 
 use taranis_cluster::{
     node::{NodeBuilder, NodeSettings},
-    service::{ClientSession, Cluster, ClusteredService, ServiceError},
+    service::{ClientSession, Cluster, ClusteredService, Query, QueryError, ServiceError},
 };
 
 use super::{
@@ -17,7 +17,7 @@ use crate::error::BenchError;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A service that echoes every message.
+/// A service that echoes every message and every query.
 pub(super) struct Echo;
 
 impl ClusteredService for Echo {
@@ -31,6 +31,11 @@ impl ClusteredService for Echo {
         if let Some(client) = session {
             client.offer_within(cluster, TIMEOUT, message)?;
         }
+        Ok(())
+    }
+
+    fn on_query(&self, query: &Query<'_>, answer: &mut Vec<u8>) -> Result<(), QueryError> {
+        answer.extend_from_slice(query.bytes);
         Ok(())
     }
 }

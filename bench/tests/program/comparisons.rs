@@ -91,6 +91,8 @@ fn clusters_answer_at_a_rate_in_a_flood_and_after_a_kill() {
     let rows = [
         "cluster-1000",
         "cluster-flood",
+        "reads-1000",
+        "reads-flood",
         "cluster-cpu-idle",
         "durable-1000",
     ];
@@ -103,6 +105,7 @@ fn clusters_answer_at_a_rate_in_a_flood_and_after_a_kill() {
     let (_, json) = compared(&fresh, &[&rows[..], &timeouts].concat(), false);
     assert_eq!(json.matches("\"taranis\":{").count(), rows.len(), "{json}");
     assert_eq!(json.matches("\"bare machine\":{").count(), 3, "{json}");
+    assert_eq!(json.matches("\"taranis writing\":{").count(), 2, "{json}");
     let (_, json) = compared(&fresh, &["cluster-outage"], false);
     assert_eq!(json.matches("\"taranis\":{").count(), 1, "{json}");
 }

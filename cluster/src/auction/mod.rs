@@ -9,6 +9,7 @@
 pub mod application;
 pub mod bid;
 pub mod bidder;
+mod query;
 mod remembered;
 mod snapshot;
 
@@ -19,7 +20,8 @@ use remembered::RecentBids;
 use taranis_transport::client::Counter;
 
 use crate::service::{
-    ClientSession, Cluster, ClusteredService, ServiceError, Snapshot, SnapshotReader,
+    ClientSession, Cluster, ClusteredService, Query, QueryError, ServiceError, Snapshot,
+    SnapshotReader,
 };
 
 /// How long the service blocks on a client that does not read its responses. The client's session
@@ -104,6 +106,10 @@ impl ClusteredService for Auction {
 
     fn digest(&self) -> Option<u64> {
         Some(self.digest)
+    }
+
+    fn on_query(&self, query: &Query<'_>, answer: &mut Vec<u8>) -> Result<(), QueryError> {
+        query::answer(self, query.bytes, answer)
     }
 
     fn on_take_snapshot(&mut self, _cluster: &mut Cluster<'_>) -> Result<Snapshot, ServiceError> {

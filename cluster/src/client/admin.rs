@@ -65,6 +65,9 @@ impl ClusterSession {
     }
 
     pub(super) fn keep_admin_response(&mut self, response: AdminResponse) {
+        if self.queries.on_admin_response(&response) {
+            return;
+        }
         if self.admin_responses.len() == RESPONSES_MAX {
             self.admin_responses.pop_front();
         }

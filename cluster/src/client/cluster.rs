@@ -14,6 +14,7 @@ use super::{
     egress::Egress,
     error::ClusterError,
     event::ClientEvent,
+    queries::{Level, Querier, QueryAnswer, QueryOptions},
     requester::{Matcher, Requester},
     session::{ClusterSession, State},
 };
@@ -26,6 +27,7 @@ use super::{
 #[derive(Debug)]
 pub struct AeronCluster<'c> {
     client: HeldClient<'c>,
+    querier: Querier,
     requester: Requester,
 }
 
@@ -79,6 +81,7 @@ impl<'c> AeronCluster<'c> {
             if let Some(session) = connect.poll(&aeron, Now::read())? {
                 return Ok(Self {
                     client,
+                    querier: Querier::new(session.context()),
                     requester: session.into(),
                 });
             }
@@ -128,6 +131,54 @@ impl<'c> AeronCluster<'c> {
         mut is_answer: impl FnMut(&[u8]) -> bool,
     ) -> Result<&[u8], ClusterError> {
         self.await_answer(request, Some(&mut is_answer))
+    }
+
+    /// Reads the service's state on the leader, without writing to the log. The answer reflects
+    /// every write that was answered before this call.
+    ///
+    /// While it waits, the call keeps the session alive and repeats the query. Like
+    /// [`Self::request`], it discards other messages from the service.
+    ///
+    /// # Errors
+    /// Fails if the service rejects the query, queries are unsupported, `request_timeout` passes,
+    /// or the client fails. [`Querier::poll`] lists the error variants.
+    pub fn query(&mut self, query: &[u8]) -> Result<QueryAnswer<'_>, ClusterError> {
+        self.query_with(QueryOptions::default(), query)
+    }
+
+    /// Like [`Self::query`], on the given member and at the given level.
+    ///
+    /// # Errors
+    /// Fails like [`Self::query`], or if the member is not among the ingress endpoints.
+    pub fn query_at(
+        &mut self,
+        member_id: i32,
+        level: Level,
+        query: &[u8],
+    ) -> Result<QueryAnswer<'_>, ClusterError> {
+        let options = QueryOptions::default().with_member(member_id);
+        self.query_with(options.with_level(level), query)
+    }
+
+    /// Like [`Self::query`], with options that can also name a service.
+    ///
+    /// # Errors
+    /// Fails like [`Self::query_at`].
+    pub fn query_with(
+        &mut self,
+        options: QueryOptions,
+        query: &[u8],
+    ) -> Result<QueryAnswer<'_>, ClusterError> {
+        self.querier.begin(options, query, Now::read());
+        self.client.expect_answer();
+        loop {
+            let now = Now::read();
+            let work = self.requester.work(now, &mut None, |_| {})?;
+            if self.querier.advance(Some(self.requester.session()), now)? {
+                return Ok(self.querier.answer());
+            }
+            self.client.idle(work);
+        }
     }
 
     /// Waits for `time` while it keeps the session alive and passes egress to `handler`.

@@ -65,11 +65,41 @@ pub enum ClusterError {
         timeout: Nanos,
     },
     /// The service has applied a request but cannot send its response, or the request was too long
-    /// for the log and was not applied. `detail` says which.
+    /// for the log and was not applied, or a query or its answer cannot be delivered. `detail` says
+    /// which.
     #[error("the cluster can't answer: {detail}")]
     Unanswerable {
         /// The reason that the cluster gave.
         detail: String,
+    },
+    /// The cluster or the service answers no queries.
+    #[error("queries are unsupported: {detail}")]
+    QueriesUnsupported {
+        /// What does not support them.
+        detail: String,
+    },
+    /// The service has rejected a query.
+    #[error("the service rejected the query: {detail}")]
+    QueryRejected {
+        /// The reason that the service gave.
+        detail: String,
+    },
+    /// A query received no answer within the request timeout.
+    #[error(
+        "no answer to the query within request_timeout={timeout}; its member must be reachable and \
+         have the log position, and a linearizable query needs a majority that supports queries"
+    )]
+    QueryUnanswered {
+        /// The request timeout.
+        timeout: Nanos,
+    },
+    /// A query names a member whose ingress endpoint the client does not know.
+    #[error("member {member_id} is not in ingress_endpoints={endpoints}")]
+    UnknownMember {
+        /// The member's id.
+        member_id: i32,
+        /// The endpoints that the client knows.
+        endpoints: String,
     },
     /// The ingress publication permanently refused a message.
     #[error("the message was not sent: {0}")]

@@ -15,6 +15,8 @@
 //! when the leader changes may be lost. [`AeronCluster::request`] and [`Requester`] resend such a
 //! message automatically. An application that calls `offer` must resend it itself, except after a
 //! leadership transfer with [`ClusterContext::carry_over`] set.
+//!
+//! [`AeronCluster::query`] and [`Querier`] read a service's state without writing to the log.
 
 mod admin;
 mod cluster;
@@ -29,6 +31,7 @@ mod error;
 mod event;
 mod pending_ingress;
 mod poll_outcome;
+mod queries;
 mod reconnecting;
 mod reconnector;
 mod requester;
@@ -49,6 +52,7 @@ pub use egress::Egress;
 pub use endpoints::Endpoints;
 pub use error::ClusterError;
 pub use event::{ClientEvent, Reconnection};
+pub use queries::{Level, Querier, Queries, QueryAnswer, QueryOptions};
 pub use reconnecting::ReconnectingCluster;
 pub use reconnector::Reconnector;
 pub use requester::Requester;

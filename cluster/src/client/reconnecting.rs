@@ -9,6 +9,7 @@ use super::{
     context::ClusterContext,
     error::ClusterError,
     event::{ClientEvent, Reconnection},
+    queries::{Level, Querier, QueryAnswer, QueryOptions},
     reconnector::Reconnector,
     requester::Matcher,
     session::ClusterSession,
@@ -38,6 +39,7 @@ const DRIVER_CHECK_NS: i64 = 100_000_000;
 #[derive(Debug)]
 pub struct ReconnectingCluster {
     reconnector: Reconnector,
+    querier: Querier,
     client: SharedClient,
     driver: Context,
     driver_check_ns: i64,
@@ -69,6 +71,7 @@ impl ReconnectingCluster {
             driver,
             driver_check_ns: i64::MIN,
             idle: reconnector.context().idle_strategy,
+            querier: Querier::new(reconnector.context()),
             reconnector,
             unreported: Unreported::default(),
         };
@@ -106,6 +109,59 @@ impl ReconnectingCluster {
         mut is_answer: impl FnMut(&[u8]) -> bool,
     ) -> Result<&[u8], ClusterError> {
         self.await_answer(request, Some(&mut is_answer))
+    }
+
+    /// Reads the service's state on the leader, without writing to the log. The answer reflects
+    /// every write that was answered before this call.
+    ///
+    /// The query is repeated as in [`AeronCluster::query`](super::AeronCluster::query), and also on
+    /// a new session, which [`Self::take_reconnection`] then reports.
+    ///
+    /// # Errors
+    /// Fails if the service rejects the query, queries are unsupported, `request_timeout` passes,
+    /// or the client fails. [`Querier::poll`] lists the error variants.
+    pub fn query(&mut self, query: &[u8]) -> Result<QueryAnswer<'_>, ClusterError> {
+        self.query_with(QueryOptions::default(), query)
+    }
+
+    /// Like [`Self::query`], on the given member and at the given level.
+    ///
+    /// # Errors
+    /// Fails like [`Self::query`], or if the member is not among the ingress endpoints.
+    pub fn query_at(
+        &mut self,
+        member_id: i32,
+        level: Level,
+        query: &[u8],
+    ) -> Result<QueryAnswer<'_>, ClusterError> {
+        let options = QueryOptions::default().with_member(member_id);
+        self.query_with(options.with_level(level), query)
+    }
+
+    /// Like [`Self::query`], with options that can also name a service.
+    ///
+    /// # Errors
+    /// Fails like [`Self::query_at`].
+    pub fn query_with(
+        &mut self,
+        options: QueryOptions,
+        query: &[u8],
+    ) -> Result<QueryAnswer<'_>, ClusterError> {
+        self.querier.begin(options, query, Now::read());
+        self.idle.pause(1);
+        loop {
+            let now = Now::read();
+            self.replace_closed_client(now);
+            let (session_id, offered) = self
+                .session()
+                .map_or((-1, 0), |it| (it.cluster_session_id(), it.offered));
+            let keep = |event: ClientEvent<'_>| self.unreported.keep(event, session_id, offered);
+            let work = (self.reconnector).work(self.client.aeron(), now, &mut None, keep)?;
+            if self.querier.advance(self.reconnector.session(), now)? {
+                return Ok(self.querier.answer());
+            }
+            self.idle.pause(work);
+        }
     }
 
     /// Removes and returns the oldest reconnection that happened during a request. One that is not

@@ -18,6 +18,7 @@ use super::{
     event::{ClientEvent, EventRelay},
     pending_ingress::PendingIngress,
     poll_outcome::{Change, NewLeader, PollOutcome},
+    queries::{Queries, QueryState},
     resumption::Resumption,
     spares::Spares,
     transfer::{NOT_CARRIED, Transfer},
@@ -44,9 +45,10 @@ const CLIENT_CLOSED: &str = "its Aeron client is closed: this client's own media
 /// A session belongs to one agent or application thread. None of its methods block.
 #[derive(Debug)]
 pub struct ClusterSession {
-    aeron: Aeron,
+    pub(super) aeron: Aeron,
     context: ClusterContext,
-    endpoints: Endpoints,
+    pub(super) endpoints: Endpoints,
+    pub(super) queries: QueryState,
     egress: Subscription,
     ingress: Option<ExclusivePublication>,
     opened: SessionInfo,
@@ -117,11 +119,13 @@ impl ClusterSession {
         let two_heartbeats_ns = opened.heartbeat_timeout_ns.saturating_mul(2);
         let given = context.new_leader_timeout.map(|timeout| timeout.0);
         let new_leader_timeout_ns = given.unwrap_or(two_heartbeats_ns);
+        let queries = QueryState::new(&ingress);
         let (ingress, link) = (Some(ingress), Link::Connected);
         Self {
             aeron,
             context,
             endpoints,
+            queries,
             egress,
             ingress,
             opened,
@@ -290,6 +294,11 @@ impl ClusterSession {
         polled
     }
 
+    /// Returns the interface for queries, which read a service's state without writing to the log.
+    pub fn queries(&mut self) -> Queries<'_> {
+        Queries(self)
+    }
+
     pub(super) fn context(&self) -> &ClusterContext {
         &self.context
     }
@@ -330,6 +339,7 @@ impl ClusterSession {
         }
         self.advance(now)?;
         self.follow_transfer(polled, now);
+        QueryState::flush(self, now);
         if let (Some(spares), Some(ingress)) = (&mut self.spares, &mut self.ingress) {
             spares.send(ingress);
         }
@@ -354,6 +364,9 @@ impl ClusterSession {
             if let Some(spares) = &mut self.spares
                 && spares.on_message(message.payload, known.cluster_session_id)
             {
+                return Action::Continue;
+            }
+            if (self.queries).on_egress(message.payload, known.cluster_session_id) {
                 return Action::Continue;
             }
             poll_outcome.on_message(&message, known, &mut self.resumption, handler)

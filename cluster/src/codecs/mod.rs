@@ -14,6 +14,7 @@
 //! | `pending_answers`, `resumption` | Leader changes, between a leader and its clients (Taranis only) | |
 //! | `identity` | Cluster identity, between members (Taranis only) | |
 //! | `roster` | Membership changes, between members and with tools (Taranis only) | |
+//! | `query`, `read_index` | Queries and their answers; the read index, between members (Taranis only) | |
 //! | `streams` | What Taranis reads on the consensus, ingress and egress streams, its own messages included | `PeerMessage`, `FromClient`, `ToClient` |
 //! | `snapshot` | Snapshots | `SnapshotRecord` |
 //! | `mark`, `node_state` | Mark files, `node-state.dat` | |
@@ -48,6 +49,8 @@ pub mod mark;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod node_state;
 pub(crate) mod pending_answers;
+pub(crate) mod query;
+pub(crate) mod read_index;
 pub(crate) mod resumption;
 pub(crate) mod roster;
 #[cfg_attr(not(clippy), doc(hidden))]

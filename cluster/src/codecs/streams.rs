@@ -21,6 +21,8 @@ use super::{
         SessionKeepAlive,
     },
     pending_answers::AnswersPending,
+    query::Query,
+    read_index::{Confirm, Echo, Grant, ReadIndex},
     resumption::ResumeToken,
     roster::{ChangeAnswer, ChangeRequest, Hello, RosterMessage},
     transfer::{GetReady, HandingOver, Invitation},
@@ -52,6 +54,10 @@ sbe::dispatch! {
         RosterMessage<'a>,
         ChangeRequest<'a>,
         ChangeAnswer<'a>,
+        ReadIndex,
+        Confirm,
+        Echo,
+        Grant,
     }
 }
 
@@ -64,6 +70,7 @@ sbe::dispatch! {
         SessionCloseRequest,
         SessionKeepAlive,
         ChallengeResponse<'a>,
+        Query<'a>,
         AdminRequest<'a>,
         ResumeToken,
     }

@@ -120,6 +120,33 @@ impl State {
     }
 
     /// Returns the follower's data if this is one of the follower states.
+    pub(crate) const fn following(&self) -> Option<&Following> {
+        match self {
+            Self::FollowerLogReplication(state) => Some(&state.following),
+            Self::FollowerReplay(state) => Some(&state.following),
+            Self::FollowerCatchupInit(state) => Some(&state.following),
+            Self::FollowerCatchupAwait(state) | Self::FollowerLogAwait(state) => {
+                Some(&state.following)
+            }
+            Self::FollowerCatchup(state) => Some(&state.following),
+            Self::FollowerLogInit(state) => Some(&state.following),
+            Self::FollowerReady(following) | Self::Closed(Closed::Follower(following)) => {
+                Some(following)
+            }
+            Self::Init(_)
+            | Self::Canvass(_)
+            | Self::Nominate(_)
+            | Self::CandidateBallot(_)
+            | Self::FollowerBallot
+            | Self::LeaderLogReplication(_)
+            | Self::LeaderReplay(_)
+            | Self::LeaderInit(_)
+            | Self::LeaderReady(_)
+            | Self::Closed(Closed::Leader(_) | Closed::Stopped(_)) => None,
+        }
+    }
+
+    /// Returns the follower's data if this is one of the follower states.
     pub(crate) const fn following_mut(&mut self) -> Option<&mut Following> {
         match self {
             Self::FollowerLogReplication(state) => Some(&mut state.following),

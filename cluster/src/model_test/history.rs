@@ -72,6 +72,18 @@ pub enum Violation {
         /// The number of fault-free rounds that were allowed.
         rounds: u64,
     },
+    /// A read was answered without data that had been answered or applied before it arrived.
+    #[error(
+        "member {member} answers a read at position {position}; {required} was answered before"
+    )]
+    StaleRead {
+        /// The id of the member that answered.
+        member: i32,
+        /// The position up to which that member had applied the log.
+        position: i64,
+        /// The position that the read had to reflect.
+        required: i64,
+    },
 }
 
 /// A committed log frame, and the lowest term in which it is known to be committed.
@@ -190,6 +202,7 @@ impl History {
             Violation::TwoLeaders { .. }
             | Violation::Restored { .. }
             | Violation::Purged { .. }
+            | Violation::StaleRead { .. }
             | Violation::Stopped { .. }
             | Violation::NotLive { .. } => None,
         }

@@ -31,6 +31,7 @@ mod member;
 mod network;
 mod purge;
 pub mod random;
+pub mod reads;
 mod rng;
 pub mod rosters;
 mod script;

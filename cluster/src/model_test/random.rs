@@ -11,6 +11,7 @@ use super::audit::Audit;
 use super::disk::Disk;
 use super::fault_schedule;
 use super::history::Violation;
+use super::reads::Reads;
 use super::transfer::LeadershipTransfer;
 use super::world::{Edge, World};
 use crate::election::Code;
@@ -117,7 +118,7 @@ impl Report {
 pub fn run(plan: &Plan, first: u64, walks: u64) -> Report {
     let mut report = Report::default();
     for seed in first..first + walks {
-        walk(plan, seed, &mut report, None);
+        walk(plan, seed, &mut report, None, &mut None);
     }
     report
 }
@@ -130,19 +131,21 @@ pub fn run(plan: &Plan, first: u64, walks: u64) -> Report {
 #[must_use]
 pub fn replay(plan: &Plan, seed: u64) -> (Report, Vec<String>) {
     let mut report = Report::default();
-    let trace = walk(plan, seed, &mut report, Some(Vec::new()));
+    let trace = walk(plan, seed, &mut report, Some(Vec::new()), &mut None);
     (report, trace.unwrap_or_default())
 }
 
-fn walk(
+pub(super) fn walk(
     plan: &Plan,
     seed: u64,
     report: &mut Report,
     trace: Option<Vec<String>>,
+    reads: &mut Option<Box<Reads>>,
 ) -> Option<Vec<String>> {
     let mut world = World::new(plan.members, plan.rules, seed);
     world.audit = trace.is_some().then(Audit::default);
     world.trace = trace;
+    world.reads = reads.take();
     world.planted = plan.planted;
     world.needs_readers = true;
     let faults = Faults::draw(plan, &mut world);
@@ -181,6 +184,7 @@ fn walk(
         let calm = converge(plan, &mut world);
         report.longest_calm = report.longest_calm.max(calm);
     }
+    *reads = world.reads.take();
     report.walks += 1;
     report.rounds += world.round;
     report.answered += world.history.position();

@@ -10,6 +10,7 @@ use super::history::History;
 use super::member::{BlockingOp, LogReplay, Member};
 use super::network::{InFlight, Network};
 use super::purge::{Purges, SnapshotInstall};
+use super::reads::Reads;
 use super::rng::Rng;
 use super::rosters::Rosters;
 use super::transfer::LeadershipTransfer;
@@ -65,6 +66,8 @@ pub(crate) struct World {
     pub(crate) audit: Option<Audit>,
     /// The members whose election state changed in this round, with their new states.
     pub(crate) changed: Vec<(usize, Code)>,
+    /// The reads of a run that has any.
+    pub(super) reads: Option<Box<Reads>>,
     next_id: u64,
     next_session: i32,
     effects: Effects,
@@ -109,6 +112,7 @@ impl World {
             trace: None,
             audit: None,
             changed: Vec::new(),
+            reads: None,
             next_id: 0,
             next_session: 0,
             effects: Effects::with_room_for(members),
@@ -175,6 +179,7 @@ impl World {
     pub(crate) fn run_round(&mut self) {
         self.round += 1;
         self.changed.clear();
+        Reads::work(self);
         self.deliver();
         for index in 0..self.members.len() {
             if self.members[index].asleep_until > self.round {

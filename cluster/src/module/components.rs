@@ -132,6 +132,8 @@ components! {
     // These two can fill the log's window, so they follow all others that append.
     service_appends: super::service_appends::ServiceAppends,
     ingress: super::ingress::ClientIngress,
+    // It follows the ingress, so that a query needs only one duty cycle.
+    reads: super::reads::Reads,
     service_watch: super::service_watch::ServiceWatch,
     change_requests: super::change_requests::ChangeRequests,
     roster: super::roster::RosterKeeper,

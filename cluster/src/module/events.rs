@@ -12,6 +12,7 @@ use crate::{
     },
     election::{Effect, ExecutorInput},
     evidence::Rank,
+    read_index::ReadMessage,
     snapshot::At,
 };
 
@@ -40,6 +41,8 @@ pub(super) enum Event {
     BackupInfo(BackupInfo),
     /// Another member has sent the digest of one of its services.
     Digest(ServiceDigest),
+    /// Another member has sent a message of the read index protocol.
+    Read(ReadMessage),
     /// A leader has named this member as its successor.
     GetReady(GetReady),
     /// Another node has sent its roster, or asks for this one's.

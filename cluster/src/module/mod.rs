@@ -36,6 +36,7 @@
 //! | `termination`, `transfer`, `succession`, `held_log` | Cluster shutdown; leadership transfer, on the leader and on its successor; transfer because a service blocks the log |
 //! | `service_requests`, `service_appends`, `service_closings`, `timers/`, `service_messages/` | Timers, messages and session closes that services add to the log |
 //! | `digests/` | Detection of services that diverge between members |
+//! | `reads/` | Queries, which are answered without a write to the log |
 //! | `statistics` | The counters for monitoring: heartbeat, lag, snapshot age and commit latency |
 //! | `peers`, `services`, `acks`, `tools` | Communication with other members, services and Aeron's tools |
 //! | `connections`, `service_watch`, `lag` | Upkeep of the streams to other members; liveness of services; a follower's lag |
@@ -91,6 +92,7 @@ mod peers;
 mod perform;
 mod purge_hold;
 mod purging;
+mod reads;
 pub(crate) mod recording;
 mod replays;
 pub(crate) mod replication;

@@ -19,6 +19,7 @@ use crate::{
     election::{self, Packet, To},
     identity::Trailer,
     members::{Member, Members},
+    read_index::ReadMessage,
     roster::{self, Contact, Membership, Stamp},
 };
 
@@ -536,6 +537,10 @@ fn event_of(message: PeerMessage<'_>) -> Option<Event> {
         M::ChallengeResponse(response) => Event::Proof(Proof::of(&response)),
         M::BackupResponse(response) => Event::BackupInfo(BackupInfo::of(&response)),
         M::ServiceDigest(digest) => Event::Digest(digest),
+        M::ReadIndex(it) => Event::Read(ReadMessage::ReadIndex(it)),
+        M::Confirm(it) => Event::Read(ReadMessage::Confirm(it)),
+        M::Echo(it) => Event::Read(ReadMessage::Echo(it)),
+        M::Grant(it) => Event::Read(ReadMessage::Grant(it)),
         M::GetReady(word) => Event::GetReady(word),
         M::ChangeRequest(request) => Event::ChangeRequest(Request::of(&request)),
         M::ChangeAnswer(answer) => Event::ChangeAnswer {

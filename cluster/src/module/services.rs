@@ -525,6 +525,11 @@ impl Services {
         }
     }
 
+    /// Returns the control stream to the services.
+    pub(super) const fn publication(&self) -> &Publication {
+        &self.publication
+    }
+
     /// Sends a message to services and tools, and returns whether the offer succeeded.
     pub(super) fn send_message(&mut self, message: &impl Message) -> Result<bool, ModuleError> {
         self.send_with_trailer(message, &[])

@@ -4,6 +4,7 @@ use std::error::Error;
 
 use super::{
     cluster::Cluster,
+    query::{Query, QueryError},
     session::ClientSession,
     snapshot::{Snapshot, SnapshotReader, SnapshotWriter},
 };
@@ -87,6 +88,17 @@ pub trait ClusteredService: Send {
         timestamp: i64,
         message: &[u8],
     ) -> Result<(), ServiceError>;
+
+    /// Answers a client's query from the current state, by writing to the empty buffer `answer`.
+    ///
+    /// A query is not in the log. Only the member that the client has asked runs it, between two
+    /// events, and possibly more than once. It must not change the replicated state.
+    ///
+    /// # Errors
+    /// The error is sent to the client, and has no other effect.
+    fn on_query(&self, _query: &Query<'_>, _answer: &mut Vec<u8>) -> Result<(), QueryError> {
+        Err(QueryError::Unsupported)
+    }
 
     /// Called when a timer ([`Cluster::schedule_timer`]) expires, at the same log position on all
     /// members.

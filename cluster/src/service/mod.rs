@@ -18,6 +18,7 @@
 //! | `container`, `running`, `burst` | The agent: its start-up stages, its duty cycle, and the limit on work per cycle |
 //! | `log`, `missed`, `commit`, `dispatch` | Joining a log, replaying a missed range, reading the commit position, and dispatching events |
 //! | `answers` | The digest of the service's output, which members compare |
+//! | `query`, `queries/` | Queries, which the service answers between the events of the log |
 //! | `capture` | The output itself, which the test kit compares |
 //! | `panics` | The note that keeps a panic in a snapshot or digest from recurring on replay |
 //! | `module`, `recovery` | The consensus module's control streams and recovery counter |
@@ -46,6 +47,8 @@ mod missed;
 mod module;
 mod node;
 mod panics;
+mod queries;
+mod query;
 mod recovery;
 mod rejection;
 mod running;
@@ -60,6 +63,7 @@ pub use context::ServiceContext;
 pub use error::{ContainerError, NotSent};
 pub(crate) use failure::ServiceFailure;
 pub(crate) use module::joined_log;
+pub use query::{Query, QueryError};
 pub use rejection::Rejection;
 pub use session::{ClientSession, MOCKED_OFFER};
 pub use snapshot::{Snapshot, SnapshotReader, SnapshotWriter};

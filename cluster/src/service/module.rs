@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use taranis_runtime::sbe::Message;
+use taranis_runtime::sbe::{Decode as _, Message};
 use taranis_transport::{
     client::{Adding, Aeron, ImageHandlers, Publication, Refused, Subscription},
     log::Action,
@@ -10,11 +10,12 @@ use taranis_transport::{
 
 use super::{
     clustered_service::Role, context::ServiceContext, error::ContainerError,
-    failure::ServiceFailure, session::encoded,
+    failure::ServiceFailure, queries::Queries, session::encoded,
 };
 use crate::codecs::{
     ServiceControl, SessionMessageHeader,
     digest::ServiceDigest,
+    query::Query,
     service::{CloseSession, JoinLog, ServiceAck, recording_of},
     snapshot::SnapshotMarker,
 };
@@ -238,10 +239,17 @@ impl ControlAdapter {
     }
 
     /// Returns the fragment count and the next command, if any. It reads at most one message, so
-    /// that each command is handled before the next is decoded.
-    pub(super) fn poll(&mut self) -> Result<(usize, Option<ControlCommand>), ContainerError> {
+    /// that each command is handled before the next is decoded. Queries go to `queries`.
+    pub(super) fn poll(
+        &mut self,
+        queries: &mut Queries,
+    ) -> Result<(usize, Option<ControlCommand>), ContainerError> {
         let mut order = Ok(None);
         let polled = self.0.controlled_poll(1, |message| {
+            if let Ok(query) = Query::decode(message.payload) {
+                queries.on_message(&query);
+                return Action::Continue;
+            }
             order = ServiceControl::decode(message.payload)
                 .map_err(ContainerError::Control)
                 .and_then(|control| to_command(&control, message.payload));

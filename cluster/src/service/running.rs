@@ -13,6 +13,7 @@ use super::{
     log::{JoinedLog, Joining},
     module::{ControlAdapter, ControlCommand, Join, joined_log},
     node::{CallbackFailure, Node},
+    queries::Queries,
     snapshot::Snapshots,
 };
 use crate::{login::ArchiveLogin, quorum::Committed};
@@ -29,6 +30,7 @@ pub(super) struct Running {
     /// One assembler serves all logs, because each log begins where the previous one ended.
     assembler: ImageAssembler,
     burst: Burst,
+    queries: Queries,
     /// The latest join request, which waits until the current log has been read.
     next_join: Option<Join>,
     termination: Option<Termination>,
@@ -86,6 +88,7 @@ impl Running {
         (fragment_limit, archive): (usize, ArchiveLogin),
     ) -> Self {
         Self {
+            queries: Queries::of_service(node.service_id),
             node,
             control,
             commit,
@@ -105,7 +108,7 @@ impl Running {
     /// woken instead of polling.
     pub(super) fn only_reads(&self) -> bool {
         let is_reading = matches!(&self.log, Log::Joined(log) if !log.is_part());
-        is_reading && !self.snapshots.is_taking()
+        is_reading && !self.snapshots.is_taking() && self.queries.is_empty()
     }
 
     /// Returns whether a duty cycle might find work. This is exact only while the container reads
@@ -162,6 +165,9 @@ impl Running {
         work = work.saturating_add(taken);
         if !self.snapshots.hold_log(&self.node) {
             work = work.saturating_add(self.work_on_log(committed, service, cycle)?);
+        }
+        if !self.queries.is_empty() {
+            work = work.saturating_add(self.answer_queries(service, cycle));
         }
         self.ack_on_request();
         if let Some(termination) = self.termination
@@ -222,7 +228,7 @@ impl Running {
     fn poll_commands(&mut self) -> usize {
         let mut taken = 0_usize;
         loop {
-            match self.control.poll() {
+            match self.control.poll(&mut self.queries) {
                 Ok((0, _)) => return taken,
                 Ok((_, order)) => {
                     if let Some(order) = order {
@@ -254,6 +260,14 @@ impl Running {
             }
             ControlCommand::Ack { log_position } => self.requested_ack = Some(log_position),
         }
+    }
+
+    fn answer_queries(&mut self, service: &dyn ClusteredService, cycle: &Cycle<'_>) -> usize {
+        let position = match &self.log {
+            Log::Joined(log) => log.position(),
+            Log::None | Log::Joining(_) => self.node.log_position,
+        };
+        (self.queries).answer((&mut self.node, service), position, cycle.now.mono_ns)
     }
 
     fn ack_on_request(&mut self) {

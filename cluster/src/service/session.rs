@@ -12,6 +12,7 @@ use taranis_transport::{
 use super::{
     cluster::Cluster,
     error::{ContainerError, NotSent},
+    queries::Outlet,
 };
 use crate::{
     client::PROTOCOL_VERSION,
@@ -248,9 +249,11 @@ pub(super) struct Sessions {
 /// An open session.
 #[derive(Debug)]
 pub(super) struct Session {
-    response_stream_id: i32,
-    response_channel: Box<str>,
-    encoded_principal: Box<[u8]>,
+    pub(super) response_stream_id: i32,
+    pub(super) response_channel: Box<str>,
+    pub(super) encoded_principal: Box<[u8]>,
+    /// The publication for answers to queries, while the session has no egress.
+    pub(super) outlet: Outlet,
     pub(super) is_closing: bool,
     /// Whether an oversized response to this session has been recorded in the error log.
     was_reported: bool,
@@ -310,6 +313,7 @@ impl Sessions {
             response_stream_id: event.response_stream_id,
             response_channel: event.response_channel.into(),
             encoded_principal: event.encoded_principal.into(),
+            outlet: Outlet::default(),
             is_closing: false,
             was_reported: false,
             egress: Egress::None,
@@ -358,6 +362,27 @@ impl Session {
         aeron: &Aeron,
         report: impl FnOnce(ContainerError),
     ) -> Result<i64, Refused> {
+        let publication = self.egress(id, aeron, report)?;
+        match publication.offer_parts(parts) {
+            // The publication has rotated to its next term buffer, so retry at once.
+            Err(Refused::AdminAction) => publication.offer_parts(parts),
+            offered => offered,
+        }
+    }
+
+    /// Returns whether the egress publication exists or is being added.
+    pub(super) const fn has_egress(&self) -> bool {
+        !matches!(self.egress, Egress::None)
+    }
+
+    /// Returns the egress publication once it has been added.
+    #[inline]
+    pub(super) fn egress(
+        &mut self,
+        id: i64,
+        aeron: &Aeron,
+        report: impl FnOnce(ContainerError),
+    ) -> Result<&Publication, Refused> {
         if let Egress::Ask = self.egress
             && let Err(error) = self.connect(id, aeron)
         {
@@ -374,13 +399,7 @@ impl Session {
             }
         }
         match &self.egress {
-            Egress::Open(publication) => {
-                match publication.offer_parts(parts) {
-                    // The publication has rotated to its next term buffer, so retry at once.
-                    Err(Refused::AdminAction) => publication.offer_parts(parts),
-                    offered => offered,
-                }
-            }
+            Egress::Open(publication) => Ok(publication),
             Egress::Ask | Egress::Adding(_) => Err(Refused::BackPressured),
             Egress::None => Err(Refused::NotConnected),
         }

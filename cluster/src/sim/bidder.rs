@@ -10,7 +10,7 @@ use taranis_runtime::{
 };
 use taranis_transport::client::Aeron;
 
-use super::{linearizability::RealTimeOrder, plan::Plan};
+use super::{linearizability::RealTimeOrder, plan::Plan, reader::Reader};
 use crate::{
     client::{ClusterContext, ClusterError, ClusterSession, Connect, Egress, State},
     demo::{Application, bids::Bids, schedule::Schedule, workload::Workload},
@@ -41,6 +41,8 @@ pub(super) enum ClientEvent {
     ResumedReading,
     /// All bids are answered.
     Done(Box<Bids>),
+    /// Every member has answered a read after the last bid, or the service answers no queries.
+    ReadsDone,
 }
 
 /// A command from the scenario to the client.
@@ -67,6 +69,7 @@ pub(super) struct Bidder {
     /// The state of the bids, from the opening of the first session until all bids are answered.
     bids: Option<Box<Bids>>,
     order: RealTimeOrder,
+    reader: Reader,
     has_begun: bool,
     /// The index of the first unanswered bid, and the time from which `STUCK_NS` counts.
     settled: (usize, i64),
@@ -89,6 +92,7 @@ impl Bidder {
         (events, orders): (Sender<ClientEvent>, Receiver<ClientCommand>),
     ) -> Self {
         Self {
+            reader: Reader::new(application, 0),
             aeron,
             context,
             application,
@@ -105,6 +109,11 @@ impl Bidder {
             last_send_ns: 0,
             events,
         }
+    }
+
+    /// Makes the client also read on the members with the ids `0..members`.
+    pub(super) fn read_on(&mut self, members: usize) {
+        self.reader = Reader::new(self.application, members);
     }
 
     fn report(&self, heard: ClientEvent) {
@@ -147,12 +156,19 @@ impl Bidder {
             }
             Link::Open(mut session) => {
                 let worked = self.poll_session(&mut session, now);
+                let worked = worked.and_then(|work| Ok(work + self.read(&mut session, now)?));
                 if worked.is_ok() {
                     self.link = Link::Open(session);
                 }
                 worked
             }
         }
+    }
+
+    fn read(&mut self, session: &mut ClusterSession, now: Now) -> Result<usize, ClusterError> {
+        // The scenario may already have ended and dropped the receiver.
+        let report = |event| drop(self.events.send(event));
+        (self.reader).work((session, &mut self.order), self.bids.is_none(), now, report)
     }
 
     fn on_open(&mut self, session: ClusterSession, now: Now) {

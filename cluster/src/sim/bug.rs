@@ -9,6 +9,7 @@ use std::{
 
 use taranis_runtime::{
     mem::counters::METADATA_RECORD_LEN,
+    sbe::Message as _,
     sim::{CutBug, Fate, Memory, Simulation, Wire},
 };
 use taranis_transport::{
@@ -20,6 +21,7 @@ use super::{
     configs::{self, CLIENT, CONSENSUS_PORT, INGRESS_PORT, LOG_PORT},
     machine::Machine,
 };
+use crate::codecs::query::Query;
 
 /// The type of an Aeron data frame.
 const DATA: u8 = 1;
@@ -41,6 +43,8 @@ const TIMER_ID_AT: usize = 8 + 6;
 const TIMER_TIME_AT: usize = 16 + 6;
 /// The offset of the follower's member id in an `AppendPosition` message.
 const FOLLOWER_AT: usize = 16;
+/// The offset of the flag `is_linearizable` in a `Query` message.
+const LINEARIZABLE_AT: usize = 28;
 /// The offset of the type id in a counter's metadata record.
 const TYPE_AT: usize = 4;
 /// The number of `AppendPosition` messages that reach the second leader intact with
@@ -86,11 +90,14 @@ pub enum Bug {
     /// The network replaces the contents of later answers with those of the first, so the history
     /// is not linearizable.
     StaleAnswers,
+    /// The network turns linearizable queries into ones that may be stale, so a follower answers
+    /// before it has applied a bid that was already answered.
+    StaleReads,
 }
 
 impl Bug {
     /// The command-line name of each bug, in declaration order.
-    const NAMES: [(Self, &str); 14] = [
+    const NAMES: [(Self, &str); 15] = [
         (Self::LyingDisks, "lying-disks"),
         (Self::FlippedBits, "flipped-bits"),
         (Self::FlippedBids, "flipped-bids"),
@@ -105,6 +112,7 @@ impl Bug {
         (Self::LostCommits, "lost-commits"),
         (Self::StrayRecordings, "stray-recordings"),
         (Self::StaleAnswers, "stale-answers"),
+        (Self::StaleReads, "stale-reads"),
     ];
 
     pub(super) fn plant(self, world: &mut Simulation, members: &[Machine]) {
@@ -130,6 +138,7 @@ impl Bug {
             }
             Self::LostCommits => world.let_memory_fail(memory(COMMIT_POSITION, |at| at.min(4_096))),
             Self::StaleAnswers => world.set_wire(Some(repeat_first_answer())),
+            Self::StaleReads => world.set_wire(Some(weaken_queries())),
             // The scenario injects this bug each time it starts a member.
             Self::StrayRecordings => {}
         }
@@ -184,6 +193,12 @@ fn repeat_first_answer() -> Wire {
             contents[..length].copy_from_slice(&first[..length]);
         }
     })
+}
+
+/// Returns a network hook that clears the flag `is_linearizable` of a datagram's first query.
+fn weaken_queries() -> Wire {
+    let [template, _] = Query::TEMPLATE_ID.to_le_bytes();
+    wire(INGRESS_PORT, template, |query| query[LINEARIZABLE_AT] = 0)
 }
 
 /// Returns a network hook that puts an unknown member id into the later position reports of the

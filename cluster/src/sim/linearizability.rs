@@ -37,6 +37,26 @@ impl RealTimeOrder {
         }
     }
 
+    /// Returns the greatest number that a bid or a read has returned.
+    pub(super) const fn greatest(&self) -> i64 {
+        self.greatest
+    }
+
+    /// Records that a read has returned `number`, which later bids and reads must respect.
+    ///
+    /// # Errors
+    /// Describes the violation if fewer bids have been sent.
+    pub(super) fn on_read(&mut self, number: i64) -> Result<(), String> {
+        self.greatest = self.greatest.max(number);
+        let sent = self.lower_bounds.len() as i64;
+        if number > sent {
+            return Err(format!(
+                "a read returned {number} bids, but {sent} were sent"
+            ));
+        }
+        Ok(())
+    }
+
     /// Forgets the answered numbers above `kept`. A power cut may have lost them, so the cluster
     /// may assign them again.
     pub(super) fn forget_above(&mut self, kept: i64) {

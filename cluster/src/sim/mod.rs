@@ -40,6 +40,7 @@ pub(crate) mod observer;
 mod odd_service;
 mod options;
 mod plan;
+mod reader;
 mod roster;
 mod rules;
 mod scenario;

@@ -13,8 +13,8 @@ use taranis_transport::client::Counter;
 
 use super::extra_load::ExtraLoad;
 use crate::service::{
-    ClientSession, Cluster, ClusteredService, ServiceError, Snapshot, SnapshotReader,
-    SnapshotWriter,
+    ClientSession, Cluster, ClusteredService, Query, QueryError, ServiceError, Snapshot,
+    SnapshotReader, SnapshotWriter,
 };
 
 /// The counter types for the number of completed tasks and for their digest. Both values are equal
@@ -154,6 +154,10 @@ impl ClusteredService for TimerWorkload {
             self.counters.push(cluster.wait(counter)?);
         }
         self.service.on_start(cluster)
+    }
+
+    fn on_query(&self, query: &Query<'_>, answer: &mut Vec<u8>) -> Result<(), QueryError> {
+        self.service.on_query(query, answer)
     }
 
     fn digest(&self) -> Option<u64> {

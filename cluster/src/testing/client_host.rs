@@ -13,7 +13,7 @@ use taranis_runtime::{
 use taranis_transport::client::Aeron;
 
 use crate::{
-    client::{ClientEvent, ClusterError, Reconnector, State},
+    client::{ClientEvent, ClusterError, Querier, QueryOptions, Reconnector, State},
     service::ServiceError,
 };
 
@@ -25,9 +25,10 @@ pub(super) type OwnClient = Box<dyn FnMut(&Aeron, Now) -> Result<bool, ServiceEr
 
 /// What the test tells the agent. Sessions are numbered in the order in which they were added.
 pub(super) enum Command {
-    Connect(Box<Reconnector>),
+    Connect(Box<Reconnector>, Box<Querier>),
     Send(usize, Vec<u8>),
     Request(usize, Vec<u8>),
+    Query(usize, QueryOptions, Vec<u8>),
     Close(usize),
     Run(OwnClient),
 }
@@ -53,6 +54,7 @@ pub(super) struct ClientHost {
 
 struct HostedSession {
     reconnector: Box<Reconnector>,
+    querier: Box<Querier>,
     unsent: VecDeque<Vec<u8>>,
     term: Option<i64>,
 }
@@ -70,8 +72,9 @@ impl ClientHost {
 
     fn obey(&mut self, command: Command, now: Now) {
         match command {
-            Command::Connect(reconnector) => self.sessions.push(Some(HostedSession {
+            Command::Connect(reconnector, querier) => self.sessions.push(Some(HostedSession {
                 reconnector,
+                querier,
                 unsent: VecDeque::new(),
                 term: None,
             })),
@@ -83,6 +86,11 @@ impl ClientHost {
             Command::Request(index, request) => {
                 if let Some(session) = &mut self.sessions[index] {
                     session.reconnector.begin(&request, now);
+                }
+            }
+            Command::Query(index, options, query) => {
+                if let Some(session) = &mut self.sessions[index] {
+                    session.querier.begin(options, &query, now);
                 }
             }
             Command::Close(index) => {
@@ -149,6 +157,14 @@ impl HostedSession {
                 | ClusterError::NotTaken(_)),
             ) => tell(News::Response(Err(error.to_string()))),
             Err(error) => tell(News::Failed(error.to_string())),
+        }
+        if let Some(answer) = self
+            .querier
+            .poll(self.reconnector.session(), now)
+            .transpose()
+        {
+            let answer = answer.map(|answer| answer.bytes.to_vec());
+            tell(News::Response(answer.map_err(|error| error.to_string())));
         }
         while let Some(message) = self.unsent.front() {
             match self.reconnector.offer(message, now) {

@@ -47,9 +47,9 @@ impl Clients {
 
     pub(super) fn command(&mut self, command: Command) {
         match command {
-            Command::Connect(_) => self.sessions.push(SessionView::default()),
+            Command::Connect(..) => self.sessions.push(SessionView::default()),
             Command::Send(..) => self.unsent += 1,
-            Command::Request(..) => self.response = None,
+            Command::Request(..) | Command::Query(..) => self.response = None,
             Command::Close(index) => {
                 self.sessions[index].is_closed = true;
                 self.unsent += 1;
@@ -117,6 +117,11 @@ impl Clients {
             inbox.remove(at);
         }
         Some(response)
+    }
+
+    /// Takes the outcome of the pending query.
+    pub(super) fn take_answer(&mut self) -> Option<Result<Vec<u8>, String>> {
+        self.response.take()
     }
 
     pub(super) fn take_inbox(&mut self, client: TestClient) -> Vec<Vec<u8>> {

@@ -14,7 +14,7 @@ use super::{
     testbed::{STEP_NS, Setup, Testbed},
 };
 use crate::{
-    client::{ClusterContext, Reconnector},
+    client::{ClusterContext, Querier, QueryOptions, Reconnector},
     service::ServiceError,
 };
 
@@ -62,7 +62,8 @@ impl TestCluster {
         self.testbed.log(&format!("client {} connects", client.0));
         let reconnector = Reconnector::new(self.client_context())
             .map_err(|error| self.usage(error.to_string()))?;
-        (self.testbed.clients).command(Command::Connect(Box::new(reconnector)));
+        let querier = Box::new(Querier::new(&self.testbed.client_context));
+        (self.testbed.clients).command(Command::Connect(Box::new(reconnector), querier));
         self.settle()?;
         Ok(client)
     }
@@ -93,6 +94,41 @@ impl TestCluster {
         }
         response.map_err(|error| {
             let what = format!("the request {text} failed: {error}");
+            self.testbed.failure(FailureKind::Client, what)
+        })
+    }
+
+    /// Sends a linearizable query to the leader, and returns the service's answer.
+    ///
+    /// # Errors
+    /// Fails with [`FailureKind::Client`] if the service rejects the query, or if there is no
+    /// answer within 20 s. The script may continue after that.
+    pub fn query(
+        &mut self,
+        client: TestClient,
+        query: impl AsRef<[u8]>,
+    ) -> Result<Vec<u8>, Failure> {
+        self.query_with(client, QueryOptions::default(), query)
+    }
+
+    /// Like [`Self::query`], with options that name a member or a level.
+    ///
+    /// # Errors
+    /// Fails like [`Self::query`].
+    pub fn query_with(
+        &mut self,
+        client: TestClient,
+        options: QueryOptions,
+        query: impl AsRef<[u8]>,
+    ) -> Result<Vec<u8>, Failure> {
+        self.ensure_open(client)?;
+        let (query, testbed) = (query.as_ref(), &mut self.testbed);
+        let text = quoted(query, 0);
+        testbed.log(&format!("client {} queries {text}", client.0));
+        (testbed.clients).command(Command::Query(client.0, options, query.to_vec()));
+        let answer = testbed.wait("an answer", |it| it.clients.take_answer())?;
+        answer.map_err(|error| {
+            let what = format!("the query {text} failed: {error}");
             self.testbed.failure(FailureKind::Client, what)
         })
     }

@@ -6,8 +6,8 @@ use super::comparison::{Instance, Record, quoted};
 use crate::{
     codecs::{CloseReason, log::NewLeadershipTermEvent},
     service::{
-        ClientSession, Cluster, ClusteredService, Output, Rejection, Role, ServiceError, Snapshot,
-        SnapshotReader, SnapshotWriter,
+        ClientSession, Cluster, ClusteredService, Output, Query, QueryError, Rejection, Role,
+        ServiceError, Snapshot, SnapshotReader, SnapshotWriter,
     },
 };
 
@@ -214,6 +214,10 @@ impl<S: ClusteredService> ClusteredService for Recorder<S> {
         role: Role,
     ) -> Result<(), ServiceError> {
         self.service.on_role_change(cluster, role)
+    }
+
+    fn on_query(&self, query: &Query<'_>, answer: &mut Vec<u8>) -> Result<(), QueryError> {
+        self.service.on_query(query, answer)
     }
 
     fn digest(&self) -> Option<u64> {

@@ -273,4 +273,12 @@ fn requests_are_answered_one_by_one_with_and_without_a_driver() {
         );
     }
     succeeded(finish(talking, b""));
+
+    let query = |more: &[&str]| finish(start(&node.dir, &[&request[..], more].concat()), b"");
+    assert_eq!(succeeded(query(&["--query", "price", "bids"])), b"30\n3\n");
+    let anywhere = ["--query", "--member", "0", "--at-least", "0", "winner"];
+    assert_eq!(succeeded(query(&anywhere)), b"7\n");
+    let rejected = query(&["--query", "colour"]);
+    assert!(text(&rejected.stderr).contains("`colour` is not a query"));
+    assert_eq!(rejected.status.code(), Some(1));
 }

@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
 mod pending;
+mod read_walks;
 mod roster_walks;
 mod scripts;
 mod timer_walks;

@@ -100,6 +100,13 @@ fn a_java_cluster_answers_every_message_in_order() {
     );
     assert_eq!(cluster.request(&message(7)).unwrap(), message(7));
 
+    // Aeron ignores a query, which the client must find out without waiting for its timeout.
+    let unsupported = cluster.query(b"price").unwrap_err().to_string();
+    assert!(
+        unsupported.contains("unsupported: the leader, member 0"),
+        "{unsupported}"
+    );
+
     // By default, Aeron authorises no client to request a snapshot.
     while cluster
         .session()

@@ -31,6 +31,7 @@ mod multicast_ingress;
 mod pauses;
 mod placements;
 mod purged_logs;
+mod reads;
 mod remote;
 mod remount;
 mod roster;

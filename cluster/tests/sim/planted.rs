@@ -210,6 +210,11 @@ fn a_history_that_is_not_linearizable_is_found() {
 }
 
 #[test]
+fn a_stale_read_is_found() {
+    found_in_the_world(Bug::StaleReads, 2, "a read is stale");
+}
+
+#[test]
 fn a_member_that_applied_another_byte_is_found() {
     let service = || {
         altering(|cluster, bids, bid| {

@@ -5,7 +5,7 @@ use taranis_runtime::sbe::Message;
 
 use super::{admission::Authentication, open::OpenSessions};
 use crate::codecs::{
-    AdminRequestType, AdminResponseCode, egress::AdminResponse, ingress::AdminRequest,
+    AdminRequestType, AdminResponseCode, egress::AdminResponse, ingress::AdminRequest, query::PROBE,
 };
 
 /// An authorised client request for a snapshot, which the consensus module has yet to handle.
@@ -27,6 +27,9 @@ impl AdminRequests {
         open: &OpenSessions,
         authentication: &mut Authentication,
     ) {
+        if request.request_type.is_none() && request.payload == PROBE {
+            return;
+        }
         let asked = SnapshotRequest {
             cluster_session_id: request.cluster_session_id,
             correlation_id: request.correlation_id,

@@ -19,6 +19,7 @@
 //! | `pending`, `admission`, `ids` | Connect requests, their authentication and their session ids |
 //! | `answers` | Redirects and rejections |
 //! | `admin`, `backups` | Admin requests of clients; requests of backup and standby nodes |
+//! | `queries` | The queries that have arrived, and their refusal |
 //! | `transfer` | The messages to clients during a leadership transfer |
 //! | `messenger` | What all parts need to send an event or to report an error |
 
@@ -38,6 +39,7 @@ mod messenger;
 mod node_request;
 mod open;
 mod pending;
+mod queries;
 mod requests;
 mod resumption;
 mod session;
@@ -55,6 +57,7 @@ pub(super) use ids::Entropy;
 pub use ingress::Ingress;
 pub use log_publisher::{LogPublisher, NotAppended, TermBeginning};
 pub(super) use node_request::{NodeRequest, RequestKind};
+pub(super) use queries::{Batch, Intake, refuse_queries, review_early_queries};
 pub use session::{ClusterSession, SessionState};
 pub use settings::SessionSettings;
 pub use table::{SessionRole, Sessions, Time};

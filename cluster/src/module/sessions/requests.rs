@@ -12,6 +12,7 @@ use super::{
     ingress::Ingress,
     log_publisher::{LogPublisher, NotAppended},
     pending::ConnectRequest,
+    queries,
     session::IngressPosition,
     table::{SessionRole, Sessions, Time},
 };
@@ -84,6 +85,10 @@ impl Sessions {
                     image,
                     (matches!(post, SessionRole::Leader(_)), time),
                 );
+            }
+            (FromClient::Query(query), post) => {
+                let is_leader = matches!(post, SessionRole::Leader(_));
+                return queries::on_query(self, &query, image, (is_leader, time));
             }
             (FromClient::SessionKeepAlive(sign), SessionRole::Leader(log))
                 if sign.leadership_term_id == log.leadership_term_id() =>
@@ -158,6 +163,9 @@ impl Sessions {
         let Some(session) = self.open.of_sender(id, image, &mut self.messenger) else {
             return Action::Continue;
         };
+        if session.is_for_queries {
+            return self.queries.on_plain(session, message.payload, taken, time);
+        }
         match log.append_message(id, time.timestamp, message.payload) {
             Ok(_) => {
                 session.heard_ns = time.mono_ns;
@@ -220,7 +228,9 @@ impl Sessions {
         image: &ImageInfo,
         (is_leader, time): (bool, Time),
     ) {
-        let channel = match self.messenger.settings().refine(request.response_channel) {
+        let refined = self.messenger.settings().refine(request.response_channel);
+        let channel = match refined.and_then(|it| queries::keep_alias(request.response_channel, it))
+        {
             Ok(channel) => channel.into_boxed_str(),
             Err(error) => return self.messenger.report(SessionFault::ResponseChannel(error)),
         };

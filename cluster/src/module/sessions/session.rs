@@ -11,6 +11,8 @@ pub struct ClusterSession {
     pub(super) id: i64,
     pub(super) correlation_id: i64,
     pub(super) response: Response,
+    /// Whether each message of this session is a query (09 §19.4 Q 5).
+    pub(super) is_for_queries: bool,
     /// The client's authenticated principal. Empty if the session was loaded from a snapshot, which
     /// does not store it.
     pub(super) encoded_principal: Box<[u8]>,
@@ -77,6 +79,7 @@ impl ClusterSession {
                 channel: event.response_channel.into(),
                 stream_id: event.response_stream_id,
             },
+            is_for_queries: super::queries::is_for_queries(event.response_channel),
             encoded_principal: event.encoded_principal.into(),
             opened_log_position: position,
             time_of_last_activity: event.timestamp,

@@ -15,6 +15,7 @@ use super::{
     messenger::Messenger,
     open::OpenSessions,
     pending::ConnectRequests,
+    queries::Intake,
     session::{ClusterSession, IngressPosition, SessionState},
     settings::SessionSettings,
     transfer::Handover,
@@ -75,6 +76,7 @@ pub struct Sessions {
     pub(super) ids: SessionIds,
     pub(super) answers: Answers,
     pub(super) admin: AdminRequests,
+    pub(in crate::module) queries: Intake,
     pub(super) nodes: NodeRequests,
     pub(super) handover: Handover,
 }
@@ -91,6 +93,7 @@ impl Sessions {
             ids: SessionIds::new(),
             answers: Answers::default(),
             admin: AdminRequests::default(),
+            queries: Intake::default(),
             nodes: NodeRequests::new(),
             handover: Handover::default(),
         }

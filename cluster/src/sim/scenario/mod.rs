@@ -172,6 +172,7 @@ fn run_scenario(mut scenario: Scenario<'_>) -> Result<Outcome, SimError> {
     scenario.wait("all errands of the services to be done", |scenario| {
         scenario.all(|shown| shown.timer_workload.left == 0)
     })?;
+    scenario.wait("a read on every member", |scenario| scenario.are_reads_done)?;
     scenario.check_leaks()?;
     scenario.conclude(election_ns, failover_ns)
 }
@@ -206,6 +207,7 @@ struct Scenario<'o> {
     leader_events: usize,
     held_up: i64,
     done: Option<Box<Bids>>,
+    are_reads_done: bool,
     sessions_lost: Vec<String>,
 }
 
@@ -256,6 +258,7 @@ impl<'o> Scenario<'o> {
             leader_events: 0,
             held_up: 0,
             done: None,
+            are_reads_done: false,
             sessions_lost: Vec::new(),
         };
         if member_changes::has_roster(options) {
@@ -273,7 +276,11 @@ impl<'o> Scenario<'o> {
         scenario.machines[client].start(&mut scenario.simulation, &settings, |parts| {
             parts.add_driver(&settings)?;
             let (aeron, conductor) = parts.connect(&settings, "bidder")?;
-            let bidder = Bidder::new(aeron, context, work, plan, (told, ordered));
+            let mut bidder = Bidder::new(aeron, context, work, plan, (told, ordered));
+            // A read could reveal another bug before the check that this bug is meant for.
+            if bug.is_none_or(|bug| bug == Bug::StaleReads) {
+                bidder.read_on(options.members);
+            }
             parts.add("client", Box::new(conductor));
             parts.add("bidder", Box::new(bidder));
             Ok(())
@@ -451,6 +458,7 @@ impl<'o> Scenario<'o> {
                 }
                 ClientEvent::Lost(why) => self.sessions_lost.push(why),
                 ClientEvent::Done(bids) => self.done = Some(bids),
+                ClientEvent::ReadsDone => self.are_reads_done = true,
             }
         }
     }

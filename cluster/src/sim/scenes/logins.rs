@@ -64,7 +64,7 @@ impl Authenticator for TestAuthenticator {
     }
 }
 
-fn door(judge: fn(i64, &[u8]) -> Verdict) -> AccessControl {
+pub(super) fn door(judge: fn(i64, &[u8]) -> Verdict) -> AccessControl {
     AccessControl {
         authenticator: Some(Box::new(TestAuthenticator(BTreeMap::new(), judge))),
         ..AccessControl::default()

@@ -83,6 +83,9 @@ fn a_silent_client_gets_a_new_session_after_its_timeout() {
     assert_ne!(reconnection.old_session_id, reconnection.new_session_id);
     assert_eq!(reconnection.offered, 0);
     ask(&mut cluster, "again");
+    // The session may time out again meanwhile. The example service has no queries.
+    let refusal = cluster.query(b"count").unwrap_err().to_string();
+    assert!(refusal.contains("does not implement on_query"), "{refusal}");
 }
 
 #[test]

@@ -5,8 +5,9 @@ use std::{collections::BTreeMap, time::Duration};
 use taranis::{
     Bytes,
     cluster::{
-        ClientEvent, ClientSession, Cluster, ClusteredService, Reconnector, Rejection, Role,
-        ServiceError, Snapshot, SnapshotReader, SnapshotWriter,
+        ClientEvent, ClientSession, Cluster, ClusteredService, Level, Query, QueryError,
+        QueryOptions, Reconnector, Rejection, Role, ServiceError, Snapshot, SnapshotReader,
+        SnapshotWriter,
     },
     testing::{Failure, FailureKind, Rng, ServiceTest},
 };
@@ -74,6 +75,17 @@ impl ClusteredService for Store {
         if self.quirk != Quirk::RespondsOnlyAsLeader || cluster.role() == Role::Leader {
             session.offer_within(cluster, Duration::from_secs(1), response.as_bytes())?;
         }
+        Ok(())
+    }
+
+    fn on_query(&self, query: &Query<'_>, answer: &mut Vec<u8>) -> Result<(), QueryError> {
+        let key = str::from_utf8(query.bytes).map_err(QueryError::rejected)?;
+        let value = self.entries.get(key);
+        answer.extend(
+            value
+                .ok_or_else(|| QueryError::rejected("no such key"))?
+                .bytes(),
+        );
         Ok(())
     }
 
@@ -324,4 +336,24 @@ fn an_own_client_learns_what_a_new_leader_and_a_new_session_may_have_lost() -> R
         (0..3).try_for_each(|member| cluster.kill(member))?;
         cluster.run_for(Duration::from_secs(9))
     })
+}
+
+#[test]
+fn a_script_queries_any_member_and_learns_why_a_query_fails() {
+    let outcome = test_of(Quirk::None).run(|cluster| {
+        let client = cluster.connect()?;
+        cluster.request(client, "colour=red")?;
+        let follower = QueryOptions::default().with_member(cluster.follower()? as i32);
+        for options in [follower, follower.with_level(Level::AtLeast(0))] {
+            assert_eq!(cluster.query_with(client, options, "colour")?, b"red");
+        }
+        let leader = cluster.leader()?;
+        cluster.kill(leader)?;
+        assert_eq!(cluster.query(client, "colour")?, b"red");
+        let failure = cluster.query(client, "size").unwrap_err();
+        assert_eq!(failure.kind(), FailureKind::Client);
+        assert!(failure.to_string().contains("no such key"), "{failure}");
+        cluster.restart(leader)
+    });
+    outcome.unwrap();
 }

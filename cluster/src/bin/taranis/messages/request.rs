@@ -8,7 +8,9 @@ use std::{
 
 use clap::Args;
 use taranis_cluster::{
-    client::{ClusterContext, ClusterError, Connect, Endpoints, Requester},
+    client::{
+        ClusterContext, ClusterError, Connect, Endpoints, Level, Querier, QueryOptions, Requester,
+    },
     command_line::number,
     node::NodeError,
 };
@@ -31,6 +33,9 @@ const ATTEMPT_NS: i64 = 5_000_000_000;
 /// each with one message. A request is sent again after a change of leader, so it may be applied
 /// twice. TARANIS_CLUSTER_CREDENTIALS holds NAME:PASSWORD for a cluster that has users.
 ///
+/// With --query, each message is a query, which reads the service's state without a write to the
+/// log.
+///
 /// A pipe or a file gets the bytes unchanged. On a terminal, unprintable bytes are escaped.
 #[derive(Debug, Args)]
 #[command(after_help = "Example: taranis request --ingress-endpoints 0=localhost:9002 hello")]
@@ -47,6 +52,8 @@ pub(crate) struct Request {
     #[arg(long, value_name = "CHANNEL")]
     egress_channel: Option<String>,
     #[command(flatten)]
+    query: QueryFlags,
+    #[command(flatten)]
     format: Format,
     #[command(flatten)]
     driver: DriverFlag,
@@ -54,6 +61,35 @@ pub(crate) struct Request {
     #[arg(long, value_name = "SECONDS", default_value_t = 30)]
     #[arg(value_parser = number::<i64>(1..=1_000_000))]
     timeout: i64,
+}
+
+#[derive(Debug, Args)]
+struct QueryFlags {
+    /// Send queries instead of requests.
+    #[arg(long)]
+    query: bool,
+    /// The member that answers the queries. Default: the leader.
+    #[arg(long, value_name = "ID", requires = "query")]
+    #[arg(value_parser = number::<i32>(0..=i32::MAX as u64))]
+    member: Option<i32>,
+    /// Accept answers that may be stale, if they reflect the log up to this position.
+    #[arg(long, value_name = "POSITION", requires = "query")]
+    #[arg(value_parser = number::<i64>(0..=i64::MAX as u64))]
+    at_least: Option<i64>,
+    /// The service that answers the queries. Default: 0.
+    #[arg(long, value_name = "ID", requires = "query")]
+    #[arg(value_parser = number::<i32>(0..=i32::MAX as u64))]
+    service: Option<i32>,
+}
+
+impl QueryFlags {
+    /// Returns the options of the queries, or `None` if the messages are requests.
+    fn options(&self) -> Option<QueryOptions> {
+        let mut options = QueryOptions::default().with_service(self.service.unwrap_or(0));
+        options.member = self.member;
+        options.level = self.at_least.map_or(Level::Linearizable, Level::AtLeast);
+        self.query.then_some(options)
+    }
 }
 
 impl Request {
@@ -70,7 +106,8 @@ impl Request {
         let input = Input::open(&self.messages, self.format)?;
         let mut connection = Connection::open(&self.driver, is_ipc)?;
         let mut requester = self.connect(&context, &mut connection, &fault)?;
-        let done = self.converse(input, &mut requester, &mut connection, &fault);
+        let clients = (&mut requester, Querier::new(&context));
+        let done = self.converse(input, clients, &mut connection, &fault);
         requester.close(Now::read());
         // A cluster has few sessions. Without the close, it would keep this one until its timeout.
         connection.finish_sending();
@@ -134,7 +171,7 @@ impl Request {
     fn converse(
         &self,
         mut input: Input,
-        requester: &mut Requester,
+        (requester, mut querier): (&mut Requester, Querier),
         connection: &mut Connection,
         fault: &impl Fn(ClusterError) -> NodeError,
     ) -> Result<(), NodeError> {
@@ -144,7 +181,10 @@ impl Request {
             if !is_waiting {
                 match input.poll()? {
                     Next::Message(request) => {
-                        requester.begin(&request, Now::read());
+                        match self.query.options() {
+                            Some(options) => querier.begin(options, &request, Now::read()),
+                            None => requester.begin(&request, Now::read()),
+                        }
                         is_waiting = true;
                         connection.pause(1)?;
                     }
@@ -152,7 +192,14 @@ impl Request {
                     Next::End => return Ok(()),
                 }
             }
-            let Some(response) = requester.poll(Now::read()).map_err(fault)? else {
+            let response = match requester.poll(Now::read()).map_err(fault)? {
+                Some(response) => Some(response),
+                None => {
+                    let answer = querier.poll(requester.session(), Now::read());
+                    answer.map_err(fault)?.map(|answer| answer.bytes)
+                }
+            };
+            let Some(response) = response else {
                 connection.wait()?;
                 continue;
             };

@@ -5,6 +5,7 @@ mod admission;
 mod elections;
 mod ingress;
 mod lifetime;
+mod queries;
 mod senders;
 mod standby;
 mod world;

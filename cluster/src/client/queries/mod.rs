@@ -1,0 +1,211 @@
+//! Queries, which read a service's state without writing to the log (09 §19.4 Q).
+//!
+//! [`Queries`] sends any number of queries and repeats none. [`Querier`] builds on it, and repeats
+//! one query until it is answered. The blocking clients use a `Querier`.
+
+mod inbox;
+mod link;
+mod options;
+mod querier;
+
+use taranis_runtime::{clock::Now, sbe::Message as _};
+use taranis_transport::client::ExclusivePublication;
+
+pub use options::{Level, QueryAnswer, QueryOptions};
+pub use querier::Querier;
+
+use self::{inbox::Inbox, link::Link};
+use super::{
+    admin::AdminResponse,
+    error::ClusterError,
+    session::{ClusterSession, State},
+};
+use crate::codecs::{ingress::AdminRequest, query::PROBE};
+
+/// The correlation id of the probe to the leader of term 0. See [`PROBE`].
+const FIRST_PROBE_ID: i64 = i64::MIN / 2;
+/// The number of correlation ids from `FIRST_PROBE_ID` that are reserved for probes.
+const PROBE_IDS: i64 = 1 << 40;
+
+/// A session's queries. It holds nothing but the first id until a query is offered.
+#[derive(Debug)]
+pub(super) struct QueryState {
+    first_id: i64,
+    active: Option<Box<Active>>,
+}
+
+#[derive(Debug)]
+struct Active {
+    next_id: i64,
+    links: Vec<Link>,
+    inbox: Inbox,
+    /// The last term whose leader has been sent a probe.
+    probed_term: i64,
+    /// The last term whose leader has shown that it does not know queries.
+    unsupported_term: i64,
+}
+
+impl QueryState {
+    /// Derives the query ids from the random ids of the session's first publication. A follower
+    /// takes queries from any sender, so others must not be able to guess which ids are awaited.
+    pub(super) fn new(ingress: &ExclusivePublication) -> Self {
+        let high = i64::from(ingress.term_id().cast_unsigned() >> 2);
+        Self {
+            first_id: high << 32 | i64::from(ingress.session_id().cast_unsigned()),
+            active: None,
+        }
+    }
+
+    /// Keeps an egress message if it answers this session's queries, and returns whether it does.
+    #[inline]
+    pub(super) fn on_egress(&mut self, message: &[u8], session_id: i64) -> bool {
+        self.active.as_mut().is_some_and(|active| {
+            let ids = self.first_id..active.next_id;
+            active.inbox.keep(message, session_id, ids)
+        })
+    }
+
+    /// Returns whether this is the response to a probe, which the application must not see.
+    pub(super) fn on_admin_response(&mut self, response: &AdminResponse) -> bool {
+        let term = response.correlation_id.wrapping_sub(FIRST_PROBE_ID);
+        let Some(active) = (self.active.as_mut()).filter(|_| (0..PROBE_IDS).contains(&term)) else {
+            return false;
+        };
+        active.unsupported_term = active.unsupported_term.max(term);
+        true
+    }
+
+    /// Sends the queries that were held back to share a message.
+    #[inline]
+    pub(super) fn flush(session: &mut ClusterSession, now: Now) {
+        if let Some(mut active) = session.queries.active.take() {
+            for link in &mut active.links {
+                link.on_poll(session, now);
+            }
+            session.queries.active = Some(active);
+        }
+    }
+}
+
+/// A session's interface for many queries at a time, from [`ClusterSession::queries`].
+///
+/// An election, a timeout in the cluster or a lost connection loses a query without notice, so the
+/// application must ask again. [`Querier`] does that for one query at a time.
+///
+/// ```no_run
+/// # use taranis_cluster::client::{ClusterError, ClusterSession, QueryOptions};
+/// # use taranis_runtime::clock::Now;
+/// # fn ask(session: &mut ClusterSession) -> Result<(), ClusterError> {
+/// let sent = session.queries().offer(QueryOptions::default(), b"price", Now::read())?;
+/// session.poll(Now::read(), |_| {})?;
+/// while let Some((id, answer)) = session.queries().take_answer() {
+///     println!("query {id}: {} bytes", answer?.bytes.len());
+/// }
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Debug)]
+pub struct Queries<'s>(pub(super) &'s mut ClusterSession);
+
+impl<'s> Queries<'s> {
+    /// Sends a query without waiting, and returns its id. Ids are consecutive within a session.
+    /// Returns `None` during back pressure, or while there is no connection to the member.
+    ///
+    /// The first query to a member after each [`ClusterSession::poll`] is sent at once. Further
+    /// ones share a message, which leaves when it is full or with the next poll.
+    ///
+    /// # Errors
+    /// Fails if the query is too long for the ingress, the member is unknown, the session is
+    /// closed, or the leader has shown that it does not support queries.
+    pub fn offer(
+        &mut self,
+        options: QueryOptions,
+        query: &[u8],
+        now: Now,
+    ) -> Result<Option<i64>, ClusterError> {
+        if let State::Closed { why } = self.0.state() {
+            return Err(ClusterError::Closed { why });
+        }
+        let first_id = self.0.queries.first_id;
+        let active = self.0.queries.active.take();
+        let mut active = active.unwrap_or_else(|| Active::starting_at(first_id));
+        let offered = active.offer(self.0, options, query, now);
+        self.0.queries.active = Some(active);
+        offered
+    }
+
+    /// Removes the oldest answer that [`ClusterSession::poll`] has received, and returns it with
+    /// its query's id. Answers that arrive while 16 MiB of them are waiting here are dropped.
+    ///
+    /// A query fails with [`ClusterError::QueryRejected`], [`ClusterError::QueriesUnsupported`], or
+    /// [`ClusterError::Unanswerable`] if it or its answer is too long, or its service does not
+    /// exist.
+    #[inline]
+    pub fn take_answer(self) -> Option<(i64, Result<QueryAnswer<'s>, ClusterError>)> {
+        self.0.queries.active.as_mut()?.inbox.take()
+    }
+}
+
+impl Active {
+    fn starting_at(first_id: i64) -> Box<Self> {
+        Box::new(Self {
+            next_id: first_id,
+            links: Vec::new(),
+            inbox: Inbox::default(),
+            probed_term: -1,
+            unsupported_term: -1,
+        })
+    }
+
+    fn offer(
+        &mut self,
+        session: &mut ClusterSession,
+        options: QueryOptions,
+        query: &[u8],
+        now: Now,
+    ) -> Result<Option<i64>, ClusterError> {
+        let (term, leader) = (session.leadership_term_id(), session.leader_member_id());
+        if self.unsupported_term == term {
+            let detail = format!(
+                "the leader, member {leader}, runs Aeron's Java implementation or a release of \
+                 Taranis without queries"
+            );
+            return Err(ClusterError::QueriesUnsupported { detail });
+        }
+        if self.probed_term != term && probe(session, now) {
+            self.probed_term = term;
+        }
+        let member = options.member.filter(|member| *member != leader);
+        let at = match self.links.iter().position(|link| link.member() == member) {
+            Some(at) => at,
+            None => {
+                self.links.push(Link::to(member, session)?);
+                self.links.len() - 1
+            }
+        };
+        let level = match options.level {
+            Level::Linearizable => Level::Linearizable,
+            Level::AtLeast(position) => Level::AtLeast(position.max(self.inbox.log_position())),
+        };
+        let (id, options) = (self.next_id, options.with_level(level));
+        let is_taken = self.links[at].offer(session, (id, options), query, now)?;
+        self.next_id += i64::from(is_taken);
+        Ok(is_taken.then_some(id))
+    }
+}
+
+/// Sends the leader the request to which only a leader without queries responds. Such a leader
+/// ignores the queries themselves.
+#[cold]
+fn probe(session: &mut ClusterSession, now: Now) -> bool {
+    let request = AdminRequest {
+        leadership_term_id: session.leadership_term_id(),
+        cluster_session_id: session.cluster_session_id(),
+        correlation_id: FIRST_PROBE_ID.wrapping_add(session.leadership_term_id()),
+        request_type: None,
+        payload: PROBE,
+    };
+    let mut bytes = [0; 64];
+    let length = request.encode(&mut bytes).expect("a probe has 47 bytes");
+    session.send(&[&bytes[..length]], now).is_ok()
+}

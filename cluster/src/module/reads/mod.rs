@@ -1,0 +1,98 @@
+//! Linearizable reads beside the log (09 §19.4 Q).
+//!
+//! ```text
+//!   ingress ──► Intake ──► unconfirmed ── read index ──► ready ── control stream ──► service
+//!                  └──────────── Level::AtLeast ───────────┘
+//! ```
+//!
+//! [`ReadProtocol`] makes every decision on which linearizability depends. The service's container
+//! waits for the log position, and answers the client. An election or a timeout drops a query, and
+//! the client asks again.
+
+mod pipeline;
+mod refusal;
+
+use taranis_runtime::cycle::Rng;
+
+use self::pipeline::Pipeline;
+use super::{
+    component::{Component, Due, needs},
+    election_state::Election,
+    error::ModuleError,
+    events::Event,
+    node::Node,
+    peers::Peers,
+    sessions::Sessions,
+};
+use crate::read_index::{ReadProtocol, View};
+
+/// The time after which an open question or round is presumed lost.
+const RETRY_NS: i64 = 20_000_000;
+
+needs! {
+    struct ReadsNeeds;
+    node: &'a mut Node,
+    peers: &'a mut Peers,
+    sessions: &'a mut Sessions,
+    rng: &'a mut Rng,
+    election: &'a Election,
+}
+
+impl<'a> ReadsNeeds<'a> {
+    fn view(&self) -> View<'a> {
+        let (node, election) = (&*self.node, self.election);
+        let both = (election.common(), election.state());
+        View::of(node.own.id, node.context.rules, both, node.now.mono_ns)
+    }
+}
+
+/// The component that takes queries to the services. It has no state until the first read.
+#[derive(Debug)]
+pub(super) struct Reads(Option<Box<Pipeline>>);
+
+impl Reads {
+    fn pipeline(&mut self, needs: &mut ReadsNeeds<'_>) -> &mut Pipeline {
+        self.0.get_or_insert_with(|| {
+            // The generator is seeded from the time since boot, which can recur.
+            let first_nonce = needs.rng.i64(..) ^ needs.node.now.epoch_ns;
+            Box::new(Pipeline::new(ReadProtocol::new(first_nonce, RETRY_NS)))
+        })
+    }
+}
+
+impl Component for Reads {
+    type Needs<'a> = ReadsNeeds<'a>;
+
+    fn new(_: &mut ReadsNeeds<'_>) -> Self {
+        Self(None)
+    }
+
+    #[inline]
+    fn due(&self, needs: &ReadsNeeds<'_>) -> Due {
+        match &self.0 {
+            _ if needs.sessions.queries.has_arrivals() => Due::Busy,
+            Some(pipeline) => pipeline.due(needs),
+            None => Due::Idle,
+        }
+    }
+
+    fn poll(&mut self, needs: &mut ReadsNeeds<'_>) -> Result<usize, ModuleError> {
+        if self.0.is_none() && !needs.sessions.queries.has_arrivals() {
+            return Ok(0);
+        }
+        self.pipeline(needs).poll(needs)
+    }
+
+    fn on_election(&mut self, _: i64, needs: &mut ReadsNeeds<'_>) {
+        if let Some(pipeline) = &mut self.0 {
+            pipeline.drop_queries(&mut needs.sessions.queries);
+        }
+    }
+
+    fn on_event(&mut self, event: &Event, needs: &mut ReadsNeeds<'_>) -> Result<(), ModuleError> {
+        if let Event::Read(message) = event {
+            self.pipeline(needs).on_message(message, needs);
+        }
+        Ok(())
+    }
+}

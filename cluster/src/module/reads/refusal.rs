@@ -1,0 +1,53 @@
+//! The reasons for which a member refuses queries without passing them to a service.
+
+use taranis_runtime::config::Setting as _;
+
+use crate::{
+    codecs::query::{AnswerCode, Entries, QUERY_HEAD, QUERY_OVERHEAD},
+    module::{election_state::Election, node::Node, sessions::Batch},
+    rules::Rules,
+};
+
+/// Returns the code and the text with which this member refuses a batch, if it does.
+pub(super) fn reason(
+    batch: &Batch,
+    node: &Node,
+    election: &Election,
+) -> Option<(AnswerCode, String)> {
+    let (member, service_id, acks) = (node.own.id, batch.head.service_id, &node.services.acks);
+    if node.context.rules != Rules::Strict {
+        let rules = node.context.rules.show();
+        let detail = format!(
+            "member {member} has cluster.rules = \"{rules}\"; queries need \"strict\", which \
+             allows no Java members"
+        );
+        return Some((AnswerCode::Unsupported, detail));
+    }
+    if election.common().java_seen {
+        let detail = "the cluster has a Java member; queries need Taranis on all members";
+        return Some((AnswerCode::Unsupported, detail.to_owned()));
+    }
+    let client = usize::try_from(service_id).ok();
+    let Some(client) = client.and_then(|id| acks.clients().nth(id)) else {
+        let last = acks.count().saturating_sub(1);
+        let detail = format!("member {member} has no service {service_id}; expected 0 to {last}");
+        return Some((AnswerCode::Undeliverable, detail));
+    };
+    if acks.clients_of_aerons().any(|it| Some(it) == client) {
+        let detail = format!(
+            "service {service_id} of member {member} runs in Aeron's Java container, which \
+             answers no queries"
+        );
+        return Some((AnswerCode::Unsupported, detail));
+    }
+    let max = node.services.publication().max_message_length();
+    (QUERY_HEAD + batch.entries.len() > max).then(|| {
+        let length = Entries(&batch.entries).map(<[u8]>::len).sum::<usize>();
+        let max = max.saturating_sub(QUERY_OVERHEAD);
+        let detail = format!(
+            "the query has {length} bytes; member {member} takes at most {max}, which depends on \
+             the term length of cluster.control_channel"
+        );
+        (AnswerCode::Undeliverable, detail)
+    })
+}

@@ -1,0 +1,242 @@
+//! Accepts the queries that arrive on the ingress, and tells clients of those that are refused
+//! (09 §19.4 Q 1, Q 5).
+
+use std::collections::VecDeque;
+
+use taranis_transport::{
+    client::ImageInfo,
+    log::Action,
+    uri::{ChannelUri, UriError, keys},
+};
+
+use super::{
+    egress::{Egress, Progress},
+    session::{ClusterSession, IngressPosition},
+    table::{Sessions, Time},
+};
+use crate::{
+    buffer_pool::BufferPool,
+    codecs::{
+        EventCode,
+        query::{Answer, AnswerCode, Entries, Query, push_answer, push_query},
+    },
+};
+
+/// The alias of an egress channel whose session sends only queries, as ordinary messages.
+const ALIAS: &str = "queries";
+/// The number of batches that a member holds. Beyond it, queries stay in their ingress images.
+const BATCHES_MAX: usize = 1_024;
+/// The number of batches that a follower holds for sessions that it does not know, and for how
+/// long. It learns of a new session a moment after the client does (09 §19.4 G 6).
+const EARLY_MAX: usize = 64;
+const EARLY_NS: i64 = 100_000_000;
+/// The length from which the refusals of a batch continue in another message.
+const REFUSALS_LENGTH: usize = 1_024;
+
+/// The queries of one ingress message.
+#[derive(Debug)]
+pub(in crate::module) struct Batch {
+    /// The message without its entries.
+    pub(in crate::module) head: Query<'static>,
+    pub(in crate::module) entries: Vec<u8>,
+    pub(in crate::module) arrived_ns: i64,
+}
+
+/// The batches that the ingress has accepted.
+#[derive(Debug, Default)]
+pub(in crate::module) struct Intake {
+    arrived: VecDeque<Batch>,
+    /// The batches whose session this follower does not know yet.
+    early: VecDeque<Batch>,
+    pool: BufferPool,
+}
+
+impl Intake {
+    #[inline]
+    pub(in crate::module) fn has_arrivals(&self) -> bool {
+        !(self.arrived.is_empty() && self.early.is_empty())
+    }
+
+    /// Takes the oldest batch. It counts against the limit until it is given back.
+    pub(in crate::module) fn take(&mut self) -> Option<Batch> {
+        self.arrived.pop_front()
+    }
+
+    pub(in crate::module) fn give_back(&mut self, batch: Batch) {
+        self.pool.give_back(batch.entries);
+    }
+
+    /// Accepts a message of a session that sends only queries.
+    pub(super) fn on_plain(
+        &mut self,
+        session: &mut ClusterSession,
+        query: &[u8],
+        taken: IngressPosition,
+        time: Time,
+    ) -> Action {
+        let head = Query {
+            cluster_session_id: session.id,
+            first_id: 0,
+            log_position: session.opened_log_position,
+            service_id: 0,
+            is_linearizable: true,
+            is_plain: true,
+            entries: &[],
+        };
+        let action = self.accept(head, time, |entries| push_query(entries, query));
+        if action == Action::Continue {
+            (session.heard_ns, session.taken) = (time.mono_ns, taken);
+        }
+        action
+    }
+
+    fn accept(
+        &mut self,
+        head: Query<'static>,
+        time: Time,
+        fill: impl FnOnce(&mut Vec<u8>),
+    ) -> Action {
+        if self.pool.in_use() >= BATCHES_MAX {
+            return Action::Abort;
+        }
+        let batch = self.batch(head, time, fill);
+        self.arrived.push_back(batch);
+        Action::Continue
+    }
+
+    fn batch(
+        &mut self,
+        head: Query<'static>,
+        time: Time,
+        fill: impl FnOnce(&mut Vec<u8>),
+    ) -> Batch {
+        let mut entries = self.pool.take();
+        fill(&mut entries);
+        Batch {
+            head,
+            entries,
+            arrived_ns: time.mono_ns,
+        }
+    }
+}
+
+/// Accepts the queries of an open session. A leader takes them only from the session's own ingress
+/// publication. A follower cannot know that publication, but answers only on the session's egress.
+pub(super) fn on_query(
+    sessions: &mut Sessions,
+    query: &Query<'_>,
+    image: &ImageInfo,
+    (is_leader, time): (bool, Time),
+) -> Action {
+    let (intake, sender) = (&mut sessions.queries, Some(image.correlation_id()));
+    let mut head = Query {
+        is_plain: false,
+        entries: &[],
+        ..*query
+    };
+    let fill = |entries: &mut Vec<u8>| entries.extend_from_slice(query.entries);
+    match sessions.open.get_mut(query.cluster_session_id) {
+        // Another sender is not reported: a client may not know yet that this member is the leader.
+        Some(session) if session.is_open() && (!is_leader || session.ingress_image == sender) => {
+            session.heard_ns = time.mono_ns;
+            // The service must know the session in order to answer it.
+            head.log_position = head.log_position.max(session.opened_log_position);
+            return intake.accept(head, time, fill);
+        }
+        None if !is_leader && intake.early.len() < EARLY_MAX => {
+            let batch = intake.batch(head, time, fill);
+            intake.early.push_back(batch);
+        }
+        Some(_) | None => {}
+    }
+    Action::Continue
+}
+
+/// Accepts the batches whose sessions a follower has learned of, and drops those that have waited
+/// in vain.
+pub(in crate::module) fn review_early_queries(sessions: &mut Sessions, now_ns: i64) {
+    let intake = &mut sessions.queries;
+    while let Some(mut batch) = intake.early.pop_front() {
+        if let Some(session) = sessions.open.get(batch.head.cluster_session_id) {
+            batch.head.log_position = batch.head.log_position.max(session.opened_log_position);
+            intake.arrived.push_back(batch);
+        } else if now_ns - batch.arrived_ns >= EARLY_NS {
+            intake.give_back(batch);
+        } else {
+            return intake.early.push_front(batch);
+        }
+    }
+}
+
+/// Tells a client why a batch is refused. A follower first has to connect to the client, so only a
+/// repetition of the query gets the response.
+#[cold]
+pub(in crate::module) fn refuse_queries(
+    sessions: &mut Sessions,
+    batch: &Batch,
+    code: AnswerCode,
+    detail: &str,
+) {
+    let (id, messenger) = (batch.head.cluster_session_id, &mut sessions.messenger);
+    let Some(session) = sessions.open.get_mut(id) else {
+        return;
+    };
+    if session.egress.is_absent() && !messenger.leads() {
+        session.egress = Egress::for_one_answer();
+    }
+    if messenger.poll(&mut session.egress, &session.response, id) == Progress::Awaited {
+        return;
+    }
+    if batch.head.is_plain {
+        messenger.send_event(&session.egress, (id, -1), EventCode::Error, detail);
+        return;
+    }
+    let mut entry = Vec::new();
+    push_answer(&mut entry, code, detail.as_bytes());
+    let (mut first_id, mut left) = (batch.head.first_id, Entries(&batch.entries).count());
+    while left > 0 {
+        let count = left.min(REFUSALS_LENGTH.div_ceil(entry.len()));
+        session.egress.send(&Answer {
+            cluster_session_id: id,
+            first_id,
+            log_position: 0,
+            entries: &entry.repeat(count),
+        });
+        (first_id, left) = (first_id.wrapping_add(count as i64), left - count);
+    }
+}
+
+/// Returns whether a session with this egress channel sends only queries.
+pub(super) fn is_for_queries(channel: &str) -> bool {
+    channel.contains(ALIAS)
+        && ChannelUri::parse(channel).is_ok_and(|uri| uri.get(keys::ALIAS) == Some(ALIAS))
+}
+
+/// Returns `refined`, the response channel to use for the one `received`, such that both are for
+/// queries or neither is. The cluster's own `egress_channel` must not turn queries into writes, or
+/// writes into queries.
+pub(super) fn keep_alias(received: &str, refined: String) -> Result<String, UriError> {
+    let is_wanted = is_for_queries(received);
+    if is_wanted == is_for_queries(&refined) {
+        return Ok(refined);
+    }
+    let mut channel = ChannelUri::parse(&refined)?;
+    channel.put(keys::ALIAS, if is_wanted { ALIAS } else { "egress" })?;
+    Ok(channel.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_client_decides_whether_its_session_is_for_queries() {
+        let (plain, marked) = ("aeron:ipc?alias=queries-too", "aeron:ipc?alias=queries");
+        for received in [plain, marked] {
+            for refined in [plain, marked, "aeron:udp?endpoint=queries:1"] {
+                let channel = keep_alias(received, refined.to_owned()).unwrap();
+                assert_eq!(is_for_queries(&channel), received == marked, "{channel}");
+            }
+        }
+    }
+}

@@ -1,0 +1,127 @@
+//! Answers queries between the events of the log (09 §19.4 Q 4).
+//!
+//! A batch of queries waits here until the service has reached its log position and its client can
+//! take the answers. Nothing else waits for it, except later batches of the same session if the
+//! client is the cause. Answers bypass the digest of the service's output, because only one member
+//! produces them.
+#![expect(
+    clippy::arithmetic_side_effects,
+    reason = "the terms are buffer lengths, local counts and times of the local clock"
+)]
+
+mod outlet;
+mod responder;
+
+use std::{collections::VecDeque, mem};
+
+pub(super) use outlet::Outlet;
+
+use self::responder::{Progress, Responder, Turn};
+use super::{burst::Burst, clustered_service::ClusteredService, node::Node};
+use crate::{buffer_pool::BufferPool, codecs::query};
+
+/// The number of batches that may wait. A further one displaces the oldest.
+const BATCHES_MAX: usize = 2_048;
+/// The time after which a batch that still waits is dropped.
+const TIMEOUT_NS: i64 = 5_000_000_000;
+/// The highest number of queries that one duty cycle answers.
+const BURST_MAX: usize = 4_096;
+
+/// The queries of one message from the consensus module.
+#[derive(Debug)]
+struct Batch {
+    /// The message without its entries. `first_id` is that of the first unanswered query.
+    head: query::Query<'static>,
+    entries: Vec<u8>,
+    /// The length of the entries that have been answered.
+    answered: usize,
+    /// The time of the first duty cycle in which the batch has waited.
+    since_ns: Option<i64>,
+}
+
+/// The queries that wait for one service.
+#[derive(Debug)]
+pub(super) struct Queries {
+    service_id: i32,
+    waiting: VecDeque<Batch>,
+    pool: BufferPool,
+    burst: Burst,
+    responder: Responder,
+    /// The number of duty cycles in which queries have waited.
+    pass: u64,
+}
+
+impl Queries {
+    pub(super) fn of_service(service_id: i32) -> Self {
+        Self {
+            service_id,
+            waiting: VecDeque::new(),
+            pool: BufferPool::default(),
+            burst: Burst::of(BURST_MAX),
+            responder: Responder::default(),
+            pass: 0,
+        }
+    }
+
+    #[inline]
+    pub(super) fn is_empty(&self) -> bool {
+        self.waiting.is_empty()
+    }
+
+    /// Queues a message from the control stream, unless it is for another service.
+    pub(super) fn on_message(&mut self, message: &query::Query<'_>) {
+        if message.service_id != self.service_id {
+            return;
+        }
+        if self.waiting.len() == BATCHES_MAX
+            && let Some(oldest) = self.waiting.pop_front()
+        {
+            self.pool.give_back(oldest.entries);
+        }
+        let mut entries = self.pool.take();
+        entries.extend_from_slice(message.entries);
+        self.waiting.push_back(Batch {
+            head: query::Query {
+                entries: &[],
+                ..*message
+            },
+            entries,
+            answered: 0,
+            since_ns: None,
+        });
+    }
+
+    /// Answers the queries that `log_position` satisfies, and returns the work count. That position
+    /// is the image's, which may lie behind an event that the service skips or inside a message.
+    pub(super) fn answer(
+        &mut self,
+        (node, service): (&mut Node, &dyn ClusteredService),
+        log_position: i64,
+        now_ns: i64,
+    ) -> usize {
+        let share = self.burst.begin(now_ns);
+        self.pass += 1;
+        let mut turn = Turn {
+            node,
+            service,
+            log_position,
+            now_ns,
+            pass: self.pass,
+            budget: share,
+        };
+        let before = self.waiting.len();
+        self.waiting.retain_mut(|batch| {
+            let since_ns = *batch.since_ns.get_or_insert(now_ns);
+            let is_due = turn.budget > 0 && batch.head.log_position <= log_position;
+            let is_done = is_due && self.responder.answer(batch, &mut turn) == Progress::Done;
+            let stays = !is_done && now_ns - since_ns < TIMEOUT_NS;
+            if !stays {
+                self.pool.give_back(mem::take(&mut batch.entries));
+            }
+            stays
+        });
+        let answered = share - turn.budget;
+        self.burst.end(now_ns, answered);
+        answered.max(before - self.waiting.len())
+    }
+}

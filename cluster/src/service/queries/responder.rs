@@ -1,0 +1,263 @@
+//! Calls the service for the queries of one batch, and sends the answers.
+
+use taranis_runtime::sbe::Message as _;
+use taranis_transport::client::{Aeron, ExclusivePublication, Publication, Refused};
+
+use super::Batch;
+use crate::{
+    client::PROTOCOL_VERSION,
+    codecs::{
+        EventCode, SessionMessageHeader,
+        egress::SessionEvent,
+        query::{ANSWER_OVERHEAD, Answer, AnswerCode, Entries, push_answer},
+    },
+    service::{
+        ClusteredService, ContainerError, Query, QueryError,
+        node::Node,
+        session::{Session, encoded},
+    },
+};
+
+/// The longest reason for a failure that is sent to a client, in bytes.
+const REASON_MAX: usize = 1_000;
+
+/// What the batches of one duty cycle share.
+pub(super) struct Turn<'a> {
+    pub(super) node: &'a mut Node,
+    pub(super) service: &'a dyn ClusteredService,
+    pub(super) log_position: i64,
+    pub(super) now_ns: i64,
+    pub(super) pass: u64,
+    /// The number of queries that may still be answered.
+    pub(super) budget: usize,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Progress {
+    /// All queries are answered, or their session is closed.
+    Done,
+    Waiting,
+}
+
+/// The reusable buffers for answers.
+#[derive(Debug, Default)]
+pub(super) struct Responder {
+    principal: Vec<u8>,
+    answer: Vec<u8>,
+    /// The entries of the next message.
+    entries: Vec<u8>,
+}
+
+/// A publication to a client.
+enum Sink<'a> {
+    Egress(&'a Publication),
+    Outlet(&'a mut ExclusivePublication),
+}
+
+/// One batch's way to its client.
+struct Exchange<'a> {
+    sink: Sink<'a>,
+    service: &'a dyn ClusteredService,
+    query: Query<'a>,
+    leadership_term_id: i64,
+    member_id: i32,
+    budget: &'a mut usize,
+}
+
+impl Responder {
+    /// Answers as many of the batch's queries as the budget and the client allow.
+    pub(super) fn answer(&mut self, batch: &mut Batch, turn: &mut Turn<'_>) -> Progress {
+        let (id, node) = (batch.head.cluster_session_id, &mut *turn.node);
+        let Some(session) = node.sessions.get_mut(id) else {
+            return Progress::Done;
+        };
+        // Keep a session's answers in order if its window opens in the middle of a pass.
+        if session.outlet.blocked_in_pass == turn.pass {
+            return Progress::Waiting;
+        }
+        self.principal.clear();
+        self.principal.extend_from_slice(&session.encoded_principal);
+        let sink = Sink::of((id, session), &node.aeron, turn.now_ns, &mut node.faults);
+        let progress = sink.map_or(Progress::Waiting, |sink| {
+            let mut exchange = Exchange {
+                sink,
+                service: turn.service,
+                query: Query {
+                    bytes: &[],
+                    session_id: id,
+                    encoded_principal: &self.principal,
+                    log_position: turn.log_position,
+                    time: node.time,
+                },
+                leadership_term_id: node.leadership_term_id,
+                member_id: node.member_id.unwrap_or(-1),
+                budget: &mut turn.budget,
+            };
+            if batch.head.is_plain {
+                exchange.answer_plain(batch, &mut self.answer)
+            } else {
+                exchange.answer_all(batch, &mut self.answer, &mut self.entries)
+            }
+        });
+        if progress == Progress::Waiting {
+            session.outlet.blocked_in_pass = turn.pass;
+        }
+        progress
+    }
+}
+
+impl Exchange<'_> {
+    /// Answers a batch in as few frames as possible. The queries of a frame that the publication
+    /// refuses are run again later, which is harmless because they change nothing.
+    fn answer_all(
+        &mut self,
+        batch: &mut Batch,
+        answer: &mut Vec<u8>,
+        entries: &mut Vec<u8>,
+    ) -> Progress {
+        let (frame_max, message_max) = self.sink.limits();
+        let answer_max = message_max.saturating_sub(ANSWER_OVERHEAD);
+        let mut queries = Entries(batch.entries.get(batch.answered..).unwrap_or_default());
+        let mut count = 0;
+        entries.clear();
+        loop {
+            let (unanswered, has_budget) = (queries.0.len(), *self.budget > 0);
+            let query = has_budget.then(|| queries.next()).flatten();
+            let code = query.map(|query| self.call(query, answer, answer_max));
+            let fits = entries.len() + ANSWER_OVERHEAD + answer.len() <= frame_max;
+            if count > 0 && (code.is_none() || !fits) {
+                let message = Answer {
+                    cluster_session_id: self.query.session_id,
+                    first_id: batch.head.first_id,
+                    log_position: self.query.log_position,
+                    entries,
+                };
+                if !self.sink.offer(&[&message.head(), entries]) {
+                    return Progress::Waiting;
+                }
+                batch.head.first_id = batch.head.first_id.wrapping_add(count);
+                batch.answered = batch.entries.len() - unanswered;
+                entries.clear();
+                count = 0;
+            }
+            match code {
+                Some(code) => push_answer(entries, code, answer),
+                None if queries.next().is_some() => return Progress::Waiting,
+                None => return Progress::Done,
+            }
+            count += 1;
+        }
+    }
+
+    /// Answers the single query of a client that knows only session messages and events (Q 5).
+    fn answer_plain(&mut self, batch: &Batch, answer: &mut Vec<u8>) -> Progress {
+        let query = Entries(&batch.entries).next().unwrap_or_default();
+        let answer_max = (self.sink.limits().1).saturating_sub(SessionMessageHeader::LENGTH);
+        let is_sent = if self.call(query, answer, answer_max) == AnswerCode::Answered {
+            let header = encoded(&SessionMessageHeader {
+                leadership_term_id: self.leadership_term_id,
+                cluster_session_id: self.query.session_id,
+                timestamp: self.query.time,
+            });
+            self.sink.offer(&[&header, answer])
+        } else {
+            // The text of a session event must be ASCII.
+            let printable = |byte: &u8| if byte.is_ascii() { *byte } else { b'?' };
+            let detail: String = answer.iter().map(printable).map(char::from).collect();
+            let event = SessionEvent {
+                cluster_session_id: self.query.session_id,
+                correlation_id: -1,
+                leadership_term_id: self.leadership_term_id,
+                leader_member_id: self.member_id,
+                code: EventCode::Error,
+                version: PROTOCOL_VERSION,
+                leader_heartbeat_timeout_ns: None,
+                detail: &detail,
+            };
+            self.sink.offer(&[&event.to_vec()])
+        };
+        if is_sent {
+            Progress::Done
+        } else {
+            Progress::Waiting
+        }
+    }
+
+    /// Calls the service, and leaves its answer or the reason for the failure in `answer`.
+    #[inline]
+    fn call(&mut self, bytes: &[u8], answer: &mut Vec<u8>, answer_max: usize) -> AnswerCode {
+        *self.budget -= 1;
+        answer.clear();
+        let query = Query {
+            bytes,
+            ..self.query
+        };
+        match self.service.on_query(&query, answer) {
+            Ok(()) if answer.len() <= answer_max => AnswerCode::Answered,
+            result => explain(result, answer, answer_max),
+        }
+    }
+}
+
+/// Replaces `answer` with the reason why it is not sent.
+#[cold]
+fn explain(result: Result<(), QueryError>, answer: &mut Vec<u8>, answer_max: usize) -> AnswerCode {
+    let (code, reason) = match result {
+        Err(QueryError::Rejected(reason)) => (AnswerCode::Rejected, reason),
+        Err(error @ QueryError::Unsupported) => (AnswerCode::Unsupported, error.to_string()),
+        Ok(()) => (
+            AnswerCode::Undeliverable,
+            format!(
+                "the answer has {} bytes; the client's egress takes at most {answer_max}, which \
+                 depends on the term length of its egress_channel",
+                answer.len()
+            ),
+        ),
+    };
+    answer.clear();
+    answer.extend(reason.bytes().take(REASON_MAX));
+    code
+}
+
+impl<'a> Sink<'a> {
+    /// Returns the publication to a session's client, if it has room for a message.
+    fn of(
+        (id, session): (i64, &'a mut Session),
+        aeron: &Aeron,
+        now_ns: i64,
+        faults: &mut Vec<ContainerError>,
+    ) -> Option<Self> {
+        if session.has_egress() {
+            session.outlet.close();
+            let egress = session.egress(id, aeron, |error| faults.push(error)).ok()?;
+            return (egress.available_window() > Some(0)).then_some(Self::Egress(egress));
+        }
+        let response = (&*session.response_channel, session.response_stream_id);
+        let polled = session.outlet.poll(aeron, response, now_ns);
+        let outlet = polled.unwrap_or_else(|source| {
+            faults.push(ContainerError::Response { id, source });
+            None
+        })?;
+        (outlet.available_window() > Some(0)).then_some(Self::Outlet(outlet))
+    }
+
+    /// Returns the longest message that fits into one frame, and the longest of all.
+    fn limits(&self) -> (usize, usize) {
+        match self {
+            Self::Egress(it) => (it.max_payload_length(), it.max_message_length()),
+            Self::Outlet(it) => (it.max_payload_length(), it.max_message_length()),
+        }
+    }
+
+    fn offer(&mut self, parts: &[&[u8]]) -> bool {
+        let mut offer = || match self {
+            Self::Egress(it) => it.offer_parts(parts),
+            Self::Outlet(it) => it.offer_parts(parts),
+        };
+        match offer() {
+            // The publication has rotated to its next term buffer, so retry at once.
+            Err(Refused::AdminAction) => offer().is_ok(),
+            offered => offered.is_ok(),
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! Tests of queries with real processes, with our client and with Aeron's (09 §19.4 Q).
+
+use taranis_cluster::client::{AeronCluster, ClusterContext, ClusterError, Level};
+use taranis_runtime::{config::Nanos, testing::peer::Peer};
+
+use crate::{
+    bid::Bid,
+    bidder::{ClientDriver, context},
+    harness::{LONG_TIMEOUTS, Nodes, TIMEOUT},
+    with_a_java_client::await_line,
+    with_a_java_service::service_on,
+};
+
+/// Returns a context whose session outlasts elections on a busy machine.
+fn patient(nodes: &Nodes) -> ClusterContext {
+    ClusterContext {
+        new_leader_timeout: Some(Nanos::from(TIMEOUT)),
+        request_timeout: Nanos::from(TIMEOUT),
+        ..context(&nodes.ingress_endpoints)
+    }
+}
+
+#[test]
+fn each_member_reads_the_last_bid_before_and_after_the_leader_is_killed() {
+    let timeout = [("cluster", "session_timeout = \"60s\"")];
+    let mut nodes = Nodes::start("node-reads", 3, &timeout);
+    let leader = nodes.await_first_leader();
+    let driver = ClientDriver::start("node-reads");
+    let mut cluster = AeronCluster::with_client(driver.client(), patient(&nodes)).unwrap();
+    let (mut members, mut position) = (vec![0, 1, 2], 0);
+    for price in 1..=40 {
+        if price == 20 {
+            nodes.kill(leader);
+            members.retain(|member| *member != leader as i32);
+            assert_eq!(cluster.query(b"price").unwrap().bytes, b"19");
+        }
+        let bid = Bid {
+            id: price,
+            customer_id: 7,
+            price,
+        };
+        cluster.request(&bid.encode(0)).unwrap();
+        let member = members[price as usize % members.len()];
+        let answer = cluster.query_at(member, Level::Linearizable, b"price");
+        let answer = answer.unwrap_or_else(|error| panic!("{error}\n{}", nodes.logs()));
+        assert_eq!(answer.bytes, price.to_string().as_bytes());
+        assert!(answer.log_position > position);
+        position = answer.log_position;
+        let answer = cluster.query_at(members[0], Level::AtLeast(position), b"bids");
+        assert_eq!(answer.unwrap().bytes, price.to_string().as_bytes());
+    }
+    let rejected = cluster.query(b"colour").unwrap_err();
+    assert!(
+        matches!(rejected, ClusterError::QueryRejected { .. }),
+        "{rejected}"
+    );
+}
+
+#[test]
+fn a_java_client_reads_through_a_session_for_queries_09_19_4_q() {
+    const BIDS: i64 = 200;
+    let nodes = Nodes::start("node-java-reads", 3, &LONG_TIMEOUTS);
+    nodes.await_first_leader();
+    let driver_dir = nodes.driver_dir(0).with_file_name("java-client");
+    let (bids, driver_dir) = (BIDS.to_string(), driver_dir.to_str().unwrap());
+    let arguments = [&nodes.ingress_endpoints, &bids, driver_dir];
+    let Some(mut reader) = Peer::java("tests/peers/ReaderPeer.java", &arguments) else {
+        return;
+    };
+    let rejected = await_line(&mut reader, "REJECTED");
+    assert!(
+        rejected.starts_with("ERROR `colour` is not a query"),
+        "{rejected}"
+    );
+    assert_eq!(await_line(&mut reader, "DONE"), bids);
+    assert!(nodes.await_bids(BIDS).iter().all(|it| it.count == BIDS));
+}
+
+#[test]
+fn a_query_to_a_java_service_is_unsupported() {
+    let nodes = Nodes::start(
+        "node-reads-java-service",
+        1,
+        &[("cluster", "service = \"none\"")],
+    );
+    nodes.until("there is a driver", || nodes.counter(0, 0));
+    let Some(mut java) = service_on(&nodes.driver_dir(0), &nodes.cluster_dir(0)) else {
+        return;
+    };
+    java.ready(TIMEOUT).unwrap();
+    nodes.await_leader();
+    let driver = ClientDriver::start("node-reads-java-service");
+    let mut cluster = AeronCluster::with_client(driver.client(), patient(&nodes)).unwrap();
+    let error = cluster.query(b"price").unwrap_err().to_string();
+    assert!(
+        error.contains("unsupported: service 0 of member 0 runs in Aeron's"),
+        "{error}"
+    );
+}
