@@ -86,6 +86,7 @@ mod dropped;
 pub mod election;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod evidence;
+mod exactly_once;
 mod file_writer;
 mod identity;
 mod login;

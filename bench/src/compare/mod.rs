@@ -17,6 +17,7 @@ mod memory;
 mod outcome;
 mod profile;
 mod programs;
+mod request_rows;
 mod roster_rows;
 mod rows;
 mod sample;

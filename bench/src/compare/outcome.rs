@@ -13,10 +13,8 @@ pub(super) enum Column {
     Taranis,
     /// An older build of Taranis.
     Baseline,
-    /// This build without the scenario's idle streams or sessions.
+    /// This build without what the scenario adds, such as idle streams or a learner.
     Reference,
-    /// This build, with writes in the place of the scenario's reads.
-    Writes,
     C,
     Java,
     /// The machine's floor, without any Aeron implementation.
@@ -25,21 +23,19 @@ pub(super) enum Column {
 
 impl Column {
     /// The columns that Taranis is divided by, in the order of the table.
-    pub(super) const OTHERS: [Self; 6] = [
+    pub(super) const OTHERS: [Self; 5] = [
         Self::C,
         Self::Java,
         Self::Machine,
         Self::Baseline,
         Self::Reference,
-        Self::Writes,
     ];
 
     pub(super) fn name(self) -> &'static str {
         match self {
             Self::Taranis => "taranis",
             Self::Baseline => "baseline",
-            Self::Reference => "taranis with nothing idle",
-            Self::Writes => "taranis writing",
+            Self::Reference => "taranis, plain",
             Self::C => "C",
             Self::Java => "Java",
             Self::Machine => "bare machine",

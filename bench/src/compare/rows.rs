@@ -1,8 +1,8 @@
 //! The scenarios of the comparison, one for each row of its table.
 
 use super::{
-    outcome::Column::{self, Baseline, Machine, Reference, Writes},
-    roster_rows::{change, learner},
+    outcome::Column::{self, Baseline, Machine, Reference},
+    request_rows as requests, roster_rows as rosters,
     system::Entrant,
     target::{
         Against::{BetterPeer, Nothing, PeersInEveryRound, The},
@@ -88,25 +88,29 @@ impl Row {
         }
     }
 
-    const fn with_floor(self, floor: &'static str) -> Self {
+    pub(super) const fn with_floor(self, floor: &'static str) -> Self {
         Self {
             floor: Some(floor),
             ..self
         }
     }
 
-    const fn for_others(self, command: &'static str) -> Self {
+    pub(super) const fn for_others(self, command: &'static str) -> Self {
         Self {
             others: Some(command),
             ..self
         }
     }
 
-    const fn with_further(self, further: &'static [Entrant]) -> Self {
+    pub(super) const fn with_further(self, further: &'static [Entrant]) -> Self {
         Self { further, ..self }
     }
 
-    const fn with_targets(self, options: &'static str, targets: &'static [Target]) -> Self {
+    pub(super) const fn with_targets(
+        self,
+        options: &'static str,
+        targets: &'static [Target],
+    ) -> Self {
         Self {
             targets,
             options,
@@ -114,7 +118,7 @@ impl Row {
         }
     }
 
-    const fn alone(self) -> Self {
+    pub(super) const fn alone(self) -> Self {
         Self {
             has_peers: false,
             ..self
@@ -139,19 +143,9 @@ const NO_OTHER_SESSION: &[Entrant] = &[Entrant {
     command: "sessions spin=true size=32 steady_ms=2000",
 }];
 const SPINNING: &str = "invoked, spinning";
-const WRITES_1000: &str = "rtt rate=1000 size=32 steady_ms=2000";
-const WRITE_FLOOD: &str = "throughput size=32 steady_ms=1000";
-
-const fn writing(command: &'static str) -> Entrant {
-    Entrant {
-        column: Writes,
-        label: "taranis writing",
-        command,
-    }
-}
 
 /// All scenarios.
-pub(super) static ROWS: [Row; 44] = [
+pub(super) static ROWS: [Row; 46] = [
     Row::new(
         "udp-1344",
         "UDP, 1,344 B",
@@ -426,31 +420,10 @@ pub(super) static ROWS: [Row; 44] = [
         Cluster(0),
         "throughput size=32 steady_ms=1000",
     ),
-    // Other builds and Aeron can read linearizably only through the log.
-    Row::new(
-        "reads-1000",
-        "linearizable reads on the leader, 32 B, 1,000/s",
-        Cluster(0),
-        "rtt access=read rate=1000 size=32 steady_ms=2000",
-    )
-    .for_others(WRITES_1000)
-    .with_further(&[writing(WRITES_1000)])
-    .with_targets(
-        "the log must not grow",
-        &[Target(P50, AtMost(1.0), The(Writes))],
-    ),
-    Row::new(
-        "reads-flood",
-        "linearizable reads on the leader, 32 B, flood",
-        Cluster(0),
-        "throughput access=read size=32 steady_ms=1000",
-    )
-    .for_others(WRITE_FLOOD)
-    .with_further(&[writing(WRITE_FLOOD)])
-    .with_targets(
-        "the log must not grow; queries share frames, and writes do not",
-        &[Target(Rate, AtLeast(3.0), The(Writes))],
-    ),
+    requests::READS_1000,
+    requests::READS_FLOOD,
+    requests::EXACTLY_ONCE_1000,
+    requests::EXACTLY_ONCE_FLOOD,
     Row::new(
         "cluster-cpu-idle",
         "CPU of a node without messages",
@@ -474,15 +447,15 @@ pub(super) static ROWS: [Row; 44] = [
         "outage rate=1000 size=32 steady_ms=2000",
     )
     .with_metric(Metric::Outage),
-    learner("learner-far", "cluster, 1,000/s, beside a learner 100 ms away", "learner case=far rate=1000 size=32 steady_ms=4000"),
-    learner("learner-stopped", "cluster, 1,000/s, beside a stopped learner", "learner case=stopped rate=1000 size=32 steady_ms=4000"),
-    change("change-add", "longest wait while a learner is added", "change case=add rate=1000 size=32"),
-    change("change-promote", "longest wait while a learner is promoted", "change case=promote rate=1000 size=32"),
-    change("change-demote", "longest wait while a follower is demoted", "change case=demote rate=1000 size=32"),
-    change("change-remove", "longest wait while a follower is removed", "change case=remove rate=1000 size=32"),
-    change("change-replace", "longest wait while a follower is replaced", "change case=replace rate=1000 size=32"),
-    change("change-replace-leader", "longest wait while the leader is replaced", "change case=replace-leader rate=1000 size=32"),
-    change("change-move", "longest wait while a follower is moved", "change case=move rate=1000 size=32"),
+    rosters::LEARNER_FAR,
+    rosters::LEARNER_STOPPED,
+    rosters::ADD,
+    rosters::PROMOTE,
+    rosters::DEMOTE,
+    rosters::REMOVE,
+    rosters::REPLACE,
+    rosters::REPLACE_LEADER,
+    rosters::MOVE,
     Row::new(
         "durable-1000",
         "cluster on disk (level 2), 32 B, 1,000/s",

@@ -15,10 +15,7 @@ use crate::json::{self, Json};
 /// columns of other builds and runs of Taranis appear only if they have entries.
 pub(super) fn figures(outcomes: &[Outcome]) -> String {
     let is_shown = |column: &Column| {
-        let is_optional = matches!(
-            column,
-            Column::Baseline | Column::Reference | Column::Writes
-        );
+        let is_optional = matches!(column, Column::Baseline | Column::Reference);
         !is_optional || outcomes.iter().any(|it| it.best(*column).is_some())
     };
     let others = Column::OTHERS.into_iter().filter(is_shown);

@@ -5,7 +5,7 @@
 //! the auction of `taranis node`.
 
 use std::{
-    io,
+    io, mem,
     path::PathBuf,
     slice,
     sync::mpsc::{self, Receiver, TryRecvError},
@@ -13,7 +13,7 @@ use std::{
 };
 
 use taranis_cluster::{
-    client::{ClusterContext, ClusterSession, Connect, Egress, State},
+    client::{ClusterContext, Connect, Egress, Requester, State},
     node::Invoked,
 };
 use taranis_runtime::{clock::Now, config::Nanos, runner::end_waits_on_time};
@@ -64,7 +64,10 @@ impl Responses {
 }
 
 pub(super) struct ClusterBenchmark {
-    session: ClusterSession,
+    /// Only its session is used, which it makes an exactly-once one if `is_exactly_once` is set.
+    requester: Requester,
+    is_exactly_once: bool,
+    endpoints: String,
     now: Now,
     last_send_ns: i64,
     /// The number of the next message. The auction would take a repeated number for a duplicate.
@@ -73,7 +76,7 @@ pub(super) struct ClusterBenchmark {
     /// The state of a measurement whose messages are queries.
     reads: Option<Reads>,
     // Field order matters: the client must close while its driver still exists.
-    _client: Client,
+    client: Client,
     driver: Invoked,
 }
 
@@ -95,7 +98,7 @@ pub(super) fn bidder(site: &Site, endpoints: &str) -> Result<(), BenchError> {
             Err(TryRecvError::Empty) => bidder.keep_session()?,
         }
     }
-    bidder.session.close(Now::read());
+    bidder.requester.close(Now::read());
     Ok(())
 }
 
@@ -116,37 +119,46 @@ fn lines() -> Result<Receiver<String>, BenchError> {
     Ok(lines)
 }
 
+fn open_session(
+    client: &Client,
+    driver: &mut Invoked,
+    endpoints: &str,
+) -> Result<Requester, BenchError> {
+    let context = ClusterContext {
+        ingress_channel: "aeron:udp?term-length=1m".to_owned(),
+        ingress_endpoints: endpoints.to_owned(),
+        egress_channel: "aeron:udp?endpoint=127.0.0.1:0|term-length=1m".to_owned(),
+        message_timeout: TIMEOUT,
+        new_leader_timeout: Some(TIMEOUT),
+        client_name: "bench".to_owned(),
+        ..ClusterContext::default()
+    };
+    let mut connect = Connect::new(context, Now::read())?;
+    loop {
+        let polled = invoked::until("opening a session", slice::from_mut(driver), || {
+            Ok(connect.poll(client.aeron(), Now::read())?)
+        });
+        // A Java cluster can be slow to start. The attempt itself ends after `TIMEOUT`.
+        if !matches!(polled, Err(BenchError::Stalled { .. })) {
+            return polled.map(Requester::from);
+        }
+    }
+}
+
 impl ClusterBenchmark {
     pub(super) fn connect(site: &Site, endpoints: &str) -> Result<Self, BenchError> {
         let mut driver = invoked::driver(site, &["driver.term_buffer_length=4m"])?;
         let client = invoked::client(site)?;
-        let context = ClusterContext {
-            ingress_channel: "aeron:udp?term-length=1m".to_owned(),
-            ingress_endpoints: endpoints.to_owned(),
-            egress_channel: "aeron:udp?endpoint=127.0.0.1:0|term-length=1m".to_owned(),
-            message_timeout: TIMEOUT,
-            new_leader_timeout: Some(TIMEOUT),
-            client_name: "bench".to_owned(),
-            ..ClusterContext::default()
-        };
-        let mut connect = Connect::new(context, Now::read())?;
-        let session = loop {
-            let polled = invoked::until("opening a session", slice::from_mut(&mut driver), || {
-                Ok(connect.poll(client.aeron(), Now::read())?)
-            });
-            // A Java cluster can be slow to start. The attempt itself ends after `TIMEOUT`.
-            if !matches!(polled, Err(BenchError::Stalled { .. })) {
-                break polled?;
-            }
-        };
         Ok(Self {
-            session,
+            requester: open_session(&client, &mut driver, endpoints)?,
+            is_exactly_once: false,
+            endpoints: endpoints.to_owned(),
             now: Now::read(),
             last_send_ns: 0,
             next: 0,
             cycles_file: node_cycles::cycles_file(&site.aeron_dir),
             reads: None,
-            _client: client,
+            client,
             driver,
         })
     }
@@ -158,9 +170,9 @@ impl ClusterBenchmark {
         self.now = Now::read();
         let now = self.now;
         work += self.receive(&mut take)?;
-        if self.session.state() == State::Connected
+        if self.requester.session().state() == State::Connected
             && now.mono_ns - self.last_send_ns > KEEP_ALIVE_NS
-            && self.session.keep_alive(now).is_ok()
+            && self.requester.session().keep_alive(now).is_ok()
         {
             self.last_send_ns = now.mono_ns;
         }
@@ -172,13 +184,13 @@ impl ClusterBenchmark {
 
     /// Polls the session, and passes the responses and answers to `take`.
     fn receive(&mut self, mut take: impl FnMut(&[u8])) -> Result<usize, BenchError> {
-        let polled = self.session.poll(self.now, |egress| {
+        let polled = self.requester.session().poll(self.now, |egress| {
             if let Egress::Message { payload, .. } = egress {
                 take(payload);
             }
         })?;
         if let Some(reads) = &mut self.reads {
-            reads.take_answers(&mut self.session, take)?;
+            reads.take_answers(self.requester.session(), take)?;
         }
         Ok(polled)
     }
@@ -191,8 +203,8 @@ impl ClusterBenchmark {
     fn offer(&mut self, message: &mut Message, plan: TimedPlan) -> bool {
         let message = &message.write(self.next, 0)[..plan.size(self.next)];
         let is_taken = match &mut self.reads {
-            Some(reads) => reads.offer(&mut self.session, message, self.now),
-            None => self.session.offer(message, self.now).is_ok(),
+            Some(reads) => reads.offer(self.requester.session(), message, self.now),
+            None => self.requester.session().offer(message, self.now).is_ok(),
         };
         if is_taken {
             self.last_send_ns = self.now.mono_ns;
@@ -201,8 +213,21 @@ impl ClusterBenchmark {
         is_taken
     }
 
+    /// Replaces the session with one of another kind.
+    fn set_exactly_once(&mut self, is_exactly_once: bool) -> Result<(), BenchError> {
+        if mem::replace(&mut self.is_exactly_once, is_exactly_once) != is_exactly_once {
+            let mut new = open_session(&self.client, &mut self.driver, &self.endpoints)?;
+            if is_exactly_once {
+                new = new.exactly_once();
+            }
+            mem::replace(&mut self.requester, new).close(Now::read());
+        }
+        Ok(())
+    }
+
     fn measure(&mut self, command: &Command) -> Result<String, BenchError> {
         self.reads = (command.access == Access::Read).then(Reads::default);
+        self.set_exactly_once(command.access == Access::ExactlyOnce)?;
         match command.program {
             Program::Throughput => self.flood(command.plan),
             Program::Outage => self.outage(command.plan, || true),
@@ -214,19 +239,22 @@ impl ClusterBenchmark {
         }
     }
 
-    fn print_steady(&self) -> Result<(), BenchError> {
-        print_line(&format!("STEADY {}", self.session.leader_member_id()))
+    fn print_steady(&mut self) -> Result<(), BenchError> {
+        print_line(&format!(
+            "STEADY {}",
+            self.requester.session().leader_member_id()
+        ))
     }
 
     /// Fails if an awaited response cannot arrive any more, or is overdue.
     fn check_progress(
-        &self,
+        &mut self,
         term: i64,
         taken: &Responses,
         now_ns: u64,
         end_ns: u64,
     ) -> Result<(), BenchError> {
-        let current = self.session.leadership_term_id();
+        let current = self.requester.session().leadership_term_id();
         let problem = if current != term {
             // The messages that an election has lost are not sent again.
             format!(
@@ -244,7 +272,7 @@ impl ClusterBenchmark {
             "{problem}; {} messages were sent, {} were answered, and the session is {:?}",
             self.next,
             taken.next,
-            self.session.state()
+            self.requester.session().state()
         )))
     }
 
@@ -263,7 +291,10 @@ impl ClusterBenchmark {
         let (warm_ns, end_ns) = (plan.warmup_ns, plan.warmup_ns + plan.steady_ns);
         let (first, mut taken, mut is_steady) = (self.next, self.responses(), false);
         let due_ns = |number: u64| plan.due_ns(number.saturating_sub(first));
-        let (clock, term) = (Stopwatch::new(), self.session.leadership_term_id());
+        let (clock, term) = (
+            Stopwatch::new(),
+            self.requester.session().leadership_term_id(),
+        );
         loop {
             let now_ns = clock.ns();
             if !is_steady && now_ns >= warm_ns {
@@ -303,7 +334,7 @@ impl ClusterBenchmark {
         let (clock, end_ns) = (Stopwatch::new(), plan.warmup_ns + plan.steady_ns);
         let mut message = Message::of(plan.longest());
         let (first, mut taken, mut steady) = (self.next, self.responses(), None);
-        let (mut result, term) = (None, self.session.leadership_term_id());
+        let (mut result, term) = (None, self.requester.session().leadership_term_id());
         // Drain the remaining responses so that the next command starts with none in flight.
         while result.is_none() || taken.next < self.next {
             let now_ns = clock.ns();

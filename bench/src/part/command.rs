@@ -121,6 +121,8 @@ pub(super) enum Access {
     Write,
     /// As linearizable queries to the leader.
     Read,
+    /// Through the log, as the messages of an exactly-once client.
+    ExactlyOnce,
 }
 
 /// The message sizes, duration and rate of a fixed-duration measurement.
@@ -222,6 +224,7 @@ impl Command {
             "idle" => self.idle = value.parse().ok()?,
             "pad" => self.pads = value.parse().ok()?,
             "access" if value == "read" => self.access = Access::Read,
+            "access" if value == "exactly-once" => self.access = Access::ExactlyOnce,
             "spin" => self.spins = value.parse().ok()?,
             "stream" => self.stream = value.parse().ok()?,
             "window" => self.window = value.parse().ok().filter(|window| *window >= 4_096)?,

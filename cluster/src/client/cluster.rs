@@ -89,6 +89,14 @@ impl<'c> AeronCluster<'c> {
         }
     }
 
+    /// Makes sure that no request is applied twice, as [`Requester::exactly_once`] describes. If
+    /// the session ends, [`Self::request`] and [`Self::idle_for`] open a new one.
+    #[must_use]
+    pub fn exactly_once(self) -> Self {
+        let requester = self.requester.exactly_once();
+        Self { requester, ..self }
+    }
+
     /// Returns the underlying session, for operations that have no blocking form.
     pub fn session(&mut self) -> &mut ClusterSession {
         self.requester.session()
@@ -102,8 +110,8 @@ impl<'c> AeronCluster<'c> {
     /// Sends a request and waits for its response.
     ///
     /// While it waits, the call keeps the session alive and resends the request to each new leader.
-    /// The service may therefore receive a request twice. If it must not apply it twice, the
-    /// application must put an id into the request by which the service can detect duplicates.
+    /// The service may therefore receive a request twice. To prevent that, use
+    /// [`Self::exactly_once`].
     ///
     /// Responses are matched by order, so the service must answer each request with exactly one
     /// message and send nothing else. If it does not, or if the application also calls

@@ -48,7 +48,7 @@ const LONGEST_PATIENCE_NS: i64 = 4_000_000_000;
 pub struct Connect {
     context: ClusterContext,
     endpoints: Endpoints,
-    credentials: Option<Box<dyn CredentialsSupplier>>,
+    pub(super) credentials: Option<Box<dyn CredentialsSupplier>>,
     deadline_ns: i64,
     step: Step,
     contacts: Contacts,
@@ -151,6 +151,7 @@ impl Connect {
                     let mut session = ClusterSession::new(aeron.clone(), settings, both, opened);
                     let repeated = self.correlation_id.filter(|_| self.unanswered > 1);
                     session.spares = repeated.map(Spares::of_request);
+                    *session.credentials.get() = self.credentials.take();
                     return Ok(Some(session));
                 }
                 Step::Asking(egress)

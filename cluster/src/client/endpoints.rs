@@ -67,6 +67,13 @@ impl Endpoints {
         self.members.keys().copied()
     }
 
+    /// Returns this list with those members of `others` that it lacks.
+    pub(super) fn extended(&self, others: &Self) -> Self {
+        let all = others.members.iter().chain(&self.members);
+        let members = all.map(|(id, endpoint)| (*id, endpoint.clone())).collect();
+        Self { members }
+    }
+
     /// Returns the first member's host, if all members have loopback addresses.
     pub(super) fn loopback_host(&self) -> Option<&str> {
         let is_here = |endpoint: &String| {

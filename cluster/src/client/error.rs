@@ -101,6 +101,40 @@ pub enum ClusterError {
         /// The endpoints that the client knows.
         endpoints: String,
     },
+    /// The cluster has forgotten this exactly-once client, so it is unknown whether the pending
+    /// request was applied. It is not sent again. The next request works as usual.
+    #[error(
+        "the cluster has forgotten this client; the request may have been applied, and is not sent again"
+    )]
+    Expired,
+    /// An exactly-once request was applied, but its response is lost. The service is Aeron's, or it
+    /// did not respond while it handled the request, or the response was too long to be kept.
+    #[error("the request was applied once, but its response is lost")]
+    AppliedUnanswered,
+    /// The leader does not accept exactly-once requests. The client keeps asking it.
+    #[error(
+        "exactly-once requests are not available: {why}{}",
+        if *may_be_applied { "; an earlier leader may have applied the pending request" } else { "" }
+    )]
+    #[non_exhaustive]
+    ExactlyOnceUnavailable {
+        /// The reason.
+        why: &'static str,
+        /// Whether the pending request was sent to an earlier leader. If not, it was not applied.
+        may_be_applied: bool,
+    },
+    /// The cluster has lost messages of this exactly-once client that it had confirmed, for example
+    /// because it was restored from a backup. A pending request has ended without being applied.
+    #[error(
+        "the cluster has only {count} of the {confirmed} messages that it had confirmed to this client"
+    )]
+    #[non_exhaustive]
+    RolledBack {
+        /// The number of this client's messages that the cluster has now.
+        count: i64,
+        /// The number that it had confirmed.
+        confirmed: i64,
+    },
     /// The ingress publication permanently refused a message.
     #[error("the message was not sent: {0}")]
     NotTaken(Refused),

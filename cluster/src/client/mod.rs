@@ -17,6 +17,8 @@
 //! leadership transfer with [`ClusterContext::carry_over`] set.
 //!
 //! [`AeronCluster::query`] and [`Querier`] read a service's state without writing to the log.
+//!
+//! A resent request may be applied twice. [`Requester::exactly_once`] prevents that.
 
 mod admin;
 mod cluster;
@@ -29,11 +31,14 @@ mod egress;
 mod endpoints;
 mod error;
 mod event;
+mod exact_requests;
+mod numbering;
 mod pending_ingress;
 mod poll_outcome;
 mod queries;
 mod reconnecting;
 mod reconnector;
+mod reopening;
 mod requester;
 mod resumption;
 mod session;

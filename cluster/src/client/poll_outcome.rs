@@ -4,7 +4,10 @@
 use taranis_runtime::sbe::Malformed;
 use taranis_transport::log::{Action, Fragment};
 
-use super::{admin::AdminResponse, egress::Egress, resumption::Resumption, session::SessionInfo};
+use super::{
+    admin::AdminResponse, egress::Egress, numbering::Numbering, resumption::Resumption,
+    session::SessionInfo,
+};
 use crate::codecs::{
     EventCode,
     egress::NewLeaderEvent,
@@ -47,6 +50,7 @@ impl PollOutcome {
         message: &Fragment<'_>,
         known: &SessionInfo,
         resumption: &mut Resumption,
+        numbering: Option<&mut Numbering>,
         handler: &mut impl FnMut(i64, Egress<'_>),
     ) -> Action {
         // The session must apply a change of its state, such as a new leader, before it reads any
@@ -66,6 +70,15 @@ impl PollOutcome {
                 if token.cluster_session_id == known.cluster_session_id =>
             {
                 resumption.on_message(token);
+            }
+            Ok(ToClient::Unknown(_)) => {
+                let taken =
+                    numbering.map(|it| it.on_message(message.payload, known.cluster_session_id));
+                self.malformed = taken.and_then(Result::err).or(self.malformed);
+            }
+            // An exactly-once session reports its new leader once it knows what was lost.
+            Ok(egress @ ToClient::NewLeaderEvent(_)) if numbering.is_some() => {
+                dispatch(&egress, (known, image_id), self, &mut |_, _| {});
             }
             Ok(egress) => dispatch(&egress, (known, image_id), self, handler),
             Err(error) => self.malformed = Some(error),

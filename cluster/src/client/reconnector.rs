@@ -17,7 +17,7 @@ use super::{
 use crate::{codecs::EventCode, login::Credentials};
 
 /// The pause between a failed attempt to connect and the next one.
-const PAUSE_NS: i64 = 250_000_000;
+pub(super) const PAUSE_NS: i64 = 250_000_000;
 
 /// A non-blocking client that connects, keeps its session alive, and opens a new one whenever the
 /// session has ended. [`ReconnectingCluster`](super::ReconnectingCluster) is its blocking form.
@@ -28,6 +28,8 @@ const PAUSE_NS: i64 = 250_000_000;
 pub struct Reconnector {
     context: ClusterContext,
     credentials: Option<Credentials>,
+    /// If set, the first `Requester` is kept, and opens the later sessions itself.
+    is_exactly_once: bool,
     link: Link,
     /// The pending request, kept so that it can be sent on the next session.
     request: Vec<u8>,
@@ -57,6 +59,7 @@ impl Reconnector {
         Ok(Self {
             context: context.concluded(&endpoints)?,
             credentials: None,
+            is_exactly_once: false,
             link: Link::Pausing { until_ns: i64::MIN },
             request: Vec::new(),
             request_deadline_ns: None,
@@ -73,9 +76,21 @@ impl Reconnector {
         self
     }
 
+    /// Makes sure that no request is applied twice, as [`Requester::exactly_once`] describes. That
+    /// includes a restart of the media driver.
+    #[must_use]
+    pub fn exactly_once(mut self) -> Self {
+        self.is_exactly_once = true;
+        if let Link::Open(requester) = self.link {
+            self.link = Link::Open(Box::new(requester.exactly_once()));
+        }
+        self
+    }
+
     /// Returns the current session, or `None` while the client is connecting.
     pub fn session(&mut self) -> Option<&mut ClusterSession> {
         match &mut self.link {
+            Link::Open(requester) if requester.is_reopening() => None,
             Link::Open(requester) => Some(requester.session()),
             Link::Pausing { .. } | Link::Connecting(_) => None,
         }
@@ -94,7 +109,8 @@ impl Reconnector {
     }
 
     /// Starts a request, as [`Requester::begin`] does. Until it is answered or times out, it is
-    /// resent to each new leader and on each new session, so it may be applied twice.
+    /// resent to each new leader and on each new session, so it may be applied twice, unless you
+    /// use [`Self::exactly_once`].
     pub fn begin(&mut self, request: &[u8], now: Now) {
         request.clone_into(&mut self.request);
         let timeout_ns = self.context.request_timeout.0;
@@ -134,12 +150,13 @@ impl Reconnector {
         aeron: &Aeron,
         now: Now,
         matcher: &mut Matcher<'_>,
-        handler: impl FnMut(ClientEvent<'_>),
+        mut handler: impl FnMut(ClientEvent<'_>),
     ) -> Result<usize, ClusterError> {
         let Link::Open(requester) = &mut self.link else {
             return self.connect(aeron, now, handler);
         };
-        let mut relay = EventRelay::to(handler);
+        requester.use_client(aeron);
+        let mut relay = EventRelay::to(&mut handler);
         let polled = requester.work(now, matcher, |egress| {
             if let Egress::Session { code, detail, .. } = egress
                 && code == EventCode::Closed
@@ -149,12 +166,20 @@ impl Reconnector {
             relay.on_egress(egress);
         });
         relay.finish(requester.session().may_have_lost());
+        if let Some(mut reconnection) = requester.take_reconnection() {
+            if let Some(detail) = self.close_detail.take() {
+                reconnection.why = format!("{}: {detail}", reconnection.why);
+            }
+            handler(ClientEvent::Reconnected(&reconnection));
+        }
         match polled {
+            // The requester waits for another Aeron client.
+            Err(ClusterError::Closed { .. }) if self.is_exactly_once => Ok(0),
             Err(ClusterError::Closed { why }) => {
                 self.on_closed(why);
                 Ok(1)
             }
-            Err(error @ ClusterError::NotTaken(_)) => {
+            Err(error) if !requester.is_pending() => {
                 self.request_deadline_ns = None;
                 Err(error)
             }
@@ -178,7 +203,10 @@ impl Reconnector {
         }
         self.abandon();
         let timeout = self.context.request_timeout;
-        Err(ClusterError::Unanswered { timeout })
+        Err(match &self.link {
+            Link::Open(requester) => requester.timeout_error(),
+            Link::Pausing { .. } | Link::Connecting(_) => ClusterError::Unanswered { timeout },
+        })
     }
 
     /// Ends the pending request, so that it is not sent any more.
@@ -218,6 +246,7 @@ impl Reconnector {
         let Link::Open(mut requester) = mem::replace(&mut self.link, pausing) else {
             return;
         };
+        self.context.ingress_endpoints = requester.session().endpoints_for_next_session();
         let detail = self.close_detail.take();
         self.ended = Some(Reconnection {
             why: detail.map_or_else(|| why.to_owned(), |detail| format!("{why}: {detail}")),
@@ -268,6 +297,9 @@ impl Reconnector {
             handler(ClientEvent::Reconnected(&reconnection));
         }
         let mut requester = Box::new(Requester::from(session));
+        if self.is_exactly_once {
+            *requester = requester.exactly_once();
+        }
         if has_request {
             requester.begin(&self.request, now);
         }
@@ -277,7 +309,7 @@ impl Reconnector {
 }
 
 /// Returns whether a failure to connect can end without a change to the client's settings.
-fn may_pass(error: &ClusterError) -> bool {
+pub(super) fn may_pass(error: &ClusterError) -> bool {
     match error {
         ClusterError::Timeout { .. } => true,
         ClusterError::Refused { detail } => detail == SESSION_LIMIT,

@@ -10,7 +10,8 @@ use taranis_runtime::clock::Now;
 use taranis_transport::client::Refused;
 
 use super::{
-    egress::Egress, error::ClusterError, session::ClusterSession, transfer::FINAL_NOTICE_TIMEOUT_NS,
+    egress::Egress, error::ClusterError, reopening::Reopening, session::ClusterSession,
+    transfer::FINAL_NOTICE_TIMEOUT_NS,
 };
 use crate::{codecs::EventCode, dropped};
 
@@ -18,9 +19,9 @@ use crate::{codecs::EventCode, dropped};
 /// application's own loop. It handles one request at a time.
 ///
 /// Polling sends the request, resends it to each new leader, and keeps the session alive, even
-/// between requests. A request that is sent twice may be applied twice. The request's bytes are
-/// sent unchanged. Memory is allocated only for a request or response that is longer than all
-/// earlier ones.
+/// between requests. A request that is sent twice may be applied twice, unless you use
+/// [`Self::exactly_once`]. The request's bytes are sent unchanged. Memory is allocated only for a
+/// request or response that is longer than all earlier ones.
 ///
 /// A leader that steps down as planned while a service is stalled reports which requests it has
 /// committed. Such a request is not resent: it receives that service's late response, or times out.
@@ -42,9 +43,11 @@ use crate::{codecs::EventCode, dropped};
 /// ```
 #[derive(Debug)]
 pub struct Requester {
-    session: ClusterSession,
+    pub(super) session: ClusterSession,
     request: Vec<u8>,
-    answers: ResponseTracker,
+    pub(super) answers: ResponseTracker,
+    /// Set if requests are applied exactly once.
+    pub(super) reopening: Option<Box<Reopening>>,
     deadline_ns: i64,
     keep_alive_ns: i64,
     /// For a short time after a leader change, the old leader's response may still be unread. Until
@@ -61,25 +64,27 @@ pub(super) type Matcher<'m> = Option<&'m mut dyn FnMut(&[u8]) -> bool>;
 
 /// The state that matches egress messages to the current request.
 #[derive(Debug, Default)]
-struct ResponseTracker {
-    stage: Stage,
+pub(super) struct ResponseTracker {
+    pub(super) stage: Stage,
     /// The leadership term in which the last request was sent.
-    term: i64,
+    pub(super) term: i64,
     /// The length of the last request.
     length: usize,
     /// The number of unanswered requests in that term, including abandoned ones.
-    unanswered: usize,
-    last: Vec<u8>,
+    pub(super) unanswered: usize,
+    pub(super) last: Vec<u8>,
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
-enum Stage {
+pub(super) enum Stage {
     #[default]
     Idle,
     ToSend,
     Sent,
     Answered,
     Unanswerable(String),
+    AppliedUnanswered,
+    Expired,
 }
 
 impl From<ClusterSession> for Requester {
@@ -88,6 +93,7 @@ impl From<ClusterSession> for Requester {
             session,
             request: Vec::new(),
             answers: ResponseTracker::default(),
+            reopening: None,
             deadline_ns: 0,
             keep_alive_ns: 0,
             reads_first_until_ns: i64::MIN,
@@ -168,13 +174,19 @@ impl Requester {
         matcher: &mut Matcher<'_>,
         mut handler: impl FnMut(Egress<'_>),
     ) -> Result<usize, ClusterError> {
+        let was_unbound = self.begin_exact_poll();
         let polled = self.session.poll_with_terms(now, |term, egress| {
             if matches!(egress, Egress::NewLeader { .. }) {
                 self.reads_first_until_ns = now.mono_ns.saturating_add(FINAL_NOTICE_TIMEOUT_NS);
             }
             self.answers.on_egress(term, egress, matcher);
             handler(egress);
-        })?;
+        });
+        let polled = match polled {
+            Ok(polled) if self.end_exact_poll(was_unbound, matcher) => return Ok(polled),
+            Ok(polled) => polled,
+            Err(error) => return self.recover(error, now),
+        };
         if let Some(pending) = self.session.answers_pending.take()
             && pending.leadership_term_id == self.answers.term
         {
@@ -199,9 +211,10 @@ impl Requester {
         match mem::take(&mut self.answers.stage) {
             Stage::Answered => Ok(true),
             Stage::Unanswerable(detail) => Err(ClusterError::Unanswerable { detail }),
+            Stage::AppliedUnanswered => Err(ClusterError::AppliedUnanswered),
+            Stage::Expired => Err(ClusterError::Expired),
             Stage::ToSend | Stage::Sent if now.mono_ns > self.deadline_ns => {
-                let timeout = self.session.context().request_timeout;
-                Err(ClusterError::Unanswered { timeout })
+                Err(self.timeout_error())
             }
             stage => {
                 self.answers.stage = stage;
@@ -221,7 +234,7 @@ impl Requester {
         }
         match self.session.offer_uncarried(&self.request, now) {
             Ok(position) => {
-                self.unconfirmed_position = Some(position);
+                self.unconfirmed_position = self.reopening.is_none().then_some(position);
                 answers.unanswered = if answers.term == term {
                     answers.unanswered + 1
                 } else {

@@ -7,6 +7,7 @@ use taranis_runtime::{clock::Now, sbe::Message};
 use taranis_transport::{
     client::{Aeron, ExclusivePublication, Refused, Subscription},
     log::Action,
+    security::CredentialsSupplier,
 };
 
 use super::{
@@ -16,9 +17,11 @@ use super::{
     endpoints::Endpoints,
     error::ClusterError,
     event::{ClientEvent, EventRelay},
+    numbering::{self, Numbering},
     pending_ingress::PendingIngress,
     poll_outcome::{Change, NewLeader, PollOutcome},
     queries::{Queries, QueryState},
+    reopening::Unshared,
     resumption::Resumption,
     spares::Spares,
     transfer::{NOT_CARRIED, Transfer},
@@ -65,6 +68,10 @@ pub struct ClusterSession {
     /// leader that steps down reports which requests are committed and must not be resent.
     pub(super) answers_pending: Option<AnswersPending>,
     pub(super) admin_responses: VecDeque<AdminResponse>,
+    /// Set if this is the session of an exactly-once client.
+    pub(super) numbering: Option<Box<Numbering>>,
+    /// The supplier that opened this session, with which such a client opens the next one.
+    pub(super) credentials: Unshared<Option<Box<dyn CredentialsSupplier>>>,
 }
 
 /// The session's ids and timeout as the cluster reported them, updated at each leader change.
@@ -138,6 +145,8 @@ impl ClusterSession {
             spares: None,
             answers_pending: None,
             admin_responses: VecDeque::new(),
+            numbering: None,
+            credentials: Unshared::default(),
         }
     }
 
@@ -176,8 +185,11 @@ impl ClusterSession {
     /// This is true after every leader change, except for a leadership transfer in which
     /// [`ClusterContext::carry_over`] preserved all messages. One poll reports at most one leader
     /// change. Inside a handler, use [`Self::poll_events`] and [`ClientEvent::may_have_lost`].
+    ///
+    /// With [`Requester::exactly_once`](super::Requester::exactly_once), it is true only if a
+    /// message was lost, or if the cluster has forgotten the client.
     pub fn may_have_lost(&self) -> bool {
-        self.may_have_lost
+        (self.numbering.as_ref()).map_or(self.may_have_lost, |it| it.may_have_lost())
     }
 
     /// Returns the maximum length in bytes of a message for `offer`, or 0 while the session has no
@@ -187,7 +199,8 @@ impl ClusterSession {
             .ingress
             .as_ref()
             .map_or(0, ExclusivePublication::max_message_length);
-        longest.saturating_sub(SessionMessageHeader::LENGTH)
+        let of_log = self.numbering.as_ref().and_then(|it| it.max_length());
+        (longest.saturating_sub(SessionMessageHeader::LENGTH)).min(of_log.unwrap_or(usize::MAX))
     }
 
     /// Sends a message to the leader without waiting or allocating, and returns the new position of
@@ -210,7 +223,7 @@ impl ClusterSession {
     /// (`carry_over`), because the caller resends it to each new leader.
     pub(super) fn offer_uncarried(&mut self, message: &[u8], now: Now) -> Result<i64, Refused> {
         self.carry_over(now)?;
-        let timestamp = if self.context.carry_over {
+        let timestamp = if self.context.carry_over || self.numbering.is_some() {
             NOT_CARRIED
         } else {
             0
@@ -233,6 +246,10 @@ impl ClusterSession {
 
     #[inline]
     fn send_message(&mut self, message: &[u8], timestamp: i64, now: Now) -> Result<i64, Refused> {
+        let is_request = timestamp == NOT_CARRIED;
+        let numbering = self.numbering.as_ref().filter(|_| self.ingress.is_some());
+        let timestamp =
+            numbering.map_or(Ok(timestamp), |it| it.stamp(message.len(), is_request))?;
         let header = SessionMessageHeader {
             leadership_term_id: self.opened.leadership_term_id,
             cluster_session_id: self.opened.cluster_session_id,
@@ -242,7 +259,9 @@ impl ClusterSession {
         header
             .encode(&mut bytes)
             .expect("a session header has 32 bytes");
-        self.send(&[&bytes, message], now)
+        let position = self.send(&[&bytes, message], now)?;
+        (self.numbering.iter_mut()).for_each(|it| it.on_sent(is_request));
+        Ok(position)
     }
 
     /// Sends a keep-alive. If the application offers nothing, it must call this within the
@@ -290,13 +309,26 @@ impl ClusterSession {
     ) -> Result<usize, ClusterError> {
         let mut relay = EventRelay::to(handler);
         let polled = self.poll(now, |egress| relay.on_egress(egress));
-        relay.finish(self.may_have_lost);
+        relay.finish(self.may_have_lost());
         polled
     }
 
     /// Returns the interface for queries, which read a service's state without writing to the log.
     pub fn queries(&mut self) -> Queries<'_> {
         Queries(self)
+    }
+
+    /// Returns the ingress endpoints with which to open the next session: the configured ones, and
+    /// those of the members that have joined the cluster since.
+    pub(super) fn endpoints_for_next_session(&self) -> String {
+        self.configured_endpoints()
+            .extended(&self.endpoints)
+            .to_string()
+    }
+
+    pub(super) fn configured_endpoints(&self) -> Endpoints {
+        // The list was checked when the session was opened.
+        Endpoints::parse(&self.context.ingress_endpoints).unwrap_or_default()
     }
 
     pub(super) fn context(&self) -> &ClusterContext {
@@ -315,6 +347,7 @@ impl ClusterSession {
         if let Link::Closed { why } = self.link {
             return Err(ClusterError::Closed { why });
         }
+        (self.numbering.as_mut()).map_or(Ok(()), |it| it.check())?;
         // A new leader's messages arrive on a new image, so wake up for client events too.
         self.aeron.wake_for_events();
         let (mut polled, mut poll_outcome) = self.read(self.context.carry_over, &mut handler);
@@ -338,6 +371,7 @@ impl ClusterSession {
             None => {}
         }
         self.advance(now)?;
+        numbering::advance(self, now, &mut handler);
         self.follow_transfer(polled, now);
         QueryState::flush(self, now);
         if let (Some(spares), Some(ingress)) = (&mut self.spares, &mut self.ingress) {
@@ -369,7 +403,8 @@ impl ClusterSession {
             if (self.queries).on_egress(message.payload, known.cluster_session_id) {
                 return Action::Continue;
             }
-            poll_outcome.on_message(&message, known, &mut self.resumption, handler)
+            let numbering = self.numbering.as_deref_mut();
+            poll_outcome.on_message(&message, known, &mut self.resumption, numbering, handler)
         });
         (polled, poll_outcome)
     }
@@ -509,6 +544,10 @@ impl ClusterSession {
         self.resumption.on_new_leader(new_leader.leadership_term_id);
         self.leave_ingress();
         self.may_have_lost = !self.transfer.conclude() || !self.context.carry_over;
+        if let Some(numbering) = &mut self.numbering {
+            let carried = (!self.may_have_lost).then_some(self.transfer.untaken.len());
+            numbering.on_new_leader(&self.opened, carried);
+        }
         if !self.endpoints.is_empty() {
             let endpoints = Endpoints::parse(&new_leader.ingress_endpoints)?;
             if endpoints != self.endpoints {

@@ -9,7 +9,8 @@ use super::pending_ingress::PendingIngress;
 use crate::codecs::{IngressMessage, transfer::Invitation};
 
 /// The header timestamp that marks a message which the session must not resend after a transfer,
-/// because its sender resends it. Leaders ignore the timestamp field.
+/// because its sender resends it. So does any lower one, which is the negated number of an
+/// exactly-once request.
 pub(super) const NOT_CARRIED: i64 = -1;
 
 /// How long a client that sees a new leader still waits for the old leader's final notice, which
@@ -118,7 +119,7 @@ impl Transfer {
         };
         let mut untaken = VecDeque::new();
         let keep = |message: Fragment<'_>| match IngressMessage::decode(message.payload) {
-            Ok(IngressMessage::SessionMessage(it)) if it.header.timestamp != NOT_CARRIED => {
+            Ok(IngressMessage::SessionMessage(it)) if it.header.timestamp > NOT_CARRIED => {
                 untaken.push_back(it.payload.into());
             }
             _ => {}

@@ -12,6 +12,7 @@
 //! | `digest` | Services to the consensus module, and between members (Taranis only) | |
 //! | `transfer` | Leadership transfer, between members and to clients (Taranis only) | |
 //! | `pending_answers`, `resumption` | Leader changes, between a leader and its clients (Taranis only) | |
+//! | `callers` | Exactly-once requests, on the ingress, the egress, the log and in snapshots (Taranis only) | |
 //! | `identity` | Cluster identity, between members (Taranis only) | |
 //! | `roster` | Membership changes, between members and with tools (Taranis only) | |
 //! | `query`, `read_index` | Queries and their answers; the read index, between members (Taranis only) | |
@@ -33,6 +34,7 @@ use taranis_runtime::sbe::{self, Schema};
 
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod backup;
+pub(crate) mod callers;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod consensus;
 #[cfg_attr(not(clippy), doc(hidden))]

@@ -9,6 +9,7 @@ use taranis_runtime::sbe;
 use super::{
     CLUSTER, SessionMessage,
     backup::{BackupQuery, BackupResponse, HeartbeatRequest, StandbySnapshot},
+    callers::Bind,
     consensus::{
         AppendPosition, CanvassPosition, CatchupPosition, CommitPosition, NewLeadershipTerm,
         RequestVote, StopCatchup, TerminationAck, TerminationPosition, Vote,
@@ -72,6 +73,7 @@ sbe::dispatch! {
         ChallengeResponse<'a>,
         Query<'a>,
         AdminRequest<'a>,
+        Bind,
         ResumeToken,
     }
 }

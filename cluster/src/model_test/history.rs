@@ -84,6 +84,9 @@ pub enum Violation {
         /// The position that the read had to reflect.
         required: i64,
     },
+    /// A message of an exactly-once client did not have the outcome that the client was told.
+    #[error("a message was not applied exactly once; the last line of the trace says how")]
+    NotExactlyOnce,
 }
 
 /// A committed log frame, and the lowest term in which it is known to be committed.
@@ -155,6 +158,13 @@ impl History {
             && ServiceState::of(frames.map(|answered| &answered.block)) == snapshot.state
     }
 
+    /// Returns whether `block` has been answered or applied as the frame with this index.
+    pub(crate) fn has_answered(&self, index: usize, block: &Block) -> bool {
+        self.answered
+            .get(index)
+            .is_some_and(|it| it.block == *block)
+    }
+
     pub(crate) fn elected(&mut self, member: i32, term: i64) {
         let first = *self.leaders.entry(term).or_insert(member);
         if first != member {
@@ -203,6 +213,7 @@ impl History {
             | Violation::Restored { .. }
             | Violation::Purged { .. }
             | Violation::StaleRead { .. }
+            | Violation::NotExactlyOnce
             | Violation::Stopped { .. }
             | Violation::NotLive { .. } => None,
         }

@@ -10,9 +10,9 @@
 //! The model runs the same [`step`](crate::election::step) function as a real node. It is the
 //! simplest executor of that function's effects, which it applies to models of the files, the
 //! archive and the network. [`random::run`] injects random faults from a seed, and [`links`] cuts
-//! links permanently. [`rosters`] changes the members meanwhile.
-//! [`play`] runs a script for a whole cluster, and [`play_core`] runs one for a
-//! single core.
+//! links permanently. [`reads`] adds queries. [`rosters`] changes the members, also among queries
+//! and exactly-once requests (`callers`). [`play`] runs a script for a whole cluster, and
+//! [`play_core`] runs one for a single core.
 //!
 //! Members take snapshots, restart from them and purge the log before them. They install the
 //! leader's snapshot if the leader has purged data that they lack. The invariants are therefore
@@ -21,6 +21,7 @@
 
 mod archive;
 mod audit;
+mod callers;
 mod disk;
 mod fault_schedule;
 mod history;

@@ -12,7 +12,7 @@ use taranis_runtime::{
 };
 use taranis_transport::{client::Aeron, security::AccessControl};
 
-use crate::{login::Credentials, mark::ClusterMark};
+use crate::{exactly_once::CallerSettings, login::Credentials, mark::ClusterMark};
 
 use super::{
     category::WARNING_PREFIX,
@@ -120,6 +120,14 @@ impl ConsensusModule {
     /// its leadership before any agent is closed.
     pub(crate) fn departing(mut self, departure: Departure) -> Self {
         self.leaving = DepartureRunner::new(departure);
+        self
+    }
+
+    /// Sets the limits on exactly-once clients.
+    pub(crate) fn with_callers(mut self, settings: CallerSettings) -> Self {
+        if let Stage::Starting(starting) = &mut self.stage {
+            starting.callers = settings;
+        }
         self
     }
 

@@ -129,6 +129,7 @@ components! {
     termination: super::termination::Terminator,
     commands: super::toggles::Commands,
     clients: super::clients::Clients,
+    callers: super::sessions::CallerBinding,
     // These two can fill the log's window, so they follow all others that append.
     service_appends: super::service_appends::ServiceAppends,
     ingress: super::ingress::ClientIngress,

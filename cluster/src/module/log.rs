@@ -212,6 +212,7 @@ impl Log {
         let (assembler, time) = (&mut self.assembler, &mut self.time);
         let mut read = Read::default();
         let mut failed = None;
+        let mut torn = sessions.callers.table.torn_entry();
         let mut on_event =
             |event: Fragment<'_>| match follow(&event, convention, (sessions, asked, time)) {
                 Ok(None) => Action::Continue,
@@ -228,8 +229,12 @@ impl Log {
             reading
                 .image
                 .bounded_controlled_poll_fragments(limit, fragment_limit, |fragment| {
+                    if torn.ends_with(fragment.header.is_begin(), fragment.header.position) {
+                        return Action::Break;
+                    }
                     assembler.on_controlled_fragment(fragment, &mut on_event)
                 });
+        sessions.callers.table.on_polled(torn);
         read.fragments = fragments;
         failed.map_or(Ok(read), Err)
     }
@@ -242,10 +247,11 @@ fn follow(
     (sessions, asked, time): (&mut Sessions, &mut ServiceRequests, &mut i64),
 ) -> Result<Option<Event>, ModuleError> {
     let log_position = event.header.position;
-    let decoded = LogEvent::decode(event.payload).map_err(|malformed| ModuleError::Log {
+    let unreadable = |malformed| ModuleError::Log {
         log_position,
         malformed,
-    })?;
+    };
+    let decoded = LogEvent::decode(event.payload).map_err(unreadable)?;
     *time = time_of(&decoded).map_or(*time, |its| its.max(*time));
     match decoded {
         LogEvent::SessionMessage(message) => {
@@ -259,8 +265,9 @@ fn follow(
             return begin(&term, convention).map(|term| Some(Event::Term(term)));
         }
         LogEvent::ClusterActionRequest(action) => return Ok(Some(Event::Action(action))),
-        // These events come from older or newer versions of Aeron Cluster.
-        LogEvent::MembershipChangeEvent(_) | LogEvent::Unknown(_) => {}
+        LogEvent::Unknown(_) => (sessions.callers.on_entry(event.payload)).map_err(unreadable)?,
+        // This event comes from older versions of Aeron Cluster.
+        LogEvent::MembershipChangeEvent(_) => {}
     }
     Ok(None)
 }

@@ -38,7 +38,7 @@
 //! | `digests/` | Detection of services that diverge between members |
 //! | `reads/` | Queries, which are answered without a write to the log |
 //! | `statistics` | The counters for monitoring: heartbeat, lag, snapshot age and commit latency |
-//! | `peers`, `services`, `acks`, `tools` | Communication with other members, services and Aeron's tools |
+//! | `peers`, `peer_messages`, `services`, `acks`, `tools` | Communication with other members, services and Aeron's tools |
 //! | `connections`, `service_watch`, `lag` | Upkeep of the streams to other members; liveness of services; a follower's lag |
 //! | `introductions`, `identity_filter` | The cluster identity, and filtering of messages from other clusters |
 //! | `roster`, `change_requests` | Membership changes: the roster, and operators' requests |
@@ -88,6 +88,7 @@ mod notices;
 mod order_outcome;
 pub(crate) mod orders;
 mod orphans;
+mod peer_messages;
 mod peers;
 mod perform;
 mod purge_hold;

@@ -41,6 +41,7 @@ use super::{
 };
 use crate::{
     election::{NodeStateEntry, Recovered},
+    exactly_once::CallerSettings,
     login::ArchiveLogin,
     members::{self, Members},
     proposed::TermProposed,
@@ -75,6 +76,7 @@ pub(super) struct Starting {
     pub(super) archive_dir: PathBuf,
     /// The authentication and authorisation of client sessions.
     pub(super) guards: AccessControl,
+    pub(super) callers: CallerSettings,
 }
 
 enum Stage {
@@ -139,6 +141,7 @@ impl Starting {
             faults: VecDeque::new(),
             archive_dir: PathBuf::from("its own directory"),
             guards: AccessControl::default(),
+            callers: CallerSettings::default(),
         }
     }
 
@@ -457,6 +460,7 @@ impl Starting {
         let mut sessions = Sessions::new(self.session_settings(), self.aeron.clone());
         sessions.set_time_unit(self.context.time_unit);
         sessions.guard(mem::take(&mut self.guards));
+        sessions.callers.settings = self.callers.clone();
         if self.context.accept_standby_snapshots {
             sessions.accept_standby_snapshots();
         }

@@ -208,6 +208,7 @@ pub(crate) fn module(
         .with_archive_credentials(credential_overrides.to_archives.clone())
         .with_halt(halt)
         .departing(departure)
+        .with_callers(settings.callers.clone())
         .with_access_control(guards);
     let agents: Agents = vec![
         ("consensus-client", Box::new(conductor)),

@@ -25,6 +25,7 @@ mod builder;
 #[cfg(test)]
 mod builder_tests;
 mod channel_check;
+mod cluster_section;
 mod cluster_settings;
 pub(crate) mod directories;
 pub(crate) mod environment;
@@ -59,6 +60,8 @@ pub use added_sections::added_section_rows;
 pub use aeron_forms::IdleArgs;
 pub use archive_settings::{ArchiveAccess, ArchiveSection};
 pub use builder::NodeBuilder;
+#[doc(hidden)]
+pub use cluster_section::cluster_section_rows;
 pub use cluster_settings::{ClusterSettings, MemberComponents, ModuleChoice, ServiceChoice};
 pub use error::NodeError;
 pub use flag::Flag;

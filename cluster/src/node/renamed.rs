@@ -8,7 +8,7 @@ use std::{mem, path::Path, sync::LazyLock};
 
 use taranis_runtime::config::{ConfigError, MatchedKey, Row, Settings};
 
-use super::{cluster_settings::ClusterSettings, process::Process};
+use super::{cluster_section::ClusterSection, process::Process};
 
 /// The two names of a key or of an environment variable.
 #[derive(Clone, Copy)]
@@ -124,10 +124,9 @@ impl RenamedSection for Process {
     }
 }
 
-impl RenamedSection for ClusterSettings {
+impl RenamedSection for ClusterSection {
     fn rows_of_both_names() -> &'static [Row] {
-        static ROWS: LazyLock<Vec<Row>> =
-            LazyLock::new(|| with_both_names(ClusterSettings::rows()));
+        static ROWS: LazyLock<Vec<Row>> = LazyLock::new(|| with_both_names(ClusterSection::rows()));
         &ROWS
     }
 }

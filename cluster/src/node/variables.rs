@@ -8,7 +8,7 @@ use taranis_transport::driver::DriverSettings;
 
 use super::{
     added_sections::added_section_rows, archive_settings::ArchiveSection,
-    cluster_settings::ClusterSettings, error::NodeError, process::Process, renamed::RenamedSection,
+    cluster_section::ClusterSection, error::NodeError, process::Process, renamed::RenamedSection,
 };
 use crate::backup::BackupContext;
 
@@ -143,7 +143,7 @@ fn rows() -> impl Iterator<Item = &'static Row> {
         Process::rows_of_both_names(),
         DriverSettings::rows(),
         ArchiveSection::rows(),
-        ClusterSettings::rows_of_both_names(),
+        ClusterSection::rows_of_both_names(),
         BackupContext::rows(),
     ]
     .into_iter()

@@ -8,6 +8,7 @@ use super::{
     clustered_service::{ClusteredService, Role},
     error::ContainerError,
     node::{CallbackFailure, Node},
+    repeats,
     session::ClientSession,
 };
 use crate::codecs::{
@@ -46,6 +47,10 @@ impl Dispatch<'_> {
         let position = event.header.position;
         match LogEvent::decode(event.payload) {
             Ok(LogEvent::SessionMessage(message)) => self.on_message(&message, position),
+            Ok(LogEvent::Unknown(_)) => {
+                repeats::on_entry(self.node, self.peers, event.payload, position)?;
+                Ok(self.node.flow())
+            }
             Ok(event) => self.on_other(&event, position),
             Err(malformed) => Err(CallbackFailure::Failed(ContainerError::Log {
                 log_position: position,
@@ -68,6 +73,7 @@ impl Dispatch<'_> {
         let timestamp = message.header.timestamp;
         node.enter(position, timestamp, &**service);
         let id = message.header.cluster_session_id;
+        node.kept.on_message(id, position);
         let session = node.sessions.get(id).map(|_| ClientSession::of(id));
         node.apply(*peers, ("on_session_message", session), |cluster| {
             service.on_session_message(cluster, session, timestamp, message.payload)

@@ -19,6 +19,7 @@
 //! | `log`, `missed`, `commit`, `dispatch` | Joining a log, replaying a missed range, reading the commit position, and dispatching events |
 //! | `answers` | The digest of the service's output, which members compare |
 //! | `query`, `queries/` | Queries, which the service answers between the events of the log |
+//! | `repeats` | The answers that are repeated to exactly-once clients |
 //! | `capture` | The output itself, which the test kit compares |
 //! | `panics` | The note that keeps a panic in a snapshot or digest from recurring on replay |
 //! | `module`, `recovery` | The consensus module's control streams and recovery counter |
@@ -51,6 +52,7 @@ mod queries;
 mod query;
 mod recovery;
 mod rejection;
+mod repeats;
 mod running;
 mod session;
 mod snapshot;

@@ -15,7 +15,8 @@ use super::{
     recovery::RecoveryState,
     session::{MOCKED_OFFER, Sessions, encoded},
 };
-use crate::codecs::{ClusterTimeUnit, SessionMessageHeader};
+use crate::codecs::{ClusterTimeUnit, SessionMessageHeader, callers::AnswerKind};
+use crate::exactly_once::KeptAnswers;
 use crate::mark::ClusterMark;
 use crate::snapshot::{At, SERVICE_STREAM};
 use crate::time_unit::LogCompatibility;
@@ -37,6 +38,8 @@ pub(super) struct Node {
     pub(super) module: ModuleProxy,
     /// The digest of the service's output.
     pub(super) answers: OutputDigest,
+    /// The latest answers to exactly-once clients.
+    pub(super) kept: KeptAnswers,
     /// The snapshot request read from the log, until that snapshot is started.
     pub(super) snapshot_request: Option<At>,
     pub(super) snapshot_channel: String,
@@ -92,6 +95,7 @@ impl Node {
             sessions: Sessions::default(),
             module,
             answers: OutputDigest::default(),
+            kept: KeptAnswers::default(),
             snapshot_request: None,
             snapshot_channel: context.snapshot_channel.clone(),
             snapshot_stream_id: context.snapshot_stream_id.unwrap_or(SERVICE_STREAM),
@@ -158,6 +162,7 @@ impl Node {
     pub(super) fn send_to(&mut self, session_id: i64, message: &[u8]) -> Result<i64, NotSent> {
         let to = Destination::Session(session_id);
         let name = self.answers.on_offer(self.log_position, to, message);
+        (self.kept).on_offer(session_id, self.log_position, AnswerKind::Message, message);
         if self.role != Role::Leader {
             return Ok(MOCKED_OFFER);
         }
@@ -177,6 +182,9 @@ impl Node {
             &self.aeron,
             report,
         );
+        if sent.is_err_and(Refused::is_temporary) {
+            self.kept.on_refused();
+        }
         self.offered(name, sent)
     }
 

@@ -12,6 +12,7 @@ use super::{
     node::{CallbackFailure, Node},
     session::ClientSession,
 };
+use crate::codecs::callers::AnswerKind;
 
 /// How long a client has to accept the error before its session is closed.
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -99,6 +100,8 @@ impl Node {
         let Some(sender) = sender else {
             return Ok(());
         };
+        let (position, kind) = (self.log_position, AnswerKind::Rejection);
+        (self.kept).on_offer(sender.id(), position, kind, reason.as_bytes());
         sender
             .send_error(&mut Cluster::new(self, peers), TIMEOUT, &reason)
             .map_err(|Stopping| CallbackFailure::Stopped)

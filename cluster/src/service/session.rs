@@ -160,16 +160,26 @@ impl ClientSession {
             detail,
         }
         .to_vec();
+        // Ignore a failure to send the error: the client has then disconnected, or its session was
+        // closed.
+        self.send_encoded(cluster, timeout, &event).map(drop)
+    }
+
+    /// Sends a message of the container's own, and returns whether it was sent in time.
+    pub(super) fn send_encoded(
+        self,
+        cluster: &mut Cluster<'_>,
+        timeout: Duration,
+        message: &[u8],
+    ) -> Result<bool, Stopping> {
         let tell = |cluster: &mut Cluster<'_>| {
             let node = &mut *cluster.node;
             let session = node.sessions.get_mut(self.id);
             let session = session.ok_or(NotSent::UnknownSession { id: self.id })?;
             let report = |error| node.faults.push(error);
-            Ok(session.send(self.id, &[&event], &node.aeron, report)?)
+            Ok(session.send(self.id, &[message], &node.aeron, report)?)
         };
-        // Ignore a failure to send the error: the client has then disconnected, or its session was
-        // closed.
-        self.within(cluster, timeout, tell).map(drop)
+        Ok(self.within(cluster, timeout, tell)?.is_ok())
     }
 
     #[inline]

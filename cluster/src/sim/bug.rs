@@ -93,11 +93,14 @@ pub enum Bug {
     /// The network turns linearizable queries into ones that may be stale, so a follower answers
     /// before it has applied a bid that was already answered.
     StaleReads,
+    /// The exactly-once client sends an unanswered request again without asking the cluster, so the
+    /// request is applied twice.
+    BlindResends,
 }
 
 impl Bug {
     /// The command-line name of each bug, in declaration order.
-    const NAMES: [(Self, &str); 15] = [
+    const NAMES: [(Self, &str); 16] = [
         (Self::LyingDisks, "lying-disks"),
         (Self::FlippedBits, "flipped-bits"),
         (Self::FlippedBids, "flipped-bids"),
@@ -113,6 +116,7 @@ impl Bug {
         (Self::StrayRecordings, "stray-recordings"),
         (Self::StaleAnswers, "stale-answers"),
         (Self::StaleReads, "stale-reads"),
+        (Self::BlindResends, "blind-resends"),
     ];
 
     pub(super) fn plant(self, world: &mut Simulation, members: &[Machine]) {
@@ -141,6 +145,8 @@ impl Bug {
             Self::StaleReads => world.set_wire(Some(weaken_queries())),
             // The scenario injects this bug each time it starts a member.
             Self::StrayRecordings => {}
+            // The scenario injects this bug when it starts the client.
+            Self::BlindResends => {}
         }
     }
 }

@@ -51,6 +51,8 @@ mod several_services;
 #[cfg(test)]
 mod slow_names;
 mod stray;
+mod tally;
+mod tally_client;
 mod timer_workload;
 mod timer_workload_snapshot;
 #[cfg(test)]

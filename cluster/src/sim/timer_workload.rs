@@ -11,7 +11,7 @@ use taranis_runtime::{
 };
 use taranis_transport::client::Counter;
 
-use super::extra_load::ExtraLoad;
+use super::{extra_load::ExtraLoad, tally::Tally};
 use crate::service::{
     ClientSession, Cluster, ClusteredService, Query, QueryError, ServiceError, Snapshot,
     SnapshotReader, SnapshotWriter,
@@ -49,6 +49,7 @@ pub struct TimerWorkload {
     ledger: Ledger,
     counters: Vec<Counter>,
     extra_load: ExtraLoad,
+    tally: Option<Tally>,
 }
 
 /// Read-only handles to the counters of a member's timer workload.
@@ -78,6 +79,7 @@ impl TimerWorkload {
             ledger: Ledger::default(),
             counters: Vec::new(),
             extra_load: ExtraLoad::default(),
+            tally: None,
         }
     }
 
@@ -91,6 +93,12 @@ impl TimerWorkload {
 
     pub(super) const fn with_extra_load(mut self, extra_load: ExtraLoad) -> Self {
         self.extra_load = extra_load;
+        self
+    }
+
+    /// Makes the workload count the requests of an exactly-once client too.
+    pub(super) fn with_tally(mut self) -> Self {
+        self.tally = Some(Tally::default());
         self
     }
 
@@ -109,7 +117,8 @@ impl TimerWorkload {
 
     fn pieces(&self) -> impl Iterator<Item = Vec<u8>> + Send + use<> {
         let ledger = self.ledger.to_pieces();
-        ledger.into_iter().chain(self.extra_load.padding())
+        let tally = self.tally.map(Tally::encode);
+        (ledger.into_iter().chain(self.extra_load.padding())).chain(tally)
     }
 
     fn show(&self) {
@@ -193,6 +202,9 @@ impl ClusteredService for TimerWorkload {
             ..Ledger::read(cluster, snapshot)?
         };
         self.extra_load.read_padding(cluster, snapshot)?;
+        if let Some(tally) = &mut self.tally {
+            tally.on_load_snapshot(cluster, snapshot)?;
+        }
         self.show();
         self.service.on_load_snapshot(cluster, snapshot)
     }
@@ -210,6 +222,9 @@ impl ClusteredService for TimerWorkload {
             self.ledger.on_message(id, cluster.log_position())?;
             self.show();
             return Ok(());
+        }
+        if let Some(tally) = self.tally.as_mut().filter(|_| Tally::is_request(message)) {
+            return tally.on_session_message(cluster, session, timestamp, message);
         }
         self.service
             .on_session_message(cluster, session, timestamp, message)?;

@@ -154,6 +154,8 @@ impl HostedSession {
             Err(
                 error @ (ClusterError::Unanswered { .. }
                 | ClusterError::Unanswerable { .. }
+                | ClusterError::AppliedUnanswered
+                | ClusterError::Expired
                 | ClusterError::NotTaken(_)),
             ) => tell(News::Response(Err(error.to_string()))),
             Err(error) => tell(News::Failed(error.to_string())),

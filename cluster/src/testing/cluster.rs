@@ -58,12 +58,25 @@ impl TestCluster {
     /// # Errors
     /// Fails if the client gets no session.
     pub fn connect(&mut self) -> Result<TestClient, Failure> {
+        self.connect_as(|reconnector| reconnector)
+    }
+
+    /// Connects a new client like [`Self::connect`], whose requests are applied
+    /// [exactly once](crate::client::Requester::exactly_once).
+    ///
+    /// # Errors
+    /// Fails if the client gets no session.
+    pub fn connect_exactly_once(&mut self) -> Result<TestClient, Failure> {
+        self.connect_as(Reconnector::exactly_once)
+    }
+
+    fn connect_as(&mut self, set: fn(Reconnector) -> Reconnector) -> Result<TestClient, Failure> {
         let client = self.testbed.clients.next_handle();
         self.testbed.log(&format!("client {} connects", client.0));
         let reconnector = Reconnector::new(self.client_context())
             .map_err(|error| self.usage(error.to_string()))?;
         let querier = Box::new(Querier::new(&self.testbed.client_context));
-        (self.testbed.clients).command(Command::Connect(Box::new(reconnector), querier));
+        (self.testbed.clients).command(Command::Connect(Box::new(set(reconnector)), querier));
         self.settle()?;
         Ok(client)
     }

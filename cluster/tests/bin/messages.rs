@@ -281,4 +281,8 @@ fn requests_are_answered_one_by_one_with_and_without_a_driver() {
     let rejected = query(&["--query", "colour"]);
     assert!(text(&rejected.stderr).contains("`colour` is not a query"));
     assert_eq!(rejected.status.code(), Some(1));
+
+    let once = [&request[..], &["--raw", "--exactly-once"]].concat();
+    let answer = succeeded(finish(start(&node.dir, &once), &bid(4, 40)));
+    assert_eq!(Answer::decode(&answer).unwrap().number, 4);
 }

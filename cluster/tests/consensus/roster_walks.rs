@@ -9,6 +9,8 @@ use crate::walks::walks;
 fn plan(is_harsh: bool, flaw: Option<Flaw>) -> RosterPlan {
     let mut plan = RosterPlan::default();
     (plan.is_harsh, plan.flaw) = (is_harsh, flaw);
+    // Clients only slow the search for the other flaws down.
+    plan.has_clients = flaw.is_none_or(|flaw| flaw == Flaw::LearnersEcho);
     plan
 }
 
@@ -26,13 +28,16 @@ fn assert_no_violation(plan: &RosterPlan) {
             && report.voter_changes > walks
             && report.power_failures > walks / 4
             && report.departures > walks / 4
+            && report.reads > 50 * walks
+            && report.requests > walks
+            && report.retries > walks / 2
             && (plan.is_harsh || report.wipes > walks / 4),
         "walks in which nothing happens show nothing: {report:?}"
     );
 }
 
 #[test]
-fn changing_members_lose_nothing_and_reach_their_wanted_roles_09_19_4_k() {
+fn changing_members_lose_nothing_read_nothing_stale_and_apply_nothing_twice_09_19_4_k() {
     assert_no_violation(&plan(false, None));
 }
 
@@ -52,12 +57,15 @@ fn walks_fail_without_each_rule_09_19_4_k() {
         (Flaw::NewVotersUnchecked, true),
         (Flaw::IncarnationKept, false),
         (Flaw::ImpairedVotesAlone, true),
+        (Flaw::LearnersEcho, false),
     ] {
-        let report = run(&plan(is_harsh, Some(flaw)), 0, 2_000);
+        let mut plan = plan(is_harsh, Some(flaw));
+        let report = run(&plan, 0, 2_000);
         let Some(&(seed, violation)) = report.broken.first() else {
             panic!("no walk fails with {flaw:?}");
         };
         say(&format!("{flaw:?}: seed {seed}: {violation}"));
-        assert_eq!(run(&plan(is_harsh, None), seed, 1).broken, [], "{flaw:?}");
+        plan.flaw = None;
+        assert_eq!(run(&plan, seed, 1).broken, [], "{flaw:?}");
     }
 }

@@ -64,6 +64,31 @@ fn message(number: usize) -> Vec<u8> {
 }
 
 #[test]
+fn an_exactly_once_request_is_not_sent_to_a_java_leader() {
+    let Some(java) = JavaCluster::start("cluster-client-once") else {
+        return;
+    };
+    let mut client = java.client();
+    let context = ClusterContext {
+        request_timeout: Nanos(300_000_000),
+        ..java.context()
+    };
+    let cluster = AeronCluster::connect(&mut client, context).unwrap();
+    let error = cluster.exactly_once().request(&message(1)).unwrap_err();
+    let is_unsent = matches!(
+        error,
+        ClusterError::ExactlyOnceUnavailable {
+            may_be_applied: false,
+            ..
+        }
+    );
+    assert!(
+        is_unsent && error.to_string().contains("runs Aeron"),
+        "{error}"
+    );
+}
+
+#[test]
 fn a_java_cluster_answers_every_message_in_order() {
     let Some(java) = JavaCluster::start("cluster-client") else {
         return;

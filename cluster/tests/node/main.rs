@@ -17,6 +17,7 @@ mod budgets;
 mod client_of_java;
 mod customers;
 mod dictionary;
+mod exactly_once;
 mod failing_snapshots;
 mod figures;
 mod frozen_disks;

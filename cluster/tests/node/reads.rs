@@ -1,5 +1,7 @@
 //! Tests of queries with real processes, with our client and with Aeron's (09 §19.4 Q).
 
+use std::{collections::BTreeMap, fs, path::PathBuf, time::SystemTime};
+
 use taranis_cluster::client::{AeronCluster, ClusterContext, ClusterError, Level};
 use taranis_runtime::{config::Nanos, testing::peer::Peer};
 
@@ -54,6 +56,46 @@ fn each_member_reads_the_last_bid_before_and_after_the_leader_is_killed() {
         matches!(rejected, ClusterError::QueryRejected { .. }),
         "{rejected}"
     );
+}
+
+/// Returns the time at which each durable file of the members was last written. A mark file is
+/// shared memory.
+fn written(nodes: &Nodes) -> BTreeMap<PathBuf, SystemTime> {
+    let directories = (0..3).flat_map(|id| [nodes.cluster_dir(id), nodes.archive_dir(id)]);
+    let files = directories.flat_map(|it| fs::read_dir(it).unwrap().map(|it| it.unwrap().path()));
+    let is_durable = |path: &PathBuf| {
+        let name = path.file_name().unwrap().to_str().unwrap();
+        !name.contains("-mark")
+    };
+    let time = |path: PathBuf| Some((path.clone(), fs::metadata(path).ok()?.modified().ok()?));
+    files.filter(is_durable).filter_map(time).collect()
+}
+
+#[test]
+fn reads_write_to_no_file() {
+    let mut settings = LONG_TIMEOUTS.to_vec();
+    settings.push(("cluster", "session_timeout = \"60s\""));
+    let nodes = Nodes::start("node-reads-files", 3, &settings);
+    nodes.await_first_leader();
+    let driver = ClientDriver::start("node-reads-files");
+    let mut cluster = AeronCluster::with_client(driver.client(), patient(&nodes)).unwrap();
+    // The members' start may still cause writes, but if reads did, no round would pass.
+    let before = nodes.until("a round of reads leaves the files as they are", || {
+        let before = written(&nodes);
+        for member in (0..3).cycle().take(90) {
+            cluster
+                .query_at(member, Level::Linearizable, b"price")
+                .unwrap();
+        }
+        (written(&nodes) == before).then_some(before)
+    });
+    let bid = Bid {
+        id: 1,
+        customer_id: 7,
+        price: 1,
+    };
+    cluster.request(&bid.encode(0)).unwrap();
+    assert_ne!(written(&nodes), before);
 }
 
 #[test]

@@ -15,7 +15,7 @@ use crate::{
 
 /// Moves a node's directories and deletes the mark files, because Aeron would wait until those of a
 /// dead process time out.
-fn hand_over((archive, cluster): (&Path, &Path), to: (&Path, &Path)) {
+pub(crate) fn hand_over((archive, cluster): (&Path, &Path), to: (&Path, &Path)) {
     for (from, to) in [(archive, to.0), (cluster, to.1)] {
         fs::create_dir_all(to.parent().unwrap()).unwrap();
         let _ = fs::remove_dir_all(to);

@@ -7,9 +7,12 @@ use std::{
     process::Command,
 };
 
+use taranis_cluster::client::ClusterError;
+
 use crate::{
     bidder::Bidder,
-    harness::Nodes,
+    exactly_once::ExactBidder,
+    harness::{LONG_TIMEOUTS, Nodes},
     identity::await_identity,
     snapshots::{run_admin_command, taken},
     transfers::transfer,
@@ -142,4 +145,49 @@ fn a_rolling_upgrade_from_the_released_build_loses_no_bid() {
     bidder.hold_and_compare(&nodes);
     let (bids, sessions) = (bidder.answered(), bidder.sessions());
     println!("the cluster answered {bids} bids over {sessions} sessions");
+}
+
+/// Released members skip the entries about callers, and write snapshots without them.
+#[test]
+#[ignore = "needs TARANIS_RELEASED_BINARY; `.ci/run full` builds that binary and runs this test"]
+fn no_exactly_once_bid_is_applied_twice_during_a_rolling_upgrade() {
+    let released = released_binary();
+    let mut nodes = Nodes::configure("node-upgrade-once", None, 3, &LONG_TIMEOUTS);
+    nodes.start_node(0);
+    start_released(&mut nodes, 1, &released);
+    start_released(&mut nodes, 2, &released);
+    make_leader(&nodes, 0);
+    let mut bidder = ExactBidder::start("node-upgrade-once", &nodes);
+    assert_eq!(bidder.ask(1).unwrap().number, 1);
+
+    // A released leader cannot say what became of a bid, so the bid is not sent to it.
+    assert_eq!(bidder.lose_answer(&nodes, 2), 2);
+    make_leader(&nodes, 1);
+    let error = bidder.outcome().unwrap_err();
+    let is_open = matches!(
+        error,
+        ClusterError::ExactlyOnceUnavailable {
+            may_be_applied: true,
+            ..
+        }
+    );
+    assert!(is_open, "{error}");
+    make_leader(&nodes, 0);
+    assert_eq!(bidder.ask(3).unwrap().number, 3);
+
+    // A member that starts from the released build's snapshot does not know the caller.
+    assert_eq!(bidder.lose_answer(&nodes, 4), 4);
+    let mut bidder = bidder.lose_driver("node-upgrade-once-again");
+    take_snapshot_on_all(&nodes);
+    nodes.terminate(2);
+    nodes.start_node(2);
+    make_leader(&nodes, 2);
+    let error = bidder.outcome().unwrap_err();
+    assert!(matches!(error, ClusterError::Expired), "{error}");
+    assert_eq!(bidder.ask(5).unwrap().number, 5);
+    let auctions = nodes.await_bids(5);
+    assert_eq!(auctions, [auctions[0]; 3]);
+    for id in ALL {
+        assert!(!nodes.log(id).contains("differ"), "{}", nodes.log(id));
+    }
 }

@@ -140,6 +140,18 @@ fn found_in_the_world(bug: Bug, first_seed: u64, expected: &str) {
     panic!("no seed reported `{expected}`; they reported {others:?}");
 }
 
+#[test]
+fn a_request_that_is_applied_twice_is_found() {
+    let options = Options {
+        seed: 1,
+        bids: 100,
+        ..options(1, || Box::new(Auction::new()))
+    };
+    assert_eq!("blind-resends".parse(), Ok(Bug::BlindResends));
+    let found = sim::run_planted(&options, Some(Bug::BlindResends), None).unwrap_err();
+    assert!(found.to_string().contains("was applied twice"), "{found}");
+}
+
 /// The injected bug makes the disks acknowledge fsyncs without performing them, and these seeds cut
 /// the power at file sync level 1. The run must report a violation. Unsynced data may survive by
 /// chance, so the test tries several seeds.

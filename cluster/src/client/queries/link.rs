@@ -5,7 +5,7 @@ use taranis_transport::client::{ExclusivePublication, Refused};
 
 use super::options::{Level, QueryOptions};
 use crate::{
-    client::{ClusterError, ClusterSession, State, pending_ingress::PendingIngress},
+    client::{ClusterError, ClusterSession, Endpoints, State, pending_ingress::PendingIngress},
     codecs::{
         SessionMessageHeader,
         query::{QUERY_OVERHEAD, Query, push_query},
@@ -34,6 +34,7 @@ pub(super) struct Link {
 #[derive(Debug)]
 struct Follower {
     pending: PendingIngress,
+    endpoints: Endpoints,
     publication: Option<ExclusivePublication>,
     /// The time from which the publication is known to have had no subscriber.
     unconnected_ns: Option<i64>,
@@ -42,17 +43,9 @@ struct Follower {
 impl Link {
     /// Creates the link to a follower, or to the leader if `member` is `None`.
     pub(super) fn to(member: Option<i32>, session: &ClusterSession) -> Result<Self, ClusterError> {
-        if let Some(member_id) = member
-            && !session.endpoints.ids().any(|id| id == member_id)
-        {
-            let endpoints = session.endpoints.to_string();
-            return Err(ClusterError::UnknownMember {
-                member_id,
-                endpoints,
-            });
-        }
+        let follower = member.map(|member_id| Follower::new(member_id, session));
         Ok(Self {
-            follower: member.map(Follower::new),
+            follower: follower.transpose()?,
             held: Vec::new(),
             held_ids: (0, 0),
             held_options: QueryOptions::default(),
@@ -157,12 +150,22 @@ impl Link {
 }
 
 impl Follower {
-    const fn new(member_id: i32) -> Self {
-        Self {
+    /// A session learns of new members only from a new leader, so the configured ones count too.
+    fn new(member_id: i32, session: &ClusterSession) -> Result<Self, ClusterError> {
+        let endpoints = session.endpoints.extended(&session.configured_endpoints());
+        if !endpoints.ids().any(|id| id == member_id) {
+            let endpoints = endpoints.to_string();
+            return Err(ClusterError::UnknownMember {
+                member_id,
+                endpoints,
+            });
+        }
+        Ok(Self {
             pending: PendingIngress::to(member_id),
+            endpoints,
             publication: None,
             unconnected_ns: None,
-        }
+        })
     }
 
     /// Advances the connection, and returns the length of the longest message once it is made.
@@ -177,9 +180,9 @@ impl Follower {
         }
         let since_ns = *self.unconnected_ns.get_or_insert(now.mono_ns);
         if self.pending.is_refused() || now.mono_ns >= since_ns.saturating_add(RECONNECT_NS) {
-            *self = Self::new(self.pending.member_id);
+            *self = Self::new(self.pending.member_id, session)?;
         }
-        (self.pending).advance(&session.aeron, (session.context(), &session.endpoints))?;
+        (self.pending).advance(&session.aeron, (session.context(), &self.endpoints))?;
         self.publication = self.publication.take().or_else(|| self.pending.take());
         Ok(None)
     }

@@ -14,13 +14,16 @@ use self::deposal::Deposal;
 use super::{
     history::Violation,
     member::Member,
+    network::InFlight,
     random::{self, Plan, Report},
     rng::Rng,
+    rosters::Rosters,
     world::{ROUND_NS, World},
 };
 use crate::{
-    election::{Code, CommitPosition, Input},
+    election::{Code, CommitPosition, Packet},
     read_index::{Output, ReadMessage, ReadProtocol, Standing, View},
+    roster::Sender,
 };
 
 /// Mixed into the seed so that the reads' random numbers differ from the world's.
@@ -44,6 +47,8 @@ pub enum ReadFault {
     ImpairedEchoes,
     /// A grant counts for the member's latest question, as if nonces were used again (Q 1).
     AnyNonce,
+    /// Each learner that the leader can reach counts as an echo (Q 3).
+    LearnersEcho,
 }
 
 /// The configuration of a series of runs with reads.
@@ -135,13 +140,15 @@ pub(crate) struct Reads {
     flying: Vec<Flight>,
     outputs: Vec<Output>,
     /// The reads answered on leaders, on other members, and in `FOLLOWER_CATCHUP`.
-    answered: [u64; 3],
+    pub(super) answered: [u64; 3],
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Flight {
     due: u64,
+    from: usize,
     to: usize,
+    sender: Option<Sender>,
     message: ReadMessage,
 }
 
@@ -165,7 +172,7 @@ struct Read {
 }
 
 impl Reads {
-    fn new(seed: u64, plan: &ReadPlan) -> Self {
+    pub(super) fn new(seed: u64, plan: &ReadPlan) -> Self {
         let mut rng = Rng::new(seed ^ READS);
         Self {
             read_one_in: [1, 1, 3, 10][rng.index(4)],
@@ -234,14 +241,24 @@ impl Reads {
         let round = world.round;
         let is_due = move |flight: &Flight| flight.to == index && flight.due <= round;
         while let Some(at) = self.flying.iter().position(is_due) {
-            let message = self.flying.remove(at).message;
+            let Flight {
+                from,
+                sender,
+                message,
+                ..
+            } = self.flying.remove(at);
+            if !Rosters::admits(world, (from, sender), index) {
+                continue;
+            }
             if let ReadMessage::Grant(grant) = message {
                 let commit = CommitPosition {
                     leadership_term_id: grant.leadership_term_id,
                     log_position: grant.log_position,
                     leader_member_id: grant.leader_member_id,
                 };
-                world.step(index, Input::CommitPosition(&commit));
+                let mut flight = InFlight::new(from, index, Packet::CommitPosition(commit));
+                flight.sender = sender;
+                Rosters::deliver(world, &flight);
             }
             self.step(reader, world, index, Some(message));
         }
@@ -261,7 +278,7 @@ impl Reads {
             return;
         };
         if let Some(fault) = self.plan.fault {
-            fault.plant(&mut view, message.as_mut(), reader, member);
+            fault.plant(&mut view, message.as_mut(), reader, (world, member));
         }
         let mut outputs = std::mem::take(&mut self.outputs);
         if let Some(message) = &message {
@@ -290,7 +307,13 @@ impl Reads {
             world.network.delay.max(1)
         };
         let due = world.round + 1 + self.rng.below(delay);
-        self.flying.push(Flight { due, to, message });
+        self.flying.push(Flight {
+            due,
+            from,
+            to,
+            sender: Rosters::sender(world, from),
+            message,
+        });
     }
 
     /// Answers the reads whose index the member has applied, and checks each.
@@ -348,7 +371,7 @@ impl ReadFault {
         view: &mut View<'_>,
         message: Option<&mut ReadMessage>,
         reader: &Reader,
-        member: &Member,
+        (world, member): (&World, &Member),
     ) {
         match (self, message) {
             (Self::NoGate, _) => {
@@ -357,6 +380,17 @@ impl ReadFault {
                 }
             }
             (Self::NoRound, _) => view.quorum_size = 1,
+            (Self::LearnersEcho, _) => {
+                let own = member.process.as_ref().map(|it| &it.common);
+                let echoes = |other: &&Member| {
+                    let id = other.settings.member_id;
+                    own.is_some_and(|it| it.index_of(id).is_some() && !it.is_voter(id))
+                        && world.network.is_up(other.index, member.index)
+                        && other.is_settled().map(|it| it.0) == member.is_settled().map(|it| it.0)
+                };
+                let learners = world.members.iter().filter(echoes).count();
+                view.quorum_size = view.quorum_size.saturating_sub(learners);
+            }
             (Self::AnyEcho, Some(ReadMessage::Echo(echo))) => echo.round = reader.round,
             (Self::AnyNonce, Some(ReadMessage::Grant(grant))) => grant.nonce = reader.nonce,
             (Self::ImpairedEchoes, Some(ReadMessage::Confirm(confirm))) if !view.is_whole => {

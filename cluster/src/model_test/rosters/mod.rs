@@ -42,6 +42,8 @@ pub enum Flaw {
     IncarnationKept,
     /// K 9: a node votes after a power failure without having heard all voters.
     ImpairedVotesAlone,
+    /// Q 3: a learner's echo confirms a read. It shows only in walks with clients.
+    LearnersEcho,
 }
 
 impl Flaw {

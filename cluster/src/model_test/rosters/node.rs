@@ -123,16 +123,22 @@ impl Rosters {
         Some(membership.sender(&process.common, &process.state))
     }
 
+    /// Returns whether member `to` accepts a message with this trailer (K 2).
+    pub(crate) fn admits(
+        world: &mut World,
+        (from, sender): (usize, Option<Sender>),
+        to: usize,
+    ) -> bool {
+        let (now_ns, id) = (world.now_ns(), world.members[from].settings.member_id);
+        process(world, to).is_none_or(|it| it.membership.admit(Some((id, sender)), now_ns))
+    }
+
     /// Passes a message to the receiver's election, unless its membership refuses the sender.
     pub(crate) fn deliver(world: &mut World, flight: &InFlight) {
-        let (now_ns, id) = (
-            world.now_ns(),
-            world.members[flight.from].settings.member_id,
-        );
-        let Some(process) = process(world, flight.to) else {
+        if process(world, flight.to).is_none() {
             return world.step(flight.to, flight.packet.input());
-        };
-        if !process.membership.admit(Some((id, flight.sender)), now_ns) {
+        }
+        if !Self::admits(world, (flight.from, flight.sender), flight.to) {
             return;
         }
         let is_report = matches!(flight.packet, Packet::AppendPosition(_));

@@ -4,10 +4,12 @@
 use super::Flaw;
 use super::faults::{RosterFaults, Tally, has_roster, is_named, newest};
 use super::node::{Rosters, member};
+use crate::model_test::callers::Callers;
 use crate::model_test::disk::Disk;
 use crate::model_test::fault_schedule;
 use crate::model_test::history::Violation;
 use crate::model_test::random::{Faults, Plan, end_faults};
+use crate::model_test::reads::{ReadFault, ReadPlan, Reads};
 use crate::model_test::world::World;
 use crate::roster::{Incarnation, Roster, Standing, Stored, Wanted};
 use crate::rules::Rules;
@@ -23,6 +25,8 @@ const CALM_ROUNDS: u64 = 2_500;
 pub struct RosterPlan {
     /// Whether the walks have few nodes, and many changes, stalls and power failures.
     pub is_harsh: bool,
+    /// Whether the walks have reads on all nodes, and exactly-once clients.
+    pub has_clients: bool,
     /// The rule to break. The series then ends at the first walk that shows why the rule exists.
     pub flaw: Option<Flaw>,
 }
@@ -45,6 +49,12 @@ pub struct RosterReport {
     pub power_failures: u64,
     /// The number of times that a removed member stopped by itself.
     pub departures: u64,
+    /// The number of reads that were answered.
+    pub reads: u64,
+    /// The number of exactly-once requests that were answered at once.
+    pub requests: u64,
+    /// The number of those that were sent again, or whose answer was repeated.
+    pub retries: u64,
     /// The seed and violation of each failed walk.
     pub broken: Vec<(u64, Violation)>,
 }
@@ -88,6 +98,8 @@ fn walk(
     world.rosters.insert(Rosters::default()).flaw = plan.flaw;
     let faults = Faults::draw(&Plan::new(nodes, Rules::Strict), &mut world);
     let roster_faults = RosterFaults::draw(&mut world, plan.is_harsh);
+    let mut callers = plan.has_clients.then(|| Callers::new(seed, nodes));
+    world.reads = plan.has_clients.then(|| reads(seed, nodes, plan.flaw));
     begin(&mut world);
     let (mut schedule, mut tally) = (None, Tally::default());
     while world.round < ROUNDS && world.history.violation.is_none() {
@@ -101,6 +113,15 @@ fn walk(
         }
         roster_faults.inject(&mut world, &mut tally);
         world.run_round();
+        callers.iter_mut().for_each(|it| it.work(&mut world));
+    }
+    if let Some(reads) = world.reads.take() {
+        report.reads += reads.answered[0] + reads.answered[1];
+    }
+    if let Some(callers) = callers.filter(|_| world.history.violation.is_none()) {
+        let (requests, retries) = callers.finish(&mut world);
+        report.requests += requests;
+        report.retries += retries;
     }
     if world.history.violation.is_none() {
         report.converged += u64::from(converge(&mut world));
@@ -113,6 +134,17 @@ fn walk(
     report.departures += world.rosters.map_or(0, |it| it.departures);
     (report.broken).extend(world.history.violation.map(|it| (seed, it)));
     world.trace
+}
+
+/// Returns the reads of a walk. With a roster, they depend on no timeout, so leaders may be slow.
+fn reads(seed: u64, nodes: usize, flaw: Option<Flaw>) -> Box<Reads> {
+    let mut plan = ReadPlan::new(Plan {
+        rounds: ROUNDS,
+        wipes: false,
+        ..Plan::new(nodes, Rules::Strict)
+    });
+    plan.fault = (flaw == Some(Flaw::LearnersEcho)).then_some(ReadFault::LearnersEcho);
+    Box::new(Reads::new(seed, &plan))
 }
 
 /// Starts some nodes as static members, or one as a founder. The others are blank.

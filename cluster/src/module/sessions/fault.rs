@@ -76,6 +76,19 @@ pub enum SessionFault {
         /// The source identity of the publication.
         sender: String,
     },
+    /// A message of an exactly-once client does not have the next number, so one may be missing. The
+    /// session is closed.
+    #[error(
+        "clusterSessionId={id} is closed: its message has number {number}; expected {expected}"
+    )]
+    OutOfOrder {
+        /// The cluster session id.
+        id: i64,
+        /// The number in the message.
+        number: i64,
+        /// The next number of the session's caller.
+        expected: i64,
+    },
 }
 
 impl SessionFault {

@@ -248,7 +248,7 @@ impl LogPublisher {
     }
 
     #[inline]
-    fn offer(&mut self, parts: &[&[u8]]) -> Result<i64, NotAppended> {
+    pub(super) fn offer(&mut self, parts: &[&[u8]]) -> Result<i64, NotAppended> {
         self.ensure_begun()?;
         let mut last = Refused::BackPressured;
         for _ in 0..ATTEMPTS {

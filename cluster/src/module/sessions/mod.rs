@@ -20,6 +20,7 @@
 //! | `answers` | Redirects and rejections |
 //! | `admin`, `backups` | Admin requests of clients; requests of backup and standby nodes |
 //! | `queries` | The queries that have arrived, and their refusal |
+//! | `callers/` | The clients that use exactly-once requests |
 //! | `transfer` | The messages to clients during a leadership transfer |
 //! | `messenger` | What all parts need to send an event or to report an error |
 
@@ -27,6 +28,7 @@ mod admin;
 mod admission;
 mod answers;
 mod backups;
+mod callers;
 mod check;
 mod dispatch;
 mod egress;
@@ -52,6 +54,7 @@ mod uncommitted;
 mod tests;
 
 pub use crate::compat::sessions::*;
+pub(super) use callers::CallerBinding;
 pub use fault::SessionFault;
 pub(super) use ids::Entropy;
 pub use ingress::Ingress;

@@ -20,7 +20,7 @@ use crate::codecs::{
     CloseReason, EventCode, SessionMessage, SessionMessageHeader, ingress::SessionConnectRequest,
     resumption, streams::FromClient,
 };
-use crate::{client::PROTOCOL_VERSION, dropped};
+use crate::{client::PROTOCOL_VERSION, dropped, exactly_once::Change};
 
 impl Sessions {
     /// Polls client messages, up to `ingress_fragment_limit` fragments, and returns the work count.
@@ -109,6 +109,7 @@ impl Sessions {
                     let reason = CloseReason::ClientAction;
                     self.upkeep.close(session, reason);
                     session.egress.disconnect();
+                    self.callers.on_client_close(id);
                     let (open, messenger) = (&mut self.open, &mut self.messenger);
                     (self.upkeep).append_close((id, reason), open, messenger, log, time);
                 }
@@ -133,6 +134,14 @@ impl Sessions {
             (FromClient::ResumeToken(token), SessionRole::Leader(_)) => {
                 self.open.on_token(&token, image.correlation_id());
             }
+            (FromClient::Bind(bind), SessionRole::Leader(log))
+                if bind.leadership_term_id == log.leadership_term_id() =>
+            {
+                let id = bind.cluster_session_id;
+                if (self.open.of_sender(id, image, &mut self.messenger)).is_some() {
+                    self.callers.on_bind(bind);
+                }
+            }
             // Ignore messages for another term, leader-only messages on a follower, and unknown
             // messages from newer clients.
             (
@@ -142,6 +151,7 @@ impl Sessions {
                 | FromClient::AdminRequest(_)
                 | FromClient::ChallengeResponse(_)
                 | FromClient::ResumeToken(_)
+                | FromClient::Bind(_)
                 | FromClient::Unknown(_),
                 _,
             ) => {}
@@ -166,8 +176,23 @@ impl Sessions {
         if session.is_for_queries {
             return self.queries.on_plain(session, message.payload, taken, time);
         }
+        // An exactly-once client puts each message's number into the timestamp (09 §19.4 O 3).
+        let (number, start) = (message.header.timestamp.wrapping_abs(), log.position());
+        let expected = self.callers.table.next_number(id);
+        if let Some(expected) = expected.filter(|expected| *expected != number) {
+            self.upkeep.close(session, CloseReason::ClientAction);
+            (self.messenger).report(SessionFault::OutOfOrder {
+                id,
+                number,
+                expected,
+            });
+            return Action::Continue;
+        }
         match log.append_message(id, time.timestamp, message.payload) {
-            Ok(_) => {
+            Ok(end) => {
+                if expected.is_some() {
+                    (self.callers.table).on_appended(start..end, Change::Message(id));
+                }
                 session.heard_ns = time.mono_ns;
                 session.taken = taken;
                 session.time_of_last_activity = time.timestamp;

@@ -8,6 +8,7 @@ use super::{
     admission::Authentication,
     answers::Answers,
     backups::NodeRequests,
+    callers::Callers,
     check::Upkeep,
     fault::SessionFault,
     ids::SessionIds,
@@ -26,6 +27,7 @@ use crate::{
         log::{SessionCloseEvent, SessionOpenEvent},
         resumption, snapshot,
     },
+    exactly_once::Change,
     quorum::Committed,
 };
 
@@ -79,6 +81,7 @@ pub struct Sessions {
     pub(in crate::module) queries: Intake,
     pub(super) nodes: NodeRequests,
     pub(super) handover: Handover,
+    pub(in crate::module) callers: Callers,
 }
 
 impl Sessions {
@@ -96,6 +99,7 @@ impl Sessions {
             queries: Intake::default(),
             nodes: NodeRequests::new(),
             handover: Handover::default(),
+            callers: Callers::default(),
         }
     }
 
@@ -170,6 +174,7 @@ impl Sessions {
         if let Some(session) = self.open.get_mut(header.cluster_session_id) {
             session.time_of_last_activity = header.timestamp;
         }
+        (self.callers.table).apply(&Change::Message(header.cluster_session_id));
     }
 
     /// Loads a session from a snapshot. A record with a close reason is loaded as closing.
@@ -226,6 +231,7 @@ impl Sessions {
 
     /// Advances the commit position, and notifies clients whose open events are now committed.
     pub fn sweep(&mut self, committed: Committed) {
+        self.callers.table.commit(committed.position());
         if let Some(next) = self.open.sweep(committed.position()) {
             self.ids.on_committed(next);
             self.upkeep.begin_pass();

@@ -57,6 +57,7 @@ impl Content {
             sessions: sessions
                 .snapshot()
                 .map(|session| session.to_vec())
+                .chain(sessions.callers.snapshot())
                 .collect(),
         }
     }
@@ -139,6 +140,10 @@ pub(in crate::module) fn load(
                 if let Some(messages) = asked.messages.get_mut(service) {
                     messages.load_message(&message)?;
                 }
+            }
+            Ok(SnapshotRecord::Unknown(_)) => {
+                let (loaded, stream) = (sessions.callers.load(piece), "snapshot");
+                loaded.map_err(|malformed| ModuleError::Malformed { stream, malformed })?;
             }
             // Ignore markers, and records that old versions wrote.
             _ => {}

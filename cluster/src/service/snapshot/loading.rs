@@ -9,6 +9,7 @@ use crate::{
     service::{
         clustered_service::ClusteredService,
         node::{CallbackFailure, Node},
+        repeats,
         running::Running,
     },
     snapshot::{Expected, Next, SERVICE_TYPE, SnapshotError, SnapshotReplay},
@@ -53,10 +54,11 @@ impl Loading {
         let recording_id = self.replay.recording_id();
         let node = &mut self.running.node;
         let decoded = SnapshotRecord::decode(self.replay.piece());
-        let record = decoded.map_err(|malformed| SnapshotError::Malformed {
+        let unreadable = |malformed| SnapshotError::Malformed {
             recording_id,
             malformed,
-        })?;
+        };
+        let record = decoded.map_err(unreadable)?;
         let expected = Expected {
             recording_id,
             type_id: SERVICE_TYPE,
@@ -93,6 +95,9 @@ impl Loading {
                     response_channel: session.response_channel,
                     encoded_principal: session.encoded_principal,
                 });
+            }
+            SnapshotRecord::Unknown(_) => {
+                repeats::load(node, self.replay.piece()).map_err(unreadable)?;
             }
             // Ignore records that newer versions may add.
             _ => {}

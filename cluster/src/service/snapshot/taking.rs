@@ -246,6 +246,7 @@ fn section(node: &Node, at: At) -> VecDeque<Vec<u8>> {
     let mark = |mark| at.mark(SERVICE_TYPE, mark, node.convention());
     let mut pieces = VecDeque::from([mark(SnapshotMark::Begin)]);
     pieces.extend(node.sessions.snapshot().map(|session| session.to_vec()));
+    pieces.extend(node.kept.snapshot().map(|answers| answers.to_vec()));
     pieces.push_back(mark(SnapshotMark::End));
     pieces
 }

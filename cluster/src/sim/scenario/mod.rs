@@ -14,6 +14,7 @@ mod member_changes;
 mod mistakes;
 mod overruns;
 mod purges;
+mod requests;
 mod slow_purges;
 
 use std::{
@@ -50,6 +51,7 @@ use super::{
     plan::Plan,
     roster::{Operator, found},
     stray,
+    tally_client::{TallyClient, TallyControl},
     timer_workload::TimerWorkload,
 };
 use crate::{
@@ -168,6 +170,7 @@ fn run_scenario(mut scenario: Scenario<'_>) -> Result<Outcome, SimError> {
     scenario.wait("all bids to be answered", |scenario| {
         scenario.done.is_some()
     })?;
+    requests::conclude(&mut scenario)?;
     scenario.wait_for_all("all members to have all bids")?;
     scenario.wait("all errands of the services to be done", |scenario| {
         scenario.all(|shown| shown.timer_workload.left == 0)
@@ -209,6 +212,7 @@ struct Scenario<'o> {
     done: Option<Box<Bids>>,
     are_reads_done: bool,
     sessions_lost: Vec<String>,
+    tally: Option<TallyControl>,
 }
 
 impl<'o> Scenario<'o> {
@@ -260,6 +264,7 @@ impl<'o> Scenario<'o> {
             done: None,
             are_reads_done: false,
             sessions_lost: Vec::new(),
+            tally: None,
         };
         if member_changes::has_roster(options) {
             let (host, random) = (scenario.machines[0].host, options.seed ^ KILLS);
@@ -276,6 +281,11 @@ impl<'o> Scenario<'o> {
         scenario.machines[client].start(&mut scenario.simulation, &settings, |parts| {
             parts.add_driver(&settings)?;
             let (aeron, conductor) = parts.connect(&settings, "bidder")?;
+            if let Some(conduct) = requests::options(options.seed, &plan, bug) {
+                let (tally, control) = TallyClient::new(aeron.clone(), context.clone(), conduct);
+                parts.add("bidder", Box::new(tally));
+                scenario.tally = Some(control);
+            }
             let mut bidder = Bidder::new(aeron, context, work, plan, (told, ordered));
             // A read could reveal another bug before the check that this bug is meant for.
             if bug.is_none_or(|bug| bug == Bug::StaleReads) {
@@ -312,6 +322,7 @@ impl<'o> Scenario<'o> {
             purges::shorten_segments(&mut settings);
         }
         let timer_workload = TimerWorkload::around((self.options.service)());
+        let timer_workload = timer_workload.with_tally();
         let service = Box::new(timer_workload.with_extra_load(self.plan.extra_load));
         let machine = &mut self.machines[member];
         machine.start(&mut self.simulation, &settings, |parts| {
@@ -417,6 +428,7 @@ impl<'o> Scenario<'o> {
         let deadline_ns = self.simulation.now_ns() + TIMEOUT_NS;
         loop {
             self.poll_client_events();
+            requests::poll(self)?;
             self.observer.look();
             let broken = self.observer.rules.broken();
             if !broken.is_empty() {

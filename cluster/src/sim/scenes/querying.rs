@@ -13,6 +13,7 @@ use taranis_transport::client::Aeron;
 
 use super::{
     actors::{Counting, Shared},
+    roster_stage::RosterStage,
     stage::Stage,
 };
 use crate::{
@@ -73,8 +74,47 @@ impl Read {
     }
 }
 
+/// A fixture that can run the client.
+pub(super) trait Host {
+    fn now(&self) -> Now;
+    fn run_client(&mut self, context: ClusterContext, make: impl FnOnce(Aeron, Connect) -> Driven);
+    fn wait(&mut self, what: &str, holds: impl FnMut() -> bool);
+}
+
+impl Host for Stage {
+    fn now(&self) -> Now {
+        self.simulation.now_of(self.machines[0].host)
+    }
+
+    fn run_client(&mut self, context: ClusterContext, make: impl FnOnce(Aeron, Connect) -> Driven) {
+        self.start_client(context, make);
+    }
+
+    #[track_caller]
+    fn wait(&mut self, what: &str, mut holds: impl FnMut() -> bool) {
+        self.until(what, |_| holds());
+    }
+}
+
+impl Host for RosterStage {
+    fn now(&self) -> Now {
+        self.simulation.now_of(self.machines[0].host)
+    }
+
+    fn run_client(&mut self, context: ClusterContext, make: impl FnOnce(Aeron, Connect) -> Driven) {
+        self.start_client(context, make);
+    }
+
+    #[track_caller]
+    fn wait(&mut self, what: &str, mut holds: impl FnMut() -> bool) {
+        self.until(what, |_| holds());
+    }
+}
+
 enum Command {
     Write,
+    /// Makes the main session an exactly-once one, which binds it.
+    Bind,
     Ask(QueryOptions, Vec<u8>),
     Offer(QueryOptions, Vec<u8>),
     Message(Vec<u8>),
@@ -99,12 +139,20 @@ impl Client {
     /// Like `start`. `change` modifies the context of the side session.
     pub(super) fn start_with(stage: &mut Stage, change: fn(&mut ClusterContext)) -> Self {
         let context = configs::client(&stage.members);
+        Self::start_on(stage, context, change)
+    }
+
+    pub(super) fn start_on(
+        stage: &mut impl Host,
+        context: ClusterContext,
+        change: fn(&mut ClusterContext),
+    ) -> Self {
         let mut side = context.clone();
         change(&mut side);
-        let side = Connect::new(side, stage.simulation.now_of(stage.machines[0].host)).unwrap();
+        let side = Connect::new(side, stage.now()).unwrap();
         let ((commands, commanded), main, other) = (channel(), channel(), channel());
         let (written, allocated, opened) = <(Shared, Shared, Shared)>::default();
-        stage.start_client(context.clone(), |aeron, connect| Driven {
+        stage.run_client(context.clone(), |aeron, connect| Driven {
             aeron,
             connects: [connect, side],
             sessions: Vec::new(),
@@ -115,7 +163,7 @@ impl Client {
             is_listening: true,
             counts: [opened.clone(), written.clone(), allocated.clone()],
         });
-        stage.until("both sessions are open", |_| opened.get() == 2);
+        stage.wait("both sessions are open", || opened.get() == 2);
         Self {
             commands,
             results: [main.1, other.1],
@@ -125,28 +173,32 @@ impl Client {
     }
 
     #[track_caller]
-    pub(super) fn write(&self, stage: &mut Stage) {
+    pub(super) fn write(&self, stage: &mut impl Host) {
         let before = self.written.get();
         self.commands.send(Command::Write).unwrap();
-        stage.until("the write is answered", |_| self.written.get() > before);
+        stage.wait("the write is answered", || self.written.get() > before);
     }
 
     /// Sends a query on the main session, and waits for its outcome.
     #[track_caller]
     pub(super) fn ask(
         &self,
-        stage: &mut Stage,
+        stage: &mut impl Host,
         options: QueryOptions,
         query: &[u8],
     ) -> Result<Read, String> {
         let command = Command::Ask(options, query.to_vec());
         self.commands.send(command).unwrap();
         let mut result = None;
-        stage.until("the query has an outcome", |_| {
+        stage.wait("the query has an outcome", || {
             result = self.results[MAIN].try_recv().ok();
             result.is_some()
         });
         result.unwrap()
+    }
+
+    pub(super) fn bind(&self) {
+        self.commands.send(Command::Bind).unwrap();
     }
 
     /// Queues a query, which the side session sends once.
@@ -174,7 +226,7 @@ impl Client {
 }
 
 /// The agent that carries the test's commands out.
-struct Driven {
+pub(super) struct Driven {
     aeron: Aeron,
     connects: [Connect; 2],
     sessions: Vec<Requester>,
@@ -200,6 +252,10 @@ impl Driven {
             }
             Command::Message(message) => return side.offer(message, now).is_ok(),
             Command::Write => self.sessions[MAIN].begin(&[0; 8], now),
+            Command::Bind => {
+                let main = self.sessions.remove(MAIN).exactly_once();
+                self.sessions.insert(MAIN, main);
+            }
             Command::Ask(options, query) => self.querier.begin(*options, query, now),
             Command::Listen(is_listening) => self.is_listening = *is_listening,
         }

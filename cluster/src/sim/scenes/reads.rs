@@ -104,6 +104,22 @@ fn a_read_on_a_follower_waits_neither_for_a_held_commit_position_nor_for_a_skipp
 }
 
 #[test]
+fn a_read_returns_on_an_idle_log_that_ends_with_a_binding() {
+    let (mut stage, client, leader) = started(Stage::new(1));
+    client.write(&mut stage);
+    let before = committed(&stage)[leader];
+    client.bind();
+    stage.until("it is bound", |stage| committed(stage)[leader] > before);
+    for member in ALL {
+        let read = client.ask(&mut stage, on(member), b"").unwrap();
+        assert!(
+            read.count == 1 && Some(read.log_position) > before,
+            "{read:?}"
+        );
+    }
+}
+
+#[test]
 fn reads_on_one_member_alone_raise_no_difference_between_the_services() {
     let (mut stage, client, leader) = started(Stage::new(1));
     // Members compare their services' output once per second of the log's time.

@@ -1,16 +1,19 @@
 //! The fixture for scenario tests of membership changes: eight machines, an operator and a client.
 
 use taranis_runtime::{
+    agent::Agent,
     config::{Bytes, Nanos},
     sim::{Delay, Simulation},
 };
+use taranis_transport::client::Aeron;
 
 use super::actors::{Caller, Calls, Counting, Shared};
 use crate::{
-    client::Connect,
+    client::{ClusterContext, Connect},
     members::{Member, Members},
     node::{NodeSettings, ThreadingMode},
     roster::{Change, Mode, Roster},
+    service::ClusteredService,
     sim::{
         configs::{self, CLIENT, machine_of},
         machine::{Machine, add_member},
@@ -32,6 +35,8 @@ pub(super) struct RosterStage {
     pub(super) configured: Vec<usize>,
     /// Customizes each node's settings.
     pub(super) set: fn(&mut NodeSettings),
+    /// Makes the service of each member that starts from now on.
+    pub(super) service: fn(Counting) -> Box<dyn ClusteredService>,
     pub(super) calls: Calls,
     counts: [Shared; MACHINES],
     client: Machine,
@@ -62,6 +67,7 @@ impl RosterStage {
             operator: Operator::new(),
             configured: configured.to_vec(),
             set: |_| {},
+            service: |counting| Box::new(counting),
             calls: Calls::default(),
             counts: Default::default(),
             seed,
@@ -112,7 +118,7 @@ impl RosterStage {
 
     pub(super) fn start_with(&mut self, at: usize, settings: &NodeSettings) {
         self.counts[at].set(0);
-        let service = Box::new(Counting {
+        let service = (self.service)(Counting {
             count: self.counts[at].clone(),
             member: machine_of(at),
             pieces: 1,
@@ -262,14 +268,25 @@ impl RosterStage {
         if self.client.process.is_some() {
             return;
         }
-        let context = configs::client(&members(&self.configured));
+        let (context, calls) = (
+            configs::client(&members(&self.configured)),
+            self.calls.clone(),
+        );
+        self.start_client(context, |aeron, connect| Caller::new(aeron, connect, calls));
+    }
+
+    pub(super) fn start_client<A: Agent + 'static>(
+        &mut self,
+        context: ClusterContext,
+        make: impl FnOnce(Aeron, Connect) -> A,
+    ) {
         let connect = Connect::new(context, self.simulation.now_of(self.client.host)).unwrap();
-        let (settings, calls) = (configs::driver(), self.calls.clone());
+        let settings = configs::driver();
         let started = self.client.start(&mut self.simulation, &settings, |parts| {
             parts.add_driver(&settings)?;
             let (aeron, conductor) = parts.connect(&settings, "caller")?;
             parts.add("client", Box::new(conductor));
-            parts.add("bidder", Box::new(Caller::new(aeron, connect, calls)));
+            parts.add("bidder", Box::new(make(aeron, connect)));
             Ok(())
         });
         started.unwrap();

@@ -231,6 +231,10 @@ impl Stage {
         self.counts[0].get()
     }
 
+    pub(super) fn count_of(&self, member: usize) -> i64 {
+        self.counts[member].get()
+    }
+
     pub(super) fn start_client<A: Agent + 'static>(
         &mut self,
         context: ClusterContext,

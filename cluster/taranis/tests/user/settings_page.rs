@@ -9,7 +9,7 @@ use taranis::{
     config::{Row, Settings, system_environment},
     driver::DriverSettings,
     node::{
-        ArchiveSection, ClusterSettings, NodeSettings, Process, added_section_rows,
+        ArchiveSection, NodeSettings, Process, added_section_rows, cluster_section_rows,
         with_current_names,
     },
 };
@@ -50,7 +50,7 @@ fn sections() -> Vec<(&'static str, &'static [Row])> {
         ("process", Process::rows()),
         ("driver", DriverSettings::rows()),
         ("archive", ArchiveSection::rows()),
-        ("cluster", ClusterSettings::rows()),
+        ("cluster", cluster_section_rows()),
         ("backup", BackupContext::rows()),
     ];
     [public, added_section_rows()].concat()

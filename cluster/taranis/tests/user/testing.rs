@@ -357,3 +357,18 @@ fn a_script_queries_any_member_and_learns_why_a_query_fails() {
     });
     outcome.unwrap();
 }
+
+#[test]
+fn an_exactly_once_client_is_answered_across_faults() {
+    let tested = test_of(Quirk::None).with_seeds([1]).run(|cluster| {
+        let client = cluster.connect_exactly_once()?;
+        for writes in 1..=4 {
+            cluster.inject_fault()?;
+            assert_eq!(cluster.request(client, "key=value")?, b"stored");
+            let expected = format!("[\"key\"] after {writes} writes");
+            assert_eq!(cluster.request(client, "list")?, expected.as_bytes());
+        }
+        cluster.close(client)
+    });
+    tested.unwrap();
+}

@@ -31,7 +31,8 @@ const ATTEMPT_NS: i64 = 5_000_000_000;
 ///
 /// The requests are the arguments, or else the lines of standard input. The service must answer
 /// each with one message. A request is sent again after a change of leader, so it may be applied
-/// twice. TARANIS_CLUSTER_CREDENTIALS holds NAME:PASSWORD for a cluster that has users.
+/// twice, unless you give --exactly-once. TARANIS_CLUSTER_CREDENTIALS holds NAME:PASSWORD for a
+/// cluster that has users.
 ///
 /// With --query, each message is a query, which reads the service's state without a write to the
 /// log.
@@ -51,6 +52,10 @@ pub(crate) struct Request {
     /// address from which this machine reaches the members.
     #[arg(long, value_name = "CHANNEL")]
     egress_channel: Option<String>,
+    /// Never apply a request twice, and open a new session if the session ends. The members must
+    /// run Taranis.
+    #[arg(long)]
+    exactly_once: bool,
     #[command(flatten)]
     query: QueryFlags,
     #[command(flatten)]
@@ -106,6 +111,9 @@ impl Request {
         let input = Input::open(&self.messages, self.format)?;
         let mut connection = Connection::open(&self.driver, is_ipc)?;
         let mut requester = self.connect(&context, &mut connection, &fault)?;
+        if self.exactly_once {
+            requester = requester.exactly_once();
+        }
         let clients = (&mut requester, Querier::new(&context));
         let done = self.converse(input, clients, &mut connection, &fault);
         requester.close(Now::read());

@@ -1,0 +1,65 @@
+//! The scenarios with reads and with exactly-once requests. Each is compared with plain writes,
+//! which is also what Aeron and older builds do in these rows.
+
+use super::{
+    outcome::Column::Reference,
+    rows::{Row, Stage::Cluster},
+    system::Entrant,
+    target::{Against::The, Bound::AtMost, Figure::P50, Target},
+};
+
+const WRITES_1000: &str = "rtt rate=1000 size=32 steady_ms=2000";
+const WRITE_FLOOD: &str = "throughput size=32 steady_ms=1000";
+
+pub(super) const READS_1000: Row = at_1000(
+    "reads-1000",
+    "linearizable reads on the leader, 32 B, 1,000/s",
+    "rtt access=read rate=1000 size=32 steady_ms=2000",
+)
+.with_targets(
+    "the log must not grow",
+    &[Target(P50, AtMost(1.0), The(Reference))],
+);
+
+pub(super) const READS_FLOOD: Row = in_flood(
+    "reads-flood",
+    "linearizable reads on the leader, 32 B, flood",
+    "throughput access=read size=32 steady_ms=1000",
+);
+
+pub(super) const EXACTLY_ONCE_1000: Row = at_1000(
+    "exactly-once-1000",
+    "cluster, 32 B, 1,000/s, exactly once",
+    "rtt access=exactly-once rate=1000 size=32 steady_ms=2000",
+)
+.with_targets("exactly_once", &[Target(P50, AtMost(1.05), The(Reference))])
+.alone();
+
+pub(super) const EXACTLY_ONCE_FLOOD: Row = in_flood(
+    "exactly-once-flood",
+    "cluster, 32 B, flood, exactly once",
+    "throughput access=exactly-once size=32 steady_ms=1000",
+)
+.alone();
+
+const fn writing(command: &'static str) -> Entrant {
+    Entrant {
+        column: Reference,
+        label: "taranis with plain writes",
+        command,
+    }
+}
+
+const fn at_1000(name: &'static str, title: &'static str, command: &'static str) -> Row {
+    const REFERENCE: &[Entrant] = &[writing(WRITES_1000)];
+    let row = Row::new(name, title, Cluster(0), command);
+    row.for_others(WRITES_1000)
+        .with_further(REFERENCE)
+        .with_floor("rtt rate=1000 steady_ms=2000")
+}
+
+const fn in_flood(name: &'static str, title: &'static str, command: &'static str) -> Row {
+    const REFERENCE: &[Entrant] = &[writing(WRITE_FLOOD)];
+    let row = Row::new(name, title, Cluster(0), command);
+    row.for_others(WRITE_FLOOD).with_further(REFERENCE)
+}

@@ -1,0 +1,200 @@
+//! The messages, log entries and snapshot records of exactly-once requests (09 §19.4 O). Aeron and
+//! older releases ignore them (08 §1.1).
+
+use taranis_runtime::sbe::{self, Field, Malformed, Nullable, Reader, TooSmall, Writer};
+
+use super::CLUSTER;
+
+/// The id of a client that outlives its sessions. A leader draws it at random, and it is a secret
+/// between the client and the cluster. Neither half is SBE's null value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct CallerId(pub(crate) i64, pub(crate) i64);
+
+impl Field for CallerId {
+    const LENGTH: usize = 16;
+
+    fn read_nullable(
+        block: &mut Reader<'_>,
+        field: &'static str,
+    ) -> Result<Option<Self>, Malformed> {
+        let high = i64::read_nullable(block, field)?;
+        let low = i64::read_nullable(block, field)?;
+        Ok(high.zip(low).map(|(high, low)| Self(high, low)))
+    }
+
+    fn read(block: &mut Reader<'_>, field: &'static str) -> Result<Self, Malformed> {
+        Self::read_nullable(block, field)?.ok_or(Malformed::Null { field })
+    }
+
+    fn write(self, block: &mut Writer<'_>) -> Result<(), TooSmall> {
+        self.0.write(block)?;
+        self.1.write(block)
+    }
+}
+
+impl Nullable for CallerId {
+    fn write_null(block: &mut Writer<'_>) -> Result<(), TooSmall> {
+        i64::write_null(block)?;
+        i64::write_null(block)
+    }
+}
+
+sbe::enums! {
+    /// The outcome of a `Bind`.
+    pub enum BindCode {
+        /// The session is bound.
+        Ok = 0,
+        /// The leader does not know the caller.
+        Expired = 1,
+        /// The caller belongs to another principal.
+        OtherPrincipal = 2,
+        /// The leader has `cluster.max_callers` callers.
+        TooManyCallers = 3,
+        /// The leader's `cluster.rules` is not `strict`.
+        NotStrict = 4,
+    }
+
+    /// What a `Repeated` message holds.
+    pub enum AnswerKind {
+        /// A message from a service.
+        Message = 0,
+        /// The reason for which a service rejected the request.
+        Rejection = 1,
+        /// Nothing. All services have had their turn to repeat their answers.
+        End = 2,
+    }
+}
+
+sbe::messages! {
+    schema CLUSTER;
+
+    /// A client's request to bind its session to a caller, on the ingress.
+    Bind = 1020, block 48 {
+        leadership_term_id: i64,
+        cluster_session_id: i64,
+        /// The client's number for this request, which the responses repeat.
+        attempt: i64,
+        /// The caller, or `None` to ask for a new one.
+        caller: Option<CallerId>,
+        /// The number of the message whose answer the client lacks, or 0.
+        wanted: i64,
+    }
+
+    /// An answer that a service gave earlier to the `wanted` message of a `Bind`, on the egress.
+    /// It is no longer than the session message that it repeats.
+    Repeated<'a> = 1023, block 20 {
+        cluster_session_id: i64,
+        attempt: i64,
+        kind: AnswerKind,
+        ;
+        answer: &'a [u8],
+    }
+
+    /// The log entry by which all members forget a caller.
+    CallerGone = 1024, block 16 {
+        caller: CallerId,
+    }
+
+    /// A caller in the consensus module's snapshot.
+    CallerRecord<'a> = 1025, block 32 {
+        /// The caller's latest session, which may be closed.
+        cluster_session_id: i64,
+        caller: CallerId,
+        count: i64,
+        ;
+        encoded_principal: &'a [u8],
+    }
+
+    /// A part of the answers to one of a caller's messages, in the container's snapshot. A
+    /// caller's records are in ascending order, and the last one has its count as `number`.
+    AnswersRecord<'a> = 1026, block 32 {
+        cluster_session_id: i64,
+        caller: CallerId,
+        number: i64,
+        ;
+        part: &'a [u8],
+    }
+
+    /// The log entry from which the messages of a session count for a caller.
+    CallerBound<'a> = 1027, block 48 {
+        cluster_session_id: i64,
+        caller: CallerId,
+        /// The number of the caller's messages in the log before this entry.
+        count: i64,
+        attempt: i64,
+        wanted: i64,
+        ;
+        encoded_principal: &'a [u8],
+    }
+
+    /// The response to a `Bind`, on the egress. The fields after `code` are set only with `Ok`.
+    Bound = 1028, block 48 {
+        cluster_session_id: i64,
+        attempt: i64,
+        code: BindCode,
+        /// The length of the longest message that the log accepts, without the session header.
+        max_message_length: i32,
+        caller: Option<CallerId>,
+        count: i64,
+    }
+}
+
+sbe::dispatch! {
+    schema CLUSTER;
+    /// An entry of the log that concerns callers.
+    pub enum CallerEntry<'a> {
+        CallerBound<'a>,
+        CallerGone,
+    }
+}
+
+sbe::dispatch! {
+    schema CLUSTER;
+    /// A record of a snapshot that concerns callers.
+    pub enum CallerSnapshot<'a> {
+        CallerRecord<'a>,
+        AnswersRecord<'a>,
+    }
+}
+
+sbe::dispatch! {
+    schema CLUSTER;
+    /// A message to a caller on the egress.
+    pub enum ToCaller<'a> {
+        Bound,
+        Repeated<'a>,
+    }
+}
+
+impl CallerBound<'_> {
+    /// Returns whether the message whose answer the client lacks has been applied.
+    pub(crate) const fn has_wanted(&self) -> bool {
+        0 < self.wanted && self.wanted <= self.count
+    }
+}
+
+impl Bound {
+    /// Returns the response that refuses `bind`.
+    pub(crate) const fn refusing(bind: &Bind, code: BindCode) -> Self {
+        Self {
+            cluster_session_id: bind.cluster_session_id,
+            attempt: bind.attempt,
+            code,
+            max_message_length: 0,
+            caller: None,
+            count: 0,
+        }
+    }
+
+    /// Returns the response that is due once `entry` is committed.
+    pub(crate) fn confirming(entry: &CallerBound<'_>, max_message_length: usize) -> Self {
+        Self {
+            cluster_session_id: entry.cluster_session_id,
+            attempt: entry.attempt,
+            code: BindCode::Ok,
+            max_message_length: i32::try_from(max_message_length).unwrap_or(i32::MAX),
+            caller: Some(entry.caller),
+            count: entry.count,
+        }
+    }
+}

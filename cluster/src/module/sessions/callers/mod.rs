@@ -1,0 +1,71 @@
+//! The consensus module's part in exactly-once requests (09 §19.4 O).
+//!
+//! [`Callers`] is the part of the session table that the ingress, the log and snapshots feed.
+//! [`CallerBinding`] is the component with which a leader binds and forgets callers.
+
+mod binding;
+mod departures;
+mod replies;
+
+use std::collections::VecDeque;
+
+use taranis_runtime::{
+    idmap::IdMap,
+    sbe::{Malformed, Message as _},
+};
+
+pub(in crate::module) use binding::CallerBinding;
+
+use crate::{
+    codecs::callers::{Bind, CallerEntry, CallerSnapshot},
+    exactly_once::{CallerSettings, Change, Table},
+};
+
+/// The table of callers, and the requests of clients that the leader has yet to act on.
+#[derive(Debug, Default)]
+pub(in crate::module) struct Callers {
+    pub(in crate::module) table: Table,
+    pub(in crate::module) settings: CallerSettings,
+    /// The latest `Bind` of each session, oldest first.
+    binds: IdMap<Bind>,
+    /// The closed sessions whose callers are to be forgotten.
+    gone: VecDeque<i64>,
+}
+
+impl Callers {
+    /// Queues a `Bind` that has come from the owner of its session.
+    pub(super) fn on_bind(&mut self, bind: Bind) {
+        self.binds.insert(bind.cluster_session_id, bind);
+    }
+
+    /// Notes that a client has closed its session, and with that has given up its caller.
+    pub(super) fn on_client_close(&mut self, session: i64) {
+        if self.table.caller_of(session).is_some() {
+            self.gone.push_back(session);
+        }
+    }
+
+    /// Applies a log entry that Aeron does not define, if it concerns callers.
+    #[cold]
+    pub(in crate::module) fn on_entry(&mut self, entry: &[u8]) -> Result<(), Malformed> {
+        match CallerEntry::decode(entry)? {
+            CallerEntry::CallerBound(bound) => self.table.apply(&Change::bound(&bound)),
+            CallerEntry::CallerGone(gone) => self.table.apply(&Change::Gone(gone.caller)),
+            CallerEntry::Unknown(_) => {}
+        }
+        Ok(())
+    }
+
+    /// Returns the encoded snapshot records.
+    pub(in crate::module) fn snapshot(&self) -> impl Iterator<Item = Vec<u8>> {
+        self.table.snapshot().map(|record| record.to_vec())
+    }
+
+    /// Loads a snapshot record that Aeron does not define, if it concerns callers.
+    pub(in crate::module) fn load(&mut self, record: &[u8]) -> Result<(), Malformed> {
+        if let CallerSnapshot::CallerRecord(caller) = CallerSnapshot::decode(record)? {
+            self.table.load(&caller);
+        }
+        Ok(())
+    }
+}

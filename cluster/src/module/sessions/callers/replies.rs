@@ -1,0 +1,106 @@
+//! A leader's responses to `Bind` requests.
+
+use std::collections::VecDeque;
+
+use taranis_runtime::idmap::IdMap;
+
+use crate::{
+    codecs::callers::{AnswerKind, Bind, Bound, Repeated},
+    module::sessions::open::OpenSessions,
+};
+
+/// The responses that wait for a commit, for the services, or for room on an egress.
+#[derive(Debug, Default)]
+pub(super) struct Replies {
+    uncommitted: VecDeque<Reply>,
+    /// The latest response of each session that is not completely sent.
+    unsent: IdMap<Reply>,
+}
+
+#[derive(Debug)]
+struct Reply {
+    bound: Bound,
+    is_sent: bool,
+    /// The log position after the `CallerBound` entry.
+    position: i64,
+    /// Whether the services repeat answers at that entry, so that an end mark must follow.
+    needs_end: bool,
+}
+
+impl Replies {
+    /// Queues a response for when the log is committed up to `position`. Before that, its count
+    /// may include messages that are lost later.
+    pub(super) fn confirm(&mut self, bound: Bound, position: i64, needs_end: bool) {
+        self.uncommitted.push_back(Reply {
+            bound,
+            is_sent: false,
+            position,
+            needs_end,
+        });
+    }
+
+    pub(super) fn refuse(&mut self, bound: Bound) {
+        let reply = Reply {
+            bound,
+            is_sent: false,
+            position: 0,
+            needs_end: false,
+        };
+        self.unsent.insert(bound.cluster_session_id, reply);
+    }
+
+    /// Returns whether `bind` repeats a request whose response only waits for its egress.
+    pub(super) fn is_answering(&self, bind: &Bind) -> bool {
+        let reply = self.unsent.get(bind.cluster_session_id);
+        reply.is_some_and(|reply| reply.bound.attempt == bind.attempt)
+    }
+
+    #[inline]
+    pub(super) fn has_committed(&self, committed: i64) -> bool {
+        (self.uncommitted.front()).is_some_and(|reply| reply.position <= committed)
+    }
+
+    pub(super) fn has_unsent(&self) -> bool {
+        !self.unsent.is_empty()
+    }
+
+    /// Sends what is due, and returns the work count. `services_position` returns how far all
+    /// services have read the log. A service shares the session's egress publication with the
+    /// module, so the end mark follows whatever it has repeated.
+    pub(super) fn send(
+        &mut self,
+        open: &OpenSessions,
+        services_position: impl Fn() -> Option<i64>,
+    ) -> usize {
+        let mut work = 0;
+        while self.has_committed(open.committed())
+            && let Some(reply) = self.uncommitted.pop_front()
+        {
+            self.unsent.insert(reply.bound.cluster_session_id, reply);
+            work += 1;
+        }
+        let mut read = None;
+        self.unsent.retain(|id, reply| {
+            let Some(session) = open.get(id).filter(|session| session.is_open()) else {
+                return false;
+            };
+            if !reply.is_sent {
+                reply.is_sent = session.egress.send(&reply.bound);
+                work += usize::from(reply.is_sent);
+            }
+            if !reply.is_sent || !reply.needs_end {
+                return !reply.is_sent;
+            }
+            let is_ended = *read.get_or_insert_with(&services_position) >= Some(reply.position)
+                && session.egress.send(&Repeated {
+                    cluster_session_id: id,
+                    attempt: reply.bound.attempt,
+                    kind: AnswerKind::End,
+                    answer: &[],
+                });
+            work += usize::from(is_ended);
+            !is_ended
+        });
+        work
+    }
+}

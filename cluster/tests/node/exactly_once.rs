@@ -1,0 +1,193 @@
+//! Tests of exactly-once requests against node processes (09 §19.4 O).
+
+use std::{thread, time::Duration};
+
+use taranis_cluster::client::{ClientEvent, ClusterContext, ClusterError, Egress, Reconnector};
+use taranis_runtime::{clock::Now, testing::peer::Peer};
+use taranis_transport::client::Client;
+
+use crate::{
+    bid::{Answer, Bid},
+    bidder::{ClientDriver, context},
+    harness::{Nodes, TIMEOUT},
+    snapshots::{run_admin_command, take_snapshot},
+    snapshots_with_java::hand_over,
+    with_a_java_service::service_on,
+};
+
+const JAVA_SERVICES: [(&str, &str); 1] = [("cluster", "service = \"none\"")];
+
+/// An exactly-once client of the auction, with a media driver of its own. The auction recognises
+/// the repetition of these bids only within one session.
+pub(crate) struct ExactBidder {
+    reconnector: Reconnector,
+    has_reconnected: bool,
+    client: Client,
+    _driver: ClientDriver,
+}
+
+impl ExactBidder {
+    pub(crate) fn start(test: &str, nodes: &Nodes) -> Self {
+        let context = ClusterContext {
+            request_timeout: TIMEOUT.into(),
+            ..context(&nodes.ingress_endpoints)
+        };
+        Self::on_new_driver(test, Reconnector::new(context).unwrap().exactly_once())
+    }
+
+    fn on_new_driver(test: &str, reconnector: Reconnector) -> Self {
+        let driver = ClientDriver::start(test);
+        Self {
+            reconnector,
+            has_reconnected: false,
+            client: driver.client(),
+            _driver: driver,
+        }
+    }
+
+    fn begin(&mut self, id: i64) {
+        let (customer_id, price) = (7, id);
+        let bid = Bid {
+            id,
+            customer_id,
+            price,
+        };
+        self.reconnector.begin(&bid.encode(40), Now::read());
+    }
+
+    fn poll(&mut self) -> Result<Option<Answer>, ClusterError> {
+        let polled = (self.reconnector).poll(self.client.aeron(), Now::read(), |event| {
+            self.has_reconnected |= matches!(event, ClientEvent::Reconnected(_));
+        })?;
+        Ok(polled.map(|answer| Answer::decode(answer).unwrap()))
+    }
+
+    pub(crate) fn outcome(&mut self) -> Result<Answer, ClusterError> {
+        loop {
+            if let Some(answer) = self.poll()? {
+                return Ok(answer);
+            }
+            thread::sleep(Duration::from_millis(1));
+        }
+    }
+
+    pub(crate) fn ask(&mut self, id: i64) -> Result<Answer, ClusterError> {
+        self.begin(id);
+        self.outcome()
+    }
+
+    /// Sends a bid, and throws its answer away before the requester sees it. Returns the bid's id,
+    /// which is above `first` if an election has interfered.
+    pub(crate) fn lose_answer(&mut self, nodes: &Nodes, first: i64) -> i64 {
+        let is_lost = |id: &i64| {
+            self.begin(*id);
+            // A poll reads before it sends, so it cannot find the answer.
+            assert_eq!(self.poll().unwrap(), None);
+            let is_lost = nodes.until("an answer or a new leader", || {
+                let Some(session) = self.reconnector.session() else {
+                    return Some(false);
+                };
+                let mut is_answer = None;
+                let polled = session.poll(Now::read(), |egress| {
+                    is_answer.get_or_insert(matches!(egress, Egress::Message { .. }));
+                });
+                is_answer.or_else(|| polled.err().map(|_| false))
+            });
+            if !is_lost {
+                assert_applied(self.outcome());
+            }
+            is_lost
+        };
+        (first..first + 20).find(is_lost).unwrap()
+    }
+
+    /// Replaces the client's media driver, which loses its session and all unread answers.
+    pub(crate) fn lose_driver(self, test: &str) -> Self {
+        self.client.aeron().close();
+        Self::on_new_driver(test, self.reconnector)
+    }
+}
+
+#[track_caller]
+fn assert_applied(outcome: Result<Answer, ClusterError>) {
+    let is_applied = matches!(outcome, Ok(_) | Err(ClusterError::AppliedUnanswered));
+    assert!(is_applied, "{outcome:?}");
+}
+
+#[test]
+fn a_bid_whose_answer_dies_with_the_leader_is_applied_once_and_answered() {
+    let mut nodes = Nodes::start("node-once", 3, &[]);
+    nodes.await_first_leader();
+    let mut bidder = ExactBidder::start("node-once", &nodes);
+    assert_eq!(bidder.ask(1).unwrap().number, 1);
+    let lost = bidder.lose_answer(&nodes, 2);
+    nodes.kill(nodes.await_leader());
+    let mut bidder = bidder.lose_driver("node-once-again");
+    let answer = bidder.outcome().unwrap();
+    assert_eq!((answer.bid_id, answer.number), (lost, lost));
+    for id in lost + 1..50 {
+        assert_eq!(bidder.ask(id).unwrap().number, id);
+    }
+}
+
+fn java_service(nodes: &Nodes, id: usize) -> Option<Peer> {
+    nodes.until("there is a driver", || nodes.counter(id, 0));
+    service_on(&nodes.driver_dir(id), &nodes.cluster_dir(id))
+}
+
+/// The Java service echoes each message, so a bid that was sent again would be answered.
+#[test]
+fn with_java_services_a_bid_whose_answer_dies_with_the_leader_is_applied_once_and_unanswered() {
+    let mut nodes = Nodes::start("node-once-java", 3, &JAVA_SERVICES);
+    let services: Option<Vec<_>> = (0..3).map(|id| java_service(&nodes, id)).collect();
+    let Some(_services) = services else {
+        return;
+    };
+    nodes.await_first_leader();
+    let mut bidder = ExactBidder::start("node-once-java", &nodes);
+    assert_applied(bidder.ask(1));
+    let lost = bidder.lose_answer(&nodes, 2);
+    nodes.kill(nodes.await_leader());
+    let outcome = bidder.outcome();
+    assert!(
+        matches!(outcome, Err(ClusterError::AppliedUnanswered)),
+        "{outcome:?}"
+    );
+    assert_applied(bidder.ask(lost + 1));
+}
+
+/// Aeron's services and consensus module must skip the entries and the snapshot records of callers.
+/// The service must also reach the end of a log whose last client event is such an entry.
+#[test]
+fn aeron_terminates_and_recovers_on_a_log_and_a_snapshot_with_callers() {
+    let mut nodes = Nodes::start("node-once-files", 1, &JAVA_SERVICES);
+    let Some(mut service) = java_service(&nodes, 0) else {
+        return;
+    };
+    service.ready(TIMEOUT).unwrap();
+    nodes.await_leader();
+    let mut bidder = ExactBidder::start("node-once-files", &nodes);
+    bidder.ask(1).unwrap();
+    take_snapshot(&nodes, &[0], 0);
+    let mut bidder = bidder.lose_driver("node-once-files-again");
+    nodes.until("the new session is bound", || {
+        bidder.poll().unwrap();
+        bidder.has_reconnected.then_some(())
+    });
+    run_admin_command(&nodes, "abort", &nodes.driver_dir(0)).unwrap();
+    nodes.await_good_end(0);
+    drop(service);
+
+    let (archive, cluster) = (nodes.archive_dir(0), nodes.cluster_dir(0));
+    let theirs = archive.with_file_name("theirs");
+    let (their_archive, their_cluster) = (theirs.join("0/archive"), theirs.join("0/cluster"));
+    hand_over((&archive, &cluster), (&their_archive, &their_cluster));
+    let arguments = [theirs.to_str().unwrap(), "1"];
+    let mut modules = Peer::java("tests/peers/ModulePeer.java", &arguments).unwrap();
+    modules.ready(TIMEOUT).unwrap();
+    let mut service = service_on(&theirs.join("0/driver"), &their_cluster).unwrap();
+    assert_eq!(service.ready(TIMEOUT).unwrap(), "1");
+    nodes.until("Aeron's module has replayed the log, and leads", || {
+        run_admin_command(&nodes, "snapshot", &theirs.join("0/driver")).ok()
+    });
+}
