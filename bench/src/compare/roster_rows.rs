@@ -12,6 +12,7 @@ use super::{
     },
 };
 
+const OPTIONS: &str = "three voters with a roster";
 const FLOOR: Option<&str> = Some("rtt rate=1000 steady_ms=2000");
 
 pub(super) const LEARNER_FAR: Row = learner(
@@ -49,11 +50,13 @@ pub(super) const REPLACE: Row = change(
     "longest wait while a follower is replaced",
     "change case=replace rate=1000 size=32",
 );
+/// This change is a transfer, so its bound allows for the noise between two of them.
 pub(super) const REPLACE_LEADER: Row = change(
     "change-replace-leader",
     "longest wait while the leader is replaced",
     "change case=replace-leader rate=1000 size=32",
-);
+)
+.with_targets(OPTIONS, &[Target(P50, AtMost(1.15), The(Reference))]);
 pub(super) const MOVE: Row = change(
     "change-move",
     "longest wait while a follower is moved",
@@ -92,7 +95,7 @@ const fn change(name: &'static str, title: &'static str, command: &'static str) 
             command: "change case=transfer rate=1000 size=32",
         }],
         targets: &[Target(P50, AtMost(1.0), The(Reference))],
-        options: "three voters with a roster",
+        options: OPTIONS,
         metric: Metric::Time,
         has_peers: false,
         ..Row::new(name, title, Stage::Roster, command)

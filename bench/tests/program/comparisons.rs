@@ -106,7 +106,11 @@ fn clusters_answer_at_a_rate_in_a_flood_and_after_a_kill() {
     let (_, json) = compared(&fresh, &[&rows[..], &timeouts].concat(), false);
     assert_eq!(json.matches("\"taranis\":{").count(), rows.len(), "{json}");
     assert_eq!(json.matches("\"bare machine\":{").count(), 4, "{json}");
-    assert_eq!(json.matches("\"taranis, plain\":{").count(), 3, "{json}");
+    assert_eq!(
+        json.matches("\"taranis with plain writes\":{").count(),
+        3,
+        "{json}"
+    );
     let (_, json) = compared(&fresh, &["cluster-outage"], false);
     assert_eq!(json.matches("\"taranis\":{").count(), 1, "{json}");
 }

@@ -43,6 +43,6 @@ pub use application::{Answered, Application, CounterTypes};
 pub use error::DemoError;
 pub use options::{Options, Sizes};
 pub use report::{Percentiles, Report};
-pub use run::run;
+pub use run::{run, run_with_replacement};
 pub use soak::{SoakReport, soak};
 pub use verify::{ServiceState, Verdict};

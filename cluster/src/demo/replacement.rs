@@ -13,17 +13,17 @@ use super::{
 };
 use crate::{
     command_line::grouped,
+    members::Member,
     operator::{self, Control, MemberChanges},
 };
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Replaces a follower with the spare node, and waits until the follower has exited.
-pub(super) fn replace_follower(load: &mut Load<'_>) -> Result<(), DemoError> {
+pub(super) fn replace_follower(load: &mut Load<'_>, spare: Member) -> Result<(), DemoError> {
     let leader = load.leader();
     let old = if leader == NODES - 1 { 0 } else { NODES - 1 };
     let supervisor = &mut load.supervisor;
-    let spare = supervisor.spare.clone().expect("the demo has a spare node");
     let changes = MemberChanges::new().add_voter(spare).remove(old as i32);
     let via = operator::Member::find(supervisor.aeron_dir(leader), None)?;
     supervisor.nodes.allow_exit(old);

@@ -39,6 +39,28 @@ pub fn run(
     application: &Application,
     output: &mut dyn Write,
 ) -> Result<Report, DemoError> {
+    run_in(Mode::Static, options, application, output)
+}
+
+/// Runs the demo like [`run`] on a cluster with a roster, and also replaces one of its members. The
+/// nodes must run Taranis's consensus module.
+///
+/// # Errors
+/// As for [`run`].
+pub fn run_with_replacement(
+    options: &Options,
+    application: &Application,
+    output: &mut dyn Write,
+) -> Result<Report, DemoError> {
+    run_in(Mode::Roster, options, application, output)
+}
+
+fn run_in(
+    mode: Mode,
+    options: &Options,
+    application: &Application,
+    output: &mut dyn Write,
+) -> Result<Report, DemoError> {
     end_waits_on_time();
     let directories = Directories::make(options.dir.as_deref())?;
     // Prepare the JSON file after the directories, because it may be inside one of them.
@@ -50,9 +72,9 @@ pub fn run(
     let mut supervisor = Supervisor::new((options, application), output, &mut client);
     supervisor
         .narrator
-        .print_line(&introduction(options, &directories))?;
+        .print_line(&introduction(mode, options, &directories))?;
     let mut report = Report::default();
-    let mut load = supervisor.begin(&directories, Mode::Roster, &mut report)?;
+    let mut load = supervisor.begin(&directories, mode, &mut report)?;
     play(&mut load, &mut report)?;
     let mut supervisor = load.end(&mut report)?;
     let floor = floor::four_hops(FLOOR_SAMPLES).map_err(DemoError::system("UDP sockets"))?;
@@ -73,7 +95,7 @@ fn of_json(path: &Path) -> impl FnOnce(io::Error) -> DemoError {
     DemoError::system(format!("--json {}", path.display()))
 }
 
-fn introduction(options: &Options, directories: &Directories) -> String {
+fn introduction(mode: Mode, options: &Options, directories: &Directories) -> String {
     let Options {
         messages,
         rate,
@@ -81,8 +103,12 @@ fn introduction(options: &Options, directories: &Directories) -> String {
         ..
     } = options;
     let (messages, rate) = (grouped((*messages).into()), grouped((*rate).into()));
+    let replacement = match mode {
+        Mode::Static => "",
+        Mode::Roster => "A fourth replaces one of them. ",
+    };
     format!(
-        "Three nodes on this machine process {messages} bids. A fourth replaces one of them, and halfway through, the leader is killed.\n\n\
+        "Three nodes on this machine elect a leader and process {messages} bids. {replacement}Halfway through, the leader is killed.\n\n\
              \x20 bids         {rate} per second, {min} to {max} bytes each\n\
              \x20 timeouts     leader heartbeat {HEARTBEAT_TIMEOUT}, election {ELECTION_TIMEOUT}, startup canvass {CANVASS_TIMEOUT}; \
              the client waits {NEW_LEADER_TIMEOUT} for a new leader\n\
@@ -91,14 +117,16 @@ fn introduction(options: &Options, directories: &Directories) -> String {
     )
 }
 
-/// Sends all bids, replaces a member and injects the failures meanwhile, and verifies the result.
+/// Sends all bids, makes the changes and injects the failures meanwhile, and verifies the result.
 fn play(load: &mut Load<'_>, report: &mut Report) -> Result<(), DemoError> {
     let (tenth, half) = (load.bids.count() / 10, load.bids.count() / 2);
     load.bids.hold_from(load.bids.count() - half / 2);
     load.work_until("the first bids to be answered", |load| {
         (load.bids.acknowledged() >= tenth).then_some(())
     })?;
-    replace_follower(load)?;
+    if let Some(spare) = load.supervisor.spare.clone() {
+        replace_follower(load, spare)?;
+    }
     load.work_until("half of the bids to be answered", |load| {
         (load.bids.acknowledged() >= half).then_some(())
     })?;

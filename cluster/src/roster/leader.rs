@@ -9,7 +9,7 @@
 use std::collections::VecDeque;
 
 use super::{
-    Answer, Change, Incarnation, MEMBERS_MAX, Roster, Stamp, change,
+    Answer, Change, Entry, Incarnation, MEMBERS_MAX, Roster, Stamp, change,
     membership::Action,
     plan::{Facts, Step},
 };
@@ -23,19 +23,22 @@ pub(super) struct Leader {
     settled: Option<Stamp>,
     /// The next roster, and the time at which the leader stops waiting for its voters.
     preparing: Option<(Roster, i64)>,
-    /// The end of the pause after a step that has not succeeded.
+    /// The time before which the leader takes no step.
     paused_until_ns: i64,
+    has_tried_to_leave: bool,
     /// The nodes that have a member's id and endpoints, but not its incarnation.
     arrivals: Vec<(i32, Incarnation)>,
 }
 
 impl Leader {
-    pub(super) const fn new(term: i64) -> Self {
+    /// Takes no step before `first_step_ns`, so that clients can reconnect undisturbed.
+    pub(super) const fn new(term: i64, first_step_ns: i64) -> Self {
         Self {
             term,
             settled: None,
             preparing: None,
-            paused_until_ns: i64::MIN,
+            paused_until_ns: first_step_ns,
+            has_tried_to_leave: false,
             arrivals: Vec::new(),
         }
     }
@@ -77,9 +80,13 @@ impl Leader {
                 out.push_back(Action::Input(RosterInput::NextVoters(None)));
             }
         } else if self.obstacle(facts).is_none() && view.now_ns >= self.paused_until_ns {
-            match facts.next_step(&self.arrivals)? {
+            // A transfer is quickest before there are more voters, and newcomers then copy from
+            // the leader that stays. One that has failed must not hold the other steps up.
+            let first = facts.hand_over().filter(|_| !self.has_tried_to_leave);
+            match first.or_else(|| facts.next_step(&self.arrivals))? {
                 Step::Replace(next) => self.prepare(next, facts, out),
                 Step::HandOver(to) => {
+                    self.has_tried_to_leave = true;
                     self.pause(facts);
                     out.push_back(Action::HandOver { to });
                 }
@@ -139,6 +146,10 @@ impl Leader {
         }
         if let Some(obstacle) = self.obstacle(facts) {
             return Answer::Later(obstacle.to_owned());
+        }
+        if (next.entry(view.own_id())).is_some_and(Entry::awaits_demotion) {
+            // The members open their streams to any newcomers, which would slow the transfer.
+            self.paused_until_ns = view.now_ns + facts.options.status_interval_ns;
         }
         self.prepare(next, facts, out);
         Answer::Accepted("the leader is storing the change".to_owned())

@@ -330,7 +330,10 @@ impl Membership {
     fn follow_role(&mut self, view: &View) {
         match view.role {
             Role::Leading(term) if self.leader.as_ref().is_some_and(|it| it.term == term) => {}
-            Role::Leading(term) => self.leader = Some(Leader::new(term)),
+            Role::Leading(term) => {
+                let first_step_ns = view.now_ns + self.options.status_interval_ns;
+                self.leader = Some(Leader::new(term, first_step_ns));
+            }
             Role::Seeking | Role::Following | Role::Elected(_) => self.leader = None,
         }
     }

@@ -56,7 +56,8 @@ impl Facts<'_> {
             (surplus(false).chain(surplus(true))).map(|id| self.with(id, |it| it.is_voter = false));
         let mut steps = admitted.chain(dropped).chain(promoted).chain(demoted);
         let next = steps.find(|next| next.has_majority(|id| self.view.is_reachable(id)));
-        next.map(Step::Replace).or_else(|| self.hand_over())
+        let is_last = || self.surplus().any(|entry| entry.id() == own_id);
+        (next.map(Step::Replace)).or_else(|| self.hand_over().filter(|_| is_last()))
     }
 
     /// Returns the roster with one entry changed. A learner that is to go is left out.
@@ -67,8 +68,9 @@ impl Facts<'_> {
         next
     }
 
-    fn hand_over(&self) -> Option<Step> {
-        (self.surplus()).find(|entry| entry.id() == self.view.own_id())?;
+    /// Returns a transfer to the best voter that stays, if this leader is to stop voting.
+    pub(super) fn hand_over(&self) -> Option<Step> {
+        (self.roster.entry(self.view.own_id())).filter(|entry| entry.awaits_demotion())?;
         let staying = self.roster.entries.iter();
         let staying = staying.filter(|it| it.is_voter && it.wanted == Wanted::Voter);
         let reports = staying.filter_map(|entry| self.view.report(entry.id()));

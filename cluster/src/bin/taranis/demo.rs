@@ -77,7 +77,7 @@ impl Demo {
         };
         let verdict = match self.minutes {
             Some(minutes) => demo::soak(&options, minutes, &auction(), &mut io::stdout())?.verdict,
-            None => demo::run(&options, &auction(), &mut io::stdout())?.verdict,
+            None => demo::run_with_replacement(&options, &auction(), &mut io::stdout())?.verdict,
         };
         Ok(if verdict.holds() {
             ExitCode::SUCCESS

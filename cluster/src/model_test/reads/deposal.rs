@@ -49,11 +49,25 @@ impl Deposal {
             Some(it) => it.succeed(wipes, rng, world).unwrap_or(it),
         };
         // Other faults end at random, which must not end this one.
-        for other in (0..world.members.len()).filter(|other| *other != next.isolated) {
-            world.network.cut(next.isolated, other, true);
-            world.network.cut(other, next.isolated, true);
+        let is_inside: Vec<_> = world
+            .members
+            .iter()
+            .map(|it| next.holds(it, world))
+            .collect();
+        for (from, from_inside) in is_inside.iter().enumerate() {
+            for (to, _) in (is_inside.iter().enumerate()).filter(|(_, it)| *it != from_inside) {
+                world.network.cut(from, to, true);
+            }
         }
         Some(next)
+    }
+
+    /// Returns whether a member is on the isolated side. The old leader keeps its learners.
+    fn holds(self, member: &Member, world: &World) -> bool {
+        let (isolated, id) = (&world.members[self.isolated], member.settings.member_id);
+        let common = isolated.process.as_ref().map(|it| &it.common);
+        let is_learner = common.is_some_and(|it| it.index_of(id).is_some() && !it.is_voter(id));
+        member.index == self.isolated || is_learner && !self.has_successor
     }
 
     /// Begins the second half, once a successor has applied more than the old leader.

@@ -140,7 +140,7 @@ pub(crate) struct Reads {
     flying: Vec<Flight>,
     outputs: Vec<Output>,
     /// The reads answered on leaders, on other members, and in `FOLLOWER_CATCHUP`.
-    pub(super) answered: [u64; 3],
+    answered: [u64; 3],
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -220,6 +220,13 @@ impl Reads {
             reads.readers[index] = Some(reader);
         }
         world.reads = Some(reads);
+    }
+
+    /// Gives the leaders their usual timeout again, and returns the number of answered reads.
+    pub(super) fn end(mut self, world: &mut World) -> u64 {
+        self.slowness = 1;
+        world.members.iter_mut().for_each(|it| self.set_timeout(it));
+        self.answered[0] + self.answered[1]
     }
 
     fn set_timeout(&mut self, member: &mut Member) {

@@ -23,6 +23,8 @@ pub(crate) struct Rosters {
     pub(super) changed: Vec<(usize, Roster)>,
     /// The number of times that a removed member has stopped by itself.
     pub(super) departures: u64,
+    /// Whether every leadership transfer fails before the leader steps down.
+    pub(super) fails_transfers: bool,
     flying: Vec<Flight>,
 }
 
@@ -289,6 +291,7 @@ fn perform_all(world: &mut World, index: usize) {
                     roster.map(|it| RosterMessage::Roster(it, is_settled)),
                 );
             }
+            Action::HandOver { .. } if world.rosters.iter().any(|it| it.fails_transfers) => {}
             Action::HandOver { to } => LeadershipTransfer::begin_on(world, index, Some(to)),
             Action::Leave => {
                 world.note(index, "is removed, and stops");

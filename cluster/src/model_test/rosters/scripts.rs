@@ -118,6 +118,7 @@ fn a_leader_changes_only_a_roster_that_a_majority_has_reported_09_19_4_k7() {
 #[test]
 fn a_new_leaders_stamp_ends_the_unfinished_change_of_an_earlier_one_09_19_4_k5() {
     assert_is_needed(Flaw::VersionBeatsTerm, 4, |world| {
+        world.rosters.as_mut().unwrap().fails_transfers = true;
         change(world, 0, &[0, 3].map(|at| Change::Demote(id_of(at))), 3);
         split(world, &[&[1, 2, 3]]);
         // The new roster is lost on its way.

@@ -18,6 +18,8 @@ use crate::rules::Rules;
 const ROUNDS: u64 = 960;
 /// The maximum length of the fault-free phase.
 const CALM_ROUNDS: u64 = 2_500;
+/// The part of that phase in which links and disks stay as slow as they were.
+const SLOW_ROUNDS: u64 = 1_000;
 
 /// The configuration of a series of walks.
 #[derive(Clone, Copy, Debug, Default)]
@@ -116,7 +118,7 @@ fn walk(
         callers.iter_mut().for_each(|it| it.work(&mut world));
     }
     if let Some(reads) = world.reads.take() {
-        report.reads += reads.answered[0] + reads.answered[1];
+        report.reads += reads.end(&mut world);
     }
     if let Some(callers) = callers.filter(|_| world.history.violation.is_none()) {
         let (requests, retries) = callers.finish(&mut world);
@@ -139,7 +141,8 @@ fn walk(
 /// Returns the reads of a walk. With a roster, they depend on no timeout, so leaders may be slow.
 fn reads(seed: u64, nodes: usize, flaw: Option<Flaw>) -> Box<Reads> {
     let mut plan = ReadPlan::new(Plan {
-        rounds: ROUNDS,
+        // Deposals leave little time for changes, so only every third walk has them.
+        rounds: if seed.is_multiple_of(3) { ROUNDS } else { 0 },
         wipes: false,
         ..Plan::new(nodes, Rules::Strict)
     });
@@ -184,6 +187,11 @@ fn converge(world: &mut World) -> bool {
         world.run_round();
         if world.history.violation.is_some() {
             return false;
+        }
+        // The slowest links and disks take half an election timeout. A bare majority can then
+        // split its votes a hundred times in a row, as Raft allows.
+        if calm == SLOW_ROUNDS {
+            (world.network.delay, world.blocking_op_delay) = (1, 1);
         }
         if calm % 20 != 0 {
             continue;

@@ -37,11 +37,16 @@ pub(super) fn inject(scenario: &mut Scenario<'_>, bids: usize) -> Result<(), Sim
             process.is_none_or(|process| !scenario.simulation.is_alive(process))
         })?;
         scenario.observer.on_kill(member);
-        if scenario.rng.bool() {
+        let back = if scenario.rng.bool() {
             scenario.machines[member].wipe(&mut scenario.simulation);
-        }
+            Change::AddVoter(endpoints)
+        } else {
+            // With its files, it would learn of its removal again if it started first.
+            change(scenario, Change::AddLearner(endpoints), None)?;
+            Change::Promote(id)
+        };
         scenario.start(member)?;
-        Change::AddVoter(endpoints)
+        back
     };
     scenario.let_send(bids);
     change(scenario, back, (!kills_first).then_some(member))?;

@@ -5,7 +5,7 @@ use taranis_runtime::{cycle::Rng, sim::Act};
 use super::roster_stage::{MACHINES, MS, RosterStage, member, members};
 use crate::{
     members::Member,
-    roster::{Change, Mode},
+    roster::{Change, Mode, Roster},
     sim::configs::ip,
 };
 
@@ -86,12 +86,20 @@ fn a_cluster_grows_shrinks_and_loses_every_first_machine_without_a_pause_for_its
     assert_eq!([5, 6, 7].map(|at| stage.count(at)), [answered; 3]);
 }
 
+/// Returns whether no majority of one roster's voters is disjoint from a majority of the other's.
+fn majorities_overlap(one: &Roster, other: &Roster) -> bool {
+    (0..1_u32 << MACHINES).all(|side| {
+        !(one.has_majority(|id| side >> id & 1 == 1)
+            && other.has_majority(|id| side >> id & 1 == 0))
+    })
+}
+
 /// A member is killed each time that it, or any other, has written a roster.
 #[test]
 fn a_change_outlives_a_kill_after_each_write_of_a_roster() {
     let mut stage = RosterStage::founded(2, &[0]);
     let mut rng = Rng::with_seed(2);
-    let (mut answered, mut kills) = (0, 0);
+    let (mut answered, mut kills, mut neighbours) = (0, 0, 0);
     for (changes, voters) in steps() {
         stage.begin_calls(40);
         begin(&mut stage, &changes, voters);
@@ -100,10 +108,21 @@ fn a_change_outlives_a_kill_after_each_write_of_a_roster() {
                 (0..MACHINES).filter_map(|at| Some((stage.roster(at)?.stamp.version, at)));
             versions.max().unwrap()
         };
-        let (mut version, _) = newest(&stage);
+        let (mut version, holder) = newest(&stage);
+        let mut in_force = stage.roster(holder).unwrap();
         stage.until("the change has taken effect", |stage| {
             let (seen, writer) = newest(stage);
             if std::mem::replace(&mut version, seen) < seen {
+                let next = stage.roster(writer).unwrap();
+                // Several rosters may have come into force since the last look.
+                if next.stamp.version == in_force.stamp.version + 1 {
+                    assert!(
+                        majorities_overlap(&in_force, &next),
+                        "{in_force:?} {next:?}"
+                    );
+                    neighbours += 1;
+                }
+                in_force = next;
                 let victim = if rng.bool() {
                     writer
                 } else {
@@ -131,6 +150,7 @@ fn a_change_outlives_a_kill_after_each_write_of_a_roster() {
         "{kills} {count}"
     );
     assert_eq!([6, 7].map(|at| stage.count(at)), [count; 2]);
+    assert!(neighbours > 10, "{neighbours}");
 }
 
 #[test]

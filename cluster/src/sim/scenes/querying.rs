@@ -83,7 +83,7 @@ pub(super) trait Host {
 
 impl Host for Stage {
     fn now(&self) -> Now {
-        self.simulation.now_of(self.machines[0].host)
+        self.simulation.now_of(self.client.host)
     }
 
     fn run_client(&mut self, context: ClusterContext, make: impl FnOnce(Aeron, Connect) -> Driven) {
@@ -98,7 +98,7 @@ impl Host for Stage {
 
 impl Host for RosterStage {
     fn now(&self) -> Now {
-        self.simulation.now_of(self.machines[0].host)
+        self.simulation.now_of(self.client.host)
     }
 
     fn run_client(&mut self, context: ClusterContext, make: impl FnOnce(Aeron, Connect) -> Driven) {

@@ -39,7 +39,7 @@ pub(super) struct RosterStage {
     pub(super) service: fn(Counting) -> Box<dyn ClusteredService>,
     pub(super) calls: Calls,
     counts: [Shared; MACHINES],
-    client: Machine,
+    pub(super) client: Machine,
     seed: u64,
 }
 

@@ -50,7 +50,7 @@ pub(super) struct Stage {
     /// Makes the service of each member that starts from now on.
     pub(super) service: fn(Counting) -> Box<dyn ClusteredService>,
     pub(super) calls: Calls,
-    client: Machine,
+    pub(super) client: Machine,
     counts: [Shared; 3],
 }
 
