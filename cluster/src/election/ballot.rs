@@ -174,6 +174,9 @@ pub(crate) fn candidate_tick(ballot: CandidateBallot, turn: &mut StepContext<'_>
             .count()
     };
     let (granted, refused) = (cast(true), cast(false));
+    if refused > 0 {
+        turn.common.refused_term = Some(ballot.term);
+    }
     let closed = turn.common.gracefully_closed_leader;
     let missing = turn.common.other_voters().any(|member| {
         Some(member) != closed && turn.common.members[member].vote != Some((ballot.term, true))

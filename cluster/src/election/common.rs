@@ -168,6 +168,8 @@ pub struct Common {
     /// The time before which this node does not become a candidate, because it has transferred
     /// leadership or its messages went unanswered.
     pub(crate) yields_until_ns: Option<i64>,
+    /// The last term in which a member has refused this node its vote.
+    pub(crate) refused_term: Option<i64>,
     pub(crate) leader_update_ns: Option<i64>,
     /// When this node last resumed after a pause.
     pub(crate) resumed_ns: Option<i64>,
@@ -272,6 +274,7 @@ impl Common {
             gracefully_closed_leader: None,
             abdicated: None,
             yields_until_ns: None,
+            refused_term: None,
             leader_update_ns: None,
             resumed_ns: None,
             startup: Startup::Canvassing,

@@ -32,7 +32,10 @@ pub(crate) fn nomination_delay(turn: &StepContext<'_>) -> i64 {
         let slot = (half - first) / slots;
         // The first half of a slot is left for the previous member's vote request to arrive.
         let end = first + place * slot;
-        uniform(turn.facts.random, end - slot / 2, end)
+        // If a request takes longer than that, the slots would split every ballot in the same way.
+        let has_lost = turn.common.refused_term > Some(turn.common.leadership_term_id);
+        let latest = if has_lost { end + half } else { end };
+        uniform(turn.facts.random, end - slot / 2, latest)
     } else if others().all(is_known) {
         0
     } else {

@@ -46,6 +46,14 @@ fn changing_members_survive_one_power_failure_at_a_time_09_19_4_k() {
     assert_no_violation(&plan(true, None));
 }
 
+/// In these walks a bare majority is left, and a vote request takes longer than a nomination slot.
+#[test]
+fn a_split_vote_does_not_repeat_itself_for_ever_09_19_4_m() {
+    for (is_harsh, seed) in [(true, 10_699), (false, 8_109), (false, 8_836)] {
+        assert_eq!(run(&plan(is_harsh, None), seed, 1).broken, []);
+    }
+}
+
 /// Random walks find the other flaws too rarely, so `model_test/rosters/scripts.rs` shows those.
 #[test]
 fn walks_fail_without_each_rule_09_19_4_k() {
