@@ -37,6 +37,7 @@ mod page_cache;
 pub mod plain;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod queues;
+mod secrets;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod setup;
 #[cfg_attr(not(clippy), doc(hidden))]
@@ -60,6 +61,7 @@ pub use interfaces::InterfaceAddress;
 pub use interfaces::list as list_interfaces;
 pub use net::NetOut;
 pub use queues::{IoQueues, Wake};
+pub use secrets::{OsSecrets, SecretSource};
 pub use setup::{Disk, MemoryDisk, OsDisk};
 pub use socket::{Interest, IoFailure, Multicast, Socket, SocketOptions, SocketToken};
 pub use ticket::{AgentId, Full, Ticket};

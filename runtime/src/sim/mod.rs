@@ -75,6 +75,7 @@ mod operation;
 mod place;
 mod random;
 mod schedule;
+mod secrets;
 pub mod settings;
 mod simulation;
 mod submit;

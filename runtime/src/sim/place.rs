@@ -5,14 +5,14 @@ use std::sync::{Arc, Weak};
 
 use super::{
     HostId, ProcessId, backend::SimBackend, host_disk::HostDisk, names::HostRegions,
-    one_thread::OneThread, schedule::Schedule, world::World,
+    one_thread::OneThread, schedule::Schedule, secrets::ProcessSecrets, world::World,
 };
 use crate::{
     clock::Now,
     cycle::Rng,
     halt::Halt,
     invoker::{BackendMaker, FaultHandler},
-    io::Disk,
+    io::{Disk, SecretSource},
     mem::{RegionMapper, RegionSource},
 };
 
@@ -24,6 +24,7 @@ pub struct Place {
     process: ProcessId,
     host: HostId,
     rng: Rng,
+    secrets: Arc<ProcessSecrets>,
 }
 
 impl Place {
@@ -32,18 +33,21 @@ impl Place {
         schedule: &Arc<OneThread<Schedule>>,
         process: ProcessId,
     ) -> Self {
-        let (host, rng) = world.with(|world| {
+        let (host, rng, entropy) = world.with(|world| {
             let name = world.process(process).name.clone();
             let life = world.start_count(&name);
             let rng = world.random.named(&format!("{name}#{life}"));
-            (world.process(process).host, rng)
+            let entropy = world.random.named(&format!("entropy of {name}#{life}"));
+            (world.process(process).host, rng, entropy)
         });
+        let disk = HostDisk::new(world.clone(), host);
         Self {
             world: world.clone(),
             schedule: Arc::downgrade(schedule),
             process,
             host,
             rng,
+            secrets: Arc::new(ProcessSecrets::new(disk, entropy)),
         }
     }
 
@@ -71,6 +75,12 @@ impl Place {
     /// Returns access to the durable files of the process's host, for start-up code.
     pub fn disk(&self) -> Box<dyn Disk> {
         Box::new(HostDisk::new(self.world.clone(), self.host))
+    }
+
+    /// Returns the process's entropy and its access to key files. The entropy depends on the seed,
+    /// the process's name and the number of times that it has been started.
+    pub fn secrets(&self) -> Arc<dyn SecretSource> {
+        self.secrets.clone()
     }
 
     /// Reads the clocks of the process's host, for start-up code.

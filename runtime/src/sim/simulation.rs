@@ -1,7 +1,12 @@
 //! The `Simulation` type, with which a test adds hosts and processes, injects faults and advances
 //! virtual time.
 
-use std::{io, net::IpAddr, path::Path, sync::Arc};
+use std::{
+    io,
+    net::{IpAddr, SocketAddr},
+    path::Path,
+    sync::Arc,
+};
 
 use super::{
     HostId, ProcessId,
@@ -218,6 +223,17 @@ impl Simulation {
     /// simulation.
     pub fn set_wire(&mut self, wire: Option<Wire>) {
         self.world.with(|world| world.network.set_wire(wire));
+    }
+
+    /// Makes a datagram arrive at `to` after `after_ns`, as if `from` had sent it. With the
+    /// datagrams that [`Self::set_wire`] shows, a test can replay, reflect and alter traffic.
+    pub fn inject(&mut self, after_ns: u64, (from, to): (SocketAddr, SocketAddr), bytes: &[u8]) {
+        self.world.with(|world| {
+            let at = world.now_ns.saturating_add(after_ns);
+            for packet in world.network.injected(from, to, bytes) {
+                world.agenda.plan(at, Event::Arrive(packet));
+            }
+        });
     }
 
     /// The clocks of a host.

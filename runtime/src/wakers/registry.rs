@@ -99,6 +99,16 @@ impl WakerRegistry {
         self.clients().is_none_or(Clients::may_have_strangers)
     }
 
+    /// Wakes the threads for blocking work, after an agent has put a request into a queue that an
+    /// agent on such a thread serves.
+    #[doc(hidden)]
+    pub fn wake_helpers(&self) {
+        if let Some(shared) = &self.shared {
+            // Relaxed: a thread registers its `Listener` before it parks for the first time.
+            shared.notify(shared.helping.load(Ordering::Relaxed) & !self.thread);
+        }
+    }
+
     fn clients(&self) -> Option<&Clients> {
         self.shared.as_ref().map(|shared| &shared.clients)
     }

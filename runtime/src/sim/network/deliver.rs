@@ -60,6 +60,26 @@ impl Network {
         }
     }
 
+    /// Returns a datagram that no socket has sent, once for each host that it reaches. Its source
+    /// must be the address of a host.
+    pub(in crate::sim) fn injected(
+        &self,
+        from: SocketAddr,
+        to: SocketAddr,
+        bytes: &[u8],
+    ) -> Vec<Packet> {
+        let host = self.addresses.get(&from.ip());
+        let hosts = host.map(|host| self.hosts_of((*host, from), to));
+        let packet = |to_host| Packet {
+            from,
+            to,
+            to_host,
+            sender: SocketId(u64::MAX),
+            bytes: bytes.into(),
+        };
+        hosts.into_iter().flatten().map(packet).collect()
+    }
+
     /// Delivers a datagram to the matching sockets on its destination host.
     pub(in crate::sim) fn arrive(&mut self, packet: Packet) -> Arrival {
         self.close_dropped();

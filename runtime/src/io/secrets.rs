@@ -1,0 +1,140 @@
+//! The source of a process's secrets: random bytes from the kernel, and files that hold keys.
+
+use std::{
+    fs::OpenOptions,
+    io::{self, Read as _},
+    os::unix::fs::{MetadataExt as _, OpenOptionsExt as _},
+    path::Path,
+};
+
+/// The length of the longest file that [`OsSecrets`] reads.
+const FILE_BYTES_MAX: u64 = 16 << 20;
+
+/// The source of entropy and of key files. It is implemented by the operating system
+/// ([`OsSecrets`]) and by the simulator.
+///
+/// Every method may block, so call them only at start-up or on a thread for blocking work.
+pub trait SecretSource: Send + Sync {
+    /// Fills `into` with random bytes that are fit for keys.
+    ///
+    /// # Errors
+    /// Returns the system's error. There is no weaker source to fall back on.
+    fn fill_random(&self, into: &mut [u8]) -> io::Result<()>;
+
+    /// Reads a whole file.
+    ///
+    /// # Errors
+    /// Returns the underlying I/O error.
+    fn read(&self, path: &Path) -> io::Result<Vec<u8>>;
+
+    /// Reads a whole file that other users must not have access to.
+    ///
+    /// # Errors
+    /// [`io::ErrorKind::PermissionDenied`] if they have, or else the underlying I/O error.
+    fn read_private(&self, path: &Path) -> io::Result<Vec<u8>>;
+}
+
+/// The `SecretSource` of the operating system: `getrandom` and the file system.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct OsSecrets;
+
+impl OsSecrets {
+    /// Returns the source.
+    pub fn new() -> Self {
+        Self
+    }
+}
+
+impl SecretSource for OsSecrets {
+    fn fill_random(&self, mut into: &mut [u8]) -> io::Result<()> {
+        while !into.is_empty() {
+            // SAFETY: the kernel writes at most `into.len()` bytes, and `into` is borrowed
+            // exclusively.
+            let filled =
+                unsafe { libc::syscall(libc::SYS_getrandom, into.as_mut_ptr(), into.len(), 0) };
+            match usize::try_from(filled).map_err(|_| io::Error::last_os_error()) {
+                Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
+                Ok(filled) => into = &mut into[filled..],
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
+    fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
+        read_file(path, |_, _| true)
+    }
+
+    fn read_private(&self, path: &Path) -> io::Result<Vec<u8>> {
+        read_file(path, is_private)
+    }
+}
+
+/// Returns whether only a file's owner has access to it. The group may also read a file of root,
+/// because that is how Kubernetes mounts a secret for a process of another user.
+fn is_private(mode: u32, owner: u32) -> bool {
+    mode & if owner == 0 { 0o037 } else { 0o077 } == 0
+}
+
+fn read_file(path: &Path, is_allowed: fn(u32, u32) -> bool) -> io::Result<Vec<u8>> {
+    // Without this flag, opening a named pipe would wait for a writer.
+    let mut options = OpenOptions::new();
+    let file = options
+        .read(true)
+        .custom_flags(libc::O_NONBLOCK)
+        .open(path)?;
+    let metadata = file.metadata()?;
+    if !metadata.is_file() || metadata.len() > FILE_BYTES_MAX {
+        let text = "it is not a regular file of at most 16 MiB";
+        return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
+    }
+    if !is_allowed(metadata.mode(), metadata.uid()) {
+        let mode = metadata.mode() & 0o777;
+        let text = format!("its mode {mode:04o} gives other users access; run chmod 600 on it");
+        return Err(io::Error::new(io::ErrorKind::PermissionDenied, text));
+    }
+    // A buffer that never grows leaves no copies of a key in freed memory.
+    let mut bytes = Vec::with_capacity(metadata.len() as usize + 1);
+    file.take(FILE_BYTES_MAX).read_to_end(&mut bytes)?;
+    Ok(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{fs, os::unix::fs::PermissionsExt as _};
+
+    use super::*;
+    use crate::testing::{FreshDir, refuse::refusing};
+
+    #[test]
+    #[cfg_attr(miri, ignore = "filters system calls")]
+    fn random_bytes_come_from_the_kernel_or_not_at_all() {
+        let draw = || {
+            let mut bytes = [0; 32];
+            OsSecrets.fill_random(&mut bytes).map(|()| bytes)
+        };
+        assert_ne!(draw().unwrap(), draw().unwrap());
+        let refused = refusing(libc::SYS_getrandom, libc::ENOSYS, draw);
+        assert_eq!(refused.unwrap_err().raw_os_error(), Some(libc::ENOSYS));
+    }
+
+    #[test]
+    #[cfg_attr(miri, ignore = "creates files")]
+    fn a_private_file_that_others_may_read_is_refused() {
+        let directory = FreshDir::on_disk("secrets");
+        let path = directory.join("key");
+        fs::write(&path, "secret").unwrap();
+        let read_with = |mode| {
+            fs::set_permissions(&path, fs::Permissions::from_mode(mode)).unwrap();
+            OsSecrets.read_private(&path)
+        };
+        assert_eq!(read_with(0o600).unwrap(), b"secret");
+        let refusal = read_with(0o644).unwrap_err().to_string();
+        assert!(refusal.contains("0644") && refusal.contains("chmod 600"));
+        assert_eq!(OsSecrets.read(&path).unwrap(), b"secret");
+        assert!(OsSecrets.read(directory.path()).is_err());
+        assert!(is_private(0o440, 0) && !is_private(0o440, 1000) && !is_private(0o660, 0));
+    }
+}
