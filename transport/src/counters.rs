@@ -88,6 +88,16 @@ counter_types! {
     RECEIVER_NAKS_SENT = 20, "rcv-naks-sent";
     /// A bootstrap neighbour of the name resolver.
     RESOLVER_BOOTSTRAP = 21, "Bootstrap neighbor";
+    /// The number of sockets whose datagrams are encrypted.
+    ENCRYPTED_SOCKETS = 65, "Encrypted sockets";
+    /// The number of unencrypted datagrams dropped on channels that require encryption.
+    PLAIN_DATAGRAMS_DROPPED = 66, "Plain datagrams dropped";
+    /// The number of bytes of frames that were encrypted.
+    BYTES_ENCRYPTED = 67, "Bytes encrypted";
+    /// The number of bytes of frames that were decrypted.
+    BYTES_DECRYPTED = 68, "Bytes decrypted";
+    /// The number of datagrams on encrypted sockets that were malformed or not authentic.
+    AUTHENTICATION_FAILURES = 69, "Datagram authentication failures";
     /// The position up to which a recording is written.
     RECORDING_POSITION = 100, "rec-pos";
     /// The number of errors of an archive.
@@ -180,6 +190,26 @@ counter_types! {
     BACKUP_SNAPSHOT_RETRIEVE_COUNT = 240, "Cluster backup snapshot retrieve count";
     /// A client session of a cluster.
     CLUSTER_SESSION = 241, "cluster-session";
+    /// The number of datagrams sent or accepted unencrypted because encryption is only preferred.
+    PLAIN_DATAGRAMS_PASSED = 900, "Plain datagrams passed";
+    /// The number of encrypted datagrams dropped as repeated or too old.
+    REPLAYED_DATAGRAMS = 901, "Replayed datagrams";
+    /// The number of encrypted datagrams for a link that this driver does not have.
+    UNKNOWN_LINK_DATAGRAMS = 902, "Unknown link datagrams";
+    /// The number of handshakes with a peer that is not trusted, or not among a channel's peers.
+    REFUSED_KEYS = 903, "Refused keys";
+    /// The number of datagrams from a trusted peer for a stream that belongs to another peer.
+    WRONG_PEER_DATAGRAMS = 904, "Wrong peer datagrams";
+    /// The number of completed encryption handshakes.
+    HANDSHAKES = 905, "Handshakes completed";
+    /// The number of handshake messages dropped because too many arrived.
+    HANDSHAKES_DROPPED = 906, "Handshake messages dropped";
+    /// The number of changes to the key file or the trust file that were invalid.
+    REFUSED_KEY_FILES = 907, "Refused key files";
+    /// The number of datagrams exchanged over the encrypted link with one socket of a peer.
+    LINK_DATAGRAMS = 908, "link-datagrams";
+    /// The number of datagrams for one encrypted link that were repeated or not authentic.
+    LINK_FAILURES = 909, "link-failures";
     /// An entry of a lookup table that resolves hostnames in place of DNS.
     NAME_ENTRY = 2001, "NameEntry";
 }

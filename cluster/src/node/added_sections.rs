@@ -63,5 +63,6 @@ macro_rules! added_sections {
 added_sections! {
     admin: crate::admin::AdminSettings,
     membership: crate::roster::MembershipSettings,
+    encryption: super::encryption::EncryptionSection,
     tuning: super::tuning::TuningSettings,
 }

@@ -105,6 +105,7 @@ pub(crate) fn driver(
     environment: &mut Environment,
     on_terminate: TerminationValidator,
 ) -> Result<(Agents, DriverHeartbeat), NodeError> {
+    let encryption = settings.added.encryption.load(environment)?;
     let mut driver = MediaDriver::of_process(
         environment.me.pid,
         settings.driver.clone(),
@@ -120,6 +121,11 @@ pub(crate) fn driver(
     if settings.added.tuning.huge_pages {
         driver = driver.with_huge_pages();
     }
+    let mut key_worker = None;
+    if let Some(encryption) = encryption {
+        let (encrypted, worker) = driver.with_encryption(encryption)?;
+        (driver, key_worker) = (encrypted, Some(worker));
+    }
     if environment.network == Network::OfAnotherProcess {
         environment.network = Network::Own;
     }
@@ -130,6 +136,10 @@ pub(crate) fn driver(
         ("sender", Box::new(driver.sender)),
         ("receiver", Box::new(driver.receiver)),
     ];
+    if let Some(worker) = key_worker {
+        // It shares the role of the other slow cryptography, which every layout places.
+        agents.push(("passwords", Box::new(worker)));
+    }
     if let Some(events) = events {
         let writer = EventWriter::open(events, &settings.process)?;
         agents.push((event_log::ROLE, Box::new(writer)));

@@ -6,7 +6,7 @@ use std::{path::Path, sync::Arc, thread, time::Duration};
 use taranis_runtime::{
     clock::Now,
     cycle::Rng,
-    io::{Disk, OsDisk},
+    io::{Disk, OsDisk, OsSecrets, SecretSource},
     mem::{FileRegions, RegionMapper, RegionSource, dir_lock::Owner},
 };
 
@@ -24,6 +24,8 @@ pub(crate) struct Environment {
     pub(crate) names: Arc<dyn RegionSource>,
     /// The file system for durable files.
     pub(crate) disk: Box<dyn Disk>,
+    /// The source of entropy and of key files.
+    pub(crate) secrets: Arc<dyn SecretSource>,
     pub(crate) time: Time,
     /// The generator that seeds each agent's random number generator.
     pub(crate) rng: Rng,
@@ -64,6 +66,7 @@ impl Environment {
         Self {
             names: Arc::new(FileRegions),
             disk: Box::new(OsDisk),
+            secrets: Arc::new(OsSecrets::new()),
             rng: Rng::new(),
             me: Owner {
                 pid: std::process::id(),

@@ -166,6 +166,7 @@ fn environment(place: &mut Place, me: Owner, before: Option<Owner>) -> Environme
     Environment {
         names: place.name_source(),
         disk: place.disk(),
+        secrets: place.secrets(),
         time: Time {
             read: Box::new(move || now),
             pause: || panic!("a simulated process must not sleep while it is being started"),

@@ -11,6 +11,8 @@ mod documents;
 mod driver;
 mod harness;
 mod java_modules;
+#[cfg(feature = "encryption")]
+mod keys;
 mod layouts;
 mod loss;
 mod messages;

@@ -15,7 +15,10 @@ use taranis_runtime::{
 };
 
 use super::{
-    image_state::ReceiverImageState, stream_state::SenderState, timestamps::ReceiveStamps,
+    encryption::{Binding, PeerId, Protection},
+    image_state::ReceiverImageState,
+    stream_state::SenderState,
+    timestamps::ReceiveStamps,
 };
 use crate::uri::TimestampOffset;
 
@@ -111,6 +114,8 @@ pub(crate) struct SendEndpointSeed {
     pub(crate) group: bool,
     /// The `mdc-num-dest` counter of a multi-destination endpoint.
     pub(crate) destination_count: Option<Word64>,
+    /// The encryption of the socket, or `None` if it is plain.
+    pub(crate) protection: Option<Protection>,
 }
 
 /// The recipients of a send endpoint's datagrams.
@@ -139,6 +144,8 @@ pub(crate) struct SenderSeed {
     pub(crate) state: SenderState,
     pub(crate) counters: SenderCounters,
     pub(crate) settings: SenderSettings,
+    /// For a response publication, the peer that has sent the requests.
+    pub(crate) receiver: Binding,
 }
 
 /// The counters that the sender updates for a publication. They are only for monitoring.
@@ -343,6 +350,8 @@ pub(crate) struct ReceiveDestination {
     pub(crate) is_named: bool,
     /// The time to live of a multicast destination, or 0 if it is not set.
     pub(crate) ttl: u8,
+    /// The encryption of the socket, or `None` if it is plain.
+    pub(crate) protection: Option<Protection>,
 }
 
 /// The address to which a destination sends its status messages.
@@ -373,6 +382,8 @@ pub(crate) struct ImageRequest {
     /// The address to which status messages are sent.
     pub(crate) control: SocketAddr,
     pub(crate) source: SocketAddr,
+    /// The peer that sealed the SETUP frame, or `None` if it was plain.
+    pub(crate) peer: Option<PeerId>,
 }
 
 /// The data from which the receiver creates its state for an image.
@@ -391,6 +402,8 @@ pub(crate) struct ReceiverSeed {
     /// The registration id of the destination on which the SETUP arrived.
     pub(crate) destination: i64,
     pub(crate) control: SocketAddr,
+    /// The peer that sealed the SETUP frame, or `None` if it was plain.
+    pub(crate) peer: Option<PeerId>,
     pub(crate) settings: ReceiverSettings,
 }
 

@@ -22,6 +22,7 @@ mod context;
 pub(crate) mod delegates;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod directory;
+pub mod encryption;
 mod error_file;
 mod event_log;
 mod flow;

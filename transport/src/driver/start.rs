@@ -33,12 +33,14 @@ use super::{
         names::Names,
         ports::Ports,
         prefaults::Prefaults,
+        protection::Policy,
         reply::{Refusal, Reply},
         storage::LogStore,
         visits::Visits,
     },
     context::DriverSettings,
     delegates::{FromReceiver, FromSender, Queues, ToReceiver, ToSender, queues},
+    encryption::{Encryption, EncryptionMode, KeyWorker, Links},
     event_log::EventLog,
     network_counters::{ReceiverSystem, SenderSystem, receiver_stall, sender_stall},
     receiver::Receiver,
@@ -72,6 +74,9 @@ pub enum StartError {
     /// A section of the CnC file is too small for its contents.
     #[error("cnc.dat: {0}")]
     Layout(String),
+    /// The system provides no random bytes, without which encryption has no secrets.
+    #[error("encryption needs random bytes, but getrandom failed: {0}")]
+    Entropy(io::Error),
 }
 
 /// A media driver's three agents and its directory. The caller runs the agents on threads.
@@ -156,6 +161,37 @@ impl MediaDriver {
         self
     }
 
+    /// Turns encryption on. The caller must run the returned agent too, on a thread for blocking
+    /// work.
+    ///
+    /// # Errors
+    /// [`StartError::Settings`] if encryption is required and the driver has name gossip, which
+    /// cannot be encrypted.
+    pub fn with_encryption(
+        mut self,
+        encryption: Encryption,
+    ) -> Result<(Self, KeyWorker), StartError> {
+        if encryption.settings().mode == EncryptionMode::Prefer {
+            tracing::warn!(
+                "encryption.mode is prefer, which accepts unencrypted traffic from anybody; set it \
+                 to require once all peers have encryption"
+            );
+        } else if self.conductor.has_gossip() {
+            let text = "encryption.mode=`require` rules out name gossip, which cannot be \
+                        encrypted; unset driver.resolver_interface";
+            return Err(StartError::Settings(vec![ConfigError::Contradiction(
+                text.to_owned(),
+            )]));
+        }
+        let started = self.conductor.encrypt(encryption);
+        let (worker, [sender, receiver]) =
+            started.map_err(|refusal| StartError::Layout(refusal.text().to_owned()))?;
+        (self.sender.links, self.receiver.links) = (Some(sender), Some(receiver));
+        self.sender.opened = vec![0; Links::SCRATCH_BYTES];
+        self.receiver.opened = vec![0; Links::SCRATCH_BYTES];
+        Ok((self, worker))
+    }
+
     /// Like [`Self::new`], but with an explicit process id, which may be that of a simulated
     /// process.
     ///
@@ -217,6 +253,7 @@ impl MediaDriver {
             prefaults: Prefaults::new(),
             visits: Visits::new(&sender, &receiver),
             settings,
+            policy: Policy::default(),
             now,
             rng,
             counters,

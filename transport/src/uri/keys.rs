@@ -92,4 +92,6 @@ keys! {
     PUB_WND = "pub-wnd";
     /// Whether Aeron Transport Security (ATS) is enabled.
     ATS = "ats";
+    /// The names and groups of the drivers that may use an encrypted channel. Only Taranis has it.
+    PEERS = "peers";
 }

@@ -54,4 +54,5 @@ pub use rules::{
     check_destination, check_original_publication, check_publication, check_send_destination,
     check_subscription,
 };
+pub(crate) use rules::{check_publication_addresses, check_security, check_subscription_addresses};
 pub use subscription::{SubscriptionDefaults, SubscriptionParams};

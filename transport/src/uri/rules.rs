@@ -24,6 +24,11 @@ const NOT_FOR_DESTINATIONS: [&str; 6] = [
 /// without `control`.
 pub fn check_publication(channel: &UdpChannel) -> Result<(), UriError> {
     check_security(&channel.uri)?;
+    check_publication_addresses(channel)
+}
+
+/// Like [`check_publication`], for a driver that checks `ats` against its own settings.
+pub(crate) fn check_publication_addresses(channel: &UdpChannel) -> Result<(), UriError> {
     if channel.has_explicit_endpoint()
         && !channel.is_multi_destination()
         && channel.remote_data.port() == 0
@@ -71,6 +76,11 @@ pub fn check_original_publication(channel: &UdpChannel) -> Result<(), UriError> 
 /// Returns [`UriError::Refused`] for `ats=true`, or if `control` has port 0.
 pub fn check_subscription(channel: &UdpChannel) -> Result<(), UriError> {
     check_security(&channel.uri)?;
+    check_subscription_addresses(channel)
+}
+
+/// Like [`check_subscription`], for a driver that checks `ats` against its own settings.
+pub(crate) fn check_subscription_addresses(channel: &UdpChannel) -> Result<(), UriError> {
     if channel.has_explicit_control() && channel.local_control.port() == 0 {
         return refuse("control has port=0 for subscription", &channel.uri);
     }
@@ -124,7 +134,8 @@ pub fn check_send_destination(uri: &ChannelUri) -> Result<(), UriError> {
     Ok(())
 }
 
-fn check_security(uri: &ChannelUri) -> Result<(), UriError> {
+/// Refuses `ats=true`, as a driver without encryption does.
+pub(crate) fn check_security(uri: &ChannelUri) -> Result<(), UriError> {
     if uri.bool(keys::ATS)? == Some(true) {
         return refuse("ATS is not enabled and thus ats=true not allowed", uri);
     }

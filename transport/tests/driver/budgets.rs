@@ -17,7 +17,7 @@ const TERM_LENGTH: u64 = 1 << 20;
 
 /// Sends and receives `messages` messages on each stream, and returns the I/O work per 1,000
 /// messages.
-fn exchange(
+pub(crate) fn exchange(
     turns: &mut SteppedDriver,
     streams: &mut [(ExclusivePublication, Subscription)],
     (messages, length): (usize, impl Fn(usize) -> usize),

@@ -9,6 +9,8 @@ mod conductor_work;
 mod content;
 mod counters;
 mod dead_clients;
+#[cfg(feature = "encryption")]
+mod encryption;
 mod ends;
 mod event_log;
 mod full;

@@ -19,7 +19,7 @@ use taranis_transport::{
         Aeron, ClientConductor, Connect, Context, ExclusivePublication, Handlers, ImageHandlers,
         Pending, Subscription,
     },
-    driver::{DriverSettings, MediaDriver},
+    driver::{DriverSettings, MediaDriver, encryption::KeyWorker},
 };
 
 /// The default term length of publications and images in these tests.
@@ -91,6 +91,41 @@ impl SteppedDriver {
         clock: Box<dyn Fn() -> Now>,
         change: fn(MediaDriver) -> MediaDriver,
     ) -> Self {
+        Self::assemble(test, settings, backend, clock, |it| (change(it), None))
+    }
+
+    /// Creates a driver with terms of 1 MiB, and with encryption if there is any.
+    #[cfg(feature = "encryption")]
+    pub(crate) fn encrypted(
+        test: &str,
+        io: BackendChoice,
+        encryption: Option<taranis_transport::driver::encryption::Encryption>,
+    ) -> Self {
+        let io = Backends::choose(io).unwrap();
+        let backend = || io.maker(RegionMapper::of_files(), None).unwrap();
+        let encrypt = |driver: MediaDriver| match encryption {
+            Some(it) => driver
+                .with_encryption(it)
+                .map(|(it, worker)| (it, Some(worker)))
+                .unwrap(),
+            None => (driver, None),
+        };
+        Self::assemble(
+            test,
+            Self::settings(1 << 20),
+            backend,
+            Box::new(Now::read),
+            encrypt,
+        )
+    }
+
+    fn assemble(
+        test: &str,
+        settings: DriverSettings,
+        backend: impl Fn() -> BackendMaker,
+        clock: Box<dyn Fn() -> Now>,
+        change: impl FnOnce(MediaDriver) -> (MediaDriver, Option<KeyWorker>),
+    ) -> Self {
         let fresh = FreshDir::in_shm(test);
         let dir = fresh.join("driver");
         for folder in ["publications", "images"] {
@@ -102,13 +137,15 @@ impl SteppedDriver {
         let scheduler = CountingScheduler::default();
         let invoker =
             |agents, backend| invoker(agents, backend).with_scheduler(Box::new(scheduler.clone()));
-        let driver = change(driver);
+        let (driver, worker) = change(driver);
+        let mut others: Vec<Box<dyn Agent>> = vec![Box::new(driver.conductor)];
+        others.extend(worker.map(|it| Box::new(it) as Box<dyn Agent>));
         let mut turns = Self {
             network: invoker(
                 vec![Box::new(driver.sender), Box::new(driver.receiver)],
                 backend(),
             ),
-            conductor: invoker(vec![Box::new(driver.conductor)], backend()),
+            conductor: invoker(others, backend()),
             client: None,
             allocated: 0,
             scheduler: scheduler.clone(),

@@ -7,7 +7,7 @@ use taranis_runtime::{
     config::{Bytes, Settings as _},
     invoker::Invoker,
     mem::{Region, ring::mpsc::Producer},
-    sim::{Act, HostId, ProcessId, Settings, Simulation},
+    sim::{Act, HostId, Place, ProcessId, Settings, Simulation},
 };
 use taranis_transport::{
     client::{
@@ -17,7 +17,9 @@ use taranis_transport::{
     cnc::{CNC_FILE, Cnc, CncProbe, probe_cnc},
     command::{Command, CommandBody},
     counters::SystemCounter,
-    driver::{DriverSettings, EventLogReader, MediaDriver, directory::FOLDERS},
+    driver::{
+        DriverSettings, EventLogReader, MediaDriver, directory::FOLDERS, encryption::Encryption,
+    },
 };
 
 /// The maximum virtual time that a test waits for a condition.
@@ -26,6 +28,9 @@ pub(crate) const MS: u64 = 1_000_000;
 pub(crate) const SECOND: u64 = 1_000 * MS;
 /// The directory of each driver on its host.
 pub(crate) const DIRECTORY: &str = "/dev/shm/aeron";
+
+/// A function that returns the encryption of the starting driver with the given index, if any.
+type Encrypt<'a> = &'a dyn Fn(&mut Place, usize) -> Option<Encryption>;
 
 /// A simulated network of drivers, one per host: `10.0.0.1`, `10.0.0.2`, and so on.
 pub(crate) struct World {
@@ -51,10 +56,27 @@ impl World {
         drivers: u8,
         change: impl Fn(&mut DriverSettings),
     ) -> Self {
+        Self::encrypted(settings, drivers, change, &|_, _| None)
+    }
+
+    pub(crate) fn encrypted(
+        settings: Settings,
+        drivers: u8,
+        change: impl Fn(&mut DriverSettings),
+        encrypt: Encrypt<'_>,
+    ) -> Self {
         let mut simulation = Simulation::new(settings);
-        let (drivers, processes) = (1..=drivers)
-            .map(|number| start(&mut simulation, number, &change))
-            .unzip();
+        let add = |number: u8| {
+            let host =
+                simulation.add_host(&format!("driver{number}"), &[[10, 0, 0, number].into()]);
+            start(
+                &mut simulation,
+                (usize::from(number - 1), host),
+                &change,
+                encrypt,
+            )
+        };
+        let (drivers, processes) = (1..=drivers).map(add).unzip();
         Self {
             simulation,
             drivers,
@@ -69,6 +91,20 @@ impl World {
                 driver.set(key, value).unwrap();
             }
         })
+    }
+
+    /// Kills a driver and its client, and starts both again.
+    #[cfg(feature = "encryption")]
+    pub(crate) fn restart(
+        &mut self,
+        driver: usize,
+        change: impl Fn(&mut DriverSettings),
+        encrypt: Encrypt<'_>,
+    ) {
+        self.simulation.act(Act::Kill(self.processes[driver]));
+        let place = (driver, self.drivers[driver].host);
+        (self.drivers[driver], self.processes[driver]) =
+            start(&mut self.simulation, place, &change, encrypt);
     }
 
     /// Suspends a driver's client, and then shuts the driver down gracefully.
@@ -236,11 +272,11 @@ impl Node {
 
 fn start(
     simulation: &mut Simulation,
-    number: u8,
+    (index, host): (usize, HostId),
     change: &impl Fn(&mut DriverSettings),
+    encrypt: Encrypt<'_>,
 ) -> (Node, ProcessId) {
-    let name = format!("driver{number}");
-    let host = simulation.add_host(&name, &[[10, 0, 0, number].into()]);
+    let name = format!("driver{}", index + 1);
     let dir = PathBuf::from(DIRECTORY);
     for folder in FOLDERS {
         simulation
@@ -261,11 +297,17 @@ fn start(
         let mut driver =
             MediaDriver::new(settings, &dir, &*names, seeds, Box::new(|_| false)).unwrap();
         event_log = driver.conductor.take_event_log();
-        let agents: Vec<Box<dyn Agent>> = vec![
+        let mut worker = None;
+        if let Some(encryption) = encrypt(place, index) {
+            let both = driver.with_encryption(encryption).unwrap();
+            (driver, worker) = (both.0, Some(both.1));
+        }
+        let mut agents: Vec<Box<dyn Agent>> = vec![
             Box::new(driver.sender),
             Box::new(driver.receiver),
             Box::new(driver.conductor),
         ];
+        agents.extend(worker.map(|it| Box::new(it) as Box<dyn Agent>));
         let (backend, rng) = (place.backend(), place.rng());
         vec![Invoker::new(
             agents,

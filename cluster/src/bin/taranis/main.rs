@@ -20,6 +20,7 @@ mod errors;
 mod health;
 mod init_config;
 mod json;
+mod keys;
 mod log;
 mod log_file;
 mod loss;
@@ -85,6 +86,8 @@ enum Sub {
     Driver(driver::Driver),
     Errors(errors::Errors),
     Health(health::Health),
+    #[command(subcommand, arg_required_else_help = false)]
+    Keys(keys::Keys),
     Log(log_file::Log),
     Loss(loss::Loss),
     Man(manual::Man),
@@ -126,6 +129,7 @@ fn main() -> ExitCode {
         Sub::Driver(driver) => driver.run(),
         Sub::Errors(errors) => errors.run(),
         Sub::Health(health) => health.run(),
+        Sub::Keys(keys) => keys.run(),
         Sub::Log(file) => file.run(),
         Sub::Loss(loss) => loss.run(),
         Sub::Man(man) => man.run(),

@@ -111,6 +111,7 @@ impl NewImage<'_> {
             naks_sent: counters.naks_sent.word.clone(),
             destination: request.destination,
             control: request.control,
+            peer: request.peer,
             settings: ReceiverSettings {
                 reliable: params.is_reliable,
                 is_group,

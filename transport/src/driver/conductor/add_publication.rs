@@ -18,15 +18,15 @@ use super::{
     publication_setup::log_to_map,
     reply::Refusal,
     resolve::{Purpose, read_channel},
-    responses::{check_correlation, check_ipc_response, shrink_prototype},
+    responses::{check_correlation, check_ipc_response, requester, shrink_prototype},
     send_endpoints::SendEndpoints,
     subscriptions::Subscriptions,
     work::{CommandIds, CommandStep, Progress},
 };
 use crate::{
     command::ErrorCode,
-    driver::delegates::SendEndpointId,
-    uri::{PublicationParams, UdpChannel, check_original_publication, check_publication},
+    driver::{delegates::SendEndpointId, encryption::Binding},
+    uri::{PublicationParams, UdpChannel, check_original_publication, check_publication_addresses},
 };
 
 /// The validated arguments of a command that adds a publication.
@@ -170,6 +170,7 @@ impl PublicationCommand<'_> {
             request,
             add: &step.add,
             session_id: step.session_id,
+            receiver: Binding::default(),
         };
         if let Err(refusal) = self.ipc.create(context, new, region.clone()) {
             context
@@ -194,11 +195,15 @@ impl PublicationCommand<'_> {
         channel: UdpChannel,
     ) -> Result<Progress, Refusal> {
         self.check_unused()?;
-        check_publication(&channel)?;
+        self.context.policy.of_endpoint(&channel)?;
+        check_publication_addresses(&channel)?;
         check_correlation(&add.params, self.subscriptions, self.images)?;
         check_supported(&channel.uri)?;
         let Some(endpoint) = self.endpoints.find(&channel)? else {
             check_original_publication(&channel)?;
+            self.context
+                .policy
+                .check_mtu(&channel, add.params.mtu_length.value)?;
             let blocking_op = self.endpoints.bind(self.context, &channel)?;
             let step = CommandStep::OpenSend(Box::new(OpenSend { add, channel }));
             return Ok(Progress::Waits(step, blocking_op));
@@ -207,7 +212,7 @@ impl PublicationCommand<'_> {
             return Ok(follow(id, add, Some(channel)));
         }
         self.endpoints
-            .confirm(&self.context.settings, endpoint, &add, &channel)?;
+            .confirm(self.context, endpoint, &add, &channel)?;
         if let Some(id) = self.network.find_shared(endpoint, &add)? {
             let status_id = self.endpoints.status_id(endpoint);
             self.network
@@ -262,6 +267,7 @@ impl PublicationCommand<'_> {
             request,
             add,
             session_id,
+            receiver: requester(&add.params, self.images),
         };
         let created = self
             .network

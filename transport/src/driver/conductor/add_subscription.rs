@@ -24,7 +24,7 @@ use crate::{
     driver::delegates::ReceiveEndpointId,
     uri::{
         ChannelUri, ControlMode, SubscriptionParams, UdpChannel, check_destination,
-        check_subscription,
+        check_subscription_addresses,
     },
 };
 
@@ -114,12 +114,13 @@ impl SubscriptionCommand<'_> {
         add: AddSubscription,
         channel: UdpChannel,
     ) -> Result<Progress, Refusal> {
-        check_subscription(&channel)?;
+        self.context.policy.of_endpoint(&channel)?;
+        check_subscription_addresses(&channel)?;
         check_supported(&channel.uri)?;
         if let Some(endpoint) = self.endpoints.find(&channel)? {
             self.check_options(endpoint, &add)?;
             self.endpoints
-                .confirm(&self.context.settings, endpoint, &add, &channel)?;
+                .confirm(self.context, endpoint, &add, &channel)?;
             return self.register(add, SubscriptionKind::Network(endpoint));
         }
         if channel.control_mode == Some(ControlMode::Manual) && !channel.has_explicit_endpoint() {

@@ -8,6 +8,7 @@ use super::{
     counters::DriverCounters,
     ports::Ports,
     prefaults::Prefaults,
+    protection::Policy,
     reply::{Refusal, Reply},
     storage::LogStore,
     visits::Visits,
@@ -25,6 +26,7 @@ use crate::{
 /// The settings, the time, the allocators and the outputs of the conductor.
 pub(crate) struct Context {
     pub(crate) settings: DriverSettings,
+    pub(crate) policy: Policy,
     pub(crate) now: Now,
     pub(crate) rng: Rng,
     pub(crate) counters: DriverCounters,

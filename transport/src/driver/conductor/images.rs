@@ -19,6 +19,7 @@ use crate::{
     driver::{
         agenda::Watches,
         delegates::{ImageRequest, ReceiveEndpointId, SessionStateKind, ToReceiver},
+        encryption::PeerId,
         event_log::Code,
         image_state::{ConductorImageState, Gap},
         receiver::{congestion::CongestionInputs, loss::LossDetector, rebuild::Rebuild},
@@ -41,6 +42,8 @@ pub(super) struct PublicationImage {
     path_text: Vec<u8>,
     /// The source identity, as `ip:port`.
     identity: Vec<u8>,
+    /// The peer that set the image up, or `None` if its SETUP frame was plain.
+    peer: Option<PeerId>,
     subscribers: Subscribers,
     responses: Responses,
     path: PathBuf,
@@ -99,6 +102,7 @@ impl PublicationImage {
             stream_id: request.stream_id,
             path_text: path.as_os_str().as_encoded_bytes().to_vec(),
             identity: request.source.to_string().into_bytes(),
+            peer: request.peer,
             subscribers: Subscribers::default(),
             responses: if request.wants_response {
                 Responses::Wanted
@@ -412,6 +416,10 @@ impl Images {
             .table
             .find(place, request.stream_id, Some(request.session_id));
         all.any(Source::accepts)
+    }
+
+    pub(super) fn peer_of(&self, id: i64) -> Option<PeerId> {
+        self.table.get(id)?.peer
     }
 
     pub(super) fn responses_of(&self, id: i64) -> Option<Responses> {

@@ -16,6 +16,7 @@ pub(crate) mod context;
 pub(crate) mod counters;
 mod destinations;
 pub(crate) mod dispatch;
+mod encryption_reports;
 mod endpoints;
 pub(crate) mod gossip;
 mod gossip_cache;
@@ -33,6 +34,7 @@ mod peer_address;
 mod pending_publications;
 pub(crate) mod ports;
 pub(crate) mod prefaults;
+pub(crate) mod protection;
 mod publication_counters;
 mod publication_log;
 mod publication_setup;
@@ -65,10 +67,12 @@ use taranis_runtime::{
 
 use self::{
     commands::Commands, completions::Completions, context::Context, dispatch::Components,
+    encryption_reports::EncryptionReports, protection::Policy, reply::Refusal,
     wake_slots::WakeSlots,
 };
 use super::{
     delegates::{FromReceiver, FromSender},
+    encryption::{Encryption, KeyWorker, Links},
     event_log::EventLogReader,
     stall::StallTracker,
 };
@@ -93,6 +97,7 @@ pub struct DriverConductor {
     completions: Completions,
     wake_slots: WakeSlots,
     parts: ConductorParts,
+    encryption: Option<EncryptionReports>,
     next_heartbeat_ns: i64,
 }
 
@@ -140,6 +145,7 @@ impl DriverConductor {
             completions: Completions::default(),
             wake_slots: WakeSlots::default(),
             parts,
+            encryption: None,
             next_heartbeat_ns: i64::MIN,
         }
     }
@@ -159,6 +165,23 @@ impl DriverConductor {
     pub(crate) fn use_huge_pages(&mut self) {
         self.context.prefaults.use_huge_pages();
         self.context.logs.defer_allocation();
+    }
+
+    pub(super) fn has_gossip(&self) -> bool {
+        self.context.settings.gossip().is_ok_and(|it| it.is_some())
+    }
+
+    /// Turns encryption on. Returns its worker, and the links of the sender and of the receiver.
+    pub(super) fn encrypt(
+        &mut self,
+        encryption: Encryption,
+    ) -> Result<(KeyWorker, [Box<Links>; 2]), Refusal> {
+        let context = &mut self.context;
+        let (reports, for_agents) = EncryptionReports::new(context)?;
+        self.encryption = Some(reports);
+        context.policy = Policy::new(encryption.settings().clone());
+        let silence_ns = context.settings.image_liveness_timeout.0;
+        Ok(encryption.start(for_agents, &context.reply.events, silence_ns))
     }
 
     /// Returns a handle to the driver's heartbeat, so that startup code can keep it fresh until the
@@ -196,6 +219,9 @@ impl DriverConductor {
             let clients = self.components.clients();
             self.wake_slots.check(wakers, |id| clients.contains(id));
             self.commands.check_blocked(context);
+            if let Some(encryption) = &mut self.encryption {
+                encryption.on_timer(context);
+            }
             work += 1;
         }
         if context.now_ns() >= self.components.deadline_ns() {
@@ -212,6 +238,7 @@ impl DriverConductor {
             components.on_sender_event(context, event);
             work += 1;
         }
+        work += self.encryption.as_mut().map_or(0, |it| it.poll(context));
         let mut events = self.parts.from_receiver.try_iter().take(EVENTS_PER_CYCLE);
         while components.takes_receiver_events()
             && let Some(event) = events.next()
@@ -266,6 +293,7 @@ impl Agent for DriverConductor {
         self.commands.has_work()
             || !self.parts.from_sender.is_empty()
             || !self.parts.from_receiver.is_empty()
+            || self.encryption.as_ref().is_some_and(|it| it.has_work())
             || self.context.has_output()
             || self.context.prefaults.has_work()
             || self.components.has_work(probe.now.mono_ns)

@@ -372,6 +372,7 @@ impl NetworkPublications {
             log: region,
             state,
             counters: counters.for_sender(),
+            receiver: new.receiver,
             settings,
         };
         let publication = NetworkPublication {

@@ -17,6 +17,8 @@ pub(super) struct NewPublication<'a> {
     pub(super) request: CommandIds,
     pub(super) add: &'a AddPublication,
     pub(super) session_id: i32,
+    /// The only peer that may receive the publication, if that is known already.
+    pub(super) receiver: crate::driver::encryption::Binding,
 }
 
 impl NewPublication<'_> {

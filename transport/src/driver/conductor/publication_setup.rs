@@ -62,6 +62,7 @@ fn log_constants(
         request,
         add,
         session_id,
+        ..
     } = new;
     let params = &add.params;
     let untethered = params.untethered;

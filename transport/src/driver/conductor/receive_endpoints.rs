@@ -23,10 +23,10 @@ use super::{
 use crate::{
     counters::{CHANNEL_CLOSING, type_id},
     driver::{
-        context::DriverSettings,
         delegates::{
             ReceiveControl, ReceiveDestination, ReceiveEndpointId, ReceiveEndpointSeed, ToReceiver,
         },
+        encryption::Protection,
         event_log::Code,
         timestamps::ReceiveStamps,
     },
@@ -119,7 +119,7 @@ impl ReceiveEndpoints {
     /// Checks that a new subscription may share an existing endpoint.
     pub(super) fn confirm(
         &self,
-        settings: &DriverSettings,
+        context: &Context,
         id: ReceiveEndpointId,
         add: &AddSubscription,
         channel: &UdpChannel,
@@ -127,7 +127,8 @@ impl ReceiveEndpoints {
         let Some(existing) = self.table.get(id.0) else {
             return Ok(());
         };
-        let uri = &existing.channel.uri;
+        let (settings, uri) = (&context.settings, &existing.channel.uri);
+        context.policy.confirm(&existing.channel, channel)?;
         for key in [keys::MEDIA_RCV_TS_OFFSET, keys::CHANNEL_RCV_TS_OFFSET] {
             sockets::confirm_timestamp(key, uri, &channel.uri)?;
         }
@@ -170,6 +171,7 @@ impl ReceiveEndpoints {
         let own_tag = context.settings.receiver_group_tag;
         let group_tag = channel.uri.group_tag()?.or(own_tag);
         let stamps = ReceiveStamps::of(&channel.uri)?;
+        let protection = context.policy.of_endpoint(&channel)?;
         let granted = socket.as_ref().map(buffer_of);
         let buffer = sockets::asked_receive_buffer(&context.settings, &channel.uri)?.or(granted);
         check_window(add, buffer)?;
@@ -200,7 +202,13 @@ impl ReceiveEndpoints {
         batch.keep();
         let mut destinations = Vec::new();
         let destination = opened.map(|(socket, local_address)| {
-            let (own, seed) = new_destination(context, &channel, asked_id, socket, local_address);
+            let (own, seed) = new_destination(
+                context,
+                &channel,
+                asked_id,
+                (socket, protection),
+                local_address,
+            );
             destinations.push(own);
             seed
         });
@@ -342,6 +350,7 @@ impl ReceiveEndpoints {
             return Err(closing(NAME));
         };
         traffic_class::apply(&mut socket, &endpoint.channel.uri)?;
+        let protection = context.policy.of_destination(&endpoint.channel, channel)?;
         let (now_ms, bound) = (context.now_ms(), socket.local_address().to_string());
         let granted = buffer_of(&socket);
         let local_address = context.counters.local_address(
@@ -355,7 +364,13 @@ impl ReceiveEndpoints {
         )?;
         let wanted = *endpoint.receive_buffer.get_or_insert(granted);
         context.reply.note_buffer(now_ms, wanted, granted);
-        let (own, seed) = new_destination(context, channel, registration_id, socket, local_address);
+        let (own, seed) = new_destination(
+            context,
+            channel,
+            registration_id,
+            (socket, protection),
+            local_address,
+        );
         endpoint.destinations.push(own);
         self.sockets += 1;
         context.to_receiver.send(ToReceiver::AddDestination {
@@ -465,7 +480,7 @@ fn new_destination(
     context: &mut Context,
     channel: &UdpChannel,
     registration_id: i64,
-    socket: SocketToken,
+    (socket, protection): (SocketToken, Option<Protection>),
     local_address: AllocatedCounter,
 ) -> (Destination, ReceiveDestination) {
     let port = socket.local_address().port();
@@ -494,6 +509,7 @@ fn new_destination(
         control,
         is_named: explicit.is_some() && is_name(&channel.uri, Key::Control),
         ttl: channel.ttl,
+        protection,
     };
     (own, seed)
 }

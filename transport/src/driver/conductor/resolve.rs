@@ -195,6 +195,11 @@ pub(super) fn read_channel(context: &mut Context, text: &str) -> Result<ChannelU
     for remark in uri.remarks() {
         context.warn(&format!("{remark}: channel={text}"));
     }
+    if context.policy.is_off() && uri.is_udp() && uri.contains(keys::PEERS) {
+        context.warn(&format!(
+            "peers is ignored, because encryption is off: channel={text}"
+        ));
+    }
     Ok(uri)
 }
 

@@ -23,7 +23,7 @@ use super::{
 };
 use crate::{
     command::ErrorCode,
-    driver::delegates::Role,
+    driver::{delegates::Role, encryption::Binding},
     frame::limits::{TERM_MIN_LENGTH, max_message_length},
     uri::{PublicationParams, ResponseCorrelation, UdpChannel},
 };
@@ -116,6 +116,12 @@ pub(super) fn named_by(params: &PublicationParams) -> Option<i64> {
         ResponseCorrelation::Id(id) => Some(id),
         ResponseCorrelation::None | ResponseCorrelation::Prototype => None,
     }
+}
+
+/// Returns the peer whose requests a response publication answers. No other peer may receive it.
+pub(super) fn requester(params: &PublicationParams, images: &Images) -> Binding {
+    let image = named_by(params).filter(|_| params.is_response);
+    Binding(image.and_then(|id| images.peer_of(id)))
 }
 
 pub(super) fn role_of(params: &PublicationParams) -> Role {

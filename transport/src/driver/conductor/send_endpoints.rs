@@ -24,7 +24,6 @@ use super::{
 use crate::{
     counters::{CHANNEL_CLOSING, type_id},
     driver::{
-        context::DriverSettings,
         delegates::{SendEndpointId, SendEndpointSeed, SendTarget, ToSender},
         event_log::Code,
     },
@@ -104,7 +103,7 @@ impl SendEndpoints {
     /// Checks that a new publication may share an existing endpoint.
     pub(super) fn confirm(
         &self,
-        settings: &DriverSettings,
+        context: &Context,
         id: SendEndpointId,
         add: &AddPublication,
         channel: &UdpChannel,
@@ -112,12 +111,14 @@ impl SendEndpoints {
         let Some(existing) = self.table.get(id.0) else {
             return Ok(());
         };
-        let uri = &existing.channel.uri;
+        let (settings, uri) = (&context.settings, &existing.channel.uri);
+        context.policy.confirm(&existing.channel, channel)?;
         check_sharing(&existing.channel, add)?;
         sockets::confirm_timestamp(keys::CHANNEL_SND_TS_OFFSET, uri, &channel.uri)?;
         sockets::confirm_buffers(settings, uri, &channel.uri, true)?;
         traffic_class::confirm(uri, &channel.uri)?;
         let mtu = add.params.mtu_length.value;
+        context.policy.check_mtu(&existing.channel, mtu)?;
         sockets::check_mtu(settings, mtu, ("endpoint", uri), existing.send_buffer)
     }
 
@@ -174,6 +175,7 @@ impl SendEndpoints {
             ("channel", &channel.uri),
             send_buffer,
         )?;
+        let protection = context.policy.of_endpoint(&channel)?;
         self.last_id += 1;
         let id = SendEndpointId(self.last_id);
         let (uri, asked_id) = (&add.channel, request.correlation_id);
@@ -225,6 +227,7 @@ impl SendEndpoints {
                 .as_ref()
                 .map(|counter| counter.word.clone()),
             socket,
+            protection,
         };
         context
             .to_sender
@@ -330,6 +333,7 @@ impl SendEndpoints {
             .ok_or_else(|| closing(NAME))?;
         let now_ns = context.now_ns();
         check_destinations(existing.destinations.len(), &existing.channel)?;
+        context.policy.of_destination(&existing.channel, channel)?;
         let Some(place) = PeerAddress::of(&channel.uri, Key::Endpoint, address, now_ns) else {
             let text = format!("a destination needs an endpoint: channel={}", channel.uri);
             return Err(Refusal::invalid(text));

@@ -15,7 +15,11 @@ mod text;
 use std::net::SocketAddr;
 
 use crossbeam_channel::{Receiver, Sender, bounded};
-use taranis_runtime::{cycle::Cycle, mem::Word64};
+use taranis_runtime::{
+    cycle::Cycle,
+    io::{Datagram, Run},
+    mem::{Span, Word64},
+};
 
 pub(super) use self::codes::Code;
 use super::context::DriverSettings;
@@ -29,6 +33,9 @@ use crate::{
 const CAPACITY: usize = 16_384;
 /// The number of bytes captured from each datagram, which is enough for every header.
 const CAPTURED: usize = 64;
+/// The events of any datagram and of a NAK, in each direction.
+const INCOMING: (Code, Code) = (Code::FrameIn, Code::NakReceived);
+const OUTGOING: (Code, Code) = (Code::FrameOut, Code::NakSent);
 
 #[derive(Debug)]
 struct Record {
@@ -162,24 +169,67 @@ impl EventLog {
     /// Logs the datagrams that were received or queued for sending in this duty cycle.
     #[cold]
     pub(super) fn frames(&self, cycle: &Cycle<'_>) {
-        let log = |(any, nak), bytes: &[u8], len: usize, peer| {
-            let body = || {
-                let (mut head, kept) = ([0; CAPTURED], len.min(CAPTURED));
-                head[..kept].copy_from_slice(&bytes[..kept]);
-                Body::Datagram { head, len, peer }
-            };
-            self.push(any, cycle.now.mono_ns, body);
-            if BaseHeader::decode(bytes).is_ok_and(|base| base.frame_type == FrameType::Nak) {
-                self.push(nak, cycle.now.mono_ns, body);
-            }
-        };
-        for datagram in cycle.mail.datagrams() {
-            let (bytes, from) = (datagram.bytes, Some(datagram.from));
-            log((Code::FrameIn, Code::NakReceived), bytes, bytes.len(), from);
+        let now_ns = cycle.now.mono_ns;
+        for run in cycle.mail.runs() {
+            self.run_in(run, now_ns);
         }
         cycle.net.peek_staged(&mut [0; CAPTURED], |head, len, to| {
-            log((Code::FrameOut, Code::NakSent), head, len, to);
+            self.frame(OUTGOING, (head, len), to, now_ns);
         });
+    }
+
+    /// Logs received datagrams.
+    pub(super) fn run_in(&self, run: Run<'_>, now_ns: i64) {
+        if self.wants_frames() {
+            for Datagram { bytes, from, .. } in run.datagrams() {
+                self.frame(INCOMING, (bytes, bytes.len()), Some(from), now_ns);
+            }
+        }
+    }
+
+    /// Logs a datagram that is sent.
+    pub(super) fn frame_out(&self, bytes: &[u8], to: Option<SocketAddr>, now_ns: i64) {
+        if self.wants_frames() {
+            self.frame(OUTGOING, (bytes, bytes.len()), to, now_ns);
+        }
+    }
+
+    /// Logs datagrams of `segment` bytes each that are sent.
+    pub(super) fn run_out(
+        &self,
+        (span, segment): (&Span, usize),
+        to: Option<SocketAddr>,
+        now_ns: i64,
+    ) {
+        if !self.wants_frames() {
+            return;
+        }
+        for at in (0..span.len()).step_by(segment) {
+            let len = segment.min(span.len() - at);
+            let head = &mut [0; CAPTURED][..len.min(CAPTURED)];
+            if span.region().read(span.offset() + at, head).is_ok() {
+                self.frame(OUTGOING, (head, len), to, now_ns);
+            }
+        }
+    }
+
+    /// Logs a datagram of `len` bytes that begins with `bytes`.
+    fn frame(
+        &self,
+        (any, nak): (Code, Code),
+        (bytes, len): (&[u8], usize),
+        peer: Option<SocketAddr>,
+        now_ns: i64,
+    ) {
+        let body = || {
+            let (mut head, kept) = ([0; CAPTURED], len.min(CAPTURED));
+            head[..kept].copy_from_slice(&bytes[..kept]);
+            Body::Datagram { head, len, peer }
+        };
+        self.push(any, now_ns, body);
+        if BaseHeader::decode(bytes).is_ok_and(|base| base.frame_type == FrameType::Nak) {
+            self.push(nak, now_ns, body);
+        }
     }
 
     fn push(&self, code: Code, now_ns: i64, body: impl FnOnce() -> Body) {

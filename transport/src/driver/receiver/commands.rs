@@ -13,6 +13,7 @@ use crate::driver::{
         FromReceiver, ReceiveDestination, ReceiveEndpointId, ReceiveEndpointSeed, ReceiverSeed,
         SessionStateKind, ToReceiver,
     },
+    encryption::{Links, Outlet},
     timestamps::{RUN_BYTES_MAX, ReceiveStamps},
 };
 
@@ -55,7 +56,8 @@ impl Receiver {
                 control,
             } => {
                 if let Some(endpoint) = self.endpoints.get_mut(id.0) {
-                    endpoint.redirect(cycle.net, destination, control, now_ns);
+                    let net = &mut Outlet::new(cycle.net, self.links.as_deref_mut());
+                    endpoint.redirect(net, destination, control, now_ns);
                     self.change_images(id, |image| image.redirect(destination, control));
                 }
             }
@@ -68,7 +70,8 @@ impl Receiver {
                     endpoint.dispatcher.add(stream_id, session_id);
                     self.endpoint_agenda.wake(endpoint.id.0);
                     if let Some(session_id) = session_id {
-                        endpoint.ask_controls(cycle.net, stream_id, session_id);
+                        let net = &mut Outlet::new(cycle.net, self.links.as_deref_mut());
+                        endpoint.ask_controls(net, stream_id, session_id);
                     }
                 }
             }
@@ -87,7 +90,8 @@ impl Receiver {
                 session_id,
             } => {
                 if let Some(endpoint) = self.endpoints.get_mut(endpoint.0) {
-                    endpoint.ask_controls(cycle.net, stream_id, session_id);
+                    let net = &mut Outlet::new(cycle.net, self.links.as_deref_mut());
+                    endpoint.ask_controls(net, stream_id, session_id);
                 }
             }
             ToReceiver::OfferResponses {
@@ -167,6 +171,7 @@ impl Receiver {
         if endpoint.stamps.is_some_and(ReceiveStamps::needs_arrivals) {
             seed.socket.time_arrivals();
         }
+        let addresses = Links::addresses(&seed.socket);
         match cycle.net.adopt(seed.socket, Interest::Receive) {
             Ok(socket) => {
                 let mut destination =
@@ -175,7 +180,11 @@ impl Receiver {
                 let (registration_id, control) =
                     (seed.registration_id, destination.fixed_control());
                 let now_ns = cycle.now.mono_ns;
-                endpoint.add_destination(cycle.net, destination, now_ns);
+                if let Some((links, protection)) = self.links.as_mut().zip(seed.protection) {
+                    links.add_socket(socket, protection, addresses);
+                }
+                let net = &mut Outlet::new(cycle.net, self.links.as_deref_mut());
+                endpoint.add_destination(net, destination, now_ns);
                 self.by_socket.insert(socket, id);
                 self.endpoint_agenda.wake(id.0);
                 self.change_images(id, |image| {
@@ -224,6 +233,9 @@ impl Receiver {
     ) {
         let release = |one: Destination| {
             self.by_socket.remove(&one.socket);
+            if let Some(links) = &mut self.links {
+                links.remove_socket(one.socket);
+            }
             cycle.net.release(one.socket)
         };
         self.closing.push(Closing {

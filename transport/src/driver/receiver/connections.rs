@@ -2,14 +2,18 @@
 
 use std::net::SocketAddr;
 
-use taranis_runtime::io::NetOut;
-
 use super::endpoint::Destinations;
-use crate::{driver::network_counters::ReceiverSystem, frame::limits::DESTINATION_TIMEOUT_NS};
+use crate::{
+    driver::{
+        encryption::{Binding, Outlet, PeerId},
+        network_counters::ReceiverSystem,
+    },
+    frame::limits::DESTINATION_TIMEOUT_NS,
+};
 
 /// The sockets, ids and counters that an image needs to send control frames.
 pub(super) struct ControlSender<'a> {
-    pub(super) net: &'a mut NetOut,
+    pub(super) net: Outlet<'a>,
     pub(super) destinations: &'a Destinations,
     pub(super) receiver_id: i64,
     pub(super) group_tag: Option<i64>,
@@ -28,6 +32,8 @@ struct Connection {
     /// The time at which the source last delivered a frame.
     frame_ns: i64,
     end: Option<i64>,
+    /// The peer whose sealed frames the source delivers.
+    binding: Binding,
 }
 
 const NEVER: i64 = i64::MIN;
@@ -38,7 +44,7 @@ impl Connection {
     fn send(&self, control_sender: &mut ControlSender<'_>, frame: &[u8]) -> bool {
         self.control.is_some_and(|control| {
             let destinations = control_sender.destinations;
-            destinations.send(control_sender.net, self.destination, frame, control)
+            destinations.send(&mut control_sender.net, self.destination, frame, control)
         })
     }
 }
@@ -113,6 +119,12 @@ impl Connections {
         sent
     }
 
+    /// Returns whether a frame that `peer` has sealed may arrive on `destination`. The first peer on
+    /// each destination is its only one.
+    pub(super) fn admit(&mut self, destination: i64, peer: PeerId) -> bool {
+        self.connection(destination, None).binding.admit(peer)
+    }
+
     /// Records that a frame has arrived on `destination`.
     pub(super) fn record_activity(&mut self, destination: i64, control: SocketAddr, now_ns: i64) {
         let connection = self.connection(destination, Some(control));
@@ -134,6 +146,7 @@ impl Connections {
                 last_activity_ns: NEVER,
                 frame_ns: NEVER,
                 end: None,
+                binding: Binding::default(),
             });
             self.0.len() - 1
         });

@@ -176,6 +176,16 @@ impl Dispatcher {
         self.forget(stream_id, session_id, State::PendingSetup);
     }
 
+    /// Returns the stream id and session id of each subscribed session that has no image yet.
+    pub(super) fn awaited(&self) -> impl Iterator<Item = (i32, i32)> {
+        self.streams.iter().flat_map(|(stream_id, interest)| {
+            let is_awaited =
+                |id: &&i32| matches!(interest.states.get(id), None | Some(State::PendingSetup));
+            let awaited = interest.sessions.iter().filter(is_awaited);
+            awaited.map(|session_id| (*stream_id, *session_id))
+        })
+    }
+
     /// Returns whether any stream is subscribed.
     pub(super) fn has_interest(&self) -> bool {
         !self.streams.is_empty()

@@ -3,12 +3,13 @@
 
 use std::net::SocketAddr;
 
-use taranis_runtime::io::{NetOut, Socket};
+use taranis_runtime::io::Socket;
 
 use super::dispatcher::Dispatcher;
 use crate::{
     driver::{
         delegates::{ReceiveControl, ReceiveEndpointId},
+        encryption::Outlet,
         silence::is_silent,
         timestamps::ReceiveStamps,
     },
@@ -78,7 +79,7 @@ impl Endpoint {
 
     pub(super) fn add_destination(
         &mut self,
-        net: &mut NetOut,
+        net: &mut Outlet<'_>,
         mut destination: Destination,
         now_ns: i64,
     ) {
@@ -91,7 +92,7 @@ impl Endpoint {
     /// Requests a SETUP from the sender of data for an unknown session.
     pub(super) fn elicit_setup(
         &mut self,
-        net: &mut NetOut,
+        net: &mut Outlet<'_>,
         (stream_id, session_id): (i32, i32),
         (destination, control): (i64, SocketAddr),
         now_ns: i64,
@@ -112,7 +113,7 @@ impl Endpoint {
     }
 
     /// Requests a SETUP for one session from every destination's explicit control address.
-    pub(super) fn ask_controls(&mut self, net: &mut NetOut, stream_id: i32, session_id: i32) {
+    pub(super) fn ask_controls(&mut self, net: &mut Outlet<'_>, stream_id: i32, session_id: i32) {
         let request = self.setup_request(stream_id, session_id);
         for destination in &self.destinations.list {
             if let Some(ReceiveControl::Explicit(address)) = destination.control {
@@ -125,7 +126,7 @@ impl Endpoint {
 
     /// Expires the SETUP requests that were not answered, and repeats this receiver's announcements
     /// to explicit control addresses. Returns the time at which either is next due.
-    pub(super) fn check_pending(&mut self, net: &mut NetOut, now_ns: i64) -> Option<i64> {
+    pub(super) fn check_pending(&mut self, net: &mut Outlet<'_>, now_ns: i64) -> Option<i64> {
         let dispatcher = &mut self.dispatcher;
         self.pending.retain(|pending| {
             let is_over = now_ns > pending.asked_ns + PENDING_SETUP_TIMEOUT_NS;
@@ -153,7 +154,7 @@ impl Endpoint {
     /// there. The silence timer restarts, so that the new peer can answer before the next lookup.
     pub(super) fn redirect(
         &mut self,
-        net: &mut NetOut,
+        net: &mut Outlet<'_>,
         destination: i64,
         control: SocketAddr,
         now_ns: i64,
@@ -168,9 +169,30 @@ impl Endpoint {
         self.announce(net, at, now_ns);
     }
 
+    /// Repeats what a destination may have failed to send to its control address, now that a link to
+    /// that address is up.
+    pub(super) fn on_linked(
+        &mut self,
+        net: &mut Outlet<'_>,
+        (socket, address): (Socket, SocketAddr),
+        now_ns: i64,
+    ) {
+        let control = Some(ReceiveControl::Explicit(address));
+        let mut all = self.destinations.list.iter();
+        let Some(at) = all.position(|one| one.socket == socket && one.control == control) else {
+            return;
+        };
+        self.announce(net, at, now_ns);
+        for (stream_id, session_id) in self.dispatcher.awaited() {
+            let request = self.setup_request(stream_id, session_id);
+            // A failed send is harmless, as in `ask_controls`.
+            let _ = net.send_copy(socket, request.frame(), Some(address));
+        }
+    }
+
     /// Announces this receiver to an explicit control address, with a status message that requests
     /// a SETUP. A sender with dynamic control mode then adds the receiver as a destination.
-    fn announce(&mut self, net: &mut NetOut, at: usize, now_ns: i64) {
+    fn announce(&mut self, net: &mut Outlet<'_>, at: usize, now_ns: i64) {
         let request = self.setup_request(0, 0);
         let destination = &mut self.destinations.list[at];
         if let Some(ReceiveControl::Explicit(address)) = destination.control {
@@ -289,7 +311,7 @@ impl Destinations {
     /// Queues a small frame on a destination's socket, and returns whether it was queued.
     pub(super) fn send(
         &self,
-        net: &mut NetOut,
+        net: &mut Outlet<'_>,
         destination: i64,
         frame: &[u8],
         to: SocketAddr,

@@ -14,6 +14,7 @@ use crate::{
     driver::{
         agenda::Next,
         delegates::{ReceiveEndpointId, ReceiverSeed, ReceiverSettings},
+        encryption::PeerId,
         image_state::{Gap, ReceiverImageState},
         network_counters::ReceiverSystem,
     },
@@ -84,6 +85,9 @@ impl Image {
         let join = seed.state.high_water_mark();
         let mut connections = Connections::default();
         connections.record_activity(seed.destination, seed.control, now_ns);
+        if let Some(peer) = seed.peer {
+            connections.admit(seed.destination, peer);
+        }
         let status = log.status_writer();
         status.set_active_transport_count(1);
         Ok(Self {
@@ -121,6 +125,12 @@ impl Image {
 
     pub(super) fn is_end_of_stream(&self) -> bool {
         self.is_end_of_stream
+    }
+
+    /// Returns whether the image takes a frame that has arrived on `destination`. `peer` is `None`
+    /// for a plain frame, which the channel has allowed already.
+    pub(super) fn admits(&mut self, destination: i64, peer: Option<PeerId>) -> bool {
+        peer.is_none_or(|peer| self.connections.admit(destination, peer))
     }
 
     /// Records activity from a source that has repeated its SETUP.

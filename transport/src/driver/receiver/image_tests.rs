@@ -16,6 +16,7 @@ use super::{
 use crate::{
     driver::{
         delegates::{ReceiveEndpointId, ReceiverSeed, ReceiverSettings},
+        encryption::Outlet,
         image_state::{ConductorImageState, Gap, WindowUpdate, image_state},
         network_counters::ReceiverSystem,
     },
@@ -73,6 +74,7 @@ pub(super) fn seed(
         naks_sent: words.word64(8).unwrap(),
         destination: FIRST,
         control: source(FIRST),
+        peer: None,
         settings: ReceiverSettings {
             reliable,
             is_group: false,
@@ -107,7 +109,7 @@ impl Fixture {
         let mut endpoint = Endpoint::new(ReceiveEndpointId(1), 99, None);
         for destination in [FIRST, SECOND] {
             let destination = Destination::new(destination, held_io.socket(), None, 0);
-            endpoint.add_destination(&mut held_io.net, destination, 0);
+            endpoint.add_destination(&mut Outlet::new(&mut held_io.net, None), destination, 0);
         }
         Self {
             socket: held_io.socket(),
@@ -140,7 +142,7 @@ impl Fixture {
     /// Runs one duty cycle, and returns the frames sent with their addresses.
     pub(super) fn turn(&mut self, now_ns: i64) -> Vec<(Vec<u8>, SocketAddr)> {
         let mut control_sender = ControlSender {
-            net: &mut self.held_io.net,
+            net: Outlet::new(&mut self.held_io.net, None),
             destinations: &self.endpoint.destinations,
             receiver_id: self.endpoint.receiver_id,
             group_tag: None,

@@ -8,7 +8,8 @@
 //!   conductor ─window, gap (seqlocks)─► image ─► SM, NAK
 //! ```
 //!
-//! Read [`dispatcher`] first, then [`image`]. [`commands`] handles the conductor's commands.
+//! Read [`dispatcher`] first, then [`image`]. [`frames`] handles incoming frames, and
+//! [`commands`] the conductor's commands.
 //! [`loss`] and [`rebuild`] run on the conductor, but are kept here because they work on the same
 //! image. In each duty cycle the conductor scans the image (`rebuild.scan`), passes any gap to the
 //! loss detector (`loss.on_scan`), and computes the position and window to advertise to the sender
@@ -21,6 +22,7 @@ pub(crate) mod congestion;
 mod connections;
 mod dispatcher;
 mod endpoint;
+mod frames;
 mod image;
 #[cfg(test)]
 mod image_tests;
@@ -30,41 +32,31 @@ mod joined_tests;
 pub(crate) mod loss;
 pub(crate) mod rebuild;
 pub(crate) mod repairs;
+mod source;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    net::SocketAddr,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use taranis_runtime::{
     agent::{Agent, Fault, WorkStatus},
     cycle::Cycle,
     idmap::IdMap,
-    io::{Completion, Datagram, NetOut, Outcome, Run, Socket, Ticket},
+    io::{Completion, Outcome, Socket, Ticket},
     scheduler::Probe,
 };
 
-use self::{
-    connections::ControlSender,
-    dispatcher::{OnData, OnSetup},
-    endpoint::Endpoint,
-    image::{Image, ReceiveOutcome},
-};
+use self::{connections::ControlSender, endpoint::Endpoint, image::Image};
 use super::{
     agenda::{Agenda, Next},
-    delegates::{FromReceiver, ImageRequest, Queues, ReceiveEndpointId, ToReceiver},
+    delegates::{FromReceiver, Queues, ReceiveEndpointId, ToReceiver},
+    encryption::{Links, Outlet},
     network_counters::ReceiverSystem,
     notifications::Notifications,
     send_failures::SendFailures,
     silence::IntervalTimer,
     stall::StallTracker,
     tap::Tap,
-    timestamps::ReceiveStamps,
 };
-use crate::frame::{DataDatagram, Frame, Rttm, Setup};
 
-/// The receiver id that addresses an RTTM frame to all receivers.
-const ANY_RECEIVER: i64 = 0;
 /// The time after which a receiver that has no timeout pending runs again. With the rounding to a
 /// tick, this stays below the cycle time of 100 ms that counts as a stall by default.
 const IDLE_NS: i64 = 50_000_000;
@@ -91,6 +83,9 @@ pub struct Receiver {
     stall: StallTracker,
     rounds: IntervalTimer,
     pub(super) tap: Tap,
+    /// The agent's encryption, if the driver has it, and the buffer into which it opens datagrams.
+    pub(super) links: Option<Box<Links>>,
+    pub(super) opened: Vec<u8>,
     pub(super) arrivals: Option<crate::cnc::arrivals::ArrivalJournal>,
 }
 
@@ -129,6 +124,8 @@ impl Receiver {
             stall,
             rounds,
             tap: Tap::default(),
+            links: None,
+            opened: Vec::new(),
             arrivals: None,
         }
     }
@@ -138,7 +135,14 @@ impl Receiver {
     }
 
     fn take_completions(&mut self, cycle: &mut Cycle<'_>) {
-        for Completion { ticket, outcome } in cycle.mail.take_completions() {
+        for Completion {
+            ticket,
+            mut outcome,
+        } in cycle.mail.take_completions()
+        {
+            if let Some(links) = &mut self.links {
+                links.on_completion(ticket, &mut outcome);
+            }
             if let Outcome::Failed(failure) = outcome {
                 self.system.short_sends.increment();
                 if let Some(text) = self.failures.report(failure, cycle.now.mono_ns) {
@@ -170,186 +174,20 @@ impl Receiver {
         });
     }
 
-    fn receive(&mut self, cycle: &mut Cycle<'_>) -> usize {
-        let now_ns = cycle.now.mono_ns;
-        let mut bytes = 0;
-        let mut received = 0;
-        let mut stamped = self.stamped.take();
-        for (mut run, arrived_ns) in cycle.mail.timed_runs() {
-            if let Some(scratch) = &mut stamped
-                && let Some(stamps) = self.stamps_of(run.socket)
-            {
-                run = stamps.stamped((run, arrived_ns), scratch, cycle.now.epoch_ns);
-            }
-            bytes += run.bytes.len();
-            let mut left = Some(run);
-            while let Some(run) = left {
-                let taken = match self.tap.pass(run) {
-                    Some(passed) => self.receive_first(&passed, cycle.net, now_ns),
-                    None => run.first().bytes.len(),
-                };
-                received += 1;
-                left = run.behind(taken);
-            }
-        }
-        self.stamped = stamped;
-        self.system.bytes_received.add(bytes as i64);
-        received
-    }
-
-    fn stamps_of(&self, socket: Socket) -> Option<ReceiveStamps> {
-        self.endpoints.get(self.by_socket.get(&socket)?.0)?.stamps
-    }
-
-    /// Processes the first datagram of a coalesced run, together with any that continue it in the
-    /// term. Returns the number of bytes consumed.
-    fn receive_first(&mut self, run: &Run<'_>, net: &mut NetOut, now_ns: i64) -> usize {
-        let datagram = run.first();
-        let taken = match Frame::decode(datagram.bytes) {
-            Ok(Frame::Data(data)) => self.on_data(&data, run, net, now_ns),
-            Ok(Frame::Setup(setup)) => self.on_setup(&setup, &datagram, now_ns),
-            Ok(Frame::Rttm(rttm)) => {
-                self.on_rttm(&rttm, &datagram, net, now_ns);
-                ReceiveOutcome::Taken
-            }
-            // As in Aeron, frames that are unsupported or not meant for a receiver are ignored.
-            Ok(_) => ReceiveOutcome::Taken,
-            Err(_) => ReceiveOutcome::Invalid,
+    /// Advances the encryption, and lets endpoints repeat what they could not send without a link.
+    fn poll_links(&mut self, cycle: &mut Cycle<'_>) -> usize {
+        let Some(links) = &mut self.links else {
+            return 0;
         };
-        match taken {
-            ReceiveOutcome::Joined(bytes) => bytes,
-            ReceiveOutcome::Taken => datagram.bytes.len(),
-            ReceiveOutcome::Invalid => {
-                self.system.invalid_packets.increment();
-                datagram.bytes.len()
+        let work = links.poll(cycle.net);
+        while let Some(route) = links.take_linked() {
+            let id = self.by_socket.get(&route.0);
+            if let Some(endpoint) = id.and_then(|id| self.endpoints.get_mut(id.0)) {
+                let net = &mut Outlet::new(cycle.net, Some(links));
+                endpoint.on_linked(net, route, cycle.now.mono_ns);
             }
         }
-    }
-
-    fn on_data(
-        &mut self,
-        data: &DataDatagram<'_>,
-        run: &Run<'_>,
-        net: &mut NetOut,
-        now_ns: i64,
-    ) -> ReceiveOutcome {
-        let found = endpoint_of(&mut self.endpoints, &self.by_socket, &run.first(), now_ns);
-        let Some((endpoint, source)) = found else {
-            return ReceiveOutcome::Taken;
-        };
-        let header = data.header();
-        let (stream_id, session_id) = (header.stream_id, header.session_id);
-        let is_end = header.flags & crate::frame::DataHeader::FLAG_EOS != 0;
-        match endpoint.dispatcher.on_data(stream_id, session_id, is_end) {
-            OnData::Drop => ReceiveOutcome::Taken,
-            OnData::ElicitSetup => {
-                let reply = (source.destination, source.reply);
-                endpoint.elicit_setup(net, (stream_id, session_id), reply, now_ns);
-                self.endpoint_agenda.wake(endpoint.id.0);
-                ReceiveOutcome::Taken
-            }
-            OnData::Insert(id) => match self.images.get_mut(id) {
-                Some(image) => {
-                    let source = (source.destination, source.control);
-                    image.receive(data, run, source, &self.system, now_ns)
-                }
-                None => ReceiveOutcome::Taken,
-            },
-        }
-    }
-
-    fn on_setup(&mut self, setup: &Setup, datagram: &Datagram<'_>, now_ns: i64) -> ReceiveOutcome {
-        if setup.check().is_err() {
-            return ReceiveOutcome::Invalid;
-        }
-        let found = endpoint_of(&mut self.endpoints, &self.by_socket, datagram, now_ns);
-        let Some((endpoint, source)) = found else {
-            return ReceiveOutcome::Taken;
-        };
-        match endpoint
-            .dispatcher
-            .on_setup(setup.stream_id, setup.session_id, self.session_limit)
-        {
-            OnSetup::Drop => {}
-            OnSetup::Refresh(id) => {
-                if let Some(image) = self.images.get_mut(id) {
-                    image.refresh(source.destination, source.control, now_ns);
-                    self.agenda.wake(id);
-                }
-            }
-            OnSetup::OverLimit => {
-                // This error repeats with each SETUP, so drop it while the conductor's queue is
-                // full.
-                if self.queues.outbox.has_room_for_more() {
-                    let stream_id = setup.stream_id;
-                    let text = format!("exceeded session limit, stream-id={stream_id}");
-                    self.queues.outbox.push(FromReceiver::Problem(text.into()));
-                }
-            }
-            OnSetup::Create if !self.queues.outbox.has_room_for_more() => {
-                // The conductor's queue is full. Do not buffer the request, because remote senders
-                // can invent any number of sessions. The next SETUP tries again.
-                endpoint
-                    .dispatcher
-                    .forget_init(setup.stream_id, setup.session_id);
-            }
-            OnSetup::Create => {
-                let found = endpoint.destinations.by_socket(datagram.socket);
-                if found.is_some_and(|one| one.is_group() && i32::from(one.ttl) < setup.ttl) {
-                    self.system.ttl_asymmetry.increment();
-                }
-                let request = ImageRequest {
-                    endpoint: endpoint.id,
-                    destination: source.destination,
-                    session_id: setup.session_id,
-                    stream_id: setup.stream_id,
-                    initial_term_id: setup.initial_term_id,
-                    active_term_id: setup.active_term_id,
-                    term_offset: setup.term_offset,
-                    term_length: setup.term_length,
-                    mtu: setup.mtu_length,
-                    group: setup.is_group(),
-                    wants_response: setup.wants_response(),
-                    control: source.control,
-                    source: datagram.from,
-                };
-                self.queues
-                    .outbox
-                    .send(FromReceiver::CreateImage(Box::new(request)));
-            }
-        }
-        ReceiveOutcome::Taken
-    }
-
-    /// Handles an RTTM frame, which is a sender's measurement request or the reply to this
-    /// receiver's request (03 §5.3).
-    fn on_rttm(&mut self, rttm: &Rttm, datagram: &Datagram<'_>, net: &mut NetOut, now_ns: i64) {
-        let found = endpoint_of(&mut self.endpoints, &self.by_socket, datagram, now_ns);
-        let Some((endpoint, source)) = found else {
-            return;
-        };
-        let is_meant = rttm.receiver_id == endpoint.receiver_id || rttm.receiver_id == ANY_RECEIVER;
-        let image = endpoint.dispatcher.image(rttm.stream_id, rttm.session_id);
-        let Some(image) = image.filter(|_| is_meant) else {
-            return;
-        };
-        if !rttm.wants_answer() {
-            if let Some(image) = self.images.get_mut(image) {
-                image.on_round_trip(rttm, now_ns);
-            }
-            return;
-        }
-        let answer = Rttm {
-            receiver_id: endpoint.receiver_id,
-            ..rttm.answer()
-        };
-        let mut frame = [0; Rttm::LENGTH];
-        if answer.encode(&mut frame).is_ok() {
-            // If the send queue is full, the reply is lost, as it could be on the network.
-            endpoint
-                .destinations
-                .send(net, source.destination, &frame, source.reply);
-        }
+        work
     }
 
     /// Sends the status messages and NAKs that are due. If the send queue fills up, the remaining
@@ -369,7 +207,7 @@ impl Receiver {
                     return Next::Rest;
                 };
                 let mut control_sender = ControlSender {
-                    net: cycle.net,
+                    net: Outlet::new(cycle.net, self.links.as_deref_mut()),
                     destinations: &endpoint.destinations,
                     receiver_id: endpoint.receiver_id,
                     group_tag: endpoint.group_tag,
@@ -395,7 +233,8 @@ impl Receiver {
                 let Some(endpoint) = self.endpoints.get_mut(id) else {
                     return Next::Gone;
                 };
-                let pending_ns = endpoint.check_pending(cycle.net, now_ns);
+                let net = &mut Outlet::new(cycle.net, self.links.as_deref_mut());
+                let pending_ns = endpoint.check_pending(net, now_ns);
                 let round_ns = round_ns.filter(|_| endpoint.destinations.has_named());
                 if round_ns.is_some()
                     && std::mem::replace(&mut endpoint.round_ns, round_ns) != round_ns
@@ -442,60 +281,46 @@ impl Agent for Receiver {
 
     fn has_work(&mut self, probe: Probe) -> bool {
         self.stall.measure(probe.now.mono_ns);
-        self.agenda.poll(probe) || self.queues.has_work() || self.endpoint_agenda.poll(probe)
+        self.agenda.poll(probe)
+            || self.queues.has_work()
+            || self.endpoint_agenda.poll(probe)
+            || self.links.as_ref().is_some_and(|links| links.has_work())
     }
 
     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         let now_ns = cycle.now.mono_ns;
         self.stall.measure(now_ns);
+        if let Some(links) = &mut self.links {
+            links.begin(now_ns);
+        }
         self.take_completions(cycle);
         let mut work = self.take_commands(cycle);
         work += self.receive(cycle);
+        work += self.poll_links(cycle);
         work += self.answer(cycle);
         self.check_endpoints(cycle);
         self.queues.outbox.flush();
-        self.tap.log(cycle);
+        match &mut self.links {
+            // The links have logged each frame in its plain form.
+            Some(links) => links.finish(cycle),
+            None => self.tap.log(cycle),
+        }
         self.request_wake_up(cycle);
         Ok(WorkStatus::Worked(work))
     }
 }
 
-/// The origin of a datagram, and the addresses for replies to it.
-#[derive(Clone, Copy, Debug)]
-struct Source {
-    /// The registration id of the destination on which the datagram arrived.
-    destination: i64,
-    /// The address for an image's control frames.
-    control: SocketAddr,
-    /// The address for other replies: the datagram's source, or the multicast control address.
-    reply: SocketAddr,
-}
-
-/// Returns the endpoint on which a datagram arrived and its origin, and records the activity.
-fn endpoint_of<'e>(
-    endpoints: &'e mut IdMap<Endpoint>,
-    by_socket: &BTreeMap<Socket, ReceiveEndpointId>,
-    datagram: &Datagram<'_>,
-    now_ns: i64,
-) -> Option<(&'e mut Endpoint, Source)> {
-    let endpoint = endpoints.get_mut(by_socket.get(&datagram.socket)?.0)?;
-    let destination = endpoint
-        .destinations
-        .record_activity(datagram.socket, now_ns)?;
-    let source = Source {
-        destination: destination.registration_id,
-        control: destination.control_for(datagram.from),
-        reply: destination.reply_to(datagram.from),
-    };
-    Some((endpoint, source))
-}
-
 #[cfg(test)]
 mod tests {
-    use taranis_runtime::{mem::Region, testing::held::HeldNet};
+    use std::net::SocketAddr;
+
+    use taranis_runtime::{io::Datagram, mem::Region, testing::held::HeldNet};
 
     use super::{endpoint::Destination, image_tests::seed, *};
-    use crate::driver::delegates::{QUEUE_CAPACITY, ReceiverSeed, queues};
+    use crate::{
+        driver::delegates::{QUEUE_CAPACITY, ReceiverSeed, queues},
+        frame::Setup,
+    };
 
     const STREAM: i32 = 7;
 
@@ -531,18 +356,22 @@ mod tests {
         let socket = held_io.socket();
         let mut endpoint = Endpoint::new(ReceiveEndpointId(1), 99, None);
         endpoint.dispatcher.add(STREAM, None);
-        endpoint.add_destination(&mut held_io.net, Destination::new(1, socket, None, 0), 0);
+        let net = &mut Outlet::new(&mut held_io.net, None);
+        endpoint.add_destination(net, Destination::new(1, socket, None, 0), 0);
         receiver.endpoints.insert(1, endpoint);
         receiver.by_socket.insert(socket, ReceiveEndpointId(1));
         (receiver, near, socket)
     }
 
-    fn datagram(socket: Socket) -> Datagram<'static> {
-        Datagram {
+    fn receive_setup(receiver: &mut Receiver, socket: Socket, session_id: i32) {
+        let datagram = Datagram {
             socket,
             from: SocketAddr::from(([10, 0, 0, 99], 20_000)),
             bytes: &[],
-        }
+        };
+        let mut held_io = HeldNet::new();
+        let net = Outlet::new(&mut held_io.net, None);
+        receiver.on_setup(&setup(session_id), &datagram, None, &net, 0);
     }
 
     /// A client can corrupt a log buffer before the receiver attaches to it. The receiver must
@@ -551,7 +380,7 @@ mod tests {
     fn a_session_whose_log_was_spoilt_may_be_set_up_again() {
         let (mut receiver, near, socket) = receiver();
         let is_asked = || matches!(near.inbox.try_recv(), Ok(FromReceiver::CreateImage(_)));
-        receiver.on_setup(&setup(5), &datagram(socket), 0);
+        receive_setup(&mut receiver, socket, 5);
         assert!(is_asked());
         let (_, seed) = seed(Region::heap(1 << 20), &Region::heap(16), true);
         let stream_id = STREAM;
@@ -561,7 +390,7 @@ mod tests {
             near.inbox.try_recv(),
             Ok(FromReceiver::Problem(_))
         ));
-        receiver.on_setup(&setup(5), &datagram(socket), 0);
+        receive_setup(&mut receiver, socket, 5);
         assert!(is_asked());
     }
 
@@ -570,26 +399,25 @@ mod tests {
     #[test]
     fn setups_are_forgotten_while_the_conductor_has_enough_to_read() {
         let (mut receiver, near, socket) = receiver();
-        let datagram = datagram(socket);
         // An unrelated event that is still buffered must not make the queue look full, which would
         // drop the SETUP.
         receiver
             .queues
             .outbox
             .push(FromReceiver::Problem("any".into()));
-        receiver.on_setup(&setup(-1), &datagram, 0);
+        receive_setup(&mut receiver, socket, -1);
         assert_eq!(near.inbox.try_iter().count(), 2);
 
         let count = 3 * QUEUE_CAPACITY;
         for session_id in 0..count as i32 {
-            receiver.on_setup(&setup(session_id), &datagram, 0);
+            receive_setup(&mut receiver, socket, session_id);
         }
         let mut asked = near.inbox.try_iter().count();
         receiver.queues.outbox.flush();
         asked += near.inbox.try_iter().count();
         assert_eq!(asked, QUEUE_CAPACITY + 1);
 
-        receiver.on_setup(&setup(count as i32 - 1), &datagram, 0);
+        receive_setup(&mut receiver, socket, count as i32 - 1);
         assert_eq!(near.inbox.try_iter().count(), 1);
     }
 }

@@ -23,6 +23,7 @@ use crate::{
             SendEndpointSeed, SendTarget, SenderCounters, SenderSeed, SenderSettings, ToSender,
             queues,
         },
+        encryption::{Binding, Outlet},
         network_counters::SenderSystem,
         silence::IntervalTimer,
         stall::StallTracker,
@@ -225,6 +226,7 @@ impl Bench {
             },
             group: false,
             destination_count: None,
+            protection: None,
         };
         let mut bench = Self {
             simulation,
@@ -304,6 +306,7 @@ fn publication(words: &Region) -> (Appender, SenderSeed) {
             naks_received: word(24),
             receivers: None,
         },
+        receiver: Binding::default(),
         settings: SenderSettings {
             role: Role::Plain,
             timestamp: None,
@@ -569,7 +572,7 @@ fn nobody_is_learned_who_listens_at_no_port() {
         endpoint.on_status_message(&status_message(receiver_id), from, 0);
     }
     let sent = endpoint.send_copy(
-        &mut held_io.net,
+        &mut Outlet::new(&mut held_io.net, None),
         &[0],
         super::endpoint::Audience::Everybody,
         0,

@@ -1,55 +1,114 @@
 //! The sender's handling of control frames from receivers, such as status messages and NAKs
 //! (spec 03 §2.7).
 
-use std::net::SocketAddr;
+use std::{mem, net::SocketAddr};
 
-use taranis_runtime::{cycle::Cycle, io::NetOut};
+use taranis_runtime::{cycle::Cycle, io::Datagram};
 
 use super::{Sender, endpoint::Audience};
 use crate::{
-    driver::delegates::{FromSender, PublicationError, Role, SendEndpointId},
+    driver::{
+        delegates::{FromSender, PublicationError, Role, SendEndpointId},
+        encryption::{Opened, Outlet, PeerId},
+    },
     frame::{ErrorFrame, Frame, Nak, ResponseSetup, Rttm, StatusMessage},
 };
 
 impl Sender {
     /// Processes the control frames from receivers, and returns the number of datagrams.
     pub(super) fn receive(&mut self, cycle: &mut Cycle<'_>) -> usize {
-        let now_ns = cycle.now.mono_ns;
+        if cycle.mail.is_empty() {
+            return 0;
+        }
+        let (mut links, mut scratch) = (self.links.take(), mem::take(&mut self.opened));
+        let mut net = Outlet::new(cycle.net, links.as_deref_mut());
         let mut received = 0;
-        for datagram in cycle.mail.datagrams() {
-            received += 1;
-            if self.tap.drops(datagram.bytes) {
-                continue;
-            }
-            let Some(&SendEndpointId(id)) = self.by_socket.get(&datagram.socket) else {
-                continue;
-            };
-            let handled = match Frame::decode(datagram.bytes) {
-                Ok(Frame::StatusMessage(message)) => {
-                    self.on_status_message(id, &message, datagram.from, now_ns)
+        for run in cycle.mail.runs() {
+            let mut left = Some(run);
+            while let Some(run) = left {
+                let (taken, opened) = net.open(run, &mut scratch);
+                left = run.behind(taken);
+                let Some(Opened { run, peer }) = opened else {
+                    received += 1;
+                    continue;
+                };
+                for datagram in run.datagrams() {
+                    received += 1;
+                    self.on_datagram(&datagram, peer, &mut net, cycle.now.mono_ns);
                 }
-                Ok(Frame::Nak(nak)) => self.on_nak(id, &nak, now_ns),
-                Ok(Frame::Error(error)) => {
-                    self.on_error(id, &error, datagram.from);
-                    true
-                }
-                Ok(Frame::Rttm(rttm)) => {
-                    self.on_rttm(id, &rttm, cycle.net, now_ns);
-                    true
-                }
-                Ok(Frame::ResponseSetup(setup)) => {
-                    self.on_response_setup(id, &setup);
-                    true
-                }
-                // As in Aeron, frames that are unsupported or not meant for a sender are ignored.
-                Ok(_) => true,
-                Err(_) => false,
-            };
-            if !handled {
-                self.system.invalid_packets.increment();
             }
         }
+        (self.links, self.opened) = (links, scratch);
         received
+    }
+
+    fn on_datagram(
+        &mut self,
+        datagram: &Datagram<'_>,
+        peer: Option<PeerId>,
+        net: &mut Outlet<'_>,
+        now_ns: i64,
+    ) {
+        if self.tap.drops(datagram.bytes) {
+            return;
+        }
+        let Some(&SendEndpointId(id)) = self.by_socket.get(&datagram.socket) else {
+            return;
+        };
+        let Ok(frame) = Frame::decode(datagram.bytes) else {
+            self.system.invalid_packets.increment();
+            return;
+        };
+        if peer.is_some_and(|peer| !self.admits(id, &frame, datagram.from, peer)) {
+            return net.count_wrong_peer();
+        }
+        let is_valid = match frame {
+            Frame::StatusMessage(message) => {
+                self.on_status_message(id, &message, datagram.from, now_ns)
+            }
+            Frame::Nak(nak) => self.on_nak(id, &nak, now_ns),
+            Frame::Error(error) => {
+                self.on_error(id, &error, datagram.from);
+                true
+            }
+            Frame::Rttm(rttm) => {
+                self.on_rttm(id, &rttm, net, now_ns);
+                true
+            }
+            Frame::ResponseSetup(setup) => {
+                self.on_response_setup(id, &setup);
+                true
+            }
+            // As in Aeron, frames that are unsupported or not meant for a sender are ignored.
+            _ => true,
+        };
+        if !is_valid {
+            self.system.invalid_packets.increment();
+        }
+    }
+
+    /// Returns whether the stream that a sealed frame names, if any, takes frames from `peer`.
+    fn admits(
+        &mut self,
+        endpoint_id: i64,
+        frame: &Frame<'_>,
+        from: SocketAddr,
+        peer: PeerId,
+    ) -> bool {
+        let (stream_id, session_id) = match frame {
+            Frame::StatusMessage(it) => (it.stream_id, it.session_id),
+            Frame::Nak(it) => (it.stream_id, it.session_id),
+            Frame::Error(it) => (it.stream_id, it.session_id),
+            Frame::Rttm(it) => (it.stream_id, it.session_id),
+            Frame::ResponseSetup(it) => (it.stream_id, it.session_id),
+            _ => return true,
+        };
+        let id = self
+            .index
+            .get(&(SendEndpointId(endpoint_id), stream_id, session_id));
+        let stream = id.and_then(|id| self.streams.get_mut(*id));
+        let both = stream.zip(self.endpoints.get(endpoint_id));
+        both.is_none_or(|(stream, endpoint)| stream.admits(endpoint, from, peer))
     }
 
     /// Handles a status message, and returns whether it is valid.
@@ -178,7 +237,7 @@ impl Sender {
 
     /// Answers a receiver's round-trip measurement. As in Aeron, the reply goes to the same
     /// addresses as the stream's data.
-    fn on_rttm(&mut self, endpoint_id: i64, rttm: &Rttm, net: &mut NetOut, now_ns: i64) {
+    fn on_rttm(&mut self, endpoint_id: i64, rttm: &Rttm, net: &mut Outlet<'_>, now_ns: i64) {
         let Some(endpoint) = self.endpoints.get_mut(endpoint_id) else {
             return;
         };

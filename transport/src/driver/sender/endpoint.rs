@@ -4,13 +4,14 @@
 use std::net::SocketAddr;
 
 use taranis_runtime::{
-    io::{Full, NetOut, Socket, Ticket, net::SENDS_PER_TURN},
+    io::{Full, Socket, Ticket, net::SENDS_PER_TURN},
     mem::{Span, Word64},
 };
 
 use crate::{
     driver::{
         delegates::{DESTINATIONS_MAX, SendEndpointId, SendTarget},
+        encryption::{Outlet, RUN_BYTES_MAX},
         silence::is_silent,
     },
     frame::{StatusMessage, limits::DESTINATION_TIMEOUT_NS},
@@ -23,6 +24,8 @@ pub(super) struct Endpoint {
     pub(super) socket: Socket,
     pub(super) group: bool,
     targets: Targets,
+    /// The maximum number of bytes of frames in one send of several datagrams.
+    run_bytes_max: i64,
     /// The number of publications that use the endpoint.
     pub(super) streams: usize,
     pub(super) is_closing: bool,
@@ -105,6 +108,7 @@ impl Endpoint {
             socket,
             group,
             targets,
+            run_bytes_max: i64::MAX,
             streams,
             is_closing,
         }
@@ -114,6 +118,21 @@ impl Endpoint {
     /// receiver signals end of stream.
     pub(super) fn is_unicast(&self) -> bool {
         matches!(self.targets, Targets::One { .. }) && !self.group
+    }
+
+    /// Returns whether `address` is the endpoint's single target.
+    pub(super) fn is_target(&self, address: SocketAddr) -> bool {
+        matches!(self.targets, Targets::One { address: own, .. } if own == address)
+    }
+
+    /// Shortens the endpoint's sends, so that they stay within the limit of UDP once sealed.
+    pub(super) fn leave_room_for_sealing(&mut self) {
+        self.run_bytes_max = RUN_BYTES_MAX;
+    }
+
+    /// Returns how much of `window` one send of datagrams of `mtu` bytes may take.
+    pub(super) fn run_window(&self, window: i64, mtu: i32) -> i64 {
+        window.min(self.run_bytes_max.max(mtu.into()))
     }
 
     /// Returns whether a single send reaches all receivers.
@@ -126,26 +145,26 @@ impl Endpoint {
     /// number of sends.
     pub(super) fn send(
         &mut self,
-        net: &mut NetOut,
+        net: &mut Outlet<'_>,
         (span, segment): (&Span, Option<u16>),
         audience: Audience,
         now_ns: i64,
         mut on_ticket: impl FnMut(Ticket),
     ) -> Result<usize, Full> {
         let socket = self.socket;
+        if let Targets::Many(destinations) = &self.targets {
+            net.reserve(socket, (span, segment), destinations.list.len())?;
+        }
         self.each(audience, now_ns, net.remaining(), |to| {
-            let sent = match segment {
-                Some(segment) => net.send_segments(socket, span.clone(), segment, to),
-                None => net.send(socket, span.clone(), to),
-            };
-            sent.map(&mut on_ticket)
+            let ticket = net.send_run(socket, (span, segment), to)?;
+            Ok(ticket.map(&mut on_ticket).is_some())
         })
     }
 
     /// Queues a copy of a small frame for every recipient.
     pub(super) fn send_copy(
         &mut self,
-        net: &mut NetOut,
+        net: &mut Outlet<'_>,
         frame: &[u8],
         audience: Audience,
         now_ns: i64,
@@ -153,30 +172,29 @@ impl Endpoint {
     ) -> Result<usize, Full> {
         let socket = self.socket;
         self.each(audience, now_ns, net.remaining(), |to| {
-            net.send_copy(socket, frame, to).map(&mut on_ticket)
+            let ticket = net.send_copy(socket, frame, to)?;
+            Ok(ticket.map(&mut on_ticket).is_some())
         })
     }
 
     /// Calls `send` for every recipient, or for none if the send queue lacks room for all of them.
+    /// `send` returns whether it has queued a send, which it does not for a recipient without a link.
     fn each(
         &mut self,
         audience: Audience,
         now_ns: i64,
         room: usize,
-        mut send: impl FnMut(Option<SocketAddr>) -> Result<(), Full>,
+        mut send: impl FnMut(Option<SocketAddr>) -> Result<bool, Full>,
     ) -> Result<usize, Full> {
         match audience {
             Audience::Everybody => {}
             Audience::Nobody => return Ok(0),
-            Audience::Only(address) => return send(Some(address)).map(|()| 1),
+            Audience::Only(address) => return send(Some(address)).map(usize::from),
         }
         match &mut self.targets {
             Targets::One {
                 address, connected, ..
-            } => {
-                send((!*connected).then_some(*address))?;
-                Ok(1)
-            }
+            } => send((!*connected).then_some(*address)).map(usize::from),
             Targets::Many(destinations) => {
                 destinations.expire(now_ns);
                 if room < destinations.list.len() {
@@ -187,8 +205,7 @@ impl Endpoint {
                 }
                 let mut sends = 0;
                 for address in destinations.in_rotation() {
-                    send(Some(address))?;
-                    sends += 1;
+                    sends += usize::from(send(Some(address))?);
                 }
                 Ok(sends)
             }

@@ -41,6 +41,7 @@ use self::{
 use super::{
     agenda::{Agenda, Next},
     delegates::{FromSender, Queues, SendEndpointId, SendEndpointSeed, SenderSeed, ToSender},
+    encryption::{Links, Outlet},
     network_counters::SenderSystem,
     notifications::Notifications,
     send_failures::SendFailures,
@@ -83,6 +84,9 @@ pub struct Sender {
     /// The interval between the heartbeats of an idle stream.
     pub(super) idle_heartbeat_ns: i64,
     pub(super) tap: Tap,
+    /// The agent's encryption, if the driver has it, and the buffer into which it opens datagrams.
+    pub(super) links: Option<Box<Links>>,
+    pub(super) opened: Vec<u8>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -118,6 +122,8 @@ impl Sender {
             rounds,
             idle_heartbeat_ns: HEARTBEAT_INTERVAL_NS,
             tap: Tap::default(),
+            links: None,
+            opened: Vec::new(),
         }
     }
 
@@ -131,7 +137,14 @@ impl Sender {
     }
 
     fn take_completions(&mut self, cycle: &mut Cycle<'_>) {
-        for Completion { ticket, outcome } in cycle.mail.take_completions() {
+        for Completion {
+            ticket,
+            mut outcome,
+        } in cycle.mail.take_completions()
+        {
+            if let Some(links) = &mut self.links {
+                links.on_completion(ticket, &mut outcome);
+            }
             if let Outcome::Failed(failure) = outcome {
                 self.system.short_sends.increment();
                 if let Some(text) = self.failures.report(failure, cycle.now.mono_ns) {
@@ -249,11 +262,16 @@ impl Sender {
     }
 
     fn add_endpoint(&mut self, seed: SendEndpointSeed, cycle: &mut Cycle<'_>) {
+        let addresses = Links::addresses(&seed.socket);
         match cycle.net.adopt(seed.socket, Interest::Receive) {
             Ok(socket) => {
                 let ids = (seed.id, socket);
                 let (group, count) = (seed.group, seed.destination_count);
-                let endpoint = Endpoint::new(ids, seed.target, group, count, cycle.now.mono_ns);
+                let mut endpoint = Endpoint::new(ids, seed.target, group, count, cycle.now.mono_ns);
+                if let Some((links, protection)) = self.links.as_mut().zip(seed.protection) {
+                    links.add_socket(socket, protection, addresses);
+                    endpoint.leave_room_for_sealing();
+                }
                 self.endpoints.insert(seed.id.0, endpoint);
                 self.by_socket.insert(socket, seed.id);
             }
@@ -308,6 +326,28 @@ impl Sender {
         }
     }
 
+    /// Advances the encryption, and lets streams repeat what they could not send without a link.
+    fn poll_links(&mut self, cycle: &mut Cycle<'_>) -> usize {
+        let Some(links) = &mut self.links else {
+            return 0;
+        };
+        let work = links.poll(cycle.net);
+        while let Some((socket, address)) = links.take_linked() {
+            let Some(&endpoint) = self.by_socket.get(&socket) else {
+                continue;
+            };
+            let all = (endpoint, i32::MIN, i32::MIN)..=(endpoint, i32::MAX, i32::MAX);
+            for (_, &id) in self.index.range(all) {
+                if let Some(stream) = self.streams.get_mut(id)
+                    && stream.on_linked(address, cycle.now.mono_ns)
+                {
+                    self.agenda.wake(id);
+                }
+            }
+        }
+        work
+    }
+
     /// Visits the streams that may have something to send, and returns the number of sends queued.
     /// If the send queue fills up, the remaining streams come first in the next duty cycle.
     fn send(&mut self, net: &mut NetOut, wake: &mut Wake, probe: Probe) -> usize {
@@ -335,7 +375,7 @@ impl Sender {
                     self.sends_in_flight.insert(key(ticket), in_flight);
                 };
                 let mut out = StreamOutput {
-                    net,
+                    net: Outlet::new(net, self.links.as_deref_mut()).bound_to(stream.receiver()),
                     flights: &mut track,
                     system: &self.system,
                     epoch_ns: now.epoch_ns,
@@ -370,6 +410,7 @@ impl Sender {
             index,
             queues,
             closing,
+            links,
             ..
         } = self;
         streams.retain(|id, stream| {
@@ -389,6 +430,9 @@ impl Sender {
             let is_over = endpoint.is_closing && endpoint.streams == 0;
             if is_over {
                 by_socket.remove(&endpoint.socket);
+                if let Some(links) = links {
+                    links.remove_socket(endpoint.socket);
+                }
                 closing.push((cycle.net.release(endpoint.socket), endpoint.id));
             }
             !is_over
@@ -413,22 +457,32 @@ impl Agent for Sender {
 
     fn has_work(&mut self, probe: Probe) -> bool {
         self.stall.measure(probe.now.mono_ns);
-        self.agenda.poll(probe) || self.queues.has_work()
+        self.agenda.poll(probe)
+            || self.queues.has_work()
+            || self.links.as_ref().is_some_and(|links| links.has_work())
     }
 
     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         let (now_ns, probe) = (cycle.now.mono_ns, cycle.probe());
         self.stall.measure(now_ns);
+        if let Some(links) = &mut self.links {
+            links.begin(now_ns);
+        }
         self.take_completions(cycle);
         let mut work = self.take_commands(cycle);
         work += self.receive(cycle);
+        work += self.poll_links(cycle);
         work += self.send(cycle.net, cycle.wake, probe);
         if self.has_removals {
             self.release(cycle);
         }
         self.report_silence(now_ns);
         self.queues.outbox.flush();
-        self.tap.log(cycle);
+        match &mut self.links {
+            // The links have logged each frame in its plain form.
+            Some(links) => links.finish(cycle),
+            None => self.tap.log(cycle),
+        }
         cycle.wake.tick(cycle.now);
         Ok(WorkStatus::Worked(work))
     }

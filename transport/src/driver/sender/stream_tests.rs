@@ -20,6 +20,7 @@ use crate::{
             FlowControlSettings, Role, SendEndpointId, SendTarget, SenderCounters, SenderSeed,
             SenderSettings,
         },
+        encryption::{Binding, Outlet},
         network_counters::SenderSystem,
         stream_state::{ConductorState, stream_state},
     },
@@ -120,6 +121,7 @@ impl Fixture {
                 receivers: None,
             },
             settings,
+            receiver: Binding::default(),
         };
         let mut held_io = HeldNet::new();
         let ids = (SendEndpointId(1), held_io.socket());
@@ -141,7 +143,7 @@ impl Fixture {
         let sends_in_flight = &mut self.sends_in_flight;
         let mut out = StreamOutput {
             epoch_ns: 0,
-            net: &mut self.held_io.net,
+            net: Outlet::new(&mut self.held_io.net, None),
             flights: &mut |ticket: Ticket, _, flight| {
                 sends_in_flight.insert(ticket.to_bits().cast_signed(), flight);
             },

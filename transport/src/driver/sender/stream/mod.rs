@@ -1,11 +1,13 @@
 //! The sender's state and duty cycle for one network publication (spec 03 §2.2–§2.8).
 
+mod output;
 mod resend;
 mod rest;
 mod tail_probe;
 
-use taranis_runtime::io::{Full, NetOut, Ticket};
+use taranis_runtime::io::Full;
 
+pub(super) use self::output::StreamOutput;
 use self::tail_probe::TailProbe;
 use super::{
     endpoint::{Audience, Endpoint},
@@ -17,6 +19,7 @@ use super::{
 use crate::{
     driver::{
         delegates::{Role, SendEndpointId, SenderCounters, SenderSeed, SenderSettings},
+        encryption::Binding,
         event_log::{EventLog, StreamLog},
         flow::FlowControl,
         network_counters::SenderSystem,
@@ -50,6 +53,8 @@ pub(super) struct Stream {
     pub(super) session_id: i32,
     pub(super) stream_id: i32,
     pub(super) audience: Audience,
+    /// The peer that receives a unicast or response publication. See [`Self::receiver`].
+    binding: Binding,
     scanner: Scanner,
     tails: Tails,
     notice: AppendNotice,
@@ -124,6 +129,7 @@ impl Stream {
                 Role::Responses => Audience::Nobody,
                 Role::Plain | Role::Requests { .. } => Audience::Everybody,
             },
+            binding: seed.receiver,
             mtu: constants.mtu,
             initial_term_id: constants.initial_term_id,
             scanner: log.scanner(),
@@ -352,6 +358,7 @@ impl Stream {
                 self.note_limit(true, out.system);
                 break;
             }
+            let window = endpoint.run_window(window, self.mtu);
             let run = match run::cut(&self.scanner, self.next, window, (self.mtu, i32::MAX)) {
                 RunScan::Run(run) => run,
                 RunScan::TooLong => {
@@ -401,7 +408,7 @@ impl Stream {
         }
         let (id, flights) = (self.registration_id, &mut *out.flights);
         let sends = endpoint.send(
-            out.net,
+            &mut out.net,
             (&span, run.segment),
             self.audience,
             now_ns,
@@ -480,7 +487,7 @@ impl Stream {
         now_ns: i64,
     ) -> Result<(), Full> {
         let (id, flights) = (self.registration_id, &mut *out.flights);
-        let sends = endpoint.send_copy(out.net, frame, self.audience, now_ns, |ticket| {
+        let sends = endpoint.send_copy(&mut out.net, frame, self.audience, now_ns, |ticket| {
             flights(ticket, id, flight);
         })?;
         self.outstanding += sends;
@@ -587,14 +594,4 @@ impl Stream {
         self.show_receivers();
         was_live
     }
-}
-
-/// The outputs of a stream's duty cycle: the send queue, a callback that records in-flight sends,
-/// and the system counters.
-pub(super) struct StreamOutput<'a> {
-    pub(super) net: &'a mut NetOut,
-    pub(super) flights: &'a mut dyn FnMut(Ticket, i64, SendKind),
-    pub(super) system: &'a SenderSystem,
-    /// The wall-clock time, for send timestamps.
-    pub(super) epoch_ns: i64,
 }

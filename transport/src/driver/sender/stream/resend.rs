@@ -88,7 +88,7 @@ impl Stream {
         let cut = if position < self.oldest() {
             RunScan::Nothing
         } else {
-            let window = due.range.end - position;
+            let window = endpoint.run_window(due.range.end - position, self.mtu);
             run::cut(&self.scanner, position, window, (self.mtu, left))
         };
         let RunScan::Run(run) = cut else {

@@ -1,14 +1,18 @@
-//! Decides when the sender must visit a network publication again.
+//! Decides when the sender must visit a network publication again, and for which peer.
+
+use std::net::SocketAddr;
 
 use taranis_runtime::io::Full;
 
-use super::{Stream, StreamOutput};
+use super::{GATHERING_NS, Stream, StreamOutput};
 use crate::{
     driver::{
         agenda::{Next, Watches},
-        sender::endpoint::Endpoint,
+        delegates::Role,
+        encryption::{Binding, PeerId},
+        sender::endpoint::{Audience, Endpoint},
     },
-    frame::limits::HEARTBEAT_INTERVAL_NS,
+    frame::limits::{HEARTBEAT_INTERVAL_NS, SETUP_INTERVAL_NS},
     log::Available,
 };
 
@@ -40,6 +44,53 @@ impl Stream {
         } else {
             Next::RestUntil(self.deadline_ns(now_ns))
         })
+    }
+
+    /// Makes a SETUP or a heartbeat due, because a link to `address` has come up and the last ones
+    /// may have been lost without it. Returns whether the stream is sent to that address.
+    pub(in crate::driver::sender) fn on_linked(
+        &mut self,
+        address: SocketAddr,
+        now_ns: i64,
+    ) -> bool {
+        if ![Audience::Everybody, Audience::Only(address)].contains(&self.audience) {
+            return false;
+        }
+        if self.wants_setup() {
+            self.last_setup_ns = now_ns - SETUP_INTERVAL_NS - 1;
+        }
+        // The receivers of a group can arrive only once their links are up.
+        if !self.was_connected && self.gathers_until_ns != i64::MIN {
+            self.gathers_until_ns = now_ns + GATHERING_NS;
+        }
+        self.last_sent_ns = now_ns - self.idle_heartbeat_ns - 1;
+        true
+    }
+
+    /// Returns the only peer that may receive the stream. A response publication keeps its peer for
+    /// good, and a unicast publication until its receiver has left or timed out.
+    pub(in crate::driver::sender) fn receiver(&self) -> Binding {
+        let holds = self.settings.role == Role::Responses || !self.receivers.is_empty();
+        Binding(self.binding.0.filter(|_| holds))
+    }
+
+    /// Returns whether the stream takes a control frame that `peer` has sealed at `from`.
+    pub(in crate::driver::sender) fn admits(
+        &mut self,
+        endpoint: &Endpoint,
+        from: SocketAddr,
+        peer: PeerId,
+    ) -> bool {
+        if self.settings.role != Role::Responses {
+            if !endpoint.is_unicast() {
+                return true;
+            }
+            self.binding = self.receiver();
+            if self.binding.0.is_none() && !endpoint.is_target(from) {
+                return false;
+            }
+        }
+        self.binding.admit(peer)
     }
 
     /// Returns whether the stream can send a frame now, or as soon as a publisher commits its

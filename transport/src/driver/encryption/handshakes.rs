@@ -1,0 +1,382 @@
+//! The course of an agent's handshakes: from a need for a link or a peer's message, through the
+//! worker and the check of the peer's key, to a link in the table (spec 03 §11.2).
+
+use std::sync::Arc;
+
+use chacha20::{ChaCha20Rng, rand_core::Rng as _};
+use taranis_runtime::{
+    config::Setting as _,
+    cycle::Cycle,
+    io::{NetOut, Socket},
+};
+
+use super::{
+    Route,
+    initiations::{Demand, Due, Initiations},
+    keys::encoded,
+    link::{Link, Suite},
+    reports::{Problem, Report, Reporter},
+    responses::{Responses, SourceLimits},
+    sockets::{Sockets, post, post_empty},
+    table::{Established, Table},
+    trust::Trust,
+    wire::{GREETING, Index, KEY, PROOF, Side},
+    worker::{Answer, Session, Step, Task, WorkerQueues},
+};
+
+/// The maximum number of the worker's answers that one duty cycle takes.
+const ANSWERS_PER_CYCLE: usize = 16;
+/// The number of routes with links beyond which strangers get no answer.
+const ROUTES_MAX: usize = 16_384;
+
+/// The state of an agent's encryption that its handshakes and its datagrams share.
+pub(super) struct Shared {
+    pub(super) sockets: Sockets,
+    pub(super) table: Table,
+    pub(super) reporter: Reporter,
+    /// The routes that have got a new link, until the agent has reacted.
+    pub(super) linked: Vec<Route>,
+    /// The time of the current duty cycle.
+    pub(super) now_ns: i64,
+}
+
+/// The handshakes of one agent.
+pub(super) struct Handshakes {
+    side: Side,
+    suite: Suite,
+    trust: Arc<Trust>,
+    worker: WorkerQueues,
+    rng: ChaCha20Rng,
+    initiations: Initiations,
+    responses: Responses,
+    sources: SourceLimits,
+}
+
+impl Handshakes {
+    pub(super) fn new(
+        side: Side,
+        suite: Suite,
+        trust: Arc<Trust>,
+        worker: WorkerQueues,
+        mut rng: ChaCha20Rng,
+    ) -> Self {
+        Self {
+            side,
+            suite,
+            trust,
+            worker,
+            initiations: Initiations::default(),
+            responses: Responses::default(),
+            sources: SourceLimits::new(rng.next_u64()),
+            rng,
+        }
+    }
+
+    pub(super) fn has_work(&self) -> bool {
+        self.worker.has_answer()
+    }
+
+    fn unused_index(&mut self, table: &Table) -> Index {
+        loop {
+            let [_, index @ ..] = self.rng.next_u32().to_le_bytes();
+            let index = Index(index);
+            let is_used = self.initiations.contains(index) || self.responses.contains(index);
+            if !is_used && !table.contains(index) && index != Index::NONE {
+                return index;
+            }
+        }
+    }
+
+    /// Starts a handshake on a route, unless one is under way.
+    pub(super) fn want(&mut self, shared: &Shared, route: Route, demand: Demand) {
+        if !self.initiations.want(route, demand, shared.now_ns) {
+            let index = self.unused_index(&shared.table);
+            self.initiations.begin(route, index, demand, shared.now_ns);
+            self.worker.submit(index, Task::Initiate(self.side), false);
+        }
+    }
+
+    /// Returns whether the source of a message may cause more curve arithmetic.
+    fn admits(&mut self, shared: &Shared, from: Route) -> bool {
+        let is_admitted = self.sources.admit(from.1.ip(), shared.now_ns);
+        if !is_admitted {
+            shared.reporter.counters.handshakes_dropped.fetch_add(1);
+        }
+        is_admitted
+    }
+
+    pub(super) fn on_first(
+        &mut self,
+        shared: &Shared,
+        net: &mut NetOut,
+        from: Route,
+        (initiator, side): (Index, Side),
+        body: &[u8; GREETING],
+    ) {
+        let counters = &shared.reporter.counters;
+        // Port 0 is never a valid reply address.
+        if side != self.side.opposite() || from.1.port() == 0 {
+            counters.forged.fetch_add(1);
+            return;
+        }
+        let greeting = (
+            from,
+            initiator,
+            std::array::from_fn::<_, KEY, _>(|at| body[at]),
+        );
+        if let Some(answer) = self.responses.answer(&greeting) {
+            if !answer.is_empty() {
+                post(net, from, answer);
+            }
+            return;
+        }
+        if !self.admits(shared, from) {
+            return;
+        }
+        let is_stranger = !shared.table.is_linked(from);
+        let is_full = is_stranger && shared.table.routes() >= ROUTES_MAX;
+        if is_full || !self.responses.make_room(is_stranger, shared.now_ns) {
+            counters.handshakes_dropped.fetch_add(1);
+            return;
+        }
+        let index = self.unused_index(&shared.table);
+        self.responses
+            .begin(index, greeting, is_stranger, shared.now_ns);
+        self.worker.submit(index, Task::Respond(*body), is_stranger);
+    }
+
+    pub(super) fn on_second(
+        &mut self,
+        shared: &Shared,
+        from: Route,
+        index: Index,
+        body: &[u8; GREETING],
+    ) {
+        if self.initiations.awaits_second(from.0, index)
+            && self.admits(shared, from)
+            && let Some(noise) = self.initiations.take_noise(index)
+        {
+            self.worker.submit(index, Task::Finish(noise, *body), false);
+        }
+    }
+
+    pub(super) fn on_third(
+        &mut self,
+        shared: &mut Shared,
+        net: &mut NetOut,
+        (from, index): (Route, Index),
+        body: &[u8; PROOF],
+    ) {
+        if let Some(link) = shared.table.get(from.0, index) {
+            // The initiator repeats message 3 if the confirmation was lost.
+            if link.third.as_ref() == Some(body) {
+                post_empty(net, link);
+            }
+        } else if self.responses.awaits_third(from.0, index)
+            && self.admits(shared, from)
+            && let Some(noise) = self.responses.take_noise(index)
+        {
+            self.worker.submit(index, Task::Accept(noise, *body), false);
+        }
+    }
+
+    /// Starts to send on a link, once the peer is known to have it.
+    pub(super) fn confirm(&mut self, shared: &mut Shared, route: Route, index: Index) {
+        let key = shared.table.get(route.0, index).map(|link| link.key);
+        if let Some(counts) = shared.table.confirm(index, shared.now_ns)
+            && let Some(identity) = key.and_then(|key| self.trust.identity(&key))
+            && let Some(socket) = shared.sockets.get(route.0)
+        {
+            let text = format!("{} {} {}", identity.name, socket.local, route.1);
+            shared.reporter.send(Report::Linked(text, counts));
+        }
+        self.initiations.on_linked(route, index);
+        shared.reporter.counters.handshakes.fetch_add(1);
+        shared.linked.push(route);
+    }
+
+    /// Takes the worker's answers and sends the messages that are due. Returns the work count.
+    pub(super) fn poll(&mut self, shared: &mut Shared, net: &mut NetOut) -> usize {
+        let mut work = 0;
+        while work < ANSWERS_PER_CYCLE
+            && let Some(answer) = self.worker.take_answer()
+        {
+            match answer {
+                Answer::Step(index, step) => self.on_step(shared, net, index, step),
+                Answer::NewTrust(trust) => self.on_new_trust(shared, trust),
+                Answer::NewKey => {
+                    // The handshakes that are under way use the old key.
+                    self.initiations.retain(|_| false);
+                    self.responses.retain(|_| false);
+                    shared.table.retain(|link| link.is_confirmed);
+                    shared.table.renew_all();
+                }
+            }
+            work += 1;
+        }
+        self.initiations.check(shared.now_ns, |route, due| {
+            let peer = route.1;
+            match due {
+                Due::Send(message) => return post(net, route, message),
+                Due::Unanswered => shared.reporter.report(
+                    Problem::Unanswered,
+                    peer,
+                    shared.now_ns,
+                    || {
+                        format!(
+                            "{peer} does not answer the encryption handshake; if a driver listens \
+                         there, set its encryption.mode to prefer or require"
+                        )
+                    },
+                ),
+                Due::Unconfirmed(index) => {
+                    shared.table.abandon(index);
+                    shared
+                        .reporter
+                        .report(Problem::Unconfirmed, peer, shared.now_ns, || {
+                            format!(
+                                "{peer} does not complete the encryption handshake; check that its \
+                             trust file and the peers of its channel include this driver"
+                            )
+                        });
+                }
+            }
+            true
+        });
+        work
+    }
+
+    fn on_step(&mut self, shared: &mut Shared, net: &mut NetOut, index: Index, step: Step) {
+        let now_ns = shared.now_ns;
+        match step {
+            Step::Initiated(noise, first) => {
+                self.initiations.on_first(index, noise, &first, now_ns)
+            }
+            Step::Responded(noise, second) => {
+                if let Some((route, answer)) = self.responses.on_second(index, noise, &second) {
+                    post(net, route, answer);
+                }
+            }
+            Step::Finished(session, remote, third) => {
+                let Some(route) = self.initiations.computing(index) else {
+                    return;
+                };
+                // Message 3 reveals this driver's key, so only a trusted responder gets it.
+                match self.establish(shared, (route, remote), session, None) {
+                    Some(link) => {
+                        shared.table.insert(index, link);
+                        self.initiations.on_third(index, remote, &third, now_ns);
+                    }
+                    None => self.initiations.on_refused(index, now_ns),
+                }
+            }
+            Step::Accepted(session, third) => {
+                let Some((route, remote)) = self.responses.computing(index) else {
+                    return;
+                };
+                match self.establish(shared, (route, remote), session, Some(third)) {
+                    Some(mut link) => {
+                        post_empty(net, &mut link);
+                        self.responses.remove(index);
+                        shared.table.insert(index, link);
+                        self.confirm(shared, route, index);
+                    }
+                    None => self.responses.on_refused(index),
+                }
+            }
+            Step::Forged(noise) => {
+                shared.reporter.counters.forged.fetch_add(1);
+                if self.responses.computing(index).is_some() {
+                    self.responses.on_forged(index, noise);
+                } else {
+                    self.initiations.on_forged(index, noise);
+                }
+            }
+            Step::Failed => {
+                shared.reporter.counters.forged.fetch_add(1);
+                self.initiations.on_refused(index, now_ns);
+                self.responses.on_refused(index);
+            }
+        }
+    }
+
+    /// Returns the link of a complete handshake, if the peer's key is trusted and the channel admits
+    /// the peer. Only a responder passes `third`.
+    fn establish(
+        &self,
+        shared: &mut Shared,
+        (route, remote): (Route, Index),
+        session: Session,
+        third: Option<[u8; PROOF]>,
+    ) -> Option<Established> {
+        let (reporter, now_ns) = (&mut shared.reporter, shared.now_ns);
+        let socket = shared.sockets.get(route.0)?;
+        let (address, local, peers) = (route.1, socket.local, &socket.protection.peers);
+        let Some(identity) = self.trust.identity(&session.key) else {
+            reporter.counters.refused_keys.fetch_add(1);
+            reporter.report(Problem::Untrusted, address, now_ns, || {
+                format!(
+                    "the driver at {address} is refused, because its key {} is not trusted; to \
+                     trust it, add its line from `taranis keys show` to encryption.trusted",
+                    encoded(&session.key)
+                )
+            });
+            return None;
+        };
+        if !identity.is_among(peers) {
+            reporter.counters.refused_keys.fetch_add(1);
+            reporter.report(Problem::NotAdmitted, address, now_ns, || {
+                format!(
+                    "the driver `{}` at {address} is refused, because the channel on {local} has \
+                     peers={}; to admit it, add its name or one of its groups to that list",
+                    identity.name,
+                    peers.show()
+                )
+            });
+            return None;
+        }
+        // The responder waits longer, so that both ends do not renew the link at once.
+        let renewal_ns = self.suite.renewal_ns;
+        Some(Established {
+            link: Link::new(&self.suite, remote, session.secrets),
+            route,
+            key: session.key,
+            peer: identity.id,
+            third,
+            is_confirmed: false,
+            active_ns: now_ns,
+            renew_ns: now_ns + renewal_ns + third.map_or(0, |_| renewal_ns / 10),
+        })
+    }
+
+    /// Ends the links whose key has been removed, has another name, or is no longer admitted.
+    fn on_new_trust(&mut self, shared: &mut Shared, trust: Arc<Trust>) {
+        shared.table.retain(|link| {
+            let both = trust
+                .identity(&link.key)
+                .zip(shared.sockets.get(link.route.0));
+            both.is_some_and(|(identity, socket)| {
+                identity.id == link.peer && identity.is_among(&socket.protection.peers)
+            })
+        });
+        shared.reporter.forget();
+        self.trust = trust;
+    }
+
+    pub(super) fn expire(&mut self, now_ns: i64) {
+        self.responses.expire(now_ns);
+    }
+
+    pub(super) fn remove_socket(&mut self, socket: Socket) {
+        self.initiations.retain(|route| route.0 != socket);
+        self.responses.retain(|route| route.0 != socket);
+    }
+
+    /// Ends a duty cycle: wakes the worker if it has new tasks, and requests the next duty cycle.
+    pub(super) fn finish(&mut self, cycle: &mut Cycle<'_>) {
+        self.worker.wake_worker(cycle);
+        if let Some(due_ns) = self.initiations.due_ns() {
+            cycle.wake.at(due_ns.max(cycle.now.mono_ns));
+        }
+    }
+}

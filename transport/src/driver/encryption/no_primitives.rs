@@ -1,0 +1,57 @@
+//! The counterpart of `primitives.rs` in a build without the feature `encryption`. No key can be
+//! loaded, so no value of these types ever exists.
+
+use std::convert::Infallible;
+
+use zeroize::Zeroizing;
+
+use super::{
+    settings::Cipher,
+    wire::{KEY, Nonce, TAG},
+};
+
+pub(super) fn public_key(_: &[u8; KEY]) -> Option<[u8; KEY]> {
+    None
+}
+
+pub(super) struct Secret(Infallible);
+
+pub(super) struct Noise(Infallible);
+
+impl Noise {
+    pub(super) fn start(_: bool, _: &[u8; KEY], _: Zeroizing<[u8; KEY]>) -> Option<Self> {
+        None
+    }
+
+    pub(super) fn write<const N: usize>(&mut self, _: &[u8]) -> Option<[u8; N]> {
+        match self.0 {}
+    }
+
+    pub(super) fn read<const N: usize>(&mut self, _: &[u8]) -> Option<[u8; N]> {
+        match self.0 {}
+    }
+
+    pub(super) fn finish(self) -> Option<([u8; KEY], Secret, Secret)> {
+        match self.0 {}
+    }
+}
+
+pub(super) struct EpochKey(Infallible);
+
+impl EpochKey {
+    pub(super) fn derive(_: Cipher, secret: &Secret, _: u32) -> Self {
+        match secret.0 {}
+    }
+
+    pub(super) fn nonce(&self, _: u32) -> Nonce {
+        match self.0 {}
+    }
+
+    pub(super) fn seal(&self, _: &Nonce, _: &[u8], _: &mut [u8]) -> [u8; TAG] {
+        match self.0 {}
+    }
+
+    pub(super) fn open(&self, _: &Nonce, _: &[u8], _: &mut [u8], _: &[u8; TAG]) -> bool {
+        match self.0 {}
+    }
+}

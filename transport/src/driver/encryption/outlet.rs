@@ -1,0 +1,131 @@
+//! The only way on which the sender and the receiver exchange frames with their sockets.
+
+use std::net::SocketAddr;
+
+use taranis_runtime::{
+    io::{Full, NetOut, Run, Socket, Ticket},
+    mem::Span,
+};
+
+use super::{
+    binding::{Binding, PeerId},
+    links::Links,
+};
+
+/// Received datagrams that hold plain Aeron frames.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Opened<'a> {
+    /// The datagrams. If they were sealed, their source is the address of the link's handshake.
+    pub(crate) run: Run<'a>,
+    /// The peer that sealed them, or `None` if they arrived plain on a channel that allows that.
+    pub(crate) peer: Option<PeerId>,
+}
+
+/// An agent's send queue, together with its links if the driver has encryption.
+///
+/// A send returns no ticket if the frames had to be sealed and there is no link for them yet. They
+/// then count as lost on the network.
+pub(crate) struct Outlet<'a> {
+    net: &'a mut NetOut,
+    links: Option<&'a mut Links>,
+    /// The only peer for which the frames that are sent now may be sealed.
+    recipient: Binding,
+}
+
+impl<'a> Outlet<'a> {
+    #[inline]
+    pub(crate) fn new(net: &'a mut NetOut, links: Option<&'a mut Links>) -> Self {
+        Self {
+            net,
+            links,
+            recipient: Binding::default(),
+        }
+    }
+
+    /// Returns an outlet that seals only for the peer to which a stream is bound.
+    #[inline]
+    pub(crate) fn bound_to(self, recipient: Binding) -> Self {
+        Self { recipient, ..self }
+    }
+
+    /// Returns how many more sends can be queued in this duty cycle.
+    #[inline]
+    pub(crate) fn remaining(&self) -> usize {
+        self.net.remaining()
+    }
+
+    /// Queues a copy of a small frame.
+    #[inline]
+    pub(crate) fn send_copy(
+        &mut self,
+        socket: Socket,
+        frame: &[u8],
+        to: Option<SocketAddr>,
+    ) -> Result<Option<Ticket>, Full> {
+        match &mut self.links {
+            None => self.net.send_copy(socket, frame, to).map(Some),
+            Some(links) => links.send_copy(self.net, frame, (socket, to), self.recipient),
+        }
+    }
+
+    /// Queues a datagram, or several of `segment` bytes each.
+    #[inline]
+    pub(crate) fn send_run(
+        &mut self,
+        socket: Socket,
+        run: (&Span, Option<u16>),
+        to: Option<SocketAddr>,
+    ) -> Result<Option<Ticket>, Full> {
+        match &mut self.links {
+            None => queue_run(self.net, run, (socket, to)).map(Some),
+            Some(links) => links.send_run(self.net, run, (socket, to), self.recipient),
+        }
+    }
+
+    /// Checks that there is memory to seal a run for `count` destinations.
+    #[inline]
+    pub(crate) fn reserve(
+        &mut self,
+        socket: Socket,
+        run: (&Span, Option<u16>),
+        count: usize,
+    ) -> Result<(), Full> {
+        match &mut self.links {
+            None => Ok(()),
+            Some(links) => links.reserve(socket, run, count),
+        }
+    }
+
+    /// Processes the first datagrams of a received run. Returns the number of bytes that it has
+    /// used up, and the frames in them, which may lie in `scratch`.
+    #[inline]
+    pub(crate) fn open<'r>(
+        &mut self,
+        run: Run<'r>,
+        scratch: &'r mut [u8],
+    ) -> (usize, Option<Opened<'r>>) {
+        match &mut self.links {
+            None => (run.bytes.len(), Some(Opened { run, peer: None })),
+            Some(links) => links.receive(self.net, run, scratch),
+        }
+    }
+
+    /// Counts a frame that a trusted peer has sent for a stream that is bound to another.
+    pub(crate) fn count_wrong_peer(&self) {
+        if let Some(links) = &self.links {
+            links.count_wrong_peer();
+        }
+    }
+}
+
+#[inline]
+pub(super) fn queue_run(
+    net: &mut NetOut,
+    (span, segment): (&Span, Option<u16>),
+    (socket, to): (Socket, Option<SocketAddr>),
+) -> Result<Ticket, Full> {
+    match segment {
+        Some(segment) => net.send_segments(socket, span.clone(), segment, to),
+        None => net.send(socket, span.clone(), to),
+    }
+}

@@ -1,0 +1,279 @@
+//! The only code that calls the cryptographic crates: the Noise handshake, the derivation of keys,
+//! and AES-256-GCM. A build without the feature `encryption` has `no_primitives.rs` instead.
+
+use aes_gcm::{AeadInOut as _, Aes256Gcm, KeyInit as _};
+use hkdf::Hkdf;
+use sha2::Sha256;
+use snow::{
+    Builder, HandshakeState,
+    params::{CipherChoice, DHChoice, HashChoice},
+    resolvers::{CryptoResolver, DefaultResolver},
+    types,
+};
+use zeroize::Zeroizing;
+
+use super::{
+    settings::Cipher,
+    wire::{KEY, Nonce, TAG},
+};
+
+const PROTOCOL: &str = "Noise_XX_25519_ChaChaPoly_SHA256";
+const PROLOGUE: &[u8] = b"taranis link 1";
+const KEY_LABEL: &[u8] = b"taranis key";
+
+/// Returns the public key of an X25519 private key.
+pub(super) fn public_key(private: &[u8; KEY]) -> Option<[u8; KEY]> {
+    let mut pair = DefaultResolver.resolve_dh(&DHChoice::Curve25519)?;
+    pair.set(private);
+    pair.pubkey().try_into().ok()
+}
+
+/// The secret from which the keys of one direction of a link are derived.
+pub(super) struct Secret(Zeroizing<[u8; 32]>);
+
+/// One side of a handshake. A message that fails to authenticate leaves it unchanged.
+pub(super) struct Noise(Box<HandshakeState>);
+
+impl Noise {
+    /// Starts a handshake with a static private key and a random ephemeral one.
+    pub(super) fn start(
+        is_initiator: bool,
+        private: &[u8; KEY],
+        ephemeral: Zeroizing<[u8; KEY]>,
+    ) -> Option<Self> {
+        let resolver = Box::new(Ephemeral(Some(ephemeral)));
+        let builder = Builder::with_resolver(PROTOCOL.parse().ok()?, resolver);
+        let builder = builder.prologue(PROLOGUE).ok()?;
+        let builder = builder.local_private_key(private).ok()?;
+        let state = match is_initiator {
+            true => builder.build_initiator(),
+            false => builder.build_responder(),
+        };
+        Some(Self(Box::new(state.ok()?)))
+    }
+
+    /// Returns the next message, which must be `N` bytes long.
+    pub(super) fn write<const N: usize>(&mut self, payload: &[u8]) -> Option<[u8; N]> {
+        let mut message = [0; N];
+        let length = self.0.write_message(payload, &mut message).ok()?;
+        (length == N).then_some(message)
+    }
+
+    /// Reads the next message, and returns its payload of `N` bytes.
+    pub(super) fn read<const N: usize>(&mut self, message: &[u8]) -> Option<[u8; N]> {
+        let mut payload = [0; N];
+        let length = self.0.read_message(message, &mut payload).ok()?;
+        (length == N).then_some(payload)
+    }
+
+    /// Returns the peer's static key, and the secrets for sending and for receiving.
+    pub(super) fn finish(mut self) -> Option<([u8; KEY], Secret, Secret)> {
+        let peer = self.0.get_remote_static()?.try_into().ok()?;
+        let (forth, back) = self.0.dangerously_get_raw_split();
+        let (forth, back) = (Secret(forth.into()), Secret(back.into()));
+        self.0
+            .is_handshake_finished()
+            .then(|| match self.0.is_initiator() {
+                true => (peer, forth, back),
+                false => (peer, back, forth),
+            })
+    }
+}
+
+/// The randomness of one handshake, which is its ephemeral key. It is handed out once.
+struct Ephemeral(Option<Zeroizing<[u8; KEY]>>);
+
+impl types::Random for Ephemeral {
+    fn try_fill_bytes(&mut self, into: &mut [u8]) -> Result<(), snow::Error> {
+        let key = self.0.take().filter(|_| into.len() == KEY);
+        into.copy_from_slice(&*key.ok_or(snow::Error::Rng)?);
+        Ok(())
+    }
+}
+
+impl CryptoResolver for Ephemeral {
+    fn resolve_rng(&self) -> Option<Box<dyn types::Random>> {
+        Some(Box::new(Self(self.0.clone())))
+    }
+
+    fn resolve_dh(&self, choice: &DHChoice) -> Option<Box<dyn types::Dh>> {
+        DefaultResolver.resolve_dh(choice)
+    }
+
+    fn resolve_hash(&self, choice: &HashChoice) -> Option<Box<dyn types::Hash>> {
+        DefaultResolver.resolve_hash(choice)
+    }
+
+    fn resolve_cipher(&self, choice: &CipherChoice) -> Option<Box<dyn types::Cipher>> {
+        DefaultResolver.resolve_cipher(choice)
+    }
+}
+
+/// The AES-256-GCM key and the IV of one epoch of one direction of a link.
+pub(super) struct EpochKey {
+    aes: Aes,
+    iv: Nonce,
+}
+
+#[expect(
+    clippy::large_enum_variant,
+    reason = "a change of keys must not allocate"
+)]
+enum Aes {
+    #[cfg(any(target_arch = "x86_64", target_arch = "aarch64"))]
+    Graviola(graviola::aead::AesGcm),
+    RustCrypto(Aes256Gcm),
+}
+
+impl EpochKey {
+    pub(super) fn derive(cipher: Cipher, secret: &Secret, epoch: u32) -> Self {
+        let mut material = Zeroizing::new([0; 44]);
+        Hkdf::<Sha256>::from_prk(&*secret.0)
+            .expect("a secret is as long as a hash")
+            .expand_multi_info(&[KEY_LABEL, &epoch.to_le_bytes()], &mut *material)
+            .expect("HKDF can produce 44 bytes");
+        let (key, iv) = material.split_at(32);
+        let aes = match cipher {
+            // Graviola panics on a processor that lacks the instructions that it needs.
+            #[cfg(any(target_arch = "x86_64", target_arch = "aarch64"))]
+            Cipher::Graviola if graviola::util::is_cpu_supported() => {
+                Aes::Graviola(graviola::aead::AesGcm::new(key))
+            }
+            _ => Aes::RustCrypto(Aes256Gcm::new_from_slice(key).expect("the key has 32 bytes")),
+        };
+        let iv = iv.try_into().expect("12 bytes follow the key");
+        Self { aes, iv }
+    }
+
+    pub(super) fn nonce(&self, counter: u32) -> Nonce {
+        let mut nonce = self.iv;
+        for (byte, other) in nonce[8..].iter_mut().zip(counter.to_be_bytes()) {
+            *byte ^= other;
+        }
+        nonce
+    }
+
+    /// Encrypts `body` in place, and returns the tag.
+    pub(super) fn seal(&self, nonce: &Nonce, header: &[u8], body: &mut [u8]) -> [u8; TAG] {
+        match &self.aes {
+            #[cfg(any(target_arch = "x86_64", target_arch = "aarch64"))]
+            Aes::Graviola(aes) => {
+                let mut tag = [0; TAG];
+                aes.encrypt(nonce, header, body, &mut tag);
+                tag
+            }
+            Aes::RustCrypto(aes) => aes
+                .encrypt_inout_detached(nonce.into(), header, body.into())
+                .expect("a datagram is far shorter than the limit of AES-GCM")
+                .into(),
+        }
+    }
+
+    /// Decrypts `body` in place, and returns whether it is authentic.
+    pub(super) fn open(
+        &self,
+        nonce: &Nonce,
+        header: &[u8],
+        body: &mut [u8],
+        tag: &[u8; TAG],
+    ) -> bool {
+        match &self.aes {
+            #[cfg(any(target_arch = "x86_64", target_arch = "aarch64"))]
+            Aes::Graviola(aes) => aes.decrypt(nonce, header, body, tag).is_ok(),
+            Aes::RustCrypto(aes) => aes
+                .decrypt_inout_detached(nonce.into(), header, body.into(), tag.into())
+                .is_ok(),
+        }
+    }
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::driver::encryption::wire::{GREETING, PROOF};
+
+    pub(in crate::driver::encryption) fn secret(byte: u8) -> Secret {
+        Secret([byte; 32].into())
+    }
+
+    fn hex(bytes: &[u8]) -> String {
+        bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+    }
+
+    #[test]
+    fn the_two_aes_crates_open_each_others_datagrams_of_every_length() {
+        let [fast, audited] =
+            [Cipher::Graviola, Cipher::RustCrypto].map(|it| EpochKey::derive(it, &secret(1), 3));
+        for length in (0..=1_500).chain([8_192, 65_472]) {
+            let plain: Vec<_> = (0..length).map(|at| (at * 7) as u8).collect();
+            let nonce = fast.nonce(length);
+            let (mut one, mut other) = (plain.clone(), plain.clone());
+            let tag = fast.seal(&nonce, b"header", &mut one);
+            assert_eq!(audited.seal(&nonce, b"header", &mut other), tag);
+            assert!(one == other, "{length}");
+            for key in [&fast, &audited] {
+                assert!(!key.open(&nonce, b"Header", &mut one.clone(), &tag));
+                let mut opened = one.clone();
+                assert!(key.open(&nonce, b"header", &mut opened, &tag) && opened == plain);
+            }
+        }
+    }
+
+    /// Runs a handshake with fixed keys. `disturb` sees each side before it reads message 2 or 3.
+    fn shake(mut disturb: impl FnMut(&mut Noise, &[u8])) -> [Noise; 2] {
+        let mut initiator = Noise::start(true, &[1; KEY], [2; KEY].into()).unwrap();
+        let mut responder = Noise::start(false, &[3; KEY], [4; KEY].into()).unwrap();
+        let first: [u8; GREETING] = initiator.write(&[0; GREETING - KEY]).unwrap();
+        assert_eq!(responder.read(&first), Some([0; GREETING - KEY]));
+        let second: [u8; GREETING] = responder.write(&[5, 6, 7, 0]).unwrap();
+        disturb(&mut initiator, &second);
+        assert_eq!(initiator.read(&second), Some([5, 6, 7, 0]));
+        let third: [u8; PROOF] = initiator.write(&[]).unwrap();
+        disturb(&mut responder, &third);
+        assert_eq!(responder.read(&third), Some([]));
+        [initiator, responder]
+    }
+
+    /// The expected bytes come from a separate implementation of spec 03 §11, on OpenSSL.
+    #[test]
+    fn a_handshake_with_known_keys_gives_a_known_datagram() {
+        let [initiator, responder] = shake(|_, _| {}).map(|it| it.finish().unwrap());
+        assert_eq!(Some(initiator.0), public_key(&[3; KEY]));
+        assert_eq!(Some(responder.0), public_key(&[1; KEY]));
+        assert!(*initiator.1.0 == *responder.2.0 && *initiator.2.0 == *responder.1.0);
+        assert!(*initiator.1.0 != *initiator.2.0);
+        let key = EpochKey::derive(Cipher::Graviola, &initiator.1, 2);
+        let mut body = *b"frames";
+        let header = [4, 3, 2, 1, 0x81, 5, 6, 7];
+        let tag = key.seal(&key.nonce(0x0102_0304), &header, &mut body);
+        assert_eq!(
+            hex(&body) + &hex(&tag),
+            "858ec21e855d3c364802b5afa7e417416757ac2a27ab"
+        );
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig {
+            cases: super::super::fuzz_config().cases / 8,
+            ..super::super::fuzz_config()
+        })]
+
+        #[test]
+        fn fuzz_an_altered_handshake_message_fails_and_changes_nothing(
+            at in 0..GREETING,
+            flipped in 1..=u8::MAX,
+        ) {
+            shake(|noise, message| {
+                let mut altered = message.to_vec();
+                altered[at % message.len()] ^= flipped;
+                let is_read = match message.len() {
+                    GREETING => noise.read::<4>(&altered).is_some(),
+                    _ => noise.read::<0>(&altered).is_some(),
+                };
+                assert!(!is_read);
+            });
+        }
+    }
+}

@@ -1,0 +1,126 @@
+//! The start of a driver's encryption: reading its keys and its entropy, and creating the links of
+//! its agents.
+
+use std::sync::Arc;
+
+use chacha20::{
+    ChaCha20Rng,
+    rand_core::{Rng as _, SeedableRng as _},
+};
+use crossbeam_channel::Sender;
+use taranis_runtime::{
+    config::{ConfigError, Nanos},
+    io::SecretSource,
+};
+use zeroize::Zeroizing;
+
+use super::{
+    SECOND,
+    audit::NonceAudit,
+    handshakes::Handshakes,
+    key_files::KeyFiles,
+    link::Suite,
+    links::Links,
+    pool::Pool,
+    reports::{Counters, Report, Reporter},
+    settings::{EncryptionMode, EncryptionSettings},
+    wire::Side,
+    worker::KeyWorker,
+};
+use crate::driver::{StartError, event_log::EventLog};
+
+/// A driver's keys and entropy, ready for
+/// [`MediaDriver::with_encryption`](crate::driver::MediaDriver::with_encryption).
+pub struct Encryption {
+    settings: EncryptionSettings,
+    files: KeyFiles,
+    suite: Suite,
+    rng: ChaCha20Rng,
+}
+
+impl Encryption {
+    /// Reads the key files, and the entropy from which all of the driver's secrets derive. Returns
+    /// `None` if the mode is off. This blocks, so call it at start-up, before the driver is created.
+    ///
+    /// # Errors
+    /// [`StartError::Settings`] if a file is missing or invalid, and [`StartError::Entropy`] if
+    /// `source` provides no random bytes.
+    pub fn load(
+        settings: EncryptionSettings,
+        source: Arc<dyn SecretSource>,
+    ) -> Result<Option<Self>, StartError> {
+        if settings.mode == EncryptionMode::Off {
+            return Ok(None);
+        }
+        let mut seed = Zeroizing::new([0; 32]);
+        source
+            .fill_random(&mut *seed)
+            .map_err(StartError::Entropy)?;
+        let files = KeyFiles::load(&settings, source).map_err(|refusals| {
+            StartError::Settings(
+                refusals
+                    .into_iter()
+                    .map(ConfigError::Contradiction)
+                    .collect(),
+            )
+        })?;
+        Ok(Some(Self {
+            suite: Suite::new(settings.cipher),
+            settings,
+            files,
+            rng: ChaCha20Rng::from_seed(*seed),
+        }))
+    }
+
+    /// Reports every nonce to `audit`, for simulations.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn audited(mut self, audit: &NonceAudit) -> Self {
+        self.suite.audit = Some(audit.sender());
+        self
+    }
+
+    /// Lowers the limits, so that a simulation reaches them: a key seals 2^`key_bits` datagrams,
+    /// and a link is renewed after 256 keys or after `renewal`. All peers need the same `key_bits`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_lower_limits(mut self, key_bits: u32, renewal: Nanos) -> Self {
+        self.suite.key_bits = key_bits.clamp(1, self.suite.key_bits);
+        self.suite.renewal_ns = renewal.0.clamp(0, self.suite.renewal_ns);
+        self
+    }
+
+    pub(in crate::driver) fn settings(&self) -> &EncryptionSettings {
+        &self.settings
+    }
+
+    /// Creates the worker, and the links of the sender and of the receiver. A link is forgotten
+    /// after `silence_ns`.
+    pub(in crate::driver) fn start(
+        mut self,
+        (counters, reports): (Counters, Sender<Report>),
+        events: &EventLog,
+        silence_ns: i64,
+    ) -> (KeyWorker, [Box<Links>; 2]) {
+        let mut fork = || {
+            let mut seed = Zeroizing::new([0; 32]);
+            self.rng.fill_bytes(&mut *seed);
+            ChaCha20Rng::from_seed(*seed)
+        };
+        let trust = self.files.trust().clone();
+        let refused_files = counters.refused_files.clone();
+        let mut worker = KeyWorker::new(self.files, fork(), reports.clone(), refused_files);
+        let links = [Side::Sender, Side::Receiver].map(|side| {
+            let (suite, queues) = (self.suite.clone(), worker.connect());
+            Box::new(Links::new(
+                Handshakes::new(side, suite, trust.clone(), queues, fork()),
+                Reporter::new(counters.clone(), reports.clone()),
+                Pool::new(side == Side::Sender),
+                events.clone(),
+                // A link must outlast the pauses between its keep-alives.
+                silence_ns.max(2 * SECOND),
+            ))
+        });
+        (worker, links)
+    }
+}

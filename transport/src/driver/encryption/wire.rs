@@ -1,0 +1,235 @@
+//! The formats of sealed datagrams and of handshake messages (spec 03 §11.1, §11.2).
+
+/// The length of the header: counter, kind and index.
+pub(super) const HEADER: usize = 8;
+/// The length of the authentication tag.
+pub(super) const TAG: usize = 16;
+/// The number of bytes by which a sealed datagram is longer than its frames.
+pub(super) const OVERHEAD: usize = HEADER + TAG;
+/// The largest MTU whose sealed datagrams fit into a UDP datagram.
+pub(crate) const MTU_MAX: i32 = 65_472;
+/// The number of bytes of frames that fit into one send, if it has the most datagrams possible.
+pub(crate) const RUN_BYTES_MAX: i64 = 65_507 - 64 * OVERHEAD as i64;
+
+/// The length of a public or private X25519 key.
+pub(super) const KEY: usize = 32;
+/// The length of handshake messages 1 and 2 without the header. They are equally long, so that the
+/// answer to a forged message 1 amplifies nothing.
+pub(super) const GREETING: usize = 2 * KEY + TAG + 4 + TAG;
+/// The length of handshake message 3 without the header.
+pub(super) const PROOF: usize = KEY + 2 * TAG;
+
+pub(super) type Nonce = [u8; 12];
+
+/// The 24-bit number by which the receiver of a datagram finds its link or handshake.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Index(pub(super) [u8; 3]);
+
+impl Index {
+    /// The index in the header of message 1.
+    pub(super) const NONE: Self = Self([0; 3]);
+
+    /// Returns the index as the key of an `IdMap`.
+    pub(super) fn id(self) -> i64 {
+        let [low, middle, high] = self.0;
+        u32::from_le_bytes([low, middle, high, 0]).into()
+    }
+}
+
+/// The kind of a datagram. It stands where Aeron's frames have their version, which is 0.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    Data = 0x81,
+    First = 0x83,
+    Second = 0x84,
+    Third = 0x85,
+    UnknownIndex = 0x86,
+}
+
+/// The agent that owns a socket.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Side {
+    Sender = 1,
+    Receiver = 2,
+}
+
+impl Side {
+    /// Returns the only side with which this one makes links.
+    pub(super) fn opposite(self) -> Self {
+        match self {
+            Self::Sender => Self::Receiver,
+            Self::Receiver => Self::Sender,
+        }
+    }
+}
+
+/// A received datagram whose length suits its kind. Nothing in it is authenticated yet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Message<'a> {
+    /// A datagram that has Aeron's version, and is therefore not sealed.
+    Plain,
+    Data(Sealed<'a>),
+    First {
+        initiator: Index,
+        side: Side,
+        body: &'a [u8; GREETING],
+    },
+    Second(Index, &'a [u8; GREETING]),
+    Third(Index, &'a [u8; PROOF]),
+    UnknownIndex(Index),
+}
+
+/// The parts of a sealed datagram.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Sealed<'a> {
+    pub(super) index: Index,
+    pub(super) counter: u32,
+    pub(super) header: &'a [u8; HEADER],
+    pub(super) body: &'a [u8],
+    pub(super) tag: &'a [u8; TAG],
+}
+
+impl<'a> Message<'a> {
+    /// Returns `None` if the datagram is malformed.
+    pub(super) fn parse(datagram: &'a [u8]) -> Option<Self> {
+        let (header, rest) = datagram.split_first_chunk::<HEADER>()?;
+        let [c0, c1, c2, c3, kind, index @ ..] = *header;
+        let (counter, index) = (u32::from_le_bytes([c0, c1, c2, c3]), Index(index));
+        let is = |expected: Kind| kind == expected as u8;
+        if kind == 0 {
+            Some(Self::Plain)
+        } else if is(Kind::Data) {
+            let (body, tag) = rest.split_last_chunk()?;
+            Some(Self::Data(Sealed {
+                index,
+                counter,
+                header,
+                body,
+                tag,
+            }))
+        } else if counter != 0 {
+            None
+        } else if is(Kind::First) && index == Index::NONE {
+            Self::first(rest.try_into().ok()?)
+        } else if is(Kind::Second) {
+            Some(Self::Second(index, rest.try_into().ok()?))
+        } else if is(Kind::Third) {
+            Some(Self::Third(index, rest.try_into().ok()?))
+        } else {
+            (is(Kind::UnknownIndex) && rest.is_empty()).then_some(Self::UnknownIndex(index))
+        }
+    }
+
+    fn first(body: &'a [u8; GREETING]) -> Option<Self> {
+        let payload = &body[KEY..];
+        let initiator = Index(*payload.first_chunk()?);
+        let mut sides = [Side::Sender, Side::Receiver].into_iter();
+        let side = sides.find(|side| *payload == first_payload(initiator, *side))?;
+        Some(Self::First {
+            initiator,
+            side,
+            body,
+        })
+    }
+}
+
+pub(super) fn header(counter: u32, kind: Kind, Index([i0, i1, i2]): Index) -> [u8; HEADER] {
+    let [c0, c1, c2, c3] = counter.to_le_bytes();
+    [c0, c1, c2, c3, kind as u8, i0, i1, i2]
+}
+
+/// Returns a handshake message as a datagram.
+pub(super) fn handshake(kind: Kind, index: Index, body: &[u8]) -> Vec<u8> {
+    [&header(0, kind, index)[..], body].concat()
+}
+
+/// Returns the Noise payload of message 1.
+pub(super) fn first_payload(initiator: Index, side: Side) -> [u8; GREETING - KEY] {
+    let mut payload = [0; GREETING - KEY];
+    payload[..3].copy_from_slice(&initiator.0);
+    payload[3] = side as u8;
+    payload
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    /// Returns the datagram that a message stands for.
+    fn encode(message: Message<'_>) -> Option<Vec<u8>> {
+        Some(match message {
+            Message::Plain => return None,
+            Message::Data(it) => [
+                &header(it.counter, Kind::Data, it.index)[..],
+                it.body,
+                it.tag,
+            ]
+            .concat(),
+            Message::First {
+                initiator,
+                side,
+                body,
+            } => {
+                let body = [&body[..KEY], &first_payload(initiator, side)].concat();
+                handshake(Kind::First, Index::NONE, &body)
+            }
+            Message::Second(index, body) => handshake(Kind::Second, index, body),
+            Message::Third(index, body) => handshake(Kind::Third, index, body),
+            Message::UnknownIndex(index) => handshake(Kind::UnknownIndex, index, &[]),
+        })
+    }
+
+    fn samples() -> [Vec<u8>; 5] {
+        let index = Index([1, 2, 3]);
+        let first = [&[7; KEY][..], &first_payload(index, Side::Receiver)].concat();
+        [
+            handshake(Kind::Data, index, &[7; TAG]),
+            handshake(Kind::First, Index::NONE, &first),
+            handshake(Kind::Second, index, &[7; GREETING]),
+            handshake(Kind::Third, index, &[7; PROOF]),
+            handshake(Kind::UnknownIndex, index, &[]),
+        ]
+    }
+
+    #[test]
+    fn every_kind_has_its_length_and_is_malformed_if_truncated() {
+        assert_eq!(samples().map(|it| it.len()), [24, 108, 108, 72, 8]);
+        assert_eq!(
+            header(258, Kind::Data, Index([4, 5, 6])),
+            [2, 1, 0, 0, 0x81, 4, 5, 6]
+        );
+        for sample in samples() {
+            assert_eq!(
+                Message::parse(&sample).and_then(encode),
+                Some(sample.clone())
+            );
+            for length in 0..sample.len() {
+                assert_eq!(Message::parse(&sample[..length]), None);
+            }
+        }
+    }
+
+    proptest! {
+        #![proptest_config(super::super::fuzz_config())]
+
+        #[test]
+        fn fuzz_a_datagram_is_malformed_or_has_one_meaning(
+            sample in 0..5_usize,
+            changes in prop::collection::vec((0..108_usize, any::<u8>()), 0..3),
+            length in prop::option::of(0..130_usize),
+        ) {
+            let mut bytes = samples()[sample].clone();
+            bytes.resize(length.unwrap_or(bytes.len()), 0);
+            for (at, value) in changes {
+                if let Some(byte) = bytes.get_mut(at) {
+                    *byte = value;
+                }
+            }
+            if let Some(encoded) = Message::parse(&bytes).and_then(encode) {
+                prop_assert_eq!(encoded, bytes);
+            }
+        }
+    }
+}

@@ -1,0 +1,41 @@
+//! The origin of a received datagram.
+
+use std::{collections::BTreeMap, net::SocketAddr};
+
+use taranis_runtime::{
+    idmap::IdMap,
+    io::{Datagram, Socket},
+};
+
+use super::endpoint::Endpoint;
+use crate::driver::delegates::ReceiveEndpointId;
+
+/// The origin of a datagram, and the addresses for replies to it.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Source {
+    /// The registration id of the destination on which the datagram arrived.
+    pub(super) destination: i64,
+    /// The address for an image's control frames.
+    pub(super) control: SocketAddr,
+    /// The address for other replies: the datagram's source, or the multicast control address.
+    pub(super) reply: SocketAddr,
+}
+
+/// Returns the endpoint on which a datagram arrived and its origin, and records the activity.
+pub(super) fn endpoint_of<'e>(
+    endpoints: &'e mut IdMap<Endpoint>,
+    by_socket: &BTreeMap<Socket, ReceiveEndpointId>,
+    datagram: &Datagram<'_>,
+    now_ns: i64,
+) -> Option<(&'e mut Endpoint, Source)> {
+    let endpoint = endpoints.get_mut(by_socket.get(&datagram.socket)?.0)?;
+    let destination = endpoint
+        .destinations
+        .record_activity(datagram.socket, now_ns)?;
+    let source = Source {
+        destination: destination.registration_id,
+        control: destination.control_for(datagram.from),
+        reply: destination.reply_to(datagram.from),
+    };
+    Some((endpoint, source))
+}

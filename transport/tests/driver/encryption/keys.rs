@@ -1,0 +1,109 @@
+//! Tests of the start with key files, and of changing them while the drivers run.
+
+use std::path::Path;
+
+use taranis_runtime::sim::{Settings, Simulation};
+use taranis_transport::{
+    counters::{SystemCounter, type_id},
+    driver::{
+        DriverSettings, MediaDriver, StartError,
+        encryption::{Encryption, EncryptionSettings},
+    },
+};
+
+use super::fixture::{FixedEntropy, KEY, Plan, TRUSTED, UNICAST, key_file, trust_file};
+use crate::world::{MS, SECOND};
+
+#[test]
+fn a_driver_does_not_start_with_bad_files_without_entropy_or_with_gossip() {
+    let mut simulation = Simulation::new(Settings::seeded(1));
+    let host = simulation.add_host("driver", &[[10, 0, 0, 1].into()]);
+    let mut place = simulation.place("driver", host);
+    let (settings, source) = (EncryptionSettings::new(KEY, TRUSTED), place.secrets());
+    let load = |source| Encryption::load(settings.clone(), source);
+    let mut write = |path, text: &str| {
+        simulation
+            .write_file(host, Path::new(path), text.as_bytes())
+            .unwrap();
+    };
+    write(KEY, &trust_file([(0, 0)]));
+    let refusal = load(source.clone()).err().unwrap().to_string();
+    let lines: Vec<_> = refusal.lines().collect();
+    assert!(lines[0].starts_with("encryption.key=`/key` is refused: line 1 is not a private key"));
+    assert!(lines[1].starts_with("encryption.trusted=`/trusted` is refused: No such file"));
+
+    write(KEY, &key_file(0, 0));
+    write(TRUSTED, "");
+    let without = load(std::sync::Arc::new(FixedEntropy(source.clone(), None)));
+    assert!(matches!(without, Err(StartError::Entropy(_))));
+
+    let gossip = DriverSettings {
+        resolver_name: Some("a".to_owned()),
+        resolver_interface: Some("0.0.0.0:8050".to_owned()),
+        ..DriverSettings::default()
+    };
+    let (names, seeds) = (place.name_source(), (place.now(), place.rng()));
+    let driver = MediaDriver::new(gossip, Path::new("/"), &*names, seeds, Box::new(|_| false));
+    let refusal = driver
+        .unwrap()
+        .with_encryption(load(source).unwrap().unwrap());
+    assert!(
+        refusal
+            .err()
+            .unwrap()
+            .to_string()
+            .contains("rules out name gossip")
+    );
+}
+
+#[test]
+fn both_keys_are_replaced_under_load_without_a_lost_datagram() {
+    let mut drivers = Plan::of(2).start();
+    let mut line = drivers.line((0, 1), UNICAST);
+    let both = trust_file([(0, 0), (1, 0), (0, 1), (1, 1)]);
+    (0..2).for_each(|driver| drivers.write(driver, TRUSTED, &both));
+    drivers.exchange_for_a_second(&mut line);
+    for driver in 0..2 {
+        assert_eq!(drivers.count(0, type_id::HANDSHAKES), 1 + driver as i64);
+        drivers.write(driver, KEY, &key_file(driver, 1));
+        drivers.exchange_for_a_second(&mut line);
+    }
+    (0..2).for_each(|driver| drivers.write(driver, TRUSTED, &trust_file([(0, 1), (1, 1)])));
+    drivers.exchange_for_a_second(&mut line);
+    assert_eq!(drivers.count(0, type_id::HANDSHAKES), 3);
+    assert_eq!(drivers.world.counter(1, SystemCounter::NakMessagesSent), 0);
+    assert_eq!([drivers.log(0), drivers.log(1)], [[], []]);
+}
+
+#[test]
+fn removing_a_line_ends_its_links_within_a_second_in_either_direction() {
+    for revoker in [0, 1] {
+        let mut drivers = Plan::of(2).start();
+        let mut line = drivers.line((0, 1), UNICAST);
+        drivers.write(revoker, TRUSTED, &trust_file([(revoker, 0)]));
+        drivers.world.run_for(SECOND);
+        let opened = [0, 1].map(|it| drivers.count(it, type_id::BYTES_DECRYPTED));
+        line.publication.offer(b"too late").unwrap();
+        drivers.world.run_for(500 * MS);
+        assert_eq!(
+            [0, 1].map(|it| drivers.count(it, type_id::BYTES_DECRYPTED)),
+            opened
+        );
+        assert_eq!(line.subscriptions[0].poll(1, |_| {}), 0);
+    }
+}
+
+#[test]
+fn a_file_that_becomes_invalid_is_reported_once_and_the_old_one_stays() {
+    let mut drivers = Plan::of(2).start();
+    drivers.write(1, TRUSTED, "member-0 oops\n");
+    drivers.write(1, KEY, "");
+    drivers.world.run_for(2 * SECOND);
+    drivers.assert_logged_once(
+        1,
+        &["encryption.trusted=`/trusted`", "line 1", "stay in use"],
+    );
+    drivers.assert_logged_once(1, &["encryption.key=`/key`", "holds no key"]);
+    assert_eq!(drivers.count(1, type_id::REFUSED_KEY_FILES), 2);
+    drivers.line((0, 1), UNICAST);
+}

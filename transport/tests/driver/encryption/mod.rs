@@ -1,0 +1,9 @@
+//! Tests of encryption between drivers (03 §11). All but those in `budgets` run in virtual time,
+//! with the real handshake and cipher.
+
+mod budgets;
+mod channels;
+mod fixture;
+mod interference;
+mod keys;
+mod peers;
