@@ -17,6 +17,12 @@ impl Ticket {
         self.agent
     }
 
+    /// Returns whether the operation was queued on the network queue.
+    #[doc(hidden)]
+    pub fn is_network(self) -> bool {
+        self.number & 3 == Lane::Net as u32
+    }
+
     /// Packs the ticket into 64 bits, for the user data of a kernel request.
     pub fn to_bits(self) -> u64 {
         u64::from(self.agent.slot) << 48

@@ -15,7 +15,7 @@ use taranis_runtime::{
 };
 
 use super::{
-    encryption::{Binding, PeerId, Protection},
+    encryption::{Binding, Peer, Protection},
     image_state::ReceiverImageState,
     stream_state::SenderState,
     timestamps::ReceiveStamps,
@@ -383,7 +383,7 @@ pub(crate) struct ImageRequest {
     pub(crate) control: SocketAddr,
     pub(crate) source: SocketAddr,
     /// The peer that sealed the SETUP frame, or `None` if it was plain.
-    pub(crate) peer: Option<PeerId>,
+    pub(crate) peer: Option<Peer>,
 }
 
 /// The data from which the receiver creates its state for an image.
@@ -403,7 +403,7 @@ pub(crate) struct ReceiverSeed {
     pub(crate) destination: i64,
     pub(crate) control: SocketAddr,
     /// The peer that sealed the SETUP frame, or `None` if it was plain.
-    pub(crate) peer: Option<PeerId>,
+    pub(crate) peer: Option<Peer>,
     pub(crate) settings: ReceiverSettings,
 }
 

@@ -165,8 +165,7 @@ impl MediaDriver {
     /// work.
     ///
     /// # Errors
-    /// [`StartError::Settings`] if encryption is required and the driver has name gossip, which
-    /// cannot be encrypted.
+    /// [`StartError::Layout`] if the counters of encryption do not fit into the CnC file.
     pub fn with_encryption(
         mut self,
         encryption: Encryption,
@@ -176,12 +175,6 @@ impl MediaDriver {
                 "encryption.mode is prefer, which accepts unencrypted traffic from anybody; set it \
                  to require once all peers have encryption"
             );
-        } else if self.conductor.has_gossip() {
-            let text = "encryption.mode=`require` rules out name gossip, which cannot be \
-                        encrypted; unset driver.resolver_interface";
-            return Err(StartError::Settings(vec![ConfigError::Contradiction(
-                text.to_owned(),
-            )]));
         }
         let started = self.conductor.encrypt(encryption);
         let (worker, [sender, receiver]) =

@@ -35,7 +35,10 @@ use super::{
 use crate::{
     cnc::Cnc,
     command::{CommandBody, Event},
-    driver::delegates::{FromReceiver, FromSender},
+    driver::{
+        delegates::{FromReceiver, FromSender},
+        encryption::Links,
+    },
     loss_report::LossReport,
     uri::{CanonicalSuffixes, Resolved, UdpNames},
 };
@@ -458,6 +461,10 @@ impl Components {
     ) -> usize {
         let (requests, mut tables) = self.image_requests();
         requests.poll(context, &mut tables, cycle, completions)
+    }
+
+    pub(super) fn encrypt_gossip(&mut self, links: Box<Links>) {
+        self.names.encrypt_gossip(links);
     }
 
     pub(super) fn poll_names(

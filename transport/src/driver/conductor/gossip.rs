@@ -1,13 +1,17 @@
 //! The I/O side of the gossip protocol through which drivers resolve each other's names
 //! (spec 03 §8.3). It manages the socket, the periodic announcements and the counters.
 
-use std::net::{IpAddr, SocketAddr};
+use std::{
+    mem,
+    net::{IpAddr, SocketAddr},
+};
 
 use taranis_runtime::{
     agent::Fault,
     cycle::Cycle,
     io::{
-        BlockingOp, Interest, NetOut, Outcome, Socket, SocketOptions, Ticket, net::SMALL_SEND_BYTES,
+        BlockingOp, Datagram, Interest, Outcome, Socket, SocketOptions, Ticket,
+        net::SMALL_SEND_BYTES,
     },
 };
 
@@ -23,7 +27,10 @@ use super::{
 use crate::{
     counters::{SystemCounter, bootstrap_key, type_id},
     driver::{
-        event_log::Code, name_settings::GossipSettings, send_failures::SendFailures,
+        encryption::{Addresses, Links, Outlet},
+        event_log::Code,
+        name_settings::GossipSettings,
+        send_failures::SendFailures,
         silence::IntervalTimer,
     },
     frame::{EntryFault, Resolution},
@@ -37,7 +44,6 @@ const FRAME_MAX: usize = 1_408;
 const _: () = assert!(FRAME_MAX <= SMALL_SEND_BYTES);
 
 /// The gossip state of a driver that has a resolver name.
-#[derive(Debug)]
 pub(crate) struct Gossip {
     interface: SocketAddr,
     socket: State,
@@ -48,8 +54,9 @@ pub(crate) struct Gossip {
     bootstrap_rounds: IntervalTimer,
     neighbors: AllocatedCounter,
     cache_entries: AllocatedCounter,
-    /// The ids (tickets) of the gossip sends that have not completed yet.
-    sent: Vec<Ticket>,
+    /// The socket's encryption, if the driver has it, and the buffer into which it opens datagrams.
+    links: Option<Box<Links>>,
+    opened: Vec<u8>,
     failures: SendFailures,
 }
 
@@ -92,7 +99,13 @@ impl Gossip {
     /// Returns whether the socket still has to be opened, or a check of the bootstrap neighbours is
     /// due.
     pub(super) fn has_work(&self, now_ns: i64) -> bool {
-        !matches!(self.socket, State::Open(_)) || now_ns >= self.bootstrap_rounds.next_ns()
+        !matches!(self.socket, State::Open(_))
+            || now_ns >= self.bootstrap_rounds.next_ns()
+            || self.links.as_ref().is_some_and(|links| links.has_work())
+    }
+
+    pub(super) fn encrypt(&mut self, links: Box<Links>) {
+        (self.links, self.opened) = (Some(links), vec![0; Links::SCRATCH_BYTES]);
     }
 
     /// Creates the gossip state and allocates its counters.
@@ -140,7 +153,8 @@ impl Gossip {
             bootstrap_rounds: IntervalTimer::every(settings.bootstrap_interval_ns),
             neighbors,
             cache_entries,
-            sent: Vec::new(),
+            links: None,
+            opened: Vec::new(),
             failures: SendFailures::new(),
         })
     }
@@ -157,7 +171,7 @@ impl Gossip {
     }
 
     /// Sends this driver's name to the bootstrap neighbours and to all other known neighbours.
-    fn announce_own_name(&mut self, socket: Socket, net: &mut NetOut) {
+    fn announce_own_name(&self, socket: Socket, net: &mut Outlet<'_>) {
         let mut frame = [0; FRAME_MAX];
         let len = self.gossip_cache.write_own(&mut frame);
         let bootstrap = self.bootstrap.iter().filter_map(Bootstrap::address);
@@ -166,8 +180,7 @@ impl Gossip {
         let others = others.filter(|address| !bootstrap.contains(address));
         for to in bootstrap.iter().copied().chain(others) {
             // If the send queue is full, the neighbour gets the frame in the next round.
-            let ticket = net.send_copy(socket, &frame[..len], Some(to));
-            self.sent.extend(ticket);
+            let _ = net.send_copy(socket, &frame[..len], Some(to));
         }
         for one in &self.bootstrap {
             let address = one.address();
@@ -177,13 +190,12 @@ impl Gossip {
     }
 
     /// Sends the cached names of other drivers to all neighbours.
-    fn forward_names(&mut self, socket: Socket, net: &mut NetOut, now_ns: i64) {
-        let Self {
-            gossip_cache, sent, ..
-        } = self;
+    fn forward_names(&self, socket: Socket, net: &mut Outlet<'_>, now_ns: i64) {
+        let gossip_cache = &self.gossip_cache;
         gossip_cache.write_names(&mut [0; FRAME_MAX], now_ns, |frame| {
             for to in gossip_cache.neighbors() {
-                sent.extend(net.send_copy(socket, frame, Some(to)));
+                // If the send queue is full, the neighbour gets the names in the next round.
+                let _ = net.send_copy(socket, frame, Some(to));
             }
         });
     }
@@ -257,26 +269,49 @@ impl Gossip {
                 return self.on_bound(context, cycle, outcome).map(|()| 1);
             }
         };
-        let heard = self.receive(context, cycle);
-        self.note_sends(context, completions);
         let now_ns = cycle.now.mono_ns;
+        self.note_sends(context, completions);
+        let mut links = self.links.take();
+        if let Some(links) = &mut links {
+            links.begin(now_ns);
+        }
+        let heard = self.receive(context, cycle, links.as_deref_mut());
+        let linked = links.as_mut().map_or(0, |it| self.poll_links(it, cycle));
+        let net = &mut Outlet::new(cycle.net, links.as_deref_mut());
         let is_time = self.own_rounds.is_due(now_ns);
         if is_time {
             let events = &context.reply.events;
             self.gossip_cache.expire(now_ns, |gone| {
                 events.note(Code::NeighborRemoved, || gone.to_string())
             });
-            self.announce_own_name(socket, cycle.net);
+            self.announce_own_name(socket, net);
         }
         if self.names_rounds.is_due(now_ns) {
-            self.forward_names(socket, cycle.net, now_ns);
+            self.forward_names(socket, net, now_ns);
         }
         if is_time || heard > 0 {
             self.show();
         }
         cycle.wake.at(self.own_rounds.next_ns());
         cycle.wake.at(self.names_rounds.next_ns());
-        Ok(heard)
+        if let Some(links) = &mut links {
+            links.finish(cycle);
+        }
+        self.links = links;
+        Ok(heard + linked)
+    }
+
+    /// Advances the encryption, and tells each newly linked neighbour this driver's name, which may
+    /// have been lost without the link.
+    fn poll_links(&self, links: &mut Links, cycle: &mut Cycle<'_>) -> usize {
+        let work = links.poll(cycle.net);
+        while let Some((socket, to)) = links.take_linked() {
+            let mut frame = [0; FRAME_MAX];
+            let len = self.gossip_cache.write_own(&mut frame);
+            // If the send queue is full, the neighbour gets the frame in the next round.
+            let _ = Outlet::new(cycle.net, Some(links)).send_copy(socket, &frame[..len], Some(to));
+        }
+        work
     }
 
     fn on_bound(
@@ -295,8 +330,13 @@ impl Gossip {
         };
         let bound = socket.local_address();
         self.gossip_cache.set_own_address(bound);
+        let addresses = Addresses::of(&socket, None);
         let adopted = cycle.net.adopt(socket, Interest::Receive);
-        self.socket = State::Open(adopted.map_err(Fault::stop)?);
+        let socket = adopted.map_err(Fault::stop)?;
+        self.socket = State::Open(socket);
+        if let Some((links, protection)) = self.links.as_mut().zip(context.policy.of_gossip()) {
+            links.add_socket(socket, protection, addresses);
+        }
         context
             .counters
             .set_label(self.neighbors.id, &neighbors_label(bound));
@@ -304,39 +344,56 @@ impl Gossip {
     }
 
     /// Processes the resolution frames received from other drivers, and returns their number.
-    fn receive(&mut self, context: &mut Context, cycle: &Cycle<'_>) -> usize {
-        let (cache, now_ns) = (&mut self.gossip_cache, cycle.now.mono_ns);
+    fn receive(
+        &mut self,
+        context: &mut Context,
+        cycle: &mut Cycle<'_>,
+        links: Option<&mut Links>,
+    ) -> usize {
+        let (mut net, mut scratch) = (Outlet::new(cycle.net, links), mem::take(&mut self.opened));
         let mut heard = 0;
-        for datagram in cycle.mail.datagrams() {
-            heard += 1;
-            let frame = Resolution::decode(datagram.bytes).map_err(EntryFault::Invalid);
-            let known = cache.neighbors().count();
-            let taken = frame.and_then(|frame| cache.on_frame(&frame, datagram.from, now_ns));
-            for new in cache.neighbors().skip(known) {
-                context.note(Code::NeighborAdded, &new);
-            }
-            match taken {
-                Ok(()) => {}
-                Err(EntryFault::Invalid(_)) => context.count(SystemCounter::InvalidPackets),
-                Err(unknown) => context.record(&Refusal::invalid(unknown.to_string())),
+        for run in cycle.mail.runs() {
+            let mut left = Some(run);
+            while let Some(run) = left {
+                let (taken, opened) = net.open(run, &mut scratch);
+                left = run.behind(taken);
+                for datagram in opened.iter().flat_map(|it| it.run.datagrams()) {
+                    heard += 1;
+                    self.on_datagram(context, &datagram);
+                }
             }
         }
+        self.opened = scratch;
         heard
     }
 
-    /// Consumes the completions of gossip sends, and logs failures.
+    fn on_datagram(&mut self, context: &mut Context, datagram: &Datagram<'_>) {
+        let (cache, now_ns) = (&mut self.gossip_cache, context.now_ns());
+        let frame = Resolution::decode(datagram.bytes).map_err(EntryFault::Invalid);
+        let known = cache.neighbors().count();
+        let taken = frame.and_then(|frame| cache.on_frame(&frame, datagram.from, now_ns));
+        for new in cache.neighbors().skip(known) {
+            context.note(Code::NeighborAdded, &new);
+        }
+        match taken {
+            Ok(()) => {}
+            Err(EntryFault::Invalid(_)) => context.count(SystemCounter::InvalidPackets),
+            Err(unknown) => context.record(&Refusal::invalid(unknown.to_string())),
+        }
+    }
+
+    /// Consumes the completions of sends, which are all those of gossip, and logs failures.
     fn note_sends(&mut self, context: &mut Context, completions: &mut Completions) {
         let now_ns = context.now_ns();
         let mut problem = None;
         completions.retain(|completion| {
-            let at = self
-                .sent
-                .iter()
-                .position(|ticket| *ticket == completion.ticket);
-            let Some(at) = at else {
+            if !completion.ticket.is_network() {
                 return true;
-            };
-            self.sent.swap_remove(at);
+            }
+            if let Some(links) = &mut self.links {
+                // Only a failure matters here, so the byte count need not be corrected.
+                links.on_completion(completion.ticket, &mut Outcome::Done);
+            }
             if let Outcome::Failed(failure) = completion.outcome {
                 let reported = self.failures.report(failure, now_ns);
                 problem = reported.or_else(|| problem.take());

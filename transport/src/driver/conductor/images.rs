@@ -19,7 +19,7 @@ use crate::{
     driver::{
         agenda::Watches,
         delegates::{ImageRequest, ReceiveEndpointId, SessionStateKind, ToReceiver},
-        encryption::PeerId,
+        encryption::Peer,
         event_log::Code,
         image_state::{ConductorImageState, Gap},
         receiver::{congestion::CongestionInputs, loss::LossDetector, rebuild::Rebuild},
@@ -43,7 +43,7 @@ pub(super) struct PublicationImage {
     /// The source identity, as `ip:port`.
     identity: Vec<u8>,
     /// The peer that set the image up, or `None` if its SETUP frame was plain.
-    peer: Option<PeerId>,
+    peer: Option<Peer>,
     subscribers: Subscribers,
     responses: Responses,
     path: PathBuf,
@@ -418,7 +418,7 @@ impl Images {
         all.any(Source::accepts)
     }
 
-    pub(super) fn peer_of(&self, id: i64) -> Option<PeerId> {
+    pub(super) fn peer_of(&self, id: i64) -> Option<Peer> {
         self.table.get(id)?.peer
     }
 

@@ -167,10 +167,6 @@ impl DriverConductor {
         self.context.logs.defer_allocation();
     }
 
-    pub(super) fn has_gossip(&self) -> bool {
-        self.context.settings.gossip().is_ok_and(|it| it.is_some())
-    }
-
     /// Turns encryption on. Returns its worker, and the links of the sender and of the receiver.
     pub(super) fn encrypt(
         &mut self,
@@ -181,7 +177,10 @@ impl DriverConductor {
         self.encryption = Some(reports);
         context.policy = Policy::new(encryption.settings().clone());
         let silence_ns = context.settings.image_liveness_timeout.0;
-        Ok(encryption.start(for_agents, &context.reply.events, silence_ns))
+        let (worker, [sender, receiver, resolver]) =
+            encryption.start(for_agents, &context.reply.events, silence_ns);
+        self.components.encrypt_gossip(resolver);
+        Ok((worker, [sender, receiver]))
     }
 
     /// Returns a handle to the driver's heartbeat, so that startup code can keep it fresh until the

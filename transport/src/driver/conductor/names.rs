@@ -23,7 +23,10 @@ use super::{
     resolve::{UNANSWERED, address_of},
     send_endpoints::SendEndpoints,
 };
-use crate::{counters::SystemCounter, driver::event_log::Code};
+use crate::{
+    counters::SystemCounter,
+    driver::{encryption::Links, event_log::Code},
+};
 
 /// The way in which a hostname is to be resolved.
 pub(super) enum ResolutionMethod {
@@ -41,7 +44,6 @@ pub(super) struct Peers<'a> {
 }
 
 /// The driver's resolver of hostnames.
-#[derive(Debug)]
 pub(crate) struct Names {
     look_ups: LookUps,
     /// The state of name gossip with other drivers, if this driver has a resolver name.
@@ -51,6 +53,12 @@ pub(crate) struct Names {
 impl Names {
     pub(crate) fn new(look_ups: LookUps, gossip: Option<Gossip>) -> Self {
         Self { look_ups, gossip }
+    }
+
+    pub(super) fn encrypt_gossip(&mut self, links: Box<Links>) {
+        if let Some(gossip) = &mut self.gossip {
+            gossip.encrypt(links);
+        }
     }
 
     pub(super) fn has_work(&self, now_ns: i64) -> bool {

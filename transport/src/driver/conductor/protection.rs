@@ -65,13 +65,30 @@ impl Policy {
         destination: &UdpChannel,
     ) -> Result<Option<Protection>, Refusal> {
         let protection = self.agreed(endpoint, destination, true)?;
-        match protection {
-            Some(it) if destination.is_multicast() && it.is_required => Err(refusal(
-                "multicast cannot be encrypted; add ats=false, or use a multi-destination channel",
-                &destination.uri,
-            )),
-            _ => Ok(protection.filter(|_| !destination.is_multicast())),
+        // A sender cannot tell whether all members of a group have encryption.
+        Ok(protection.filter(|it| it.is_required || !destination.is_multicast()))
+    }
+
+    /// Checks a destination of a publication. Receivers answer a multicast sender on a group that
+    /// only the socket of a multicast channel has joined.
+    pub(super) fn check_send_destination(
+        &self,
+        endpoint: &UdpChannel,
+        destination: &UdpChannel,
+    ) -> Result<(), Refusal> {
+        if self.of_destination(endpoint, destination)?.is_some() && destination.is_multicast() {
+            let fault = "an encrypted publication cannot have a multicast destination";
+            return Err(refusal(fault, &destination.uri));
         }
+        Ok(())
+    }
+
+    /// Returns the protection of name gossip.
+    pub(super) fn of_gossip(&self) -> Option<Protection> {
+        self.0.as_ref().map(|settings| Protection {
+            is_required: settings.mode == EncryptionMode::Require,
+            peers: settings.peers.clone(),
+        })
     }
 
     /// Checks that a channel agrees with the endpoint that it would share. One that names the

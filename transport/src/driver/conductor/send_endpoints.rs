@@ -333,7 +333,9 @@ impl SendEndpoints {
             .ok_or_else(|| closing(NAME))?;
         let now_ns = context.now_ns();
         check_destinations(existing.destinations.len(), &existing.channel)?;
-        context.policy.of_destination(&existing.channel, channel)?;
+        context
+            .policy
+            .check_send_destination(&existing.channel, channel)?;
         let Some(place) = PeerAddress::of(&channel.uri, Key::Endpoint, address, now_ns) else {
             let text = format!("a destination needs an endpoint: channel={}", channel.uri);
             return Err(Refusal::invalid(text));

@@ -1,9 +1,12 @@
 //! The course of an agent's handshakes: from a need for a link or a peer's message, through the
 //! worker and the check of the peer's key, to a link in the table (spec 03 §11.2).
 
-use std::sync::Arc;
+use std::{net::SocketAddr, sync::Arc};
 
-use chacha20::{ChaCha20Rng, rand_core::Rng as _};
+use chacha20::{
+    ChaCha20Rng,
+    rand_core::{Rng as _, SeedableRng as _},
+};
 use taranis_runtime::{
     config::Setting as _,
     cycle::Cycle,
@@ -12,15 +15,16 @@ use taranis_runtime::{
 
 use super::{
     Route,
+    group_keys::GroupKeys,
     initiations::{Demand, Due, Initiations},
     keys::encoded,
-    link::{Link, Suite},
+    link::{Opener, Sealer, Suite},
     reports::{Problem, Report, Reporter},
     responses::{Responses, SourceLimits},
-    sockets::{Sockets, post, post_empty},
+    sockets::{Group, Sockets, post, post_empty},
     table::{Established, Table},
     trust::Trust,
-    wire::{GREETING, Index, KEY, PROOF, Side},
+    wire::{GREETING, Hello, Index, KEY, Kind, PROOF, Secret, Side},
     worker::{Answer, Session, Step, Task, WorkerQueues},
 };
 
@@ -28,6 +32,8 @@ use super::{
 const ANSWERS_PER_CYCLE: usize = 16;
 /// The number of routes with links beyond which strangers get no answer.
 const ROUTES_MAX: usize = 16_384;
+/// The number of handshakes with multicast senders beyond which data of unknown ones is ignored.
+const JOINS_MAX: usize = 256;
 
 /// The state of an agent's encryption that its handshakes and its datagrams share.
 pub(super) struct Shared {
@@ -36,6 +42,8 @@ pub(super) struct Shared {
     pub(super) reporter: Reporter,
     /// The routes that have got a new link, until the agent has reacted.
     pub(super) linked: Vec<Route>,
+    /// Whether a key has lost any trust since the multicast secrets were last checked.
+    pub(super) has_revoked: bool,
     /// The time of the current duty cycle.
     pub(super) now_ns: i64,
 }
@@ -76,6 +84,30 @@ impl Handshakes {
         self.worker.has_answer()
     }
 
+    pub(super) fn suite(&self) -> &Suite {
+        &self.suite
+    }
+
+    /// Returns a new socket's part in a multicast group, and its secrets if it is a sender.
+    pub(super) fn enter_group(
+        &mut self,
+        address: SocketAddr,
+        now_ns: i64,
+    ) -> (Option<Group>, Option<GroupKeys>) {
+        let [_, tag @ ..] = self.rng.next_u32().to_le_bytes();
+        let (tag, is_sender) = (Index(tag).owner(), self.side == Side::Sender);
+        let keys =
+            is_sender.then(|| GroupKeys::new(tag, self.suite.clone(), fork(&mut self.rng), now_ns));
+        (
+            Some(Group {
+                address,
+                tag,
+                is_sender,
+            }),
+            keys,
+        )
+    }
+
     fn unused_index(&mut self, table: &Table) -> Index {
         loop {
             let [_, index @ ..] = self.rng.next_u32().to_le_bytes();
@@ -90,15 +122,35 @@ impl Handshakes {
     /// Starts a handshake on a route, unless one is under way.
     pub(super) fn want(&mut self, shared: &Shared, route: Route, demand: Demand) {
         if !self.initiations.want(route, demand, shared.now_ns) {
-            let index = self.unused_index(&shared.table);
-            self.initiations.begin(route, index, demand, shared.now_ns);
-            self.worker.submit(index, Task::Initiate(self.side), false);
+            self.initiate(shared, route, demand);
         }
     }
 
+    /// Starts a handshake with the unknown multicast sender whose data has come from `source`.
+    pub(super) fn join(&mut self, shared: &Shared, route: Route, source: SocketAddr) {
+        if self.initiations.want(route, Demand::Once, shared.now_ns) || !self.admits(shared, source)
+        {
+            return;
+        }
+        if self.initiations.in_groups() < JOINS_MAX && shared.table.routes() < ROUTES_MAX {
+            self.initiate(shared, route, Demand::Once);
+        } else {
+            shared.reporter.counters.handshakes_dropped.fetch_add(1);
+        }
+    }
+
+    fn initiate(&mut self, shared: &Shared, route: Route, demand: Demand) {
+        let index = self.unused_index(&shared.table);
+        self.initiations.begin(route, index, demand, shared.now_ns);
+        let group = shared.sockets.get(route.0).and_then(|socket| socket.group);
+        let task = Task::Initiate(self.side, group.map_or(Index::NONE, |it| it.tag));
+        self.worker
+            .submit((index, route.1), task, demand == Demand::Once);
+    }
+
     /// Returns whether the source of a message may cause more curve arithmetic.
-    fn admits(&mut self, shared: &Shared, from: Route) -> bool {
-        let is_admitted = self.sources.admit(from.1.ip(), shared.now_ns);
+    fn admits(&mut self, shared: &Shared, source: SocketAddr) -> bool {
+        let is_admitted = self.sources.admit(source.ip(), shared.now_ns);
         if !is_admitted {
             shared.reporter.counters.handshakes_dropped.fetch_add(1);
         }
@@ -109,31 +161,27 @@ impl Handshakes {
         &mut self,
         shared: &Shared,
         net: &mut NetOut,
-        from: Route,
-        (initiator, side): (Index, Side),
-        body: &[u8; GREETING],
+        (route, source): (Route, SocketAddr),
+        hello: &Hello<'_>,
     ) {
         let counters = &shared.reporter.counters;
         // Port 0 is never a valid reply address.
-        if side != self.side.opposite() || from.1.port() == 0 {
+        if hello.side != self.side.opposite() || source.port() == 0 {
             counters.forged.fetch_add(1);
             return;
         }
-        let greeting = (
-            from,
-            initiator,
-            std::array::from_fn::<_, KEY, _>(|at| body[at]),
-        );
+        let ephemeral: [u8; KEY] = std::array::from_fn(|at| hello.body[at]);
+        let greeting = (route, hello.initiator, ephemeral);
         if let Some(answer) = self.responses.answer(&greeting) {
             if !answer.is_empty() {
-                post(net, from, answer);
+                post(net, route, answer);
             }
             return;
         }
-        if !self.admits(shared, from) {
+        if !self.admits(shared, source) {
             return;
         }
-        let is_stranger = !shared.table.is_linked(from);
+        let is_stranger = !shared.table.is_linked(route);
         let is_full = is_stranger && shared.table.routes() >= ROUTES_MAX;
         if is_full || !self.responses.make_room(is_stranger, shared.now_ns) {
             counters.handshakes_dropped.fetch_add(1);
@@ -142,7 +190,8 @@ impl Handshakes {
         let index = self.unused_index(&shared.table);
         self.responses
             .begin(index, greeting, is_stranger, shared.now_ns);
-        self.worker.submit(index, Task::Respond(*body), is_stranger);
+        self.worker
+            .submit((index, source), Task::Respond(*hello.body), is_stranger);
     }
 
     pub(super) fn on_second(
@@ -153,10 +202,11 @@ impl Handshakes {
         body: &[u8; GREETING],
     ) {
         if self.initiations.awaits_second(from.0, index)
-            && self.admits(shared, from)
+            && self.admits(shared, from.1)
             && let Some(noise) = self.initiations.take_noise(index)
         {
-            self.worker.submit(index, Task::Finish(noise, *body), false);
+            self.worker
+                .submit((index, from.1), Task::Finish(noise, *body), false);
         }
     }
 
@@ -173,10 +223,11 @@ impl Handshakes {
                 post_empty(net, link);
             }
         } else if self.responses.awaits_third(from.0, index)
-            && self.admits(shared, from)
+            && self.admits(shared, from.1)
             && let Some(noise) = self.responses.take_noise(index)
         {
-            self.worker.submit(index, Task::Accept(noise, *body), false);
+            self.worker
+                .submit((index, from.1), Task::Accept(noise, *body), false);
         }
     }
 
@@ -202,7 +253,7 @@ impl Handshakes {
             && let Some(answer) = self.worker.take_answer()
         {
             match answer {
-                Answer::Step(index, step) => self.on_step(shared, net, index, step),
+                Answer::Step(about, step) => self.on_step(shared, net, about, step),
                 Answer::NewTrust(trust) => self.on_new_trust(shared, trust),
                 Answer::NewKey => {
                     // The handshakes that are under way use the old key.
@@ -246,7 +297,13 @@ impl Handshakes {
         work
     }
 
-    fn on_step(&mut self, shared: &mut Shared, net: &mut NetOut, index: Index, step: Step) {
+    fn on_step(
+        &mut self,
+        shared: &mut Shared,
+        net: &mut NetOut,
+        (index, source): (Index, SocketAddr),
+        step: Step,
+    ) {
         let now_ns = shared.now_ns;
         match step {
             Step::Initiated(noise, first) => {
@@ -262,7 +319,7 @@ impl Handshakes {
                     return;
                 };
                 // Message 3 reveals this driver's key, so only a trusted responder gets it.
-                match self.establish(shared, (route, remote), session, None) {
+                match self.establish(shared, (route, remote, source), session, None) {
                     Some(link) => {
                         shared.table.insert(index, link);
                         self.initiations.on_third(index, remote, &third, now_ns);
@@ -274,7 +331,7 @@ impl Handshakes {
                 let Some((route, remote)) = self.responses.computing(index) else {
                     return;
                 };
-                match self.establish(shared, (route, remote), session, Some(third)) {
+                match self.establish(shared, (route, remote, source), session, Some(third)) {
                     Some(mut link) => {
                         post_empty(net, &mut link);
                         self.responses.remove(index);
@@ -305,13 +362,18 @@ impl Handshakes {
     fn establish(
         &self,
         shared: &mut Shared,
-        (route, remote): (Route, Index),
+        (route, remote, source): (Route, Index, SocketAddr),
         session: Session,
         third: Option<[u8; PROOF]>,
     ) -> Option<Established> {
         let (reporter, now_ns) = (&mut shared.reporter, shared.now_ns);
         let socket = shared.sockets.get(route.0)?;
-        let (address, local, peers) = (route.1, socket.local, &socket.protection.peers);
+        let address = if socket.group.is_some() {
+            source
+        } else {
+            route.1
+        };
+        let (local, peers) = (socket.local, &socket.protection.peers);
         let Some(identity) = self.trust.identity(&session.key) else {
             reporter.counters.refused_keys.fetch_add(1);
             reporter.report(Problem::Untrusted, address, now_ns, || {
@@ -338,7 +400,8 @@ impl Handshakes {
         // The responder waits longer, so that both ends do not renew the link at once.
         let renewal_ns = self.suite.renewal_ns;
         Some(Established {
-            link: Link::new(&self.suite, remote, session.secrets),
+            sealer: Sealer::new(&self.suite, (Kind::Data, remote), session.secrets.0),
+            opener: Opener::new(&self.suite, session.secrets.1, 0),
             route,
             key: session.key,
             peer: identity.id,
@@ -360,6 +423,7 @@ impl Handshakes {
             })
         });
         shared.reporter.forget();
+        shared.has_revoked |= self.trust.is_narrowed_by(&trust);
         self.trust = trust;
     }
 
@@ -379,4 +443,11 @@ impl Handshakes {
             cycle.wake.at(due_ns.max(cycle.now.mono_ns));
         }
     }
+}
+
+/// Returns a generator whose output reveals nothing about that of `rng`.
+pub(super) fn fork(rng: &mut ChaCha20Rng) -> ChaCha20Rng {
+    let mut seed = Secret::default();
+    rng.fill_bytes(&mut *seed);
+    ChaCha20Rng::from_seed(*seed)
 }

@@ -33,6 +33,9 @@ pub(super) enum Demand {
     Soon,
     /// The frames travel in plain text meanwhile.
     Optional,
+    /// A group's data has arrived from an unknown sender. It may be forged, so message 1 is sent at
+    /// most once for each such datagram.
+    Once,
 }
 
 enum Stage {
@@ -81,6 +84,7 @@ impl Initiation {
         };
         let pause_ns = match self.demand {
             Demand::Now if is_first && self.wanted_ns > sent_ns => PAUSE_MIN_NS,
+            Demand::Once if is_first && self.wanted_ns <= sent_ns => return i64::MAX,
             Demand::Optional if is_first => OPTIONAL_PAUSE_NS,
             _ => ((sent_ns - self.written_ns) / 3).clamp(PAUSE_MIN_NS, PAUSE_MAX_NS),
         };
@@ -112,6 +116,14 @@ pub(super) struct Initiations {
 impl Initiations {
     pub(super) fn contains(&self, index: Index) -> bool {
         self.routes.contains_key(&index)
+    }
+
+    /// Returns the number of handshakes with multicast senders.
+    pub(super) fn in_groups(&self) -> usize {
+        self.by_route
+            .keys()
+            .filter(|route| route.2 != Index::NONE)
+            .count()
     }
 
     pub(super) fn due_ns(&self) -> Option<i64> {
@@ -164,7 +176,8 @@ impl Initiations {
         first: &[u8; GREETING],
         now_ns: i64,
     ) {
-        let message = wire::handshake(Kind::First, Index::NONE, first);
+        let owner = self.routes.get(&index).map_or(Index::NONE, |route| route.2);
+        let message = wire::handshake(Kind::First, owner, first);
         self.change(index, |it| {
             it.enter(Stage::AwaitsSecond(noise), message, now_ns)
         });
@@ -242,7 +255,10 @@ impl Initiations {
             }
             if now_ns >= one.send_ns() && act(*route, Due::Send(&one.message)) {
                 one.sent_ns = Some(now_ns);
-                if one.demand != Demand::Optional && now_ns - one.written_ns >= UNANSWERED_NS {
+                if route.2 == Index::NONE
+                    && one.demand != Demand::Optional
+                    && now_ns - one.written_ns >= UNANSWERED_NS
+                {
                     act(*route, Due::Unanswered);
                 }
             }

@@ -1,13 +1,15 @@
-//! The keys and counters of one link, which seal and open its datagrams (spec 03 §11.3).
+//! The keys and counters with which the datagrams of a link or a group are sealed and opened
+//! (spec 03 §11.3).
 
 use crossbeam_channel::Sender;
+use taranis_runtime::io::Run;
 
 use super::{
     SECOND,
-    primitives::{EpochKey, Secret},
+    primitives::EpochKey,
     replay::ReplayWindow,
     settings::Cipher,
-    wire::{self, HEADER, Index, Kind, Nonce, Sealed, TAG},
+    wire::{self, HEADER, Index, Kind, Message, Nonce, Sealed, Secret, TAG},
 };
 
 /// The cipher and the limits of all links of a driver.
@@ -40,45 +42,46 @@ pub(super) enum Rejection {
     Forged,
 }
 
-/// Both directions of a link.
-pub(super) struct Link {
+/// The number of keys after which a secret is due for renewal. They take half of the counters.
+const KEYS_MAX: u32 = 256;
+
+/// The sending end of one direction of a link, or of a group.
+pub(super) struct Sealer {
     suite: Suite,
-    /// The index by which the peer knows the link.
-    remote: Index,
-    send_secret: Secret,
-    send_key: EpochKey,
-    /// The counter of the next datagram.
+    kind: Kind,
+    /// The index by which the recipients find the secret.
+    index: Index,
+    secret: Secret,
+    key: EpochKey,
     counter: u32,
-    receive_secret: Secret,
-    /// The keys of the newest authenticated epoch and of its two neighbours, by epoch modulo 3.
-    receive_keys: [EpochKey; 3],
-    window: ReplayWindow,
 }
 
-impl Link {
-    pub(super) fn new(suite: &Suite, remote: Index, (send, receive): (Secret, Secret)) -> Self {
+impl Sealer {
+    pub(super) fn new(suite: &Suite, (kind, index): (Kind, Index), secret: Secret) -> Self {
         Self {
             suite: suite.clone(),
-            remote,
-            send_key: EpochKey::derive(suite.cipher, &send, 0),
-            send_secret: send,
+            kind,
+            index,
+            key: EpochKey::derive(suite.cipher, &secret, 0),
+            secret,
             counter: 0,
-            receive_keys: [0, 1, 2].map(|epoch| EpochKey::derive(suite.cipher, &receive, epoch)),
-            receive_secret: receive,
-            window: ReplayWindow::new(),
         }
     }
 
-    pub(super) fn remote(&self) -> Index {
-        self.remote
+    pub(super) fn index(&self) -> Index {
+        self.index
     }
 
-    /// Returns whether either direction has used 256 keys, which is half of its counters.
+    /// Returns the counter of the next datagram.
+    pub(super) fn counter(&self) -> u32 {
+        self.counter
+    }
+
     pub(super) fn is_worn(&self) -> bool {
-        self.counter.max(self.window.highest()) >> self.suite.key_bits >= 256
+        self.counter >> self.suite.key_bits >= KEYS_MAX
     }
 
-    /// Returns whether the link has counters left for this many datagrams.
+    /// Returns whether counters are left for this many datagrams.
     pub(super) fn can_seal(&self, datagrams: usize) -> bool {
         datagrams <= (u32::MAX - self.counter) as usize
     }
@@ -92,22 +95,88 @@ impl Link {
         self.counter = counter.checked_add(1).expect("a counter is left");
         let (header, rest) = datagram.split_at_mut(HEADER);
         let (body, tag) = rest.split_at_mut(rest.len() - TAG);
-        header.copy_from_slice(&wire::header(counter, Kind::Data, self.remote));
-        let nonce = self.send_key.nonce(counter);
-        tag.copy_from_slice(&self.send_key.seal(&nonce, header, body));
+        header.copy_from_slice(&wire::header(counter, self.kind, self.index));
+        let nonce = self.key.nonce(counter);
+        tag.copy_from_slice(&self.key.seal(&nonce, header, body));
         if let Some(audit) = &self.suite.audit {
             // The send fails only if nobody reads the audit any more.
             let _ = audit.send(nonce);
         }
         let epoch = self.counter >> self.suite.key_bits;
         if epoch != counter >> self.suite.key_bits {
-            self.send_key = EpochKey::derive(self.suite.cipher, &self.send_secret, epoch);
+            self.key = EpochKey::derive(self.suite.cipher, &self.secret, epoch);
+        }
+    }
+}
+
+/// The result of opening the first datagrams of a run.
+#[derive(Default)]
+pub(super) struct Opening {
+    /// The number of bytes of the run that were used up.
+    pub(super) taken: usize,
+    /// The number of datagrams that were opened, and the total length of their frames.
+    pub(super) datagrams: usize,
+    pub(super) length: usize,
+    /// The reason for which the datagram after them was dropped, if it was.
+    pub(super) rejection: Option<Rejection>,
+}
+
+/// The receiving end of one direction of a link, or of a group.
+pub(super) struct Opener {
+    suite: Suite,
+    secret: Secret,
+    /// The keys of the newest authenticated epoch and of its two neighbours, by epoch modulo 3.
+    keys: [EpochKey; 3],
+    window: ReplayWindow,
+}
+
+impl Opener {
+    /// Returns an opener that refuses the counters before `first`.
+    pub(super) fn new(suite: &Suite, secret: Secret, first: u32) -> Self {
+        let epoch = first >> suite.key_bits;
+        let key =
+            |slot: u32| EpochKey::derive(suite.cipher, &secret, epoch + (slot + 3 - epoch % 3) % 3);
+        Self {
+            suite: suite.clone(),
+            keys: [0, 1, 2].map(key),
+            secret,
+            window: ReplayWindow::starting_at(first),
         }
     }
 
+    pub(super) fn is_worn(&self) -> bool {
+        self.window.highest() >> self.suite.key_bits >= KEYS_MAX
+    }
+
+    /// Opens the first datagrams of a run side by side into `frames`. It stops after one that is
+    /// rejected, and before one of another kind or index.
+    pub(super) fn open_run(
+        &mut self,
+        expected: (Kind, Index),
+        run: Run<'_>,
+        frames: &mut [u8],
+    ) -> Opening {
+        let mut opening = Opening::default();
+        for datagram in run.bytes.chunks(run.segment.max(1)) {
+            let sealed = match Message::parse(datagram) {
+                Some(Message::Data(it)) if (it.kind, it.index) == expected => it,
+                _ => break,
+            };
+            opening.taken += datagram.len();
+            let into = &mut frames[opening.length..][..sealed.body.len()];
+            opening.rejection = self.open(&sealed, into).err();
+            if opening.rejection.is_some() {
+                break;
+            }
+            opening.datagrams += 1;
+            opening.length += into.len();
+        }
+        opening
+    }
+
     /// Opens a datagram into `frames`, which is as long as its body. A datagram that is rejected
-    /// leaves the link unchanged.
-    pub(super) fn open(&mut self, sealed: &Sealed<'_>, frames: &mut [u8]) -> Result<(), Rejection> {
+    /// changes nothing.
+    fn open(&mut self, sealed: &Sealed<'_>, frames: &mut [u8]) -> Result<(), Rejection> {
         let epoch = sealed.counter >> self.suite.key_bits;
         let newest = self.window.highest() >> self.suite.key_bits;
         if !self.window.is_fresh(sealed.counter) || epoch + 1 < newest {
@@ -116,7 +185,7 @@ impl Link {
         if epoch > newest + 1 {
             return Err(Rejection::Forged);
         }
-        let key = &self.receive_keys[epoch as usize % 3];
+        let key = &self.keys[epoch as usize % 3];
         frames.copy_from_slice(sealed.body);
         if !key.open(
             &key.nonce(sealed.counter),
@@ -128,8 +197,8 @@ impl Link {
         }
         self.window.record(sealed.counter);
         if epoch > newest {
-            let next = EpochKey::derive(self.suite.cipher, &self.receive_secret, epoch + 1);
-            self.receive_keys[(epoch as usize + 1) % 3] = next;
+            let next = EpochKey::derive(self.suite.cipher, &self.secret, epoch + 1);
+            self.keys[(epoch as usize + 1) % 3] = next;
         }
         Ok(())
     }
@@ -138,28 +207,25 @@ impl Link {
 #[cfg(all(test, feature = "encryption"))]
 mod tests {
     use super::*;
-    use crate::driver::encryption::{
-        primitives::tests::secret,
-        wire::{Message, OVERHEAD},
-    };
+    use crate::driver::encryption::wire::OVERHEAD;
 
-    fn pair(key_bits: u32) -> (Link, Link) {
+    /// Returns a sealer, and an opener that starts at the counter `first`.
+    fn pair(key_bits: u32, first: u32) -> (Sealer, Opener) {
         let suite = Suite {
             key_bits,
             ..Suite::new(Cipher::Graviola)
         };
-        let link =
-            |send, receive| Link::new(&suite, Index([1; 3]), (secret(send), secret(receive)));
-        (link(1, 2), link(2, 1))
+        let sealer = Sealer::new(&suite, (Kind::Data, Index([1; 3])), [1; 32].into());
+        (sealer, Opener::new(&suite, [1; 32].into(), first))
     }
 
-    fn seal(link: &mut Link) -> [u8; OVERHEAD + 4] {
+    fn seal(link: &mut Sealer) -> [u8; OVERHEAD + 4] {
         let mut datagram = [7; OVERHEAD + 4];
         link.seal(&mut datagram);
         datagram
     }
 
-    fn open(link: &mut Link, datagram: &[u8]) -> Result<[u8; 4], Rejection> {
+    fn open(link: &mut Opener, datagram: &[u8]) -> Result<[u8; 4], Rejection> {
         let Some(Message::Data(sealed)) = Message::parse(datagram) else {
             return Err(Rejection::Forged);
         };
@@ -168,33 +234,37 @@ mod tests {
     }
 
     #[test]
-    fn a_datagram_opens_once_unaltered_and_only_at_the_other_end() {
-        let (mut near, mut far) = pair(23);
+    fn a_datagram_opens_once_and_only_unaltered() {
+        let (mut near, mut far) = pair(23, 0);
         let datagram = seal(&mut near);
         for bit in 0..8 * datagram.len() {
             let mut altered = datagram;
             altered[bit / 8] ^= 1 << (bit % 8);
             assert_eq!(open(&mut far, &altered), Err(Rejection::Forged));
         }
-        assert_eq!(open(&mut near, &datagram), Err(Rejection::Forged));
         assert_eq!(open(&mut far, &datagram), Ok([7; 4]));
         assert_eq!(open(&mut far, &datagram), Err(Rejection::Replayed));
     }
 
     #[test]
     fn a_receiver_follows_the_keys_one_epoch_at_a_time() {
-        let (mut near, mut far) = pair(4);
+        let (mut near, mut far) = pair(4, 0);
         let all: Vec<_> = (0..80).map(|_| seal(&mut near)).collect();
         assert_eq!(open(&mut far, &all[32]), Err(Rejection::Forged));
         for counter in [31, 0, 32, 16, 48, 64, 63] {
             assert_eq!(open(&mut far, &all[counter]), Ok([7; 4]), "{counter}");
         }
         assert_eq!(open(&mut far, &all[47]), Err(Rejection::Replayed));
+        let (_, mut late) = pair(4, 40);
+        assert_eq!(open(&mut late, &all[39]), Err(Rejection::Replayed));
+        for counter in [50, 40, 70] {
+            assert_eq!(open(&mut late, &all[counter]), Ok([7; 4]), "{counter}");
+        }
     }
 
     #[test]
     fn a_link_is_worn_at_half_of_its_counters_and_ends_before_they_wrap() {
-        let (mut near, _) = pair(23);
+        let (mut near, _) = pair(23, 0);
         near.counter = (1 << 31) - 1;
         assert!(!near.is_worn());
         seal(&mut near);

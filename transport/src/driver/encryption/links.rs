@@ -5,24 +5,27 @@ use std::net::SocketAddr;
 
 use taranis_runtime::{
     cycle::Cycle,
-    io::{Full, NetOut, Outcome, Run, Socket, SocketToken, Ticket},
+    io::{Full, NetOut, Outcome, Run, Socket, Ticket},
     mem::Span,
 };
 
 use super::{
     MS, Route,
     binding::Binding,
+    group_keys::{GroupFrame, GroupKeys},
+    groups,
     handshakes::{Handshakes, Shared},
     initiations::Demand,
-    link::{Link, Rejection},
-    outlet::{Opened, queue_run},
+    link::Sealer,
+    outlet::queue_run,
     pool::Pool,
-    reports::{Problem, Reporter},
-    sockets::{Protection, Sockets, post_empty},
+    receiving::{Received, Receiving},
+    reports::Reporter,
+    sockets::{Addresses, Protection, Sockets, post_empty},
     table::{Need, Table},
-    wire::{HEADER, Index, Message, OVERHEAD},
+    wire::{HEADER, Index, OVERHEAD},
 };
-use crate::{driver::event_log::EventLog, frame::Frame};
+use crate::driver::event_log::EventLog;
 
 /// The interval at which the timers of the links are checked.
 const CHECK_NS: i64 = 100 * MS;
@@ -33,15 +36,12 @@ type Target = (Socket, Option<SocketAddr>);
 /// How frames travel to a target.
 enum Way<'a> {
     Plain,
-    Sealed(&'a mut Link),
+    Sealed(&'a mut Sealer),
     /// The frames must be sealed, and there is no link for them.
     None,
 }
 
-/// The addresses of a socket: its own, and the one to which it is connected.
-pub(crate) type Addresses = (SocketAddr, Option<SocketAddr>);
-
-/// The encryption of the sender or of the receiver.
+/// The encryption of the sender, of the receiver, or of the conductor's name gossip.
 pub(crate) struct Links {
     shared: Shared,
     handshakes: Handshakes,
@@ -72,6 +72,7 @@ impl Links {
                 table: Table::default(),
                 reporter,
                 linked: Vec::new(),
+                has_revoked: false,
                 now_ns: 0,
             },
             handshakes,
@@ -84,18 +85,18 @@ impl Links {
         }
     }
 
-    /// Returns the addresses of a socket that is about to be adopted.
-    pub(crate) fn addresses(token: &SocketToken) -> Addresses {
-        (token.local_address(), token.granted().connect)
-    }
-
     pub(crate) fn add_socket(
         &mut self,
         socket: Socket,
         protection: Protection,
         addresses: Addresses,
     ) {
-        self.shared.sockets.insert(socket, protection, addresses);
+        let group = addresses
+            .group
+            .map(|it| self.handshakes.enter_group(it, self.shared.now_ns));
+        self.shared
+            .sockets
+            .insert(socket, protection, addresses, group.unwrap_or_default());
         self.shared.reporter.counters.sockets.fetch_add(1);
     }
 
@@ -129,12 +130,16 @@ impl Links {
             shared, handshakes, ..
         } = self;
         let work = handshakes.poll(shared, net);
-        if shared.now_ns < self.check_ns {
+        for at in 0..shared.linked.len() {
+            groups::offer(shared, net, shared.linked[at]);
+        }
+        if shared.now_ns < self.check_ns && !shared.has_revoked {
             return work;
         }
         // The checks fall on ticks, at which other agents wake up too.
         self.check_ns = (shared.now_ns.div_euclid(CHECK_NS) + 1) * CHECK_NS;
         handshakes.expire(shared.now_ns);
+        groups::check(shared, net);
         shared
             .table
             .check(shared.now_ns, self.silence_ns, &mut self.needs);
@@ -149,16 +154,15 @@ impl Links {
                         shared.table.on_kept_alive(route);
                     }
                 }
-                Need::Renewal => {
-                    let socket = shared.sockets.get(route.0);
-                    let is_required = socket.is_some_and(|it| it.protection.is_required);
-                    let demand = if is_required {
-                        Demand::Soon
-                    } else {
-                        Demand::Optional
-                    };
-                    handshakes.want(shared, route, demand);
-                }
+                Need::Renewal => match shared.sockets.get(route.0) {
+                    Some(socket) if socket.group.is_some_and(|it| it.is_sender) => {
+                        groups::post_frame(shared, net, route, GroupFrame::Renew);
+                    }
+                    Some(socket) if socket.protection.is_required => {
+                        handshakes.want(shared, route, Demand::Soon);
+                    }
+                    _ => handshakes.want(shared, route, Demand::Optional),
+                },
             }
         }
         work
@@ -166,8 +170,8 @@ impl Links {
 
     /// Returns a socket and an address between which a new link has come up. The agent should
     /// repeat the frames that may have been lost for want of it.
-    pub(crate) fn take_linked(&mut self) -> Option<Route> {
-        self.shared.linked.pop()
+    pub(crate) fn take_linked(&mut self) -> Option<(Socket, SocketAddr)> {
+        self.shared.linked.pop().map(|route| (route.0, route.1))
     }
 
     /// Ends a duty cycle.
@@ -194,10 +198,10 @@ impl Links {
         let ticket = match way(shared, handshakes, target, recipient, (1, Demand::Now)) {
             Way::None => return Ok(None),
             Way::Plain => net.send_copy(socket, frame, to)?,
-            Way::Sealed(link) => {
+            Way::Sealed(sealer) => {
                 let datagram = &mut self.scratch[..frame.len() + OVERHEAD];
                 datagram[HEADER..][..frame.len()].copy_from_slice(frame);
-                link.seal(datagram);
+                sealer.seal(datagram);
                 let ticket = net.send_copy(socket, datagram, to)?;
                 self.pool.on_queued(ticket, datagram.len(), false);
                 shared
@@ -245,9 +249,9 @@ impl Links {
         ) {
             Way::None => return Ok(None),
             Way::Plain => queue_run(net, (span, segment), target)?,
-            Way::Sealed(link) => {
+            Way::Sealed(sealer) => {
                 let sealed = self.pool.take(span.len() + datagrams * OVERHEAD)?;
-                seal_run(link, (span, step), &mut self.scratch, &sealed);
+                seal_run(sealer, (span, step), &mut self.scratch, &sealed);
                 let segment = segment.map(|length| length + OVERHEAD as u16);
                 let ticket = queue_run(net, (&sealed, segment), target)?;
                 self.pool.on_queued(ticket, step + OVERHEAD, true);
@@ -269,94 +273,17 @@ impl Links {
         net: &mut NetOut,
         run: Run<'r>,
         scratch: &'r mut [u8],
-    ) -> (usize, Option<Opened<'r>>) {
-        let (taken, opened) = self.dispatch(net, run, scratch);
+    ) -> Received<'r> {
+        let mut receiving = Receiving {
+            shared: &mut self.shared,
+            handshakes: &mut self.handshakes,
+            net,
+        };
+        let (taken, opened) = receiving.receive(run, scratch);
         if let Some(opened) = opened {
             self.events.run_in(opened.run, self.shared.now_ns);
         }
         (taken, opened)
-    }
-
-    fn dispatch<'r>(
-        &mut self,
-        net: &mut NetOut,
-        run: Run<'r>,
-        scratch: &'r mut [u8],
-    ) -> (usize, Option<Opened<'r>>) {
-        let Self {
-            shared, handshakes, ..
-        } = self;
-        if shared.sockets.get(run.socket).is_none() {
-            return (run.bytes.len(), Some(Opened { run, peer: None }));
-        }
-        let (from, first) = ((run.socket, run.from), run.first().bytes);
-        match Message::parse(first) {
-            Some(Message::Data(sealed)) => return self.open(net, sealed.index, run, scratch),
-            Some(Message::Plain) => return receive_plain(shared, run),
-            Some(Message::First {
-                initiator,
-                side,
-                body,
-            }) => handshakes.on_first(shared, net, from, (initiator, side), body),
-            Some(Message::Second(index, body)) => handshakes.on_second(shared, from, index, body),
-            Some(Message::Third(index, body)) => {
-                handshakes.on_third(shared, net, (from, index), body)
-            }
-            Some(Message::UnknownIndex(remote)) => {
-                if let Some(route) = shared.table.doubted(from, remote, shared.now_ns) {
-                    handshakes.want(shared, route, Demand::Now);
-                }
-            }
-            None => {
-                shared.reporter.counters.forged.fetch_add(1);
-            }
-        }
-        (first.len(), None)
-    }
-
-    fn open<'r>(
-        &mut self,
-        net: &mut NetOut,
-        index: Index,
-        run: Run<'r>,
-        scratch: &'r mut [u8],
-    ) -> (usize, Option<Opened<'r>>) {
-        let (shared, first) = (&mut self.shared, run.first().bytes.len());
-        let now_ns = shared.now_ns;
-        let Some(link) = shared.table.get(run.socket, index) else {
-            shared.reporter.counters.unknown_index.fetch_add(1);
-            shared
-                .sockets
-                .hint(net, (run.socket, run.from), index, now_ns);
-            return (first, None);
-        };
-        let opening = link.open(index, run, scratch);
-        let (route, peer) = (link.route, Some(link.peer));
-        if opening.datagrams > 0 {
-            link.active_ns = now_ns;
-            if !link.is_confirmed {
-                self.handshakes.confirm(shared, route, index);
-            }
-        }
-        shared.table.on_received(route, &opening, now_ns);
-        let counters = &shared.reporter.counters;
-        if let Some(rejection) = opening.rejection {
-            match rejection {
-                Rejection::Replayed => counters.replayed.fetch_add(1),
-                Rejection::Forged => counters.forged.fetch_add(1),
-            };
-        }
-        if opening.length == 0 {
-            return (opening.taken, None);
-        }
-        counters.bytes_opened.fetch_add(opening.length as i64);
-        let run = Run {
-            socket: run.socket,
-            from: route.1,
-            bytes: &scratch[..opening.length],
-            segment: first - OVERHEAD,
-        };
-        (opening.taken, Some(Opened { run, peer }))
     }
 }
 
@@ -372,37 +299,34 @@ fn way<'a>(
         return Way::Plain;
     };
     let may_be_plain = !sealed.protection.is_required;
-    let Some(address) = to.or(sealed.connected) else {
+    let route = match sealed.group {
+        Some(group) if group.is_sender => {
+            let sealer = shared.sockets.group_keys(socket).map(GroupKeys::sealer);
+            return sealer
+                .filter(|it| it.can_seal(datagrams))
+                .map_or(Way::None, Way::Sealed);
+        }
+        Some(group) => recipient.0.map(|peer| (socket, group.address, peer.tag)),
+        None => to.or(sealed.connected).map(|it| (socket, it, Index::NONE)),
+    };
+    let Some(route) = route else {
         return Way::None;
     };
-    let route = (socket, address);
-    if let Some(index) = shared
-        .table
-        .for_sending(route, (datagrams, may_be_plain), shared.now_ns)
-    {
+    let (table, now_ns) = (&mut shared.table, shared.now_ns);
+    if let Some(index) = table.for_sending(route, (datagrams, may_be_plain), now_ns) {
         let found = shared.table.get(socket, index);
         let allowed = found.filter(|it| recipient.allows(it.peer));
-        return allowed.map_or(Way::None, |it| Way::Sealed(&mut it.link));
-    }
-    if !address.ip().is_multicast() {
-        handshakes.want(
-            shared,
-            route,
-            if may_be_plain {
-                Demand::Optional
-            } else {
-                demand
-            },
-        );
+        return allowed.map_or(Way::None, |it| Way::Sealed(&mut it.sealer));
     }
     if !may_be_plain {
+        handshakes.want(shared, route, demand);
         return Way::None;
     }
-    shared
-        .reporter
-        .counters
-        .plain_passed
-        .fetch_add(datagrams as i64);
+    if !route.1.ip().is_multicast() {
+        handshakes.want(shared, route, Demand::Optional);
+    }
+    let counters = &shared.reporter.counters;
+    counters.plain_passed.fetch_add(datagrams as i64);
     Way::Plain
 }
 
@@ -413,7 +337,12 @@ fn cut(span: &Span, segment: Option<u16>) -> (usize, usize) {
 }
 
 /// Seals each `step` bytes of `frames` into `sealed`, by way of `scratch`.
-fn seal_run(link: &mut Link, (frames, step): (&Span, usize), scratch: &mut [u8], sealed: &Span) {
+fn seal_run(
+    sealer: &mut Sealer,
+    (frames, step): (&Span, usize),
+    scratch: &mut [u8],
+    sealed: &Span,
+) {
     for (number, at) in (0..frames.len()).step_by(step).enumerate() {
         let length = step.min(frames.len() - at);
         let datagram = &mut scratch[..length + OVERHEAD];
@@ -421,40 +350,10 @@ fn seal_run(link: &mut Link, (frames, step): (&Span, usize), scratch: &mut [u8],
             .region()
             .read(frames.offset() + at, &mut datagram[HEADER..][..length]);
         read.expect("a span lies inside its region");
-        link.seal(datagram);
+        sealer.seal(datagram);
         let written = sealed
             .region()
             .write(sealed.offset() + at + number * OVERHEAD, datagram);
         written.expect("a span lies inside its region");
     }
-}
-
-/// Passes or drops the plain datagrams at the start of a run on a sealed socket.
-fn receive_plain<'r>(shared: &mut Shared, run: Run<'r>) -> (usize, Option<Opened<'r>>) {
-    let all = run.datagrams().map(|datagram| datagram.bytes);
-    let plain = all.take_while(|bytes| Message::parse(bytes) == Some(Message::Plain));
-    let (count, taken) = plain.fold((0, 0), |(count, sum), it| (count + 1, sum + it.len()));
-    let required = shared
-        .sockets
-        .get(run.socket)
-        .filter(|it| it.protection.is_required);
-    let Some(local) = required.map(|socket| socket.local) else {
-        shared.reporter.counters.plain_passed.fetch_add(count);
-        let run = Run {
-            bytes: &run.bytes[..taken],
-            ..run
-        };
-        return (taken, Some(Opened { run, peer: None }));
-    };
-    shared.reporter.counters.plain_dropped.fetch_add(count);
-    if Frame::decode(run.first().bytes).is_ok() {
-        shared.reporter.report(Problem::Plain, run.from, shared.now_ns, || {
-            format!(
-                "{} sends unencrypted frames to {local}, which drops them; turn encryption on in \
-                 that driver, or add ats=false to the channel at both ends",
-                run.from
-            )
-        });
-    }
-    (taken, None)
 }

@@ -17,6 +17,8 @@
 
 mod audit;
 mod binding;
+mod group_keys;
+mod groups;
 mod handshakes;
 mod initiations;
 mod key_files;
@@ -27,6 +29,7 @@ mod outlet;
 mod pool;
 #[cfg_attr(not(feature = "encryption"), path = "no_primitives.rs")]
 mod primitives;
+mod receiving;
 mod replay;
 mod reports;
 mod responses;
@@ -41,11 +44,11 @@ mod worker;
 #[doc(hidden)]
 pub use self::audit::NonceAudit;
 pub(crate) use self::{
-    binding::{Binding, PeerId},
+    binding::{Binding, Peer},
     links::Links,
     outlet::{Opened, Outlet},
     reports::{Counters, LinkCounts, Report},
-    sockets::Protection,
+    sockets::{Addresses, Protection},
     wire::{MTU_MAX, RUN_BYTES_MAX},
 };
 pub use self::{
@@ -55,8 +58,14 @@ pub use self::{
     worker::KeyWorker,
 };
 
-/// One of this driver's sockets and the address of a peer, which a link joins.
-type Route = (taranis_runtime::io::Socket, std::net::SocketAddr);
+/// One of this driver's sockets and the address of a peer, which a link joins. On a multicast
+/// socket the address is a group, and a tag tells its members apart. Otherwise the tag is
+/// `Index::NONE`.
+type Route = (
+    taranis_runtime::io::Socket,
+    std::net::SocketAddr,
+    wire::Index,
+);
 
 const MS: i64 = 1_000_000;
 const SECOND: i64 = 1_000 * MS;

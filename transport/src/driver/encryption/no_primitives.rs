@@ -7,14 +7,12 @@ use zeroize::Zeroizing;
 
 use super::{
     settings::Cipher,
-    wire::{KEY, Nonce, TAG},
+    wire::{KEY, Nonce, Secret, TAG},
 };
 
 pub(super) fn public_key(_: &[u8; KEY]) -> Option<[u8; KEY]> {
     None
 }
-
-pub(super) struct Secret(Infallible);
 
 pub(super) struct Noise(Infallible);
 
@@ -39,8 +37,8 @@ impl Noise {
 pub(super) struct EpochKey(Infallible);
 
 impl EpochKey {
-    pub(super) fn derive(_: Cipher, secret: &Secret, _: u32) -> Self {
-        match secret.0 {}
+    pub(super) fn derive(_: Cipher, _: &Secret, _: u32) -> Self {
+        unreachable!("encryption does not start without a key")
     }
 
     pub(super) fn nonce(&self, _: u32) -> Nonce {

@@ -8,17 +8,17 @@ use taranis_runtime::{
 };
 
 use super::{
-    binding::{Binding, PeerId},
+    binding::{Binding, Peer},
     links::Links,
 };
 
 /// Received datagrams that hold plain Aeron frames.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Opened<'a> {
-    /// The datagrams. If they were sealed, their source is the address of the link's handshake.
+    /// The datagrams. If a unicast link has carried them, their source is that link's address.
     pub(crate) run: Run<'a>,
     /// The peer that sealed them, or `None` if they arrived plain on a channel that allows that.
-    pub(crate) peer: Option<PeerId>,
+    pub(crate) peer: Option<Peer>,
 }
 
 /// An agent's send queue, together with its links if the driver has encryption.
@@ -28,7 +28,8 @@ pub(crate) struct Opened<'a> {
 pub(crate) struct Outlet<'a> {
     net: &'a mut NetOut,
     links: Option<&'a mut Links>,
-    /// The only peer for which the frames that are sent now may be sealed.
+    /// The only peer for which the frames that are sent now may be sealed. A multicast receiver
+    /// needs it to find the link.
     recipient: Binding,
 }
 
@@ -42,10 +43,10 @@ impl<'a> Outlet<'a> {
         }
     }
 
-    /// Returns an outlet that seals only for the peer to which a stream is bound.
+    /// Makes the outlet seal only for the peer to which a stream is bound.
     #[inline]
-    pub(crate) fn bound_to(self, recipient: Binding) -> Self {
-        Self { recipient, ..self }
+    pub(crate) fn send_only_to(&mut self, recipient: Binding) {
+        self.recipient = recipient;
     }
 
     /// Returns how many more sends can be queued in this duty cycle.

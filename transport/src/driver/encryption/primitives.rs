@@ -14,7 +14,7 @@ use zeroize::Zeroizing;
 
 use super::{
     settings::Cipher,
-    wire::{KEY, Nonce, TAG},
+    wire::{KEY, Nonce, Secret, TAG},
 };
 
 const PROTOCOL: &str = "Noise_XX_25519_ChaChaPoly_SHA256";
@@ -27,9 +27,6 @@ pub(super) fn public_key(private: &[u8; KEY]) -> Option<[u8; KEY]> {
     pair.set(private);
     pair.pubkey().try_into().ok()
 }
-
-/// The secret from which the keys of one direction of a link are derived.
-pub(super) struct Secret(Zeroizing<[u8; 32]>);
 
 /// One side of a handshake. A message that fails to authenticate leaves it unchanged.
 pub(super) struct Noise(Box<HandshakeState>);
@@ -70,7 +67,7 @@ impl Noise {
     pub(super) fn finish(mut self) -> Option<([u8; KEY], Secret, Secret)> {
         let peer = self.0.get_remote_static()?.try_into().ok()?;
         let (forth, back) = self.0.dangerously_get_raw_split();
-        let (forth, back) = (Secret(forth.into()), Secret(back.into()));
+        let (forth, back) = (Secret::from(forth), Secret::from(back));
         self.0
             .is_handshake_finished()
             .then(|| match self.0.is_initiator() {
@@ -128,7 +125,7 @@ enum Aes {
 impl EpochKey {
     pub(super) fn derive(cipher: Cipher, secret: &Secret, epoch: u32) -> Self {
         let mut material = Zeroizing::new([0; 44]);
-        Hkdf::<Sha256>::from_prk(&*secret.0)
+        Hkdf::<Sha256>::from_prk(&**secret)
             .expect("a secret is as long as a hash")
             .expand_multi_info(&[KEY_LABEL, &epoch.to_le_bytes()], &mut *material)
             .expect("HKDF can produce 44 bytes");
@@ -188,15 +185,11 @@ impl EpochKey {
 }
 
 #[cfg(test)]
-pub(super) mod tests {
+mod tests {
     use proptest::prelude::*;
 
     use super::*;
     use crate::driver::encryption::wire::{GREETING, PROOF};
-
-    pub(in crate::driver::encryption) fn secret(byte: u8) -> Secret {
-        Secret([byte; 32].into())
-    }
 
     fn hex(bytes: &[u8]) -> String {
         bytes.iter().map(|byte| format!("{byte:02x}")).collect()
@@ -204,8 +197,8 @@ pub(super) mod tests {
 
     #[test]
     fn the_two_aes_crates_open_each_others_datagrams_of_every_length() {
-        let [fast, audited] =
-            [Cipher::Graviola, Cipher::RustCrypto].map(|it| EpochKey::derive(it, &secret(1), 3));
+        let [fast, audited] = [Cipher::Graviola, Cipher::RustCrypto]
+            .map(|it| EpochKey::derive(it, &[1; 32].into(), 3));
         for length in (0..=1_500).chain([8_192, 65_472]) {
             let plain: Vec<_> = (0..length).map(|at| (at * 7) as u8).collect();
             let nonce = fast.nonce(length);
@@ -242,8 +235,8 @@ pub(super) mod tests {
         let [initiator, responder] = shake(|_, _| {}).map(|it| it.finish().unwrap());
         assert_eq!(Some(initiator.0), public_key(&[3; KEY]));
         assert_eq!(Some(responder.0), public_key(&[1; KEY]));
-        assert!(*initiator.1.0 == *responder.2.0 && *initiator.2.0 == *responder.1.0);
-        assert!(*initiator.1.0 != *initiator.2.0);
+        assert!(initiator.1 == responder.2 && initiator.2 == responder.1);
+        assert!(initiator.1 != initiator.2);
         let key = EpochKey::derive(Cipher::Graviola, &initiator.1, 2);
         let mut body = *b"frames";
         let header = [4, 3, 2, 1, 0x81, 5, 6, 7];

@@ -12,10 +12,13 @@ pub(super) struct ReplayWindow {
 }
 
 impl ReplayWindow {
-    pub(super) fn new() -> Self {
+    /// Returns a window in which all counters before `first` count as seen.
+    pub(super) fn starting_at(first: u32) -> Self {
+        let mut seen = [u64::MAX; WORDS as usize];
+        seen[(first / 64 % WORDS) as usize] = (1 << (first % 64)) - 1;
         Self {
-            seen: [0; WORDS as usize],
-            highest: 0,
+            seen,
+            highest: first,
         }
     }
 
@@ -54,17 +57,17 @@ mod tests {
 
         #[test]
         fn fuzz_the_window_agrees_with_a_set_of_all_counters(
-            start in prop_oneof![Just(0), Just(u32::MAX - 30_000)],
+            start in prop_oneof![Just(0), Just(9_000), Just(u32::MAX - 30_000)],
             steps in prop::collection::vec(
                 prop_oneof![-3..70, -8_260..-8_120, 8_120..8_330, Just(20_000)],
                 0..100,
             ),
         ) {
-            let (mut window, mut all) = (ReplayWindow::new(), BTreeSet::new());
+            let (mut window, mut all) = (ReplayWindow::starting_at(start), BTreeSet::new());
             for step in steps {
                 let highest = all.last().copied();
                 let counter = highest.unwrap_or(start).saturating_add_signed(step);
-                let is_recent = highest.unwrap_or(0).saturating_sub(counter) < WINDOW;
+                let is_recent = highest.unwrap_or(start).saturating_sub(counter) < WINDOW && counter >= start;
                 prop_assert_eq!(window.is_fresh(counter), is_recent && !all.contains(&counter));
                 if window.is_fresh(counter) {
                     window.record(counter);

@@ -224,7 +224,11 @@ mod tests {
         let index = |number: u16| Index([number as u8, (number >> 8) as u8, 1]);
         for number in 0..10_000 {
             if responses.make_room(true, number.into()) {
-                let route = (socket, SocketAddr::from(([10, 0, 0, 9], number)));
+                let route = (
+                    socket,
+                    SocketAddr::from(([10, 0, 0, 9], number)),
+                    Index::NONE,
+                );
                 responses.begin(
                     index(number),
                     (route, Index::NONE, [0; KEY]),

@@ -3,10 +3,7 @@
 
 use std::sync::Arc;
 
-use chacha20::{
-    ChaCha20Rng,
-    rand_core::{Rng as _, SeedableRng as _},
-};
+use chacha20::{ChaCha20Rng, rand_core::SeedableRng as _};
 use crossbeam_channel::Sender;
 use taranis_runtime::{
     config::{ConfigError, Nanos},
@@ -17,7 +14,7 @@ use zeroize::Zeroizing;
 use super::{
     SECOND,
     audit::NonceAudit,
-    handshakes::Handshakes,
+    handshakes::{Handshakes, fork},
     key_files::KeyFiles,
     link::Suite,
     links::Links,
@@ -94,29 +91,34 @@ impl Encryption {
         &self.settings
     }
 
-    /// Creates the worker, and the links of the sender and of the receiver. A link is forgotten
-    /// after `silence_ns`.
+    /// Creates the worker, and the links of the sender, of the receiver and of name gossip. A link is
+    /// forgotten after `silence_ns`.
     pub(in crate::driver) fn start(
         mut self,
         (counters, reports): (Counters, Sender<Report>),
         events: &EventLog,
         silence_ns: i64,
-    ) -> (KeyWorker, [Box<Links>; 2]) {
-        let mut fork = || {
-            let mut seed = Zeroizing::new([0; 32]);
-            self.rng.fill_bytes(&mut *seed);
-            ChaCha20Rng::from_seed(*seed)
-        };
+    ) -> (KeyWorker, [Box<Links>; 3]) {
         let trust = self.files.trust().clone();
         let refused_files = counters.refused_files.clone();
-        let mut worker = KeyWorker::new(self.files, fork(), reports.clone(), refused_files);
-        let links = [Side::Sender, Side::Receiver].map(|side| {
+        let mut worker = KeyWorker::new(
+            self.files,
+            fork(&mut self.rng),
+            reports.clone(),
+            refused_files,
+        );
+        let links = [Side::Sender, Side::Receiver, Side::Resolver].map(|side| {
             let (suite, queues) = (self.suite.clone(), worker.connect());
             Box::new(Links::new(
-                Handshakes::new(side, suite, trust.clone(), queues, fork()),
+                Handshakes::new(side, suite, trust.clone(), queues, fork(&mut self.rng)),
                 Reporter::new(counters.clone(), reports.clone()),
                 Pool::new(side == Side::Sender),
-                events.clone(),
+                // The event log has no frames of name gossip.
+                if side == Side::Resolver {
+                    EventLog::default()
+                } else {
+                    events.clone()
+                },
                 // A link must outlast the pauses between its keep-alives.
                 silence_ns.max(2 * SECOND),
             ))

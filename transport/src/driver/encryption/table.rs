@@ -3,17 +3,15 @@
 
 use std::{collections::BTreeMap, net::SocketAddr};
 
-use taranis_runtime::{
-    idmap::IdMap,
-    io::{Run, Socket},
-};
+use taranis_runtime::{idmap::IdMap, io::Socket};
 
 use super::{
     MS, Route, SECOND,
-    binding::PeerId,
-    link::{Link, Rejection},
+    binding::{Peer, PeerId},
+    group_keys::Membership,
+    link::{Opener, Opening, Sealer},
     reports::LinkCounts,
-    wire::{Index, KEY, Message, OVERHEAD, PROOF},
+    wire::{Index, KEY, PROOF},
 };
 
 /// The time for which frames may go unanswered before a link is renewed.
@@ -29,7 +27,8 @@ const HINT_PAUSE_NS: i64 = 100 * MS;
 
 /// A link, and what its handshake has established.
 pub(super) struct Established {
-    pub(super) link: Link,
+    pub(super) sealer: Sealer,
+    pub(super) opener: Opener,
     pub(super) route: Route,
     pub(super) key: [u8; KEY],
     pub(super) peer: PeerId,
@@ -55,9 +54,17 @@ struct Linked {
     /// The time of the first frame that was received since anything was last sent.
     owed_ns: Option<i64>,
     counts: LinkCounts,
+    membership: Membership,
 }
 
 impl Linked {
+    fn count(&self, opening: &Opening) {
+        self.counts.datagrams.add_release(opening.datagrams as i64);
+        self.counts
+            .failures
+            .add_release(opening.rejection.is_some().into());
+    }
+
     fn is_unanswered(&self, now_ns: i64) -> bool {
         self.asked_ns.is_some_and(|ns| now_ns - ns >= ANSWER_NS)
     }
@@ -69,43 +76,13 @@ impl Drop for Linked {
     }
 }
 
-/// The result of opening the first datagrams of a run.
-pub(super) struct Opening {
-    /// The number of bytes of the run that were used up.
-    pub(super) taken: usize,
-    /// The number of datagrams that were opened, and the total length of their frames.
-    pub(super) datagrams: usize,
-    pub(super) length: usize,
-    /// The reason for which the datagram after them was dropped, if it was.
-    pub(super) rejection: Option<Rejection>,
-}
-
 impl Established {
-    /// Opens the first datagrams of a run side by side into `frames`. It stops after one that is
-    /// rejected, and before one that is not sealed for `index`.
-    pub(super) fn open(&mut self, index: Index, run: Run<'_>, frames: &mut [u8]) -> Opening {
-        let mut opening = Opening {
-            taken: 0,
-            datagrams: 0,
-            length: 0,
-            rejection: None,
-        };
-        for datagram in run.bytes.chunks(run.segment.max(1)) {
-            let sealed = match Message::parse(datagram) {
-                Some(Message::Data(sealed)) if sealed.index == index => sealed,
-                _ => break,
-            };
-            opening.taken += datagram.len();
-            let into = &mut frames[opening.length..][..datagram.len() - OVERHEAD];
-            opening.rejection = self.link.open(&sealed, into).err();
-            if opening.rejection.is_some() {
-                break;
-            }
-            opening.datagrams += 1;
-            opening.length += into.len();
-            self.third = None;
+    /// Returns the peer, as the sender of the frames that arrive on the link.
+    pub(super) fn sender(&self) -> Peer {
+        Peer {
+            id: self.peer,
+            tag: self.route.2,
         }
-        opening
     }
 }
 
@@ -168,6 +145,8 @@ impl Table {
                 self.links.remove(linked.replaced.remove(0).id());
             }
             (linked.current, linked.asked_ns) = (index, None);
+            // A multicast receiver may have shaken hands because it has lost the secrets.
+            linked.membership.acknowledged = None;
             (linked.confirmed_ns, linked.heard_ns) = (now_ns, now_ns);
             return None;
         }
@@ -180,6 +159,7 @@ impl Table {
             asked_ns: None,
             owed_ns: None,
             counts: counts.clone(),
+            membership: Membership::default(),
         };
         if let Some(former) = self.routes.insert(route, linked) {
             remove_links(&mut self.links, &former);
@@ -197,7 +177,7 @@ impl Table {
     ) -> Option<Index> {
         let linked = self.routes.get_mut(&route)?;
         let found = self.links.get(linked.current.id())?;
-        if !found.link.can_seal(datagrams) || (may_be_plain && linked.is_unanswered(now_ns)) {
+        if !found.sealer.can_seal(datagrams) || (may_be_plain && linked.is_unanswered(now_ns)) {
             return None;
         }
         linked.asked_ns.get_or_insert(now_ns);
@@ -213,36 +193,59 @@ impl Table {
         }
     }
 
-    /// Records what has arrived on a route.
+    /// Records what has arrived on a link.
     pub(super) fn on_received(&mut self, route: Route, opening: &Opening, now_ns: i64) {
         let Some(linked) = self.routes.get_mut(&route) else {
             return;
         };
         if opening.datagrams > 0 {
             (linked.heard_ns, linked.asked_ns) = (now_ns, None);
-            linked
-                .counts
-                .datagrams
-                .add_release(opening.datagrams as i64);
         }
         if opening.length > 0 {
             linked.owed_ns.get_or_insert(now_ns);
         }
-        if opening.rejection.is_some() {
-            linked.counts.failures.add_release(1);
+        linked.count(opening);
+    }
+
+    /// Counts a group's data. It is no sign that its sender still has the link.
+    pub(super) fn count(&self, route: Route, opening: &Opening) {
+        if let Some(linked) = self.routes.get(&route) {
+            linked.count(opening);
         }
+    }
+
+    /// Returns what a multicast route knows about the sender's secrets, and its link for sending.
+    pub(super) fn membership(
+        &mut self,
+        route: Route,
+    ) -> Option<(&mut Membership, &mut Established)> {
+        let linked = self.routes.get_mut(&route)?;
+        let link = self.links.get_mut(linked.current.id())?;
+        Some((&mut linked.membership, &mut **link))
+    }
+
+    /// Returns the receivers of a multicast send socket.
+    pub(super) fn members(&self, socket: Socket) -> impl Iterator<Item = (Route, &Membership)> {
+        self.of_socket(socket)
+            .map(|(route, linked)| (*route, &linked.membership))
+    }
+
+    fn of_socket(&self, socket: Socket) -> impl Iterator<Item = (&Route, &Linked)> {
+        let lowest = (socket, SocketAddr::from(([0; 4], 0)), Index::NONE);
+        self.routes
+            .range(lowest..)
+            .take_while(move |(route, _)| route.0 == socket)
     }
 
     /// Returns the route to renew because `from` says that it does not know the index `remote`.
     pub(super) fn doubted(&self, from: Route, remote: Index, now_ns: i64) -> Option<Route> {
         // A peer with several addresses may answer from another one. The search for it is bounded,
         // because the message is not authenticated.
-        let lowest = (from.0, SocketAddr::from(([0; 4], 0)));
-        let others = self.routes.range(lowest..).take(8);
+        let others = self.of_socket(from.0).take(8);
         let mut all = self.routes.get_key_value(&from).into_iter().chain(others);
-        let (route, linked) = all.find(|(route, linked)| {
+        let (route, linked) = all.find(|(_, linked)| {
             let current = self.links.get(linked.current.id());
-            route.0 == from.0 && current.is_some_and(|it| it.link.remote() == remote)
+            current.is_some_and(|it| it.sealer.index() == remote)
         })?;
         (now_ns - linked.confirmed_ns >= HINT_PAUSE_NS).then_some(*route)
     }
@@ -291,7 +294,9 @@ impl Table {
                 needs.push((*route, Need::KeepAlive(linked.current)));
             }
             let current = links.get(linked.current.id());
-            let is_old = current.is_some_and(|it| now_ns >= it.renew_ns || it.link.is_worn());
+            let is_old = current.is_some_and(|it| {
+                now_ns >= it.renew_ns || it.sealer.is_worn() || it.opener.is_worn()
+            });
             if is_old || linked.is_unanswered(now_ns) {
                 needs.push((*route, Need::Renewal));
             }

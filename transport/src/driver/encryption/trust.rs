@@ -79,6 +79,13 @@ impl Trust {
         self.by_key.get(key)
     }
 
+    /// Returns whether a later version of the file has removed or changed any line of this one.
+    pub(super) fn is_narrowed_by(&self, later: &Self) -> bool {
+        self.by_key
+            .iter()
+            .any(|(key, identity)| later.identity(key) != Some(identity))
+    }
+
     pub(super) fn keys(&self) -> usize {
         self.by_key.len()
     }

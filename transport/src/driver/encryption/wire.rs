@@ -20,14 +20,27 @@ pub(super) const GREETING: usize = 2 * KEY + TAG + 4 + TAG;
 pub(super) const PROOF: usize = KEY + 2 * TAG;
 
 pub(super) type Nonce = [u8; 12];
+/// The secret from which the keys of one direction of a link, or of a group, are derived.
+pub(super) type Secret = zeroize::Zeroizing<[u8; 32]>;
 
 /// The 24-bit number by which the receiver of a datagram finds its link or handshake.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Index(pub(super) [u8; 3]);
 
 impl Index {
-    /// The index in the header of message 1.
+    /// The index in the header of message 1, unless that is sent to a group.
     pub(super) const NONE: Self = Self([0; 3]);
+
+    /// Returns the index of a multicast sender's secret. Its two lowest bits are the generation's.
+    pub(super) fn of_generation(self, generation: u32) -> Self {
+        let [low, middle, high] = self.0;
+        Self([low & !3 | generation as u8 & 3, middle, high])
+    }
+
+    /// Returns the index that stands for all secrets of a multicast sender. It is never `NONE`.
+    pub(super) fn owner(self) -> Self {
+        self.of_generation(3)
+    }
 
     /// Returns the index as the key of an `IdMap`.
     pub(super) fn id(self) -> i64 {
@@ -40,6 +53,7 @@ impl Index {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     Data = 0x81,
+    GroupData = 0x82,
     First = 0x83,
     Second = 0x84,
     Third = 0x85,
@@ -51,6 +65,8 @@ pub(super) enum Kind {
 pub(super) enum Side {
     Sender = 1,
     Receiver = 2,
+    /// The conductor, which owns the socket for name gossip.
+    Resolver = 3,
 }
 
 impl Side {
@@ -59,6 +75,7 @@ impl Side {
         match self {
             Self::Sender => Self::Receiver,
             Self::Receiver => Self::Sender,
+            Self::Resolver => Self::Resolver,
         }
     }
 }
@@ -69,19 +86,27 @@ pub(super) enum Message<'a> {
     /// A datagram that has Aeron's version, and is therefore not sealed.
     Plain,
     Data(Sealed<'a>),
-    First {
-        initiator: Index,
-        side: Side,
-        body: &'a [u8; GREETING],
-    },
+    First(Hello<'a>),
     Second(Index, &'a [u8; GREETING]),
     Third(Index, &'a [u8; PROOF]),
     UnknownIndex(Index),
 }
 
+/// The parts of message 1.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Hello<'a> {
+    pub(super) initiator: Index,
+    pub(super) side: Side,
+    /// In a multicast group, the tags of the sender that is meant and of the receiver that asks.
+    pub(super) owner: Index,
+    pub(super) member: Index,
+    pub(super) body: &'a [u8; GREETING],
+}
+
 /// The parts of a sealed datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Sealed<'a> {
+    pub(super) kind: Kind,
     pub(super) index: Index,
     pub(super) counter: u32,
     pub(super) header: &'a [u8; HEADER],
@@ -98,9 +123,10 @@ impl<'a> Message<'a> {
         let is = |expected: Kind| kind == expected as u8;
         if kind == 0 {
             Some(Self::Plain)
-        } else if is(Kind::Data) {
+        } else if let Some(kind) = [Kind::Data, Kind::GroupData].into_iter().find(|it| is(*it)) {
             let (body, tag) = rest.split_last_chunk()?;
             Some(Self::Data(Sealed {
+                kind,
                 index,
                 counter,
                 header,
@@ -109,8 +135,8 @@ impl<'a> Message<'a> {
             }))
         } else if counter != 0 {
             None
-        } else if is(Kind::First) && index == Index::NONE {
-            Self::first(rest.try_into().ok()?)
+        } else if is(Kind::First) {
+            Self::first(index, rest.try_into().ok()?)
         } else if is(Kind::Second) {
             Some(Self::Second(index, rest.try_into().ok()?))
         } else if is(Kind::Third) {
@@ -120,16 +146,19 @@ impl<'a> Message<'a> {
         }
     }
 
-    fn first(body: &'a [u8; GREETING]) -> Option<Self> {
+    fn first(owner: Index, body: &'a [u8; GREETING]) -> Option<Self> {
         let payload = &body[KEY..];
-        let initiator = Index(*payload.first_chunk()?);
-        let mut sides = [Side::Sender, Side::Receiver].into_iter();
-        let side = sides.find(|side| *payload == first_payload(initiator, *side))?;
-        Some(Self::First {
+        let [i0, i1, i2, _, member @ ..] = *payload.first_chunk::<7>()?;
+        let (initiator, member) = (Index([i0, i1, i2]), Index(member));
+        let mut sides = [Side::Sender, Side::Receiver, Side::Resolver].into_iter();
+        let side = sides.find(|side| *payload == first_payload(initiator, *side, member))?;
+        Some(Self::First(Hello {
             initiator,
             side,
+            owner,
+            member,
             body,
-        })
+        }))
     }
 }
 
@@ -144,10 +173,11 @@ pub(super) fn handshake(kind: Kind, index: Index, body: &[u8]) -> Vec<u8> {
 }
 
 /// Returns the Noise payload of message 1.
-pub(super) fn first_payload(initiator: Index, side: Side) -> [u8; GREETING - KEY] {
+pub(super) fn first_payload(initiator: Index, side: Side, member: Index) -> [u8; GREETING - KEY] {
     let mut payload = [0; GREETING - KEY];
     payload[..3].copy_from_slice(&initiator.0);
     payload[3] = side as u8;
+    payload[4..7].copy_from_slice(&member.0);
     payload
 }
 
@@ -161,19 +191,12 @@ mod tests {
     fn encode(message: Message<'_>) -> Option<Vec<u8>> {
         Some(match message {
             Message::Plain => return None,
-            Message::Data(it) => [
-                &header(it.counter, Kind::Data, it.index)[..],
-                it.body,
-                it.tag,
-            ]
-            .concat(),
-            Message::First {
-                initiator,
-                side,
-                body,
-            } => {
-                let body = [&body[..KEY], &first_payload(initiator, side)].concat();
-                handshake(Kind::First, Index::NONE, &body)
+            Message::Data(it) => {
+                [&header(it.counter, it.kind, it.index)[..], it.body, it.tag].concat()
+            }
+            Message::First(it) => {
+                let payload = first_payload(it.initiator, it.side, it.member);
+                handshake(Kind::First, it.owner, &[&it.body[..KEY], &payload].concat())
             }
             Message::Second(index, body) => handshake(Kind::Second, index, body),
             Message::Third(index, body) => handshake(Kind::Third, index, body),
@@ -183,7 +206,7 @@ mod tests {
 
     fn samples() -> [Vec<u8>; 5] {
         let index = Index([1, 2, 3]);
-        let first = [&[7; KEY][..], &first_payload(index, Side::Receiver)].concat();
+        let first = [&[7; KEY][..], &first_payload(index, Side::Receiver, index)].concat();
         [
             handshake(Kind::Data, index, &[7; TAG]),
             handshake(Kind::First, Index::NONE, &first),

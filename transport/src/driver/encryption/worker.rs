@@ -1,7 +1,7 @@
-//! The agent that does the slow work of encryption for the sender and the receiver: the curve
+//! The agent that does the slow work of encryption for the other agents: the curve
 //! arithmetic of handshakes, and reading the key files (spec 03 §11.6).
 
-use std::sync::Arc;
+use std::{net::SocketAddr, sync::Arc};
 
 use chacha20::{ChaCha20Rng, rand_core::Rng as _};
 use crossbeam_channel::{Receiver, Sender, unbounded};
@@ -16,10 +16,10 @@ use zeroize::Zeroizing;
 use super::{
     MS,
     key_files::KeyFiles,
-    primitives::{Noise, Secret},
+    primitives::Noise,
     reports::Report,
     trust::Trust,
-    wire::{self, GREETING, Index, KEY, PROOF, Side},
+    wire::{self, GREETING, Index, KEY, PROOF, Secret, Side},
 };
 
 /// The interval between two reads of the key files.
@@ -27,8 +27,8 @@ const RELOAD_NS: i64 = 250 * MS;
 
 /// A step of a handshake.
 pub(super) enum Task {
-    /// Write message 1.
-    Initiate(Side),
+    /// Write message 1, with the socket's tag in its multicast group.
+    Initiate(Side, Index),
     /// Read message 1, and write message 2.
     Respond([u8; GREETING]),
     /// Read message 2, and write message 3.
@@ -57,9 +57,10 @@ pub(super) enum Step {
     Failed,
 }
 
-/// A message from the worker to the sender or the receiver.
+/// A message from the worker to another agent.
 pub(super) enum Answer {
-    Step(Index, Step),
+    /// The result of a task, with the index and the source address that it was submitted with.
+    Step((Index, SocketAddr), Step),
     NewTrust(Arc<Trust>),
     NewKey,
 }
@@ -67,6 +68,7 @@ pub(super) enum Answer {
 struct Job {
     agent: usize,
     index: Index,
+    source: SocketAddr,
     task: Task,
 }
 
@@ -83,7 +85,12 @@ pub(super) struct WorkerQueues {
 
 impl WorkerQueues {
     /// Submits a task. Those for a stranger, who has no link and has proved nothing, come last.
-    pub(super) fn submit(&mut self, index: Index, task: Task, is_stranger: bool) {
+    pub(super) fn submit(
+        &mut self,
+        (index, source): (Index, SocketAddr),
+        task: Task,
+        is_stranger: bool,
+    ) {
         let queue = if is_stranger {
             &self.strangers
         } else {
@@ -91,7 +98,12 @@ impl WorkerQueues {
         };
         let agent = self.agent;
         // The send fails only if the worker has stopped, because the driver is stopping.
-        let _ = queue.send(Job { agent, index, task });
+        let _ = queue.send(Job {
+            agent,
+            index,
+            source,
+            task,
+        });
         self.needs_wake = true;
     }
 
@@ -170,9 +182,9 @@ impl KeyWorker {
             Some(Session { key, secrets })
         };
         Some(match task {
-            Task::Initiate(side) => {
+            Task::Initiate(side, member) => {
                 let mut noise = self.start(true)?;
-                let first = noise.write(&wire::first_payload(index, side))?;
+                let first = noise.write(&wire::first_payload(index, side, member))?;
                 Step::Initiated(noise, first)
             }
             Task::Respond(first) => {
@@ -240,9 +252,15 @@ impl Agent for KeyWorker {
         }
         cycle.wake.at(self.reload_ns);
         let job = self.urgent.1.try_recv();
-        if let Ok(Job { agent, index, task }) = job.or_else(|_| self.strangers.1.try_recv()) {
+        if let Ok(Job {
+            agent,
+            index,
+            source,
+            task,
+        }) = job.or_else(|_| self.strangers.1.try_recv())
+        {
             let step = self.compute(index, task).unwrap_or(Step::Failed);
-            let _ = self.agents[agent].send(Answer::Step(index, step));
+            let _ = self.agents[agent].send(Answer::Step((index, source), step));
             work += 1;
         }
         Ok(WorkStatus::Worked(work))

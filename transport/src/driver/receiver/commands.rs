@@ -10,10 +10,10 @@ use super::{
 };
 use crate::driver::{
     delegates::{
-        FromReceiver, ReceiveDestination, ReceiveEndpointId, ReceiveEndpointSeed, ReceiverSeed,
-        SessionStateKind, ToReceiver,
+        FromReceiver, ReceiveControl, ReceiveDestination, ReceiveEndpointId, ReceiveEndpointSeed,
+        ReceiverSeed, SessionStateKind, ToReceiver,
     },
-    encryption::{Links, Outlet},
+    encryption::{Addresses, Outlet},
     timestamps::{RUN_BYTES_MAX, ReceiveStamps},
 };
 
@@ -171,7 +171,11 @@ impl Receiver {
         if endpoint.stamps.is_some_and(ReceiveStamps::needs_arrivals) {
             seed.socket.time_arrivals();
         }
-        let addresses = Links::addresses(&seed.socket);
+        let group = match seed.control {
+            Some(ReceiveControl::Group(group)) => Some(group),
+            Some(ReceiveControl::Explicit(_)) | None => None,
+        };
+        let addresses = Addresses::of(&seed.socket, group);
         match cycle.net.adopt(seed.socket, Interest::Receive) {
             Ok(socket) => {
                 let mut destination =

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use super::endpoint::Destinations;
 use crate::{
     driver::{
-        encryption::{Binding, Outlet, PeerId},
+        encryption::{Binding, Outlet, Peer},
         network_counters::ReceiverSystem,
     },
     frame::limits::DESTINATION_TIMEOUT_NS,
@@ -44,6 +44,7 @@ impl Connection {
     fn send(&self, control_sender: &mut ControlSender<'_>, frame: &[u8]) -> bool {
         self.control.is_some_and(|control| {
             let destinations = control_sender.destinations;
+            control_sender.net.send_only_to(self.binding);
             destinations.send(&mut control_sender.net, self.destination, frame, control)
         })
     }
@@ -121,7 +122,7 @@ impl Connections {
 
     /// Returns whether a frame that `peer` has sealed may arrive on `destination`. The first peer on
     /// each destination is its only one.
-    pub(super) fn admit(&mut self, destination: i64, peer: PeerId) -> bool {
+    pub(super) fn admit(&mut self, destination: i64, peer: Peer) -> bool {
         self.connection(destination, None).binding.admit(peer)
     }
 

@@ -16,7 +16,7 @@ use super::{
 use crate::{
     driver::{
         delegates::{FromReceiver, ImageRequest},
-        encryption::{Opened, Outlet, PeerId},
+        encryption::{Binding, Opened, Outlet, Peer},
         timestamps::ReceiveStamps,
     },
     frame::{DataDatagram, Frame, Rttm, Setup},
@@ -61,11 +61,12 @@ impl Receiver {
     fn receive_run(
         &mut self,
         run: Run<'_>,
-        peer: Option<PeerId>,
+        peer: Option<Peer>,
         net: &mut Outlet<'_>,
         now_ns: i64,
     ) -> usize {
         let (mut left, mut received) = (Some(run), 0);
+        net.send_only_to(Binding(peer));
         while let Some(run) = left {
             let taken = match self.tap.pass(run) {
                 Some(passed) => self.receive_first(&passed, peer, net, now_ns),
@@ -86,7 +87,7 @@ impl Receiver {
     fn receive_first(
         &mut self,
         run: &Run<'_>,
-        peer: Option<PeerId>,
+        peer: Option<Peer>,
         net: &mut Outlet<'_>,
         now_ns: i64,
     ) -> usize {
@@ -116,7 +117,7 @@ impl Receiver {
         &mut self,
         data: &DataDatagram<'_>,
         run: &Run<'_>,
-        peer: Option<PeerId>,
+        peer: Option<Peer>,
         net: &mut Outlet<'_>,
         now_ns: i64,
     ) -> ReceiveOutcome {
@@ -153,7 +154,7 @@ impl Receiver {
         &mut self,
         setup: &Setup,
         datagram: &Datagram<'_>,
-        peer: Option<PeerId>,
+        peer: Option<Peer>,
         net: &Outlet<'_>,
         now_ns: i64,
     ) -> ReceiveOutcome {
@@ -230,7 +231,7 @@ impl Receiver {
         &mut self,
         rttm: &Rttm,
         datagram: &Datagram<'_>,
-        peer: Option<PeerId>,
+        peer: Option<Peer>,
         net: &mut Outlet<'_>,
         now_ns: i64,
     ) {

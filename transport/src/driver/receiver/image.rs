@@ -14,7 +14,7 @@ use crate::{
     driver::{
         agenda::Next,
         delegates::{ReceiveEndpointId, ReceiverSeed, ReceiverSettings},
-        encryption::PeerId,
+        encryption::Peer,
         image_state::{Gap, ReceiverImageState},
         network_counters::ReceiverSystem,
     },
@@ -129,7 +129,7 @@ impl Image {
 
     /// Returns whether the image takes a frame that has arrived on `destination`. `peer` is `None`
     /// for a plain frame, which the channel has allowed already.
-    pub(super) fn admits(&mut self, destination: i64, peer: Option<PeerId>) -> bool {
+    pub(super) fn admits(&mut self, destination: i64, peer: Option<Peer>) -> bool {
         peer.is_none_or(|peer| self.connections.admit(destination, peer))
     }
 

@@ -9,7 +9,7 @@ use super::{Sender, endpoint::Audience};
 use crate::{
     driver::{
         delegates::{FromSender, PublicationError, Role, SendEndpointId},
-        encryption::{Opened, Outlet, PeerId},
+        encryption::{Opened, Outlet, Peer},
     },
     frame::{ErrorFrame, Frame, Nak, ResponseSetup, Rttm, StatusMessage},
 };
@@ -45,7 +45,7 @@ impl Sender {
     fn on_datagram(
         &mut self,
         datagram: &Datagram<'_>,
-        peer: Option<PeerId>,
+        peer: Option<Peer>,
         net: &mut Outlet<'_>,
         now_ns: i64,
     ) {
@@ -93,7 +93,7 @@ impl Sender {
         endpoint_id: i64,
         frame: &Frame<'_>,
         from: SocketAddr,
-        peer: PeerId,
+        peer: Peer,
     ) -> bool {
         let (stream_id, session_id) = match frame {
             Frame::StatusMessage(it) => (it.stream_id, it.session_id),
@@ -246,6 +246,7 @@ impl Sender {
         let Some(stream) = stream.filter(|_| rttm.wants_answer()) else {
             return;
         };
+        net.send_only_to(stream.receiver());
         let mut frame = [0; Rttm::LENGTH];
         if rttm.answer().encode(&mut frame).is_ok() {
             // If the send queue is full, the reply is lost, as it could be on the network.

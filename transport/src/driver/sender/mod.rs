@@ -40,8 +40,10 @@ use self::{
 };
 use super::{
     agenda::{Agenda, Next},
-    delegates::{FromSender, Queues, SendEndpointId, SendEndpointSeed, SenderSeed, ToSender},
-    encryption::{Links, Outlet},
+    delegates::{
+        FromSender, Queues, SendEndpointId, SendEndpointSeed, SendTarget, SenderSeed, ToSender,
+    },
+    encryption::{Addresses, Links, Outlet},
     network_counters::SenderSystem,
     notifications::Notifications,
     send_failures::SendFailures,
@@ -262,7 +264,11 @@ impl Sender {
     }
 
     fn add_endpoint(&mut self, seed: SendEndpointSeed, cycle: &mut Cycle<'_>) {
-        let addresses = Links::addresses(&seed.socket);
+        let to = match seed.target {
+            SendTarget::One { address, .. } => Some(address),
+            SendTarget::Manual | SendTarget::Dynamic => None,
+        };
+        let addresses = Addresses::of(&seed.socket, to);
         match cycle.net.adopt(seed.socket, Interest::Receive) {
             Ok(socket) => {
                 let ids = (seed.id, socket);
@@ -375,7 +381,7 @@ impl Sender {
                     self.sends_in_flight.insert(key(ticket), in_flight);
                 };
                 let mut out = StreamOutput {
-                    net: Outlet::new(net, self.links.as_deref_mut()).bound_to(stream.receiver()),
+                    net: Outlet::new(net, self.links.as_deref_mut()),
                     flights: &mut track,
                     system: &self.system,
                     epoch_ns: now.epoch_ns,

@@ -39,7 +39,7 @@ fn dynamic(drivers: &mut Drivers, receivers: &[usize]) -> Line {
     drivers.connected(publication, subscriptions)
 }
 
-fn lossy(mut plan: Plan) -> Plan {
+pub(super) fn lossy(mut plan: Plan) -> Plan {
     let link = &mut plan.simulation.link;
     (link.loss_ppm, link.duplicate_ppm, link.reorder_ppm) = (20_000, 10_000, 10_000);
     plan.simulation.sockets.refused_ppm = 20_000;
@@ -51,7 +51,7 @@ fn lossy(mut plan: Plan) -> Plan {
 fn every_kind_of_channel_and_of_frame_travels_sealed() {
     let mut plan = lossy(Plan::of(3));
     plan.drivers[1].cipher = Cipher::RustCrypto;
-    plan.change = |settings| {
+    plan.change = |_, settings| {
         settings.event_log = Some("FRAME_IN".to_owned());
         settings.cubic_measure_rtt = true;
     };
@@ -118,7 +118,7 @@ fn every_kind_of_channel_and_of_frame_travels_sealed() {
 #[test]
 fn the_longest_datagrams_and_runs_fit_into_udp() {
     let mut plan = Plan::of(2);
-    plan.change = |settings| settings.term_buffer_length.0 = 1 << 20;
+    plan.change = |_, settings| settings.term_buffer_length.0 = 1 << 20;
     let mut drivers = plan.start();
     for (port, mtu) in [(1, 65_472), (2, 1_024)] {
         let channel = format!("aeron:udp?endpoint=10.0.0.2:2000{port}|mtu={mtu}");
@@ -182,7 +182,7 @@ fn keys_change_and_links_are_renewed_by_use_and_by_age_without_a_lost_message() 
 #[test]
 fn a_link_that_carries_frames_one_way_stays_and_a_silent_one_is_forgotten() {
     let mut plan = Plan::of(2);
-    plan.change = |settings| {
+    plan.change = |_, settings| {
         settings.image_liveness_timeout = Nanos(2 * SECOND as i64);
         settings.publication_linger_timeout = Nanos(1_000);
         settings.timer_interval = Nanos(100 * MS as i64);
@@ -294,10 +294,6 @@ fn channels_that_cannot_be_protected_as_they_ask_are_refused() {
     let tagged = format!("{own}|peers=members,ann|tags=7");
     let _kept = (world.publish(0, &tagged, 9), world.subscribe(0, &tagged, 9));
     for (channel, words) in [
-        (
-            group.to_owned(),
-            "multicast cannot be encrypted; add ats=false",
-        ),
         (own.to_owned(), "must agree on ats and peers"),
         (format!("{own}|ats=false"), "must agree on ats and peers"),
         (

@@ -1,6 +1,13 @@
 //! Simulated drivers with keys, and a record of everything that they put on the network.
 
-use std::{cell::RefCell, io, net::SocketAddr, path::Path, rc::Rc, sync::Arc};
+use std::{
+    cell::{Cell, RefCell},
+    io,
+    net::SocketAddr,
+    path::Path,
+    rc::Rc,
+    sync::Arc,
+};
 
 use taranis_runtime::{
     config::Nanos,
@@ -69,7 +76,10 @@ pub(super) struct Plan {
     pub(super) simulation: Settings,
     /// The encryption settings of each driver.
     pub(super) drivers: Vec<EncryptionSettings>,
-    pub(super) change: fn(&mut DriverSettings),
+    /// Changes the settings of the driver with the given index.
+    pub(super) change: fn(usize, &mut DriverSettings),
+    /// The number of drivers, from the first, that are in the trust file.
+    pub(super) trusted: usize,
     /// The lower limits of keys and links, if any.
     pub(super) limits: Option<(u32, Nanos)>,
     /// Plants a bug: each start of a driver gets the same entropy.
@@ -82,7 +92,8 @@ impl Plan {
         Self {
             simulation: Settings::seeded(26),
             drivers: vec![EncryptionSettings::new(KEY, TRUSTED); drivers],
-            change: |_| {},
+            change: |_, _| {},
+            trusted: drivers,
             limits: None,
             repeats_entropy: false,
         }
@@ -90,7 +101,7 @@ impl Plan {
 
     pub(super) fn start(self) -> Drivers {
         let audit = NonceAudit::default();
-        let trusted = trust_file((0..self.drivers.len()).map(|driver| (driver, 0)));
+        let trusted = trust_file((0..self.trusted).map(|driver| (driver, 0)));
         let encrypt = |place: &mut Place, driver: usize| {
             for (path, text) in [(KEY, &key_file(driver, 0)), (TRUSTED, &trusted)] {
                 let created = place.disk().create(Path::new(path), text.as_bytes(), 0);
@@ -98,8 +109,10 @@ impl Plan {
             }
             self.load(place, driver, &audit)
         };
-        let count = self.drivers.len() as u8;
-        let mut world = World::encrypted(self.simulation.clone(), count, self.change, &encrypt);
+        let (count, started) = (self.drivers.len() as u8, Cell::new(0));
+        let change =
+            |it: &mut DriverSettings| (self.change)(started.replace(started.get() + 1), it);
+        let mut world = World::encrypted(self.simulation.clone(), count, change, &encrypt);
         let wire = Rc::new(RefCell::new(Vec::new()));
         let record = Rc::clone(&wire);
         world
@@ -172,7 +185,8 @@ impl Drivers {
     /// Kills a driver, and starts it again by the current plan.
     pub(super) fn restart(&mut self, driver: usize) {
         let encrypt = |place: &mut Place, driver| self.plan.load(place, driver, &self.audit);
-        self.world.restart(driver, self.plan.change, &encrypt);
+        self.world
+            .restart(driver, |it| (self.plan.change)(driver, it), &encrypt);
     }
 
     pub(super) fn write(&mut self, driver: usize, path: &str, text: &str) {

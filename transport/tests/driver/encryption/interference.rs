@@ -18,7 +18,7 @@ const ACCEPTED: [SystemCounter; 5] = [
 ];
 
 /// Delivers datagrams, slowly enough for no socket buffer to overflow.
-fn deliver(drivers: &mut Drivers, datagrams: impl IntoIterator<Item = Sent>) {
+pub(super) fn deliver(drivers: &mut Drivers, datagrams: impl IntoIterator<Item = Sent>) {
     let mut after_ns = 0;
     for Sent { from, to, bytes } in datagrams {
         after_ns += 20_000;

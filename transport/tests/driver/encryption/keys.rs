@@ -6,7 +6,7 @@ use taranis_runtime::sim::{Settings, Simulation};
 use taranis_transport::{
     counters::{SystemCounter, type_id},
     driver::{
-        DriverSettings, MediaDriver, StartError,
+        StartError,
         encryption::{Encryption, EncryptionSettings},
     },
 };
@@ -15,10 +15,10 @@ use super::fixture::{FixedEntropy, KEY, Plan, TRUSTED, UNICAST, key_file, trust_
 use crate::world::{MS, SECOND};
 
 #[test]
-fn a_driver_does_not_start_with_bad_files_without_entropy_or_with_gossip() {
+fn a_driver_does_not_start_with_bad_files_or_without_entropy() {
     let mut simulation = Simulation::new(Settings::seeded(1));
     let host = simulation.add_host("driver", &[[10, 0, 0, 1].into()]);
-    let mut place = simulation.place("driver", host);
+    let place = simulation.place("driver", host);
     let (settings, source) = (EncryptionSettings::new(KEY, TRUSTED), place.secrets());
     let load = |source| Encryption::load(settings.clone(), source);
     let mut write = |path, text: &str| {
@@ -36,24 +36,7 @@ fn a_driver_does_not_start_with_bad_files_without_entropy_or_with_gossip() {
     write(TRUSTED, "");
     let without = load(std::sync::Arc::new(FixedEntropy(source.clone(), None)));
     assert!(matches!(without, Err(StartError::Entropy(_))));
-
-    let gossip = DriverSettings {
-        resolver_name: Some("a".to_owned()),
-        resolver_interface: Some("0.0.0.0:8050".to_owned()),
-        ..DriverSettings::default()
-    };
-    let (names, seeds) = (place.name_source(), (place.now(), place.rng()));
-    let driver = MediaDriver::new(gossip, Path::new("/"), &*names, seeds, Box::new(|_| false));
-    let refusal = driver
-        .unwrap()
-        .with_encryption(load(source).unwrap().unwrap());
-    assert!(
-        refusal
-            .err()
-            .unwrap()
-            .to_string()
-            .contains("rules out name gossip")
-    );
+    assert!(load(source).unwrap().is_some());
 }
 
 #[test]

@@ -6,4 +6,5 @@ mod channels;
 mod fixture;
 mod interference;
 mod keys;
+mod multicast;
 mod peers;

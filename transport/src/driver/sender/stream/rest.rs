@@ -9,7 +9,7 @@ use crate::{
     driver::{
         agenda::{Next, Watches},
         delegates::Role,
-        encryption::{Binding, PeerId},
+        encryption::{Binding, Peer},
         sender::endpoint::{Audience, Endpoint},
     },
     frame::limits::{HEARTBEAT_INTERVAL_NS, SETUP_INTERVAL_NS},
@@ -34,6 +34,7 @@ impl Stream {
     ) -> Result<Next, Full> {
         let before = self.next;
         watches.notice.get_or_insert_with(|| self.notice.clone());
+        out.net.send_only_to(self.receiver());
         self.turn(endpoint, out, now_ns)?;
         let is_busy = self.next != before
             || self.retransmits.is_pending()
@@ -79,7 +80,7 @@ impl Stream {
         &mut self,
         endpoint: &Endpoint,
         from: SocketAddr,
-        peer: PeerId,
+        peer: Peer,
     ) -> bool {
         if self.settings.role != Role::Responses {
             if !endpoint.is_unicast() {
