@@ -20,6 +20,7 @@ pub mod cnc;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod command;
 mod compat;
+mod counter_types;
 pub mod counters;
 pub mod driver;
 #[cfg_attr(not(clippy), doc(hidden))]

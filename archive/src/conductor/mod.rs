@@ -33,6 +33,7 @@ mod owner;
 mod recorders;
 mod recordings;
 mod refusal;
+mod remote_channels;
 mod removal;
 mod replay_params;
 mod replays;

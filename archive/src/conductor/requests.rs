@@ -7,6 +7,7 @@ use super::{
     core::ConductorState,
     list::{last_matching, list_one},
     refusal::Refusal,
+    remote_channels::with_own_protection,
     replay_params::ReplayParams,
     replications::{of_plain, of_tagged},
     segments::FileUsers,
@@ -56,7 +57,10 @@ impl ConductorState {
             self.services.sessions.close_orphans(images);
         }
         let work = control.poll(|message, image| match ControlRequest::decode(message) {
-            Ok(request) => self.on_request(&request, image),
+            Ok(request) if image.source_identity() == "aeron:ipc" => {
+                self.on_request(&request, image)
+            }
+            Ok(request) => with_own_protection(request, |it| self.on_request(it, image)),
             Err(error) => self.warn(&format!("control request refused: {error}")),
         });
         self.control = control;

@@ -105,7 +105,7 @@ pub(crate) fn driver(
     environment: &mut Environment,
     on_terminate: TerminationValidator,
 ) -> Result<(Agents, DriverHeartbeat), NodeError> {
-    let encryption = settings.added.encryption.load(environment)?;
+    let encryption = super::encryption::load(settings, environment)?;
     let mut driver = MediaDriver::of_process(
         environment.me.pid,
         settings.driver.clone(),

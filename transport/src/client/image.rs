@@ -241,6 +241,7 @@ enum StatusRef {
 
 struct Shared {
     facts: ImageFacts,
+    origin: crate::log::Origin,
     shape: Shape,
     mtu: i32,
     join_position: i64,
@@ -280,6 +281,7 @@ impl ImageInfo {
     ) -> Self {
         let shared = Shared {
             facts,
+            origin: crate::log::Origin::read(log.region()),
             shape: *log.shape(),
             mtu: log.constants().mtu,
             join_position: position.load_acquire(),
@@ -300,6 +302,18 @@ impl ImageInfo {
             StatusRef::WeakRef(status) => StatusRef::WeakRef(Weak::clone(status)),
         };
         Self(Arc::clone(&self.0), status_ref)
+    }
+
+    /// Returns the name under which the sending driver is trusted, if the image was set up over an
+    /// encrypted link.
+    pub fn peer_name(&self) -> Option<&str> {
+        self.0.origin.name()
+    }
+
+    /// Returns what the driver knows about the image's sender.
+    #[doc(hidden)]
+    pub fn origin(&self) -> &crate::log::Origin {
+        &self.0.origin
     }
 
     /// Returns the driver's id for the image. For IPC and spy images this is the original

@@ -20,7 +20,7 @@ use super::{
     stream_state::SenderState,
     timestamps::ReceiveStamps,
 };
-use crate::uri::TimestampOffset;
+use crate::{log::Origin, uri::TimestampOffset};
 
 /// The number of messages that each queue holds.
 pub(crate) const QUEUE_CAPACITY: usize = 1024;
@@ -384,6 +384,8 @@ pub(crate) struct ImageRequest {
     pub(crate) source: SocketAddr,
     /// The peer that sealed the SETUP frame, or `None` if it was plain.
     pub(crate) peer: Option<Peer>,
+    /// The origin for the log's metadata, if the channel has encryption.
+    pub(crate) origin: Option<Origin>,
 }
 
 /// The data from which the receiver creates its state for an image.

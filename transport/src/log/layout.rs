@@ -23,6 +23,7 @@
 //!   2048 cleaning mode (i32): a Taranis extension, 0 in Aeron's logs
 //!   2052 append notice (i32): likewise
 //!   2056 pages to pre-fault (i64): a Taranis extension, 0 in Aeron's logs
+//!   2112 origin of an encrypted image (u32 length, then text): likewise
 //! ```
 //!
 //! The table lists the writers and readers of each metadata field. `SYNC` labels mark the paired
@@ -106,6 +107,8 @@ pub(super) const CLEANING_MODE: usize = 2048;
 pub(super) const APPEND_NOTICE: usize = CLEANING_MODE + 4;
 /// The offset of the field that tells clients which pages to pre-fault.
 pub(super) const PREFAULT: usize = 2056;
+/// The offset of the field that names the peer of an encrypted image.
+pub(super) const ORIGIN: usize = 2112;
 /// The offset of the first of the fields that never change after the log is created.
 pub(super) const CONSTANTS: usize = REGISTRATION_ID;
 /// The total length of the constant fields. Aeron leaves the rest of the section zero.

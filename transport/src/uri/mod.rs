@@ -31,6 +31,7 @@ mod grammar;
 mod interface;
 pub mod keys;
 mod params;
+mod protection;
 mod publication;
 pub mod quantity;
 mod rules;
@@ -46,6 +47,8 @@ pub use interface::{InterfaceAddress, InterfaceQuery, InterfaceSpec, LocalInterf
 pub use params::{
     CongestionControl, ControlMode, Inferable, ResponseCorrelation, SessionId, TimestampOffset,
 };
+#[doc(hidden)]
+pub use protection::without_protection;
 pub use publication::{
     InitialPosition, PublicationDefaults, PublicationParams, Setting, TaggedPublication,
     UntetheredTimeouts,

@@ -37,7 +37,7 @@ pub(crate) enum Keys {
 /// Create a driver's private key, and print its line for trust files.
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Example: taranis keys new --out driver.key --name member-0 --groups members >> trusted"
+    after_help = "Example: taranis keys new --out driver.key --name member-0 --groups members"
 )]
 pub(crate) struct New {
     /// The key file to create. It must not exist.

@@ -125,7 +125,7 @@ impl OpenSessions {
     ) -> Option<&mut ClusterSession> {
         let session = self.by_id.get_mut(id).filter(|session| session.is_open())?;
         let sender = image.correlation_id();
-        if session.is_claimable() {
+        if session.is_claimable() && image.origin().may_act_for(&session.response.channel) {
             session.ingress_image = Some(sender);
             self.by_image.add(Some(sender), id);
         }

@@ -256,7 +256,7 @@ impl Sessions {
         let refined = self.messenger.settings().refine(request.response_channel);
         let channel = match refined.and_then(|it| queries::keep_alias(request.response_channel, it))
         {
-            Ok(channel) => channel.into_boxed_str(),
+            Ok(channel) => image.origin().pin(channel).into_boxed_str(),
             Err(error) => return self.messenger.report(SessionFault::ResponseChannel(error)),
         };
         if is_leader && self.is_repetition(request.correlation_id, image.correlation_id()) {

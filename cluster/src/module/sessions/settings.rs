@@ -1,6 +1,6 @@
 //! The consensus module's settings that apply to client sessions.
 
-use taranis_transport::uri::{ChannelUri, UriError};
+use taranis_transport::uri::{ChannelUri, UriError, without_protection};
 
 const IPC: &str = "aeron:ipc";
 
@@ -45,8 +45,9 @@ impl Default for SessionSettings {
 
 impl SessionSettings {
     /// Returns the response channel to use, after applying `egress_channel` to the one that a
-    /// client sent (08 §3.3).
+    /// client sent (08 §3.3). The client has no say in its encryption.
     pub(super) fn refine(&self, received: &str) -> Result<String, UriError> {
+        let received = &*without_protection(received);
         if self.egress_channel.is_empty() {
             return Ok(received.to_owned());
         }

@@ -231,6 +231,7 @@ impl NodeSettings {
     /// Derives unset channels from this member's entry in `cluster.members`: the archive's control
     /// channel and the replication channels. The builder does this automatically.
     pub fn fill_from_members(&mut self) {
+        super::encryption::open_ingress(self);
         let members = self.cluster.context.members.as_ref();
         let me = members.and_then(|members| members.get(self.cluster.context.member_id));
         let Some(endpoint) = me.map(|me| me.archive.clone()) else {

@@ -9,6 +9,8 @@ mod catch_ups;
 mod commits;
 mod connects;
 mod duty_cycles;
+#[cfg(feature = "encryption")]
+mod encryption;
 mod exactly_once;
 mod failovers;
 mod floods;

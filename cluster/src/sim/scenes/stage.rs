@@ -50,6 +50,8 @@ pub(super) struct Stage {
     /// Makes the service of each member that starts from now on.
     pub(super) service: fn(Counting) -> Box<dyn ClusteredService>,
     pub(super) calls: Calls,
+    /// Customizes the settings of the client's driver.
+    pub(super) set_client: fn(&mut NodeSettings),
     pub(super) client: Machine,
     counts: [Shared; 3],
 }
@@ -85,6 +87,7 @@ impl Stage {
             pieces: 1,
             prepare: |_| {},
             set: |_| {},
+            set_client: |_| {},
             service: |counting| Box::new(counting),
             calls: Calls::default(),
             counts: Default::default(),
@@ -242,7 +245,8 @@ impl Stage {
     ) {
         let now = self.simulation.now_of(self.client.host);
         let connect = Connect::new(context, now).unwrap();
-        let settings = configs::driver();
+        let mut settings = configs::driver();
+        (self.set_client)(&mut settings);
         let started = self.client.start(&mut self.simulation, &settings, |parts| {
             parts.add_driver(&settings)?;
             let (aeron, conductor) = parts.connect(&settings, "caller")?;

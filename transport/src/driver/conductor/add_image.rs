@@ -78,6 +78,9 @@ impl NewImage<'_> {
             })?;
         let constants = self.constants(&context.settings, correlation_id, is_group);
         let mut log = LogBuffer::create(region.clone(), constants, join)?;
+        if let Some(origin) = &request.origin {
+            origin.write(region);
+        }
         let (mut shared, mut state) =
             image_state(join, now_ns).map_err(|error| Refusal::invalid(error.to_string()))?;
         (shared.notifier, state.notifier) = context.visits.image_notifiers(correlation_id);

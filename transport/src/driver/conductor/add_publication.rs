@@ -199,7 +199,7 @@ impl PublicationCommand<'_> {
         check_publication_addresses(&channel)?;
         check_correlation(&add.params, self.subscriptions, self.images)?;
         check_supported(&channel.uri)?;
-        let Some(endpoint) = self.endpoints.find(&channel)? else {
+        let Some(endpoint) = self.endpoints.find(&channel, &self.context.policy)? else {
             check_original_publication(&channel)?;
             self.context
                 .policy

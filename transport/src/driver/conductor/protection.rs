@@ -102,6 +102,16 @@ impl Policy {
         self.agreed(existing, requested, !has_address).map(drop)
     }
 
+    /// Returns whether a publication gets a socket of its own instead of that of `existing`. It
+    /// does if the two disagree and the system chooses the port. So a server can answer two clients
+    /// that name the same endpoint, each only to its own driver.
+    pub(super) fn separates(&self, existing: &UdpChannel, requested: &UdpChannel) -> bool {
+        let is_free = requested.tag.is_none()
+            && requested.local_control.port() == 0
+            && !requested.is_multicast();
+        !self.is_off() && is_free && self.confirm(existing, requested).is_err()
+    }
+
     /// Checks that a publication's datagrams still fit into UDP once they are sealed.
     pub(super) fn check_mtu(&self, endpoint: &UdpChannel, mtu: i32) -> Result<(), Refusal> {
         if mtu > MTU_MAX && self.of_endpoint(endpoint)?.is_some() {

@@ -15,6 +15,7 @@ use super::{
     endpoints::{ChannelIndex, check_destinations, closing},
     peer_address::{PeerAddress, PeerOwner, is_name},
     ports::Side,
+    protection::Policy,
     reply::Refusal,
     resolve::Key,
     responses::check_sharing,
@@ -73,8 +74,15 @@ struct SendDestination {
 
 impl SendEndpoints {
     /// Returns the existing endpoint that `channel` refers to, if any.
-    pub(super) fn find(&self, channel: &UdpChannel) -> Result<Option<SendEndpointId>, Refusal> {
-        let endpoint = |id| self.table.get(id).map(|one| (&one.channel, one.is_closing));
+    pub(super) fn find(
+        &self,
+        channel: &UdpChannel,
+        policy: &Policy,
+    ) -> Result<Option<SendEndpointId>, Refusal> {
+        let endpoint = |id| {
+            let one = self.table.get(id)?;
+            (!policy.separates(&one.channel, channel)).then_some((&one.channel, one.is_closing))
+        };
         Ok(self
             .index
             .find_open(channel, NAME, endpoint)?

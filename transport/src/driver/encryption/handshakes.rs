@@ -84,6 +84,10 @@ impl Handshakes {
         self.worker.has_answer()
     }
 
+    pub(super) fn trust(&self) -> &Trust {
+        &self.trust
+    }
+
     pub(super) fn suite(&self) -> &Suite {
         &self.suite
     }
@@ -357,8 +361,8 @@ impl Handshakes {
         }
     }
 
-    /// Returns the link of a complete handshake, if the peer's key is trusted and the channel admits
-    /// the peer. Only a responder passes `third`.
+    /// Returns the link of a complete handshake, if the peer's key is trusted and the channel
+    /// admits the peer. Only a responder passes `third`.
     fn establish(
         &self,
         shared: &mut Shared,

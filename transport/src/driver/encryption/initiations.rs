@@ -14,7 +14,7 @@ use super::{
 /// The shortest and the longest pause before a message is repeated. They are those of SETUP frames.
 const PAUSE_MIN_NS: i64 = 2 * MS;
 const PAUSE_MAX_NS: i64 = 100 * MS;
-/// The pause for a peer that may have no encryption, and counts each message as invalid.
+/// The longest pause for a peer that may have no encryption, and counts each message as invalid.
 const OPTIONAL_PAUSE_NS: i64 = SECOND;
 /// The time after the last demand for a link during which message 1 is repeated.
 const DEMAND_NS: i64 = 300 * MS;
@@ -82,11 +82,12 @@ impl Initiation {
         let Some(sent_ns) = self.sent_ns else {
             return self.written_ns;
         };
+        let backoff_ns = (sent_ns - self.written_ns) / 3;
         let pause_ns = match self.demand {
             Demand::Now if is_first && self.wanted_ns > sent_ns => PAUSE_MIN_NS,
             Demand::Once if is_first && self.wanted_ns <= sent_ns => return i64::MAX,
-            Demand::Optional if is_first => OPTIONAL_PAUSE_NS,
-            _ => ((sent_ns - self.written_ns) / 3).clamp(PAUSE_MIN_NS, PAUSE_MAX_NS),
+            Demand::Optional if is_first => backoff_ns.clamp(PAUSE_MIN_NS, OPTIONAL_PAUSE_NS),
+            _ => backoff_ns.clamp(PAUSE_MIN_NS, PAUSE_MAX_NS),
         };
         if is_first && sent_ns + pause_ns > self.wanted_ns + DEMAND_NS {
             return i64::MAX;

@@ -4,6 +4,7 @@
 use std::net::SocketAddr;
 
 use taranis_runtime::{
+    config::Setting as _,
     cycle::Cycle,
     io::{Full, NetOut, Outcome, Run, Socket, Ticket},
     mem::Span,
@@ -11,7 +12,7 @@ use taranis_runtime::{
 
 use super::{
     MS, Route,
-    binding::Binding,
+    binding::{Binding, Peer},
     group_keys::{GroupFrame, GroupKeys},
     groups,
     handshakes::{Handshakes, Shared},
@@ -25,7 +26,7 @@ use super::{
     table::{Need, Table},
     wire::{HEADER, Index, OVERHEAD},
 };
-use crate::driver::event_log::EventLog;
+use crate::{driver::event_log::EventLog, log::Origin};
 
 /// The interval at which the timers of the links are checked.
 const CHECK_NS: i64 = 100 * MS;
@@ -178,6 +179,12 @@ impl Links {
     pub(crate) fn finish(&mut self, cycle: &mut Cycle<'_>) {
         self.handshakes.finish(cycle);
         cycle.wake.at(self.check_ns);
+    }
+
+    pub(super) fn origin(&self, socket: Socket, peer: Option<Peer>) -> Option<Origin> {
+        let peers = self.shared.sockets.get(socket)?.protection.peers.show();
+        let name = peer.and_then(|peer| self.handshakes.trust().name(peer.id));
+        Some(Origin::new(name.unwrap_or_default().to_owned(), peers))
     }
 
     pub(super) fn count_wrong_peer(&self) {

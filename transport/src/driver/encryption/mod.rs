@@ -1,8 +1,9 @@
 //! Encryption and mutual authentication between drivers (spec 03 §11).
 //!
 //! A *link* joins one socket of this driver with one socket of a peer. A Noise handshake creates
-//! it, and every datagram on it is *sealed* with AES-256-GCM, below Aeron's protocol. The sender and
-//! the receiver each own the links of their sockets, so no key or counter is shared between threads.
+//! it, and every datagram on it is *sealed* with AES-256-GCM, below Aeron's protocol. The sender
+//! and the receiver each own the links of their sockets, so no key or counter is shared between
+//! threads.
 //!
 //! ```text
 //!   sender, receiver ──frames──► Outlet ──► Links ──sealed datagrams──► network

@@ -11,6 +11,7 @@ use super::{
     binding::{Binding, Peer},
     links::Links,
 };
+use crate::log::Origin;
 
 /// Received datagrams that hold plain Aeron frames.
 #[derive(Clone, Copy, Debug)]
@@ -109,6 +110,11 @@ impl<'a> Outlet<'a> {
             None => (run.bytes.len(), Some(Opened { run, peer: None })),
             Some(links) => links.receive(self.net, run, scratch),
         }
+    }
+
+    /// Returns the origin of an image whose SETUP frame has arrived on a sealed socket.
+    pub(crate) fn origin(&self, socket: Socket, peer: Option<Peer>) -> Option<Origin> {
+        self.links.as_ref()?.origin(socket, peer)
     }
 
     /// Counts a frame that a trusted peer has sent for a stream that is bound to another.

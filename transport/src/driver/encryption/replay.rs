@@ -67,7 +67,8 @@ mod tests {
             for step in steps {
                 let highest = all.last().copied();
                 let counter = highest.unwrap_or(start).saturating_add_signed(step);
-                let is_recent = highest.unwrap_or(start).saturating_sub(counter) < WINDOW && counter >= start;
+                let behind = highest.unwrap_or(start).saturating_sub(counter);
+                let is_recent = behind < WINDOW && counter >= start;
                 prop_assert_eq!(window.is_fresh(counter), is_recent && !all.contains(&counter));
                 if window.is_fresh(counter) {
                     window.record(counter);

@@ -172,7 +172,8 @@ impl Responses {
     }
 }
 
-/// The time in which a host earns one step of a handshake, and the number of steps that it may save.
+/// The time in which a host earns one step of a handshake, and the number of steps that it may
+/// save.
 const STEP_NS: i64 = MS / 2;
 const BURST: i64 = 512;
 

@@ -37,7 +37,8 @@ pub struct Encryption {
 
 impl Encryption {
     /// Reads the key files, and the entropy from which all of the driver's secrets derive. Returns
-    /// `None` if the mode is off. This blocks, so call it at start-up, before the driver is created.
+    /// `None` if the mode is off. This blocks, so call it at start-up, before the driver is
+    /// created.
     ///
     /// # Errors
     /// [`StartError::Settings`] if a file is missing or invalid, and [`StartError::Entropy`] if
@@ -91,8 +92,8 @@ impl Encryption {
         &self.settings
     }
 
-    /// Creates the worker, and the links of the sender, of the receiver and of name gossip. A link is
-    /// forgotten after `silence_ns`.
+    /// Creates the worker, and the links of the sender, of the receiver and of name gossip. A link
+    /// is forgotten after `silence_ns`.
     pub(in crate::driver) fn start(
         mut self,
         (counters, reports): (Counters, Sender<Report>),

@@ -86,6 +86,11 @@ impl Trust {
             .any(|(key, identity)| later.identity(key) != Some(identity))
     }
 
+    pub(super) fn name(&self, id: PeerId) -> Option<&str> {
+        let found = self.ids.iter().find(|(_, it)| **it == id);
+        found.map(|(name, _)| name.as_str())
+    }
+
     pub(super) fn keys(&self) -> usize {
         self.by_key.len()
     }

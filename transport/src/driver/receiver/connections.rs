@@ -120,8 +120,8 @@ impl Connections {
         sent
     }
 
-    /// Returns whether a frame that `peer` has sealed may arrive on `destination`. The first peer on
-    /// each destination is its only one.
+    /// Returns whether a frame that `peer` has sealed may arrive on `destination`. The first peer
+    /// on each destination is its only one.
     pub(super) fn admit(&mut self, destination: i64, peer: Peer) -> bool {
         self.connection(destination, None).binding.admit(peer)
     }

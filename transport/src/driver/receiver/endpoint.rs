@@ -169,8 +169,8 @@ impl Endpoint {
         self.announce(net, at, now_ns);
     }
 
-    /// Repeats what a destination may have failed to send to its control address, now that a link to
-    /// that address is up.
+    /// Repeats what a destination may have failed to send to its control address, now that a link
+    /// to that address is up.
     pub(super) fn on_linked(
         &mut self,
         net: &mut Outlet<'_>,

@@ -215,6 +215,7 @@ impl Receiver {
                     wants_response: setup.wants_response(),
                     control: source.control,
                     source: datagram.from,
+                    origin: net.origin(datagram.socket, peer),
                     peer,
                 };
                 self.queues

@@ -178,7 +178,8 @@ impl Endpoint {
     }
 
     /// Calls `send` for every recipient, or for none if the send queue lacks room for all of them.
-    /// `send` returns whether it has queued a send, which it does not for a recipient without a link.
+    /// `send` returns whether it has queued a send, which it does not for a recipient without a
+    /// link.
     fn each(
         &mut self,
         audience: Audience,

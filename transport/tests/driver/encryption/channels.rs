@@ -288,7 +288,7 @@ fn responses_resume_at_once_after_either_side_has_restarted() {
 fn channels_that_cannot_be_protected_as_they_ask_are_refused() {
     let mut plan = Plan::of(1);
     let mut drivers = Plan::of(1).start();
-    let own = "aeron:udp?endpoint=10.0.0.1:20000";
+    let own = "aeron:udp?endpoint=10.0.0.1:20000|control=10.0.0.1:20009";
     let group = "aeron:udp?endpoint=239.1.1.1:20001|interface=10.0.0.1";
     let world = &mut drivers.world;
     let tagged = format!("{own}|peers=members,ann|tags=7");

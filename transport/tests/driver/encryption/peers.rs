@@ -144,3 +144,17 @@ fn a_unicast_publication_takes_control_frames_only_from_its_receiver() {
     let mut line = drivers.connected(publication, vec![subscription]);
     drivers.exchange(&mut line, 10, 100);
 }
+
+#[test]
+fn publications_to_one_address_keep_their_own_peers_and_an_image_names_its_sender() {
+    let mut drivers = Plan::of(2).start();
+    let other = drivers
+        .world
+        .publish(0, &format!("{UNICAST}|peers=clients"), STREAM);
+    let mut line = drivers.line((0, 1), &format!("{UNICAST}|peers=members"));
+    drivers.world.run_for(10 * MS);
+    let images = line.subscriptions[0].images().iter();
+    let names: Vec<_> = images.map(|it| it.info().peer_name()).collect();
+    assert_eq!(names, [Some("member-0")]);
+    assert!(!other.is_connected());
+}
