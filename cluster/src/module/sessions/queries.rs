@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 
 use taranis_transport::{
     client::ImageInfo,
-    log::Action,
+    log::{Action, Origin},
     uri::{ChannelUri, UriError, keys},
 };
 
@@ -46,8 +46,8 @@ pub(in crate::module) struct Batch {
 #[derive(Debug, Default)]
 pub(in crate::module) struct Intake {
     arrived: VecDeque<Batch>,
-    /// The batches whose session this follower does not know yet.
-    early: VecDeque<Batch>,
+    /// The batches whose session this follower does not know yet, and their senders.
+    early: VecDeque<(Batch, Origin)>,
     pool: BufferPool,
 }
 
@@ -120,15 +120,28 @@ impl Intake {
     }
 }
 
-/// Accepts the queries of an open session. A leader takes them only from the session's own ingress
-/// publication. A follower cannot know that publication, but answers only on the session's egress.
+/// Returns whether `image` may send a session's queries. A leader takes them only from the
+/// session's own ingress publication. A follower cannot know that publication, but with encryption
+/// it knows the session's driver.
+fn may_ask(session: &mut ClusterSession, image: &ImageInfo, is_leader: bool) -> bool {
+    let sender = Some(image.correlation_id());
+    if is_leader {
+        return session.ingress_image == sender;
+    }
+    if session.query_image != sender && image.origin().may_act_for(&session.response.channel) {
+        session.query_image = sender;
+    }
+    session.query_image == sender
+}
+
+/// Accepts the queries of an open session.
 pub(super) fn on_query(
     sessions: &mut Sessions,
     query: &Query<'_>,
     image: &ImageInfo,
     (is_leader, time): (bool, Time),
 ) -> Action {
-    let (intake, sender) = (&mut sessions.queries, Some(image.correlation_id()));
+    let intake = &mut sessions.queries;
     let mut head = Query {
         is_plain: false,
         entries: &[],
@@ -136,8 +149,11 @@ pub(super) fn on_query(
     };
     let fill = |entries: &mut Vec<u8>| entries.extend_from_slice(query.entries);
     match sessions.open.get_mut(query.cluster_session_id) {
-        // Another sender is not reported: a client may not know yet that this member is the leader.
-        Some(session) if session.is_open() && (!is_leader || session.ingress_image == sender) => {
+        Some(session) if session.is_open() => {
+            // Another sender is not reported: a client may not know yet that this member leads.
+            if !may_ask(session, image, is_leader) {
+                return Action::Continue;
+            }
             session.heard_ns = time.mono_ns;
             // The service must know the session in order to answer it.
             head.log_position = head.log_position.max(session.opened_log_position);
@@ -145,7 +161,7 @@ pub(super) fn on_query(
         }
         None if !is_leader && intake.early.len() < EARLY_MAX => {
             let batch = intake.batch(head, time, fill);
-            intake.early.push_back(batch);
+            intake.early.push_back((batch, image.origin().clone()));
         }
         Some(_) | None => {}
     }
@@ -156,14 +172,18 @@ pub(super) fn on_query(
 /// in vain.
 pub(in crate::module) fn review_early_queries(sessions: &mut Sessions, now_ns: i64) {
     let intake = &mut sessions.queries;
-    while let Some(mut batch) = intake.early.pop_front() {
+    while let Some((mut batch, origin)) = intake.early.pop_front() {
         if let Some(session) = sessions.open.get(batch.head.cluster_session_id) {
+            if !origin.may_act_for(&session.response.channel) {
+                intake.give_back(batch);
+                continue;
+            }
             batch.head.log_position = batch.head.log_position.max(session.opened_log_position);
             intake.arrived.push_back(batch);
         } else if now_ns - batch.arrived_ns >= EARLY_NS {
             intake.give_back(batch);
         } else {
-            return intake.early.push_front(batch);
+            return intake.early.push_front((batch, origin));
         }
     }
 }

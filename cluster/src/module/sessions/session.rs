@@ -26,6 +26,8 @@ pub struct ClusterSession {
     pub(super) egress: Egress,
     /// The correlation id of the ingress image that the session is bound to.
     pub(super) ingress_image: Option<i64>,
+    /// On a follower, the correlation id of the last image that was allowed to send queries.
+    pub(super) query_image: Option<i64>,
     /// The secret that the client must return to this leader to resume the session.
     pub(super) resume_token: Option<i64>,
     /// Whether use of this session's id by another image has been reported.
@@ -91,6 +93,7 @@ impl ClusterSession {
             },
             egress: Egress::default(),
             ingress_image: None,
+            query_image: None,
             resume_token: None,
             has_foreign_sender: false,
             taken: IngressPosition::default(),

@@ -16,10 +16,15 @@ use taranis_transport::{
 
 use super::{
     actors::Shared,
+    querying::Register,
     stage::{ALL, Stage},
 };
 use crate::{
-    codecs::{SessionMessageHeader, ingress::SessionConnectRequest},
+    codecs::{
+        SessionMessageHeader,
+        ingress::SessionConnectRequest,
+        query::{Query, push_query},
+    },
     node::NodeSettings,
     sim::{
         configs::{self, CONSENSUS_PORT, INGRESS_PORT, machine_of},
@@ -237,6 +242,7 @@ fn a_client_reaches_neither_the_members_channels_nor_the_session_of_another() {
     let mut stage = Stage::new(3);
     write_all_keys(&mut stage, 0, &[0]);
     stage.set = require;
+    stage.service = |counting| Box::new(Register(counting));
     let plain = count_plain(&mut stage);
     let first = stage.start_all();
     let context = stage.settings(first).cluster.context;
@@ -277,7 +283,7 @@ fn a_client_reaches_neither_the_members_channels_nor_the_session_of_another() {
         cluster_session_id: 1,
         timestamp: 0,
     };
-    for (client, count) in [(bob, 0), (ann, 1)] {
+    for (client, count) in [(&bob, 0), (&ann, 1)] {
         client
             .send(ingress(leader, [header.to_vec(), vec![0; 8]].concat()))
             .unwrap();
@@ -285,4 +291,22 @@ fn a_client_reaches_neither_the_members_channels_nor_the_session_of_another() {
         assert_eq!(stage.count(), count);
     }
     assert_eq!((received.get(), plain.get()), (told + 1, 0));
+
+    let mut entries = Vec::new();
+    push_query(&mut entries, b"count");
+    let query = Query {
+        cluster_session_id: 1,
+        first_id: 1,
+        log_position: 0,
+        service_id: 0,
+        is_linearizable: true,
+        is_plain: false,
+        entries: &entries,
+    };
+    let follower = (leader + 1) % ALL.len();
+    for (client, answers) in [(&bob, 0), (&ann, 1)] {
+        client.send(ingress(follower, query.to_vec())).unwrap();
+        stage.simulation.run_for(SECOND_NS / 2);
+        assert_eq!(received.get(), told + 1 + answers);
+    }
 }
