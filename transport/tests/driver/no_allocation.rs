@@ -1,4 +1,6 @@
-//! Tests that the sender and the receiver do not allocate in the steady state.
+//! Tests that a driver does not allocate in the steady state.
+
+use taranis_runtime::{config::Nanos, io::BackendChoice, testing::allocations};
 
 use super::turns::SteppedDriver;
 
@@ -30,4 +32,15 @@ fn a_steady_stream_is_sent_and_received_without_allocating() {
     let payload = u64::from(MESSAGES) * MESSAGE.len() as u64;
     let copied = turns.work().copied_bytes - copied;
     assert!(copied * 50 < payload, "{copied} of {payload} bytes");
+}
+
+#[test]
+fn the_conductors_periodic_checks_of_streams_and_clients_do_not_allocate() {
+    let mut settings = SteppedDriver::settings(1 << 16);
+    settings.timer_interval = Nanos(1_000);
+    let mut turns = SteppedDriver::with("no-allocation-checks", settings, BackendChoice::Plain);
+    let _streams = ["aeron:udp?endpoint=127.0.0.1:0", "aeron:ipc"].map(|it| turns.stream(it));
+    let mut count = || allocations(|| (0..200).for_each(|_| turns.cycle_driver())).here;
+    // The first cycles may still finish the set-up of the streams.
+    assert!((0..10).any(|_| count() == 0));
 }

@@ -507,7 +507,7 @@ impl Images {
         endpoints: &mut ReceiveEndpoints,
     ) -> usize {
         let due = self.table.due(context);
-        for &id in &due {
+        for &id in due.iter() {
             let is_over = self
                 .table
                 .get_mut(id)

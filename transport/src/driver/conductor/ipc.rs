@@ -441,7 +441,7 @@ impl IpcPublications {
         subscriptions: &mut Subscriptions,
     ) -> usize {
         let due = self.table.due(context);
-        for &id in &due {
+        for &id in due.iter() {
             let publication = self.table.get_mut(id);
             if publication.is_some_and(|one| one.check(context, subscriptions)) {
                 self.delete(context, id);

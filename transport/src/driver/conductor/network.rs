@@ -453,7 +453,7 @@ impl NetworkPublications {
     /// Advances the lifecycle of the publications whose check is due, and returns their number.
     pub(super) fn check(&mut self, context: &mut Context) -> usize {
         let due = self.table.due(context);
-        for &id in &due {
+        for &id in due.iter() {
             if let Some(publication) = self.table.get_mut(id) {
                 publication.check(context);
             }

@@ -7,7 +7,7 @@ use taranis_runtime::idmap::IdMap;
 use super::{
     context::Context,
     links::{Place, Source},
-    rounds::Rounds,
+    rounds::{Rounds, Slice},
 };
 
 /// Streams by id, with an index by stream id and session id, and the schedule of their periodic
@@ -86,7 +86,7 @@ impl<T: Source> StreamTable<T> {
     }
 
     /// Returns the streams whose periodic check is due in this duty cycle.
-    pub(super) fn due(&mut self, context: &Context) -> Vec<i64> {
+    pub(super) fn due(&mut self, context: &Context) -> Slice {
         self.rounds
             .slice(context.now_ns(), context.settings.timer_interval.0)
     }
