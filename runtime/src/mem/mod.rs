@@ -19,6 +19,9 @@
 //! pattern can make these types panic or access memory outside their region.
 
 mod access;
+#[cfg(not(loom))]
+#[cfg_attr(not(clippy), doc(hidden))]
+pub mod arena;
 mod atomic;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod broadcast;

@@ -246,6 +246,11 @@ impl Region {
         self.base == other.base && self.len == other.len
     }
 
+    /// Returns whether no other handle has this memory. If so, all their accesses have ended.
+    pub(super) fn is_unique(&mut self) -> bool {
+        Arc::get_mut(&mut self.backing).is_some()
+    }
+
     pub(super) fn pin32(&self, offset: usize) -> Result<Pinned<AtomicI32>, OutOfRegion> {
         self.check(offset, 4, 4)?;
         Ok(Pinned {

@@ -1,7 +1,7 @@
 //! The `Span` type, a byte range that keeps its region alive, and the error for ranges that are out
 //! of bounds.
 
-use super::region::Region;
+use super::{bulk, region::Region};
 
 /// A byte range of a region, which keeps the region alive. It is passed to the kernel instead of a
 /// borrowed buffer.
@@ -55,6 +55,14 @@ impl Span {
         self.region
             .read(self.offset, into)
             .expect("a span lies inside its region");
+    }
+
+    /// Starts to fetch the cache lines of `len` bytes from `at`, as far as they lie in the span.
+    #[inline]
+    pub fn prefetch(&self, at: usize, len: usize) {
+        for at in (at..at.saturating_add(len).min(self.len)).step_by(64) {
+            bulk::prefetch(&self.region.slots32((self.offset + at) & !3, 1)[0]);
+        }
     }
 
     /// Copies `from` to the start of the span, with relaxed atomic stores.

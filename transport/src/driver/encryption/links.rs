@@ -33,6 +33,8 @@ use crate::{driver::event_log::EventLog, log::Origin};
 
 /// The interval at which the timers of the links are checked.
 const CHECK_NS: i64 = 100 * MS;
+/// The maximum number of bytes of a datagram that are prefetched. The processor fetches the rest.
+const PREFETCH_MAX: usize = 2_048;
 
 /// A socket, and the address of a send unless the socket is connected.
 type Target = (Socket, Option<SocketAddr>);
@@ -50,7 +52,7 @@ pub(crate) struct Links {
     shared: Shared,
     handshakes: Handshakes,
     pool: Pool,
-    /// The buffer in which one datagram is sealed.
+    /// The buffer in which a control frame is sealed.
     scratch: Box<[u8]>,
     events: EventLog,
     /// The silence after which a link is forgotten.
@@ -218,7 +220,7 @@ impl Links {
                 datagram[HEADER..][..frame.len()].copy_from_slice(frame);
                 sealer.seal(datagram);
                 let ticket = net.send_copy(socket, datagram, to)?;
-                self.pool.on_queued(ticket, datagram.len(), false);
+                self.pool.on_queued(ticket, datagram.len());
                 shared
                     .reporter
                     .counters
@@ -265,11 +267,11 @@ impl Links {
             Way::None => return Ok(None),
             Way::Plain => queue_run(net, (span, segment), target)?,
             Way::Sealed(sealer) => {
-                let sealed = self.pool.take(span.len() + datagrams * OVERHEAD)?;
-                seal_run(sealer, (span, step), &mut self.scratch, &sealed);
+                let fill = |sealed: &mut [u8]| seal_run(sealer, (span, step), sealed);
+                let sealed = self.pool.write(span.len() + datagrams * OVERHEAD, fill)?;
                 let segment = segment.map(|length| length + OVERHEAD as u16);
                 let ticket = queue_run(net, (&sealed, segment), target)?;
-                self.pool.on_queued(ticket, step + OVERHEAD, true);
+                self.pool.on_queued(ticket, step + OVERHEAD);
                 shared
                     .reporter
                     .counters
@@ -351,24 +353,16 @@ fn cut(span: &Span, segment: Option<u16>) -> (usize, usize) {
     (step, span.len().div_ceil(step))
 }
 
-/// Seals each `step` bytes of `frames` into `sealed`, by way of `scratch`.
-fn seal_run(
-    sealer: &mut Sealer,
-    (frames, step): (&Span, usize),
-    scratch: &mut [u8],
-    sealed: &Span,
-) {
-    for (number, at) in (0..frames.len()).step_by(step).enumerate() {
-        let length = step.min(frames.len() - at);
-        let datagram = &mut scratch[..length + OVERHEAD];
+/// Copies each `step` bytes of `frames` into a datagram in `sealed`, and seals it there.
+fn seal_run(sealer: &mut Sealer, (frames, step): (&Span, usize), sealed: &mut [u8]) {
+    for (datagram, at) in sealed.chunks_mut(step + OVERHEAD).zip((0..).step_by(step)) {
+        let length = datagram.len() - OVERHEAD;
         let read = frames
             .region()
             .read(frames.offset() + at, &mut datagram[HEADER..][..length]);
         read.expect("a span lies inside its region");
+        // The publisher's core has the next frames, and they arrive while these are sealed.
+        frames.prefetch(at + step, step.min(PREFETCH_MAX));
         sealer.seal(datagram);
-        let written = sealed
-            .region()
-            .write(sealed.offset() + at + number * OVERHEAD, datagram);
-        written.expect("a span lies inside its region");
     }
 }
