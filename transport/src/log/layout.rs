@@ -108,7 +108,7 @@ pub(super) const APPEND_NOTICE: usize = CLEANING_MODE + 4;
 /// The offset of the field that tells clients which pages to pre-fault.
 pub(super) const PREFAULT: usize = 2056;
 /// The offset of the field that names the peer of an encrypted image.
-pub(super) const ORIGIN: usize = 2112;
+pub(crate) const ORIGIN: usize = 2112;
 /// The offset of the first of the fields that never change after the log is created.
 pub(super) const CONSTANTS: usize = REGISTRATION_ID;
 /// The total length of the constant fields. Aeron leaves the rest of the section zero.

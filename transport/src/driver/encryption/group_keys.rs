@@ -212,38 +212,10 @@ impl Membership {
     }
 }
 
-#[cfg(test)]
+#[cfg(all(test, feature = "encryption"))]
 mod tests {
-    use proptest::prelude::*;
-
     use super::*;
 
-    proptest! {
-        #![proptest_config(super::super::fuzz_config())]
-
-        #[test]
-        fn fuzz_a_group_frame_has_one_encoding(
-            sample in 0..3_usize,
-            changes in prop::collection::vec((0..48_usize, any::<u8>()), 0..3),
-            cut in prop::option::of(0..60_usize),
-        ) {
-            let key = GroupFrame::Key { generation: 1, counter: 2, secret: &[3; 32] };
-            let frame = [key, GroupFrame::Acknowledgement(4), GroupFrame::Renew][sample];
-            let (mut bytes, mut again) = ([0; 60], [0; 60]);
-            let length = frame.encode(&mut bytes);
-            prop_assert_eq!(GroupFrame::parse(&bytes[..length]), Some(frame));
-            for (at, value) in changes {
-                bytes[at] = value;
-            }
-            let bytes = &bytes[..cut.unwrap_or(length)];
-            if let Some(parsed) = GroupFrame::parse(bytes) {
-                let length = parsed.encode(&mut again);
-                prop_assert_eq!(&again[..length], bytes);
-            }
-        }
-    }
-
-    #[cfg(feature = "encryption")]
     #[test]
     fn a_receiver_ignores_a_repeated_secret_and_drops_old_ones_once_a_newer_is_used() {
         let suite = Suite::new(super::super::Cipher::Graviola);

@@ -18,6 +18,9 @@
 
 mod audit;
 mod binding;
+#[cfg(all(any(test, fuzzing), feature = "encryption"))]
+#[doc(hidden)]
+pub mod fuzz;
 mod group_keys;
 mod groups;
 mod handshakes;
@@ -71,9 +74,9 @@ type Route = (
 const MS: i64 = 1_000_000;
 const SECOND: i64 = 1_000 * MS;
 
-/// Returns the configuration of the property tests whose names begin with `fuzz_`.
+/// Returns the configuration of the property tests.
 #[cfg(test)]
-fn fuzz_config() -> proptest::test_runner::Config {
+fn property_config() -> proptest::test_runner::Config {
     proptest::test_runner::Config {
         failure_persistence: None,
         rng_seed: proptest::test_runner::RngSeed::Fixed(1),

@@ -38,9 +38,18 @@ impl Noise {
         private: &[u8; KEY],
         ephemeral: Zeroizing<[u8; KEY]>,
     ) -> Option<Self> {
+        Self::with_prologue(PROLOGUE, is_initiator, private, ephemeral)
+    }
+
+    fn with_prologue(
+        prologue: &[u8],
+        is_initiator: bool,
+        private: &[u8; KEY],
+        ephemeral: Zeroizing<[u8; KEY]>,
+    ) -> Option<Self> {
         let resolver = Box::new(Ephemeral(Some(ephemeral)));
         let builder = Builder::with_resolver(PROTOCOL.parse().ok()?, resolver);
-        let builder = builder.prologue(PROLOGUE).ok()?;
+        let builder = builder.prologue(prologue).ok()?;
         let builder = builder.local_private_key(private).ok()?;
         let state = match is_initiator {
             true => builder.build_initiator(),
@@ -247,14 +256,68 @@ mod tests {
         );
     }
 
+    /// The vectors come from Cacophony, another implementation of Noise. Their later messages are
+    /// encrypted with the two secrets, so they check those too.
+    #[test]
+    #[ignore = "needs TARANIS_NOISE_VECTORS; `.ci/run encryption` finds the file and runs this test"]
+    fn the_handshake_matches_the_published_vectors() {
+        let path = std::env::var_os("TARANIS_NOISE_VECTORS").unwrap();
+        let file = std::fs::read_to_string(path).unwrap();
+        let mut vectors = file.split("\"protocol_name\": ");
+        let vector = (vectors.find(|it| it.starts_with(&format!("{PROTOCOL:?}")))).unwrap();
+        // Returns the values of a JSON field, which are hexadecimal.
+        let values = |name: &str| -> Vec<Vec<u8>> {
+            let decode = |rest: &str| {
+                let digits = rest.split('"').next().unwrap();
+                let byte = |at| u8::from_str_radix(&digits[at..at + 2], 16).unwrap();
+                (0..digits.len()).step_by(2).map(byte).collect()
+            };
+            vector
+                .split(&format!("{name:?}: \""))
+                .skip(1)
+                .map(decode)
+                .collect()
+        };
+        let mut sides = ["init", "resp"].map(|side| {
+            let field = |name| values(&format!("{side}_{name}")).remove(0);
+            let [private, ephemeral] =
+                ["static", "ephemeral"].map(|it| <[u8; KEY]>::try_from(field(it)).unwrap());
+            Noise::with_prologue(
+                &field("prologue"),
+                side == "init",
+                &private,
+                ephemeral.into(),
+            )
+            .unwrap()
+        });
+        let (payloads, mut out) = (values("payload"), [0; 200]);
+        let messages: Vec<_> = payloads.into_iter().zip(values("ciphertext")).collect();
+        assert_eq!(messages.len(), 6);
+        for (number, (payload, sealed)) in messages[..3].iter().enumerate() {
+            let length = sides[number % 2].0.write_message(payload, &mut out);
+            assert_eq!(out[..length.unwrap()], *sealed);
+            let length = sides[1 - number % 2].0.read_message(sealed, &mut out);
+            assert_eq!(out[..length.unwrap()], *payload);
+        }
+        let sending = sides.map(|side| side.finish().unwrap().1);
+        for (number, (payload, sealed)) in messages.iter().enumerate().skip(3) {
+            let cipher = DefaultResolver.resolve_cipher(&CipherChoice::ChaChaPoly);
+            let mut cipher = cipher.unwrap();
+            cipher.set(&sending[number % 2]);
+            let nonce = (number as u64 - 3) / 2;
+            let length = cipher.encrypt(nonce, &[], payload, &mut out);
+            assert_eq!(out[..length], *sealed);
+        }
+    }
+
     proptest! {
         #![proptest_config(ProptestConfig {
-            cases: super::super::fuzz_config().cases / 8,
-            ..super::super::fuzz_config()
+            cases: super::super::property_config().cases / 8,
+            ..super::super::property_config()
         })]
 
         #[test]
-        fn fuzz_an_altered_handshake_message_fails_and_changes_nothing(
+        fn an_altered_handshake_message_fails_and_changes_nothing(
             at in 0..GREETING,
             flipped in 1..=u8::MAX,
         ) {

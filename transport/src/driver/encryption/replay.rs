@@ -53,10 +53,10 @@ mod tests {
     use super::*;
 
     proptest! {
-        #![proptest_config(super::super::fuzz_config())]
+        #![proptest_config(super::super::property_config())]
 
         #[test]
-        fn fuzz_the_window_agrees_with_a_set_of_all_counters(
+        fn the_window_agrees_with_a_set_of_all_counters(
             start in prop_oneof![Just(0), Just(9_000), Just(u32::MAX - 30_000)],
             steps in prop::collection::vec(
                 prop_oneof![-3..70, -8_260..-8_120, 8_120..8_330, Just(20_000)],

@@ -98,11 +98,10 @@ impl Trust {
 
 #[cfg(test)]
 mod tests {
-    use proptest::prelude::*;
     use taranis_runtime::config::Setting as _;
 
     use super::*;
-    use crate::driver::encryption::{PrivateKey, keys::encoded};
+    use crate::driver::encryption::keys::encoded;
 
     fn file() -> String {
         let [a, b, c] = [1, 2, 3].map(|byte| encoded(&[byte; KEY]));
@@ -176,29 +175,5 @@ mod tests {
             assert!(error.contains(expected), "{error}");
         }
         assert!(parse(b"ann \xff").unwrap_err().contains("not UTF-8"));
-    }
-
-    proptest! {
-        #![proptest_config(super::super::fuzz_config())]
-
-        #[test]
-        fn fuzz_any_file_gives_keys_or_a_printable_error(
-            is_private: bool,
-            changes in prop::collection::vec((0..170_usize, any::<u8>()), 0..4),
-            length in 0..400_usize,
-        ) {
-            let private = format!("{PRIVATE_MARK} ann {} members", encoded(&[1; KEY]));
-            let mut bytes = if is_private { private } else { file() }.into_bytes();
-            bytes.truncate(length);
-            for (at, value) in changes {
-                if let Some(byte) = bytes.get_mut(at) {
-                    *byte = value;
-                }
-            }
-            let key_error = PrivateKey::parse(&bytes).err().map(|error| error.to_string());
-            for error in parse(&bytes).err().into_iter().chain(key_error) {
-                prop_assert!(!error.contains(char::is_control), "{error:?}");
-            }
-        }
     }
 }

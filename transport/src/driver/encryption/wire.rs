@@ -181,77 +181,25 @@ pub(super) fn first_payload(initiator: Index, side: Side, member: Index) -> [u8;
     payload
 }
 
-#[cfg(test)]
+#[cfg(all(test, feature = "encryption"))]
 mod tests {
-    use proptest::prelude::*;
-
     use super::*;
-
-    /// Returns the datagram that a message stands for.
-    fn encode(message: Message<'_>) -> Option<Vec<u8>> {
-        Some(match message {
-            Message::Plain => return None,
-            Message::Data(it) => {
-                [&header(it.counter, it.kind, it.index)[..], it.body, it.tag].concat()
-            }
-            Message::First(it) => {
-                let payload = first_payload(it.initiator, it.side, it.member);
-                handshake(Kind::First, it.owner, &[&it.body[..KEY], &payload].concat())
-            }
-            Message::Second(index, body) => handshake(Kind::Second, index, body),
-            Message::Third(index, body) => handshake(Kind::Third, index, body),
-            Message::UnknownIndex(index) => handshake(Kind::UnknownIndex, index, &[]),
-        })
-    }
-
-    fn samples() -> [Vec<u8>; 5] {
-        let index = Index([1, 2, 3]);
-        let first = [&[7; KEY][..], &first_payload(index, Side::Receiver, index)].concat();
-        [
-            handshake(Kind::Data, index, &[7; TAG]),
-            handshake(Kind::First, Index::NONE, &first),
-            handshake(Kind::Second, index, &[7; GREETING]),
-            handshake(Kind::Third, index, &[7; PROOF]),
-            handshake(Kind::UnknownIndex, index, &[]),
-        ]
-    }
+    use crate::driver::encryption::fuzz::datagram::{encode, messages};
 
     #[test]
     fn every_kind_has_its_length_and_is_malformed_if_truncated() {
-        assert_eq!(samples().map(|it| it.len()), [24, 108, 108, 72, 8]);
+        assert_eq!(messages().map(|it| it.len()), [24, 108, 108, 72, 8]);
         assert_eq!(
             header(258, Kind::Data, Index([4, 5, 6])),
             [2, 1, 0, 0, 0x81, 4, 5, 6]
         );
-        for sample in samples() {
+        for sample in messages() {
             assert_eq!(
                 Message::parse(&sample).and_then(encode),
                 Some(sample.clone())
             );
             for length in 0..sample.len() {
                 assert_eq!(Message::parse(&sample[..length]), None);
-            }
-        }
-    }
-
-    proptest! {
-        #![proptest_config(super::super::fuzz_config())]
-
-        #[test]
-        fn fuzz_a_datagram_is_malformed_or_has_one_meaning(
-            sample in 0..5_usize,
-            changes in prop::collection::vec((0..108_usize, any::<u8>()), 0..3),
-            length in prop::option::of(0..130_usize),
-        ) {
-            let mut bytes = samples()[sample].clone();
-            bytes.resize(length.unwrap_or(bytes.len()), 0);
-            for (at, value) in changes {
-                if let Some(byte) = bytes.get_mut(at) {
-                    *byte = value;
-                }
-            }
-            if let Some(encoded) = Message::parse(&bytes).and_then(encode) {
-                prop_assert_eq!(encoded, bytes);
             }
         }
     }

@@ -208,6 +208,18 @@ impl KeyWorker {
         })
     }
 
+    /// Computes the most urgent task, and returns whether there was one.
+    pub(super) fn run_next_task(&mut self) -> bool {
+        let job = self.urgent.1.try_recv();
+        let Ok(job) = job.or_else(|_| self.strangers.1.try_recv()) else {
+            return false;
+        };
+        let step = self.compute(job.index, job.task).unwrap_or(Step::Failed);
+        // The send fails only if the other agent has stopped.
+        let _ = self.agents[job.agent].send(Answer::Step((job.index, job.source), step));
+        true
+    }
+
     /// Reads the files again, and returns whether anything has changed. A send fails only if the
     /// other agent has stopped.
     fn reload(&mut self) -> bool {
@@ -251,18 +263,7 @@ impl Agent for KeyWorker {
             work += usize::from(self.reload());
         }
         cycle.wake.at(self.reload_ns);
-        let job = self.urgent.1.try_recv();
-        if let Ok(Job {
-            agent,
-            index,
-            source,
-            task,
-        }) = job.or_else(|_| self.strangers.1.try_recv())
-        {
-            let step = self.compute(index, task).unwrap_or(Step::Failed);
-            let _ = self.agents[agent].send(Answer::Step((index, source), step));
-            work += 1;
-        }
+        work += usize::from(self.run_next_task());
         Ok(WorkStatus::Worked(work))
     }
 
