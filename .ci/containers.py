@@ -42,6 +42,8 @@ class Spec:
     grace: int
     # The port and the path of each HTTP probe, by the probe's name.
     probes: dict = field(default_factory=dict)
+    # The source and the mode of each file of a Secret, by its path in the container.
+    secrets: dict = field(default_factory=dict)
 
 
 def run(command):
@@ -98,8 +100,8 @@ def compose_specs():
         )
 
 
-def chart_specs():
-    objects = {it["kind"]: it for it in yaml.safe_load_all((WORK / "chart.yaml").read_text())}
+def chart_specs(file):
+    objects = {it["kind"]: it for it in yaml.safe_load_all((WORK / file).read_text())}
     name, namespace = (objects["StatefulSet"]["metadata"][key] for key in ("name", "namespace"))
     members, service = objects["StatefulSet"]["spec"], objects["Service"]["spec"]
     budget, pod = objects["PodDisruptionBudget"]["spec"], members["template"]["spec"]
@@ -111,18 +113,26 @@ def chart_specs():
     expect(service["clusterIP"] == "None", "the service is headless")
     expect(service["publishNotReadyAddresses"], "names resolve before the pods are ready")
     expect(budget["minAvailable"] == members["replicas"] // 2 + 1, "a majority stays")
-    [container], [shm], [claim] = pod["containers"], pod["volumes"], members["volumeClaimTemplates"]
+    [container], [claim] = pod["containers"], members["volumeClaimTemplates"]
+    shm, *keys = pod["volumes"]
     mounts = {it["name"]: it["mountPath"] for it in container["volumeMounts"]}
     expect(mounts[shm["name"]] == "/dev/shm", "the pod's volume is /dev/shm")
     expect(shm["emptyDir"]["medium"] == "Memory", "/dev/shm is in memory")
     ports = {it["name"]: it["containerPort"] for it in container["ports"]}
     gets = {it: container[f"{it}Probe"]["httpGet"] for it in ("startup", "liveness", "readiness")}
+    secrets = {
+        f"{mounts[name]}/{it['path']}": (f"{secret['secretName']}/{it['key']}", secret["defaultMode"])
+        for name, secret in ((volume["name"], volume["secret"]) for volume in keys)
+        for it in secret["items"]
+    }
+    expect(pod["securityContext"]["fsGroup"] == IMAGE["USER"], "volumes have the user's group")
     for ordinal in range(members["replicas"]):
         fields = {"metadata.labels['apps.kubernetes.io/pod-index']": str(ordinal)}
-        env = {
-            it["name"]: it.get("value") or fields[it["valueFrom"]["fieldRef"]["fieldPath"]]
-            for it in container["env"]
-        }
+        env = {}
+        for it in container["env"]:
+            value = it.get("value") or fields[it["valueFrom"]["fieldRef"]["fieldPath"]]
+            # A value may refer to the variables before it.
+            env[it["name"]] = re.sub(r"\$\((\w+)\)", lambda name: env[name[1]], value)
         yield Spec(
             name=f"{name}-{ordinal}",
             hostname=f"{name}-{ordinal}.{members['serviceName']}.{namespace}.svc.cluster.local",
@@ -133,6 +143,7 @@ def chart_specs():
             volume=mounts[claim["metadata"]["name"]],
             grace=pod["terminationGracePeriodSeconds"],
             probes={probe: (ports[get["port"]], get["path"]) for probe, get in gets.items()},
+            secrets=secrets,
         )
 
 
@@ -151,6 +162,11 @@ class Container:
         for directory in "/proc", "/dev/shm", spec.volume:
             self.path(directory).mkdir(parents=True)
         self.path("/etc/nsswitch.conf").write_text("hosts: files\n")
+        for target, (source, mode) in spec.secrets.items():
+            self.path(target).parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy(WORK / source, self.path(target))
+            os.chown(self.path(target), 0, spec.user)
+            self.path(target).chmod(mode)
         os.chown(self.path(spec.volume), spec.user, spec.user)
         run(f"mount -t proc proc {self.path('/proc')}")
 
@@ -251,6 +267,13 @@ def exercise(nodes):
     first = nodes[0].spec
     # The client has as little shared memory as a container has by default.
     spec = Spec(f"{first.name}-client", "client", [], {}, first.user, "64m", first.volume, 0)
+    if first.secrets:
+        spec.secrets = {f"/keys/{it}": (f"keys/{it}", 0o440) for it in ("client.key", "trusted")}
+        spec.env = {
+            "TARANIS_ENCRYPTION": "require",
+            "TARANIS_ENCRYPTION_KEY": "/keys/client.key",
+            "TARANIS_ENCRYPTION_TRUSTED": "/keys/trusted",
+        }
     client = Container(spec)
     client.create()
 
@@ -272,6 +295,9 @@ def exercise(nodes):
     wrong += wrong_probes(nodes, are_ready=True)
     serves(client, nodes, 1)
     print("  The members have found each other by late names, and serve a client.")
+    if first.secrets:
+        links = leader.execute(["taranis", "keys", "links"]).stdout
+        expect(len(set(re.findall(r"node-\d+", links))) >= len(nodes) - 1, f"links are up: {links}")
 
     others = [it for it in nodes if it is not leader]
     leader.stop()
@@ -300,9 +326,13 @@ def main():
     run(f"ip address add {SUBNET}.1/24 dev bridge0")
     run("ip link set bridge0 up")
     wrong = []
-    for title, specs in ("Compose file", compose_specs), ("Helm chart", chart_specs):
+    for title, specs in (
+        ("Compose file", compose_specs()),
+        ("Helm chart", chart_specs("chart.yaml")),
+        ("Helm chart with encryption", chart_specs("encrypted.yaml")),
+    ):
         print(f"{title}:", flush=True)
-        nodes = [Container(spec) for spec in specs()]
+        nodes = [Container(spec) for spec in specs]
         try:
             wrong += exercise(nodes)
         except Exception:

@@ -81,6 +81,39 @@ fn the_written_members_start_and_serve_as_printed() {
     );
 }
 
+#[cfg(feature = "encryption")]
+#[test]
+fn an_encrypted_cluster_with_a_roster_starts_and_serves_as_printed() {
+    let disk = FreshDir::on_disk("bin-init-encrypted");
+    let shm = FreshDir::in_shm("bin-init-encrypted");
+    // The other tests use no port of this block on these addresses.
+    let init =
+        "taranis cluster init-config --encrypt --roster --hosts 127.0.0.5,127.0.0.6,127.0.0.7";
+    let within = |line: &str| format!("cd '{}'; {line}", disk.path().display());
+    let none = shm.join("none");
+    let printed = pasted(&within(&format!("{init} --port {}", port_block(0))), &none);
+    let lines: Vec<_> = printed.lines().filter(|it| it.starts_with("  ")).collect();
+    let [found, nodes @ .., request] = &lines[..] else {
+        panic!("{printed}");
+    };
+    pasted(&within(found), &none);
+    let start = |(id, line): (usize, &&str)| {
+        let line = within(&format!(
+            "export AERON_IPC_TERM_BUFFER_LENGTH=1m; exec {line}"
+        ));
+        let mut node = shell(&line, &shm.join(id.to_string()));
+        Killed(node.stdout(Stdio::null()).spawn().unwrap())
+    };
+    let nodes: Vec<_> = nodes.iter().enumerate().map(start).collect();
+    let answer = pasted(&within(request), &none);
+    assert!(answer.starts_with("01000000000000000700"), "{answer}");
+    assert_eq!(nodes.len(), 3);
+    until("member 0 has links to the others", || {
+        let links = pasted("taranis keys links", &shm.join("0"));
+        (links.contains("node-1") && links.contains("node-2")).then_some(())
+    });
+}
+
 #[test]
 fn init_config_overwrites_nothing_and_refuses_hosts_that_cannot_work() {
     let disk = FreshDir::on_disk("bin-init-refused");

@@ -1,8 +1,8 @@
 //! The source of a process's secrets: random bytes from the kernel, and files that hold keys.
 
 use std::{
-    fs::OpenOptions,
-    io::{self, Read as _},
+    fs::{self, OpenOptions},
+    io::{self, Read as _, Write as _},
     os::unix::fs::{MetadataExt as _, OpenOptionsExt as _},
     path::Path,
 };
@@ -43,6 +43,25 @@ impl OsSecrets {
     /// Returns the source.
     pub fn new() -> Self {
         Self
+    }
+
+    /// Creates a file that only its owner may read, and syncs it. A failure leaves no partial file
+    /// behind.
+    ///
+    /// # Errors
+    /// [`io::ErrorKind::AlreadyExists`] if the file exists, or else the underlying I/O error.
+    pub fn create_private(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
+        let mut options = OpenOptions::new();
+        let mut file = options
+            .write(true)
+            .create_new(true)
+            .mode(0o600)
+            .open(path)?;
+        let written = file.write_all(bytes).and_then(|()| file.sync_all());
+        written.inspect_err(|_| {
+            // A failure to remove the file must not hide the original error.
+            let _ = fs::remove_file(path);
+        })
     }
 }
 
@@ -103,7 +122,7 @@ fn read_file(path: &Path, is_allowed: fn(u32, u32) -> bool) -> io::Result<Vec<u8
 
 #[cfg(test)]
 mod tests {
-    use std::{fs, os::unix::fs::PermissionsExt as _};
+    use std::os::unix::fs::PermissionsExt as _;
 
     use super::*;
     use crate::testing::{FreshDir, refuse::refusing};

@@ -19,6 +19,13 @@ env: {}
 # Sources of further variables, such as a Secret with TARANIS_ARCHIVE_CREDENTIALS.
 envFrom: []
 
+# Encryption between the drivers. It is off unless a Secret is named.
+encryption:
+  # A Secret with the trust file `trusted`, and with node-0.key, node-1.key and so on.
+  secretName: ""
+  # `prefer` is only for turning encryption on or off in a running cluster.
+  mode: require
+
 # The volume of each member's archive and cluster directories.
 storage:
   size: 10Gi

@@ -3,11 +3,15 @@
 use std::{path::PathBuf, process::ExitCode};
 
 use clap::Args;
-use taranis_cluster::{command_line::number, node::NodeError};
+use taranis_cluster::{
+    command_line::number,
+    node::{Members, NodeError},
+};
+use taranis_transport::security::Secret;
 
 use crate::{
-    CLI,
-    member_files::{self, Host, quoted, refused},
+    CLI, keys,
+    member_files::{self, Host, NewFile, quoted, refused},
 };
 
 /// The settings that `--roster` adds.
@@ -16,6 +20,9 @@ const ROSTER: &str = "
 # Once the cluster has changed, cluster.members only needs this node's own entry to be current.
 mode = \"roster\"
 ";
+/// The variables with which a command uses the client's key that `--encrypt` writes.
+const CLIENT_VARIABLES: &str = "TARANIS_ENCRYPTION=require TARANIS_ENCRYPTION_KEY=client.key \
+    TARANIS_ENCRYPTION_TRUSTED=trusted TARANIS_ENCRYPTION_PEERS=members ";
 /// The maximum number of members in a roster.
 const ROSTER_MAX: usize = 16;
 
@@ -39,6 +46,10 @@ pub(crate) struct InitConfig {
     /// Give the cluster a roster, so that its members can change while it runs.
     #[arg(long)]
     roster: bool,
+    /// Require encryption. This also writes a key for each member and for one client, and a trust
+    /// file.
+    #[arg(long)]
+    encrypt: bool,
 }
 
 impl InitConfig {
@@ -59,28 +70,16 @@ impl InitConfig {
         }
         let ports = member_files::ports_from(self.port, &self.hosts)?;
         let members = member_files::members(&self.hosts, &ports)?;
-        let more = if self.roster { ROSTER } else { "" };
-        let files = member_files::write_all(&members, more, &self.into)?;
-        let mut text = match files.iter().zip(&self.hosts).next().filter(|_| self.roster) {
-            Some((file, host)) => format!(
-                "Copy each file to its host, and found the cluster on the first:\n  \
-                 taranis cluster init --config {}    # on {}\nStart all members:\n",
-                quoted(file),
-                host.as_str()
-            ),
-            None => "Copy each file to its host, and start all members:\n".to_owned(),
-        };
-        for (file, host) in files.iter().zip(&self.hosts) {
-            let (file, host) = (quoted(file), host.as_str());
-            text += &format!("  taranis node --config {file}    # on {host}\n");
+        let mut files = member_files::settings_files(&members, |id| self.sections(id));
+        if self.encrypt {
+            files.extend(key_files(&members)?);
         }
-        text += &format!(
-            "Then send the example auction a bid, from any machine:\n  \
-             taranis request --ingress-endpoints '{}' --hex {}\n",
-            members.ingress_endpoints(),
-            crate::messages::EXAMPLE_BID
-        );
-        CLI.print(&text)?;
+        let mut paths = member_files::write_all(&files, &self.into)?;
+        if self.encrypt {
+            // The settings name the keys relative to the working directory.
+            paths = files.iter().map(|file| PathBuf::from(&file.name)).collect();
+        }
+        CLI.print(&self.instructions(&members, &paths))?;
         if members.len().is_multiple_of(2) {
             let count = members.len();
             CLI.note(&format!(
@@ -90,4 +89,77 @@ impl InitConfig {
         }
         Ok(ExitCode::SUCCESS)
     }
+
+    /// Returns the sections that the flags add to a member's settings.
+    fn sections(&self, id: i32) -> String {
+        let mut text = if self.roster { ROSTER } else { "" }.to_owned();
+        if self.encrypt {
+            text += &format!(
+                "\n[encryption]\nmode = \"require\"\nkey = \"node-{id}.key\"\ntrusted = \"trusted\"\n"
+            );
+        }
+        text
+    }
+
+    /// Returns the next steps. `files` begins with the members' settings files.
+    fn instructions(&self, members: &Members, files: &[PathBuf]) -> String {
+        let (mut text, variables, client) = match self.encrypt {
+            true => (
+                "Copy node-N.toml, node-N.key and trusted into a directory on host N. Keep the \
+                 keys secret.\nIn that directory, "
+                    .to_owned(),
+                CLIENT_VARIABLES,
+                "a directory with client.key and trusted",
+            ),
+            false => (
+                "Copy each file to its host, and ".to_owned(),
+                "",
+                "any machine",
+            ),
+        };
+        let places = files.iter().zip(&self.hosts);
+        let mut places = places
+            .map(|(file, host)| (quoted(file), host.as_str()))
+            .peekable();
+        text += &match places.peek().filter(|_| self.roster) {
+            Some((file, host)) => format!(
+                "found the cluster on the first:\n  \
+                 taranis cluster init --config {file}    # on {host}\nStart all members:\n"
+            ),
+            None => "start all members:\n".to_owned(),
+        };
+        for (file, host) in places {
+            text += &format!("  taranis node --config {file}    # on {host}\n");
+        }
+        text + &format!(
+            "Then send the example auction a bid, from {client}:\n  \
+             {variables}taranis request --ingress-endpoints '{}' --hex {}\n",
+            members.ingress_endpoints(),
+            crate::messages::EXAMPLE_BID
+        )
+    }
+}
+
+/// Returns a new key for each member and for one client, and the trust file with all of them.
+fn key_files(members: &Members) -> Result<Vec<NewFile>, NodeError> {
+    let nodes = members
+        .ids()
+        .into_iter()
+        .map(|id| (format!("node-{id}"), "members"));
+    let (mut files, mut trusted) = (Vec::new(), String::new());
+    for (name, group) in nodes.chain([("client".to_owned(), "clients")]) {
+        let key = keys::generate(&name, group)?;
+        trusted += &(key.trust_line() + "\n");
+        files.push(NewFile {
+            name: format!("{name}.key"),
+            text: key.file_text(),
+            is_private: true,
+        });
+    }
+    files.push(NewFile {
+        name: "trusted".to_owned(),
+        text: Secret(trusted),
+        is_private: false,
+    });
+    Ok(files)
 }

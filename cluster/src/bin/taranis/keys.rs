@@ -1,30 +1,24 @@
 //! The `taranis keys` commands, which create and show the keys of drivers, and list a driver's
 //! encrypted links.
 
-use std::{
-    fs::{self, OpenOptions},
-    io::{self, Write as _},
-    os::unix::fs::OpenOptionsExt as _,
-    path::{Path, PathBuf},
-    process::ExitCode,
-};
+use std::{io, path::PathBuf, process::ExitCode};
 
 use clap::{Args, Subcommand};
 use taranis_cluster::{
     node::NodeError,
     operator::{Cell, Table},
 };
-use taranis_runtime::{
-    config::ConfigError,
-    io::{OsSecrets, SecretSource as _},
-};
+use taranis_runtime::io::{OsSecrets, SecretSource as _};
 use taranis_transport::{
     counters::type_id,
     driver::encryption::{KeyError, PrivateKey},
     tools::sample::{Reading, Sample},
 };
 
-use crate::stat::{DriverDirFlag, confirmed_sample, status_of};
+use crate::{
+    member_files::refused,
+    stat::{DriverDirFlag, confirmed_sample, status_of},
+};
 
 /// Create and show the keys with which drivers encrypt their traffic, and list encrypted links.
 #[derive(Debug, Subcommand)]
@@ -89,43 +83,28 @@ impl Keys {
 impl New {
     fn create(&self) -> Result<PrivateKey, NodeError> {
         let groups = self.groups.as_deref().unwrap_or_default();
-        let key = PrivateKey::generate(&self.name, groups, &OsSecrets::new());
-        let key = key.map_err(|error| match error {
-            KeyError::Io(cause) => NodeError::System {
-                what: "getrandom".to_owned(),
-                cause,
-            },
-            other => refused(other.to_string()),
-        })?;
+        let key = generate(&self.name, groups)?;
         let what = self.out.display().to_string();
-        write_private(&self.out, key.file_text().as_bytes()).map_err(|cause| {
-            match cause.kind() {
-                io::ErrorKind::AlreadyExists => refused(format!(
-                    "--out {what} exists, and a key is never overwritten; expected a new file"
-                )),
-                _ => NodeError::System { what, cause },
-            }
+        let created = OsSecrets::new().create_private(&self.out, key.file_text().as_bytes());
+        created.map_err(|cause| match cause.kind() {
+            io::ErrorKind::AlreadyExists => refused(format!(
+                "--out {what} exists, and a key is never overwritten; expected a new file"
+            )),
+            _ => NodeError::System { what, cause },
         })?;
         Ok(key)
     }
 }
 
-/// Creates a file that only its owner may read. A failure leaves no partial file behind.
-fn write_private(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let mut file = OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(path)?;
-    let written = file.write_all(bytes).and_then(|()| file.sync_all());
-    written.inspect_err(|_| {
-        // A failure to remove the file must not hide the original error.
-        let _ = fs::remove_file(path);
+/// Returns a new random key.
+pub(crate) fn generate(name: &str, groups: &str) -> Result<PrivateKey, NodeError> {
+    PrivateKey::generate(name, groups, &OsSecrets::new()).map_err(|error| match error {
+        KeyError::Io(cause) => NodeError::System {
+            what: "getrandom".to_owned(),
+            cause,
+        },
+        other => refused(other.to_string()),
     })
-}
-
-fn refused(text: String) -> NodeError {
-    NodeError::Settings(vec![ConfigError::Contradiction(text)])
 }
 
 impl Links {

@@ -4,6 +4,7 @@ use std::{
     fs,
     io::{self, Write as _},
     net::IpAddr,
+    os::unix::fs::OpenOptionsExt as _,
     path::{Path, PathBuf},
 };
 
@@ -12,6 +13,7 @@ use taranis_cluster::{
     node::{Member, Members, NodeError},
 };
 use taranis_runtime::config::ConfigError;
+use taranis_transport::security::Secret;
 
 /// The number of consecutive ports that a member has.
 pub(crate) const PORTS_PER_MEMBER: u16 = 4;
@@ -167,24 +169,39 @@ members = """\
     )
 }
 
-/// Writes a file for each member into `dir`, with `more` at its end, and returns their paths. If any
-/// of them exists or cannot be written, it leaves the directory's files as they were.
-pub(crate) fn write_all(
-    members: &Members,
-    more: &str,
-    dir: &Path,
-) -> Result<Vec<PathBuf>, NodeError> {
+/// A file to write for a new cluster.
+pub(crate) struct NewFile {
+    pub(crate) name: String,
+    pub(crate) text: Secret,
+    /// Whether only its owner may read it.
+    pub(crate) is_private: bool,
+}
+
+/// Returns the settings file of each member. `more` returns the text for the end of one.
+pub(crate) fn settings_files(members: &Members, more: impl Fn(i32) -> String) -> Vec<NewFile> {
+    let file = |id| NewFile {
+        name: name(id),
+        text: Secret(text(members, id) + &more(id)),
+        is_private: false,
+    };
+    members.ids().into_iter().map(file).collect()
+}
+
+/// Writes files into `dir`, and returns their paths. If any of them exists or cannot be written, it
+/// leaves the directory's files as they were.
+pub(crate) fn write_all(files: &[NewFile], dir: &Path) -> Result<Vec<PathBuf>, NodeError> {
     fs::create_dir_all(dir).map_err(system(dir))?;
     let mut written = Vec::new();
-    for id in members.ids() {
-        let path = dir.join(name(id));
-        let file = fs::OpenOptions::new()
-            .write(true)
-            .create_new(true)
-            .open(&path);
+    for new in files {
+        let (path, mode) = (
+            dir.join(&new.name),
+            if new.is_private { 0o600 } else { 0o666 },
+        );
+        let mut options = fs::OpenOptions::new();
+        let file = options.write(true).create_new(true).mode(mode).open(&path);
         let done = file.and_then(|mut file| {
             written.push(path.clone());
-            file.write_all((text(members, id) + more).as_bytes())
+            file.write_all(new.text.as_bytes())
         });
         if let Err(cause) = done {
             for path in &written {

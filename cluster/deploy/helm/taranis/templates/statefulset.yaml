@@ -6,6 +6,11 @@
   "AERON_THREADING_MODE" "AUTO"
   "TARANIS_METRICS_ENDPOINT" "0.0.0.0:9404"
 }}
+{{- if .Values.encryption.secretName }}
+{{- $_ := set $env "TARANIS_ENCRYPTION" .Values.encryption.mode }}
+{{- $_ := set $env "TARANIS_ENCRYPTION_KEY" "/etc/taranis/keys/node-$(AERON_CLUSTER_MEMBER_ID).key" }}
+{{- $_ := set $env "TARANIS_ENCRYPTION_TRUSTED" "/etc/taranis/keys/trusted" }}
+{{- end }}
 {{- range $name, $value := .Values.env }}
 {{- $_ := set $env $name (include "taranis.text" $value) }}
 {{- end }}
@@ -119,11 +124,28 @@ spec:
           volumeMounts:
             - { name: data, mountPath: /var/lib/taranis }
             - { name: shared-memory, mountPath: /dev/shm }
+            {{- if .Values.encryption.secretName }}
+            - { name: keys, mountPath: /etc/taranis/keys, readOnly: true }
+            {{- end }}
       volumes:
         - name: shared-memory
           emptyDir:
             medium: Memory
             sizeLimit: {{ .Values.sharedMemory }}
+        {{- with .Values.encryption.secretName }}
+        # All pods have one template, and a subPath would not follow changes to the Secret. Each
+        # pod therefore gets the keys of all members.
+        - name: keys
+          secret:
+            secretName: {{ . | quote }}
+            # This is 0440. The files belong to root and to the pod's fsGroup.
+            defaultMode: 288
+            items:
+              - { key: trusted, path: trusted }
+              {{- range $id := until (int $.Values.members) }}
+              - { key: node-{{ $id }}.key, path: node-{{ $id }}.key }
+              {{- end }}
+        {{- end }}
   volumeClaimTemplates:
     - metadata:
         name: data

@@ -96,7 +96,8 @@ impl Dev {
             port => member_files::ports_from(port.unwrap_or(9002), &hosts)?,
         };
         let members = member_files::members(&hosts, &ports)?;
-        member_files::write_all(&members, "", root)?;
+        let files = member_files::settings_files(&members, |_| String::new());
+        member_files::write_all(&files, root)?;
         Ok(members)
     }
 
