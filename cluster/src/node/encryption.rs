@@ -66,11 +66,31 @@ pub(super) fn open_ingress(settings: &mut NodeSettings) {
     }
 }
 
+/// Makes a tool's driver encrypt its traffic. Unless `encryption` names other peers, the driver
+/// talks only to the members, so that no client with a trusted key can pose as one.
+pub(crate) fn encrypt_for_members(settings: &mut NodeSettings, encryption: &EncryptionSettings) {
+    let section = &mut settings.added.encryption;
+    (section.mode, section.cipher) = (encryption.mode, encryption.cipher);
+    section.key = Some(encryption.key.clone());
+    section.trusted = Some(encryption.trusted.clone());
+    section.peers.clone_from(&encryption.peers);
+    section.peers = members(section);
+}
+
 /// Reads the key files, unless encryption is off.
 pub(super) fn load(
     node: &NodeSettings,
     environment: &Environment,
 ) -> Result<Option<Encryption>, NodeError> {
+    let Some(settings) = of_driver(node)? else {
+        return Ok(None);
+    };
+    let loaded = Encryption::load(settings, environment.secrets.clone())?;
+    Ok(loaded.map(&environment.adjust_encryption))
+}
+
+/// Returns the settings of the driver's encryption, unless that is off.
+pub(crate) fn of_driver(node: &NodeSettings) -> Result<Option<EncryptionSettings>, NodeError> {
     let section = &node.added.encryption;
     if section.mode == EncryptionMode::Off {
         return Ok(None);
@@ -101,5 +121,5 @@ pub(super) fn load(
     } else {
         section.peers.clone()
     };
-    Ok(Encryption::load(settings, environment.secrets.clone())?)
+    Ok(Some(settings))
 }

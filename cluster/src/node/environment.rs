@@ -1,7 +1,7 @@
 //! The interface between start-up code and the outside world, which is either the operating system
 //! or a simulated host.
 
-use std::{path::Path, sync::Arc, thread, time::Duration};
+use std::{convert::identity, path::Path, sync::Arc, thread, time::Duration};
 
 use taranis_runtime::{
     clock::Now,
@@ -9,6 +9,7 @@ use taranis_runtime::{
     io::{Disk, OsDisk, OsSecrets, SecretSource},
     mem::{FileRegions, RegionMapper, RegionSource, dir_lock::Owner},
 };
+use taranis_transport::driver::encryption::Encryption;
 
 use super::{
     directories::{self, LockedDirectory},
@@ -26,6 +27,8 @@ pub(crate) struct Environment {
     pub(crate) disk: Box<dyn Disk>,
     /// The source of entropy and of key files.
     pub(crate) secrets: Arc<dyn SecretSource>,
+    /// Changes a driver's encryption before it starts, which a simulation does to audit it.
+    pub(crate) adjust_encryption: Box<dyn Fn(Encryption) -> Encryption>,
     pub(crate) time: Time,
     /// The generator that seeds each agent's random number generator.
     pub(crate) rng: Rng,
@@ -67,6 +70,7 @@ impl Environment {
             names: Arc::new(FileRegions),
             disk: Box::new(OsDisk),
             secrets: Arc::new(OsSecrets::new()),
+            adjust_encryption: Box::new(identity),
             rng: Rng::new(),
             me: Owner {
                 pid: std::process::id(),

@@ -64,6 +64,7 @@ pub use builder::NodeBuilder;
 #[doc(hidden)]
 pub use cluster_section::cluster_section_rows;
 pub use cluster_settings::{ClusterSettings, MemberComponents, ModuleChoice, ServiceChoice};
+pub(crate) use encryption::{encrypt_for_members, of_driver as encryption_of_driver};
 pub use error::NodeError;
 pub use flag::Flag;
 pub use invoked::Invoked;

@@ -96,11 +96,16 @@ pub enum Bug {
     /// The exactly-once client sends an unanswered request again without asking the cluster, so the
     /// request is applied twice.
     BlindResends,
+    /// All members have the same key and the same entropy, as if they were resumed from one memory
+    /// snapshot, so they repeat nonces.
+    ClonedMachines,
+    /// The log channel of an encrypted cluster turns its encryption off.
+    PlainLog,
 }
 
 impl Bug {
     /// The command-line name of each bug, in declaration order.
-    const NAMES: [(Self, &str); 16] = [
+    const NAMES: [(Self, &str); 18] = [
         (Self::LyingDisks, "lying-disks"),
         (Self::FlippedBits, "flipped-bits"),
         (Self::FlippedBids, "flipped-bids"),
@@ -117,6 +122,8 @@ impl Bug {
         (Self::StaleAnswers, "stale-answers"),
         (Self::StaleReads, "stale-reads"),
         (Self::BlindResends, "blind-resends"),
+        (Self::ClonedMachines, "cloned-machines"),
+        (Self::PlainLog, "plain-log"),
     ];
 
     pub(super) fn plant(self, world: &mut Simulation, members: &[Machine]) {
@@ -147,6 +154,8 @@ impl Bug {
             Self::StrayRecordings => {}
             // The scenario injects this bug when it starts the client.
             Self::BlindResends => {}
+            // These bugs are injected when the run's encryption is set up.
+            Self::ClonedMachines | Self::PlainLog => {}
         }
     }
 }

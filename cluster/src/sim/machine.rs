@@ -1,7 +1,7 @@
 //! A simulated machine and its process. The process is built from the same components as
 //! `taranis node`, and can be killed and restarted on the files that it left.
 
-use std::path::Path;
+use std::{convert::identity, path::Path};
 
 use taranis_runtime::{
     halt::Halt,
@@ -35,6 +35,8 @@ pub(crate) struct Machine {
     /// The process's shutdown handle, which holds the reason if the process stops by itself.
     halt: Option<Halt>,
     lives: u32,
+    /// Changes the environment of each process before it starts.
+    pub(super) adjust: Box<dyn Fn(&mut Environment)>,
     #[cfg(test)]
     pub(super) departure: crate::module::Departure,
 }
@@ -48,6 +50,7 @@ impl Machine {
             before: None,
             halt: None,
             lives: 0,
+            adjust: Box::new(|_| {}),
             #[cfg(test)]
             departure: crate::module::Departure::default(),
         }
@@ -63,6 +66,7 @@ impl Machine {
             before: None,
             halt: None,
             lives: 0,
+            adjust: Box::new(|_| {}),
             #[cfg(test)]
             departure: crate::module::Departure::default(),
         }
@@ -85,7 +89,9 @@ impl Machine {
         let (mut refused, mut halt) = (None, None);
         let process = simulation.start(&self.name, self.host, |place| {
             halt = Some(place.halt());
-            let mut parts = NodeBuilder::within(environment(place, me, before), place.halt());
+            let mut environment = environment(place, me, before);
+            (self.adjust)(&mut environment);
+            let mut parts = NodeBuilder::within(environment, place.halt());
             #[cfg(test)]
             self.departure.clone_from(&parts.departure);
             let threads = add(&mut parts).and_then(|()| threads(place, parts, settings));
@@ -167,6 +173,7 @@ fn environment(place: &mut Place, me: Owner, before: Option<Owner>) -> Environme
         names: place.name_source(),
         disk: place.disk(),
         secrets: place.secrets(),
+        adjust_encryption: Box::new(identity),
         time: Time {
             read: Box::new(move || now),
             pause: || panic!("a simulated process must not sleep while it is being started"),

@@ -21,11 +21,13 @@
 
 #[cfg(test)]
 mod asking_services;
+mod attacker;
 #[cfg(test)]
 mod backups;
 mod bidder;
 mod bug;
 pub(crate) mod configs;
+mod encryption;
 mod error;
 mod extra_load;
 #[cfg(test)]

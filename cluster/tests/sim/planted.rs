@@ -226,6 +226,13 @@ fn a_stale_read_is_found() {
     found_in_the_world(Bug::StaleReads, 2, "a read is stale");
 }
 
+#[cfg(feature = "encryption")]
+#[test]
+fn a_repeated_nonce_and_an_unencrypted_datagram_are_found() {
+    found_in_the_world(Bug::ClonedMachines, 2, "a nonce was used twice");
+    found_in_the_world(Bug::PlainLog, 2, "has sent an unencrypted datagram");
+}
+
 #[test]
 fn a_member_that_applied_another_byte_is_found() {
     let service = || {

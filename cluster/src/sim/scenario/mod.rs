@@ -44,6 +44,7 @@ use super::{
     bidder::{Bidder, ClientCommand, ClientEvent},
     bug::Bug,
     configs::{self, CLIENT, machine_of},
+    encryption::{Encrypted, is_encrypted},
     error::SimError,
     machine::{self, Machine},
     observer::{Observer, WATCHED},
@@ -213,6 +214,7 @@ struct Scenario<'o> {
     are_reads_done: bool,
     sessions_lost: Vec<String>,
     tally: Option<TallyControl>,
+    encrypted: Option<Encrypted>,
 }
 
 impl<'o> Scenario<'o> {
@@ -238,6 +240,9 @@ impl<'o> Scenario<'o> {
             bug.plant(&mut simulation, &machines);
         }
         machines.push(Machine::new(&mut simulation, "client", CLIENT));
+        let encrypted = is_encrypted(options.seed, bug)
+            .then(|| Encrypted::set_up(&mut simulation, &mut machines, (options.seed, bug)))
+            .transpose()?;
         let (told, heard) = channel();
         let (orders, ordered) = channel();
         let workload = Workload::new(options.application, SIZES).flipping(options.flipped);
@@ -265,6 +270,7 @@ impl<'o> Scenario<'o> {
             are_reads_done: false,
             sessions_lost: Vec::new(),
             tally: None,
+            encrypted,
         };
         if member_changes::has_roster(options) {
             let (host, random) = (scenario.machines[0].host, options.seed ^ KILLS);
@@ -275,7 +281,10 @@ impl<'o> Scenario<'o> {
         }
         let context = configs::client(&scenario.members);
         let work = (options.application, workload, options.bids);
-        let settings = configs::driver();
+        let mut settings = configs::driver();
+        if let Some(encrypted) = &scenario.encrypted {
+            encrypted.require(&mut settings);
+        }
         let client = options.members;
         scenario.let_send(plan.sent_before[0]);
         scenario.machines[client].start(&mut scenario.simulation, &settings, |parts| {
@@ -320,6 +329,9 @@ impl<'o> Scenario<'o> {
         );
         if self.plan.has_purges || fails {
             purges::shorten_segments(&mut settings);
+        }
+        if let Some(encrypted) = &self.encrypted {
+            encrypted.require(&mut settings);
         }
         let timer_workload = TimerWorkload::around((self.options.service)());
         let timer_workload = timer_workload.with_tally();
@@ -429,6 +441,9 @@ impl<'o> Scenario<'o> {
         loop {
             self.poll_client_events();
             requests::poll(self)?;
+            if let Some(encrypted) = &mut self.encrypted {
+                encrypted.poll(&mut self.simulation)?;
+            }
             self.observer.look();
             let broken = self.observer.rules.broken();
             if !broken.is_empty() {

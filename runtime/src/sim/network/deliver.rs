@@ -61,7 +61,7 @@ impl Network {
     }
 
     /// Returns a datagram that no socket has sent, once for each host that it reaches. Its source
-    /// must be the address of a host.
+    /// must be the address of a host, and it does not cross a cut link.
     pub(in crate::sim) fn injected(
         &self,
         from: SocketAddr,
@@ -69,7 +69,10 @@ impl Network {
         bytes: &[u8],
     ) -> Vec<Packet> {
         let host = self.addresses.get(&from.ip());
-        let hosts = host.map(|host| self.hosts_of((*host, from), to));
+        let hosts = host.map(|host| {
+            let all = self.hosts_of((*host, from), to).into_iter();
+            all.filter(|to_host| !self.cut.contains(&(*host, *to_host)))
+        });
         let packet = |to_host| Packet {
             from,
             to,
