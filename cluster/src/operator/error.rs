@@ -223,7 +223,8 @@ impl From<ModuleError> for OperatorError {
 
 /// The possible reasons why a member does not answer a remote tool.
 const SILENCE: &str = "\nexpected the ingress endpoint of a running member that can send UDP to \
-    this machine; Java members and older releases do not answer";
+    this machine, and --key if it requires encryption; Java members and older releases do not \
+    answer";
 
 /// Returns a function that wraps an error in `OperatorError::File` for the given path.
 pub(super) fn of_file<E>(path: &Path) -> impl FnOnce(E) -> OperatorError

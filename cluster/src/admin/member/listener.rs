@@ -109,7 +109,11 @@ fn channel(ingress_channel: &str, own_endpoint: &str) -> Option<String> {
     };
     let mut channel = ChannelUri::parse(ingress_channel).ok()?;
     if !channel.is_udp() || channel.get(keys::ENDPOINT).is_some_and(is_multicast) {
-        channel = ChannelUri::new(Media::Udp);
+        let ingress = std::mem::replace(&mut channel, ChannelUri::new(Media::Udp));
+        // The drivers that may use the ingress may ask for the status too.
+        if let Some(peers) = ingress.get(keys::PEERS) {
+            channel.put(keys::PEERS, peers).ok()?;
+        }
     }
     if !channel.contains(keys::ENDPOINT) {
         channel.put(keys::ENDPOINT, own_endpoint).ok()?;
@@ -128,6 +132,10 @@ mod tests {
             ("aeron:udp?so-rcvbuf=1m", "so-rcvbuf=1m|endpoint=own:1"),
             ("aeron:udp?endpoint=0.0.0.0:2", "endpoint=0.0.0.0:2"),
             ("aeron:udp?endpoint=224.0.1.1:2|ttl=1", "endpoint=own:1"),
+            (
+                "aeron:udp?endpoint=224.0.1.1:2|peers=eu",
+                "peers=eu|endpoint=own:1",
+            ),
             ("aeron:ipc", "endpoint=own:1"),
         ] {
             let expected = format!("aeron:udp?{expected}");

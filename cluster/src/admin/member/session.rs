@@ -54,12 +54,13 @@ impl Session {
         // The driver, not the request, says where the query came from.
         let source = image.source_identity();
         let host = source.rsplit_once(':').map_or(source, |(host, _)| host);
+        let reply_channel = channel_to(&format!("{host}:{}", query.reply_port));
         Self {
             id: image.correlation_id(),
             token: query.token,
             challenge,
             login,
-            reply_channel: channel_to(&format!("{host}:{}", query.reply_port)),
+            reply_channel: image.origin().pin(reply_channel),
             request: RetriedRequest::unsent(),
             replies: None,
             heard_ns: now_ns,

@@ -6,17 +6,29 @@ use std::{
     path::PathBuf,
 };
 
-use taranis_runtime::config::Bytes;
-use taranis_transport::client::{Aeron, Client, Context, Handlers};
+use taranis_runtime::{
+    config::Bytes,
+    mem::{RegionMapper, error_log::ErrorLogReader},
+};
+use taranis_transport::{
+    client::{Aeron, Client, Context, Handlers},
+    cnc::{CNC_FILE, CncProbe, probe_cnc},
+    driver::encryption::EncryptionSettings,
+};
 
-use super::random;
-use crate::node::{NodeBuilder, NodeError, NodeSettings, Running, ThreadingMode};
+use super::{link::printable, random};
+use crate::node::{
+    NodeBuilder, NodeError, NodeSettings, Running, ThreadingMode, encrypt_for_members,
+};
+
+/// The name of the driver's own directory, inside the private one.
+const DRIVER: &str = "driver";
 
 /// A driver and its only client. The fields are dropped in the order in which they must end.
 pub(super) struct PrivateDriver {
     client: Client,
     _running: Running,
-    _directory: Directory,
+    directory: Directory,
 }
 
 /// A directory that only its owner can enter, and that is deleted on drop.
@@ -25,26 +37,45 @@ struct Directory(PathBuf);
 impl PrivateDriver {
     /// Starts the driver. It ignores the environment, whose variables may describe a node on the
     /// same machine, with ports and cores that are taken.
-    pub(super) fn start() -> Result<Self, NodeError> {
+    pub(super) fn start(encryption: Option<&EncryptionSettings>) -> Result<Self, NodeError> {
         let directory = Directory::create()?;
         let mut settings = NodeSettings::default();
         settings.process.threading_mode = ThreadingMode::Shared;
         settings.process.spare_resolvers = 4;
-        settings.driver.dir = Some(directory.0.join("driver"));
+        settings.driver.dir = Some(directory.0.join(DRIVER));
         settings.driver.counters_buffer_length = Bytes(1 << 20);
         settings.driver.low_file_store_warning_threshold = Bytes(0);
+        if let Some(encryption) = encryption {
+            encrypt_for_members(&mut settings, encryption);
+        }
         let mut builder = NodeBuilder::without_signals();
         builder.add_driver(&settings)?;
         let running = builder.run(&settings.process)?;
         Ok(Self {
             client: Client::launch(Context::new(settings.aeron_dir()), Handlers::default())?,
             _running: running,
-            _directory: directory,
+            directory,
         })
     }
 
     pub(super) fn aeron(&self) -> &Aeron {
         self.client.aeron()
+    }
+
+    /// Returns the entries of the driver's error log, each as one printable line.
+    pub(super) fn errors(&self) -> Vec<String> {
+        let (path, mut lines) = (self.directory.0.join(DRIVER).join(CNC_FILE), Vec::new());
+        if let Ok(CncProbe::Found(cnc)) = probe_cnc(&RegionMapper::of_files(), &path) {
+            ErrorLogReader::new(cnc.error_log().clone()).read(0, |entry| {
+                // The lines before the last hold only Aeron's error code.
+                let text = entry.lossy_text();
+                let message = text.trim().lines().next_back().unwrap_or_default();
+                lines.push(printable(
+                    message.trim_start_matches("WARNING: ").as_bytes(),
+                ));
+            });
+        }
+        lines
     }
 }
 

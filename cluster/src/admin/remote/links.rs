@@ -54,12 +54,12 @@ pub(super) struct Links {
 impl Links {
     pub(super) fn open(context: RemoteContext) -> Result<Self, NodeError> {
         Ok(Self {
+            driver: PrivateDriver::start(context.encryption.as_ref())?,
             links: context.endpoints.iter().map(|it| Link::new(it)).collect(),
             context,
             members: Vec::new(),
             freshness: Freshness::default(),
             replies: Replies::default(),
-            driver: PrivateDriver::start()?,
         })
     }
 
@@ -69,6 +69,13 @@ impl Links {
 
     pub(super) fn get_mut(&mut self, index: usize) -> &mut Link {
         &mut self.links[index]
+    }
+
+    /// Returns what the private driver has logged, such as a handshake that a member has refused.
+    pub(super) fn problems(&self) -> Vec<String> {
+        let is_encrypted = self.context.encryption.is_some();
+        let logged = is_encrypted.then(|| self.driver.errors());
+        logged.unwrap_or_default()
     }
 
     /// Returns whether any member has sent a report yet.

@@ -16,6 +16,7 @@ use std::{
 
 use taranis_runtime::{clock::Now, config::ConfigError, sbe::Message as _, signals::Signals};
 use taranis_transport::{
+    driver::encryption::EncryptionSettings,
     security::Secret,
     uri::{HostPort, keys},
 };
@@ -30,7 +31,7 @@ use super::{
 };
 use crate::{
     command_line::Progress,
-    node::NodeError,
+    node::{NodeError, NodeSettings, encryption_of_driver},
     operator::{AdminCommand, OperatorError},
 };
 
@@ -57,6 +58,9 @@ pub struct RemoteContext {
     pub cluster_id: Option<i32>,
     /// `NAME:PASSWORD`, or nothing.
     pub credentials: Secret,
+    /// The encryption of the private driver, if the members encrypt their traffic. Unless its
+    /// `peers` names others, the credentials go only to drivers in the group `members`.
+    pub encryption: Option<EncryptionSettings>,
 }
 
 impl Default for RemoteContext {
@@ -67,7 +71,19 @@ impl Default for RemoteContext {
             stream_id: AdminSettings::default().stream_id,
             cluster_id: None,
             credentials: Secret::default(),
+            encryption: None,
         }
+    }
+}
+
+impl RemoteContext {
+    /// Sets `encryption` to that of a driver with these settings.
+    ///
+    /// # Errors
+    /// [`NodeError::Settings`] if encryption is on, but a key file is not named.
+    pub fn encrypt_like(&mut self, settings: &NodeSettings) -> Result<(), NodeError> {
+        self.encryption = encryption_of_driver(settings)?;
+        Ok(())
     }
 }
 
@@ -333,9 +349,10 @@ impl Remote {
                         link.problem().unwrap_or_else(silent)
                     )
                 };
+                let problems = self.links.problems();
                 return Err(OperatorError::NoAnswer {
-                    endpoints: links.iter().map(describe).collect(),
-                    is_silent: links.iter().all(|link| link.problem().is_none()),
+                    is_silent: problems.is_empty() && links.iter().all(|it| it.problem().is_none()),
+                    endpoints: links.iter().map(describe).chain(problems).collect(),
                 }
                 .into());
             }

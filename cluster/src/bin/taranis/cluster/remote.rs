@@ -10,7 +10,7 @@ use std::{
 use clap::Args;
 use taranis_cluster::{
     admin::{CREDENTIALS_VARIABLE, Remote, RemoteContext, parse_endpoint},
-    node::NodeError,
+    node::{NodeError, NodeSettings},
 };
 use taranis_runtime::{
     config::{ConfigError, system_environment},
@@ -39,6 +39,13 @@ pub(super) struct RemoteFlags {
     /// The members' admin.stream_id, if they do not use the default.
     #[arg(long, value_name = "ID", requires = "endpoints")]
     admin_stream_id: Option<i32>,
+    /// Require encryption, with the private key in this file. Default: the TARANIS_ENCRYPTION
+    /// variables, as for a driver.
+    #[arg(long, value_name = "FILE", requires_all = ["endpoints", "trusted"])]
+    key: Option<PathBuf>,
+    /// The trust file with the members' keys.
+    #[arg(long, value_name = "FILE", requires = "key")]
+    trusted: Option<PathBuf>,
 }
 
 impl RemoteFlags {
@@ -52,6 +59,7 @@ impl RemoteFlags {
         context.reply_endpoint = self.reply_endpoint;
         context.stream_id = self.admin_stream_id.unwrap_or(context.stream_id);
         context.cluster_id = cluster_id;
+        context.encrypt_like(&self.encryption()?)?;
         let credentials = self.credentials();
         let refused = |fault| NodeError::Settings(vec![ConfigError::Contradiction(fault)]);
         context.credentials = Secret(credentials.map_err(refused)?);
@@ -61,6 +69,22 @@ impl RemoteFlags {
             cause,
         })?;
         Remote::connect(context, signals)
+    }
+
+    /// Returns settings with only the `[encryption]` section. The other variables may describe a
+    /// node on the same machine.
+    fn encryption(&self) -> Result<NodeSettings, NodeError> {
+        let lookup = |name: &str| {
+            let given = |path: &Option<PathBuf>| Some(path.as_ref()?.display().to_string());
+            let flag = match name.strip_prefix("TARANIS_ENCRYPTION")? {
+                "" => self.key.as_ref().map(|_| "require".to_owned()),
+                "_KEY" => given(&self.key),
+                "_TRUSTED" => given(&self.trusted),
+                _ => None,
+            };
+            flag.or_else(|| system_environment(name))
+        };
+        NodeSettings::read(&[], lookup, &[])
     }
 
     /// Returns `NAME:PASSWORD`, or an empty string if no user is given.
