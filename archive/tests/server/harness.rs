@@ -29,7 +29,7 @@ use taranis_runtime::{
 };
 use taranis_transport::{
     client::{Client, Context, Handlers},
-    driver::{DriverSettings, MediaDriver},
+    driver::{DriverSettings, MediaDriver, encryption::Encryption},
     security::AccessControl,
 };
 
@@ -54,6 +54,14 @@ impl OurNode {
         test: &str,
         change: impl FnOnce(&mut DriverSettings, &mut ArchiveSettings),
     ) -> Self {
+        Self::start_encrypted(test, change, None)
+    }
+
+    pub(crate) fn start_encrypted(
+        test: &str,
+        change: impl FnOnce(&mut DriverSettings, &mut ArchiveSettings),
+        encryption: Option<Encryption>,
+    ) -> Self {
         let (shm, disk) = (FreshDir::in_shm(test), FreshDir::on_disk(test));
         let driver_dir = shm.join("driver");
         let mut driver_settings = DriverSettings {
@@ -73,7 +81,7 @@ impl OurNode {
             ..ArchiveSettings::default()
         };
         change(&mut driver_settings, &mut settings);
-        let driver = run_driver(&driver_dir, driver_settings);
+        let driver = run_encrypted_driver(&driver_dir, driver_settings, encryption);
         let mut node = Self {
             driver_dir,
             control_channel,
@@ -195,17 +203,29 @@ pub(crate) fn segment_bytes(directory: &Path, recording_id: i64) -> Vec<u8> {
 }
 
 pub(crate) fn run_driver(directory: &Path, settings: DriverSettings) -> Runners {
+    run_encrypted_driver(directory, settings, None)
+}
+
+fn run_encrypted_driver(
+    directory: &Path,
+    settings: DriverSettings,
+    encryption: Option<Encryption>,
+) -> Runners {
     for folder in ["publications", "images"] {
         std::fs::create_dir_all(directory.join(folder)).unwrap();
     }
     let seeds = (Now::read(), Rng::new());
     let on_terminate = Box::new(|_: &[u8]| false);
-    let driver = MediaDriver::new(settings, directory, &FileRegions, seeds, on_terminate).unwrap();
-    let agents: Vec<Box<dyn Agent>> = vec![
-        Box::new(driver.sender),
-        Box::new(driver.receiver),
-        Box::new(driver.conductor),
-    ];
+    let made = MediaDriver::new(settings, directory, &FileRegions, seeds, on_terminate);
+    let (mut driver, mut agents) = (made.unwrap(), Vec::<Box<dyn Agent>>::new());
+    if let Some(encryption) = encryption {
+        let (encrypted, worker) = driver.with_encryption(encryption).unwrap();
+        driver = encrypted;
+        agents.push(Box::new(worker));
+    }
+    agents.push(Box::new(driver.sender));
+    agents.push(Box::new(driver.receiver));
+    agents.push(Box::new(driver.conductor));
     run([("driver", agents, plain())])
 }
 

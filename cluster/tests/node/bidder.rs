@@ -45,15 +45,21 @@ impl ClientDriver {
     }
 
     /// Starts the driver with `command`, which runs `taranis`.
-    pub(crate) fn run(test: &str, mut command: Command) -> Self {
+    pub(crate) fn run(test: &str, command: Command) -> Self {
+        Self::run_with(test, command, &[])
+    }
+
+    /// Like [`Self::run`], with further flags.
+    pub(crate) fn run_with(test: &str, mut command: Command, flags: &[String]) -> Self {
         let dir = FreshDir::in_shm(&format!("{test}-client"));
         end_with_this_thread(&mut command);
         let child = command
             .env_clear()
             .env("AERON_THREADING_MODE", "SHARED")
             .env("AERON_TERM_BUFFER_LENGTH", "1m")
-            .args(["driver", "--dir"])
+            .args(["--log-level", "info", "driver", "--dir"])
             .arg(dir.join("driver"))
+            .args(flags)
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(fs::File::create(dir.join("log")).unwrap())
@@ -112,9 +118,13 @@ struct Shared {
 /// A client that bids on its own thread until it is dropped.
 pub(crate) struct Bidder {
     shared: Arc<Shared>,
-    thread: Option<JoinHandle<()>>,
+    thread: Option<JoinHandle<Bidding>>,
     sizes: (usize, usize),
-    _driver: ClientDriver,
+    #[cfg_attr(
+        not(feature = "encryption"),
+        expect(dead_code, reason = "it must only run")
+    )]
+    driver: ClientDriver,
 }
 
 impl Bidder {
@@ -127,7 +137,7 @@ impl Bidder {
             "aeron:udp?endpoint={}:0|term-length=1m",
             nodes.client_address()
         );
-        let mut bidding = Bidding {
+        let bidding = Bidding {
             client,
             context: ClusterContext {
                 egress_channel: egress,
@@ -139,12 +149,11 @@ impl Bidder {
             sent: 0,
             last_answer_ns: 0,
         };
-        let thread = thread::Builder::new().name("bidder".to_owned());
         Self {
             shared,
-            thread: Some(thread.spawn(move || bidding.run()).unwrap()),
+            thread: Some(bidding.spawn()),
             sizes: (least, most),
-            _driver: driver,
+            driver,
         }
     }
 
@@ -227,11 +236,34 @@ impl Bidder {
     }
 }
 
+#[cfg(feature = "encryption")]
+impl Bidder {
+    /// Goes on with a new driver that has these flags. Unanswered bids are sent again.
+    pub(crate) fn replace_driver(&mut self, test: &str, nodes: &Nodes, flags: &[String]) {
+        self.shared.is_over.store(true, Ordering::Release);
+        let mut bidding = self.thread.take().unwrap().join().unwrap();
+        let driver = ClientDriver::run_with(test, nodes.client_command(), flags);
+        bidding.client = driver.client();
+        self.driver = driver;
+        self.shared.is_over.store(false, Ordering::Release);
+        self.thread = Some(bidding.spawn());
+    }
+
+    pub(crate) fn driver_log(&self) -> String {
+        fs::read_to_string(self.driver.dir.join("log")).unwrap()
+    }
+
+    /// Returns the bytes of the bid with this id.
+    pub(crate) fn bytes_of(&self, id: usize) -> Vec<u8> {
+        bid(id, self.sizes)
+    }
+}
+
 impl Drop for Bidder {
     fn drop(&mut self) {
         self.shared.is_over.store(true, Ordering::Release);
-        let ended = self.thread.take().unwrap().join();
-        assert!(ended.is_ok() || thread::panicking(), "the bidder failed");
+        let has_ended = self.thread.take().is_some_and(|it| it.join().is_ok());
+        assert!(has_ended || thread::panicking(), "the bidder failed");
     }
 }
 
@@ -268,6 +300,16 @@ struct Bidding {
 }
 
 impl Bidding {
+    /// Bids on a new thread, which hands the state back when it is stopped.
+    fn spawn(mut self) -> JoinHandle<Self> {
+        let thread = thread::Builder::new().name("bidder".to_owned());
+        let run = move || {
+            self.run();
+            self
+        };
+        thread.spawn(run).unwrap()
+    }
+
     fn run(&mut self) {
         while !self.is_over() {
             let Some(mut session) = self.connect() else {

@@ -183,6 +183,12 @@ impl Nodes {
         )
     }
 
+    /// Returns the hosts of nodes that run in network namespaces.
+    #[cfg(feature = "encryption")]
+    pub(crate) fn hosts(&self) -> &Hosts {
+        self.hosts.as_ref().unwrap()
+    }
+
     /// Returns the address of the clients' host.
     pub(crate) fn client_address(&self) -> String {
         address(self.hosts.as_ref(), self.nodes.len())

@@ -104,6 +104,14 @@ impl Hosts {
         command
     }
 
+    /// Returns a command that runs `program` where the interface `bridge` joins the hosts.
+    #[cfg(feature = "encryption")]
+    pub(crate) fn on_bridge(&self, program: &str) -> Command {
+        let mut command = Command::new("ip");
+        command.args(["netns", "exec", &self.bridge, program]);
+        command
+    }
+
     fn give_address(&self, host: usize) {
         let address = format!("{}/24", self.addresses[host]);
         must(&[

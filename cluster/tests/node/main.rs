@@ -17,6 +17,8 @@ mod budgets;
 mod client_of_java;
 mod customers;
 mod dictionary;
+#[cfg(feature = "encryption")]
+mod encryption;
 mod exactly_once;
 mod failing_snapshots;
 mod figures;

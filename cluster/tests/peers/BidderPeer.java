@@ -1,7 +1,8 @@
 // Runs Aeron's cluster client as an auction bidder, for tests of our cluster (05 §10.4).
 //
 // Arguments: the ingress endpoints, the number of bids and the driver directory. If the endpoints
-// are "ipc", the directory must be that of the leader's running driver.
+// are "ipc", the directory must be that of the leader's running driver. With "attach" as a fourth
+// argument, the client uses the driver that runs in the directory.
 //
 // Prints READY once connected, AT <n> after each tenth of the answers, and DONE <answers> <bytes>
 // at the end. Bids have 32 to 288 bytes, and at most 64 are in flight. Unanswered bids are resent
@@ -42,7 +43,7 @@ public class BidderPeer implements EgressListener
             .dirDeleteOnStart(true)
             .dirDeleteOnShutdown(true);
         final boolean isIpc = args[0].equals("ipc");
-        try (MediaDriver embedded = isIpc ? null : MediaDriver.launch(driver);
+        try (MediaDriver embedded = isIpc || args.length > 3 ? null : MediaDriver.launch(driver);
             AeronCluster cluster = AeronCluster.connect(ClientContexts.withLongTimeouts()
                 .aeronDirectoryName(args[2])
                 .ingressChannel(isIpc ? "aeron:ipc" : "aeron:udp?term-length=64k")

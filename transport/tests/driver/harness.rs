@@ -17,7 +17,7 @@ use taranis_runtime::{
 };
 use taranis_transport::{
     client::{Client, Context, Handlers},
-    driver::{DriverSettings, MediaDriver},
+    driver::{DriverSettings, MediaDriver, encryption::Encryption},
 };
 
 pub(crate) use taranis_runtime::testing::{TIMEOUT, until};
@@ -35,6 +35,14 @@ impl OurDriver {
     }
 
     pub(crate) fn start_with(test: &str, change: impl FnOnce(&mut DriverSettings)) -> Self {
+        Self::start_encrypted(test, change, None)
+    }
+
+    pub(crate) fn start_encrypted(
+        test: &str,
+        change: impl FnOnce(&mut DriverSettings),
+        encryption: Option<Encryption>,
+    ) -> Self {
         let fresh = FreshDir::in_shm(test);
         let dir = fresh.join("driver");
         for folder in ["publications", "images"] {
@@ -46,7 +54,7 @@ impl OurDriver {
             ..DriverSettings::default()
         };
         change(&mut settings);
-        let runners = run(settings, &dir);
+        let runners = run_encrypted(settings, &dir, encryption);
         Self {
             dir,
             runners: Some(runners),
@@ -76,13 +84,13 @@ impl OurDriver {
 
 /// Runs a driver on a new thread. No other driver may use `dir`.
 pub(crate) fn run(settings: DriverSettings, dir: &Path) -> Runners {
+    run_encrypted(settings, dir, None)
+}
+
+fn run_encrypted(settings: DriverSettings, dir: &Path, encryption: Option<Encryption>) -> Runners {
     let seeds = (Now::read(), Rng::new());
     let driver = MediaDriver::new(settings, dir, &FileRegions, seeds, Box::new(|_| false)).unwrap();
-    let agents: Vec<Box<dyn Agent>> = vec![
-        Box::new(driver.sender),
-        Box::new(driver.receiver),
-        Box::new(driver.conductor),
-    ];
+    let agents = agents_of(driver, encryption);
     let halt = Halt::new();
     let backend = Box::new(|| -> Box<dyn taranis_runtime::io::Backend> {
         Box::new(PlainBackend::new(RegionMapper::of_files(), None))
@@ -97,6 +105,25 @@ pub(crate) fn run(settings: DriverSettings, dir: &Path) -> Runners {
     };
     runners.start(plan, invoker).unwrap();
     runners
+}
+
+/// Returns the agents of a driver, which include the key worker if it has encryption.
+pub(crate) fn agents_of(
+    mut driver: MediaDriver,
+    encryption: Option<Encryption>,
+) -> Vec<Box<dyn Agent>> {
+    let mut worker = None;
+    if let Some(encryption) = encryption {
+        let both = driver.with_encryption(encryption).unwrap();
+        (driver, worker) = (both.0, Some(both.1));
+    }
+    let mut agents: Vec<Box<dyn Agent>> = vec![
+        Box::new(driver.sender),
+        Box::new(driver.receiver),
+        Box::new(driver.conductor),
+    ];
+    agents.extend(worker.map(|it| Box::new(it) as Box<dyn Agent>));
+    agents
 }
 
 /// Starts a Java client on the running driver in `dir`. It publishes and subscribes on command.

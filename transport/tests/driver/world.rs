@@ -3,7 +3,6 @@
 use std::path::{Path, PathBuf};
 
 use taranis_runtime::{
-    agent::Agent,
     config::{Bytes, Settings as _},
     invoker::Invoker,
     mem::{Region, ring::mpsc::Producer},
@@ -21,6 +20,8 @@ use taranis_transport::{
         DriverSettings, EventLogReader, MediaDriver, directory::FOLDERS, encryption::Encryption,
     },
 };
+
+use crate::harness::agents_of;
 
 /// The maximum virtual time that a test waits for a condition.
 pub(crate) const TIMEOUT_NS: u64 = 120_000_000_000;
@@ -51,11 +52,16 @@ pub(crate) struct Node {
 }
 
 impl World {
+    /// Creates the drivers. They require encryption if `TARANIS_TEST_ENCRYPTION` is set.
     pub(crate) fn new(
         settings: Settings,
         drivers: u8,
         change: impl Fn(&mut DriverSettings),
     ) -> Self {
+        #[cfg(feature = "encryption")]
+        if std::env::var_os("TARANIS_TEST_ENCRYPTION").is_some() {
+            return crate::encryption::world_that_requires_it(settings, drivers, change);
+        }
         Self::encrypted(settings, drivers, change, &|_, _| None)
     }
 
@@ -297,17 +303,7 @@ fn start(
         let mut driver =
             MediaDriver::new(settings, &dir, &*names, seeds, Box::new(|_| false)).unwrap();
         event_log = driver.conductor.take_event_log();
-        let mut worker = None;
-        if let Some(encryption) = encrypt(place, index) {
-            let both = driver.with_encryption(encryption).unwrap();
-            (driver, worker) = (both.0, Some(both.1));
-        }
-        let mut agents: Vec<Box<dyn Agent>> = vec![
-            Box::new(driver.sender),
-            Box::new(driver.receiver),
-            Box::new(driver.conductor),
-        ];
-        agents.extend(worker.map(|it| Box::new(it) as Box<dyn Agent>));
+        let agents = agents_of(driver, encrypt(place, index));
         let (backend, rng) = (place.backend(), place.rng());
         vec![Invoker::new(
             agents,

@@ -1,28 +1,18 @@
 //! The work of encrypted streams on real sockets, with real key files.
 
-use std::{fs, os::unix::fs::PermissionsExt as _, sync::Arc};
-
 use taranis_runtime::{
-    io::{BackendChoice, OsSecrets},
+    io::BackendChoice,
     testing::{FreshDir, skip::say},
 };
-use taranis_transport::{
-    counters::type_id,
-    driver::encryption::{Encryption, EncryptionMode, EncryptionSettings},
-};
+use taranis_transport::{counters::type_id, driver::encryption::EncryptionMode};
 
-use super::fixture::{key_file, trust_file};
+use super::fixture::with_real_files;
 use crate::{budgets::exchange, turns::SteppedDriver};
 
 /// Returns the sends and receives per 1,000 messages, and checks that they allocate nothing.
 fn cost(mode: EncryptionMode, io: BackendChoice) -> u64 {
     let files = FreshDir::on_disk("encryption-keys");
-    let mut settings = EncryptionSettings::new(files.join("key"), files.join("trusted"));
-    settings.mode = mode;
-    fs::write(&settings.key, key_file(0, 0)).unwrap();
-    fs::set_permissions(&settings.key, fs::Permissions::from_mode(0o600)).unwrap();
-    fs::write(&settings.trusted, trust_file([(0, 0)])).unwrap();
-    let encryption = Encryption::load(settings, Arc::new(OsSecrets::new())).unwrap();
+    let encryption = with_real_files(&files, 0, mode);
     let mut turns = SteppedDriver::encrypted("encryption-budgets", io, encryption);
     let mut streams = [turns.stream("aeron:udp?endpoint=127.0.0.1:0")];
     let count = |turns: &SteppedDriver, type_id| {

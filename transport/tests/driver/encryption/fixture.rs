@@ -2,7 +2,7 @@
 
 use std::{
     cell::{Cell, RefCell},
-    io,
+    fs, io,
     net::SocketAddr,
     path::Path,
     rc::Rc,
@@ -11,15 +11,16 @@ use std::{
 
 use taranis_runtime::{
     config::Nanos,
-    io::SecretSource,
+    io::{OsSecrets, SecretSource},
     mem::error_log::ErrorLogReader,
     sim::{Fate, OnWire, Place, Settings},
+    testing::FreshDir,
 };
 use taranis_transport::{
     client::{ExclusivePublication, Subscription},
     driver::{
         DriverSettings,
-        encryption::{Encryption, EncryptionSettings, NonceAudit, PrivateKey},
+        encryption::{Encryption, EncryptionMode, EncryptionSettings, NonceAudit, PrivateKey},
     },
 };
 
@@ -50,6 +51,47 @@ pub(super) fn trust_file(keys: impl IntoIterator<Item = (usize, usize)>) -> Stri
         key.unwrap().trust_line() + "\n"
     };
     keys.into_iter().map(line).collect()
+}
+
+fn write_keys(place: &mut Place, driver: usize, trusted: &str) {
+    for (path, text) in [(KEY, &*key_file(driver, 0)), (TRUSTED, trusted)] {
+        let created = place.disk().create(Path::new(path), text.as_bytes(), 0);
+        created.unwrap();
+    }
+}
+
+/// Returns the drivers for a test that knows nothing of encryption. They require it, and the test
+/// fails if one of them sends a datagram of another kind.
+pub(crate) fn world_that_requires_it(
+    settings: Settings,
+    drivers: u8,
+    change: impl Fn(&mut DriverSettings),
+) -> World {
+    let trusted = trust_file((0..drivers.into()).map(|driver| (driver, 0)));
+    let mut world = World::encrypted(settings, drivers, change, &|place, driver| {
+        write_keys(place, driver, &trusted);
+        Encryption::load(EncryptionSettings::new(KEY, TRUSTED), place.secrets()).unwrap()
+    });
+    world.simulation.set_wire(Some(Box::new(|it| {
+        assert!((0x81..=0x86).contains(&it.bytes[4]), "{it:?}");
+        Fate::Pass
+    })));
+    world
+}
+
+/// Returns the encryption of a real driver, with its files in `files`. Drivers 0 and 1 are trusted.
+pub(super) fn with_real_files(
+    files: &FreshDir,
+    driver: usize,
+    mode: EncryptionMode,
+) -> Option<Encryption> {
+    let [key, trusted] = ["key", "trusted"].map(|it| files.join(format!("{it}-{driver}")));
+    let secrets = OsSecrets::new();
+    (secrets.create_private(&key, key_file(driver, 0).as_bytes())).unwrap();
+    fs::write(&trusted, trust_file([(0, 0), (1, 0)])).unwrap();
+    let mut settings = EncryptionSettings::new(key, trusted);
+    settings.mode = mode;
+    Encryption::load(settings, Arc::new(secrets)).unwrap()
 }
 
 /// A datagram that a driver has sent.
@@ -103,10 +145,7 @@ impl Plan {
         let audit = NonceAudit::default();
         let trusted = trust_file((0..self.trusted).map(|driver| (driver, 0)));
         let encrypt = |place: &mut Place, driver: usize| {
-            for (path, text) in [(KEY, &key_file(driver, 0)), (TRUSTED, &trusted)] {
-                let created = place.disk().create(Path::new(path), text.as_bytes(), 0);
-                created.unwrap();
-            }
+            write_keys(place, driver, &trusted);
             self.load(place, driver, &audit)
         };
         let (count, started) = (self.drivers.len() as u8, Cell::new(0));

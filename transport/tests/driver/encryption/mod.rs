@@ -5,6 +5,9 @@ mod budgets;
 mod channels;
 mod fixture;
 mod interference;
+mod java_clients;
 mod keys;
 mod multicast;
 mod peers;
+
+pub(crate) use fixture::world_that_requires_it;
