@@ -184,15 +184,13 @@ impl PendingSnapshot {
 
     fn encode(&mut self, node: &mut Node, sessions: &Sessions) -> Pieces {
         let report = &mut node.faults;
-        match std::mem::replace(&mut self.step, Step::Reach) {
-            Step::Late(content) if let Some(mut asked) = node.services.take_kept() => {
-                content.encode(&mut asked, report)
-            }
-            _ => {
-                let content = Content::of(self.at, node.context.convention(), sessions);
-                content.encode(&mut node.services.asked, report)
-            }
+        if let Step::Late(content) = std::mem::replace(&mut self.step, Step::Reach)
+            && let Some(mut asked) = node.services.take_kept()
+        {
+            return content.encode(&mut asked, report);
         }
+        let content = Content::of(self.at, node.context.convention(), sessions);
+        content.encode(&mut node.services.asked, report)
     }
 }
 
