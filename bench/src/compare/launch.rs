@@ -4,14 +4,15 @@
 //! Aeron's drivers try every socket in each duty cycle, so the client that came second would be
 //! slower for no fault of its own.
 
-use std::{path::Path, process::Command, time::Duration};
+use std::{fs, path::Path, process::Command, time::Duration};
 
 use nix::{
     sched::{CpuSet, sched_getaffinity, sched_setaffinity},
     unistd::Pid,
 };
 use taranis_cluster::admin::{Remote, RemoteContext, parse_endpoint};
-use taranis_runtime::{pin, signals::Signals, testing::peer::Peer};
+use taranis_runtime::{io::OsSecrets, pin, signals::Signals, testing::peer::Peer};
+use taranis_transport::driver::encryption::{EncryptionSettings, PrivateKey};
 
 use super::{
     contender::Contender,
@@ -35,8 +36,10 @@ const NODES: usize = 3;
 pub(super) struct Launch<'a> {
     programs: &'a Programs,
     system: System,
-    /// The settings of `--set` if the system is this build of Taranis, and otherwise none.
-    settings: &'a [String],
+    /// The settings of `--set` and of encryption if the system is this build of Taranis, and
+    /// otherwise none.
+    settings: Vec<String>,
+    encryption: Option<EncryptionSettings>,
     /// The timeout for each process to become ready.
     timeout: Duration,
     /// The ingress endpoints of a cluster that must be healthy before its client starts.
@@ -55,18 +58,33 @@ impl<'a> Launch<'a> {
     pub(super) fn new(
         programs: &'a Programs,
         system: System,
-        settings: &'a [String],
+        settings: &[String],
         timeout: Duration,
     ) -> Result<Self, BenchError> {
-        let is_ours = system == System::Taranis;
+        let place = ScratchDir::make()?;
+        let encryption = (system == System::Encrypted).then(|| write_keys(&place));
+        let (encryption, mut all) = (encryption.transpose()?, Vec::new());
+        if let Some(EncryptionSettings { key, trusted, .. }) = &encryption {
+            all.extend([
+                "encryption.mode=require".to_owned(),
+                format!("encryption.key={}", key.display()),
+                format!("encryption.trusted={}", trusted.display()),
+            ]);
+        }
+        // From here on, the encrypted form differs only in its settings.
+        let system = encryption.as_ref().map_or(system, |_| System::Taranis);
+        if system == System::Taranis {
+            all.extend_from_slice(settings);
+        }
         Ok(Self {
             programs,
             system,
-            settings: if is_ours { settings } else { &[] },
+            settings: all,
+            encryption,
             timeout,
             awaited: Vec::new(),
             servers: Vec::new(),
-            place: ScratchDir::make()?,
+            place,
             disk: ScratchDir::on_disk()?,
         })
     }
@@ -118,6 +136,7 @@ impl<'a> Launch<'a> {
         }
         let mut context = RemoteContext::default();
         context.endpoints.clone_from(&self.awaited);
+        context.encryption.clone_from(&self.encryption);
         let status = Remote::connect(context, Signals::default())?.await_health(self.timeout)?;
         if status.is_healthy() {
             return Ok(());
@@ -135,7 +154,7 @@ impl<'a> Launch<'a> {
     }
 
     fn own(&self, part: &str, arguments: &[&str]) -> Command {
-        self.programs.own(part, arguments, self.settings)
+        self.programs.own(part, arguments, &self.settings)
     }
 
     fn own_client(&self) -> Command {
@@ -199,7 +218,7 @@ impl<'a> Launch<'a> {
             System::Taranis => {
                 // `taranis node` has no echo service, so beside it this build runs its service too.
                 let part = baseline.map_or("node", |_| "auction-node");
-                let settings = [more, self.settings].concat();
+                let settings = [more, &self.settings].concat();
                 Ok(Some(self.programs.own(part, &arguments, &settings)))
             }
             System::Baseline => Ok(baseline),
@@ -266,6 +285,20 @@ impl<'a> Launch<'a> {
         }
         Ok(self.own("bare-bidder", &[&endpoints]))
     }
+}
+
+/// Writes a key that all drivers of a system share, and a trust file with it.
+fn write_keys(place: &ScratchDir) -> Result<EncryptionSettings, BenchError> {
+    let (files, secrets) = (
+        EncryptionSettings::new(place.join("key"), place.join("trusted")),
+        OsSecrets::new(),
+    );
+    let key = PrivateKey::generate("bench", "members", &secrets);
+    let key = key.map_err(|error| BenchError::Settings(error.to_string()))?;
+    (secrets.create_private(&files.key, key.file_text().as_bytes()))
+        .and_then(|()| fs::write(&files.trusted, key.trust_line()))
+        .map_err(BenchError::system("key files"))?;
+    Ok(files)
 }
 
 /// Runs `start` with this thread restricted to `cores`. Processes that it starts inherit that.

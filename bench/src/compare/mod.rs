@@ -12,6 +12,7 @@
 //! [`Comparison::run_with`] first.
 
 mod contender;
+mod encryption_rows;
 mod launch;
 mod memory;
 mod outcome;

@@ -1,6 +1,7 @@
 //! The scenarios of the comparison, one for each row of its table.
 
 use super::{
+    encryption_rows as encryption,
     outcome::Column::{self, Baseline, Machine, Reference},
     request_rows as requests, roster_rows as rosters,
     system::Entrant,
@@ -35,6 +36,9 @@ pub(super) struct Row {
     pub(super) metric: Metric,
     /// Whether the C and Java implementations also run this scenario.
     pub(super) has_peers: bool,
+    /// Whether the drivers of this build require encryption. The reference is then this build
+    /// without it.
+    pub(super) is_encrypted: bool,
 }
 
 /// The server processes that a scenario needs.
@@ -48,7 +52,7 @@ pub(super) enum Stage {
     SpinningNode,
     /// A three-node cluster with the given archive file sync level.
     Cluster(u32),
-    /// A cluster with a roster, which the client starts anew for each measurement.
+    /// A cluster with a roster, which the client starts again for each measurement.
     Roster,
 }
 
@@ -85,6 +89,7 @@ impl Row {
             options: "",
             metric: Metric::Result,
             has_peers: true,
+            is_encrypted: false,
         }
     }
 
@@ -125,6 +130,13 @@ impl Row {
         }
     }
 
+    pub(super) const fn encrypted(self) -> Self {
+        Self {
+            is_encrypted: true,
+            ..self
+        }
+    }
+
     const fn with_metric(self, metric: Metric) -> Self {
         Self { metric, ..self }
     }
@@ -145,7 +157,7 @@ const NO_OTHER_SESSION: &[Entrant] = &[Entrant {
 const SPINNING: &str = "invoked, spinning";
 
 /// All scenarios.
-pub(super) static ROWS: [Row; 46] = [
+pub(super) static ROWS: [Row; 51] = [
     Row::new(
         "udp-1344",
         "UDP, 1,344 B",
@@ -456,6 +468,11 @@ pub(super) static ROWS: [Row; 46] = [
     rosters::REPLACE,
     rosters::REPLACE_LEADER,
     rosters::MOVE,
+    encryption::THROUGHPUT,
+    encryption::WORK,
+    encryption::ROUND_TRIP,
+    encryption::CLUSTER_1000,
+    encryption::CLUSTER_FLOOD,
     Row::new(
         "durable-1000",
         "cluster on disk (level 2), 32 B, 1,000/s",

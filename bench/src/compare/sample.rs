@@ -20,6 +20,8 @@ pub(super) struct Sample {
     pub(super) total: u64,
     /// The number of messages after the warm-up.
     pub(super) messages: u64,
+    /// The number of allocations after the warm-up, if the client has counted them.
+    pub(super) allocations: Option<u64>,
 }
 
 /// The meaning of a sample's two figures.
@@ -68,6 +70,7 @@ impl Sample {
             trips,
             total,
             messages,
+            allocations: number("allocations"),
         })
     }
 }

@@ -9,6 +9,8 @@ use super::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum System {
     Taranis,
+    /// This build, with drivers that require encryption.
+    Encrypted,
     /// The servers of an older `taranis` binary, with this build's client.
     Baseline,
     Machine,
@@ -28,13 +30,15 @@ pub(super) struct Entrant {
 }
 
 impl System {
-    /// Returns the systems of a stage in the order of a round. This build and the baseline take
-    /// turns in going first, so that a drift of the machine favours neither.
+    /// Returns the systems of a stage in the order of a round. This build takes turns with the
+    /// baseline and with its encrypted form in going first, so that a drift of the machine favours
+    /// none of them.
     pub(super) fn all(stage: Stage, round: usize) -> Vec<Self> {
         let mut all = vec![Self::Taranis];
         if !matches!(stage, Stage::Embedded | Stage::Roster) {
             all.insert(1 - round % 2, Self::Baseline);
         }
+        all.insert((1 - round % 2) * all.len(), Self::Encrypted);
         all.push(Self::Machine);
         match stage {
             Stage::Drivers => {
@@ -48,7 +52,7 @@ impl System {
 
     pub(super) fn column(self) -> Column {
         match self {
-            Self::Taranis => Column::Taranis,
+            Self::Taranis | Self::Encrypted => Column::Taranis,
             Self::Baseline => Column::Baseline,
             Self::Machine => Column::Machine,
             Self::C | Self::COurClient => Column::C,
@@ -58,7 +62,7 @@ impl System {
 
     pub(super) fn label(self, stage: Stage) -> &'static str {
         match (self, stage) {
-            (Self::Taranis, _) => "taranis",
+            (Self::Taranis | Self::Encrypted, _) => "taranis",
             (Self::Baseline, _) => "baseline",
             (Self::Machine, Stage::Drivers) => "bare sockets",
             (Self::Machine, Stage::Archives) => "bare file",
@@ -75,7 +79,15 @@ impl System {
     /// Returns what this system measures in a scenario, which may be nothing.
     pub(super) fn entrants(self, row: &Row) -> Vec<Entrant> {
         let command = match self {
+            Self::Taranis if row.is_encrypted => {
+                return vec![Entrant {
+                    column: Column::Reference,
+                    label: "taranis without encryption",
+                    command: row.command,
+                }];
+            }
             Self::Taranis => Some(row.command),
+            Self::Encrypted => row.is_encrypted.then_some(row.command),
             Self::Baseline => row.others.or(Some(row.command)),
             Self::Machine => row.floor,
             _ => row.others.or(Some(row.command)).filter(|_| row.has_peers),
@@ -98,11 +110,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_two_builds_take_turns_in_going_first() {
-        let first_two = |round| System::all(Stage::Drivers, round)[..2].to_vec();
-        assert_eq!(first_two(0), [System::Taranis, System::Baseline]);
-        assert_eq!(first_two(1), [System::Baseline, System::Taranis]);
-        assert_eq!(first_two(2), first_two(0));
-        assert!(!System::all(Stage::Embedded, 1).contains(&System::Baseline));
+    fn the_builds_take_turns_in_going_first() {
+        use System::{Baseline, Encrypted, Taranis};
+        let first = |round| System::all(Stage::Drivers, round)[..3].to_vec();
+        assert_eq!(first(0), [Taranis, Baseline, Encrypted]);
+        assert_eq!(first(1), [Encrypted, Baseline, Taranis]);
+        assert_eq!(first(2), first(0));
+        assert!(!System::all(Stage::Embedded, 1).contains(&Baseline));
     }
 }

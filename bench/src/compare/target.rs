@@ -4,6 +4,7 @@ use taranis_cluster::command_line::time;
 
 use super::{
     outcome::{Column, Entry, Outcome},
+    system::System,
     table::{format_ratio, markdown},
 };
 
@@ -25,6 +26,8 @@ pub(super) enum Figure {
     SystemCalls,
     /// The percentage of a core that the busiest server uses.
     Busiest,
+    /// The number of allocations after the warm-up, in the round with the most.
+    Allocations,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -66,6 +69,7 @@ impl Figure {
             Self::Cpu => "CPU time",
             Self::SystemCalls => "system calls",
             Self::Busiest => "busiest node",
+            Self::Allocations => "allocations",
         }
     }
 
@@ -78,6 +82,10 @@ impl Figure {
         match self {
             Self::Cpu => entry.cost(|cost| Some(cost.servers_ns? + cost.client_ns?)),
             Self::SystemCalls => entry.system_calls.map(|per_1000| per_1000 / 1e3),
+            Self::Allocations => {
+                let counts = entry.samples.iter().map(|(sample, _)| sample.allocations);
+                counts.max().flatten().map(|most| most as f64)
+            }
             _ => entry.figure(self.index()).map(|spread| spread.median),
         }
     }
@@ -167,6 +175,7 @@ impl Target {
         match (self.2, self.0) {
             (Against::Nothing, Figure::Busiest) => format!("{value:.2} %"),
             (Against::Nothing, Figure::SystemCalls | Figure::Rate) => format!("{value:.1}"),
+            (Against::Nothing, Figure::Allocations) => format!("{value:.0}"),
             (Against::Nothing, _) => time(value as u64),
             _ if value < 0.1 => format!("1/{:.1} ×", value.recip()),
             _ => format!("{} ×", format_ratio(value)),
@@ -180,11 +189,11 @@ impl Target {
             Bound::AtLeast(limit) => ('≥', limit),
             Bound::Below(limit) => ('<', limit),
         };
-        let mut further = outcome.row.further.iter();
+        let mut ours = System::Taranis.entrants(outcome.row).into_iter();
         let other = match self.2 {
             Against::Nothing => "",
             Against::The(Column::Machine) => "floor",
-            Against::The(Column::Reference) => (further.find(|it| it.column == Column::Reference))
+            Against::The(Column::Reference) => (ours.find(|it| it.column == Column::Reference))
                 .map_or("", |entrant| entrant.label.trim_start_matches("taranis ")),
             Against::The(column) => column.name(),
             Against::BetterPeer => "the better peer",
@@ -257,7 +266,6 @@ mod tests {
         compare::{
             outcome::tests::{entry, times},
             rows::ROWS,
-            system::System,
         },
         error::BenchError,
     };

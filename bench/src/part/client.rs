@@ -5,7 +5,7 @@ use taranis_runtime::idle::IdleStrategy;
 
 use super::{
     bare, batch,
-    command::{Command, Program},
+    command::{Command, Program, Treatment},
     gaps, members, serve,
     site::Site,
     streams,
@@ -52,6 +52,7 @@ fn measure(site: &Site, command: &Command) -> Result<String, BenchError> {
         Program::InvokedRoundTrip => streams::round_trips(pair, site, command),
         Program::InvokedThroughput => streams::throughput(pair, site, command),
         Program::OneThreadRoundTrip => streams::round_trips_on_one_thread(pair, site, command),
+        Program::OneThreadThroughput => streams::throughput_on_one_thread(pair, site, command),
         Program::DriverCycles => streams::empty_cycles(pair, site, command),
         Program::OneMember => members::one_member(pair, site, plan),
         Program::ThreeMembers => members::on_one_thread(pair, site, plan),
@@ -59,6 +60,7 @@ fn measure(site: &Site, command: &Command) -> Result<String, BenchError> {
         Program::Sessions => members::beside_sessions(pair, site, command),
         Program::BareThroughput => bare::flow::through_one_thread(pair, command),
         Program::BareInvokedThroughput => bare::flow::core_to_core(pair, command),
+        Program::BareOneThreadThroughput => bare::flow::on_one_thread(pair, command),
         Program::BareLines => bare::lines::one_by_one(pair, plan, command.window),
         Program::BareBatches => bare::lines::in_batches(pair, plan, command.window),
         Program::BareWrites => bare::file::writes(disk, plan),
@@ -90,7 +92,7 @@ fn measure(site: &Site, command: &Command) -> Result<String, BenchError> {
 fn throughput(pair: &Pair<'_>, command: &Command, rig: &mut Rig) -> Result<String, BenchError> {
     let plan = command.plan;
     let (mut publication, mut subscription) = rig.one_way()?;
-    publication.set_datagram_padding(command.pads);
+    publication.set_datagram_padding(command.treatment == Treatment::Padded);
     let mut message = Message::of(plan.longest());
     let put =
         move |number| taken(publication.offer(&message.write(number, 0)[..plan.size(number)]));

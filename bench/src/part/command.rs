@@ -20,6 +20,7 @@ pub(super) enum Program {
     InvokedThroughput,
     /// Round trips between two drivers that run on the same measuring thread.
     OneThreadRoundTrip,
+    OneThreadThroughput,
     /// The duty cycles without work of a driver.
     DriverCycles,
     /// The throughput of replaying a whole recording.
@@ -41,6 +42,7 @@ pub(super) enum Program {
     /// The floors of the programs above.
     BareThroughput,
     BareInvokedThroughput,
+    BareOneThreadThroughput,
     BareLines,
     BareBatches,
     BareWrites,
@@ -56,7 +58,7 @@ pub(super) enum Program {
     BareLeaderApart,
 }
 
-const PROGRAMS: [(&str, Program); 33] = [
+const PROGRAMS: [(&str, Program); 35] = [
     ("throughput", Program::Throughput),
     ("batch-throughput", Program::BatchThroughput),
     ("rtt", Program::RoundTrip),
@@ -64,6 +66,7 @@ const PROGRAMS: [(&str, Program); 33] = [
     ("invoked-rtt", Program::InvokedRoundTrip),
     ("invoked-throughput", Program::InvokedThroughput),
     ("one-thread-rtt", Program::OneThreadRoundTrip),
+    ("one-thread-throughput", Program::OneThreadThroughput),
     ("driver-cycles", Program::DriverCycles),
     ("replay", Program::Replay),
     ("replay-in-place", Program::ReplayInPlace),
@@ -77,6 +80,10 @@ const PROGRAMS: [(&str, Program); 33] = [
     ("change", Program::Change),
     ("bare-throughput", Program::BareThroughput),
     ("bare-invoked-throughput", Program::BareInvokedThroughput),
+    (
+        "bare-one-thread-throughput",
+        Program::BareOneThreadThroughput,
+    ),
     ("bare-lines", Program::BareLines),
     ("bare-batches", Program::BareBatches),
     ("bare-writes", Program::BareWrites),
@@ -107,11 +114,20 @@ pub(super) struct Command {
     pub(super) idle: usize,
     /// Whether the measuring threads spin instead of yielding.
     pub(super) spins: bool,
-    /// Whether the publisher pads its datagrams to equal length.
-    pub(super) pads: bool,
+    pub(super) treatment: Treatment,
     /// The variant of a program that has several.
     pub(super) case: String,
     pub(super) access: Access,
+}
+
+/// What a benchmark client does to its datagrams.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Treatment {
+    Plain,
+    /// The publisher pads them to equal length.
+    Padded,
+    /// A floor encrypts them.
+    Sealed,
 }
 
 /// How a client's messages reach a cluster's service.
@@ -195,7 +211,7 @@ impl Command {
             window: 32 << 20,
             idle: 0,
             spins: false,
-            pads: false,
+            treatment: Treatment::Plain,
             case: String::new(),
             access: Access::Write,
         };
@@ -222,7 +238,8 @@ impl Command {
             "rate" => self.plan.rate = Some(value.parse().ok().filter(|rate| *rate > 0)?),
             "pause_us" => self.plan.pause_ns = ns(value)? / 1_000,
             "idle" => self.idle = value.parse().ok()?,
-            "pad" => self.pads = value.parse().ok()?,
+            "pad" if value == "true" => self.treatment = Treatment::Padded,
+            "seal" if value == "true" => self.treatment = Treatment::Sealed,
             "access" if value == "read" => self.access = Access::Read,
             "access" if value == "exactly-once" => self.access = Access::ExactlyOnce,
             "spin" => self.spins = value.parse().ok()?,

@@ -25,6 +25,8 @@ const SIDES: [&str; 2] = ["near", "far"];
 const OPENED_TOGETHER: usize = 50;
 /// The maximum number of fragments that a subscriber reads between two duty cycles.
 const FRAGMENTS: usize = 4_096;
+/// The number of bytes that a publisher on the subscriber's thread offers at a time.
+const BURST_BYTES: usize = 1 << 20;
 
 /// A client with streams to and from the other side. Only `wire` carries messages.
 struct Streams {
@@ -199,6 +201,37 @@ pub(super) fn throughput(
         })
     };
     timed::flow(pair, plan, sender, receiver)
+}
+
+/// Measures throughput with both drivers on one thread. The publisher offers many segmented sends'
+/// worth of messages at a time, and the subscriber reads all of them before the next.
+pub(super) fn throughput_on_one_thread(
+    pair: &Pair<'_>,
+    site: &Site,
+    command: &Command,
+) -> Result<String, BenchError> {
+    let (setup, plan) = (Setup::new(site, command)?, command.plan);
+    let burst = (BURST_BYTES / (HEADER + plan.longest())).max(1) as u64;
+    timed::flow_on_one_thread(pair, plan, || {
+        let BothSides { mut near, mut far } = setup.both_sides()?;
+        let (mut message, mut next) = (Message::of(plan.longest()), 0);
+        Ok(move |taken: &mut MessageCount| {
+            // Naming whole sides makes the closure own their clients too.
+            let (near, far, mut is_ordered) = (&mut near, &mut far, true);
+            let end = if taken.next == next { next + burst } else { 0 };
+            while next < end
+                && (near.streams.wire).send(&message.write(next, 0)[..plan.size(next)])?
+            {
+                next += 1;
+            }
+            cycle(&mut near.driver)?;
+            cycle(&mut far.driver)?;
+            let work = far.streams.wire.subscription.poll(FRAGMENTS, |fragment| {
+                is_ordered &= taken.take(fragment.payload);
+            });
+            taken.check(is_ordered).map(|()| work)
+        })
+    })
 }
 
 impl Wire for Side {

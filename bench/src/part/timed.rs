@@ -3,7 +3,7 @@
 
 use std::{fmt::Write as _, panic, thread};
 
-use taranis_runtime::mem::Word64;
+use taranis_runtime::{mem::Word64, testing::allocations};
 
 use super::{command::TimedPlan, print_line};
 use crate::{
@@ -146,13 +146,7 @@ where
                     }
                     Some((before, since_ns)) if now_ns >= since_ns + plan.steady_ns => {
                         over.store_release(1); // SYNC bench-over
-                        return Ok(format!(
-                            "messages={} bytes={} elapsed_ns={} total={}",
-                            taken.next - before.next,
-                            taken.bytes - before.bytes,
-                            now_ns - since_ns,
-                            taken.next
-                        ));
+                        return Ok(format_flow(before, taken, now_ns - since_ns));
                     }
                     _ => {}
                 }
@@ -161,6 +155,46 @@ where
         },
     )?;
     Ok(result)
+}
+
+/// Like [`flow`], for a step that both sends and receives. It also counts the allocations of its
+/// thread after the warm-up.
+pub(super) fn flow_on_one_thread<S>(
+    pair: &Pair<'_>,
+    plan: TimedPlan,
+    create: impl FnOnce() -> Result<S, BenchError> + Send,
+) -> Result<String, BenchError>
+where
+    S: FnMut(&mut MessageCount) -> Result<usize, BenchError>,
+{
+    on_one_thread(pair, |waiter| {
+        let (mut step, mut taken) = (create()?, MessageCount::default());
+        let mut run_for = |ns: u64| {
+            let clock = Stopwatch::new();
+            while clock.ns() < ns {
+                let work = step(&mut taken)?;
+                waiter.idle(work)?;
+            }
+            Ok::<_, BenchError>((taken, clock.ns()))
+        };
+        let (before, _) = run_for(plan.warmup_ns)?;
+        print_line("STEADY")?;
+        let mut steady = Ok((before, 0));
+        let allocated = allocations(|| steady = run_for(plan.steady_ns)).here;
+        let (after, elapsed_ns) = steady?;
+        let flow = format_flow(before, after, elapsed_ns);
+        Ok(format!("{flow} allocations={allocated}"))
+    })
+}
+
+/// Formats a throughput result as the fields of the `DONE` line.
+fn format_flow(before: MessageCount, after: MessageCount, elapsed_ns: u64) -> String {
+    format!(
+        "messages={} bytes={} elapsed_ns={elapsed_ns} total={}",
+        after.next - before.next,
+        after.bytes - before.bytes,
+        after.next
+    )
 }
 
 fn repeat_until(

@@ -133,6 +133,35 @@ fn a_distant_learner_and_a_membership_change_are_measured_beside_their_reference
     }
 }
 
+#[cfg(feature = "encryption")]
+#[test]
+fn encryption_is_measured_beside_this_build_without_it() {
+    let fresh = FreshDir::on_disk("compare-encryption");
+    let arguments = [
+        "encrypted-1344",
+        "encrypted-1344-one-thread",
+        "encrypted-cluster-flood",
+        // With the benchmark's timeouts, a pause of this machine would cause an election.
+        "--set=cluster.leader_heartbeat_timeout=10s",
+        "--set=cluster.election_timeout=5s",
+        "--set=cluster.startup_canvass_timeout=20s",
+    ];
+    let (tables, json) = compared(&fresh, &arguments, false);
+    for label in ["taranis", "taranis without encryption"] {
+        assert_eq!(
+            json.matches(&format!("\"{label}\":{{")).count(),
+            3,
+            "{json}"
+        );
+    }
+    assert_eq!(json.matches("\"bare ").count(), 2, "{json}");
+    let allocations = tables.lines().find(|it| it.contains("| allocations ≤ 0 "));
+    assert!(
+        allocations.is_some_and(|it| !it.contains("not measured")),
+        "{tables}"
+    );
+}
+
 #[test]
 fn other_makes_stand_beside_ours() {
     let fresh = FreshDir::on_disk("compare-peers");

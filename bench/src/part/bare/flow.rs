@@ -13,12 +13,16 @@ use std::{
 use nix::sys::socket::{getsockopt, setsockopt, sockopt};
 use taranis_runtime::mem::Word64;
 
-use super::{done, socket_error};
+use super::{
+    done,
+    seal::{OVERHEAD, Seal},
+    socket_error,
+};
 use crate::{
     error::BenchError,
     pair::Pair,
     part::{
-        command::{Command, TimedPlan},
+        command::{Command, TimedPlan, Treatment},
         timed::{self, MessageCount},
     },
     wire::{HEADER, Message, RUN_MAX},
@@ -59,6 +63,19 @@ pub(in crate::part) fn core_to_core(
     timed::flow(pair, command.plan, || Ok(put), || Ok(take))
 }
 
+/// Measures throughput with all four steps on one thread.
+pub(in crate::part) fn on_one_thread(
+    pair: &Pair<'_>,
+    command: &Command,
+) -> Result<String, BenchError> {
+    let read = Word64::alone(0);
+    let (mut publisher, mut sender, mut receiver, mut subscriber) = steps(command, &read)?;
+    let step = |taken: &mut MessageCount| {
+        Ok(publisher.step()? + sender.step()? + receiver.step()? + subscriber.step(taken)?)
+    };
+    timed::flow_on_one_thread(pair, command.plan, || Ok(step))
+}
+
 /// Creates the four steps. `read` is the number of bytes that the subscriber has read.
 fn steps<'a>(
     command: &Command,
@@ -72,8 +89,11 @@ fn steps<'a>(
     } else {
         MTU.max(longest)
     };
-    let run = (RUN_MAX / segment).clamp(1, DATAGRAMS_MAX) * segment;
-    let (near, far, capacity) = sockets(segment).map_err(socket_error)?;
+    let is_sealed = command.treatment == Treatment::Sealed;
+    let seal = || is_sealed.then(|| Seal::new(segment)).transpose();
+    let datagram = segment + if is_sealed { OVERHEAD } else { 0 };
+    let run = (RUN_MAX / datagram).clamp(1, DATAGRAMS_MAX) * segment;
+    let (near, far, capacity) = sockets(datagram).map_err(socket_error)?;
     let ((published, unsent), (received, unread)) = (terms(run), terms(run));
     let publisher = Publisher {
         terms: published,
@@ -86,6 +106,7 @@ fn steps<'a>(
     let sender = Sender {
         terms: unsent,
         socket: near,
+        seal: seal()?,
         sent: 0,
         ahead_max: command.window.min(capacity).saturating_sub(run) as i64,
         read,
@@ -93,6 +114,7 @@ fn steps<'a>(
     let receiver = Receiver {
         terms: received,
         socket: far,
+        seal: seal()?,
         buffer: vec![0; RUN_MAX],
     };
     let subscriber = Subscriber {
@@ -230,6 +252,7 @@ impl Publisher {
 struct Sender<'a> {
     terms: TermReader,
     socket: UdpSocket,
+    seal: Option<Seal>,
     sent: i64,
     /// The maximum number of unread bytes with which another send fits into the window.
     ahead_max: i64,
@@ -242,8 +265,11 @@ impl Sender<'_> {
         if self.sent - self.read.load_acquire() > self.ahead_max {
             return Ok(0);
         }
-        let sent = self.terms.read(|run| self.socket.send(run)).transpose();
-        let sent = sent.map_err(socket_error)?.unwrap_or(0);
+        let sent = self.terms.read(|run| {
+            let datagrams = self.seal.as_mut().map_or(run, |seal| seal.seal(run));
+            self.socket.send(datagrams).map(|_| run.len())
+        });
+        let sent = sent.transpose().map_err(socket_error)?.unwrap_or(0);
         self.sent += sent as i64;
         Ok(sent)
     }
@@ -252,6 +278,7 @@ impl Sender<'_> {
 struct Receiver {
     terms: TermWriter,
     socket: UdpSocket,
+    seal: Option<Seal>,
     buffer: Vec<u8>,
 }
 
@@ -259,7 +286,10 @@ impl Receiver {
     fn step(&mut self) -> Result<usize, BenchError> {
         let written = self.terms.write(|term| {
             let length = done(self.socket.recv(&mut self.buffer))?.unwrap_or(0);
-            term.extend_from_slice(&self.buffer[..length]);
+            match &self.seal {
+                Some(seal) => seal.open(&mut self.buffer[..length], term)?,
+                None => term.extend_from_slice(&self.buffer[..length]),
+            }
             Ok(())
         });
         written.map_err(socket_error)

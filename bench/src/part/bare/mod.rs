@@ -10,6 +10,7 @@ pub(super) mod cluster;
 pub(super) mod file;
 pub(super) mod flow;
 pub(super) mod lines;
+mod seal;
 pub(super) mod trips;
 
 use std::io;

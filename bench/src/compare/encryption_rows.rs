@@ -1,0 +1,81 @@
+//! The scenarios with encryption. Each is compared with this build without encryption. Aeron and
+//! older builds have none, so they run unencrypted.
+
+use super::{
+    outcome::Column::{C, Machine, Reference},
+    rows::{
+        Row,
+        Stage::{Cluster, Drivers, Embedded},
+    },
+    target::{
+        Against::{Nothing, The},
+        Bound::{AtLeast, AtMost},
+        Figure::{Allocations, P50, Rate, SystemCalls},
+        Target,
+    },
+};
+
+pub(super) const THROUGHPUT: Row = Row::new(
+    "encrypted-1344",
+    "encrypted UDP, 1,344 B",
+    Drivers,
+    "throughput channel=aeron:udp?endpoint=127.0.0.1:0|so-sndbuf=2m|so-rcvbuf=2m|rcv-wnd=2m size=1344",
+)
+.with_floor("bare-throughput size=1344 window=2097152 seal=true")
+.with_targets(
+    "windows and buffers of 2 MiB",
+    &[
+        Target(Rate, AtLeast(3.0), The(C)),
+        Target(Rate, AtLeast(0.8), The(Machine)),
+    ],
+)
+.encrypted();
+
+/// On one thread, no system call is spent on waiting for the other side. The run is long, so that
+/// it includes the periodic work, and the calls of the set-up hardly count.
+pub(super) const WORK: Row = Row::new(
+    "encrypted-1344-one-thread",
+    "encrypted UDP, 1,344 B, both drivers on one thread",
+    Embedded,
+    "one-thread-throughput channel=aeron:udp?endpoint=127.0.0.1:0|so-sndbuf=2m|so-rcvbuf=2m|rcv-wnd=2m size=1344 spin=true warmup_ms=1500 steady_ms=2500",
+)
+.with_floor("bare-one-thread-throughput size=1344 window=2097152 seal=true spin=true")
+.with_targets(
+    "invoked; windows and buffers of 2 MiB",
+    &[
+        Target(SystemCalls, AtMost(1.05), The(Reference)),
+        Target(Allocations, AtMost(0.0), Nothing),
+    ],
+)
+.encrypted();
+
+pub(super) const ROUND_TRIP: Row = Row::new(
+    "encrypted-rtt",
+    "encrypted UDP round trip, 64 B",
+    Drivers,
+    "rtt channel=aeron:udp?endpoint=127.0.0.1:0 size=64",
+)
+.with_floor("bare-rtt size=64")
+.with_targets("", &[Target(P50, AtMost(1.15), The(Reference))])
+.encrypted()
+.alone();
+
+pub(super) const CLUSTER_1000: Row = Row::new(
+    "encrypted-cluster-1000",
+    "encrypted cluster, 32 B, 1,000/s",
+    Cluster(0),
+    "rtt rate=1000 size=32 steady_ms=2000",
+)
+.with_floor("rtt rate=1000 steady_ms=2000")
+.with_targets("", &[Target(P50, AtMost(1.1), The(Reference))])
+.encrypted()
+.alone();
+
+pub(super) const CLUSTER_FLOOD: Row = Row::new(
+    "encrypted-cluster-flood",
+    "encrypted cluster, 32 B, flood",
+    Cluster(0),
+    "throughput size=32 steady_ms=1000",
+)
+.encrypted()
+.alone();
