@@ -114,9 +114,7 @@ impl State {
 
     /// Returns whether this is one of the follower states.
     pub(crate) const fn is_following(&self) -> bool {
-        let code = self.code() as u8;
-        matches!(self, Self::Closed(Closed::Follower(_)))
-            || code >= Code::FollowerLogReplication as u8 && code <= Code::FollowerReady as u8
+        self.following().is_some()
     }
 
     /// Returns the follower's data if this is one of the follower states.

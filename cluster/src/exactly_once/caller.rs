@@ -157,7 +157,7 @@ impl Caller {
         }
         Some(match bound.code {
             BindCode::Ok => self.settle(bound.caller?, bound.count),
-            BindCode::Expired | BindCode::OtherPrincipal => self.start_anew(),
+            BindCode::Expired | BindCode::OtherPrincipal => self.start_again(),
             BindCode::TooManyCallers | BindCode::NotStrict => {
                 self.unbind();
                 Settlement::default()
@@ -180,7 +180,7 @@ impl Caller {
     }
 
     /// Gives up the caller's id, so that the next `Bind` asks for a new one.
-    fn start_anew(&mut self) -> Settlement {
+    fn start_again(&mut self) -> Settlement {
         let fate = if self.is_request_applied() {
             Fate::AnswerLost
         } else {

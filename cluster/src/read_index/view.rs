@@ -1,4 +1,4 @@
-//! What the read index protocol needs to know of the election. It is taken anew for each step, so
+//! What the read index protocol needs to know of the election. It is taken again for each step, so
 //! nothing in it can be out of date.
 
 use crate::{

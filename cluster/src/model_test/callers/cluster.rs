@@ -159,11 +159,11 @@ impl Cluster {
         let (table, new_id) = (&self.members[self.leader].table, CallerId(self.last_id, 0));
         let mut judged = table.judge(bind, &[], usize::MAX, || new_id);
         if judged.is_err() && self.planted == Some(Planted::RevivesForgotten) {
-            let anew = Bind {
+            let fresh = Bind {
                 caller: None,
                 ..*bind
             };
-            judged = table.judge(&anew, &[], usize::MAX, || new_id);
+            judged = table.judge(&fresh, &[], usize::MAX, || new_id);
         }
         let grant = match judged {
             Ok(grant) => grant,
