@@ -14,7 +14,7 @@ use taranis_transport::{counters::type_id, driver::encryption::PrivateKey};
 
 use crate::{
     bidder::ClientDriver,
-    harness::{LONG_TIMEOUTS, Nodes, TIMEOUT},
+    harness::{LONG_TIMEOUTS, Nodes, TIMEOUT, until},
     transfers::transfer,
     with_a_java_client::{BIDS, await_line, row},
 };
@@ -107,7 +107,7 @@ fn generate() -> [PrivateKey; DRIVERS.len()] {
 }
 
 /// Runs a command, and returns whether it succeeded and all of its output.
-fn run(mut command: Command) -> (bool, String) {
+fn run(command: &mut Command) -> (bool, String) {
     let output = command.output().unwrap();
     let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
     (output.status.success(), text)
@@ -156,7 +156,7 @@ fn the_remote_tool_needs_a_trusted_key_and_talks_only_to_members() {
         ("TARANIS_ENCRYPTION_KEY", keys.path("operator")),
         ("TARANIS_ENCRYPTION_TRUSTED", keys.path("trusted")),
     ]);
-    let (_, status) = run(by_variables);
+    let (_, status) = run(&mut by_variables);
     assert!(status.contains("LEADER"), "{status}\n{}", nodes.logs());
 
     // This tool's trust file has the members' keys, but as those of clients.
@@ -165,24 +165,24 @@ fn the_remote_tool_needs_a_trusted_key_and_talks_only_to_members() {
         "demoted",
         trusted.replace(" members", " clients").as_bytes(),
     );
-    let mut doubtful = keys.tool(&nodes, None, "status --timeout 3");
+    let mut doubtful = keys.tool(&nodes, None, "status --timeout 1");
     doubtful.arg("--key").arg(keys.path("operator"));
     doubtful.arg("--trusted").arg(keys.path("demoted"));
     let plain = keys.tool(&nodes, None, "status --timeout 1");
-    let stranger = keys.tool(&nodes, Some("stranger"), "status --timeout 6");
+    let stranger = keys.tool(&nodes, Some("stranger"), "status --timeout 4");
+    // On a busy machine, a tool may give up before its driver or a member has found the cause.
+    let refused = |mut command: Command, printed: &str, logged: &str| {
+        until(printed, || {
+            let (is_done, text) = run(&mut command);
+            assert!(!is_done, "{text}");
+            let is_logged = ALL.iter().any(|id| nodes.log(*id).contains(logged));
+            (text.contains(printed) && is_logged).then_some(())
+        });
+    };
+    let (key, handshake) = ("--key if it requires", "does not complete the encryption");
     std::thread::scope(|scope| {
-        for (command, expected) in [
-            (plain, "--key if it requires encryption"),
-            (stranger, "does not complete the encryption handshake"),
-            (doubtful, "has peers=members"),
-        ] {
-            scope.spawn(move || {
-                let (is_done, text) = run(command);
-                assert!(!is_done && text.contains(expected), "{text}");
-            });
-        }
+        scope.spawn(|| refused(plain, key, "sends unencrypted frames"));
+        scope.spawn(|| refused(stranger, handshake, "is not trusted"));
+        refused(doubtful, "has peers=members", "");
     });
-    let logs = nodes.logs();
-    assert!(logs.contains("sends unencrypted frames"), "{logs}");
-    assert!(logs.contains("is not trusted"), "{logs}");
 }

@@ -15,6 +15,7 @@ use crate::{
     harness::{LONG_TIMEOUTS, Nodes},
     hosts::Hosts,
     logins::USERS,
+    transfers::transfer,
 };
 
 const TEST: &str = "node-encryption";
@@ -82,6 +83,9 @@ impl Cluster {
     fn capture(&mut self, mode: &str) -> Revealed {
         self.bidder.hold(&self.nodes);
         let first = self.bidder.answered();
+        let leader = self.nodes.await_first_leader();
+        let (away, successor) = ((leader + 1) % 3, (leader + 2) % 3);
+        self.nodes.terminate(away);
         let capture = Capture::start(&self.nodes);
         self.bidder.resume();
         self.bidder.await_more(&self.nodes, SOME);
@@ -89,13 +93,12 @@ impl Cluster {
         let key = (mode == "require").then_some("operator");
         let mut snapshot = self.keys.tool(&self.nodes, key, "snapshot");
         snapshot.env("TARANIS_ADMIN_CREDENTIALS", PASSWORDS[0]);
-        let (is_done, text) = run(snapshot);
+        let (is_done, text) = run(&mut snapshot);
         assert!(is_done, "{text}\n{}", self.nodes.logs());
-        // After an election, the former leader needs an earlier term, which only an archive has.
-        let leader = self.nodes.await_leader();
-        self.nodes.terminate(leader);
-        self.nodes.wipe(leader);
-        self.keys.start_node(&mut self.nodes, leader, mode);
+        // The absent member then lacks the end of an earlier term, which only an archive has.
+        let (is_done, text) = transfer(&self.nodes, leader, &successor.to_string());
+        assert!(is_done, "{text}\n{}", self.nodes.logs());
+        self.keys.start_node(&mut self.nodes, away, mode);
         self.bidder.hold_and_compare(&self.nodes);
         self.nodes.await_first_leader();
         let payloads = capture.finish(&self.nodes);
