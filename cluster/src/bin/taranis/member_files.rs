@@ -4,7 +4,6 @@ use std::{
     fs,
     io::{self, Write as _},
     net::IpAddr,
-    os::unix::fs::OpenOptionsExt as _,
     path::{Path, PathBuf},
 };
 
@@ -12,7 +11,7 @@ use taranis_cluster::{
     command_line::number,
     node::{Member, Members, NodeError},
 };
-use taranis_runtime::config::ConfigError;
+use taranis_runtime::{config::ConfigError, io::OsSecrets};
 use taranis_transport::security::Secret;
 
 /// The number of consecutive ports that a member has.
@@ -193,16 +192,18 @@ pub(crate) fn write_all(files: &[NewFile], dir: &Path) -> Result<Vec<PathBuf>, N
     fs::create_dir_all(dir).map_err(system(dir))?;
     let mut written = Vec::new();
     for new in files {
-        let (path, mode) = (
-            dir.join(&new.name),
-            if new.is_private { 0o600 } else { 0o666 },
-        );
-        let mut options = fs::OpenOptions::new();
-        let file = options.write(true).create_new(true).mode(mode).open(&path);
-        let done = file.and_then(|mut file| {
-            written.push(path.clone());
-            file.write_all(new.text.as_bytes())
-        });
+        let (path, bytes) = (dir.join(&new.name), new.text.as_bytes());
+        let done = if new.is_private {
+            let created = OsSecrets::new().create_private(&path, bytes);
+            created.map(|()| written.push(path.clone()))
+        } else {
+            let mut options = fs::OpenOptions::new();
+            let file = options.write(true).create_new(true).open(&path);
+            file.and_then(|mut file| {
+                written.push(path.clone());
+                file.write_all(bytes)
+            })
+        };
         if let Err(cause) = done {
             for path in &written {
                 // The first error is the one to report.
