@@ -27,6 +27,7 @@ pub(crate) use taranis_runtime::testing::{TIMEOUT, until};
 pub(crate) fn taranis(arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_taranis"));
     end_with_this_thread(&mut command);
+    taranis_runtime::testing::__private::reset_signals(&mut command);
     command
         .env_clear()
         .envs([

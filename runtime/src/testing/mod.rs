@@ -4,6 +4,8 @@
 //! Production code does not use this module. It is part of the library because the tests of every
 //! crate need it.
 
+#[doc(hidden)]
+pub mod __private;
 pub mod alloc;
 pub mod dir;
 mod duty_cycles;
