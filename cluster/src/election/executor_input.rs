@@ -6,8 +6,9 @@ use super::commit_pacing::CommitPacing;
 use super::common::Common;
 use super::effect::{Effects, Ticket};
 use super::facts::StepInputs;
+use super::invariants::checked;
 use super::state::{Closed, State};
-use super::step::{Input, Outcome, step};
+use super::step::{Input, Outcome, transition};
 use super::turn::StepContext;
 use super::voters::{self, RosterInput};
 use crate::roster::Stamp;
@@ -46,8 +47,20 @@ impl<'a> From<Input<'a>> for ExecutorInput<'a> {
     }
 }
 
-/// Like [`step`], for any input.
+/// Like [`step`](super::step()), for any input.
 pub(crate) fn step_any(
+    state: State,
+    common: &mut Common,
+    facts: &StepInputs<'_>,
+    input: ExecutorInput<'_>,
+    out: &mut Effects,
+) -> State {
+    checked(common, facts, |common| {
+        transition_any(state, common, facts, input, out)
+    })
+}
+
+fn transition_any(
     mut state: State,
     common: &mut Common,
     facts: &StepInputs<'_>,
@@ -55,10 +68,10 @@ pub(crate) fn step_any(
     out: &mut Effects,
 ) -> State {
     match input {
-        ExecutorInput::Public(input) => return step(state, common, facts, input, out),
+        ExecutorInput::Public(input) => return transition(state, common, facts, input, out),
         ExecutorInput::Stamped(stamp, input) => {
             common.roles.incoming = stamp;
-            let state = step(state, common, facts, input, out);
+            let state = transition(state, common, facts, input, out);
             return voters::watch_replay(state, &mut StepContext { common, facts, out });
         }
         ExecutorInput::Roster(input) => {
@@ -68,7 +81,7 @@ pub(crate) fn step_any(
         ExecutorInput::TermEventAppended { ticket, end } => {
             common.term_event_end = Some(end);
             let done = Input::Done(ticket, Outcome::Done);
-            return step(state, common, facts, done, out);
+            return transition(state, common, facts, done, out);
         }
         ExecutorInput::LogAppended => {
             if let State::Closed(Closed::Leader(leading)) = &mut state {

@@ -25,6 +25,7 @@
 //! | `voters.rs` | Voters and learners, and the arrival of a new roster (§19.4 K) |
 //! | `pause.rs` | A leader that resumes after a pause |
 //! | `impaired.rs` | A member that may have lost votes or log data (§19.4 D) |
+//! | `invariants.rs` | What debug builds assert after every step |
 //! | `java.rs` | Peers that run Aeron's Java implementation |
 #![deny(clippy::wildcard_enum_match_arm, clippy::float_arithmetic)]
 
@@ -43,6 +44,7 @@ mod facts;
 mod follow;
 mod impaired;
 mod init;
+mod invariants;
 mod java;
 mod lead;
 mod message;

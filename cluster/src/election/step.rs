@@ -5,6 +5,7 @@ use super::common::Common;
 use super::edges::Code;
 use super::effect::{Effect, Effects, NodeStateEntry, Report, Ticket};
 use super::facts::StepInputs;
+use super::invariants::checked;
 use super::message::{
     AppendPosition, CanvassPosition, CatchupPosition, CommitPosition, NewLeadershipTerm,
     RequestVote, StopCatchup, Vote,
@@ -145,6 +146,19 @@ impl StepContext<'_> {
 ///
 /// This does no I/O and reads no clock. It allocates only when the term history grows.
 pub fn step(
+    state: State,
+    common: &mut Common,
+    facts: &StepInputs<'_>,
+    input: Input<'_>,
+    out: &mut Effects,
+) -> State {
+    checked(common, facts, |common| {
+        transition(state, common, facts, input, out)
+    })
+}
+
+/// Like [`step`], without the check of the invariants.
+pub(super) fn transition(
     state: State,
     common: &mut Common,
     facts: &StepInputs<'_>,

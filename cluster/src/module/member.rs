@@ -19,6 +19,7 @@ use super::{
     events::{Event, Outbox},
     files::ModuleFiles,
     log,
+    log_positions::LogPositions,
     node::Node,
     notices::Notices,
     peer_messages::FromMember,
@@ -136,7 +137,12 @@ impl Member {
     /// # Errors
     /// Any error means that the node must stop.
     pub(super) fn work(&mut self, cycle: &mut Cycle<'_>) -> Result<usize, ModuleError> {
+        let before = cfg!(debug_assertions).then(|| LogPositions::of(&self.all));
         let turned = self.turn(cycle);
+        if let Some(before) = before {
+            LogPositions::of(&self.all).check_invariants(before);
+            self.all.sessions.check_invariants();
+        }
         self.collect_faults();
         turned?;
         let all = &mut self.all;

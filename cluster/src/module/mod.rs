@@ -78,6 +78,7 @@ mod ingress;
 mod introductions;
 mod lag;
 mod log;
+mod log_positions;
 mod log_reader;
 mod lost_log;
 mod member;

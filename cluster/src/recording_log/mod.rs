@@ -6,6 +6,7 @@
 //! valid file. When the writes complete, the caller receives a value which proves that the change
 //! is on disk.
 
+mod invariants;
 pub mod layout;
 pub(crate) mod offline_edits;
 mod retention;
@@ -229,6 +230,9 @@ impl RecordingLog {
         files: &mut FileOps,
         blocking_ops: &mut BlockingOps,
     ) -> Result<usize, WriteFailed> {
+        if cfg!(debug_assertions) && !self.is_idle() {
+            invariants::check_invariants(&self.content, &self.planned);
+        }
         self.writer.work(files, blocking_ops)
     }
 

@@ -354,3 +354,27 @@ fn a_term_is_ended_and_the_next_begun_by_one_write_within_a_sector() {
         assert_eq!(bench.file, layout::image(&bench.log.content.entries));
     }
 }
+
+/// Returns a log with two terms that keeps its invariants.
+fn log_of_two_terms() -> RecordingLog {
+    let mut bench = Bench::of(Vec::new());
+    bench.change(Change::Term { term: 1, base: 0 });
+    invariants::check_invariants(&bench.log.content, &bench.log.planned);
+    bench.log
+}
+
+#[test]
+#[should_panic(expected = "the file's terms are not the planned ones")]
+fn a_planned_term_without_a_write_is_caught() {
+    let mut log = log_of_two_terms();
+    log.planned.change(Change::Term { term: 2, base: 64 });
+    invariants::check_invariants(&log.content, &log.planned);
+}
+
+#[test]
+#[should_panic(expected = "the entries overlap")]
+fn an_append_that_leaves_the_end_of_the_file_behind_is_caught() {
+    let mut log = log_of_two_terms();
+    log.content.end -= layout::ALIGNMENT;
+    invariants::check_invariants(&log.content, &log.planned);
+}

@@ -34,6 +34,10 @@ impl ImageIndex {
         self.added.clear();
     }
 
+    pub(super) fn contains(&self, image: i64, id: i64) -> bool {
+        self.sorted.contains(&(image, id)) || self.added.contains(&(image, id))
+    }
+
     /// Returns the ids that belong to an image, in ascending order.
     pub(super) fn ids(&mut self, image: i64) -> impl Iterator<Item = i64> {
         let pairs = self.sorted().range((image, i64::MIN)..=(image, i64::MAX));

@@ -10,6 +10,9 @@ use super::{
 };
 use crate::codecs::{EventCode, resumption::ResumeToken};
 
+/// The most sessions whose invariants are checked, so that a large table slows no duty cycle.
+const CHECKED_SESSIONS: usize = 32;
+
 /// The open and closing sessions.
 #[derive(Debug, Default)]
 pub(super) struct OpenSessions {
@@ -144,6 +147,23 @@ impl OpenSessions {
     pub(super) fn sweep(&mut self, committed: i64) -> Option<i64> {
         self.committed = self.committed.max(committed);
         self.uncommitted.sweep(committed)
+    }
+
+    /// Asserts that a bound session is found by its image, and that a rollback would find its
+    /// entries in log order.
+    pub(super) fn check_invariants(&self) {
+        for session in self.iter().take(CHECKED_SESSIONS) {
+            let (id, image) = (session.id, session.ingress_image);
+            assert!(
+                image.is_none_or(|image| self.by_image.contains(image, id)),
+                "session {id} is not indexed by its image {image:?}"
+            );
+        }
+        assert!(
+            self.uncommitted.is_in_log_order(),
+            "uncommitted opens or closes are out of order: {:?}",
+            self.uncommitted
+        );
     }
 
     /// Closes the sessions opened after `log_position`, and undoes the closes appended after it.

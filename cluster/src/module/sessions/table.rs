@@ -303,6 +303,16 @@ impl Sessions {
         }
     }
 
+    /// Asserts that the table's parts agree. Debug builds call this after each duty cycle.
+    pub(in crate::module) fn check_invariants(&self) {
+        let (next, committed) = (self.ids.next(), self.ids.next_committed());
+        assert!(
+            committed <= next,
+            "the session id {next} would be used again: all below {committed} are in the log"
+        );
+        self.open.check_invariants();
+    }
+
     /// Returns the id of the leader, or `None` until the current election has completed.
     pub fn leader_member_id(&self) -> Option<i32> {
         self.messenger.leader_member_id()

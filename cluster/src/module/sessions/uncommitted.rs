@@ -24,6 +24,11 @@ impl Uncommitted {
         self.next_ids.push_back((position, id.saturating_add(1)));
     }
 
+    pub(super) fn is_in_log_order(&self) -> bool {
+        self.closed.iter().is_sorted_by_key(|(at, _)| at)
+            && self.next_ids.iter().is_sorted_by_key(|(at, _)| at)
+    }
+
     /// Drops the entries committed up to `position`. Returns the next session id at that position,
     /// if it has changed.
     pub(super) fn sweep(&mut self, position: i64) -> Option<i64> {

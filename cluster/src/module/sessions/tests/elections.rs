@@ -235,3 +235,14 @@ fn a_snapshot_gives_the_same_table() {
     assert_eq!(loaded, records);
     assert_eq!(other.sessions.next_session_id(), 7);
 }
+
+#[test]
+#[should_panic(expected = "session 4 is not indexed by its image")]
+fn a_session_that_is_bound_behind_the_index_is_caught() {
+    let mut world = World::new("sessions-invariants");
+    let sessions = &mut world.sessions;
+    sessions.on_session_open(&open_event(4), 512);
+    sessions.check_invariants();
+    sessions.open.get_mut(4).unwrap().ingress_image = Some(9);
+    sessions.check_invariants();
+}
