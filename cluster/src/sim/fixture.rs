@@ -1,10 +1,19 @@
 //! The steps that the simulation tests' fixtures share: creating machines, starting and killing
 //! their processes, and checking that an election is over.
 
-use taranis_runtime::sim::Simulation;
+use std::path::Path;
 
-use super::{configs::machine_of, machine::Machine, observer::Observer};
-use crate::node::{NodeBuilder, NodeError, NodeSettings};
+use taranis_runtime::sim::{HostId, Simulation};
+
+use super::{
+    configs::{DATA_DIR, machine_of},
+    machine::Machine,
+    observer::Observer,
+};
+use crate::{
+    node::{NodeBuilder, NodeError, NodeSettings},
+    recording_log::layout,
+};
 
 impl Machine {
     /// Creates the machine with index `at`, whose hostname is `node` followed by that index.
@@ -57,4 +66,26 @@ pub(super) fn add_backup(
     parts.add_driver(settings)?;
     parts.add_archive(settings)?;
     parts.add_backup(settings)
+}
+
+/// Returns the frames' payloads in the first segment of a member's latest snapshot of a service.
+pub(super) fn snapshot_messages(
+    simulation: &Simulation,
+    host: HostId,
+    service_id: i32,
+) -> Vec<Vec<u8>> {
+    let read = |name: String| simulation.read_file(host, &Path::new(DATA_DIR).join(name));
+    let entries = layout::entries(&read(format!("cluster/{}", layout::FILE_NAME)).unwrap());
+    let mut entries = entries.unwrap().into_iter();
+    let snapshot = entries.rfind(|it| it.is_valid_snapshot() && it.service_id == service_id);
+    let segment = read(format!("archive/{}-0.rec", snapshot.unwrap().recording_id)).unwrap();
+    let (mut frames, mut messages) = (&segment[..], Vec::new());
+    while let Some(length @ 32..) = frames
+        .first_chunk()
+        .map(|it| u32::from_le_bytes(*it) as usize)
+    {
+        messages.push(frames[32..length].to_vec());
+        frames = &frames[length.next_multiple_of(32)..];
+    }
+    messages
 }

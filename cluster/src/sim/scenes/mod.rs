@@ -28,6 +28,7 @@ mod pauses;
 mod querying;
 mod reads;
 mod rejoining;
+mod released;
 mod responses;
 mod retention;
 mod roster_clients;

@@ -1,7 +1,5 @@
 //! The answers that the containers keep for exactly-once clients.
 
-use std::path::Path;
-
 use taranis_runtime::sbe::Decode as _;
 
 use super::puppet::{MS, Puppet, lose_egress};
@@ -10,7 +8,7 @@ use crate::{
     codecs::callers::AnswersRecord,
     service::{ClientSession, Cluster, ClusteredService, Rejection, ServiceError, Snapshot},
     sim::{
-        configs::DATA_DIR,
+        fixture::snapshot_messages,
         scenes::{
             actors::Shared,
             stage::{ALL, Stage},
@@ -70,21 +68,9 @@ fn start() -> (Stage, Puppet) {
 
 /// Returns the number and the bytes of each record of kept answers in a member's latest snapshot.
 fn kept_answers(stage: &Stage, member: usize) -> Vec<(i64, Vec<u8>)> {
-    let mut entries = stage.entries(member).into_iter();
-    let snapshot = entries.rfind(|it| it.is_valid_snapshot() && it.service_id == 0);
-    let name = format!("archive/{}-0.rec", snapshot.unwrap().recording_id);
-    let (host, path) = (stage.machines[member].host, Path::new(DATA_DIR).join(name));
-    let segment = stage.simulation.read_file(host, &path).unwrap();
-    let (mut frames, mut records) = (&segment[..], Vec::new());
-    while let Some(length @ 32..) = frames
-        .first_chunk()
-        .map(|it| u32::from_le_bytes(*it) as usize)
-    {
-        let record = AnswersRecord::decode(&frames[32..length]);
-        records.extend(record.map(|it| (it.number, it.part.to_vec())));
-        frames = &frames[length.next_multiple_of(32)..];
-    }
-    records
+    let messages = snapshot_messages(&stage.simulation, stage.machines[member].host, 0);
+    let records = messages.iter().flat_map(|it| AnswersRecord::decode(it));
+    records.map(|it| (it.number, it.part.to_vec())).collect()
 }
 
 #[test]
