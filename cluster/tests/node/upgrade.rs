@@ -1,5 +1,5 @@
-//! Tests a rolling upgrade of a running cluster from the released build (commit `bb080b1`) to the
-//! current one. Meanwhile a client sends bids to the example auction service.
+//! Tests a rolling upgrade of a running cluster from a released build to the current one.
+//! Meanwhile a client sends bids to the example auction service.
 
 use std::{
     env, fs,
@@ -18,8 +18,10 @@ use crate::{
     transfers::transfer,
 };
 
-/// The environment variable that holds the path of a `taranis` binary built from `bb080b1`.
+/// The environment variable that holds the path of the latest released `taranis` binary.
 const RELEASED_BINARY: &str = "TARANIS_RELEASED_BINARY";
+/// The same for `bb080b1`, which has no roster and no exactly-once requests.
+const FORMER_BINARY: &str = "TARANIS_FORMER_BINARY";
 /// The number of bids that the cluster must answer in each phase of the upgrade.
 const BIDS_PER_PHASE: usize = 400;
 const SIZES: (usize, usize) = (32, 288);
@@ -28,11 +30,25 @@ const ALL: [usize; 3] = [0, 1, 2];
 const RECOVERY: &str = "starts from a snapshot";
 
 pub(crate) fn released_binary() -> PathBuf {
-    let Some(path) = env::var_os(RELEASED_BINARY) else {
-        panic!("{RELEASED_BINARY} is not set; set it to a `taranis` binary built from bb080b1");
+    binary_in(RELEASED_BINARY)
+}
+
+pub(crate) fn former_binary() -> PathBuf {
+    binary_in(FORMER_BINARY)
+}
+
+fn binary_in(variable: &str) -> PathBuf {
+    let Some(path) = env::var_os(variable) else {
+        panic!("{variable} is not set; `.ci/run upgrade` builds that binary and sets it");
     };
-    fs::canonicalize(&path)
-        .unwrap_or_else(|error| panic!("{RELEASED_BINARY}={}: {error}", path.display()))
+    let binary = fs::canonicalize(&path)
+        .unwrap_or_else(|error| panic!("{variable}={}: {error}", path.display()));
+    assert_ne!(binary, current_binary(), "{variable} is the current build");
+    binary
+}
+
+fn current_binary() -> PathBuf {
+    fs::canonicalize(env!("CARGO_BIN_EXE_taranis")).unwrap()
 }
 
 /// Returns the binary that a member's process runs, according to the kernel.
@@ -64,7 +80,7 @@ fn take_snapshot_on_all(nodes: &Nodes) {
 }
 
 /// Transfers the leadership until the member leads. An election can make a transfer fail.
-fn make_leader(nodes: &Nodes, id: usize) {
+pub(crate) fn make_leader(nodes: &Nodes, id: usize) {
     nodes.until(&format!("member {id} leads"), || {
         let leader = nodes.await_first_leader();
         if leader == id {
@@ -102,20 +118,27 @@ fn upgrade(nodes: &mut Nodes, bidder: &Bidder, id: usize, released: &Path) {
     });
 }
 
-/// Follows the procedure in `docs/operations.md`: one member at a time, and the leader last.
 #[test]
 #[ignore = "needs TARANIS_RELEASED_BINARY; `.ci/run full` builds that binary and runs this test"]
 fn a_rolling_upgrade_from_the_released_build_loses_no_bid() {
-    let released = released_binary();
-    let current = fs::canonicalize(env!("CARGO_BIN_EXE_taranis")).unwrap();
-    assert_ne!(released, current, "{RELEASED_BINARY} is the current build");
+    upgrade_under_load("node-upgrade", released_binary());
+}
 
-    let mut nodes = Nodes::configure("node-upgrade", None, 3, &[]);
+#[test]
+#[ignore = "needs TARANIS_FORMER_BINARY; `.ci/run full` builds that binary and runs this test"]
+fn a_rolling_upgrade_that_skips_a_release_loses_no_bid() {
+    upgrade_under_load("node-upgrade-former", former_binary());
+}
+
+/// Follows the procedure in `docs/operations.md`: one member at a time, and the leader last.
+fn upgrade_under_load(test: &str, released: PathBuf) {
+    let current = current_binary();
+    let mut nodes = Nodes::configure(test, None, 3, &[]);
     for id in ALL {
         start_released(&mut nodes, id, &released);
     }
     nodes.await_first_leader();
-    let bidder = Bidder::start("node-upgrade", &nodes, SIZES);
+    let bidder = Bidder::start(test, &nodes, SIZES);
     await_progress_on_all(&nodes, &bidder);
     take_snapshot_on_all(&nodes);
     await_progress_on_all(&nodes, &bidder);
@@ -147,11 +170,11 @@ fn a_rolling_upgrade_from_the_released_build_loses_no_bid() {
     println!("the cluster answered {bids} bids over {sessions} sessions");
 }
 
-/// Released members skip the entries about callers, and write snapshots without them.
+/// Members of `bb080b1` skip the entries about callers, and write snapshots without them.
 #[test]
-#[ignore = "needs TARANIS_RELEASED_BINARY; `.ci/run full` builds that binary and runs this test"]
+#[ignore = "needs TARANIS_FORMER_BINARY; `.ci/run full` builds that binary and runs this test"]
 fn no_exactly_once_bid_is_applied_twice_during_a_rolling_upgrade() {
-    let released = released_binary();
+    let released = former_binary();
     let mut nodes = Nodes::configure("node-upgrade-once", None, 3, &LONG_TIMEOUTS);
     nodes.start_node(0);
     start_released(&mut nodes, 1, &released);

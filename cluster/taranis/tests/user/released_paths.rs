@@ -10,6 +10,13 @@ use taranis::{
     Bytes, CycleStatus, Halt, HaltReason, IdMap, IdleStrategy, Nanos, Now, Stopping, client,
     config, driver, node, pin, runtime, security, transport, uri,
 };
+// Released in 7131d61c.
+use taranis::{
+    Cycled,
+    archive::{ControlResponseCode, RecordingDescriptor},
+    cluster::{AdminResponseCode, ClusterTimeUnit},
+    scheduler, testing,
+};
 use taranis::{
     archive::{Archive, RecPos, RecordingSignal, SourceLocation, codecs as _, storage},
     cluster::{

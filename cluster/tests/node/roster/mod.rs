@@ -4,6 +4,7 @@ mod commands;
 mod history;
 mod offline;
 mod under_load;
+mod upgrade;
 
 use std::{
     fs,

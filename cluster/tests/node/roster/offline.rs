@@ -9,7 +9,7 @@ use crate::{
     backup_node::BackupNode,
     harness::LONG_TIMEOUTS,
     identity::await_identity,
-    upgrade::{released_binary, start_released},
+    upgrade::{former_binary, start_released},
 };
 
 /// Returns the files of a node that offline commands write.
@@ -219,10 +219,10 @@ fn init_config_writes_settings_with_which_a_cluster_is_founded() {
 }
 
 #[test]
-#[ignore = "needs TARANIS_RELEASED_BINARY; `.ci/run full` builds that binary and runs this test"]
-fn the_released_build_keeps_a_roster_away_and_refuses_the_files_of_one() {
+#[ignore = "needs TARANIS_FORMER_BINARY; `.ci/run full` builds that binary and runs this test"]
+fn a_release_without_rosters_keeps_one_away_and_refuses_its_files() {
     const BOTH: [usize; 2] = [0, 1];
-    let released = released_binary();
+    let released = former_binary();
     let mut cluster = Cluster::configure("roster-released", None, 3, &BOTH, &LONG_TIMEOUTS);
     let start_old = |cluster: &mut Cluster, id: usize| {
         let config = fs::read_to_string(cluster.nodes.config(id)).unwrap();
