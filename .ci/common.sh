@@ -45,9 +45,9 @@ sbe_tool() {
         "${properties[@]}" -cp "$tool:$agrona" uk.co.real_logic.sbe.SbeTool "${schemas[@]}"
 }
 
-# Prints the folder with the sources of the released commit, and unpacks them if needed.
+# Prints the folder with the sources of commit $1 or of the latest release, and unpacks them if needed.
 released_sources() {
-    local commit=${TARANIS_RELEASED:-bb080b1}
+    local commit=${1:-${TARANIS_RELEASED:-7131d61c}}
     local folder=$PWD/target/released/$commit
     if [[ ! -d $folder ]]; then
         git cat-file -e "$commit^{commit}" ||

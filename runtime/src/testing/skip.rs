@@ -1,10 +1,10 @@
 //! Reports that a test skips something because a program or a feature of the machine is missing.
 #![expect(
     clippy::disallowed_methods,
-    reason = "an environment variable decides whether tests may be skipped"
+    reason = "environment variables decide whether tests may be skipped, and where that is recorded"
 )]
 
-use std::io::Write as _;
+use std::{fs::OpenOptions, io::Write as _, thread};
 
 use crate::io::uring::{DormantRing, RingSizes};
 
@@ -15,12 +15,27 @@ use crate::io::uring::{DormantRing, RingSizes};
 pub fn skipped(why: &str) {
     let required = std::env::var("TARANIS_REQUIRE_PEERS").is_ok_and(|it| it == "1");
     assert!(!required, "{why}");
-    say(&format!("skipped, as {why}"));
+    omit(&format!("skipped, as {why}"));
 }
 
 /// Reports that a test skips something because this machine or container lacks a feature.
 pub fn left_out(why: &str) {
-    say(&format!("left out here, as {why}"));
+    omit(&format!("left out here, as {why}"));
+}
+
+/// Prints an omission, and appends it with the test's name to the file that `TARANIS_OMISSIONS`
+/// names. A file also receives the omissions of child processes whose output a test captures.
+pub(super) fn omit(text: &str) {
+    say(text);
+    let Some(path) = std::env::var_os("TARANIS_OMISSIONS") else {
+        return;
+    };
+    let (thread, text) = (thread::current(), text.replace('\n', " "));
+    let line = format!("{}: {text}\n", thread.name().unwrap_or("unnamed"));
+    let file = OpenOptions::new().create(true).append(true).open(&path);
+    if let Err(error) = file.and_then(|mut file| file.write_all(line.as_bytes())) {
+        panic!("TARANIS_OMISSIONS={}: {error}", path.display());
+    }
 }
 
 /// Prints to standard error, bypassing the test harness's capture, so that the text appears even if

@@ -7,7 +7,7 @@ use std::{
     sync::OnceLock,
 };
 
-use crate::testing::skip::{say, skipped};
+use crate::testing::skip::{omit, skipped};
 
 /// The oldest release of Aeron that the tests run against. `.ci/run` fetches and requires it.
 pub const AERON_VERSION: &str = "1.47.4";
@@ -63,7 +63,7 @@ pub fn aeron_is_at_least(version: &str) -> bool {
 pub fn needs_aeron(version: &str, feature: &str) -> bool {
     let is_new_enough = aeron_is_at_least(version);
     if !is_new_enough {
-        say(&format!(
+        omit(&format!(
             "skipped, as {feature} needs Aeron {version} or later"
         ));
     }
