@@ -345,17 +345,17 @@ impl NodeBuilder {
         settings: &NodeSettings,
         before: Predecessors,
     ) -> Result<(), NodeError> {
+        let settings = &settings.filled();
         self.add_flushes();
         let name = settings.cluster.context.name();
         let connected = self.connect(settings, &name)?;
         let admin = super::admin::agent(self, settings, &connected.0)?;
         let guards =
             (self.security).take_cluster(settings, &mut self.environment, &mut self.agents)?;
-        let settings = settings.filled();
         let archive_directory = self.archive_directory.as_deref();
-        let files = agents::module_files(&settings, &mut self.environment, archive_directory)?;
+        let files = agents::module_files(settings, &mut self.environment, archive_directory)?;
         let made = agents::module(
-            &settings,
+            settings,
             &mut self.environment,
             connected,
             (files, before, guards),

@@ -112,6 +112,7 @@ impl NodeError {
         let Self::Fault { by, why } = self else {
             return self;
         };
+        let settings = &settings.filled();
         let all = [
             listeners::of_archive(settings),
             listeners::of_module(settings),

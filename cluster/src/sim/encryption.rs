@@ -84,7 +84,6 @@ impl Encrypted {
         if self.bug == Some(Bug::PlainLog) {
             settings.cluster.context.log_channel += "|ats=false";
         }
-        settings.fill_from_members();
     }
 
     /// Lets the attacker act, and checks the invariants.

@@ -47,10 +47,8 @@ impl SettingsFlags {
             return Ok(None);
         }
         let mut settings = NodeSettings::load(&self.config, lookup, &flags).map_err(placed)?;
-        match purpose {
-            ProcessRole::Node => settings.fill_from_members(),
-            ProcessRole::Backup => settings.fill_for_backup(),
-            ProcessRole::Driver | ProcessRole::Archive => {}
+        if purpose == ProcessRole::Backup {
+            settings.fill_for_backup();
         }
         settings.check(purpose)?;
         crate::log::pin_to(settings.process.chores_core);

@@ -1,6 +1,7 @@
 //! Tests of clusters of real processes whose drivers encrypt their traffic.
 
 mod capture;
+mod library;
 mod turning_on;
 
 use std::{fs, path::PathBuf, process::Command};
