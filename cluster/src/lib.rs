@@ -126,3 +126,9 @@ pub use compat::root::*;
 /// The `tracing` target for events that are not errors but that an operator should see, such as a
 /// change of leader, a wait for another member, or a retry. Its events have the level `info`.
 pub const NOTICE: &str = "taranis_cluster::notice";
+
+/// Items for the `taranis` command. They may change in any release.
+#[doc(hidden)]
+pub mod __private {
+    pub use crate::node::encryption::check_driver_against_variables;
+}

@@ -32,3 +32,9 @@ pub mod loss_report;
 pub mod security;
 pub mod tools;
 pub mod uri;
+
+/// Items for the other Taranis crates. They may change in any release.
+#[doc(hidden)]
+pub mod __private {
+    pub use crate::driver::encryption::announcement::Announcement;
+}

@@ -231,7 +231,8 @@ fn replay_channel(
     let term_length = shape.term_length();
     channel.set_initial_position(begin, shape.initial_term_id(), term_length)?;
     channel.put(keys::MTU, &recording.mtu_length.to_string())?;
-    for key in [keys::EOS, keys::SPARSE] {
+    // Only a local client's request still has `ats` and `peers`.
+    for key in [keys::EOS, keys::SPARSE, keys::ATS, keys::PEERS] {
         if let Some(value) = asked.get(key) {
             channel.put(key, value)?;
         }

@@ -108,7 +108,7 @@ pub(super) fn follower_subscription(
     channel.put(keys::GROUP, "true")?;
     channel.put(keys::REJOIN, "false")?;
     channel.put(keys::ALIAS, "log-cm")?;
-    for key in [keys::SO_RCVBUF, keys::RCV_WND] {
+    for key in [keys::SO_RCVBUF, keys::RCV_WND, keys::ATS, keys::PEERS] {
         if let Some(value) = log_channel.get(key) {
             channel.put(key, value)?;
         }
@@ -134,13 +134,21 @@ pub(super) fn log_destination(log_channel: &str, endpoint: &str) -> Result<Strin
 }
 
 /// Builds the channel on which a leader replays the log to a follower that catches up (09 §13.6).
+/// The follower receives it on its log subscription, so it is encrypted as the log is.
 pub(super) fn catchup_replay(
-    channel: &str,
+    context: &ModuleContext,
     endpoint: &str,
     session_id: i32,
     follower: i32,
 ) -> Result<String, UriError> {
-    let mut channel = ChannelUri::parse(channel)?;
+    let mut channel = ChannelUri::parse(&context.follower_catchup_channel)?;
+    let log_channel = ChannelUri::parse(&context.log_channel)?;
+    for key in [keys::ATS, keys::PEERS] {
+        channel.remove(key);
+        if let Some(value) = log_channel.get(key) {
+            channel.put(key, value)?;
+        }
+    }
     channel.put(keys::ENDPOINT, endpoint)?;
     channel.set_session_id(session_id)?;
     channel.put(keys::LINGER, "0")?;
@@ -363,7 +371,7 @@ mod tests {
             "aeron:udp?term-length=64k|endpoint=h:1|rejoin=false|reliable=true",
         );
         assert_is(
-            &catchup_replay("aeron:udp", "o:77", 9, 4).unwrap(),
+            &catchup_replay(&unbound, "o:77", 9, 4).unwrap(),
             "aeron:udp?endpoint=o:77|session-id=9|linger=0|eos=false|alias=catchup-followerId-4",
         );
         assert_is(

@@ -89,9 +89,9 @@ fn check_network<S: Settings>(
 ) -> Result<(), NodeError> {
     match environment.network {
         Network::Simulated => Ok(()),
-        Network::OfAnotherProcess => channel_check::check(section, false),
+        Network::OfAnotherProcess => channel_check::check(section, settings, false),
         Network::Own => {
-            channel_check::check(section, true)?;
+            channel_check::check(section, settings, true)?;
             listeners
                 .iter()
                 .try_for_each(|it| it.check(&settings.driver))

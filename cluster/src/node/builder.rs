@@ -26,6 +26,7 @@ use super::{
     agents::{self, Agents, Connected, MODULE_ROLE, client_context, service_roles},
     cluster_settings::ModuleChoice,
     directories::{LockedDirectory, Role, hold},
+    encryption::check_driver,
     environment::Environment,
     error::NodeError,
     metrics::Component,
@@ -213,6 +214,7 @@ impl NodeBuilder {
     /// [`NodeError::InUse`] if another process holds the archive's directory, and
     /// [`NodeError::Archive`] if the archive cannot be opened.
     pub fn add_archive(&mut self, settings: &NodeSettings) -> Result<(), NodeError> {
+        check_driver(self, settings)?;
         Role::Archive.check(&*self.environment.disk, &settings.archive.storage.dir)?;
         let before = self.hold("archive.dir", &settings.archive.storage.dir)?;
         self.archive_directory = Some(settings.archive.storage.dir.clone());
@@ -322,6 +324,7 @@ impl NodeBuilder {
         settings: &NodeSettings,
         service: Option<Box<dyn ClusteredService>>,
     ) -> Result<(), NodeError> {
+        check_driver(self, settings)?;
         Role::Cluster.check(&*self.environment.disk, &settings.cluster.context.dir)?;
         let before = self.hold("cluster.dir", &settings.cluster.context.dir)?;
         self.components.push(Component::member(settings));
@@ -376,6 +379,7 @@ impl NodeBuilder {
     /// [`NodeError::InUse`], [`NodeError::Client`], [`NodeError::Backup`], or [`NodeError::Mark`]
     /// if a member uses or has used the directory.
     pub fn add_backup(&mut self, settings: &NodeSettings) -> Result<(), NodeError> {
+        check_driver(self, settings)?;
         Role::Cluster.check(&*self.environment.disk, &settings.cluster.context.dir)?;
         let before = self.hold("cluster.dir", &settings.cluster.context.dir)?;
         self.add_flushes();
@@ -441,6 +445,7 @@ impl NodeBuilder {
         service_id: i32,
         service: Box<dyn ClusteredService>,
     ) -> Result<(), NodeError> {
+        check_driver(self, settings)?;
         let mut context = settings.cluster.service_context();
         if service_id != context.service_id {
             (context.service_id, context.service_name) = (service_id, String::new());

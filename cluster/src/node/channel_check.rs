@@ -7,17 +7,28 @@ use taranis_runtime::{
     config::{ConfigError, Settings},
     io::list_interfaces,
 };
-use taranis_transport::uri::{
-    ChannelUri, HostPort, InterfaceQuery, InterfaceSpec, PublicationDefaults, PublicationParams,
-    SubscriptionDefaults, SubscriptionParams, UriError, Wanted, keys,
+use taranis_transport::{
+    driver::encryption::EncryptionMode,
+    uri::{
+        ChannelUri, HostPort, InterfaceQuery, InterfaceSpec, PublicationDefaults,
+        PublicationParams, SubscriptionDefaults, SubscriptionParams, UriError, Wanted, keys,
+    },
 };
 
-use super::error::NodeError;
+use super::{error::NodeError, settings::NodeSettings};
+
+/// The settings whose channels lose `ats` and `peers` on their way through an archive.
+const STRIPPED: [&str; 3] = [
+    "replication_channel",
+    "leader_archive_control_channel",
+    "catchup_channel",
+];
 
 /// Checks every setting of a section whose key ends in `_channel`. Interfaces are checked only if
 /// `has_driver`, because a driver in another process may be in another network namespace.
 pub(super) fn check<S: Settings>(
     (name, section): (&str, &S),
+    settings: &NodeSettings,
     has_driver: bool,
 ) -> Result<(), NodeError> {
     let keys = S::rows().iter().map(|row| row.key);
@@ -25,7 +36,10 @@ pub(super) fn check<S: Settings>(
         .filter(|key| key.ends_with("_channel"))
         .filter_map(|key| {
             let channel = section.get(key).filter(|channel| !channel.is_empty())?;
-            let fault = check_channel(&channel, has_driver).err()?;
+            let fault = match check_channel(&channel, has_driver) {
+                Ok(()) => fault_of_protection((key, &channel), settings, has_driver)?.to_owned(),
+                Err(fault) => fault.to_string(),
+            };
             let text = format!("{name}.{key}=`{channel}` is invalid: {fault}");
             Some(ConfigError::Contradiction(text))
         });
@@ -34,6 +48,31 @@ pub(super) fn check<S: Settings>(
         Ok(())
     } else {
         Err(NodeError::Settings(faults))
+    }
+}
+
+/// Returns why a channel would be less protected than its `ats` and `peers` demand, if it would.
+fn fault_of_protection(
+    (key, channel): (&str, &str),
+    settings: &NodeSettings,
+    has_driver: bool,
+) -> Option<&'static str> {
+    let uri = ChannelUri::parse(channel).ok().filter(ChannelUri::is_udp)?;
+    let mode = settings.added.encryption.mode;
+    let needs_ats =
+        |uri: &ChannelUri| mode != EncryptionMode::Require && uri.bool(keys::ATS) == Ok(Some(true));
+    let peers = uri.get(keys::PEERS).filter(|_| mode != EncryptionMode::Off);
+    if needs_ats(&uri) && mode == EncryptionMode::Off && has_driver {
+        Some("ats=true needs encryption, but encryption.mode is off")
+    } else if key == "follower_catchup_channel" {
+        let log = ChannelUri::parse(&settings.cluster.context.log_channel).ok()?;
+        let differs = (needs_ats(&uri) && !needs_ats(&log))
+            || (peers.is_some() && peers != log.get(keys::PEERS));
+        differs.then_some("catch-up has the ats and peers of cluster.log_channel; set them there")
+    } else {
+        (STRIPPED.contains(&key) && (needs_ats(&uri) || peers.is_some())).then_some(
+            "ats and peers have no effect here; use encryption.mode=require and encryption.peers",
+        )
     }
 }
 
@@ -104,4 +143,29 @@ fn check_interface(spec: &InterfaceSpec) -> Result<(), UriError> {
         (Wanted::Address { .. }, _) => return Ok(()),
     };
     chosen.map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_channel_is_refused_if_its_encryption_would_not_hold() {
+        use EncryptionMode::{Off, Prefer, Require};
+        for (mode, key, parameter, is_valid) in [
+            (Off, "log_channel", "ats=true", false),
+            (Prefer, "log_channel", "ats=true", true),
+            (Prefer, "replication_channel", "ats=true", false),
+            (Require, "replication_channel", "ats=true", true),
+            (Require, "leader_archive_control_channel", "peers=eu", false),
+            (Prefer, "follower_catchup_channel", "ats=true", false),
+        ] {
+            let (mut settings, channel) =
+                (NodeSettings::default(), format!("aeron:udp?{parameter}"));
+            settings.added.encryption.mode = mode;
+            settings.cluster.set(key, &channel).unwrap();
+            let checked = check(("cluster", &settings.cluster), &settings, true);
+            assert_eq!(checked.is_ok(), is_valid, "{key}={channel}");
+        }
+    }
 }

@@ -1,17 +1,23 @@
 //! The `[encryption]` section of the settings, and what it means for a cluster member.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use taranis_runtime::{
-    config::{ConfigError, Setting as _},
+    config::{ConfigError, Setting as _, apply_env, system_environment},
+    mem::counters::CountersReader,
     settings,
 };
 use taranis_transport::{
+    __private::Announcement,
+    client::{ClientError, Context},
+    cnc::{CNC_FILE, CncProbe, probe_cnc},
     driver::encryption::{Cipher, Encryption, EncryptionMode, EncryptionSettings, Peers},
     uri::{ChannelUri, keys},
 };
 
-use super::{environment::Environment, error::NodeError, settings::NodeSettings};
+use super::{
+    builder::NodeBuilder, environment::Environment, error::NodeError, settings::NodeSettings,
+};
 
 settings! {
     /// The encryption and mutual authentication of the UDP traffic between drivers.
@@ -93,6 +99,7 @@ pub(super) fn load(
 pub(crate) fn of_driver(node: &NodeSettings) -> Result<Option<EncryptionSettings>, NodeError> {
     let section = &node.added.encryption;
     if section.mode == EncryptionMode::Off {
+        warn_of_unused_keys(section);
         return Ok(None);
     }
     let (Some(key), Some(trusted)) = (&section.key, &section.trusted) else {
@@ -114,12 +121,133 @@ pub(crate) fn of_driver(node: &NodeSettings) -> Result<Option<EncryptionSettings
     let mut settings = EncryptionSettings::new(key, trusted);
     (settings.mode, settings.cipher) = (section.mode, section.cipher);
     settings.plain_channels = section.plain_channels;
-    let is_in_cluster =
-        node.cluster.context.members.is_some() || !node.backup.consensus_endpoints.is_empty();
-    settings.peers = if is_in_cluster {
+    settings.peers = default_peers(node);
+    Ok(Some(settings))
+}
+
+/// Returns the drivers that may use a channel without `peers`.
+fn default_peers(node: &NodeSettings) -> Peers {
+    let section = &node.added.encryption;
+    if node.cluster.context.members.is_some() || !node.backup.consensus_endpoints.is_empty() {
         members(section)
     } else {
         section.peers.clone()
+    }
+}
+
+fn warn_of_unused_keys(section: &EncryptionSection) {
+    if section.key.is_some() || section.trusted.is_some() {
+        tracing::warn!(
+            "encryption.key and encryption.trusted have no effect, because encryption.mode is \
+             off; set it to require to encrypt the traffic"
+        );
+    }
+}
+
+/// Checks that the driver that a component is about to use protects its traffic as the settings
+/// demand. It waits for a driver in another process.
+pub(super) fn check_driver(
+    builder: &NodeBuilder,
+    settings: &NodeSettings,
+) -> Result<(), NodeError> {
+    let (section, is_own) = (
+        &settings.added.encryption,
+        builder.driver_directory.is_some(),
+    );
+    if section.mode == EncryptionMode::Off {
+        if !is_own {
+            warn_of_unused_keys(section);
+        }
+        return Ok(());
+    }
+    if !is_own {
+        builder.connect(settings, "encryption-check")?;
+    }
+    let directory = settings.aeron_dir();
+    let announced = announcement(&builder.environment, &directory, is_own)?;
+    compare((section, &default_peers(settings)), announced, &directory)
+}
+
+/// Checks that the running driver in `directory` protects its traffic as the `TARANIS_ENCRYPTION`
+/// variables demand.
+///
+/// # Errors
+/// [`NodeError::Settings`] if it does not, or if a variable is invalid.
+pub fn check_driver_against_variables(directory: &Path) -> Result<(), NodeError> {
+    let mut section = EncryptionSection::default();
+    let faults = apply_env(&mut section, system_environment);
+    if !faults.is_empty() {
+        return Err(NodeError::Settings(faults));
+    }
+    if section.mode == EncryptionMode::Off {
+        warn_of_unused_keys(&section);
+        return Ok(());
+    }
+    let announced = announcement(&Environment::of_system(), directory, false)?;
+    compare((&section, &section.peers), announced, directory)
+}
+
+/// Reads the announcement of the driver in `directory`. A driver makes it after clients can attach,
+/// but before its first duty cycle. Unless `is_complete`, this waits for either.
+fn announcement(
+    environment: &Environment,
+    directory: &Path,
+    is_complete: bool,
+) -> Result<Option<Announcement>, NodeError> {
+    let probe = probe_cnc(&environment.names(), &directory.join(CNC_FILE));
+    let CncProbe::Found(cnc) = probe.map_err(ClientError::from)? else {
+        return Ok(None);
     };
-    Ok(Some(settings))
+    let (values, metadata) = (cnc.counters_values(), cnc.counters_metadata());
+    let Ok(counters) = CountersReader::open(values.clone(), metadata.clone()) else {
+        return Ok(None);
+    };
+    let timeout_ns = Context::new(directory).driver_timeout.as_ns();
+    let deadline_ns = environment.time.now().mono_ns + timeout_ns;
+    environment.time.until(|now| {
+        let has_run = cnc.driver_heartbeat_ms() != cnc.start_epoch_ms();
+        let announced = Announcement::read(&counters);
+        let is_final = announced.is_some() || is_complete || has_run || now.mono_ns >= deadline_ns;
+        Ok(is_final.then_some(announced))
+    })
+}
+
+/// Refuses a driver that does less than the section demands. `prefer` accepts plain traffic anyway,
+/// so it only warns.
+fn compare(
+    (section, peers): (&EncryptionSection, &Peers),
+    announced: Option<Announcement>,
+    directory: &Path,
+) -> Result<(), NodeError> {
+    let (mode, directory) = (section.mode.show(), directory.display());
+    let shortfall = match announced {
+        None => "has encryption.mode=off".to_owned(),
+        Some(Announcement { mode: None, .. }) => {
+            tracing::warn!(
+                "the driver in {directory} has encryption, but is too old to report its settings; \
+                 check that its encryption.mode is {mode}"
+            );
+            return Ok(());
+        }
+        Some(it) if it.mode != Some(section.mode) && it.mode == Some(EncryptionMode::Prefer) => {
+            "has encryption.mode=prefer".to_owned()
+        }
+        Some(it) if it.admits_everybody && !peers.is_everybody() => format!(
+            "admits every trusted driver instead of encryption.peers={}",
+            peers.show()
+        ),
+        Some(it) if it.plain_channels && !section.plain_channels => {
+            "has encryption.plain_channels=true instead of false".to_owned()
+        }
+        Some(_) => return Ok(()),
+    };
+    let text = format!(
+        "encryption.mode is {mode}, but the driver in {directory} {shortfall}; start that driver \
+         with the same encryption settings"
+    );
+    if section.mode == EncryptionMode::Require {
+        return Err(NodeError::Settings(vec![ConfigError::Contradiction(text)]));
+    }
+    tracing::warn!("{text}");
+    Ok(())
 }

@@ -28,7 +28,7 @@ mod channel_check;
 mod cluster_section;
 mod cluster_settings;
 pub(crate) mod directories;
-mod encryption;
+pub(crate) mod encryption;
 pub(crate) mod environment;
 mod error;
 mod event_log;

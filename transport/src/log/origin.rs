@@ -17,11 +17,21 @@ pub struct Origin {
     name: String,
     /// The channel's `peers`, or nothing if it admits all trusted drivers.
     peers: String,
+    /// Whether the channel requires encryption, although the driver only prefers it.
+    has_ats: bool,
 }
 
 impl Origin {
     pub(crate) fn new(name: String, peers: String) -> Self {
-        Self { name, peers }
+        Self {
+            name,
+            peers,
+            has_ats: false,
+        }
+    }
+
+    pub(crate) fn with_ats(self, has_ats: bool) -> Self {
+        Self { has_ats, ..self }
     }
 
     /// Writes the origin into a log that has not been announced yet. A list of peers that does not
@@ -29,7 +39,8 @@ impl Origin {
     pub(crate) fn write(&self, log: &Region) {
         let fits = self.name.len() + 1 + self.peers.len() <= TEXT_MAX;
         let text = format!("{} {}", self.name, if fits { &self.peers } else { "" });
-        let field = [&(text.len() as u32).to_le_bytes(), text.as_bytes()].concat();
+        let length = (text.len() as u32).to_le_bytes();
+        let field = [&length[..], text.as_bytes(), &[self.has_ats.into()]].concat();
         let written = log.write(log.len() - METADATA_LENGTH + ORIGIN, &field);
         written.expect("the field lies inside the metadata");
     }
@@ -39,12 +50,13 @@ impl Origin {
         let read = || {
             let (at, mut length) = (log.len() - METADATA_LENGTH + ORIGIN, [0; 4]);
             log.read(at, &mut length).ok()?;
-            let mut text = vec![0; (u32::from_le_bytes(length) as usize).min(TEXT_MAX)];
+            let mut text = vec![0; (u32::from_le_bytes(length) as usize).min(TEXT_MAX) + 1];
             log.read(at + length.len(), &mut text).ok()?;
+            let has_ats = text.pop() == Some(1);
             let (name, peers) = str::from_utf8(&text).ok()?.split_once(' ')?;
             let is_allowed = |it: char| it.is_ascii_alphanumeric() || "._-,".contains(it);
             let is_valid = name.chars().chain(peers.chars()).all(is_allowed);
-            is_valid.then(|| Self::new(name.to_owned(), peers.to_owned()))
+            is_valid.then(|| Self::new(name.to_owned(), peers.to_owned()).with_ats(has_ats))
         };
         read().unwrap_or_default()
     }
@@ -55,6 +67,7 @@ impl Origin {
 
     /// Sets the `peers` of a channel for answers to the sender's name. If that is unknown, or if
     /// the channel's socket may serve other clients too, it gets the peers of the image's channel.
+    /// A channel with a socket of its own also inherits `ats=true`.
     pub fn pin(&self, channel: String) -> String {
         let pinned = || {
             let mut uri = ChannelUri::parse(&channel).ok()?;
@@ -68,6 +81,9 @@ impl Origin {
                 return None;
             }
             uri.put(keys::PEERS, peers).ok()?;
+            if self.has_ats && !is_shared {
+                uri.put(keys::ATS, "true").ok()?;
+            }
             Some(uri.to_string())
         };
         pinned().unwrap_or(channel)

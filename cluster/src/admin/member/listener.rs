@@ -114,6 +114,9 @@ fn channel(ingress_channel: &str, own_endpoint: &str) -> Option<String> {
         if let Some(peers) = ingress.get(keys::PEERS) {
             channel.put(keys::PEERS, peers).ok()?;
         }
+        if ingress.bool(keys::ATS) == Ok(Some(true)) {
+            channel.put(keys::ATS, "true").ok()?;
+        }
     }
     if !channel.contains(keys::ENDPOINT) {
         channel.put(keys::ENDPOINT, own_endpoint).ok()?;
@@ -133,8 +136,8 @@ mod tests {
             ("aeron:udp?endpoint=0.0.0.0:2", "endpoint=0.0.0.0:2"),
             ("aeron:udp?endpoint=224.0.1.1:2|ttl=1", "endpoint=own:1"),
             (
-                "aeron:udp?endpoint=224.0.1.1:2|peers=eu",
-                "peers=eu|endpoint=own:1",
+                "aeron:udp?endpoint=224.0.1.1:2|peers=eu|ats=true",
+                "peers=eu|ats=true|endpoint=own:1",
             ),
             ("aeron:ipc", "endpoint=own:1"),
         ] {

@@ -4,6 +4,7 @@ use std::{error::Error, path::PathBuf, process::ExitCode};
 
 use clap::{Args, Subcommand};
 use taranis_cluster::{
+    __private::check_driver_against_variables,
     client::{AeronCluster, ClusterContext, ClusterError, Connect, Endpoints},
     command_line::number,
     node::NodeError,
@@ -94,8 +95,10 @@ impl Bid {
     }
 
     fn send(&self, (client, cluster): (Context, ClusterContext)) -> Result<(), Box<dyn Error>> {
-        let cluster =
-            AeronCluster::with_client(Client::launch(client, Handlers::default())?, cluster)?;
+        let directory = client.aeron_dir.clone();
+        let client = Client::launch(client, Handlers::default())?;
+        check_driver_against_variables(&directory)?;
+        let cluster = AeronCluster::with_client(client, cluster)?;
         let tell = |line: &str| crate::CLI.print_info(line);
         bidder::run(cluster, self.customer, self.price, self.bids, tell)
     }

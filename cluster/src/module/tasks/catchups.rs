@@ -117,11 +117,10 @@ impl Catchups {
             return Ok(());
         };
         self.replays.retain(|catchup| catchup.member != member);
-        let template = &node.context.follower_catchup_channel;
         let session_id = node.log.session_id;
         self.replays.push(Catchup {
             member,
-            channel: channels::catchup_replay(template, endpoint, session_id, member)?,
+            channel: channels::catchup_replay(&node.context, endpoint, session_id, member)?,
             position,
             order: Order::new(Kind::Replay),
             backoff: BACKOFF,

@@ -10,7 +10,9 @@ use super::{
 };
 use crate::{
     counters::{COUNTER_TYPES, type_id},
-    driver::encryption::{Counters, LinkCounts, Report},
+    driver::encryption::{
+        Counters, EncryptionSettings, LinkCounts, Report, announcement::Announcement,
+    },
 };
 
 /// The maximum number of reports taken per duty cycle.
@@ -36,10 +38,13 @@ impl EncryptionReports {
     /// Allocates the driver's counters of encryption. Returns them and the queue for the agents.
     pub(super) fn new(
         context: &mut Context,
+        settings: &EncryptionSettings,
     ) -> Result<(Self, (Counters, Sender<Report>)), Refusal> {
+        let key = Announcement::key(settings);
+        let sockets = allocate(context, (type_id::ENCRYPTED_SOCKETS, 0), &key, "")?;
         let mut add = |kind| allocate(context, (kind, 0), &[], "").map(|counter| counter.word);
         let counters = Counters {
-            sockets: add(type_id::ENCRYPTED_SOCKETS)?,
+            sockets: sockets.word,
             plain_dropped: add(type_id::PLAIN_DATAGRAMS_DROPPED)?,
             bytes_sealed: add(type_id::BYTES_ENCRYPTED)?,
             bytes_opened: add(type_id::BYTES_DECRYPTED)?,

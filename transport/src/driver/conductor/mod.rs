@@ -173,7 +173,7 @@ impl DriverConductor {
         encryption: Encryption,
     ) -> Result<(KeyWorker, [Box<Links>; 2]), Refusal> {
         let context = &mut self.context;
-        let (reports, for_agents) = EncryptionReports::new(context)?;
+        let (reports, for_agents) = EncryptionReports::new(context, encryption.settings())?;
         self.encryption = Some(reports);
         context.policy = Policy::new(encryption.settings().clone());
         let silence_ns = context.settings.image_liveness_timeout.0;

@@ -85,10 +85,7 @@ impl Policy {
 
     /// Returns the protection of name gossip.
     pub(super) fn of_gossip(&self) -> Option<Protection> {
-        self.0.as_ref().map(|settings| Protection {
-            is_required: settings.mode == EncryptionMode::Require,
-            peers: settings.peers.clone(),
-        })
+        self.0.as_ref().map(Protection::default_of)
     }
 
     /// Checks that a channel agrees with the endpoint that it would share. One that names the

@@ -71,6 +71,7 @@ impl Links {
     pub(crate) const SCRATCH_BYTES: usize = 1 << 16;
 
     pub(super) fn new(
+        defaults: Protection,
         handshakes: Handshakes,
         reporter: Reporter,
         pool: Pool,
@@ -79,7 +80,7 @@ impl Links {
     ) -> Self {
         Self {
             shared: Shared {
-                sockets: Sockets::default(),
+                sockets: Sockets::new(defaults),
                 table: Table::default(),
                 reporter,
                 linked: Vec::new(),
@@ -192,9 +193,11 @@ impl Links {
     }
 
     pub(super) fn origin(&self, socket: Socket, peer: Option<Peer>) -> Option<Origin> {
-        let peers = self.shared.sockets.get(socket)?.protection.peers.show();
+        let sockets = &self.shared.sockets;
+        let protection = &sockets.get(socket)?.protection;
         let name = peer.and_then(|peer| self.handshakes.trust().name(peer.id));
-        Some(Origin::new(name.unwrap_or_default().to_owned(), peers))
+        let origin = Origin::new(name.unwrap_or_default().to_owned(), protection.peers.show());
+        Some(origin.with_ats(protection.is_required && !sockets.defaults().is_required))
     }
 
     pub(super) fn count_wrong_peer(&self) {

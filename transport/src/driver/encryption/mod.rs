@@ -16,6 +16,7 @@
 //! [`MediaDriver::with_encryption`](super::MediaDriver::with_encryption). In the source, read
 //! `wire` first, and then `link` and `links`.
 
+pub(crate) mod announcement;
 mod audit;
 mod binding;
 #[cfg(all(any(test, fuzzing), feature = "encryption"))]

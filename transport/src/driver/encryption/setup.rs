@@ -21,6 +21,7 @@ use super::{
     pool::Pool,
     reports::{Counters, Report, Reporter},
     settings::{EncryptionMode, EncryptionSettings},
+    sockets::Protection,
     wire::Side,
     worker::KeyWorker,
 };
@@ -111,6 +112,7 @@ impl Encryption {
         let links = [Side::Sender, Side::Receiver, Side::Resolver].map(|side| {
             let (suite, queues) = (self.suite.clone(), worker.connect());
             Box::new(Links::new(
+                Protection::default_of(&self.settings),
                 Handshakes::new(side, suite, trust.clone(), queues, fork(&mut self.rng)),
                 Reporter::new(counters.clone(), reports.clone()),
                 Pool::new(side == Side::Sender),

@@ -8,7 +8,7 @@ use taranis_runtime::io::{NetOut, Socket, SocketToken};
 use super::{
     MS, Route,
     group_keys::GroupKeys,
-    settings::Peers,
+    settings::{EncryptionMode, EncryptionSettings, Peers},
     table::Established,
     wire::{self, Index, Kind, OVERHEAD},
 };
@@ -23,6 +23,16 @@ pub(crate) struct Protection {
     /// Whether plain frames are neither sent nor accepted.
     pub(crate) is_required: bool,
     pub(crate) peers: Peers,
+}
+
+impl Protection {
+    /// Returns the protection of a channel that has neither `ats` nor `peers`.
+    pub(crate) fn default_of(settings: &EncryptionSettings) -> Self {
+        Self {
+            is_required: settings.mode == EncryptionMode::Require,
+            peers: settings.peers.clone(),
+        }
+    }
 }
 
 /// The addresses of a socket.
@@ -67,14 +77,27 @@ pub(super) struct SealedSocket {
 }
 
 /// The sealed sockets of an agent. Its other sockets are plain.
-#[derive(Default)]
 pub(super) struct Sockets {
+    /// The protection of a channel that has neither `ats` nor `peers`.
+    defaults: Protection,
     all: BTreeMap<Socket, SealedSocket>,
     /// The secrets of the multicast send sockets.
     group_keys: BTreeMap<Socket, Box<GroupKeys>>,
 }
 
 impl Sockets {
+    pub(super) fn new(defaults: Protection) -> Self {
+        Self {
+            defaults,
+            all: BTreeMap::new(),
+            group_keys: BTreeMap::new(),
+        }
+    }
+
+    pub(super) fn defaults(&self) -> &Protection {
+        &self.defaults
+    }
+
     pub(super) fn insert(
         &mut self,
         socket: Socket,

@@ -3,7 +3,10 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use taranis_cluster::node::{NodeBuilder, NodeError, NodeSettings, Running};
+use taranis_cluster::{
+    __private::check_driver_against_variables,
+    node::{NodeBuilder, NodeError, NodeSettings, Running},
+};
 use taranis_runtime::{
     clock::Now,
     config::system_environment,
@@ -84,8 +87,13 @@ impl Connection {
         } else if !has_driver(&context)? {
             driver = start_driver(&mut context.aeron_dir, is_shared)?;
         }
+        let directory = context.aeron_dir.clone();
+        let client = Client::launch(context, Handlers::default())?;
+        if driver.is_none() {
+            check_driver_against_variables(&directory)?;
+        }
         Ok(Self {
-            client: Client::launch(context, Handlers::default())?,
+            client,
             driver,
             signals: signals.signals(),
             idle: IdleStrategy::BACKOFF,

@@ -35,7 +35,7 @@ pub(super) fn check(bytes: &[u8]) {
     check_origin(bytes);
 }
 
-/// Checks that whatever stands in a log's metadata adds nothing but `peers` to a channel.
+/// Checks that whatever stands in a log's metadata adds only `peers` and `ats=true` to a channel.
 fn check_origin(bytes: &[u8]) {
     const CHANNEL: &str = "aeron:udp?endpoint=a:1";
     let log = Region::heap(METADATA_LENGTH);
@@ -46,6 +46,7 @@ fn check_origin(bytes: &[u8]) {
     assert!(origin.may_act_for(&pinned));
     let mut channel = ChannelUri::parse(&pinned).expect("a pinned channel is valid");
     channel.remove(keys::PEERS);
+    assert!(channel.remove(keys::ATS).is_none_or(|it| it == "true"));
     assert_eq!(channel.to_string(), CHANNEL);
 }
 

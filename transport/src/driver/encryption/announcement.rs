@@ -1,0 +1,46 @@
+//! What a driver tells other processes about its encryption settings. It stands in the key of the
+//! counter `Encrypted sockets` (spec 03 §11.8).
+
+use taranis_runtime::mem::counters::CountersReader;
+
+use super::settings::{EncryptionMode, EncryptionSettings};
+use crate::counters::type_id;
+
+/// The encryption settings of a running driver.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Announcement {
+    /// The driver's mode, or `None` if the driver has encryption but is too old to announce how.
+    pub mode: Option<EncryptionMode>,
+    /// Whether a channel without `peers` admits every trusted driver.
+    pub admits_everybody: bool,
+    /// Whether a channel may turn encryption off.
+    pub plain_channels: bool,
+}
+
+impl Announcement {
+    /// Returns the counter's key for a driver with these settings.
+    pub(crate) fn key(settings: &EncryptionSettings) -> [u8; 3] {
+        [
+            1 + u8::from(settings.mode == EncryptionMode::Require),
+            settings.peers.is_everybody().into(),
+            settings.plain_channels.into(),
+        ]
+    }
+
+    /// Reads a driver's announcement. Returns `None` if the driver has no encryption.
+    pub fn read(counters: &CountersReader) -> Option<Self> {
+        let mut all = counters.iter();
+        let counter = all.find(|it| it.type_id() == type_id::ENCRYPTED_SOCKETS)?;
+        let [mode, admits_everybody, plain_channels, ..] = counter.key();
+        Some(Self {
+            mode: match mode {
+                1 => Some(EncryptionMode::Prefer),
+                2 => Some(EncryptionMode::Require),
+                _ => None,
+            },
+            admits_everybody: admits_everybody != 0,
+            plain_channels: plain_channels != 0,
+        })
+    }
+}
