@@ -36,5 +36,7 @@ pub mod uri;
 /// Items for the other Taranis crates. They may change in any release.
 #[doc(hidden)]
 pub mod __private {
-    pub use crate::driver::encryption::announcement::Announcement;
+    pub use crate::{
+        driver::encryption::announcement::Announcement, uri::protection::response_channel,
+    };
 }

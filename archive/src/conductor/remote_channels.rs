@@ -1,10 +1,14 @@
 //! Keeps a remote client from choosing the encryption of the channels that the archive opens for
-//! it.
+//! it, and from choosing more of its response channel than its own end.
 //!
 //! Response channels and recorded channels lose `ats` and `peers` when they are stripped (07 §3).
 //! The channels of replays and replications are used whole, so they lose them here.
 
-use taranis_transport::uri::without_protection;
+use taranis_transport::{
+    __private::response_channel,
+    client::ImageInfo,
+    uri::{ChannelUri, UriError, keys, without_protection},
+};
 
 use crate::codecs::ControlRequest;
 
@@ -21,6 +25,35 @@ pub(super) fn with_own_protection(
         *channel = text;
     }
     handle(&copy);
+}
+
+/// Returns what the archive takes from the response channel of a connect request on `image`.
+pub(super) fn allowed_response(
+    named: ChannelUri,
+    image: &ImageInfo,
+) -> Result<ChannelUri, UriError> {
+    if image.source_identity() == "aeron:ipc" {
+        return Ok(named);
+    }
+    let mut channel = response_channel(&named)?;
+    // In this mode, the driver sends only to the sender of the request image.
+    if named.has_control_mode_response() {
+        channel.put(keys::CONTROL_MODE, "response")?;
+        if let Some(control) = named.get(keys::CONTROL) {
+            channel.put(keys::CONTROL, control)?;
+        }
+    }
+    Ok(channel)
+}
+
+/// Restricts a response channel to the driver that has sent `image`. A channel with a control
+/// address stays as it is, because replays share its socket.
+pub(super) fn pinned(channel: &ChannelUri, image: &ImageInfo) -> String {
+    if channel.contains(keys::CONTROL) {
+        channel.to_string()
+    } else {
+        image.origin().pin(channel.to_string())
+    }
 }
 
 fn channels<'r, 'a>(request: &'r mut ControlRequest<'a>) -> Vec<&'r mut &'a str> {
@@ -45,8 +78,6 @@ fn channels<'r, 'a>(request: &'r mut ControlRequest<'a>) -> Vec<&'r mut &'a str>
 
 #[cfg(test)]
 mod tests {
-    use taranis_transport::uri::ChannelUri;
-
     use super::*;
     use crate::{codecs::control::ReplicateRequest, control::channel};
 

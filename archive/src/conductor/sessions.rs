@@ -16,7 +16,11 @@ use taranis_transport::{
 };
 
 use super::{
-    counters::session_counter, owner::objection, refusal::Refusal, setup::ArchiveSettings,
+    counters::session_counter,
+    owner::objection,
+    refusal::Refusal,
+    remote_channels::{allowed_response, pinned},
+    setup::ArchiveSettings,
     store::CatalogStore,
 };
 use crate::{
@@ -111,11 +115,12 @@ impl Sessions {
             settings.control_term_buffer_sparse,
         );
         let uri = ChannelUri::parse(request.response_channel)
+            .and_then(|uri| allowed_response(uri, image))
             .and_then(|uri| channel::answering(uri, image.correlation_id()))
             .and_then(|uri| channel::response(&uri, term_length, mtu, is_sparse))
             .map_err(|error| error.to_string())?;
         let publication =
-            PendingPublication::ask(aeron, uri.to_string(), request.response_stream_id)
+            PendingPublication::ask(aeron, pinned(&uri, image), request.response_stream_id)
                 .map_err(|error| error.to_string())?;
         let connecting = Connecting {
             id,

@@ -1,11 +1,15 @@
 //! Tests of how control sessions start, which requests they accept and when they end (06 §5.3,
 //! §5.4, with the changes up to Aeron 1.54).
 
-use taranis_archive::codecs::control::CloseSessionRequest;
+use taranis_archive::{
+    codecs::control::{AuthConnectRequest, CloseSessionRequest},
+    conductor::ArchiveSettings,
+};
 use taranis_runtime::{
     sbe::Message as _,
     sim::{Delay, Settings},
 };
+use taranis_transport::counters::type_id;
 
 use crate::world::{CONTROL, CONTROL_STREAM, MS, World};
 
@@ -67,4 +71,37 @@ fn session_ids_are_not_consecutive_and_repeat_with_a_simulations_seed() {
     assert!(first.abs_diff(second) > 1 << 32, "{first}, {second}");
     assert_eq!(ids(1), [first, second]);
     assert_ne!(ids(2), [first, second]);
+}
+
+#[test]
+fn a_remote_client_gets_no_responses_over_ipc_or_from_a_socket_of_its_choice() {
+    const REMOTE: &str = "aeron:udp?endpoint=10.0.0.1:8010";
+    let listen = |it: &mut ArchiveSettings| it.control_channel = REMOTE.to_owned();
+    let mut world = World::with_archive(Settings::seeded(1), |_| {}, listen);
+    let pending = (world.aeron).async_add_exclusive_publication(REMOTE, CONTROL_STREAM);
+    let mut requests = world.wait(pending.unwrap());
+    for response_channel in [
+        "aeron:ipc?alias=ann",
+        "aeron:udp?endpoint=10.0.0.1:9|alias=ann|control=10.0.0.1:7|tags=5",
+    ] {
+        let request = AuthConnectRequest {
+            correlation_id: 1,
+            response_stream_id: 77,
+            version: 1 << 16,
+            response_channel,
+            encoded_credentials: &[],
+            client_info: "",
+        };
+        world.until("it is sent", |_| requests.offer(&request.to_vec()).ok());
+        world.run_for(100 * MS);
+    }
+    let counters = world.aeron.counters().iter();
+    let limits = counters.filter(|it| it.type_id() == type_id::PUBLISHER_LIMIT);
+    let labels = limits.map(|it| it.label());
+    let labels: Vec<_> = labels.filter(|it| it.contains("alias=ann")).collect();
+    let expected = "aeron:udp?endpoint=10.0.0.1:9|alias=ann|term-length";
+    assert!(
+        labels.len() == 1 && labels[0].contains(expected),
+        "{labels:#?}"
+    );
 }

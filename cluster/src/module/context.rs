@@ -64,8 +64,8 @@ settings! {
         /// The maximum number of ingress fragments read in one duty cycle.
         pub ingress_fragment_limit: usize = "2000", env "AERON_CLUSTER_INGRESS_FRAGMENT_LIMIT",
             allowed "at least 1" if |limit: &usize| *limit >= 1;
-        /// A channel whose parameters are applied to the response channels of clients. If empty,
-        /// those channels are used unchanged.
+        /// A channel whose parameters are applied to the response channels of clients. A client
+        /// cannot choose `control`, `tags` or the encryption itself.
         pub egress_channel: String = "", env "AERON_CLUSTER_EGRESS_CHANNEL", allowed "a channel, or nothing";
         /// The channel on which the leader replicates the log.
         pub log_channel: String = "aeron:udp?term-length=64m", env "AERON_CLUSTER_LOG_CHANNEL",

@@ -219,6 +219,7 @@ impl RosterKeeper {
             needs
                 .sessions
                 .set_ingress_endpoints(members.ingress_endpoints());
+            needs.sessions.protect_streams_of(&members);
             node.members = members;
         }
         node.roster = Some(roster);

@@ -31,7 +31,7 @@ mod grammar;
 mod interface;
 pub mod keys;
 mod params;
-mod protection;
+pub(crate) mod protection;
 mod publication;
 pub mod quantity;
 mod rules;

@@ -1,8 +1,8 @@
-//! The removal of the parameters that decide about a channel's encryption.
+//! What remains of a channel that a remote client has named, before a server uses it.
 
 use std::borrow::Cow;
 
-use super::{grammar::ChannelUri, keys};
+use super::{address::HostPort, error::UriError, grammar::ChannelUri, keys};
 
 /// Returns a channel that a remote client has named, without `ats` and `peers`. The client could
 /// otherwise turn a server's encryption off. A channel that does not parse is returned as it is.
@@ -16,9 +16,66 @@ pub fn without_protection(channel: &str) -> Cow<'_, str> {
     }
 }
 
+/// Builds the channel for responses from the one that a client has named. It has only the
+/// parameters that describe the client's own stream. Others could make the server bind a port,
+/// write to one of its own sockets, or turn its encryption off.
+///
+/// # Errors
+/// [`UriError::InvalidChannel`] unless `named` is a UDP channel.
+pub fn response_channel(named: &ChannelUri) -> Result<ChannelUri, UriError> {
+    if !named.is_udp() || named.is_spy() {
+        return Err(UriError::InvalidChannel {
+            rule: "the response channel of a request that arrives over UDP must be aeron:udp",
+            uri: named.to_string(),
+        });
+    }
+    let endpoint = named.get(keys::ENDPOINT);
+    let address = endpoint.and_then(|it| HostPort::parse(keys::ENDPOINT, it).ok()?.literal());
+    let mut channel = ChannelUri::new(named.media());
+    for (key, value) in named.params() {
+        let is_allowed = match key {
+            keys::ENDPOINT
+            | keys::ALIAS
+            | keys::TERM_LENGTH
+            | keys::MTU
+            | keys::TTL
+            | keys::FC
+            | keys::SO_SNDBUF
+            | keys::SO_RCVBUF
+            | keys::CHANNEL_SND_TS_OFFSET => true,
+            keys::INTERFACE => address.is_some_and(|it| it.ip().is_multicast()),
+            // A tag would name a publication of the server.
+            keys::SESSION_ID => value.parse::<i32>().is_ok(),
+            keys::SPARSE => value == "true",
+            _ => false,
+        };
+        if is_allowed {
+            channel.put(key, value)?;
+        }
+    }
+    Ok(channel)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_response_channel_keeps_only_what_describes_the_stream_of_its_client() {
+        let built = |named: &str| {
+            let built = response_channel(&ChannelUri::parse(named).unwrap());
+            built.ok().map(|it| it.to_string())
+        };
+        let unicast = "aeron:udp?endpoint=a:1|mtu=8k|alias=ann";
+        let more =
+            "control=b:2|control-mode=manual|tags=1|interface=b:3|session-id=tag:4|ats=false";
+        assert_eq!(built(&format!("{unicast}|{more}")).unwrap(), unicast);
+        let multicast = "aeron:udp?endpoint=224.0.1.1:1|interface=10.0.0.0/8|ttl=2|session-id=-5";
+        assert_eq!(built(multicast).unwrap(), multicast);
+        for refused in ["aeron:ipc", "aeron-spy:aeron:udp?endpoint=a:1"] {
+            assert_eq!(built(refused), None);
+        }
+    }
 
     #[test]
     fn both_keys_go_even_if_they_are_repeated_and_nothing_else_changes() {

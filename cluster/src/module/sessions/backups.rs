@@ -103,7 +103,10 @@ impl NodeRequests {
         messenger: &mut Messenger,
         time: Time,
     ) {
-        let response = match messenger.settings().refine(&question.response_channel) {
+        let response = match messenger
+            .settings()
+            .refine(&question.response_channel, false)
+        {
             Ok(channel) => Response {
                 channel: channel.into(),
                 stream_id: question.response_stream_id,

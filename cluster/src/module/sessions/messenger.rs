@@ -1,16 +1,21 @@
 //! What every part of the session table needs to send an event to a client or to report an error.
 
-use taranis_transport::client::Aeron;
+use taranis_transport::{
+    client::{Aeron, ImageInfo},
+    uri::UriError,
+};
 
 use super::{
     egress::{Egress, Progress, Response},
     fault::SessionFault,
     log_publisher::NotAppended,
+    member_streams::MemberStreams,
+    queries,
     settings::SessionSettings,
 };
 use crate::{
     client::PROTOCOL_VERSION,
-    codecs::{EventCode, egress::SessionEvent},
+    codecs::{EventCode, egress::SessionEvent, ingress::SessionConnectRequest},
 };
 
 /// The maximum number of errors queued for reporting. Further errors are dropped.
@@ -20,6 +25,7 @@ const FAULTS_MAX: usize = 64;
 #[derive(Debug)]
 pub(super) struct Messenger {
     settings: SessionSettings,
+    pub(super) member_streams: MemberStreams,
     aeron: Aeron,
     leadership_term_id: i64,
     /// The id of the leader, or `None` until an election has completed.
@@ -28,9 +34,10 @@ pub(super) struct Messenger {
 }
 
 impl Messenger {
-    pub(super) const fn new(settings: SessionSettings, aeron: Aeron) -> Self {
+    pub(super) fn new(settings: SessionSettings, aeron: Aeron) -> Self {
         Self {
             settings,
+            member_streams: MemberStreams::default(),
             aeron,
             leadership_term_id: -1,
             leader_member_id: None,
@@ -44,6 +51,19 @@ impl Messenger {
 
     pub(super) fn set_ingress_endpoints(&mut self, endpoints: String) {
         self.settings.ingress_endpoints = endpoints;
+    }
+
+    /// Returns the channel for the responses to a connect request that has arrived on `image`.
+    pub(super) fn response_channel(
+        &self,
+        request: &SessionConnectRequest<'_>,
+        image: &ImageInfo,
+    ) -> Result<String, UriError> {
+        let is_local = image.source_identity() == "aeron:ipc";
+        let refined = self.settings.refine(request.response_channel, is_local)?;
+        (self.member_streams).check(&refined, request.response_stream_id)?;
+        let channel = queries::keep_alias(request.response_channel, refined)?;
+        Ok(image.origin().pin(channel))
     }
 
     pub(super) const fn aeron(&self) -> &Aeron {

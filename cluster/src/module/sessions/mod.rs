@@ -22,6 +22,7 @@
 //! | `queries` | The queries that have arrived, and their refusal |
 //! | `callers/` | The clients that use exactly-once requests |
 //! | `transfer` | The messages to clients during a leadership transfer |
+//! | `member_streams` | The streams that a response channel must not name |
 //! | `messenger` | What all parts need to send an event or to report an error |
 
 mod admin;
@@ -37,6 +38,7 @@ mod ids;
 mod image_index;
 mod ingress;
 mod log_publisher;
+mod member_streams;
 mod messenger;
 mod node_request;
 mod open;

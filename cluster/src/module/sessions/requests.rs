@@ -253,10 +253,8 @@ impl Sessions {
         image: &ImageInfo,
         (is_leader, time): (bool, Time),
     ) {
-        let refined = self.messenger.settings().refine(request.response_channel);
-        let channel = match refined.and_then(|it| queries::keep_alias(request.response_channel, it))
-        {
-            Ok(channel) => image.origin().pin(channel).into_boxed_str(),
+        let channel = match self.messenger.response_channel(request, image) {
+            Ok(channel) => channel.into_boxed_str(),
             Err(error) => return self.messenger.report(SessionFault::ResponseChannel(error)),
         };
         if is_leader && self.is_repetition(request.correlation_id, image.correlation_id()) {

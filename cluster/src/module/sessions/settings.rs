@@ -1,8 +1,9 @@
 //! The consensus module's settings that apply to client sessions.
 
-use taranis_transport::uri::{ChannelUri, UriError, without_protection};
-
-const IPC: &str = "aeron:ipc";
+use taranis_transport::{
+    __private::response_channel,
+    uri::{ChannelUri, UriError},
+};
 
 /// A member's session settings, named as in the consensus module's settings (08 §8.1).
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,23 +46,24 @@ impl Default for SessionSettings {
 
 impl SessionSettings {
     /// Returns the response channel to use, after applying `egress_channel` to the one that a
-    /// client sent (08 §3.3). The client has no say in its encryption.
-    pub(super) fn refine(&self, received: &str) -> Result<String, UriError> {
-        let received = &*without_protection(received);
-        if self.egress_channel.is_empty() {
+    /// client sent (08 §3.3). Only a client whose request has arrived over IPC `is_local`, and may
+    /// name an IPC channel.
+    pub(super) fn refine(&self, received: &str, is_local: bool) -> Result<String, UriError> {
+        let (named, has_template) = (
+            ChannelUri::parse(received)?,
+            !self.egress_channel.is_empty(),
+        );
+        if named.is_ipc() && is_local && (self.ingress_ipc_allowed || !has_template) {
             return Ok(received.to_owned());
         }
-        if received.starts_with(IPC) {
-            let allowed = self.ingress_ipc_allowed;
-            let channel = if allowed {
-                received
-            } else {
-                &self.egress_channel
-            };
-            return Ok(channel.to_owned());
+        if named.is_ipc() && has_template {
+            return Ok(self.egress_channel.clone());
+        }
+        let mut channel = response_channel(&named)?;
+        if !has_template {
+            return Ok(channel.to_string());
         }
         let template = ChannelUri::parse(&self.egress_channel)?;
-        let mut channel = ChannelUri::parse(received)?;
         for (key, value) in template.params() {
             channel.put(key, value)?;
         }
@@ -79,15 +81,23 @@ mod tests {
     fn the_template_goes_over_a_response_channel_and_replaces_forbidden_ipc() {
         let mut settings = SessionSettings::default();
         let udp = "aeron:udp?endpoint=host:1|mtu=1408";
-        assert_eq!(settings.refine(udp).unwrap(), udp);
+        assert_eq!(settings.refine(udp, false).unwrap(), udp);
+        assert!(settings.refine("aeron:ipc", false).is_err());
         settings.egress_channel = "aeron:udp?mtu=8k".to_owned();
         assert_eq!(
-            settings.refine(udp).unwrap(),
+            settings.refine(udp, false).unwrap(),
             "aeron:udp?endpoint=host:1|mtu=8k"
         );
-        assert_eq!(settings.refine("aeron:ipc").unwrap(), "aeron:udp?mtu=8k");
+        assert_eq!(
+            settings.refine("aeron:ipc", true).unwrap(),
+            "aeron:udp?mtu=8k"
+        );
         settings.ingress_ipc_allowed = true;
-        assert_eq!(settings.refine("aeron:ipc").unwrap(), "aeron:ipc");
-        assert!(settings.refine("nonsense").is_err());
+        assert_eq!(settings.refine("aeron:ipc", true).unwrap(), "aeron:ipc");
+        assert_eq!(
+            settings.refine("aeron:ipc", false).unwrap(),
+            "aeron:udp?mtu=8k"
+        );
+        assert!(settings.refine("nonsense", false).is_err());
     }
 }

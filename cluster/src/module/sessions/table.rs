@@ -13,6 +13,7 @@ use super::{
     fault::SessionFault,
     ids::SessionIds,
     log_publisher::LogPublisher,
+    member_streams::MemberStreams,
     messenger::Messenger,
     open::OpenSessions,
     pending::ConnectRequests,
@@ -30,6 +31,7 @@ use crate::{
     exactly_once::Change,
     quorum::Committed,
 };
+use crate::{members::Members, module::ModuleContext};
 
 /// The current time, read once per duty cycle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -148,6 +150,21 @@ impl Sessions {
     /// Sets the members' endpoints that later redirects and `NewLeaderEvent`s list.
     pub(in crate::module) fn set_ingress_endpoints(&mut self, endpoints: String) {
         self.messenger.set_ingress_endpoints(endpoints);
+    }
+
+    /// Keeps clients from directing their responses to the members' streams.
+    pub(in crate::module) fn protect_streams(
+        &mut self,
+        context: &ModuleContext,
+        archive_stream_id: i32,
+        members: &Members,
+    ) {
+        self.messenger.member_streams = MemberStreams::new(context, archive_stream_id, members);
+    }
+
+    /// Replaces the members whose streams are protected.
+    pub(in crate::module) fn protect_streams_of(&mut self, members: &Members) {
+        self.messenger.member_streams.set_members(members);
     }
 
     /// Drains the queued errors. The caller must check each with [`SessionFault::ends_leadership`].

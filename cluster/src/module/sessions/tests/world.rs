@@ -60,6 +60,8 @@ impl World {
         let settings = SessionSettings {
             member_id: 1,
             ingress_endpoints: ENDPOINTS.to_owned(),
+            egress_channel: IPC.to_owned(),
+            ingress_ipc_allowed: true,
             max_concurrent_sessions: 2,
             ..SessionSettings::default()
         };
