@@ -137,8 +137,7 @@ pub(crate) fn driver(
         ("receiver", Box::new(driver.receiver)),
     ];
     if let Some(worker) = key_worker {
-        // It shares the role of the other slow cryptography, which every layout places.
-        agents.push(("passwords", Box::new(worker)));
+        agents.push(("keys", Box::new(worker)));
     }
     if let Some(events) = events {
         let writer = EventWriter::open(events, &settings.process)?;

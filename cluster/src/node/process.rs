@@ -46,8 +46,9 @@ pub enum ThreadingMode {
 /// The number of threads that a message passes through in [`ThreadingMode::Dedicated`].
 const DEDICATED_THREADS: usize = 6;
 /// The roles of the agents that may block: the workers for blocking operations in general
-/// (`blocking_ops`), for name lookups (`resolver`) and for fsync (`flushes`).
-const HELPERS: [&str; 3] = ["chores", "resolver", "flushes"];
+/// (`blocking_ops`), for name lookups (`resolver`), for fsync (`flushes`), for password checks
+/// (`passwords`) and for handshakes (`keys`).
+const HELPERS: [&str; 5] = ["chores", "resolver", "flushes", "passwords", "keys"];
 
 impl ThreadingMode {
     /// Returns the name of this mode's thread layout.
@@ -543,6 +544,8 @@ mod tests {
                 thread("archive", 5, backoff),
                 thread("consensus", 6, backoff),
                 thread("service", 7, IdleStrategy::NoOp),
+                thread("passwords", 4, blocking_ops),
+                thread("keys", 4, blocking_ops),
             ]
         );
         assert_eq!(
@@ -556,6 +559,8 @@ mod tests {
                 thread("archive", 5, backoff),
                 thread("consensus", 6, backoff),
                 thread("service", 7, IdleStrategy::NoOp),
+                thread("passwords", 4, blocking_ops),
+                thread("keys", 4, blocking_ops),
             ]
         );
         assert_eq!(
@@ -566,6 +571,8 @@ mod tests {
                 thread("flushes", 4, backoff),
                 thread("node", 5, backoff),
                 thread("name-resolver", 4, blocking_ops),
+                thread("passwords", 4, blocking_ops),
+                thread("keys", 4, blocking_ops),
             ]
         );
         assert_eq!(threads("ONE_CORE"), [thread("node", 1, IdleStrategy::NoOp)]);
@@ -586,8 +593,10 @@ mod tests {
             [
                 "node: sender receiver conductor archive-* consensus* service* *",
                 "aeron-md-nra: chores signals*",
-                "name-resolver: resolver passwords",
+                "name-resolver: resolver",
                 "flushes: flushes marks",
+                "passwords: passwords",
+                "keys: keys",
             ]
         );
         assert_eq!(ThreadingMode::parse("auto"), Some(ThreadingMode::Auto));

@@ -183,13 +183,14 @@ impl Layout {
 
 /// The roles that a layout may list even if the component lacks them. For example, a standalone
 /// driver has no archive.
-const KNOWN_ROLES: [&str; 13] = [
+const KNOWN_ROLES: [&str; 14] = [
     "conductor",
     "sender",
     "receiver",
     "chores",
     "resolver",
     "passwords",
+    "keys",
     "flushes",
     "marks",
     "pulse",

@@ -19,15 +19,10 @@ impl Layout {
     pub fn named(name: &str, idle: IdleStrategy) -> Option<Self> {
         let with_idle = |name: &str, roles: &[&str]| thread(name, roles, idle);
         let blocking_ops = || thread("aeron-md-nra", &["chores", "signals*"], BLOCKING_OPS_IDLE);
-        let resolver = || {
-            thread(
-                "name-resolver",
-                &["resolver", "passwords"],
-                BLOCKING_OPS_IDLE,
-            )
-        };
+        let helper = |name, role| thread(name, &[role], BLOCKING_OPS_IDLE);
+        let resolver = || helper("name-resolver", "resolver");
         let flushes = || thread("flushes", &["flushes", "marks"], IdleStrategy::BACKOFF);
-        let threads = match name.to_ascii_lowercase().replace('_', "-").as_str() {
+        let mut threads = match name.to_ascii_lowercase().replace('_', "-").as_str() {
             "dedicated" => vec![
                 blocking_ops(),
                 resolver(),
@@ -58,9 +53,14 @@ impl Layout {
                 with_idle("node", &["archive-*", "consensus*", "service*", "*"]),
                 resolver(),
             ],
-            "one-core" => vec![with_idle("node", ONE_THREAD)],
+            "one-core" => {
+                let threads = vec![with_idle("node", ONE_THREAD)];
+                return Some(Self { threads });
+            }
             _ => return None,
         };
+        // Neither waits for a lookup, and handshakes do not wait for clients' passwords.
+        threads.extend(["passwords", "keys"].map(|role| helper(role, role)));
         Some(Self { threads })
     }
 }
@@ -73,6 +73,7 @@ const ONE_THREAD: &[&str] = &[
     "chores",
     "resolver",
     "passwords",
+    "keys",
     "flushes",
     "conductor",
     "archive-*",
