@@ -1,6 +1,6 @@
 //! The access control and credentials of the components that a node builder adds.
 
-use std::{mem, path::Path};
+use std::{io::ErrorKind, mem, path::Path};
 
 use taranis_runtime::config::ConfigError;
 use taranis_transport::security::{
@@ -75,7 +75,11 @@ impl Security {
             let fault = format!("{section}.users=`{}` is refused: {fault}", file.display());
             NodeError::Settings(vec![ConfigError::Contradiction(fault)])
         };
-        let read = environment.disk.read(file);
+        let read = match environment.secrets.read(file) {
+            // The file may be a pipe.
+            Err(error) if error.kind() == ErrorKind::InvalidInput => environment.disk.read(file),
+            read => read,
+        };
         let read = read.map_err(|error| refused(format!("{error}; expected a readable file")))?;
         let users = Users::parse(&read).map_err(|error| refused(error.to_string()))?;
         let queue = self.passwords.get_or_insert_with(|| {

@@ -21,10 +21,10 @@ pub trait SecretSource: Send + Sync {
     /// Returns the system's error. There is no weaker source to fall back on.
     fn fill_random(&self, into: &mut [u8]) -> io::Result<()>;
 
-    /// Reads a whole file.
+    /// Reads a whole file that grants access, and that not every user may therefore change.
     ///
     /// # Errors
-    /// Returns the underlying I/O error.
+    /// [`io::ErrorKind::PermissionDenied`] if any user may, or else the underlying I/O error.
     fn read(&self, path: &Path) -> io::Result<Vec<u8>>;
 
     /// Reads a whole file that other users must not have access to.
@@ -98,7 +98,15 @@ fn is_private(mode: u32, owner: u32) -> bool {
 }
 
 fn read_file(path: &Path, is_allowed: fn(u32, u32) -> bool) -> io::Result<Vec<u8>> {
-    // Without this flag, opening a named pipe would wait for a writer.
+    let irregular = || {
+        let text = "it is not a regular file of at most 16 MiB";
+        io::Error::new(io::ErrorKind::InvalidInput, text)
+    };
+    // Opening and closing a named pipe would disturb its writer.
+    if !fs::metadata(path)?.is_file() {
+        return Err(irregular());
+    }
+    // Without this flag, a pipe that has replaced the file meanwhile would block.
     let mut options = OpenOptions::new();
     let file = options
         .read(true)
@@ -106,12 +114,15 @@ fn read_file(path: &Path, is_allowed: fn(u32, u32) -> bool) -> io::Result<Vec<u8
         .open(path)?;
     let metadata = file.metadata()?;
     if !metadata.is_file() || metadata.len() > FILE_BYTES_MAX {
-        let text = "it is not a regular file of at most 16 MiB";
-        return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
+        return Err(irregular());
     }
-    if !is_allowed(metadata.mode(), metadata.uid()) {
-        let mode = metadata.mode() & 0o777;
+    let mode = metadata.mode() & 0o777;
+    if !is_allowed(mode, metadata.uid()) {
         let text = format!("its mode {mode:04o} gives other users access; run chmod 600 on it");
+        return Err(io::Error::new(io::ErrorKind::PermissionDenied, text));
+    }
+    if mode & 0o002 != 0 {
+        let text = format!("its mode {mode:04o} lets any user change it; run chmod o-w on it");
         return Err(io::Error::new(io::ErrorKind::PermissionDenied, text));
     }
     // A buffer that never grows leaves no copies of a key in freed memory.

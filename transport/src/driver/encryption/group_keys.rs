@@ -1,11 +1,9 @@
 //! The secrets of multicast senders, and the frames that hand them to receivers (spec 03 §11.7).
 
-use chacha20::{ChaCha20Rng, rand_core::Rng as _};
-use zeroize::Zeroizing;
-
 use super::{
     SECOND,
     link::{Opener, Sealer, Suite},
+    ratchet::Ratchet,
     wire::{Index, Kind, Secret},
 };
 
@@ -99,11 +97,10 @@ impl GroupKey {
     fn new(
         (owner, generation): (Index, u32),
         suite: &Suite,
-        rng: &mut ChaCha20Rng,
+        rng: &mut Ratchet,
         now_ns: i64,
     ) -> Self {
-        let mut secret = Zeroizing::new([0; 32]);
-        rng.fill_bytes(&mut *secret);
+        let secret = rng.secret();
         let index = owner.of_generation(generation);
         Self {
             generation,
@@ -119,14 +116,14 @@ pub(super) struct GroupKeys {
     /// The part of the index that stays the same for the life of the socket.
     owner: Index,
     suite: Suite,
-    rng: ChaCha20Rng,
+    rng: Ratchet,
     current: GroupKey,
     /// The secret that is being handed out.
     next: Option<GroupKey>,
 }
 
 impl GroupKeys {
-    pub(super) fn new(owner: Index, suite: Suite, mut rng: ChaCha20Rng, now_ns: i64) -> Self {
+    pub(super) fn new(owner: Index, suite: Suite, mut rng: Ratchet, now_ns: i64) -> Self {
         Self {
             owner,
             current: GroupKey::new((owner, 0), &suite, &mut rng, now_ns),

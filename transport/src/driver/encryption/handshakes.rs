@@ -3,10 +3,6 @@
 
 use std::{net::SocketAddr, sync::Arc};
 
-use chacha20::{
-    ChaCha20Rng,
-    rand_core::{Rng as _, SeedableRng as _},
-};
 use taranis_runtime::{
     config::Setting as _,
     cycle::Cycle,
@@ -19,12 +15,13 @@ use super::{
     initiations::{Demand, Due, Initiations},
     keys::encoded,
     link::{Opener, Sealer, Suite},
+    ratchet::Ratchet,
     reports::{Problem, Report, Reporter},
     responses::{Responses, SourceLimits},
     sockets::{Group, Sockets, post, post_empty},
     table::{Established, Table},
     trust::Trust,
-    wire::{GREETING, Hello, Index, KEY, Kind, PROOF, Secret, Side},
+    wire::{GREETING, Hello, Index, KEY, Kind, PROOF, Side},
     worker::{Answer, Session, Step, Task, WorkerQueues},
 };
 
@@ -54,7 +51,7 @@ pub(super) struct Handshakes {
     suite: Suite,
     trust: Arc<Trust>,
     worker: WorkerQueues,
-    rng: ChaCha20Rng,
+    rng: Ratchet,
     initiations: Initiations,
     responses: Responses,
     sources: SourceLimits,
@@ -66,7 +63,7 @@ impl Handshakes {
         suite: Suite,
         trust: Arc<Trust>,
         worker: WorkerQueues,
-        mut rng: ChaCha20Rng,
+        mut rng: Ratchet,
     ) -> Self {
         Self {
             side,
@@ -75,7 +72,7 @@ impl Handshakes {
             worker,
             initiations: Initiations::default(),
             responses: Responses::default(),
-            sources: SourceLimits::new(rng.next_u64()),
+            sources: SourceLimits::new(u64::from_le_bytes(rng.bytes())),
             rng,
         }
     }
@@ -98,10 +95,9 @@ impl Handshakes {
         address: SocketAddr,
         now_ns: i64,
     ) -> (Option<Group>, Option<GroupKeys>) {
-        let [_, tag @ ..] = self.rng.next_u32().to_le_bytes();
-        let (tag, is_sender) = (Index(tag).owner(), self.side == Side::Sender);
+        let (tag, is_sender) = (Index(self.rng.bytes()).owner(), self.side == Side::Sender);
         let keys =
-            is_sender.then(|| GroupKeys::new(tag, self.suite.clone(), fork(&mut self.rng), now_ns));
+            is_sender.then(|| GroupKeys::new(tag, self.suite.clone(), self.rng.fork(), now_ns));
         (
             Some(Group {
                 address,
@@ -114,8 +110,7 @@ impl Handshakes {
 
     fn unused_index(&mut self, table: &Table) -> Index {
         loop {
-            let [_, index @ ..] = self.rng.next_u32().to_le_bytes();
-            let index = Index(index);
+            let index = Index(self.rng.bytes());
             let is_used = self.initiations.contains(index) || self.responses.contains(index);
             if !is_used && !table.contains(index) && index != Index::NONE {
                 return index;
@@ -447,11 +442,4 @@ impl Handshakes {
             cycle.wake.at(due_ns.max(cycle.now.mono_ns));
         }
     }
-}
-
-/// Returns a generator whose output reveals nothing about that of `rng`.
-pub(super) fn fork(rng: &mut ChaCha20Rng) -> ChaCha20Rng {
-    let mut seed = Secret::default();
-    rng.fill_bytes(&mut *seed);
-    ChaCha20Rng::from_seed(*seed)
 }

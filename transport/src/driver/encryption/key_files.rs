@@ -104,6 +104,10 @@ impl KeyFiles {
         }
     }
 
+    pub(super) fn source(&self) -> &dyn SecretSource {
+        &*self.source
+    }
+
     pub(super) fn key(&self) -> &PrivateKey {
         &self.key
     }

@@ -10,7 +10,10 @@ use base64::{
 use taranis_runtime::io::SecretSource;
 use zeroize::Zeroizing;
 
-use super::{primitives::public_key, wire::KEY};
+use super::{
+    primitives::{is_weak, public_key},
+    wire::KEY,
+};
 use crate::security::Secret;
 
 /// The first word of the line in a key file.
@@ -112,6 +115,7 @@ impl PrivateKey {
 
     fn of(entry: Entry) -> Result<Self, KeyError> {
         let public = public_key(&entry.key).ok_or(KeyError::NotBuilt)?;
+        check_strength(&entry.name, &public).map_err(KeyError::Invalid)?;
         Ok(Self { entry, public })
     }
 
@@ -148,6 +152,17 @@ impl fmt::Debug for PrivateKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "PrivateKey({})", self.trust_line())
     }
+}
+
+/// Refuses a public key as which anybody could authenticate.
+pub(super) fn check_strength(name: &str, public: &[u8; KEY]) -> Result<(), String> {
+    if is_weak(public) {
+        return Err(format!(
+            "the key of `{name}` is weak, so that anybody could use it; create one with \
+             `taranis keys new`"
+        ));
+    }
+    Ok(())
 }
 
 pub(super) fn encoded(key: &[u8; KEY]) -> String {

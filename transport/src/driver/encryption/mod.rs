@@ -34,6 +34,7 @@ mod outlet;
 mod pool;
 #[cfg_attr(not(feature = "encryption"), path = "no_primitives.rs")]
 mod primitives;
+mod ratchet;
 mod receiving;
 mod replay;
 mod reports;

@@ -14,6 +14,10 @@ pub(super) fn public_key(_: &[u8; KEY]) -> Option<[u8; KEY]> {
     None
 }
 
+pub(super) fn is_weak(_: &[u8; KEY]) -> bool {
+    false
+}
+
 pub(super) struct Noise(Infallible);
 
 impl Noise {

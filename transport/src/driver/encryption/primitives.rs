@@ -28,6 +28,17 @@ pub(super) fn public_key(private: &[u8; KEY]) -> Option<[u8; KEY]> {
     pair.pubkey().try_into().ok()
 }
 
+/// Returns whether a public key belongs to the private key of all zeros, or is a point of small
+/// order. With such a point, every key agreement yields zeros.
+pub(super) fn is_weak(public: &[u8; KEY]) -> bool {
+    let Some(mut zero) = DefaultResolver.resolve_dh(&DHChoice::Curve25519) else {
+        return false;
+    };
+    zero.set(&[0; KEY]);
+    let mut agreed = [0; KEY];
+    zero.pubkey() == public || zero.dh(public, &mut agreed).is_err() || agreed == [0; KEY]
+}
+
 /// One side of a handshake. A message that fails to authenticate leaves it unchanged.
 pub(super) struct Noise(Box<HandshakeState>);
 

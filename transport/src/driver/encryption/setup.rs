@@ -3,22 +3,21 @@
 
 use std::sync::Arc;
 
-use chacha20::{ChaCha20Rng, rand_core::SeedableRng as _};
 use crossbeam_channel::Sender;
 use taranis_runtime::{
     config::{ConfigError, Nanos},
     io::SecretSource,
 };
-use zeroize::Zeroizing;
 
 use super::{
     SECOND,
     audit::NonceAudit,
-    handshakes::{Handshakes, fork},
+    handshakes::Handshakes,
     key_files::KeyFiles,
     link::Suite,
     links::Links,
     pool::Pool,
+    ratchet::Ratchet,
     reports::{Counters, Report, Reporter},
     settings::{EncryptionMode, EncryptionSettings},
     sockets::Protection,
@@ -33,11 +32,11 @@ pub struct Encryption {
     settings: EncryptionSettings,
     files: KeyFiles,
     suite: Suite,
-    rng: ChaCha20Rng,
+    rng: Ratchet,
 }
 
 impl Encryption {
-    /// Reads the key files, and the entropy from which all of the driver's secrets derive. Returns
+    /// Reads the key files, and the entropy that seeds the driver's random generators. Returns
     /// `None` if the mode is off. This blocks, so call it at start-up, before the driver is
     /// created.
     ///
@@ -51,10 +50,7 @@ impl Encryption {
         if settings.mode == EncryptionMode::Off {
             return Ok(None);
         }
-        let mut seed = Zeroizing::new([0; 32]);
-        source
-            .fill_random(&mut *seed)
-            .map_err(StartError::Entropy)?;
+        let rng = Ratchet::seeded(&*source).map_err(StartError::Entropy)?;
         let files = KeyFiles::load(&settings, source).map_err(|refusals| {
             StartError::Settings(
                 refusals
@@ -67,7 +63,7 @@ impl Encryption {
             suite: Suite::new(settings.cipher),
             settings,
             files,
-            rng: ChaCha20Rng::from_seed(*seed),
+            rng,
         }))
     }
 
@@ -103,17 +99,13 @@ impl Encryption {
     ) -> (KeyWorker, [Box<Links>; 3]) {
         let trust = self.files.trust().clone();
         let refused_files = counters.refused_files.clone();
-        let mut worker = KeyWorker::new(
-            self.files,
-            fork(&mut self.rng),
-            reports.clone(),
-            refused_files,
-        );
+        let mut worker =
+            KeyWorker::new(self.files, self.rng.fork(), reports.clone(), refused_files);
         let links = [Side::Sender, Side::Receiver, Side::Resolver].map(|side| {
             let (suite, queues) = (self.suite.clone(), worker.connect());
             Box::new(Links::new(
                 Protection::default_of(&self.settings),
-                Handshakes::new(side, suite, trust.clone(), queues, fork(&mut self.rng)),
+                Handshakes::new(side, suite, trust.clone(), queues, self.rng.fork()),
                 Reporter::new(counters.clone(), reports.clone()),
                 Pool::new(side == Side::Sender),
                 // The event log has no frames of name gossip.

@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     binding::PeerId,
-    keys::{Entry, KeyError, PRIVATE_MARK, first_word, lines, name_is_group, text_of},
+    keys::{
+        Entry, KeyError, PRIVATE_MARK, check_strength, first_word, lines, name_is_group, text_of,
+    },
     settings::Peers,
     wire::KEY,
 };
@@ -44,8 +46,12 @@ impl Trust {
             ids: self.ids.clone(),
         };
         for (number, line) in lines(&text_of(file).map_err(invalid)?) {
-            next.add(line)
+            next.add(line, self)
                 .map_err(|fault| invalid(&format!("line {number}: {fault}")))?;
+        }
+        // A failed command or an empty secret leaves such a file, which would revoke every key.
+        if next.by_key.is_empty() {
+            return Err(invalid("it lists no key"));
         }
         // Otherwise a driver could gain a group's access by its name.
         let groups: BTreeSet<_> = next.by_key.values().flat_map(|it| &it.groups).collect();
@@ -55,11 +61,15 @@ impl Trust {
         Ok(next)
     }
 
-    fn add(&mut self, line: &str) -> Result<(), String> {
+    fn add(&mut self, line: &str, previous: &Self) -> Result<(), String> {
         if first_word(line).0 == PRIVATE_MARK {
             return Err("it holds a private key".to_owned());
         }
         let Entry { name, key, groups } = Entry::parse(line)?;
+        // The check is slow, so only a new key gets it.
+        if previous.identity(&key).is_none() {
+            check_strength(&name, &key)?;
+        }
         let unused = PeerId(self.ids.len());
         let id = *self.ids.entry(name.clone()).or_insert(unused);
         let identity = Identity { id, name, groups };

@@ -3,7 +3,6 @@
 
 use std::{net::SocketAddr, sync::Arc};
 
-use chacha20::{ChaCha20Rng, rand_core::Rng as _};
 use crossbeam_channel::{Receiver, Sender, unbounded};
 use taranis_runtime::{
     agent::{Agent, Fault, WorkStatus},
@@ -11,12 +10,12 @@ use taranis_runtime::{
     mem::Word64,
     scheduler::Probe,
 };
-use zeroize::Zeroizing;
 
 use super::{
     MS,
     key_files::KeyFiles,
     primitives::Noise,
+    ratchet::Ratchet,
     reports::Report,
     trust::Trust,
     wire::{self, GREETING, Index, KEY, PROOF, Secret, Side},
@@ -128,7 +127,7 @@ impl WorkerQueues {
 /// agent a thread for blocking work. No link comes up while it does not run.
 pub struct KeyWorker {
     files: KeyFiles,
-    rng: ChaCha20Rng,
+    rng: Ratchet,
     urgent: (Sender<Job>, Receiver<Job>),
     strangers: (Sender<Job>, Receiver<Job>),
     agents: Vec<Sender<Answer>>,
@@ -140,7 +139,7 @@ pub struct KeyWorker {
 impl KeyWorker {
     pub(super) fn new(
         files: KeyFiles,
-        rng: ChaCha20Rng,
+        rng: Ratchet,
         reports: Sender<Report>,
         refused_files: Word64,
     ) -> Self {
@@ -170,9 +169,10 @@ impl KeyWorker {
     }
 
     fn start(&mut self, is_initiator: bool) -> Option<Noise> {
-        let mut ephemeral = Zeroizing::new([0; KEY]);
-        self.rng.fill_bytes(&mut *ephemeral);
-        Noise::start(is_initiator, self.files.key().private(), ephemeral)
+        // With new entropy, no earlier state of the generator reveals this key. The generator is
+        // sound without it, so a failure is no reason to refuse the handshake.
+        let _ = self.rng.reseed(self.files.source());
+        Noise::start(is_initiator, self.files.key().private(), self.rng.secret())
     }
 
     fn compute(&mut self, index: Index, task: Task) -> Option<Step> {

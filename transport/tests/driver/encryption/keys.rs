@@ -1,8 +1,18 @@
 //! Tests of the start with key files, and of changing them while the drivers run.
 
-use std::path::Path;
+use std::{
+    io,
+    path::Path,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+};
 
-use taranis_runtime::sim::{Settings, Simulation};
+use taranis_runtime::{
+    io::SecretSource,
+    sim::{Settings, Simulation},
+};
 use taranis_transport::{
     counters::{SystemCounter, type_id},
     driver::{
@@ -33,8 +43,27 @@ fn a_driver_does_not_start_with_bad_files_or_without_entropy() {
     assert!(lines[1].starts_with("encryption.trusted=`/trusted` is refused: No such file"));
 
     write(KEY, &key_file(0, 0));
-    write(TRUSTED, "");
-    let without = load(std::sync::Arc::new(FixedEntropy(source.clone(), None)));
+    let zeros = "A".repeat(43);
+    let low_order = "4Ot6fDtBuK4WVuP68Z/EatoJjeucMrH9hmIFFl9JuAA=";
+    for (file, words) in [
+        ("# Nobody\n".to_owned(), "it lists no key"),
+        (format!("eve {zeros}"), "line 1: the key of `eve` is weak"),
+        (
+            format!("eve {low_order}"),
+            "line 1: the key of `eve` is weak",
+        ),
+    ] {
+        write(TRUSTED, &file);
+        let refusal = load(source.clone()).err().unwrap().to_string();
+        assert!(refusal.contains(words), "{refusal}");
+    }
+    write(TRUSTED, &trust_file([(0, 0)]));
+    write(KEY, &format!("taranis-private-key eve {zeros}"));
+    let refusal = load(source.clone()).err().unwrap().to_string();
+    assert!(refusal.contains("the key of `eve` is weak"), "{refusal}");
+
+    write(KEY, &key_file(0, 0));
+    let without = load(Arc::new(FixedEntropy(source.clone(), None)));
     assert!(matches!(without, Err(StartError::Entropy(_))));
     assert!(load(source).unwrap().is_some());
 }
@@ -89,4 +118,52 @@ fn a_file_that_becomes_invalid_is_reported_once_and_the_old_one_stays() {
     drivers.assert_logged_once(1, &["encryption.key=`/key`", "holds no key"]);
     assert_eq!(drivers.count(1, type_id::REFUSED_KEY_FILES), 2);
     drivers.line((0, 1), UNICAST);
+}
+
+#[test]
+fn a_trust_file_that_becomes_empty_revokes_nothing() {
+    let mut drivers = Plan::of(2).start();
+    let mut line = drivers.line((0, 1), UNICAST);
+    drivers.write(1, TRUSTED, "");
+    drivers.world.run_for(SECOND);
+    drivers.assert_logged_once(1, &["it lists no key", "stay in use"]);
+    drivers.exchange(&mut line, 10, 100);
+}
+
+/// A source whose first answer is always the same, and whose later ones are random.
+struct KnownSeed(Arc<dyn SecretSource>, AtomicBool);
+
+impl SecretSource for KnownSeed {
+    fn fill_random(&self, into: &mut [u8]) -> io::Result<()> {
+        if self.1.swap(true, Ordering::Relaxed) {
+            return self.0.fill_random(into);
+        }
+        into.fill(1);
+        Ok(())
+    }
+
+    fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
+        self.0.read(path)
+    }
+
+    fn read_private(&self, path: &Path) -> io::Result<Vec<u8>> {
+        self.0.read_private(path)
+    }
+}
+
+#[test]
+fn the_seed_that_a_driver_starts_with_does_not_determine_its_ephemeral_keys() {
+    let mut drivers = Plan::of(2).start();
+    let ephemeral_keys = [(); 2].map(|()| {
+        drivers.world.restart(0, |_| {}, &|place, _| {
+            let source = Arc::new(KnownSeed(place.secrets(), AtomicBool::new(false)));
+            Encryption::load(EncryptionSettings::new(KEY, TRUSTED), source).unwrap()
+        });
+        drivers.take_wire();
+        let _publication = drivers.world.publish(0, UNICAST, 1);
+        drivers.world.run_for(10 * MS);
+        let first = drivers.take_wire().into_iter().find(|it| it.kind() == 0x83);
+        first.unwrap().bytes[8..40].to_vec()
+    });
+    assert_ne!(ephemeral_keys[0], ephemeral_keys[1]);
 }
