@@ -109,6 +109,7 @@ pub mod recorded;
 pub mod recording_log;
 mod roster;
 pub mod rules;
+mod secret_ids;
 pub mod service;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod sim;
@@ -130,5 +131,8 @@ pub const NOTICE: &str = "taranis_cluster::notice";
 /// Items for the `taranis` command. They may change in any release.
 #[doc(hidden)]
 pub mod __private {
-    pub use crate::node::encryption::check_driver_against_variables;
+    pub use crate::{
+        node::encryption::check_driver_against_variables,
+        secret_ids::{SECRET_SESSION_IDS, hide_session_ids},
+    };
 }

@@ -107,14 +107,14 @@ impl ErrorLogs {
 }
 
 /// Returns whether an entry of an error log has Aeron's category `WARN`. Java writes the name of an
-/// exception class before the category.
+/// exception class before the category, and a driver's warnings have a prefix of their own.
 #[doc(hidden)]
 pub fn is_warning(entry: &str) -> bool {
     let message = match entry.split_once(": ") {
         Some((class, message)) if class.starts_with("io.aeron.") => message,
         _ => entry,
     };
-    message.starts_with(WARNING_PREFIX)
+    message.starts_with(WARNING_PREFIX) || message.starts_with("WARNING: ")
 }
 
 /// Returns the path in the mark file's variable-length field with index `number`, if it is set.

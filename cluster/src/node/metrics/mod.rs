@@ -32,6 +32,7 @@ use taranis_transport::tools::{
 
 use self::http::{BAD_REQUEST, NOT_FOUND, OK, Response, Server, UNAVAILABLE};
 use super::{error::NodeError, process::Process, settings::NodeSettings};
+use crate::secret_ids::hide_session_ids;
 
 /// The interval between polls of the sockets.
 const PAUSE_NS: u64 = 20_000_000;
@@ -126,6 +127,7 @@ pub(super) fn serve(
 /// Returns the metrics that follow from a driver's counters alone.
 pub fn metrics_of(mut sample: Sample, names: Names) -> Metrics {
     let mut metrics = Metrics::default();
+    hide_session_ids(&mut sample);
     cluster::add(&mut metrics, &sample);
     sample.counters.retain(|it| !cluster::is_statistic(it));
     metrics.add_counters(&sample, names);

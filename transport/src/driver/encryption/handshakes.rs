@@ -140,7 +140,9 @@ impl Handshakes {
 
     fn initiate(&mut self, shared: &Shared, route: Route, demand: Demand) {
         let index = self.unused_index(&shared.table);
-        self.initiations.begin(route, index, demand, shared.now_ns);
+        let is_renewal = shared.table.is_linked(route);
+        self.initiations
+            .begin(route, index, (demand, is_renewal), shared.now_ns);
         let group = shared.sockets.get(route.0).and_then(|socket| socket.group);
         let task = Task::Initiate(self.side, group.map_or(Index::NONE, |it| it.tag));
         self.worker

@@ -55,6 +55,8 @@ struct Initiation {
     sent_ns: Option<i64>,
     wanted_ns: i64,
     demand: Demand,
+    /// Whether the route had a link. A peer that does not answer has then gone, which is normal.
+    is_renewal: bool,
 }
 
 impl Initiation {
@@ -142,7 +144,13 @@ impl Initiations {
     }
 
     /// Adds a handshake whose message 1 the worker is about to write.
-    pub(super) fn begin(&mut self, route: Route, index: Index, demand: Demand, now_ns: i64) {
+    pub(super) fn begin(
+        &mut self,
+        route: Route,
+        index: Index,
+        (demand, is_renewal): (Demand, bool),
+        now_ns: i64,
+    ) {
         let initiation = Initiation {
             index,
             stage: Stage::Computing,
@@ -151,6 +159,7 @@ impl Initiations {
             sent_ns: None,
             wanted_ns: now_ns,
             demand,
+            is_renewal,
         };
         self.by_route.insert(route, initiation);
         self.routes.insert(index, route);
@@ -257,6 +266,7 @@ impl Initiations {
             if now_ns >= one.send_ns() && act(*route, Due::Send(&one.message)) {
                 one.sent_ns = Some(now_ns);
                 if route.2 == Index::NONE
+                    && !one.is_renewal
                     && one.demand != Demand::Optional
                     && now_ns - one.written_ns >= UNANSWERED_NS
                 {

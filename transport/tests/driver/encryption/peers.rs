@@ -158,3 +158,12 @@ fn publications_to_one_address_keep_their_own_peers_and_an_image_names_its_sende
     assert_eq!(names, [Some("member-0")]);
     assert!(!other.is_connected());
 }
+
+#[test]
+fn a_peer_that_has_gone_is_not_reported_as_one_without_encryption() {
+    let mut drivers = Plan::of(2).start();
+    let _line = drivers.line((0, 1), UNICAST);
+    drivers.restart(1);
+    drivers.world.run_for(7 * SECOND);
+    assert_eq!(drivers.log(0), []);
+}

@@ -14,6 +14,7 @@ use std::{
 
 use clap::Args;
 use taranis_cluster::{
+    __private::hide_session_ids,
     node::{NodeError, NodeSettings},
     operator::recording_log,
 };
@@ -88,7 +89,11 @@ impl DebugBundle {
 /// Reads everything that exists. A dead node may have left only some of its files.
 fn collect(settings: &NodeSettings, secrets: &mut Secrets) -> Vec<Item> {
     let driver = Stat::open(&RegionMapper::of_files_to_read(), &settings.aeron_dir());
-    let driver = driver.map(|stat| (confirmed_sample(&stat), stat));
+    let driver = driver.map(|stat| {
+        let mut sample = confirmed_sample(&stat);
+        hide_session_ids(&mut sample);
+        (sample, stat)
+    });
     let driver = driver.as_ref().map_err(ToString::to_string);
     let marks = |directory: &PathBuf| {
         let found = of_marks(slice::from_ref(directory)).map_err(|error| error.to_string())?;

@@ -4,15 +4,17 @@
 //! line of defence, known secrets are also removed wherever else they appear, because a client may
 //! have put one into a label, a channel or an error.
 
-use std::{cmp::Reverse, ops::Range};
+use std::cmp::Reverse;
+
+use taranis_cluster::__private::SECRET_SESSION_IDS;
 
 const MASK: &str = "<redacted>";
 /// A setting or a variable is secret if its name contains one of these words.
 const WORDS: [&str; 6] = ["credential", "passw", "secret", "token", "_key", "_pass"];
 /// A shorter text occurs by chance, and masking it everywhere would reveal it.
 const LENGTH_MIN: usize = 4;
-/// The ids of authenticated cluster sessions. Whoever knows one may take over its session.
-const SESSION_IDS: Range<u64> = 1 << 61..1 << 62;
+/// The text before the id of an archive's control session, which may be any number.
+const ARCHIVE_SESSION: &str = "controlSessionId=";
 
 /// The texts that must not appear in the bundle.
 #[derive(Default)]
@@ -59,7 +61,9 @@ impl Secrets {
         let mut masked = String::new();
         for piece in text.split_inclusive(|it: char| !it.is_ascii_digit()) {
             let digits = piece.trim_end_matches(|it: char| !it.is_ascii_digit());
-            let is_secret = digits.parse().is_ok_and(|id| SESSION_IDS.contains(&id));
+            let is_secret = digits.parse().is_ok_and(|id| {
+                SECRET_SESSION_IDS.contains(&id) || masked.ends_with(ARCHIVE_SESSION)
+            });
             masked.push_str(if is_secret { MASK } else { digits });
             masked.push_str(&piece[digits.len()..]);
         }
