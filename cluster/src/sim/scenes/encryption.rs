@@ -1,6 +1,6 @@
 //! Tests of clusters whose drivers encrypt their traffic.
 
-use std::{cell::Cell, path::Path, rc::Rc, sync::mpsc};
+use std::{cell::Cell, net::SocketAddr, path::Path, rc::Rc, sync::mpsc};
 
 use taranis_runtime::{
     agent::{Agent, Fault, WorkStatus},
@@ -27,7 +27,7 @@ use crate::{
     },
     node::NodeSettings,
     sim::{
-        configs::{self, CONSENSUS_PORT, INGRESS_PORT, machine_of},
+        configs::{self, CONSENSUS_PORT, INGRESS_PORT, LOG_PORT, machine_of},
         machine::Machine,
     },
 };
@@ -158,6 +158,40 @@ fn catch_up_snapshot_install_and_backup_send_nothing_plain() {
         ALL.map(|it| stage.counter(it, type_id::REFUSED_KEYS)),
         [Some(0); 3]
     );
+}
+
+#[test]
+fn ats_on_the_log_channel_holds_for_followers_and_for_catch_up() {
+    for (set, channel, dropped) in [
+        (
+            require as fn(&mut _),
+            "aeron:udp?term-length=64k|ats=false",
+            0,
+        ),
+        (prefer, "aeron:udp?term-length=64k|ats=true", 1),
+        (
+            prefer,
+            "aeron:udp?term-length=64k|endpoint=224.0.1.1:9|ats=true",
+            0,
+        ),
+    ] {
+        let mut stage = Stage::new(4);
+        write_all_keys(&mut stage, 0, &[0]);
+        (stage.set, stage.set_client, stage.log_channel) = (set, set, channel);
+        let follower = (stage.start_all() + 1) % ALL.len();
+        stage.kill(follower);
+        stage.call(5);
+        stage.start(follower);
+        stage.settle();
+        assert_eq!(stage.count(), 5);
+        let count = |stage: &Stage| stage.counter(follower, type_id::PLAIN_DATAGRAMS_DROPPED);
+        assert_eq!(count(&stage), Some(0), "{channel}");
+        let log = SocketAddr::from(([10, 0, 0, machine_of(follower)], LOG_PORT));
+        let stranger = SocketAddr::from(([10, 0, 0, configs::CLIENT], 1));
+        stage.simulation.inject(0, (stranger, log), &[0; 32]);
+        stage.simulation.run_for(SECOND_NS / 10);
+        assert_eq!(count(&stage), Some(dropped), "{channel}");
+    }
 }
 
 /// A message for a stream on a channel.
@@ -309,4 +343,54 @@ fn a_client_reaches_neither_the_members_channels_nor_the_session_of_another() {
         stage.simulation.run_for(SECOND_NS / 2);
         assert_eq!(received.get(), told + 1 + answers);
     }
+}
+
+#[test]
+fn a_client_does_not_choose_where_the_leader_writes_or_what_it_binds() {
+    let mut stage = Stage::new(5);
+    write_all_keys(&mut stage, 0, &[0]);
+    // Under `prefer`, no check of keys keeps the leader from writing to a member.
+    stage.set = |settings| {
+        prefer(settings);
+        settings.cluster.context.ingress_channel += "|ats=true";
+    };
+    let leader = stage.start_all();
+    let context = stage.settings(leader).cluster.context;
+    let at = |member, port| format!("aeron:udp?endpoint=10.0.0.{}:{port}", machine_of(member));
+    let (ann, egress, received) = start_raw(&mut stage, 5);
+    let follower = (leader + 1) % ALL.len();
+    let channels = [
+        (at(follower, CONSENSUS_PORT), context.consensus_stream_id),
+        (at(follower, LOG_PORT), context.log_stream_id),
+        (at(follower, 8_010), 10),
+        ("aeron:ipc?term-length=64k".to_owned(), 10),
+        (
+            format!("{egress}|control=10.0.0.1:7|tags=5,6|linger=99s"),
+            102,
+        ),
+    ];
+    for (channel, response_stream_id) in channels {
+        let request = SessionConnectRequest {
+            correlation_id: 1,
+            response_stream_id,
+            version: 3 << 8,
+            response_channel: &format!("{channel}|alias=ann"),
+            encoded_credentials: &[],
+            client_info: "",
+        };
+        let ingress = at(leader, INGRESS_PORT);
+        ann.send((ingress, context.ingress_stream_id, request.to_vec()))
+            .unwrap();
+        stage.simulation.run_for(SECOND_NS / 10);
+    }
+    let counters = stage.counters(leader);
+    let limits = (counters.iter()).filter(|it| it.type_id() == type_id::PUBLISHER_LIMIT);
+    let labels = limits.map(|it| it.label());
+    let labels: Vec<_> = labels.filter(|it| it.contains("alias=ann")).collect();
+    let expected = format!("{egress}|alias=ann|peers=ann|ats=true");
+    assert!(
+        labels.len() == 1 && labels[0].ends_with(&expected),
+        "{labels:#?}"
+    );
+    assert_eq!(received.get(), 1);
 }

@@ -3,10 +3,7 @@
 use std::{
     io,
     path::Path,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::{Arc, OnceLock},
 };
 
 use taranis_runtime::{
@@ -131,11 +128,11 @@ fn a_trust_file_that_becomes_empty_revokes_nothing() {
 }
 
 /// A source whose first answer is always the same, and whose later ones are random.
-struct KnownSeed(Arc<dyn SecretSource>, AtomicBool);
+struct KnownSeed(Arc<dyn SecretSource>, OnceLock<()>);
 
 impl SecretSource for KnownSeed {
     fn fill_random(&self, into: &mut [u8]) -> io::Result<()> {
-        if self.1.swap(true, Ordering::Relaxed) {
+        if self.1.set(()).is_err() {
             return self.0.fill_random(into);
         }
         into.fill(1);
@@ -156,7 +153,7 @@ fn the_seed_that_a_driver_starts_with_does_not_determine_its_ephemeral_keys() {
     let mut drivers = Plan::of(2).start();
     let ephemeral_keys = [(); 2].map(|()| {
         drivers.world.restart(0, |_| {}, &|place, _| {
-            let source = Arc::new(KnownSeed(place.secrets(), AtomicBool::new(false)));
+            let source = Arc::new(KnownSeed(place.secrets(), OnceLock::new()));
             Encryption::load(EncryptionSettings::new(KEY, TRUSTED), source).unwrap()
         });
         drivers.take_wire();
