@@ -11,26 +11,24 @@ use taranis_runtime::{
 
 use super::{
     Route,
+    cookies::Cookies,
     group_keys::GroupKeys,
     initiations::{Demand, Due, Initiations},
     keys::encoded,
     link::{Opener, Sealer, Suite},
+    quotas::{Claim, Class, SourceLimits},
     ratchet::Ratchet,
     reports::{Problem, Report, Reporter},
-    responses::{Responses, SourceLimits},
+    responses::Responses,
     sockets::{Group, Sockets, post, post_empty},
     table::{Established, Table},
     trust::Trust,
-    wire::{GREETING, Hello, Index, KEY, Kind, PROOF, Side},
-    worker::{Answer, Session, Step, Task, WorkerQueues},
+    wire::{self, GREETING, Hello, Index, KEY, Kind, PROOF, Side},
+    worker::{Answer, Lane, Session, Step, Task, WorkerQueues},
 };
 
 /// The maximum number of the worker's answers that one duty cycle takes.
 const ANSWERS_PER_CYCLE: usize = 16;
-/// The number of routes with links beyond which strangers get no answer.
-const ROUTES_MAX: usize = 16_384;
-/// The number of handshakes with multicast senders beyond which data of unknown ones is ignored.
-const JOINS_MAX: usize = 256;
 
 /// The state of an agent's encryption that its handshakes and its datagrams share.
 pub(super) struct Shared {
@@ -45,6 +43,27 @@ pub(super) struct Shared {
     pub(super) now_ns: i64,
 }
 
+impl Shared {
+    fn is_multicast(&self, socket: Socket) -> bool {
+        self.sockets
+            .get(socket)
+            .is_some_and(|it| it.group.is_some())
+    }
+
+    fn lane(&self, socket: Socket, is_stranger: bool) -> Lane {
+        let peers = self.sockets.get(socket).map(|it| &it.protection.peers);
+        Lane {
+            socket,
+            is_preferred: peers == Some(&self.sockets.defaults().peers),
+            is_stranger,
+        }
+    }
+
+    fn count_dropped(&self) {
+        self.reporter.counters.handshakes_dropped.fetch_add(1);
+    }
+}
+
 /// The handshakes of one agent.
 pub(super) struct Handshakes {
     side: Side,
@@ -55,6 +74,7 @@ pub(super) struct Handshakes {
     initiations: Initiations,
     responses: Responses,
     sources: SourceLimits,
+    cookies: Cookies,
 }
 
 impl Handshakes {
@@ -73,6 +93,7 @@ impl Handshakes {
             initiations: Initiations::default(),
             responses: Responses::default(),
             sources: SourceLimits::new(u64::from_le_bytes(rng.bytes())),
+            cookies: Cookies::new(rng.secret()),
             rng,
         }
     }
@@ -121,39 +142,56 @@ impl Handshakes {
     /// Starts a handshake on a route, unless one is under way.
     pub(super) fn want(&mut self, shared: &Shared, route: Route, demand: Demand) {
         if !self.initiations.want(route, demand, shared.now_ns) {
-            self.initiate(shared, route, demand);
+            let index = self.unused_index(&shared.table);
+            self.initiate(shared, (route, index), demand);
         }
     }
 
     /// Starts a handshake with the unknown multicast sender whose data has come from `source`.
     pub(super) fn join(&mut self, shared: &Shared, route: Route, source: SocketAddr) {
-        if self.initiations.want(route, Demand::Once, shared.now_ns) || !self.admits(shared, source)
-        {
+        if self.initiations.want(route, Demand::Once, shared.now_ns) {
             return;
         }
-        if self.initiations.in_groups() < JOINS_MAX && shared.table.routes() < ROUTES_MAX {
-            self.initiate(shared, route, Demand::Once);
-        } else {
-            shared.reporter.counters.handshakes_dropped.fetch_add(1);
+        let claim = Claim {
+            socket: route.0,
+            class: Class::Group,
+            source: source.ip(),
+        };
+        if self.sources.admit(claim, shared.now_ns) && shared.table.has_room(route.0) {
+            let index = self.unused_index(&shared.table);
+            if self.initiations.claim_join(claim, index, shared.now_ns) {
+                return self.initiate(shared, (route, index), Demand::Once);
+            }
         }
+        shared.count_dropped();
     }
 
-    fn initiate(&mut self, shared: &Shared, route: Route, demand: Demand) {
-        let index = self.unused_index(&shared.table);
+    fn initiate(&mut self, shared: &Shared, (route, index): (Route, Index), demand: Demand) {
         let is_renewal = shared.table.is_linked(route);
-        self.initiations
-            .begin(route, index, (demand, is_renewal), shared.now_ns);
+        (self.initiations).begin(route, index, (demand, is_renewal), shared.now_ns);
         let group = shared.sockets.get(route.0).and_then(|socket| socket.group);
         let task = Task::Initiate(self.side, group.map_or(Index::NONE, |it| it.tag));
-        self.worker
-            .submit((index, route.1), task, demand == Demand::Once);
+        let lane = shared.lane(route.0, demand == Demand::Once);
+        self.worker.submit((index, route.1), task, lane);
     }
 
-    /// Returns whether the source of a message may cause more curve arithmetic.
-    fn admits(&mut self, shared: &Shared, source: SocketAddr) -> bool {
-        let is_admitted = self.sources.admit(source.ip(), shared.now_ns);
+    /// Returns whether message 2 or 3 of a route's handshake may cause more curve arithmetic. Its
+    /// index has been sent only to the route's address, so that address pays for it.
+    fn admits(&mut self, shared: &Shared, route: Route, source: SocketAddr) -> bool {
+        let socket = route.0;
+        let payer = if shared.is_multicast(socket) {
+            source
+        } else {
+            route.1
+        };
+        let claim = Claim {
+            socket,
+            class: Class::Proven,
+            source: payer.ip(),
+        };
+        let is_admitted = self.sources.admit(claim, shared.now_ns);
         if !is_admitted {
-            shared.reporter.counters.handshakes_dropped.fetch_add(1);
+            shared.count_dropped();
         }
         is_admitted
     }
@@ -179,20 +217,46 @@ impl Handshakes {
             }
             return;
         }
-        if !self.admits(shared, source) {
-            return;
-        }
-        let is_stranger = !shared.table.is_linked(route);
-        let is_full = is_stranger && shared.table.routes() >= ROUTES_MAX;
-        if is_full || !self.responses.make_room(is_stranger, shared.now_ns) {
-            counters.handshakes_dropped.fetch_add(1);
+        let (socket, now_ns) = (route.0, shared.now_ns);
+        let (is_multicast, is_linked) =
+            (shared.is_multicast(socket), shared.table.is_linked(route));
+        let class = if !is_multicast && self.cookies.is_valid(hello.cookie, source, now_ns) {
+            Class::Proven
+        } else if is_linked {
+            Class::Renewal
+        } else if is_multicast {
+            Class::Group
+        } else {
+            Class::Stranger
+        };
+        let claim = Claim {
+            socket,
+            class,
+            source: source.ip(),
+        };
+        let is_admitted = self.sources.admit(claim, now_ns)
+            && (is_linked || shared.table.has_room(socket))
+            && self.responses.make_room(claim, now_ns);
+        if !is_admitted {
+            shared.count_dropped();
+            if !is_multicast && class != Class::Proven {
+                let cookie = self.cookies.make(source, now_ns);
+                post(
+                    net,
+                    route,
+                    &wire::header(cookie, Kind::Cookie, hello.initiator),
+                );
+            }
             return;
         }
         let index = self.unused_index(&shared.table);
-        self.responses
-            .begin(index, greeting, is_stranger, shared.now_ns);
-        self.worker
-            .submit((index, source), Task::Respond(*hello.body), is_stranger);
+        self.responses.begin(index, greeting, claim, now_ns);
+        let lane = shared.lane(socket, matches!(class, Class::Stranger | Class::Group));
+        (self.worker).submit((index, source), Task::Respond(*hello.body), lane);
+    }
+
+    pub(super) fn on_cookie(&mut self, socket: Socket, index: Index, cookie: u32) {
+        self.initiations.on_cookie(socket, index, cookie);
     }
 
     pub(super) fn on_second(
@@ -202,12 +266,15 @@ impl Handshakes {
         index: Index,
         body: &[u8; GREETING],
     ) {
-        if self.initiations.awaits_second(from.0, index)
-            && self.admits(shared, from.1)
+        if let Some(route) = self.initiations.awaiting_second(from.0, index)
+            && self.admits(shared, route, from.1)
             && let Some(noise) = self.initiations.take_noise(index)
         {
-            self.worker
-                .submit((index, from.1), Task::Finish(noise, *body), false);
+            self.worker.submit(
+                (index, from.1),
+                Task::Finish(noise, *body),
+                shared.lane(from.0, false),
+            );
         }
     }
 
@@ -223,12 +290,15 @@ impl Handshakes {
             if link.third.as_ref() == Some(body) {
                 post_empty(net, link);
             }
-        } else if self.responses.awaits_third(from.0, index)
-            && self.admits(shared, from.1)
+        } else if let Some(route) = self.responses.awaiting_third(from.0, index)
+            && self.admits(shared, route, from.1)
             && let Some(noise) = self.responses.take_noise(index)
         {
-            self.worker
-                .submit((index, from.1), Task::Accept(noise, *body), false);
+            self.worker.submit(
+                (index, from.1),
+                Task::Accept(noise, *body),
+                shared.lane(from.0, false),
+            );
         }
     }
 
@@ -435,6 +505,7 @@ impl Handshakes {
     pub(super) fn remove_socket(&mut self, socket: Socket) {
         self.initiations.retain(|route| route.0 != socket);
         self.responses.retain(|route| route.0 != socket);
+        self.sources.remove_socket(socket);
     }
 
     /// Ends a duty cycle: wakes the worker if it has new tasks, and requests the next duty cycle.

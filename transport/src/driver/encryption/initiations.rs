@@ -8,6 +8,7 @@ use taranis_runtime::io::Socket;
 use super::{
     MS, Route, SECOND,
     primitives::Noise,
+    quotas::{Claim, Quotas, Room},
     wire::{self, GREETING, Index, Kind, PROOF},
 };
 
@@ -113,6 +114,8 @@ pub(super) enum Due<'a> {
 pub(super) struct Initiations {
     by_route: BTreeMap<Route, Initiation>,
     routes: BTreeMap<Index, Route>,
+    /// The slots of the handshakes with unknown multicast senders.
+    joins: Quotas,
     due_ns: Option<i64>,
 }
 
@@ -121,12 +124,27 @@ impl Initiations {
         self.routes.contains_key(&index)
     }
 
-    /// Returns the number of handshakes with multicast senders.
-    pub(super) fn in_groups(&self) -> usize {
-        self.by_route
-            .keys()
-            .filter(|route| route.2 != Index::NONE)
-            .count()
+    /// Takes a slot for the handshake `index` with an unknown multicast sender, possibly that of an
+    /// unanswered one. Returns whether there was one.
+    pub(super) fn claim_join(&mut self, claim: Claim, index: Index, now_ns: i64) -> bool {
+        let may_go = |index| {
+            let one = self.routes.get(&index).and_then(|it| self.by_route.get(it));
+            one.is_some_and(|it| matches!(it.stage, Stage::AwaitsSecond(_) | Stage::Refused))
+        };
+        match self.joins.room(claim, now_ns, may_go) {
+            Room::Full => return false,
+            Room::InPlaceOf(old) => self.remove(old),
+            Room::Free => {}
+        }
+        self.joins.occupy(claim, index, now_ns);
+        true
+    }
+
+    fn remove(&mut self, index: Index) {
+        if let Some(route) = self.routes.remove(&index) {
+            self.by_route.remove(&route);
+            self.joins.release(index);
+        }
     }
 
     pub(super) fn due_ns(&self) -> Option<i64> {
@@ -193,11 +211,19 @@ impl Initiations {
         });
     }
 
-    /// Returns whether a handshake of the socket waits for message 2.
-    pub(super) fn awaits_second(&self, socket: Socket, index: Index) -> bool {
-        let route = self.routes.get(&index).filter(|route| route.0 == socket);
-        let one = route.and_then(|route| self.by_route.get(route));
-        one.is_some_and(|it| matches!(it.stage, Stage::AwaitsSecond(_)))
+    /// Returns the route of a handshake of the socket that waits for message 2.
+    pub(super) fn awaiting_second(&self, socket: Socket, index: Index) -> Option<Route> {
+        let route = self.routes.get(&index).filter(|route| route.0 == socket)?;
+        matches!(self.by_route.get(route)?.stage, Stage::AwaitsSecond(_)).then_some(*route)
+    }
+
+    /// Adds a cookie to the next repetition of message 1. Later ones go without it, because the
+    /// cookie may be forged, and an older responder drops a message that has one.
+    pub(super) fn on_cookie(&mut self, socket: Socket, index: Index, cookie: u32) {
+        let route = self.awaiting_second(socket, index);
+        if let Some(one) = route.and_then(|route| self.by_route.get_mut(&route)) {
+            wire::set_cookie(&mut one.message, cookie);
+        }
     }
 
     /// Takes the state of a handshake that waits for message 2, for the worker.
@@ -239,15 +265,20 @@ impl Initiations {
         if let Some(one) = self.by_route.get(&route)
             && (one.index == index || !matches!(one.stage, Stage::AwaitsConfirmation))
         {
-            self.routes.remove(&one.index);
-            self.by_route.remove(&route);
+            self.remove(one.index);
         }
     }
 
     /// Keeps only the handshakes whose route `keeps` accepts.
     pub(super) fn retain(&mut self, keeps: impl Fn(Route) -> bool) {
         self.by_route.retain(|route, _| keeps(*route));
-        self.routes.retain(|_, route| keeps(*route));
+        self.routes.retain(|index, route| {
+            let is_kept = keeps(*route);
+            if !is_kept {
+                self.joins.release(*index);
+            }
+            is_kept
+        });
     }
 
     /// Passes what is due to `act`, and removes the handshakes that have timed out.
@@ -261,10 +292,12 @@ impl Initiations {
                     act(*route, Due::Unconfirmed(one.index));
                 }
                 self.routes.remove(&one.index);
+                self.joins.release(one.index);
                 return false;
             }
             if now_ns >= one.send_ns() && act(*route, Due::Send(&one.message)) {
                 one.sent_ns = Some(now_ns);
+                wire::set_cookie(&mut one.message, 0);
                 if route.2 == Index::NONE
                     && !one.is_renewal
                     && one.demand != Demand::Optional

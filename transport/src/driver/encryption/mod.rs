@@ -19,6 +19,8 @@
 pub(crate) mod announcement;
 mod audit;
 mod binding;
+mod cookies;
+mod fair_queue;
 #[cfg(all(any(test, fuzzing), feature = "encryption"))]
 #[doc(hidden)]
 pub mod fuzz;
@@ -34,6 +36,7 @@ mod outlet;
 mod pool;
 #[cfg_attr(not(feature = "encryption"), path = "no_primitives.rs")]
 mod primitives;
+mod quotas;
 mod ratchet;
 mod receiving;
 mod replay;

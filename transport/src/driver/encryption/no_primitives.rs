@@ -18,6 +18,10 @@ pub(super) fn is_weak(_: &[u8; KEY]) -> bool {
     false
 }
 
+pub(super) fn authenticate(_: &Secret, _: &[&[u8]]) -> [u8; 4] {
+    unreachable!("encryption does not start without a key")
+}
+
 pub(super) struct Noise(Infallible);
 
 impl Noise {

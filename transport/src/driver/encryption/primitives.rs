@@ -39,6 +39,16 @@ pub(super) fn is_weak(public: &[u8; KEY]) -> bool {
     zero.pubkey() == public || zero.dh(public, &mut agreed).is_err() || agreed == [0; KEY]
 }
 
+/// Returns a short authentication code for the concatenation of `parts`.
+pub(super) fn authenticate(secret: &Secret, parts: &[&[u8]]) -> [u8; 4] {
+    let mut code = [0; 4];
+    Hkdf::<Sha256>::from_prk(&**secret)
+        .expect("a secret is as long as a hash")
+        .expand_multi_info(parts, &mut code)
+        .expect("HKDF can produce 4 bytes");
+    code
+}
+
 /// One side of a handshake. A message that fails to authenticate leaves it unchanged.
 pub(super) struct Noise(Box<HandshakeState>);
 

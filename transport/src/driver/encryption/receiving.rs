@@ -70,6 +70,9 @@ impl Receiving<'_> {
             (Some(Message::Third(index, body)), _) => {
                 handshakes.on_third(shared, self.net, (from, index), body);
             }
+            (Some(Message::Cookie(index, cookie)), None) => {
+                handshakes.on_cookie(run.socket, index, cookie);
+            }
             (Some(Message::UnknownIndex(remote)), None) => {
                 if let Some(route) = shared.table.doubted(from, remote, shared.now_ns) {
                     handshakes.want(shared, route, Demand::Now);

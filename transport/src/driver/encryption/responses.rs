@@ -1,21 +1,16 @@
-//! The handshakes that peers have started, and the limits on what they may cost
-//! (spec 03 §11.2, §11.6).
+//! The handshakes that peers have started (spec 03 §11.2, §11.6).
 
-use std::{collections::BTreeMap, net::IpAddr};
+use std::collections::BTreeMap;
 
 use taranis_runtime::io::Socket;
 
 use super::{
-    MS, Route, SECOND,
+    Route, SECOND,
     primitives::Noise,
+    quotas::{Claim, Quotas, Room},
     wire::{self, GREETING, Index, KEY, Kind},
 };
 
-/// The maximum number of half-open handshakes with strangers, and also of renewals.
-const HALF_OPEN_MAX: usize = 256;
-/// The age from which a handshake makes room for a new one. If younger ones did too, a crowd of
-/// honest peers would push each other out before any could finish.
-const DISPLACE_NS: i64 = 250 * MS;
 /// The time after which a handshake is forgotten.
 const TIMEOUT_NS: i64 = 2 * SECOND;
 
@@ -36,14 +31,13 @@ struct Response {
     /// Message 2 as a datagram, once it is written.
     answer: Vec<u8>,
     begun_ns: i64,
-    is_stranger: bool,
 }
 
 impl Response {
-    /// Returns whether the handshake is old enough to go. One whose task is with the worker stays,
-    /// which bounds the worker's queue.
-    fn may_go(&self, now_ns: i64, age_ns: i64) -> bool {
-        now_ns - self.begun_ns >= age_ns && !matches!(self.stage, Stage::Computing)
+    /// Returns whether the handshake may be removed. One whose task is with the worker stays, which
+    /// bounds the worker's queue.
+    fn may_go(&self) -> bool {
+        !matches!(self.stage, Stage::Computing)
     }
 }
 
@@ -52,6 +46,7 @@ impl Response {
 pub(super) struct Responses {
     by_index: BTreeMap<Index, Response>,
     indices: BTreeMap<Greeting, Index>,
+    quotas: Quotas,
 }
 
 impl Responses {
@@ -65,37 +60,24 @@ impl Responses {
     }
 
     /// Returns whether there is room for another handshake, possibly in place of the oldest.
-    pub(super) fn make_room(&mut self, is_stranger: bool, now_ns: i64) -> bool {
-        let alike = || {
-            self.by_index
-                .iter()
-                .filter(|(_, it)| it.is_stranger == is_stranger)
-        };
-        if alike().count() < HALF_OPEN_MAX {
-            return true;
+    pub(super) fn make_room(&mut self, claim: Claim, now_ns: i64) -> bool {
+        let may_go = |index| self.by_index.get(&index).is_some_and(Response::may_go);
+        let room = self.quotas.room(claim, now_ns, may_go);
+        if let Room::InPlaceOf(index) = room {
+            self.remove(index);
         }
-        let old = alike().filter(|(_, it)| it.may_go(now_ns, DISPLACE_NS));
-        let oldest = old
-            .min_by_key(|(_, it)| it.begun_ns)
-            .map(|(index, _)| *index);
-        oldest.inspect(|index| self.remove(*index)).is_some()
+        room != Room::Full
     }
 
     /// Adds a handshake whose message 2 the worker is about to write.
-    pub(super) fn begin(
-        &mut self,
-        index: Index,
-        greeting: Greeting,
-        is_stranger: bool,
-        now_ns: i64,
-    ) {
+    pub(super) fn begin(&mut self, index: Index, greeting: Greeting, claim: Claim, now_ns: i64) {
         let response = Response {
             greeting,
             stage: Stage::Computing,
             answer: Vec::new(),
             begun_ns: now_ns,
-            is_stranger,
         };
+        self.quotas.occupy(claim, index, now_ns);
         self.by_index.insert(index, response);
         self.indices.insert(greeting, index);
     }
@@ -120,13 +102,13 @@ impl Responses {
         Some((route, &one.answer))
     }
 
-    /// Returns whether a handshake of the socket waits for message 3.
-    pub(super) fn awaits_third(&self, socket: Socket, index: Index) -> bool {
+    /// Returns the route of a handshake of the socket that waits for message 3.
+    pub(super) fn awaiting_third(&self, socket: Socket, index: Index) -> Option<Route> {
         let one = self
             .by_index
             .get(&index)
-            .filter(|it| it.greeting.0.0 == socket);
-        one.is_some_and(|it| matches!(it.stage, Stage::AwaitsThird(_)))
+            .filter(|it| it.greeting.0.0 == socket)?;
+        matches!(one.stage, Stage::AwaitsThird(_)).then_some(one.greeting.0)
     }
 
     /// Takes the state of a handshake that waits for message 3, for the worker.
@@ -156,58 +138,28 @@ impl Responses {
     pub(super) fn remove(&mut self, index: Index) {
         if let Some(gone) = self.by_index.remove(&index) {
             self.indices.remove(&gone.greeting);
+            self.quotas.release(index);
         }
     }
 
     /// Keeps only the handshakes whose route `keeps` accepts.
     pub(super) fn retain(&mut self, keeps: impl Fn(Route) -> bool) {
-        self.by_index.retain(|_, it| keeps(it.greeting.0));
-        self.indices.retain(|greeting, _| keeps(greeting.0));
+        self.remove_if(|it| !keeps(it.greeting.0));
     }
 
     pub(super) fn expire(&mut self, now_ns: i64) {
-        self.by_index.retain(|_, it| !it.may_go(now_ns, TIMEOUT_NS));
-        self.indices
-            .retain(|_, index| self.by_index.contains_key(index));
-    }
-}
-
-/// The time in which a host earns one step of a handshake, and the number of steps that it may
-/// save.
-const STEP_NS: i64 = MS / 2;
-const BURST: i64 = 512;
-
-/// Token buckets that limit the curve arithmetic that each source address can cause. Addresses
-/// share a fixed number of buckets, because they can be forged.
-pub(super) struct SourceLimits {
-    /// For each bucket, the time at which it is full again.
-    full_ns: Box<[i64; 256]>,
-    /// The random odd multiplier that assigns addresses to buckets.
-    multiplier: u64,
-}
-
-impl SourceLimits {
-    pub(super) fn new(random: u64) -> Self {
-        Self {
-            full_ns: Box::new([i64::MIN; 256]),
-            multiplier: random | 1,
-        }
+        self.remove_if(|it| it.may_go() && now_ns - it.begun_ns >= TIMEOUT_NS);
     }
 
-    /// Takes a token from the bucket of `source`, and returns whether there was one.
-    pub(super) fn admit(&mut self, source: IpAddr, now_ns: i64) -> bool {
-        let host = match source.to_canonical() {
-            IpAddr::V4(ip) => ip.to_bits().into(),
-            // One host can use all addresses of its /64 prefix.
-            IpAddr::V6(ip) => (ip.to_bits() >> 64) as u64,
-        };
-        let full_ns = &mut self.full_ns[(self.multiplier.wrapping_mul(host) >> 56) as usize];
-        let later_ns = now_ns.max(*full_ns) + STEP_NS;
-        let has_token = later_ns - now_ns <= BURST * STEP_NS;
-        if has_token {
-            *full_ns = later_ns;
-        }
-        has_token
+    fn remove_if(&mut self, goes: impl Fn(&Response) -> bool) {
+        self.by_index.retain(|index, one| {
+            let goes = goes(one);
+            if goes {
+                self.indices.remove(&one.greeting);
+                self.quotas.release(*index);
+            }
+            !goes
+        });
     }
 }
 
@@ -218,55 +170,35 @@ mod tests {
     use taranis_runtime::testing::held::HeldNet;
 
     use super::*;
+    use crate::driver::encryption::quotas::Class;
 
     #[test]
-    fn half_open_handshakes_are_bounded_and_strangers_take_no_room_from_renewals() {
+    fn half_open_handshakes_are_bounded_and_those_with_the_worker_stay() {
         let (mut responses, socket) = (Responses::default(), HeldNet::new().socket());
         let index = |number: u16| Index([number as u8, (number >> 8) as u8, 1]);
+        let (class, source) = (Class::Stranger, [10, 0, 0, 9].into());
+        let claim = Claim {
+            socket,
+            class,
+            source,
+        };
         for number in 0..10_000 {
-            if responses.make_room(true, number.into()) {
-                let route = (
-                    socket,
-                    SocketAddr::from(([10, 0, 0, 9], number)),
-                    Index::NONE,
-                );
-                responses.begin(
-                    index(number),
-                    (route, Index::NONE, [0; KEY]),
-                    true,
-                    number.into(),
-                );
+            if responses.make_room(claim, number.into()) {
+                let route = (socket, SocketAddr::new(source, number), Index::NONE);
+                let greeting = (route, Index::NONE, [0; KEY]);
+                responses.begin(index(number), greeting, claim, number.into());
             }
         }
-        assert_eq!(responses.by_index.len(), HALF_OPEN_MAX);
-        assert!(responses.make_room(false, 10_000));
-        assert!(
-            !responses.make_room(true, SECOND),
-            "all are with the worker"
-        );
+        assert_eq!(responses.by_index.len(), 256);
+        assert!(!responses.make_room(claim, SECOND));
         responses.on_refused(index(7));
         responses.on_refused(index(3));
-        assert!(
-            !responses.make_room(true, DISPLACE_NS),
-            "both are too young"
-        );
-        assert!(responses.make_room(true, SECOND));
+        assert!(responses.make_room(claim, SECOND));
         assert!(responses.contains(index(7)) && !responses.contains(index(3)));
         responses.expire(2 * TIMEOUT_NS);
         assert_eq!(
             [responses.by_index.len(), responses.indices.len()],
             [254; 2]
         );
-    }
-
-    #[test]
-    fn a_host_that_has_used_its_tokens_does_not_hold_up_another() {
-        let mut limits = SourceLimits::new(0x9e37_79b9_7f4a_7c15);
-        let mut admitted = |host, now_ns| {
-            let source = IpAddr::from([10, 0, 0, host]);
-            (0..1_000).filter(|_| limits.admit(source, now_ns)).count()
-        };
-        assert_eq!([admitted(1, 0), admitted(2, 0)], [512, 512]);
-        assert_eq!(admitted(1, 10 * MS), 20);
     }
 }

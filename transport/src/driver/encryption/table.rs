@@ -24,6 +24,9 @@ const REPLACED_NS: i64 = 5 * SECOND;
 const REPLACED_MAX: usize = 2;
 /// The age below which a link is not renewed because of an "unknown index".
 const HINT_PAUSE_NS: i64 = 100 * MS;
+/// The number of routes with links beyond which a socket gets only its guaranteed number.
+const ROUTES_MAX: usize = 16_384;
+const ROUTES_GUARANTEED: usize = 256;
 
 /// A link, and what its handshake has established.
 pub(super) struct Established {
@@ -101,8 +104,10 @@ pub(super) struct Table {
 }
 
 impl Table {
-    pub(super) fn routes(&self) -> usize {
-        self.routes.len()
+    /// Returns whether a socket may get a link on another route.
+    pub(super) fn has_room(&self, socket: Socket) -> bool {
+        self.routes.len() < ROUTES_MAX
+            || self.of_socket(socket).nth(ROUTES_GUARANTEED - 1).is_none()
     }
 
     pub(super) fn is_linked(&self, route: Route) -> bool {

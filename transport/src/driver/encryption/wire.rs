@@ -58,6 +58,7 @@ pub(super) enum Kind {
     Second = 0x84,
     Third = 0x85,
     UnknownIndex = 0x86,
+    Cookie = 0x87,
 }
 
 /// The agent that owns a socket.
@@ -90,6 +91,8 @@ pub(super) enum Message<'a> {
     Second(Index, &'a [u8; GREETING]),
     Third(Index, &'a [u8; PROOF]),
     UnknownIndex(Index),
+    /// A request to repeat message 1 of the handshake with this index, with this cookie.
+    Cookie(Index, u32),
 }
 
 /// The parts of message 1.
@@ -100,6 +103,8 @@ pub(super) struct Hello<'a> {
     /// In a multicast group, the tags of the sender that is meant and of the receiver that asks.
     pub(super) owner: Index,
     pub(super) member: Index,
+    /// The responder's cookie, or 0.
+    pub(super) cookie: u32,
     pub(super) body: &'a [u8; GREETING],
 }
 
@@ -133,10 +138,12 @@ impl<'a> Message<'a> {
                 body,
                 tag,
             }))
+        } else if is(Kind::First) {
+            Self::first(index, counter, rest.try_into().ok()?)
+        } else if is(Kind::Cookie) {
+            rest.is_empty().then_some(Self::Cookie(index, counter))
         } else if counter != 0 {
             None
-        } else if is(Kind::First) {
-            Self::first(index, rest.try_into().ok()?)
         } else if is(Kind::Second) {
             Some(Self::Second(index, rest.try_into().ok()?))
         } else if is(Kind::Third) {
@@ -146,7 +153,7 @@ impl<'a> Message<'a> {
         }
     }
 
-    fn first(owner: Index, body: &'a [u8; GREETING]) -> Option<Self> {
+    fn first(owner: Index, cookie: u32, body: &'a [u8; GREETING]) -> Option<Self> {
         let payload = &body[KEY..];
         let [i0, i1, i2, _, member @ ..] = *payload.first_chunk::<7>()?;
         let (initiator, member) = (Index([i0, i1, i2]), Index(member));
@@ -157,6 +164,7 @@ impl<'a> Message<'a> {
             side,
             owner,
             member,
+            cookie,
             body,
         }))
     }
@@ -170,6 +178,11 @@ pub(super) fn header(counter: u32, kind: Kind, Index([i0, i1, i2]): Index) -> [u
 /// Returns a handshake message as a datagram.
 pub(super) fn handshake(kind: Kind, index: Index, body: &[u8]) -> Vec<u8> {
     [&header(0, kind, index)[..], body].concat()
+}
+
+/// Writes a cookie into message 1. It stands in the counter's place, which Noise does not cover.
+pub(super) fn set_cookie(first: &mut [u8], cookie: u32) {
+    first[..4].copy_from_slice(&cookie.to_le_bytes());
 }
 
 /// Returns the Noise payload of message 1.
@@ -188,7 +201,7 @@ mod tests {
 
     #[test]
     fn every_kind_has_its_length_and_is_malformed_if_truncated() {
-        assert_eq!(messages().map(|it| it.len()), [24, 108, 108, 72, 8]);
+        assert_eq!(messages().map(|it| it.len()), [24, 108, 108, 72, 8, 8]);
         assert_eq!(
             header(258, Kind::Data, Index([4, 5, 6])),
             [2, 1, 0, 0, 0x81, 4, 5, 6]

@@ -7,12 +7,14 @@ use crossbeam_channel::{Receiver, Sender, unbounded};
 use taranis_runtime::{
     agent::{Agent, Fault, WorkStatus},
     cycle::Cycle,
+    io::Socket,
     mem::Word64,
     scheduler::Probe,
 };
 
 use super::{
     MS,
+    fair_queue::FairQueue,
     key_files::KeyFiles,
     primitives::Noise,
     ratchet::Ratchet,
@@ -64,8 +66,19 @@ pub(super) enum Answer {
     NewKey,
 }
 
+/// The line in which a task waits. Lanes take turns, so a flood lengthens only its own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Lane {
+    pub(super) socket: Socket,
+    /// Whether the socket admits just the driver's own `peers`, as the members' channels do.
+    pub(super) is_preferred: bool,
+    /// Whether the task's source has no link and has proved nothing.
+    pub(super) is_stranger: bool,
+}
+
 struct Job {
     agent: usize,
+    lane: Lane,
     index: Index,
     source: SocketAddr,
     task: Task,
@@ -75,30 +88,19 @@ struct Job {
 /// has at most one task at a time and the handshakes that peers can start are bounded.
 pub(super) struct WorkerQueues {
     agent: usize,
-    urgent: Sender<Job>,
-    strangers: Sender<Job>,
+    jobs: Sender<Job>,
     answers: Receiver<Answer>,
     /// Whether a task has been submitted since the worker was last woken.
     needs_wake: bool,
 }
 
 impl WorkerQueues {
-    /// Submits a task. Those for a stranger, who has no link and has proved nothing, come last.
-    pub(super) fn submit(
-        &mut self,
-        (index, source): (Index, SocketAddr),
-        task: Task,
-        is_stranger: bool,
-    ) {
-        let queue = if is_stranger {
-            &self.strangers
-        } else {
-            &self.urgent
-        };
+    pub(super) fn submit(&mut self, (index, source): (Index, SocketAddr), task: Task, lane: Lane) {
         let agent = self.agent;
         // The send fails only if the worker has stopped, because the driver is stopping.
-        let _ = queue.send(Job {
+        let _ = self.jobs.send(Job {
             agent,
+            lane,
             index,
             source,
             task,
@@ -128,8 +130,8 @@ impl WorkerQueues {
 pub struct KeyWorker {
     files: KeyFiles,
     rng: Ratchet,
-    urgent: (Sender<Job>, Receiver<Job>),
-    strangers: (Sender<Job>, Receiver<Job>),
+    submitted: (Sender<Job>, Receiver<Job>),
+    waiting: FairQueue<(usize, Lane), Job>,
     agents: Vec<Sender<Answer>>,
     reports: Sender<Report>,
     refused_files: Word64,
@@ -146,8 +148,8 @@ impl KeyWorker {
         Self {
             files,
             rng,
-            urgent: unbounded(),
-            strangers: unbounded(),
+            submitted: unbounded(),
+            waiting: FairQueue::new(),
             agents: Vec::new(),
             reports,
             refused_files,
@@ -161,8 +163,7 @@ impl KeyWorker {
         self.agents.push(sender);
         WorkerQueues {
             agent: self.agents.len() - 1,
-            urgent: self.urgent.0.clone(),
-            strangers: self.strangers.0.clone(),
+            jobs: self.submitted.0.clone(),
             answers,
             needs_wake: false,
         }
@@ -208,10 +209,12 @@ impl KeyWorker {
         })
     }
 
-    /// Computes the most urgent task, and returns whether there was one.
+    /// Computes the next task, and returns whether there was one.
     pub(super) fn run_next_task(&mut self) -> bool {
-        let job = self.urgent.1.try_recv();
-        let Ok(job) = job.or_else(|_| self.strangers.1.try_recv()) else {
+        for job in self.submitted.1.try_iter() {
+            (self.waiting).push((job.agent, job.lane), job.lane.is_preferred, job);
+        }
+        let Some(job) = self.waiting.pop() else {
             return false;
         };
         let step = self.compute(job.index, job.task).unwrap_or(Step::Failed);
@@ -253,7 +256,7 @@ impl Agent for KeyWorker {
     }
 
     fn has_work(&mut self, _probe: Probe) -> bool {
-        !self.urgent.1.is_empty() || !self.strangers.1.is_empty()
+        !self.submitted.1.is_empty() || !self.waiting.is_empty()
     }
 
     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {

@@ -73,7 +73,7 @@ pub(crate) fn world_that_requires_it(
         Encryption::load(EncryptionSettings::new(KEY, TRUSTED), place.secrets()).unwrap()
     });
     world.simulation.set_wire(Some(Box::new(|it| {
-        assert!((0x81..=0x86).contains(&it.bytes[4]), "{it:?}");
+        assert!((0x81..=0x87).contains(&it.bytes[4]), "{it:?}");
         Fate::Pass
     })));
     world

@@ -158,6 +158,10 @@ fn a_stream_loses_nothing_in_floods_of_handshakes_and_hints_and_no_answer_amplif
     answers.retain(|it| it.to.ip() == stranger(0).ip());
     let (hints, seconds): (Vec<_>, Vec<_>) = answers.iter().partition(|it| it.to == stranger(EACH));
     assert!((1..=31).contains(&hints.len()) && hints.iter().all(|it| it.bytes.len() == 8));
+    let (cookies, seconds): (Vec<&Sent>, Vec<_>) =
+        seconds.into_iter().partition(|it| it.kind() == 0x87);
+    assert!(cookies.iter().all(|it| it.bytes.len() == 8));
+    assert!(cookies.len() + seconds.len() <= EACH as usize);
     assert!(seconds.iter().all(|it| it.bytes.len() == first.bytes.len()));
     // The half-open handshakes are replaced at most once in this time.
     assert!((256..=512).contains(&seconds.len()), "{}", seconds.len());

@@ -7,6 +7,7 @@ mod fixture;
 mod interference;
 mod java_clients;
 mod keys;
+mod load;
 mod multicast;
 mod peers;
 

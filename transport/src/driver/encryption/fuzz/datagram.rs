@@ -32,7 +32,7 @@ pub(super) fn samples() -> Vec<Vec<u8>> {
 }
 
 /// Returns the shortest datagram of each kind that a unicast link has.
-pub(in crate::driver::encryption) fn messages() -> [Vec<u8>; 5] {
+pub(in crate::driver::encryption) fn messages() -> [Vec<u8>; 6] {
     let index = Index([1, 2, 3]);
     let first = [&[7; KEY][..], &first_payload(index, Side::Receiver, index)].concat();
     [
@@ -41,6 +41,7 @@ pub(in crate::driver::encryption) fn messages() -> [Vec<u8>; 5] {
         handshake(Kind::Second, index, &[7; GREETING]),
         handshake(Kind::Third, index, &[7; PROOF]),
         handshake(Kind::UnknownIndex, index, &[]),
+        header(7, Kind::Cookie, index).to_vec(),
     ]
 }
 
@@ -51,11 +52,13 @@ pub(in crate::driver::encryption) fn encode(message: Message<'_>) -> Option<Vec<
         Message::Data(it) => [&header(it.counter, it.kind, it.index)[..], it.body, it.tag].concat(),
         Message::First(it) => {
             let payload = first_payload(it.initiator, it.side, it.member);
-            handshake(Kind::First, it.owner, &[&it.body[..KEY], &payload].concat())
+            let header = header(it.cookie, Kind::First, it.owner);
+            [&header[..], &it.body[..KEY], &payload].concat()
         }
         Message::Second(index, body) => handshake(Kind::Second, index, body),
         Message::Third(index, body) => handshake(Kind::Third, index, body),
         Message::UnknownIndex(index) => handshake(Kind::UnknownIndex, index, &[]),
+        Message::Cookie(index, cookie) => header(cookie, Kind::Cookie, index).to_vec(),
     })
 }
 
