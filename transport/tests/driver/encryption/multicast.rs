@@ -115,7 +115,8 @@ fn data_replayed_to_a_new_receiver_is_refused_and_invented_senders_cost_little()
         .iter()
         .filter(|it| it.kind() == 0x83)
         .count();
-    assert_eq!(asked, 2 * 256);
+    // Each of the two receivers gives one host this share of its slots.
+    assert_eq!(asked, 2 * 52);
     line.subscriptions.push(newcomer);
     drivers.exchange(&mut line, 20, 1_000);
 }
