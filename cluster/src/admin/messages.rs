@@ -27,7 +27,7 @@ sbe::messages! {
     }
 
     /// A member's state, and what it knows about the other members.
-    Report<'a> = 1041, block 112 {
+    Report<'a> = 1041 version 17, block 144 {
         token: i64,
         challenge: i64,
         cluster_id: i32,
@@ -49,6 +49,11 @@ sbe::messages! {
         snapshot_age_ms: Option<i64>,
         /// The version of the roster that `members` comes from, or 0 if it comes from the settings.
         roster_version: i64,
+        /// The values of the problem counters, which are 0 if there is no problem.
+        commit_problem: i64 = since 17 or 0,
+        purge_problem: i64 = since 17 or 0,
+        timer_problem: i64 = since 17 or 0,
+        member_problem: i64 = since 17 or 0,
         ;
         members: Group<'a, Peer<'a>>,
         version: &'a str,

@@ -513,9 +513,8 @@ impl Backup {
             self.log.write_snapshot(&set_of(copied));
             self.counters.on_snapshot();
             tracing::info!(log_position, "added a snapshot to the backup");
-            let settled = self.contexts.module.settled_before(self.timestamp());
             let kept = (self.contexts.backup.snapshots_kept, 0);
-            self.retention.begin(&self.log, kept, settled);
+            (self.retention).begin(&self.log, kept, (&self.contexts.module, self.now));
         }
     }
 

@@ -140,6 +140,8 @@ components! {
     roster: super::roster::RosterKeeper,
     connections: super::connections::Connections,
     lag: super::lag::LagWatch,
+    commit_watch: super::commit_watch::CommitWatch,
+    duplicates: super::duplicates::DuplicateWatch,
     held_log: super::held_log::HeldLog,
     introductions: super::introductions::Introductions,
     digests: super::digests::DigestExchange,

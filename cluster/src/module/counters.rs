@@ -10,6 +10,7 @@ use super::{
     error::ModuleError,
     node_control::NodeToggle,
     order_outcome::{ORDER_OUTCOME, OrderOutcome, VALIDATION_OUTCOME},
+    problem::{Area, Problem},
     toggles::Toggle,
 };
 use crate::{
@@ -72,11 +73,15 @@ enum CounterIndex {
     OrderOutcome,
     ValidationOutcome,
     Lag,
+    CommitProblem,
+    PurgeProblem,
+    TimerProblem,
+    MemberProblem,
     StandbySnapshots,
 }
 
 /// Each counter's type id, label, whether the label ends with the version, and initial value.
-const LABELS: [(i32, &str, bool, i64); 19] = [
+const LABELS: [(i32, &str, bool, i64); 23] = [
     (
         type_id::CONSENSUS_MODULE_STATE,
         "Consensus Module state",
@@ -146,6 +151,10 @@ const LABELS: [(i32, &str, bool, i64); 19] = [
     (ORDER_OUTCOME, "Cluster order outcome", false, 0),
     (VALIDATION_OUTCOME, "Node validation outcome", false, 0),
     (FOLLOWER_LAG, "Cluster follower lag in bytes", false, 0),
+    (Area::Commits.type_id(), "Cluster commit problem", false, 0),
+    (Area::Purges.type_id(), "Cluster purge problem", false, 0),
+    (Area::Timers.type_id(), "Cluster timer problem", false, 0),
+    (Area::Members.type_id(), "Cluster member problem", false, 0),
 ];
 
 /// The type id, label, version flag and initial value of the counter that is added after those of
@@ -296,6 +305,16 @@ impl ModuleCounters {
 
     pub(super) fn set_lag(&self, bytes: i64) {
         self.set(CounterIndex::Lag, bytes);
+    }
+
+    pub(super) fn set_problem(&self, area: Area, problem: Option<Problem>) {
+        let which = match area {
+            Area::Commits => CounterIndex::CommitProblem,
+            Area::Purges => CounterIndex::PurgeProblem,
+            Area::Timers => CounterIndex::TimerProblem,
+            Area::Members => CounterIndex::MemberProblem,
+        };
+        self.set(which, problem.map_or(0, Problem::value));
     }
 
     pub(super) fn set_timed_out(&self, clients: i64) {

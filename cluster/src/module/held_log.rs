@@ -77,7 +77,7 @@ impl Component for HeldLog {
 }
 
 /// Returns the log's position, and the id and position of the service that blocks it, if any.
-fn blocking_service(node: &mut Node, commit: i64) -> Option<(i64, i32, i64)> {
+pub(super) fn blocking_service(node: &mut Node, commit: i64) -> Option<(i64, i32, i64)> {
     let publisher = node.log.publisher.as_mut()?;
     let position = publisher.position();
     let publication = publisher.publication();

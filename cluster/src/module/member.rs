@@ -10,6 +10,8 @@ use taranis_runtime::{
 };
 
 use super::{
+    alarm::Alarm,
+    cluster_clock::ClusterClock,
     component::{Due, Resources},
     components::{Components, Pass},
     control::{Activity, Control},
@@ -24,6 +26,7 @@ use super::{
     notices::Notices,
     peer_messages::FromMember,
     peers::Peers,
+    problem::Area,
     running_clock::RunningClock,
     sessions::{LogPublisher, Sessions},
     statistics::Statistics,
@@ -45,8 +48,10 @@ pub(super) struct Member {
     pub(super) fatal: Option<ModuleError>,
     /// It observes the whole duty cycle, and so is not one of the components.
     statistics: Statistics,
-    /// The source of `node.now`.
+    /// The sources of the monotonic part and of the epoch part of `node.now`.
     clock: RunningClock,
+    cluster_clock: ClusterClock,
+    clock_alarm: Alarm,
     /// A reusable buffer for the effects of the current election step while they are performed.
     effects: Vec<Effect>,
     faults: VecDeque<String>,
@@ -100,6 +105,8 @@ impl Member {
             components: Components::new(&mut all),
             statistics: Statistics::new(&all.node, all.membership.is_some(), now_ns),
             pacing: Pacing::new(&all.node.context),
+            cluster_clock: ClusterClock::new(all.node.now),
+            clock_alarm: Alarm::new(Area::Timers),
             all,
             votes: UnsentVotes::default(),
             fatal: None,
@@ -125,9 +132,13 @@ impl Member {
     #[inline]
     fn has_input(&mut self, system: Now) -> bool {
         let all = &mut self.all;
+        let now = Now {
+            epoch_ns: self.cluster_clock.peek(system),
+            ..self.clock.peek(system)
+        };
         all.peers.has_work()
             || all.election.has_input(&mut all.node)
-            || self.components.has_input(all, self.clock.peek(system))
+            || self.components.has_input(all, now)
             || all.node.services.has_work()
             || all.node.archive.has_work()
     }
@@ -197,7 +208,12 @@ impl Member {
         if is_slow_tick {
             self.statistics.set_members(&all.node);
             let stored = all.membership.as_deref().map(Membership::stored);
-            (self.statistics).publish(all.node.now, all.election.common(), &all.files.log, stored);
+            let now = Now {
+                epoch_ns: cycle.now.epoch_ns,
+                ..all.node.now
+            };
+            (self.statistics).publish(now, all.election.common(), &all.files.log, stored);
+            (self.clock_alarm).show(self.cluster_clock.problem(), &all.counters, &all.node);
         }
         if self.is_removed() {
             self.statistics.show_removal();
@@ -208,7 +224,10 @@ impl Member {
     /// Sets the member's time from the system time, excluding the member's own pauses.
     fn read_clock(&mut self, system: Now) {
         let (now, paused_ns) = self.clock.read(system);
-        self.all.node.now = now;
+        let node = &mut self.all.node;
+        let log_ns = node.log.time.saturating_mul(node.context.time_unit.nanos());
+        let epoch_ns = (self.cluster_clock).read(system, log_ns, node.log.publisher.is_some());
+        node.now = Now { epoch_ns, ..now };
         if paused_ns > 0 {
             self.step(ExecutorInput::Resumed { paused_ns });
         }

@@ -58,7 +58,8 @@ pub(super) struct Node {
     /// The errors to record at the end of this duty cycle.
     pub(super) faults: Vec<ModuleError>,
     /// The current time. Its monotonic part excludes the member's own pauses, so it falls behind
-    /// the system's clock and must not be compared with another agent's time.
+    /// the system's clock and must not be compared with another agent's time. Its epoch part is
+    /// the [cluster clock](super::cluster_clock), which may differ from the system's too.
     pub(super) now: Now,
 }
 

@@ -11,6 +11,7 @@ use taranis_transport::{
 use super::{
     channels,
     context::ModuleContext,
+    duplicates::Senders,
     error::ModuleError,
     events::Event,
     identity_filter::IdentityFilter,
@@ -49,6 +50,7 @@ pub(super) struct Peers {
     /// id.
     framed: Vec<u8>,
     pub(super) identity: IdentityFilter,
+    pub(super) senders: Senders,
 }
 
 #[derive(Debug)]
@@ -129,6 +131,7 @@ impl Connecting {
             buffer: [0; MESSAGE_MAX],
             framed: Vec::with_capacity(2 * MESSAGE_MAX),
             identity: self.identity,
+            senders: Senders::new(),
         }))
     }
 }
@@ -250,6 +253,9 @@ impl Peers {
             if !is_query && !self.identity.admit(trailer, introduction, report) {
                 return;
             }
+            if let Some(trailer) = trailer.filter(|_| !is_query) {
+                (self.senders).hear(trailer.member_id, fragment.header.session_id, now_ns);
+            }
             if let Some(membership) = membership.as_mut().filter(|_| !is_query) {
                 match decoded
                     .as_ref()
@@ -275,6 +281,12 @@ impl Peers {
                 }),
             }
         })
+    }
+
+    /// Returns the address from which the publication with this session id sends.
+    pub(super) fn source_of(&mut self, session_id: i32) -> Option<String> {
+        let image = self.subscription.image_by_session_id(session_id)?;
+        Some(image.info().source_identity().to_owned())
     }
 
     /// Takes the oldest queued election message.

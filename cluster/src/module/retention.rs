@@ -12,19 +12,25 @@
 use std::mem;
 
 use taranis_archive::{client::Session, error::ErrorCode};
-use taranis_runtime::retry_backoff::RetryBackoff;
+use taranis_runtime::{clock::Now, retry_backoff::RetryBackoff};
 
 use super::{
+    alarm::{Alarm, STALL_NS},
     archive_link::{ArchiveLink, Request},
     component::{Component, Due, needs},
+    context::ModuleContext,
+    counters::ModuleCounters,
     election_state::Election,
     error::ModuleError,
     events::{Event, Outbox},
     files::ModuleFiles,
     node::Node,
+    order_outcome::OrderOutcome,
     peers::Peers,
+    problem::{Area, Cause},
     purge_hold::{Follower, PurgeHolds, Verdict},
     purging::{Purging, is},
+    snapshot_ages::SnapshotAges,
 };
 use crate::{election::Input, recording_log::RecordingLog};
 
@@ -40,6 +46,7 @@ pub(crate) struct Retention {
     backoff: RetryBackoff,
     /// The last known start position of the log.
     log_start: i64,
+    ages: SnapshotAges,
 }
 
 /// The result of a purge that has advanced the start of the log.
@@ -81,6 +88,7 @@ impl Retention {
             next: None,
             backoff: BACKOFF,
             log_start: 0,
+            ages: SnapshotAges::new(),
         }
     }
 
@@ -103,20 +111,21 @@ impl Retention {
     }
 
     /// Schedules the deletion of everything before the oldest snapshot to keep. That is the
-    /// `kept`-th newest one, or the next older one that is assumed to be on disk because its
-    /// timestamp is at most `settled`. If `kept` is 0, nothing is deleted.
+    /// `kept`-th newest one, or the next older one that is assumed to be on disk because it is
+    /// `purge_delay` old. If `kept` is 0, nothing is deleted.
     pub(crate) fn begin(
         &mut self,
         log: &RecordingLog,
         (kept, services): (usize, usize),
-        settled: i64,
+        (context, now): (&ModuleContext, Now),
     ) {
         let Some(last) = kept.checked_sub(1) else {
             return;
         };
         let snapshots = log.snapshots(services);
+        self.ages.update(&snapshots, now.mono_ns);
         let mut kept = snapshots.iter().skip(last);
-        if let Some(oldest) = kept.find(|set| set.at.timestamp <= settled) {
+        if let Some(oldest) = kept.find(|set| self.ages.is_settled(set, context, now)) {
             self.switch_to(Step::Due(oldest.at.log_position));
         }
     }
@@ -238,6 +247,7 @@ needs! {
     files: &'a mut ModuleFiles,
     outbox: &'a mut Outbox,
     peers: &'a Peers,
+    counters: &'a ModuleCounters,
     election: &'a Election,
 }
 
@@ -246,8 +256,13 @@ needs! {
 pub(super) struct LogRetention {
     retention: Retention,
     holds: PurgeHolds,
-    /// Whether the last poll found that another member still needs what is due to be deleted.
-    is_held: bool,
+    /// A member that, at the last poll, still needed what is due to be deleted.
+    held_for: Option<i32>,
+    /// The time since which a round has been in progress, or since its last purge.
+    since_ns: Option<i64>,
+    /// What has failed since the last round that succeeded.
+    failure: Option<Cause>,
+    alarm: Alarm,
 }
 
 impl Component for LogRetention {
@@ -257,49 +272,43 @@ impl Component for LogRetention {
         Self {
             retention: Retention::new(),
             holds: PurgeHolds::default(),
-            is_held: false,
+            held_for: None,
+            since_ns: None,
+            failure: None,
+            alarm: Alarm::new(Area::Purges),
         }
     }
 
     fn due(&self, _: &LogRetentionNeeds<'_>) -> Due {
         match self.retention.step {
-            Step::Rest => Due::Idle,
-            _ if self.is_held => Due::Periodic,
-            Step::Log(_, Request::Unsent) => Due::By(self.retention.backoff.again_ns()),
+            Step::Rest if self.failure.is_none() && !self.alarm.is_raised() => Due::Idle,
+            Step::Rest => Due::Periodic,
+            _ if self.held_for.is_some() => Due::Periodic,
+            // The backoff grows to a minute, and the alarm must not wait for that.
+            Step::Log(_, Request::Unsent) => {
+                let since_ns = self.since_ns.filter(|_| !self.alarm.is_raised());
+                let alarm_ns = since_ns.map_or(i64::MAX, |ns| ns + STALL_NS);
+                Due::By(self.retention.backoff.again_ns().min(alarm_ns))
+            }
             _ => Due::Busy,
         }
     }
 
     fn poll(&mut self, needs: &mut LogRetentionNeeds<'_>) -> Result<usize, ModuleError> {
-        self.is_held = self.waits_for_a_member(needs);
-        if self.is_held {
-            return Ok(0);
-        }
-        let (node, retention) = (&mut *needs.node, &mut self.retention);
-        let before = mem::discriminant(&retention.step);
-        let log = (&mut needs.files.log, node.recording.id());
-        match retention.poll(&mut node.archive, log, node.now.mono_ns) {
-            Ok(None) => {}
-            Ok(Some(Purged { log_start, files })) => {
-                let member = node.context.member_id;
-                tracing::info!(member, log_position = log_start, files, "purged its log");
-                self.holds.on_purge();
-            }
-            Err(error) => node.report(error),
-        }
-        // Tell the election where the log now starts according to the archive. This also covers a
-        // purge by an operator.
-        if retention.log_start > needs.election.common().log_start {
-            needs.outbox.submit(Input::Purged(retention.log_start));
-        }
-        Ok(usize::from(mem::discriminant(&retention.step) != before))
+        self.held_for = self.awaited_member(needs);
+        let work = match self.held_for {
+            Some(_) => 0,
+            None => self.purge(needs),
+        };
+        self.report(needs);
+        Ok(work)
     }
 
     /// Only a leader delays purges. The round itself goes on, because the archive may already be
     /// purging.
     fn on_election(&mut self, _: i64, _: &mut LogRetentionNeeds<'_>) {
         self.holds.clear();
-        self.is_held = false;
+        self.held_for = None;
     }
 
     fn on_event(
@@ -308,8 +317,18 @@ impl Component for LogRetention {
         needs: &mut LogRetentionNeeds<'_>,
     ) -> Result<(), ModuleError> {
         match *event {
-            // After an election too, since the node may have been restarted with a lower retention.
-            Event::SnapshotStored | Event::Elected { .. } => self.begin(needs),
+            Event::SnapshotStored => {
+                self.failure.take_if(|it| *it == Cause::SnapshotFailed);
+                self.begin(needs);
+            }
+            Event::SnapshotEnded {
+                outcome: OrderOutcome::Failed,
+                ..
+            } if needs.node.context.snapshots_kept > 0 => {
+                self.failure = Some(Cause::SnapshotFailed)
+            }
+            // The node may have been restarted with a lower retention.
+            Event::Elected { .. } => self.begin(needs),
             // A pending purge may rely on that snapshot, so cancel the purge and plan it again.
             Event::SnapshotLost => {
                 self.retention.cancel();
@@ -329,20 +348,59 @@ impl LogRetention {
     fn begin(&mut self, needs: &LogRetentionNeeds<'_>) {
         let context = &needs.node.context;
         let kept = (context.snapshots_kept, context.service_count);
-        let settled = context.settled_before(needs.node.timestamp());
-        self.retention.begin(&needs.files.log, kept, settled);
-        self.is_held = false;
+        (self.retention).begin(&needs.files.log, kept, (context, needs.node.now));
+        self.held_for = None;
     }
 
-    /// Whether another member still needs what is due to be deleted. Only a leader knows that.
-    fn waits_for_a_member(&mut self, needs: &LogRetentionNeeds<'_>) -> bool {
-        let (node, election) = (&*needs.node, needs.election);
-        let Some(position) = self.retention.due().filter(|_| election.leads()) else {
-            return false;
+    /// Advances the round, and returns the work count.
+    fn purge(&mut self, needs: &mut LogRetentionNeeds<'_>) -> usize {
+        let (node, retention) = (&mut *needs.node, &mut self.retention);
+        let before = mem::discriminant(&retention.step);
+        let was_busy = retention.is_busy();
+        let log = (&mut needs.files.log, node.recording.id());
+        match retention.poll(&mut node.archive, log, node.now.mono_ns) {
+            Ok(None) if was_busy && matches!(retention.step, Step::Rest) => self.failure = None,
+            Ok(None) => {}
+            Ok(Some(Purged { log_start, files })) => {
+                let member = node.context.member_id;
+                tracing::info!(member, log_position = log_start, files, "purged its log");
+                self.holds.on_purge();
+                (self.since_ns, self.failure) = (None, None);
+            }
+            Err(error) => {
+                node.report(error);
+                self.failure = Some(Cause::PurgeFailed);
+            }
+        }
+        // Tell the election where the log now starts according to the archive. This also covers a
+        // purge by an operator.
+        if retention.log_start > needs.election.common().log_start {
+            needs.outbox.submit(Input::Purged(retention.log_start));
+        }
+        usize::from(mem::discriminant(&retention.step) != before)
+    }
+
+    /// Publishes why nothing is purged, if a round has failed or does not end.
+    fn report(&mut self, needs: &LogRetentionNeeds<'_>) {
+        let now_ns = needs.node.now.mono_ns;
+        let is_in_progress = !matches!(self.retention.step, Step::Rest);
+        self.since_ns = is_in_progress.then_some(self.since_ns.unwrap_or(now_ns));
+        let is_stalled = self.since_ns.is_some_and(|ns| now_ns - ns >= STALL_NS);
+        let problem = match self.held_for {
+            _ if !is_stalled => self.failure.map(Into::into),
+            Some(member) => Some(Cause::MemberBehind.with(member)),
+            None => Some(Cause::ArchiveBusy.into()),
         };
+        self.alarm.show(problem, needs.counters, needs.node);
+    }
+
+    /// Returns a member that still needs what is due to be deleted. Only a leader knows that.
+    fn awaited_member(&mut self, needs: &LogRetentionNeeds<'_>) -> Option<i32> {
+        let (node, election) = (&*needs.node, needs.election);
+        let position = self.retention.due().filter(|_| election.leads())?;
         let (member, now_ns) = (node.own.id, node.now.mono_ns);
         let times = (now_ns, node.context.purge_patience.0);
-        let mut waits = false;
+        let mut awaited = None;
         for behind in node.members.others(member).map(|other| other.id) {
             let follower = Follower {
                 id: behind,
@@ -352,7 +410,9 @@ impl LogRetention {
                 reported: election.common().evidence_of(behind).map(|it| it.rank()),
             };
             let verdict = self.holds.holds(follower, position, times);
-            waits |= matches!(verdict, Verdict::Begins | Verdict::Continues);
+            if matches!(verdict, Verdict::Begins | Verdict::Continues) {
+                awaited.get_or_insert(behind);
+            }
             match verdict {
                 Verdict::Begins => {
                     tracing::info!(member, behind, "keeps its log for a member that is behind");
@@ -365,6 +425,6 @@ impl LogRetention {
                 Verdict::Free | Verdict::Continues => {}
             }
         }
-        waits
+        awaited
     }
 }

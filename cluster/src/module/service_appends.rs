@@ -36,8 +36,7 @@ impl Component for ServiceAppends {
         Self
     }
 
-    /// The wait for a timer is computed from the system clock, because cluster time stands still
-    /// while that clock is behind the log's latest timestamp.
+    /// While the cluster clock runs at half speed, the wait ends early and is computed again.
     fn due(&self, needs: &ServiceAppendsNeeds<'_>) -> Due {
         let (node, asked) = (&*needs.node, &needs.node.services.asked);
         if needs.may_append() && asked.has_messages_to_append() {

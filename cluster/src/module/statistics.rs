@@ -235,7 +235,8 @@ impl Statistics {
             .update(appended, committed.position(), now.mono_ns);
     }
 
-    /// Writes the counters. `now` is the member's own time, in which `common` has its timestamps.
+    /// Writes the counters. `now` has the member's own monotonic time, in which `common` has its
+    /// timestamps, and the system's epoch time.
     pub(super) fn publish(
         &mut self,
         now: Now,

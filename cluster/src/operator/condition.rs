@@ -17,7 +17,12 @@ use super::{
 use crate::{
     backup::BackupState,
     election::Code,
-    module::{MemberRole, counters::FOLLOWER_LAG, statistics::MEMBER_ROLE},
+    module::{
+        MemberRole,
+        counters::FOLLOWER_LAG,
+        problem::{Area, Problem},
+        statistics::MEMBER_ROLE,
+    },
 };
 
 /// The state code of a consensus module that is taking a snapshot (08 §6.1).
@@ -103,16 +108,21 @@ impl Condition {
         };
         let errors = value(type_id::CONSENSUS_MODULE_ERRORS)
             .saturating_add(value(type_id::CLUSTERED_SERVICE_ERRORS));
+        let problem = |area: Area| Problem::of(value(area.type_id()));
+        let problems = Area::ALL.into_iter().filter_map(problem);
+        let problems: Vec<_> = problems.map(|it| format!("; {it}")).collect();
+        let commits = is_elected && problem(Area::Commits).is_none();
         Self {
             part: "member",
-            is_healthy: is_elected && lag == 0 && matches!(state, ACTIVE | SUSPENDED | SNAPSHOT),
+            is_healthy: commits && lag == 0 && matches!(state, ACTIVE | SUSPENDED | SNAPSHOT),
             leads: is_elected && role == "LEADER",
             state: format!(
-                "{does}, term {}, commit {}, elections {}, errors {errors}, snapshots {}",
+                "{does}, term {}, commit {}, elections {}, errors {errors}, snapshots {}{}",
                 value(type_id::LEADERSHIP_TERM_ID),
                 grouped(value(type_id::COMMIT_POSITION)),
                 value(type_id::ELECTION_COUNT),
-                value(type_id::SNAPSHOT_COUNT)
+                value(type_id::SNAPSHOT_COUNT),
+                problems.concat()
             ),
         }
     }

@@ -24,6 +24,7 @@ use super::{
 use crate::module::{
     MemberRole, ORDER_OUTCOME, OrderOutcome,
     counters::FOLLOWER_LAG,
+    problem::Area,
     statistics::{Key, MEMBER_ROLE, ROSTER_VERSION},
 };
 
@@ -130,6 +131,7 @@ impl View {
             term: self.term(),
             commit_position: self.commit_position(),
             lag: self.value(FOLLOWER_LAG),
+            problems: Area::ALL.map(|area| self.value(area.type_id())),
             roster_version: self.value(ROSTER_VERSION),
             recorded_position: self.recorded_position(streams),
             snapshot_bytes: self.snapshot_bytes(streams),

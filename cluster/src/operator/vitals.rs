@@ -15,6 +15,8 @@ pub(crate) struct Vitals {
     pub(crate) term: i64,
     pub(crate) commit_position: i64,
     pub(crate) lag: i64,
+    /// The problem counters, in the order of `Area::ALL`.
+    pub(crate) problems: [i64; 4],
     /// The version of the roster, or 0 if there is none.
     pub(crate) roster_version: i64,
     /// The position of the log recording that is being written.

@@ -173,10 +173,11 @@ fn an_elected_member_is_not_ready_while_it_lags_is_impaired_or_stalls() {
     let mut client = served.process.client();
     let key = [0_i64, 3_600_000].map(i64::to_le_bytes).concat();
     let now_ms = Now::read().epoch_ms();
-    let [_, election, lag, heartbeat, impaired] = &[
+    let [_, election, lag, problem, heartbeat, impaired] = &[
         (type_id::CONSENSUS_MODULE_STATE, 1),
         (type_id::ELECTION_STATE, 17),
         (2_110, 0),
+        (2_111, 0),
         (2_130, now_ms),
         (2_131, 0),
     ]
@@ -188,6 +189,7 @@ fn an_elected_member_is_not_ready_while_it_lags_is_impaired_or_stalls() {
     for (counter, value, reason) in [
         (election, 13, "electing (FOLLOWER_CATCHUP)"),
         (lag, 7_000, "7,000 bytes behind"),
+        (problem, 140_807, "the log's MTU of 1408 bytes"),
         (impaired, 1, "impaired"),
         (heartbeat, 0, "starting"),
         (heartbeat, now_ms - 3_600_000, "stalled"),

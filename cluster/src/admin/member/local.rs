@@ -114,6 +114,7 @@ impl Local {
             let taken_ms = context.time_unit.to_millis(timestamp);
             now.epoch_ms().saturating_sub(taken_ms).max(0)
         };
+        let [commit_problem, purge_problem, timer_problem, member_problem] = vitals.problems;
         let report = Report {
             token,
             challenge,
@@ -130,6 +131,10 @@ impl Local {
             snapshot_position: snapshot.map(|(position, _)| position),
             snapshot_age_ms: snapshot.map(|(_, timestamp)| age_ms(timestamp)),
             roster_version: answer.map_or(0, |_| vitals.roster_version),
+            commit_problem,
+            purge_problem,
+            timer_problem,
+            member_problem,
             members: peers.as_slice().into(),
             version: env!("CARGO_PKG_VERSION"),
         };

@@ -64,7 +64,9 @@ impl Purger {
     /// Starts a retention round, which deletes old snapshots and log segments. A member does this
     /// after each snapshot and each election.
     fn begin(&mut self) {
-        self.retention.begin(&self.log, (1, 0), i64::MAX);
+        let node = &mut self.world.node;
+        node.context.purge_delay.0 = 0;
+        (self.retention).begin(&self.log, (1, 0), (&node.context, node.now));
     }
 
     /// Runs `TURNS` duty cycles, and returns each new start position of the log that the member

@@ -14,6 +14,7 @@ use crate::{
     module::{
         MemberRole,
         counters::DIFFERENCES,
+        problem::{CAUSES, Problem},
         statistics::{
             BOUNDS_NS, HEARTBEAT, IMPAIRED, Key, LATENCY_BUCKET, LATENCY_SUM, MEMBER_LAG,
             MEMBER_ROLE, MEMBER_SILENCE, ROSTER_VERSION, SNAPSHOT_POSITION, SNAPSHOT_TIME, UNKNOWN,
@@ -122,8 +123,7 @@ struct Member<'a> {
 impl Member<'_> {
     fn add_to(&self, metrics: &mut Metrics) {
         let mut add = |name: &str, help, member_id: Option<i64>, value| {
-            let mut labels: Labels = vec![("cluster_id", self.cluster_id.to_string())];
-            labels.extend(member_id.map(|id| ("member_id", id.to_string())));
+            let labels = self.labels(member_id);
             metrics.add(&format!("taranis_cluster_{name}"), help, labels, value);
         };
         for (name, help, type_id, convert) in OF_OTHERS {
@@ -139,6 +139,28 @@ impl Member<'_> {
                 add(name, help, member_id, value);
             }
         }
+        self.add_problems(metrics, member_id);
+    }
+
+    /// Adds a series for every cause, so that a healthy member has the metric too.
+    fn add_problems(&self, metrics: &mut Metrics, member_id: Option<i64>) {
+        let help = "Whether this member has found a problem with this likely cause.";
+        for (cause, area, name) in CAUSES {
+            let Some(value) = self.value(area.type_id()) else {
+                continue;
+            };
+            let mut labels = self.labels(member_id);
+            labels.extend([("area", area.name().to_owned()), ("cause", name.to_owned())]);
+            let has_it = Problem::of(value).and_then(Problem::cause) == Some(cause);
+            let value = Value::Gauge(has_it.into());
+            metrics.add("taranis_cluster_problem", help, labels, value);
+        }
+    }
+
+    fn labels(&self, member_id: Option<i64>) -> Labels {
+        let mut labels = vec![("cluster_id", self.cluster_id.to_string())];
+        labels.extend(member_id.map(|id| ("member_id", id.to_string())));
+        labels
     }
 
     /// Returns the metrics that depend on more than one counter.

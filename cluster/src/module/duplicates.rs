@@ -1,0 +1,102 @@
+//! Detects two nodes that run with the same member id.
+//!
+//! A node sends its messages to this member on one publication. A restart replaces that with
+//! another, so only two publications that both stay active reveal a second node.
+
+use super::{
+    alarm::{Alarm, STALL_NS},
+    component::{Component, Due, needs},
+    counters::ModuleCounters,
+    error::ModuleError,
+    node::Node,
+    peers::Peers,
+    problem::{Area, Cause},
+};
+
+/// The most publications that are remembered. The member ids come from the network.
+const SENDERS_MAX: usize = 64;
+
+/// The publications on which members' messages have recently arrived.
+#[derive(Debug)]
+pub(super) struct Senders(Vec<Sender>);
+
+#[derive(Clone, Copy, Debug)]
+struct Sender {
+    member_id: i32,
+    session_id: i32,
+    first_ns: i64,
+    last_ns: i64,
+}
+
+impl Senders {
+    pub(super) fn new() -> Self {
+        Self(Vec::with_capacity(SENDERS_MAX))
+    }
+
+    /// Notes a message with this member id on the publication with this session id.
+    #[inline]
+    pub(super) fn hear(&mut self, member_id: i32, session_id: i32, now_ns: i64) {
+        let is_it = |it: &&mut Sender| (it.member_id, it.session_id) == (member_id, session_id);
+        if let Some(known) = self.0.iter_mut().find(is_it) {
+            known.last_ns = now_ns;
+        } else if self.0.len() < SENDERS_MAX {
+            self.0.push(Sender {
+                member_id,
+                session_id,
+                first_ns: now_ns,
+                last_ns: now_ns,
+            });
+        }
+    }
+
+    /// Forgets the silent publications, and returns two of one member that have both been active
+    /// for `STALL_NS`.
+    fn duplicates(&mut self, now_ns: i64) -> Option<[Sender; 2]> {
+        self.0.retain(|it| now_ns - it.last_ns < STALL_NS);
+        self.0.iter().enumerate().find_map(|(at, later)| {
+            let overlaps =
+                |it: &&Sender| it.last_ns.min(later.last_ns) - later.first_ns >= STALL_NS;
+            let mut same = (self.0.iter().take(at)).filter(|it| it.member_id == later.member_id);
+            Some([*same.find(overlaps)?, *later])
+        })
+    }
+}
+
+needs! {
+    struct DuplicateWatchNeeds;
+    peers: &'a mut Peers,
+    node: &'a Node,
+    counters: &'a ModuleCounters,
+}
+
+/// The component that reports two nodes with the same member id.
+#[derive(Debug)]
+pub(super) struct DuplicateWatch(Alarm);
+
+impl Component for DuplicateWatch {
+    type Needs<'a> = DuplicateWatchNeeds<'a>;
+
+    fn new(_: &mut DuplicateWatchNeeds<'_>) -> Self {
+        Self(Alarm::new(Area::Members))
+    }
+
+    fn due(&self, _: &DuplicateWatchNeeds<'_>) -> Due {
+        Due::Periodic
+    }
+
+    fn poll(&mut self, needs: &mut DuplicateWatchNeeds<'_>) -> Result<usize, ModuleError> {
+        let found = needs.peers.senders.duplicates(needs.node.now.mono_ns);
+        let problem = found.map(|[one, _]| Cause::DuplicateMember.with(one.member_id));
+        if self.0.show(problem, needs.counters, needs.node)
+            && let Some(both) = found
+            && let [Some(one), Some(other)] = both.map(|it| needs.peers.source_of(it.session_id))
+        {
+            let (member, id) = (needs.node.own.id, both[0].member_id);
+            tracing::warn!(member, "member {id} sends from both {one} and {other}");
+        }
+        Ok(0)
+    }
+
+    /// The consensus streams outlast elections.
+    fn on_election(&mut self, _: i64, _: &mut DuplicateWatchNeeds<'_>) {}
+}

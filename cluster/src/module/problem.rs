@@ -1,0 +1,213 @@
+//! The problems that a member finds in its cluster, as its counters and admin reports carry them.
+//!
+//! A member has at most one problem in each [`Area`]. `status`, `health`, `/readyz`, the metrics
+//! and the log all describe it from the same counter value.
+
+use std::fmt;
+
+/// What a problem affects. The value is the type id of the area's counter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Area {
+    Commits = 2_111,
+    Purges = 2_112,
+    Timers = 2_113,
+    Members = 2_114,
+}
+
+impl Area {
+    pub(crate) const ALL: [Self; 4] = [Self::Commits, Self::Purges, Self::Timers, Self::Members];
+
+    pub(crate) const fn type_id(self) -> i32 {
+        self as i32
+    }
+
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Commits => "commits",
+            Self::Purges => "purges",
+            Self::Timers => "timers",
+            Self::Members => "members",
+        }
+    }
+}
+
+/// The likely cause of a problem. The values are published, so they must not change. Each comment
+/// names the problem's detail.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Cause {
+    MajoritySilent = 1,
+    /// The log's MTU.
+    FollowersNotRecording = 2,
+    ArchiveNotRecording = 3,
+    /// The service's id.
+    ServiceNotReading = 4,
+    LogFull = 5,
+    /// The leader's id.
+    LeaderSilent = 6,
+    /// The log's MTU.
+    LogNotArriving = 7,
+    /// The leader's id.
+    LeaderNotCommitting = 8,
+    /// The id of the member that is behind.
+    MemberBehind = 20,
+    ArchiveBusy = 21,
+    PurgeFailed = 22,
+    SnapshotFailed = 23,
+    /// The step in seconds.
+    ClockStepped = 40,
+    /// The difference in seconds.
+    ClusterTimeAhead = 41,
+    /// The member's id.
+    DuplicateMember = 60,
+}
+
+/// Each cause, with its area and its label in the metrics.
+pub(crate) const CAUSES: [(Cause, Area, &str); 15] = {
+    use {Area::*, Cause::*};
+    [
+        (MajoritySilent, Commits, "majority_silent"),
+        (FollowersNotRecording, Commits, "followers_not_recording"),
+        (ArchiveNotRecording, Commits, "archive_not_recording"),
+        (ServiceNotReading, Commits, "service_not_reading"),
+        (LogFull, Commits, "log_full"),
+        (LeaderSilent, Commits, "leader_silent"),
+        (LogNotArriving, Commits, "log_not_arriving"),
+        (LeaderNotCommitting, Commits, "leader_not_committing"),
+        (MemberBehind, Purges, "member_behind"),
+        (ArchiveBusy, Purges, "archive_busy"),
+        (PurgeFailed, Purges, "purge_failed"),
+        (SnapshotFailed, Purges, "snapshot_failed"),
+        (ClockStepped, Timers, "clock_stepped"),
+        (ClusterTimeAhead, Timers, "cluster_time_ahead"),
+        (DuplicateMember, Members, "duplicate_member"),
+    ]
+};
+
+/// A counter has the cause in its last two decimal digits, and the detail before them.
+const CAUSE_RANGE: i64 = 100;
+
+/// A problem, in the form of a counter value other than 0. A later release may add causes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Problem(i64);
+
+impl Cause {
+    /// Returns the problem with this cause and a detail, which is not negative.
+    pub(crate) fn with(self, detail: impl Into<i64>) -> Problem {
+        let detail = detail.into().clamp(0, i64::MAX / CAUSE_RANGE - 1);
+        Problem(detail * CAUSE_RANGE + self as i64)
+    }
+}
+
+impl From<Cause> for Problem {
+    fn from(cause: Cause) -> Self {
+        Self(cause as i64)
+    }
+}
+
+impl Problem {
+    pub(crate) fn of(value: i64) -> Option<Self> {
+        (value != 0).then_some(Self(value))
+    }
+
+    pub(crate) const fn value(self) -> i64 {
+        self.0
+    }
+
+    /// Returns the cause, if this release knows it.
+    pub(crate) fn cause(self) -> Option<Cause> {
+        let mut causes = CAUSES.into_iter().map(|(cause, ..)| cause);
+        causes.find(|cause| *cause as i64 == self.0 % CAUSE_RANGE)
+    }
+}
+
+impl fmt::Display for Problem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let detail = self.0 / CAUSE_RANGE;
+        let Some(cause) = self.cause() else {
+            return write!(f, "problem {}; see the member's log", self.0);
+        };
+        match cause {
+            Cause::MajoritySilent => f.write_str(
+                "cannot commit: the leader does not hear a majority; check the other members and \
+                 the network",
+            ),
+            Cause::FollowersNotRecording => write!(
+                f,
+                "cannot commit: the followers answer but do not record the log; check their disks \
+                 and services, and that the network carries the log's MTU of {detail} bytes"
+            ),
+            Cause::ArchiveNotRecording => f.write_str(
+                "cannot commit: this member's archive does not record the log; check its disk",
+            ),
+            Cause::ServiceNotReading => write!(
+                f,
+                "cannot commit: the log is full, because service {detail} does not read it"
+            ),
+            Cause::LogFull => f.write_str(
+                "cannot commit: the log is full; `taranis streams` names what holds it back",
+            ),
+            Cause::LeaderSilent => write!(
+                f,
+                "cannot commit: the leader, member {detail}, is silent; check it and the network"
+            ),
+            Cause::LogNotArriving => write!(
+                f,
+                "cannot commit: a part of the log does not arrive; check that the network carries \
+                 the log's MTU of {detail} bytes"
+            ),
+            Cause::LeaderNotCommitting => write!(
+                f,
+                "cannot commit: this member has recorded entries that the leader, member {detail}, \
+                 does not commit; see the leader's health"
+            ),
+            Cause::MemberBehind => write!(
+                f,
+                "cannot purge: member {detail} is behind and still needs the data"
+            ),
+            Cause::ArchiveBusy => f.write_str(
+                "cannot purge: a replay is reading the data, or the archive's disk is slow",
+            ),
+            Cause::PurgeFailed => f.write_str(
+                "cannot purge: the archive has refused to delete; see `taranis cluster errors`",
+            ),
+            Cause::SnapshotFailed => f.write_str(
+                "cannot purge: the latest snapshot has failed; see `taranis cluster errors`",
+            ),
+            Cause::ClockStepped => write!(
+                f,
+                "this member's clock has jumped {detail} s ahead; timers and timestamps follow \
+                 only if that lasts"
+            ),
+            Cause::ClusterTimeAhead => write!(
+                f,
+                "cluster time is {detail} s ahead of this member's clock, so timers run at half \
+                 speed while it leads; a member's clock is or was wrong"
+            ),
+            Cause::DuplicateMember => write!(
+                f,
+                "two nodes run as member {detail}; stop one, and check its cluster.member_id"
+            ),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_cause_survives_its_counter_with_any_detail() {
+        for (cause, ..) in CAUSES {
+            for detail in [i64::MIN, 0, 1_408, i64::MAX] {
+                let problem = Problem::of(cause.with(detail).value()).unwrap();
+                assert_eq!(problem.cause(), Some(cause));
+            }
+        }
+    }
+
+    #[test]
+    fn a_cause_of_a_later_release_is_still_a_problem() {
+        let text = Problem::of(1_299).unwrap().to_string();
+        assert_eq!(text, "problem 1299; see the member's log");
+    }
+}
