@@ -17,18 +17,25 @@ needs! {
     struct ClientsNeeds;
     node: &'a mut Node,
     sessions: &'a mut Sessions,
-    control: &'a mut Control,
+    control: &'a Control,
     counters: &'a ModuleCounters,
     election: &'a Election,
 }
 
 /// The component that opens sessions, times them out, and sends their clients' events.
 #[derive(Debug)]
-pub(super) struct Clients;
+pub(super) struct Clients {
+    /// The time since which this leader has not polled the ingress, for example for a snapshot.
+    paused_ns: Option<i64>,
+}
 
 impl ClientsNeeds<'_> {
     fn may_append(&self) -> bool {
         self.election.leads() && self.control.is_active()
+    }
+
+    fn is_paused(&self) -> bool {
+        self.election.leads() && !self.control.is_active()
     }
 }
 
@@ -36,12 +43,13 @@ impl Component for Clients {
     type Needs<'a> = ClientsNeeds<'a>;
 
     fn new(_: &mut ClientsNeeds<'_>) -> Self {
-        Self
+        Self { paused_ns: None }
     }
 
     fn due(&self, needs: &ClientsNeeds<'_>) -> Due {
         let (sessions, may_append) = (&*needs.sessions, needs.may_append());
-        if needs.control.is_reactivated() || may_append && sessions.is_check_behind() {
+        let has_changed = needs.is_paused() != self.paused_ns.is_some();
+        if has_changed || may_append && sessions.is_check_behind() {
             Due::Busy
         } else if sessions.has_unsent_answers() || may_append && sessions.awaits_check() {
             Due::Pending
@@ -66,11 +74,14 @@ impl Component for Clients {
 
     fn poll(&mut self, needs: &mut ClientsNeeds<'_>) -> Result<usize, ModuleError> {
         let (may_append, time) = (needs.may_append(), needs.node.time());
-        let sessions = &mut *needs.sessions;
-        // The ingress was not polled in the meantime, so restart the session timeouts.
-        if needs.control.take_reactivated() && needs.election.leads() {
-            sessions.refresh(time.mono_ns);
+        // A pause extends the timeouts. If it restarted them, frequent pauses would keep dead
+        // sessions open.
+        if needs.is_paused() {
+            self.paused_ns.get_or_insert(time.mono_ns);
+        } else if let Some(since_ns) = self.paused_ns.take() {
+            needs.sessions.extend_timeouts(since_ns, time.mono_ns);
         }
+        let sessions = &mut *needs.sessions;
         let mut work = sessions.retry_handover_notices(time) + sessions.send_answers(time);
         if may_append && let Some(log) = &mut needs.node.log.publisher {
             work += sessions.check(log, time) + usize::from(sessions.is_check_behind());
@@ -81,6 +92,7 @@ impl Component for Clients {
 
     /// A succession that is no longer expected ends first, or the rollback would keep the egress.
     fn on_election(&mut self, log_position: i64, needs: &mut ClientsNeeds<'_>) {
+        self.paused_ns = None;
         if !needs.control.has(Activity::Succession) {
             needs.sessions.stand_down();
         }

@@ -43,8 +43,6 @@ pub(super) struct Control {
     activities: u32,
     /// Whether the member's first election has finished.
     has_settled: bool,
-    /// Whether the state has become `Active` since the last call of `take_reactivated`.
-    is_reactivated: bool,
 }
 
 impl Control {
@@ -53,7 +51,6 @@ impl Control {
             state: ModuleState::Active,
             activities: 0,
             has_settled: false,
-            is_reactivated: false,
         }
     }
 
@@ -94,7 +91,6 @@ impl Control {
         if self.state == state {
             return;
         }
-        self.is_reactivated |= state == ModuleState::Active;
         self.state = state;
         if self.has_settled {
             counters.set_state(state);
@@ -105,15 +101,5 @@ impl Control {
     pub(super) fn on_elected(&mut self, counters: &ModuleCounters) {
         self.has_settled = true;
         counters.set_state(self.state);
-    }
-
-    /// Returns whether the state has become `Active` since the last call of `take_reactivated`.
-    pub(super) const fn is_reactivated(&self) -> bool {
-        self.is_reactivated
-    }
-
-    /// Like `is_reactivated`, and then forgets it.
-    pub(super) const fn take_reactivated(&mut self) -> bool {
-        std::mem::replace(&mut self.is_reactivated, false)
     }
 }

@@ -239,7 +239,6 @@ impl Transfers {
     /// Abandons the transfer, reports why, and resumes serving clients.
     fn refuse(&mut self, to: Option<i32>, why: String, needs: &mut TransfersNeeds<'_>) {
         self.0 = None;
-        needs.sessions.refresh(needs.node.now.mono_ns);
         needs.counters.set_toggle(Toggle::Neutral);
         needs.node.report(ModuleError::NotHandedOver { to, why });
     }

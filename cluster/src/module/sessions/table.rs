@@ -218,9 +218,12 @@ impl Sessions {
         self.ids.load(next_session_id);
     }
 
-    /// Restarts all session timeouts, after a period in which the ingress was not polled.
-    pub(crate) fn refresh(&mut self, now_ns: i64) {
-        self.open.for_each_mut(|session| session.heard_ns = now_ns);
+    /// Extends all session timeouts by the time since `since_ns`, in which the ingress was not
+    /// polled.
+    pub(crate) fn extend_timeouts(&mut self, since_ns: i64, now_ns: i64) {
+        self.open.for_each_mut(|session| {
+            session.heard_ns = now_ns.min(session.heard_ns + (now_ns - since_ns));
+        });
     }
 
     /// Returns the snapshot records of all sessions, ordered by id. Only a close by a service is
