@@ -108,7 +108,7 @@ pub(crate) fn driver(
     let encryption = super::encryption::load(settings, environment)?;
     let mut driver = MediaDriver::of_process(
         environment.me.pid,
-        settings.driver.clone(),
+        super::mtu::driver_settings(settings),
         (&settings.aeron_dir(), &*environment.names),
         (environment.time.now(), environment.rng.fork()),
         on_terminate,
@@ -204,6 +204,7 @@ pub(crate) fn module(
         ("cluster", &settings.cluster),
         &listeners::of_module(settings),
     )?;
+    super::mtu::check_at_start(settings, environment);
     let context = settings.cluster.context.clone();
     let archive = archive_client(settings);
     let spec = context.mark(&settings.aeron_dir(), archive.control_stream_id);

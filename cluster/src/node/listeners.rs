@@ -163,7 +163,7 @@ impl Listener {
     /// Checks that a driver in this process will be able to bind the endpoint. A member whose log
     /// or ingress port is taken would otherwise start, and fail only after an election.
     pub(super) fn check(&self, driver: &DriverSettings) -> Result<(), NodeError> {
-        let checked = self.address(driver).and_then(|address| match address {
+        let checked = address_of(&self.endpoint, driver).and_then(|address| match address {
             Some(address) if !address.ip().is_multicast() => check_address(address),
             _ => Ok(()),
         });
@@ -172,21 +172,25 @@ impl Listener {
             cause,
         })
     }
+}
 
-    /// Returns the address that the driver will use, or `None` if only the driver can find it.
-    fn address(&self, driver: &DriverSettings) -> io::Result<Option<SocketAddr>> {
-        let parsed = HostPort::parse(keys::ENDPOINT, &self.endpoint);
-        let endpoint = parsed.map_err(|error| io::Error::new(ErrorKind::InvalidInput, error))?;
-        let asks_the_system = driver.name_resolver_supplier == NameResolver::Default
-            && driver.resolver_interface.is_none();
-        let (Host::Name(name), true) = (&endpoint.host, asks_the_system) else {
-            return Ok(endpoint.literal());
-        };
-        let found = (name.as_str(), endpoint.port).to_socket_addrs();
-        let found = found.map_err(|cause| advised(&cause, "expected a name of this machine"))?;
-        // The driver prefers IPv4 too.
-        Ok(found.min_by_key(SocketAddr::is_ipv6))
-    }
+/// Returns the address that the driver will use for an endpoint, or `None` if only the
+/// driver can find it.
+pub(super) fn address_of(
+    endpoint: &str,
+    driver: &DriverSettings,
+) -> io::Result<Option<SocketAddr>> {
+    let parsed = HostPort::parse(keys::ENDPOINT, endpoint);
+    let endpoint = parsed.map_err(|error| io::Error::new(ErrorKind::InvalidInput, error))?;
+    let asks_the_system = driver.name_resolver_supplier == NameResolver::Default
+        && driver.resolver_interface.is_none();
+    let (Host::Name(name), true) = (&endpoint.host, asks_the_system) else {
+        return Ok(endpoint.literal());
+    };
+    let found = (name.as_str(), endpoint.port).to_socket_addrs();
+    let found = found.map_err(|cause| advised(&cause, "expected a name of this machine"))?;
+    // The driver prefers IPv4 too.
+    Ok(found.min_by_key(SocketAddr::is_ipv6))
 }
 
 fn check_address(address: SocketAddr) -> io::Result<()> {

@@ -36,6 +36,7 @@ mod flag;
 mod invoked;
 mod listeners;
 mod metrics;
+mod mtu;
 mod origins;
 mod process;
 mod properties;
@@ -83,3 +84,9 @@ pub use variables::ignored_variables;
 pub use variables::{UnusedVariable, unused_variables};
 
 pub use crate::login::Credentials;
+
+/// Items for the `taranis` command. They are not part of the API.
+#[doc(hidden)]
+pub mod __private {
+    pub use super::mtu::MtuCheck;
+}

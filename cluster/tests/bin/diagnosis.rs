@@ -32,11 +32,12 @@ fn the_doctor_checks_this_host_against_the_settings_and_leaves_nothing_behind() 
     let log = "--set=cluster.log_channel=aeron:udp?term-length=64k";
     let node = ["--config", &config, "--dir", dir.to_str().unwrap(), log];
     let (status, found) = doctor(&node);
-    assert_eq!((status, found.len()), (0, 7), "{found:?}");
+    assert_eq!((status, found.len()), (0, 8), "{found:?}");
     for row in found.values() {
         assert_eq!(row["status"] == "ok", row["advice"].is_null(), "{row}");
     }
     let said = |check: &str| found[check]["found"].as_str().unwrap();
+    assert!(said("mtu").contains("1436 bytes fit"), "{found:?}");
     assert!(said("fsync").contains("bin-doctor"), "{found:?}");
     let files = |dir: &FreshDir| fs::read_dir(dir.path()).unwrap().count();
     assert_eq!((files(&disk), files(&shm)), (1, 0));

@@ -37,6 +37,7 @@ mod page_cache;
 pub mod plain;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod queues;
+mod route;
 mod secrets;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod setup;
@@ -66,3 +67,9 @@ pub use setup::{Disk, MemoryDisk, OsDisk};
 pub use socket::{Interest, IoFailure, Multicast, Socket, SocketOptions, SocketToken};
 pub use ticket::{AgentId, Full, Ticket};
 pub use uring::RingRefused;
+
+/// Items for Taranis's other crates. They are not part of the API.
+#[doc(hidden)]
+pub mod __private {
+    pub use super::route::{interface_mtu, route_mtu};
+}

@@ -210,9 +210,7 @@ impl PublicationParams {
         let max_resend = max_resend(uri)?;
         let mtu_default = match session {
             Session::Of(publication) => publication.mtu_length,
-            Session::Any | Session::Id(_) => {
-                uri.by_media(defaults.mtu_length, defaults.ipc_mtu_length)
-            }
+            Session::Any | Session::Id(_) => default_mtu_length(uri, defaults),
         };
         let mtu_length = Setting::of(mtu_length(uri)?, mtu_default);
         check_mtu_against_message(mtu_length.value, term_length.value)?;
@@ -312,6 +310,18 @@ fn mtu_length(uri: &ChannelUri) -> Result<Option<i32>, UriError> {
         _ => "mtuLength must be a > HEADER_LENGTH and <= MAX_UDP_PAYLOAD_LENGTH",
     };
     Err(UriError::Mtu { rule, length })
+}
+
+/// Returns the MTU of a channel without `mtu`. A cluster's snapshot is recorded over IPC, but is
+/// replayed to other members in the same frames. It therefore follows a lowered UDP MTU, unless the
+/// IPC MTU was chosen too.
+fn default_mtu_length(uri: &ChannelUri, defaults: &PublicationDefaults) -> i32 {
+    let mtu = uri.by_media(defaults.mtu_length, defaults.ipc_mtu_length);
+    if mtu == DEFAULT_IPC_MTU_LENGTH && uri.get(keys::ALIAS) == Some("snapshot") {
+        mtu.min(defaults.mtu_length)
+    } else {
+        mtu
+    }
 }
 
 /// Rejects an MTU above the maximum message length, as Aeron's Java driver does. The log buffer's

@@ -1,6 +1,9 @@
-//! The checks of the kernel's network I/O: the limits of socket buffers, and `io_uring`.
+//! The checks of the kernel's network I/O: the limits of socket buffers, the MTU, and `io_uring`.
 
-use taranis_cluster::{command_line::bytes, node::NodeSettings};
+use taranis_cluster::{
+    command_line::bytes,
+    node::{__private::MtuCheck, NodeSettings},
+};
 use taranis_runtime::io::{BackendChoice, Backends};
 use taranis_transport::uri::keys;
 
@@ -33,6 +36,22 @@ pub(super) fn socket_buffers(host: &Host, settings: &NodeSettings) -> Finding {
     }
     let advice = format!("Run: sysctl -w {}", changes.join(" "));
     Status::Warn.because(found.join(", "), advice)
+}
+
+pub(super) fn mtu(settings: &NodeSettings) -> Finding {
+    if settings.cluster.context.members.is_none() {
+        return Finding::ok("not checked, because cluster.members is not set");
+    }
+    let Some(check) = MtuCheck::of(settings) else {
+        return Status::Unknown.because(
+            "no route to an address in cluster.members was found",
+            "Run this command on a member's machine.",
+        );
+    };
+    match check.advice() {
+        Some(advice) => Status::Warn.because(check.to_string(), advice),
+        None => Finding::ok(check.to_string()),
+    }
 }
 
 /// Creates a ring as a node does.
