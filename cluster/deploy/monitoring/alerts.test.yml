@@ -293,3 +293,97 @@ tests:
             exp_annotations:
               summary: "The archive of a will fill its disk within 4 hours."
               action: Add space, or set cluster.snapshots_kept so that the log is purged.
+
+  - name: a cluster in one namespace does not hide the state of another with the same job
+    interval: 1m
+    input_series:
+      - series: 'taranis_cluster_leader{namespace="good", job="taranis", instance="a", cluster_id="0"}'
+        values: 1x9
+      - series: 'taranis_cluster_voters{namespace="good", job="taranis", instance="a", cluster_id="0"}'
+        values: 3x9
+      - series: 'taranis_ready{namespace="good", job="taranis", instance="a"}'
+        values: 1x9
+      - series: 'taranis_cluster_voters{namespace="good", job="taranis", instance="b", cluster_id="0"}'
+        values: 3x9
+      - series: 'taranis_ready{namespace="good", job="taranis", instance="b"}'
+        values: 1x9
+      - series: 'taranis_cluster_voters{namespace="good", job="taranis", instance="c", cluster_id="0"}'
+        values: 3x9
+      - series: 'taranis_ready{namespace="good", job="taranis", instance="c"}'
+        values: 1x9
+      - series: 'taranis_cluster_leader{namespace="bad", job="taranis", instance="a", cluster_id="0"}'
+        values: 1 0x8
+      - series: 'taranis_cluster_voters{namespace="bad", job="taranis", instance="a", cluster_id="0"}'
+        values: 3x9
+      - series: 'taranis_ready{namespace="bad", job="taranis", instance="a"}'
+        values: 1x9
+      - series: 'taranis_cluster_voters{namespace="bad", job="taranis", instance="b", cluster_id="0"}'
+        values: 3x9
+      - series: 'taranis_ready{namespace="bad", job="taranis", instance="b"}'
+        values: 1x9
+      - series: 'taranis_cluster_voters{namespace="bad", job="taranis", instance="c", cluster_id="0"}'
+        values: 3x9
+      - series: 'taranis_ready{namespace="bad", job="taranis", instance="c"}'
+        values: 0x9
+    alert_rule_test:
+      - eval_time: 7m
+        alertname: TaranisNoLeader
+        exp_alerts:
+          - exp_labels: {severity: critical, namespace: "bad", job: "taranis", cluster_id: "0"}
+            exp_annotations:
+              summary: "Cluster bad/taranis has no leader."
+              action: Make sure that a majority of the members run and can reach each other.
+      - eval_time: 7m
+        alertname: TaranisNoRedundancy
+        exp_alerts:
+          - exp_labels: {severity: critical, namespace: "bad", job: "taranis", cluster_id: "0"}
+            exp_annotations:
+              summary: "Cluster bad/taranis cannot lose another member: 2 are ready."
+              action: Restore the missing members before any other maintenance.
+
+  - name: a lasting problem in each area, but no cause that is 0
+    interval: 1m
+    input_series:
+      - series: 'taranis_cluster_problem{job="taranis", instance="a", area="commits", cause="log_full"}'
+        values: 0x19
+      - series: 'taranis_cluster_problem{job="taranis", instance="a", area="commits", cause="log_not_arriving"}'
+        values: 1x19
+      - series: 'taranis_cluster_problem{job="taranis", instance="a", area="purges", cause="member_behind"}'
+        values: 1x19
+      - series: 'taranis_cluster_problem{job="taranis", instance="a", area="timers", cause="cluster_time_ahead"}'
+        values: 1x19
+      - series: 'taranis_cluster_problem{job="taranis", instance="a", area="members", cause="duplicate_member"}'
+        values: 1x19
+    alert_rule_test:
+      - {eval_time: 0m, alertname: TaranisCannotCommit, exp_alerts: []}
+      - eval_time: 16m
+        alertname: TaranisCannotCommit
+        exp_alerts:
+          - exp_labels: {severity: critical, job: "taranis", instance: "a", area: "commits", cause: "log_not_arriving"}
+            exp_annotations:
+              summary: "The log of a does not commit: log_not_arriving."
+              action: Run taranis cluster status, which says what to check.
+      - {eval_time: 14m, alertname: TaranisCannotPurge, exp_alerts: []}
+      - eval_time: 16m
+        alertname: TaranisCannotPurge
+        exp_alerts:
+          - exp_labels: {severity: warning, job: "taranis", instance: "a", area: "purges", cause: "member_behind"}
+            exp_annotations:
+              summary: "a does not purge its log: member_behind."
+              action: Run taranis cluster status, which says what to check.
+      - {eval_time: 0m, alertname: TaranisClockWrong, exp_alerts: []}
+      - eval_time: 16m
+        alertname: TaranisClockWrong
+        exp_alerts:
+          - exp_labels: {severity: warning, job: "taranis", instance: "a", area: "timers", cause: "cluster_time_ahead"}
+            exp_annotations:
+              summary: "The clock of a disagrees with the cluster time, so timers may be late."
+              action: Check the time synchronisation of all members.
+      - {eval_time: 0m, alertname: TaranisDuplicateMember, exp_alerts: []}
+      - eval_time: 16m
+        alertname: TaranisDuplicateMember
+        exp_alerts:
+          - exp_labels: {severity: critical, job: "taranis", instance: "a", area: "members", cause: "duplicate_member"}
+            exp_annotations:
+              summary: "a hears two nodes with the same member id."
+              action: Read its log, which names both addresses, and stop the wrong node.

@@ -1,4 +1,5 @@
-# Alert rules for Taranis. They tell clusters apart by the labels "job" and "cluster_id".
+# Alert rules for Taranis. They tell clusters apart by the labels "namespace", "job" and
+# "cluster_id". Outside Kubernetes there is no namespace, and the other two suffice.
 groups:
   - name: taranis
     rules:
@@ -14,7 +15,8 @@ groups:
       - alert: TaranisNotReady
         expr: >-
           taranis_ready == 0
-          unless on (job, instance) (taranis_cluster_learner == 1 and taranis_cluster_in_election == 0)
+          unless on (namespace, job, instance)
+          (taranis_cluster_learner == 1 and taranis_cluster_in_election == 0)
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -24,22 +26,56 @@ groups:
       # The range keeps the alert firing for an hour after the last member has stopped answering.
       - alert: TaranisNoLeader
         expr: >-
-          max by (job, cluster_id) (max_over_time(taranis_cluster_leader[1h]))
-          unless on (job, cluster_id) taranis_cluster_leader == 1
+          max by (namespace, job, cluster_id) (max_over_time(taranis_cluster_leader[1h]))
+          unless on (namespace, job, cluster_id) taranis_cluster_leader == 1
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: "Cluster {{ $labels.job }} has no leader."
+          summary: "Cluster {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} has no leader."
           action: Make sure that a majority of the members run and can reach each other.
+
+      - alert: TaranisCannotCommit
+        expr: taranis_cluster_problem{area="commits"} == 1
+        for: 15s
+        labels: {severity: critical}
+        annotations:
+          summary: "The log of {{ $labels.instance }} does not commit: {{ $labels.cause }}."
+          action: Run taranis cluster status, which says what to check.
+
+      # A leader normally waits for a member that is behind for up to 10 minutes.
+      - alert: TaranisCannotPurge
+        expr: taranis_cluster_problem{area="purges"} == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} does not purge its log: {{ $labels.cause }}."
+          action: Run taranis cluster status, which says what to check.
+
+      - alert: TaranisClockWrong
+        expr: taranis_cluster_problem{area="timers"} == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The clock of {{ $labels.instance }} disagrees with the cluster time, so timers may be late."
+          action: Check the time synchronisation of all members.
+
+      - alert: TaranisDuplicateMember
+        expr: taranis_cluster_problem{area="members"} == 1
+        for: 15s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} hears two nodes with the same member id."
+          action: Read its log, which names both addresses, and stop the wrong node.
 
       - alert: TaranisNoRedundancy
         expr: >-
-          count by (job, cluster_id) (taranis_cluster_voters and on (job, instance) taranis_ready == 1)
-          <= floor(max by (job, cluster_id) (taranis_cluster_voters > 2) / 2) + 1
+          count by (namespace, job, cluster_id)
+          (taranis_cluster_voters and on (namespace, job, instance) taranis_ready == 1)
+          <= floor(max by (namespace, job, cluster_id) (taranis_cluster_voters > 2) / 2) + 1
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "Cluster {{ $labels.job }} cannot lose another member: {{ $value }} are ready."
+          summary: "Cluster {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} cannot lose another member: {{ $value }} are ready."
           action: Restore the missing members before any other maintenance.
 
       - alert: TaranisMemberSilent
@@ -47,7 +83,7 @@ groups:
         for: 30s
         labels: {severity: warning}
         annotations:
-          summary: "The leader of {{ $labels.job }} does not hear member {{ $labels.member_id }}."
+          summary: "The leader of {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} does not hear member {{ $labels.member_id }}."
           action: Check that member's process, and its network path to the leader.
 
       - alert: TaranisMemberLagging
@@ -55,7 +91,7 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "Member {{ $labels.member_id }} of {{ $labels.job }} is {{ $value | humanize1024 }}B behind."
+          summary: "Member {{ $labels.member_id }} of {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} is {{ $value | humanize1024 }}B behind."
           action: Check that member's disk, network and services with taranis top.
 
       - alert: TaranisFrequentElections
