@@ -21,7 +21,7 @@ use super::{
     configs::{self, CLIENT, CONSENSUS_PORT, INGRESS_PORT, LOG_PORT},
     machine::Machine,
 };
-use crate::codecs::query::Query;
+use crate::{codecs::query::Query, module::problem::Area};
 
 /// The type of an Aeron data frame.
 const DATA: u8 = 1;
@@ -101,11 +101,13 @@ pub enum Bug {
     ClonedMachines,
     /// The log channel of an encrypted cluster turns its encryption off.
     PlainLog,
+    /// The counter of commit problems stays at zero, so a leader that cannot commit looks healthy.
+    HiddenStalls,
 }
 
 impl Bug {
     /// The command-line name of each bug, in declaration order.
-    const NAMES: [(Self, &str); 18] = [
+    const NAMES: [(Self, &str); 19] = [
         (Self::LyingDisks, "lying-disks"),
         (Self::FlippedBits, "flipped-bits"),
         (Self::FlippedBids, "flipped-bids"),
@@ -124,6 +126,7 @@ impl Bug {
         (Self::BlindResends, "blind-resends"),
         (Self::ClonedMachines, "cloned-machines"),
         (Self::PlainLog, "plain-log"),
+        (Self::HiddenStalls, "hidden-stalls"),
     ];
 
     pub(super) fn plant(self, world: &mut Simulation, members: &[Machine]) {
@@ -148,6 +151,7 @@ impl Bug {
                 ))
             }
             Self::LostCommits => world.let_memory_fail(memory(COMMIT_POSITION, |at| at.min(4_096))),
+            Self::HiddenStalls => world.let_memory_fail(memory(Area::Commits.type_id(), |_| 0)),
             Self::StaleAnswers => world.set_wire(Some(repeat_first_answer())),
             Self::StaleReads => world.set_wire(Some(weaken_queries())),
             // The scenario injects this bug each time it starts a member.

@@ -52,6 +52,7 @@ mod scenes;
 mod several_services;
 #[cfg(test)]
 mod slow_names;
+mod stall_check;
 mod stray;
 mod tally;
 mod tally_client;

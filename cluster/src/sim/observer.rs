@@ -15,6 +15,7 @@ use taranis_transport::{
 use super::{
     configs::AERON_DIR,
     rules::Rules,
+    stall_check::StallCheck,
     timer_workload::{TimerWorkloadCounters, TimerWorkloadState},
 };
 use crate::{
@@ -45,6 +46,7 @@ pub(crate) struct Observer {
 struct MemberCounters {
     counters: CountersReader,
     handles: Option<Handles>,
+    stall_check: Option<StallCheck>,
 }
 
 struct Handles {
@@ -107,6 +109,7 @@ impl Observer {
         self.members[member] = found.map(|counters| MemberCounters {
             counters,
             handles: None,
+            stall_check: None,
         });
         self.rules.on_start(member);
     }
@@ -122,6 +125,27 @@ impl Observer {
             .map(|member| self.shown(member))
             .collect();
         self.rules.look(&all);
+    }
+
+    /// Checks that a leader whose log does not commit reports that.
+    pub(super) fn check_stalls(&mut self, now_ns: u64) {
+        for member in 0..self.members.len() {
+            let (Some(shown), Some(seen)) = (self.shown(member), &mut self.members[member]) else {
+                continue;
+            };
+            if seen.stall_check.is_none() {
+                seen.stall_check = StallCheck::find(&seen.counters);
+            }
+            let commit = shown.is_leader().then_some(shown.commit_position);
+            if let Some(check) = &mut seen.stall_check
+                && check.is_violated(&seen.counters, commit, now_ns)
+            {
+                let position = shown.commit_position;
+                self.rules.on_violation(format!(
+                    "member {member} cannot commit beyond position {position}, and does not say so"
+                ));
+            }
+        }
     }
 
     /// Returns a member's counter values, or `None` if the member is down or its consensus module

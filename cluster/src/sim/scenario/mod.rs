@@ -16,6 +16,7 @@ mod overruns;
 mod purges;
 mod requests;
 mod slow_purges;
+mod stalls;
 
 use std::{
     any::Any,
@@ -136,6 +137,9 @@ fn run_scenario(mut scenario: Scenario<'_>) -> Result<Outcome, SimError> {
     let has_roster = member_changes::has_roster(scenario.options);
     if has_roster {
         scenario.wait("all members to vote", |scenario| scenario.all(|_| true))?;
+    }
+    if stalls::has_stall(scenario.options, &plan) {
+        stalls::inject(&mut scenario)?;
     }
     if let Some(overrun) = Overrun::of(scenario.options, &plan) {
         overrun.inject(&mut scenario)?;
@@ -445,6 +449,7 @@ impl<'o> Scenario<'o> {
                 encrypted.poll(&mut self.simulation)?;
             }
             self.observer.look();
+            self.observer.check_stalls(self.simulation.now_ns());
             let broken = self.observer.rules.broken();
             if !broken.is_empty() {
                 return Err(SimError::Broken(broken.to_vec()));
