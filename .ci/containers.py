@@ -69,7 +69,8 @@ def read_image():
     lines = [line.split(" ", 1) for line in stage.splitlines()[1:] if line[:1].isupper()]
     image = dict(lines)
     image["ENV"] = dict(rest.split("=", 1) for word, rest in lines if word == "ENV")
-    image["COPY"] = [rest.split()[-2:] for word, rest in lines if word == "COPY"]
+    copies = [rest.split()[-2:] for word, rest in lines if word == "COPY"]
+    image["COPY"] = [it for it in copies if not it[1].startswith("/usr/share/doc/")]
     image["HEALTHCHECK"] = image["HEALTHCHECK"].split(" CMD ")[1]
     for word in "ENTRYPOINT", "CMD", "HEALTHCHECK":
         image[word] = json.loads(image[word])
@@ -86,6 +87,7 @@ def compose_specs():
         expect(build.samefile("cluster/deploy/Containerfile"), f"{name} builds the container file")
         [volume] = service["volumes"]
         expect(volume["source"] == name, f"{name} has a volume of its own")
+        expect(service["restart"] in ("always", "unless-stopped"), f"{name} starts after a reboot")
         units = {"h": 3600, "m": 60, "s": 1}
         grace = re.findall(r"(\d+)([hms])", service["stop_grace_period"])
         yield Spec(

@@ -17,8 +17,8 @@ x-node: &node
   shm_size: 2g
   # On SIGTERM, a leader transfers the leadership before it exits.
   stop_grace_period: 60s
-  # A node exits with status 0 after `taranis cluster shutdown`, and then stays down.
-  restart: on-failure
+  # Unlike on-failure, this starts the node after a reboot. Stop it with `docker compose stop`.
+  restart: unless-stopped
   read_only: true
   cap_drop: [ALL]
 
