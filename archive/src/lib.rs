@@ -15,6 +15,8 @@
 
 // Internal modules are hidden from the documentation. They stay visible to Clippy, because the lint
 // `missing_docs` skips hidden items.
+#[doc(hidden)]
+pub mod __private;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod catalog;
 pub mod checksum;

@@ -260,7 +260,7 @@ impl Catalog {
     }
 
     /// Returns whether all bytes of a recording were synced after it stopped.
-    pub(super) fn is_sealed(&self, recording: &Recording) -> bool {
+    pub(crate) fn is_sealed(&self, recording: &Recording) -> bool {
         let slot = self.entries.get(&recording.id);
         slot.is_some_and(|slot| slot.is_sealed(recording))
     }

@@ -13,7 +13,7 @@ use super::{error::ModuleError, garbage::Garbage, sessions::Entropy, snapshot_in
 use crate::{
     election::{NodeStateEntry, Outcome, Ticket},
     identity::IdentityFiles,
-    node_state::{self, Format, NodeState, PageCache},
+    node_state::{self, CleanStop, Format, NodeState, PageCache},
     proposed::TermProposed,
     recording_log::{RecordingLog, Stamp, layout},
     roster::{self, Incarnation, MembershipSettings, Mode, RosterFile, Standing, Stored},
@@ -155,7 +155,9 @@ impl ModuleFiles {
         let identity = IdentityFiles::open(disk, directory, archive_directory)?;
         let directories: Vec<&Path> = [directory].into_iter().chain(archive_directory).collect();
         let cache = PageCache::of(disk, &directories, durability);
-        let state = NodeState::open_as(format, disk, directory, durability, cache)
+        let last_stop = CleanStop::take(disk, directory, archive_directory)
+            .map_err(|error| failed("")(error.into()))?;
+        let state = NodeState::open_as(format, disk, directory, durability, (cache, last_stop))
             .map_err(|error| failed(node_state::FILE_NAME)(error.into()))?;
         // Fsync at every sync level: after a power failure, a term's data must not exist without
         // its TERM entry, nor an entry without the entries before it.

@@ -73,6 +73,7 @@ pub struct NodeBuilder {
     pub(super) signals: Option<Signals>,
     /// The locks on the directories in use. They are held until the node has stopped.
     pub(super) locks: Vec<DirectoryLock>,
+    pub(super) clean_stop: Option<crate::node_state::CleanStop>,
     pub(super) make_scheduler: Option<super::run::SchedulerFactory>,
     /// How long the kernel busy-polls the driver's sockets.
     pub(super) busy_poll: std::time::Duration,
@@ -160,6 +161,7 @@ impl NodeBuilder {
             marks: Vec::new(),
             signals: None,
             locks: Vec::new(),
+            clean_stop: None,
             make_scheduler: None,
             busy_poll: std::time::Duration::ZERO,
             environment,
@@ -356,6 +358,8 @@ impl NodeBuilder {
         let guards =
             (self.security).take_cluster(settings, &mut self.environment, &mut self.agents)?;
         let archive_directory = self.archive_directory.as_deref();
+        self.clean_stop =
+            crate::node_state::CleanStop::of(&settings.cluster.context.dir, archive_directory);
         let files = agents::module_files(settings, &mut self.environment, archive_directory)?;
         let made = agents::module(
             settings,

@@ -74,6 +74,7 @@ pub struct Running {
     /// The directory locks. Every thread holds a reference to them, because a stalled thread that
     /// was abandoned at shutdown may still write to the directories.
     locks: Arc<Vec<DirectoryLock>>,
+    clean_stop: Option<crate::node_state::CleanStop>,
     /// The driver's heartbeat handle, which is passed to the driver conductor's thread.
     driver_heartbeat: Option<DriverHeartbeat>,
     signals: Option<Signals>,
@@ -218,6 +219,7 @@ impl NodeBuilder {
             blocking_ops: self.blocking_ops,
             driver_directory: self.driver_directory,
             locks: Arc::new(self.locks),
+            clean_stop: self.clean_stop,
             driver_heartbeat: self.driver_heartbeat,
             signals: self.signals,
             _metrics: metrics,
@@ -319,6 +321,10 @@ impl Running {
     /// [`NodeError::Directory`] if the driver's directory cannot be removed.
     pub fn wait(mut self) -> Result<HaltReason, NodeError> {
         let reason = self.stop_when_asked();
+        let is_requested = (self.ending.as_ref()).is_some_and(|it| it.is_requested_shutdown);
+        if let (Some(stop), true, None) = (&self.clean_stop, is_requested, self.unclean.get()) {
+            stop.record(&mut taranis_runtime::io::OsDisk);
+        }
         match &self.driver_directory {
             Some((directory, true)) => directory::remove(directory)?,
             Some((directory, false)) => directory::remove_log_buffers(directory)?,

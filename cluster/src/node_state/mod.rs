@@ -14,6 +14,7 @@
 //! footer, so it never sees the entries that Taranis adds after it.
 
 mod cache;
+mod clean_stop;
 mod format;
 mod inspect;
 
@@ -26,6 +27,7 @@ use taranis_runtime::io::{BlockingOps, Completion, Disk, Durability, FileOps};
 
 pub(crate) use self::{
     cache::PageCache,
+    clean_stop::{CleanStop, LastStop},
     format::{Format, NEEDS_ROSTER},
     inspect::inspect,
 };
@@ -127,14 +129,15 @@ impl NodeState {
     /// state.
     ///
     /// A node that does not sync its writes is also impaired unless `cache` is the page cache that
-    /// it used before. It may have lost votes and log data that other members rely on. In the
-    /// `Roster` format, this file is synced whatever the `durability` of the log.
+    /// it used before, or its last stop was clean. It may have lost votes and log data that other
+    /// members rely on. In the `Roster` format, this file is synced whatever the `durability` of
+    /// the log.
     pub(crate) fn open_as(
         format: Format,
         disk: &mut dyn Disk,
         directory: &Path,
         durability: Durability,
-        cache: PageCache,
+        (cache, last_stop): (PageCache, LastStop),
     ) -> Result<Self, NodeStateError> {
         let path = directory.join(FILE_NAME);
         let io = |error| NodeStateError::Io {
@@ -165,7 +168,8 @@ impl NodeState {
         let file = file.filter(|file| matches!(entry_at(file, FOOTER_AT), Ok((FOOTER, _))));
         if let (Some(mut file), Some((_, entry))) = (file, &mut read) {
             let stored = cache_of(&file);
-            if log_durability == Durability::Taken && !cache.is_trusted_after(stored, directory) {
+            let is_synced = log_durability == Durability::OnDisk || last_stop == LastStop::Clean;
+            if !is_synced && !cache.is_trusted_after(stored, directory) {
                 lost = Some(stored.into_lost());
                 let before = entry.unwrap_or(NodeStateEntry::ABSENT);
                 *entry = Some(NodeStateEntry {
@@ -211,7 +215,8 @@ impl NodeState {
         durability: Durability,
         cache: PageCache,
     ) -> Result<Self, NodeStateError> {
-        Self::open_as(Format::Static, disk, directory, durability, cache)
+        let before = (cache, LastStop::Unknown);
+        Self::open_as(Format::Static, disk, directory, durability, before)
     }
 
     /// Returns the format that the file had at startup, or `None` if there was no file.

@@ -1,11 +1,11 @@
 //! Tests that a member distrusts its unsynced data after its file system was mounted again without
-//! a reboot (09 §19.4 D).
+//! a reboot, unless it had stopped in order (09 §19.4 D).
 
 use std::{env, fs, os::unix::fs::symlink, path::Path, process::Command};
 
 use taranis_runtime::testing::{FreshDir, skip::left_out};
 
-use crate::harness::{Nodes, SETTINGS};
+use crate::harness::{Nodes, SETTINGS, until};
 
 const IMAGE_BYTES: u64 = 256 << 20;
 const DISTRUST: &str = "does not trust its unsynced data";
@@ -20,8 +20,9 @@ fn mount(options: &[&str], source: &Path, target: &Path) -> Result<(), String> {
     run(Command::new("mount").args(options).arg(source).arg(target))
 }
 
-/// Starts the member, lets it commit in a new term and stops it. Returns what it has logged.
-fn run_member(nodes: &mut Nodes) -> String {
+/// Starts the member, lets it commit in a new term and ends it with `end`. Returns what it has
+/// logged.
+fn run_member(nodes: &mut Nodes, end: fn(&mut Nodes, usize)) -> String {
     let before = nodes.log(0).len();
     nodes.start_node(0);
     nodes.await_first_leader();
@@ -30,7 +31,7 @@ fn run_member(nodes: &mut Nodes) -> String {
         let state = fs::read(nodes.cluster_dir(0).join("node-state.dat")).ok()?;
         (*state.get(80)? == 0).then_some(())
     });
-    nodes.terminate(0);
+    end(nodes, 0);
     nodes.log(0).split_off(before)
 }
 
@@ -47,30 +48,49 @@ fn child_whose_archive_is_mounted_again() {
     let mut nodes = Nodes::configure("node-remount", None, 1, &[]);
     fs::create_dir(disk.join("archive")).unwrap();
     symlink(disk.join("archive"), nodes.archive_dir(0)).unwrap();
-    run_member(&mut nodes);
+    let unmount = || run(Command::new("umount").arg(disk.path()));
+    let mount_again = || {
+        // The kernel closes a killed process's files with a delay.
+        until("the disk is unmounted", || unmount().ok());
+        mount_image().unwrap();
+    };
+    run_member(&mut nodes, Nodes::terminate);
+
+    mount_again();
+    let log = run_member(&mut nodes, Nodes::kill);
+    assert!(!log.contains(DISTRUST), "{log}");
 
     // A bind mount imitates a restarted container, which sees the same superblock through a new
     // mount. The member must keep trusting its data.
     if Path::new("/sys/fs/ext4").exists() {
         mount(&["--bind"], disk.path(), disk.path()).unwrap();
-        let log = run_member(&mut nodes);
+        let log = run_member(&mut nodes, Nodes::kill);
         assert!(!log.contains(DISTRUST), "{log}");
-        run(Command::new("umount").arg(disk.path())).unwrap();
+        until("the bind mount is gone", || unmount().ok());
     }
 
-    run(Command::new("umount").arg(disk.path())).unwrap();
-    mount_image().unwrap();
-    let log = run_member(&mut nodes);
+    mount_again();
+    let log = run_member(&mut nodes, Nodes::terminate);
     assert!(log.contains(DISTRUST), "{log}");
     assert!(log.contains("was mounted again"), "{log}");
 
+    // An older release ignores the clean stop. After a power failure, the only trace of its run may
+    // be that it has written the recording log again, with the same bytes.
+    let recording_log = nodes.cluster_dir(0).join("recording.log");
+    fs::write(&recording_log, fs::read(&recording_log).unwrap()).unwrap();
+    mount_again();
+    let log = run_member(&mut nodes, Nodes::terminate);
+    assert!(log.contains(DISTRUST), "{log}");
+
     let boot_id = Path::new("/proc/sys/kernel/random/boot_id");
     if mount(&["--bind"], Path::new("/dev/null"), boot_id).is_ok() {
-        let log = run_member(&mut nodes);
+        let log = run_member(&mut nodes, Nodes::kill);
+        assert!(!log.contains(DISTRUST), "{log}");
+        let log = run_member(&mut nodes, Nodes::terminate);
         assert!(log.contains(DISTRUST), "{log}");
         assert!(log.contains("boot_id cannot be read"), "{log}");
     }
-    run(Command::new("umount").arg(disk.path())).unwrap();
+    unmount().unwrap();
 }
 
 #[test]

@@ -11,6 +11,7 @@ use std::{
     ops::Range,
     os::{fd::AsRawFd, unix::fs::FileExt},
     path::{Path, PathBuf},
+    time::UNIX_EPOCH,
 };
 
 use super::{
@@ -126,6 +127,12 @@ pub trait Disk {
         let unknown = || io::Error::new(io::ErrorKind::Unsupported, "the boot id is unknown");
         self.boot_id().ok_or_else(unknown)
     }
+
+    /// Returns when a file was last written, in nanoseconds since the epoch, if that is known.
+    #[doc(hidden)]
+    fn modified_ns(&self, _path: &Path) -> Option<u128> {
+        None
+    }
 }
 
 /// The `Disk` implementation for the real file system.
@@ -225,6 +232,11 @@ impl Disk for OsDisk {
 
     fn page_cache_id(&self, directory: &Path) -> io::Result<u128> {
         super::page_cache::id(self.boot_id(), directory)
+    }
+
+    fn modified_ns(&self, path: &Path) -> Option<u128> {
+        let modified = fs::metadata(path).ok()?.modified().ok()?;
+        Some(modified.duration_since(UNIX_EPOCH).ok()?.as_nanos())
     }
 }
 

@@ -6,6 +6,7 @@ mod breaks;
 mod callbacks;
 mod carrying;
 mod catch_ups;
+mod clean_stops;
 mod clock_steps;
 mod commits;
 mod connects;
