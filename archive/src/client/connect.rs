@@ -2,10 +2,7 @@
 
 use taranis_runtime::{clock::Now, cycle::Rng};
 use taranis_transport::{
-    client::{
-        Aeron, ClientError, ExclusivePublication, ImageHandlers, Pending, RetriedRequest,
-        Subscription,
-    },
+    client::{Aeron, ExclusivePublication, ImageHandlers, RetriedRequest, Subscription},
     security::CredentialsSupplier,
     uri::{ChannelUri, keys},
 };
@@ -35,7 +32,6 @@ pub struct Connect {
 
 #[derive(Debug)]
 enum Step {
-    SessionId(Pending<i32>),
     Subscription {
         channels: Channels,
         request: RetriedRequest<Subscription>,
@@ -128,16 +124,10 @@ impl Connect {
         let context = context.concluded()?;
         ChannelUri::parse(&context.control_channel)?;
         ChannelUri::parse(&context.control_response_channel)?;
-        let step = match aeron.async_next_session_id(context.control_stream_id) {
-            Ok(pending) => Step::SessionId(pending),
-            // Drivers before Aeron 1.49 cannot provide a session id. Like Aeron's own client, use a
-            // random one.
-            Err(ClientError::DriverTooOld { .. }) => {
-                let seed = now.epoch_ns ^ aeron.next_correlation_id().rotate_left(32);
-                let session_id = Rng::with_seed(seed.cast_unsigned()).i32(..);
-                Step::add_subscription(Channels::new(&context, session_id)?)
-            }
-            Err(error) => return Err(error.into()),
+        let session_id = draw_session_id(&context, aeron, now);
+        let step = Step::Subscription {
+            channels: Channels::new(&context, session_id)?,
+            request: RetriedRequest::unsent(),
         };
         let deadline_ns = now.mono_ns.saturating_add(context.message_timeout.0);
         let credentials = context.credentials.as_bytes().to_vec();
@@ -196,12 +186,6 @@ impl Connect {
 
     fn advance(&mut self, step: Step, aeron: &Aeron) -> Result<Step, ArchiveError> {
         Ok(match step {
-            Step::SessionId(mut pending) => match pending.poll()? {
-                Some(session_id) => {
-                    Step::add_subscription(Channels::new(&self.context, session_id)?)
-                }
-                None => Step::SessionId(pending),
-            },
             Step::Subscription {
                 channels,
                 mut request,
@@ -333,16 +317,8 @@ impl Connect {
 }
 
 impl Step {
-    const fn add_subscription(channels: Channels) -> Self {
-        Self::Subscription {
-            channels,
-            request: RetriedRequest::unsent(),
-        }
-    }
-
     fn waiting_for(&self) -> &'static str {
         match self {
-            Self::SessionId(_) => "asking the driver for a session id",
             Self::Subscription { .. } => "adding the response subscription",
             Self::Publication { .. } => "adding the request publication",
             Self::Request(_) => "waiting for the archive to listen",
@@ -353,6 +329,16 @@ impl Step {
             Self::Taken => "failing",
         }
     }
+}
+
+/// Draws the session id of the control streams at random, as Aeron's client did before 1.49. The
+/// driver could provide one, but it broadcasts that response, and some old clients end on an event
+/// that they do not know.
+fn draw_session_id(context: &ArchiveContext, aeron: &Aeron, now: Now) -> i32 {
+    // The channel tells apart clients on different machines whose clocks and drivers agree.
+    let place = crc32c::crc32c(context.control_response_channel.as_bytes());
+    let seed = now.epoch_ns ^ (aeron.next_correlation_id() ^ i64::from(place)).rotate_left(32);
+    Rng::with_seed(seed.cast_unsigned()).i32(..)
 }
 
 fn answer_challenge(
