@@ -2,7 +2,10 @@
 
 use std::{fmt, sync::Arc};
 
-use taranis_archive::client::{ArchiveContext, ArchiveError, Connect};
+use taranis_archive::{
+    __private::with_sole_archive,
+    client::{ArchiveContext, ArchiveError, Connect},
+};
 use taranis_runtime::clock::Now;
 use taranis_transport::{client::Aeron, security::CredentialsSupplier};
 
@@ -54,7 +57,7 @@ impl ArchiveLogin {
     }
 
     pub(crate) fn connect(&self, aeron: &Aeron, now: Now) -> Result<Connect, ArchiveError> {
-        let connect = Connect::new(self.context.clone(), aeron, now)?;
+        let connect = with_sole_archive(Connect::new(self.context.clone(), aeron, now)?);
         Ok(match &self.credentials {
             Some(credentials) => connect.with_supplier(credentials.supplier()),
             None => connect,
@@ -68,5 +71,43 @@ impl ArchiveLogin {
             Some(credentials) => credentials.supplier().encoded_credentials(),
             None => self.context.credentials.as_bytes().to_vec(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use taranis_runtime::testing::FreshDir;
+    use taranis_transport::client::{ImageHandlers, Subscription};
+
+    use super::*;
+    use crate::test_driver::{CYCLES_MAX, TestDriver};
+
+    /// Either of two archives on one control stream could answer, and the wrong one lacks the
+    /// node's recordings.
+    #[test]
+    fn a_component_connects_only_while_one_archive_reads_its_control_stream() {
+        let fresh = FreshDir::in_shm("login-two-archives");
+        let (mut driver, aeron) = TestDriver::start(&fresh);
+        let login = ArchiveLogin::new(ArchiveContext {
+            control_channel: "aeron:ipc".to_owned(),
+            control_response_channel: "aeron:ipc".to_owned(),
+            ..ArchiveContext::default()
+        });
+        let [mut own, foreign] = [(); 2].map(|()| {
+            let (stream_id, handlers) = (login.context.control_stream_id, ImageHandlers::default());
+            let pending = aeron.async_add_subscription("aeron:ipc", stream_id, handlers);
+            driver.wait(pending.unwrap())
+        });
+        let now = Now::read();
+        let mut connect = login.connect(&aeron, now).unwrap();
+        let mut has_request = |archive: &mut Subscription| {
+            driver.turn();
+            assert!(connect.poll(&aeron, now).unwrap().is_none());
+            archive.images().iter_mut().map(|it| it.has_data()).next()
+        };
+        assert!((0..CYCLES_MAX).any(|_| has_request(&mut own).is_some()));
+        assert!((0..100).all(|_| has_request(&mut own) == Some(false)));
+        drop(foreign);
+        assert!((0..CYCLES_MAX).any(|_| has_request(&mut own) == Some(true)));
     }
 }

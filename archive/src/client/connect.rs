@@ -11,6 +11,7 @@ use super::{
     context::ArchiveContext,
     error::ArchiveError,
     session::{Incoming, Response, Session},
+    sole_archive::SoleArchive,
 };
 use crate::codecs::{
     PROTOCOL_VERSION,
@@ -27,6 +28,8 @@ pub struct Connect {
     credentials: Vec<u8>,
     supplier: Option<Box<dyn CredentialsSupplier>>,
     deadline_ns: i64,
+    /// `None` if any archive that reads the requests may answer.
+    sole_archive: Option<SoleArchive>,
     step: Step,
 }
 
@@ -136,6 +139,7 @@ impl Connect {
             credentials,
             supplier: None,
             deadline_ns,
+            sole_archive: None,
             step,
         })
     }
@@ -155,6 +159,12 @@ impl Connect {
         self
     }
 
+    /// Makes a connection over IPC wait while several archives read its requests.
+    pub(crate) fn with_sole_archive(mut self) -> Self {
+        self.sole_archive = Some(SoleArchive::default());
+        self
+    }
+
     /// Advances the connection by at most one step, and returns the session once it is connected.
     /// Do not call this method again after it has returned a session or an error.
     ///
@@ -163,10 +173,15 @@ impl Connect {
     /// archive rejects the connection.
     pub fn poll(&mut self, aeron: &Aeron, now: Now) -> Result<Option<Session>, ArchiveError> {
         let step = std::mem::replace(&mut self.step, Step::Taken);
-        let waiting_for = step.waiting_for();
-        let next = self.advance(step, aeron)?;
+        let (waiting_for, next) = if self.is_ambiguous(&step, aeron) {
+            ("several archives read the control stream", step)
+        } else {
+            (step.waiting_for(), self.advance(step, aeron)?)
+        };
+        // Check again, because the response may have come from an archive that has just started.
         if let Step::ArchiveId { session, .. } | Step::Response { session, .. } = &next
             && session.is_ready()
+            && !self.is_ambiguous(&next, aeron)
         {
             let (Step::ArchiveId { session, .. } | Step::Response { session, .. }) = next else {
                 return Err(ArchiveError::Disconnected);
@@ -182,6 +197,18 @@ impl Connect {
             });
         }
         Ok(None)
+    }
+
+    /// Returns whether the connection must wait, because the wrong archive could answer.
+    fn is_ambiguous(&mut self, step: &Step, aeron: &Aeron) -> bool {
+        let (Step::Request(session)
+        | Step::Response { session, .. }
+        | Step::ArchiveId { session, .. }) = step
+        else {
+            return false;
+        };
+        let check = self.sole_archive.as_mut();
+        check.is_some_and(|it| it.is_violated(aeron.counters(), &session.publication))
     }
 
     fn advance(&mut self, step: Step, aeron: &Aeron) -> Result<Step, ArchiveError> {

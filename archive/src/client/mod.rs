@@ -24,6 +24,7 @@ mod request;
 mod request_tracker;
 mod route;
 mod session;
+mod sole_archive;
 mod subscriptions;
 
 pub use archive::{Archive, Recording};

@@ -73,6 +73,7 @@ pub struct NodeBuilder {
     pub(super) signals: Option<Signals>,
     /// The locks on the directories in use. They are held until the node has stopped.
     pub(super) locks: Vec<DirectoryLock>,
+    pub(super) claims: super::shared_driver::DriverClaims,
     pub(super) clean_stop: Option<crate::node_state::CleanStop>,
     pub(super) make_scheduler: Option<super::run::SchedulerFactory>,
     /// How long the kernel busy-polls the driver's sockets.
@@ -161,6 +162,7 @@ impl NodeBuilder {
             marks: Vec::new(),
             signals: None,
             locks: Vec::new(),
+            claims: super::shared_driver::DriverClaims::default(),
             clean_stop: None,
             make_scheduler: None,
             busy_poll: std::time::Duration::ZERO,
@@ -219,6 +221,7 @@ impl NodeBuilder {
         check_driver(self, settings)?;
         Role::Archive.check(&*self.environment.disk, &settings.archive.storage.dir)?;
         let before = self.hold("archive.dir", &settings.archive.storage.dir)?;
+        self.claims.add_archive(settings, &self.environment)?;
         self.archive_directory = Some(settings.archive.storage.dir.clone());
         self.components.push(Component::archive(settings));
         self.add_flushes();
@@ -329,6 +332,7 @@ impl NodeBuilder {
         check_driver(self, settings)?;
         Role::Cluster.check(&*self.environment.disk, &settings.cluster.context.dir)?;
         let before = self.hold("cluster.dir", &settings.cluster.context.dir)?;
+        self.claims.add_member(settings, &self.environment)?;
         self.components.push(Component::member(settings));
         match settings.cluster.parts.module {
             ModuleChoice::Own => self.add_module(settings, before)?,
@@ -387,6 +391,7 @@ impl NodeBuilder {
         Role::Cluster.check(&*self.environment.disk, &settings.cluster.context.dir)?;
         let before = self.hold("cluster.dir", &settings.cluster.context.dir)?;
         self.add_flushes();
+        self.claims.add_backup(settings, &self.environment)?;
         self.components.push(Component::backup(settings));
         let name = format!("cluster-backup-{}", settings.cluster.context.cluster_id);
         let connected = self.connect(settings, &name)?;

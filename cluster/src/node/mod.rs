@@ -49,6 +49,7 @@ mod security;
 mod session_capacity;
 mod setters;
 mod settings;
+mod shared_driver;
 mod stat;
 mod supervisor;
 mod toml_text;

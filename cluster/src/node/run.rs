@@ -74,6 +74,7 @@ pub struct Running {
     /// The directory locks. Every thread holds a reference to them, because a stalled thread that
     /// was abandoned at shutdown may still write to the directories.
     locks: Arc<Vec<DirectoryLock>>,
+    _claims: super::shared_driver::DriverClaims,
     clean_stop: Option<crate::node_state::CleanStop>,
     /// The driver's heartbeat handle, which is passed to the driver conductor's thread.
     driver_heartbeat: Option<DriverHeartbeat>,
@@ -219,6 +220,7 @@ impl NodeBuilder {
             blocking_ops: self.blocking_ops,
             driver_directory: self.driver_directory,
             locks: Arc::new(self.locks),
+            _claims: self.claims,
             clean_stop: self.clean_stop,
             driver_heartbeat: self.driver_heartbeat,
             signals: self.signals,

@@ -21,6 +21,7 @@ mod node;
 mod operating;
 mod refusals;
 mod setting_up;
+mod shards;
 mod start_up;
 mod stat;
 mod watching;

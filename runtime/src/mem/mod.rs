@@ -27,6 +27,7 @@ mod atomic;
 pub mod broadcast;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod bulk;
+mod byte_locks;
 pub mod counters;
 pub mod dir_lock;
 #[cfg_attr(not(clippy), doc(hidden))]
@@ -58,3 +59,9 @@ pub use crate::compat::names::*;
 pub use names::{FileRegions, Pages, RegionMapper, RegionSource};
 pub use region::{OutOfRegion, Region, Span};
 pub use word::{Word32, Word64};
+
+/// Items for the other crates of Taranis. They are not part of the API, and may change at any time.
+#[doc(hidden)]
+pub mod __private {
+    pub use super::byte_locks::{ByteLocks, Sharing};
+}

@@ -28,7 +28,6 @@ mod manual;
 mod member_files;
 mod messages;
 mod node;
-mod predecessor;
 #[cfg(test)]
 mod released;
 mod settings;

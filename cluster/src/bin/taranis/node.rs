@@ -9,7 +9,7 @@ use taranis_cluster::{
 };
 use taranis_runtime::{config::Setting, halt::HaltReason};
 
-use crate::{auction::Auction, predecessor, settings::SettingsFlags};
+use crate::{auction::Auction, settings::SettingsFlags};
 
 /// Run a cluster member until SIGTERM, SIGINT, a client or its consensus module stops it.
 ///
@@ -64,9 +64,6 @@ fn run_once(
         parts.add_driver(settings)?;
     }
     parts.add_archive(settings)?;
-    if no_driver {
-        predecessor::await_end(settings);
-    }
     parts.add_member(settings, service)?;
     let running = parts.run(&settings.process)?;
     crate::CLI.print_info(&format!(

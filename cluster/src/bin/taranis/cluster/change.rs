@@ -125,7 +125,7 @@ impl Via {
             let member = operator::Member::find(&node.dir()?, node.cluster_id)?;
             let mut progress = Progress::start();
             let show = |awaited: &str| progress.update(|| awaited.to_owned());
-            changes.apply(&member, &self.local.control(), node.timeout(), show)?
+            changes.apply(&member, &self.local.control()?, node.timeout(), show)?
         };
         crate::CLI.print(&if self.local.json {
             crate::json::line(&Cell::Fields(vec![("done", Cell::Text(done))]))

@@ -8,6 +8,10 @@ use taranis_cluster::{
     node::NodeError,
     operator::{Backup, Cell, Control, Member, Members as Answer, Table},
 };
+use taranis_runtime::{clock::Now, mem::RegionMapper};
+use taranis_transport::{counters::type_id, tools::stat::Stat};
+
+use crate::member_files::refused;
 
 use super::Node;
 
@@ -71,20 +75,47 @@ impl Describe {
 }
 
 impl Members {
-    /// Returns the channel and streams on which the node is queried.
-    pub(super) fn control(&self) -> Control {
-        Control {
-            channel: self.control_channel.clone(),
-            ..Control::default()
+    /// Returns the channel and streams on which the node is queried. Each cluster on a driver has
+    /// its own streams, which the counters of its consensus module's client show.
+    pub(super) fn control(&self) -> Result<Control, NodeError> {
+        let stat = Stat::open(&RegionMapper::of_files_to_read(), &self.node.dir()?)?;
+        let (sample, channel) = (stat.sample(Now::read()), self.control_channel.clone());
+        let modules = || sample.of_type(type_id::CONSENSUS_MODULE_STATE);
+        let wanted = self.node.cluster_id.map(i32::to_le_bytes);
+        let module = modules().find(|it| wanted.is_none_or(|id| it.key.starts_with(&id)));
+        let stream_of = |counter_type| {
+            let owner_id = module?.owner_id;
+            let own = (sample.of_type(counter_type)).filter(|it| it.owner_id == owner_id);
+            let mut streams = own.filter_map(|it| it.stream());
+            Some(
+                streams
+                    .find(|it| it.channel == channel.as_bytes())?
+                    .stream_id,
+            )
+        };
+        let reads = stream_of(type_id::SUBSCRIBER_POSITION);
+        match (reads, stream_of(type_id::PUBLISHER_LIMIT)) {
+            (Some(module_stream_id), Some(service_stream_id)) => Ok(Control {
+                channel,
+                module_stream_id,
+                service_stream_id,
+            }),
+            _ if modules().count() > 1 => Err(refused(format!(
+                "the driver serves several clusters, and this one has no streams on \
+                 `{channel}`; expected its cluster.control_channel as --control-channel"
+            ))),
+            _ => Ok(Control {
+                channel,
+                ..Control::default()
+            }),
         }
     }
 
     fn ask(&self) -> Result<Answer, NodeError> {
-        let control = self.control();
         let dir = self.node.dir()?;
         // Fail early if the driver has no consensus module, instead of waiting for the timeout.
         Member::find(&dir, self.node.cluster_id)?;
-        Ok(Answer::ask(&dir, &control, self.node.timeout())?)
+        Ok(Answer::ask(&dir, &self.control()?, self.node.timeout())?)
     }
 
     pub(super) fn run(self) -> Result<ExitCode, NodeError> {

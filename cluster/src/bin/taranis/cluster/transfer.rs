@@ -41,7 +41,7 @@ impl Transfer {
             remote.transfer(self.from, self.to, node.timeout())?
         } else {
             let member = Member::find(&node.dir()?, node.cluster_id)?;
-            member.transfer(self.to, &self.leader.control(), node.timeout())?
+            member.transfer(self.to, &self.leader.control()?, node.timeout())?
         };
         if self.leader.json {
             let fields = vec![("leader", Cell::Number(leader.into()))];
