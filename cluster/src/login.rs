@@ -77,7 +77,7 @@ impl ArchiveLogin {
 #[cfg(test)]
 mod tests {
     use taranis_runtime::testing::FreshDir;
-    use taranis_transport::client::{ImageHandlers, Subscription};
+    use taranis_transport::client::{Image, ImageHandlers, Subscription};
 
     use super::*;
     use crate::test_driver::{CYCLES_MAX, TestDriver};
@@ -103,7 +103,7 @@ mod tests {
         let mut has_request = |archive: &mut Subscription| {
             driver.turn();
             assert!(connect.poll(&aeron, now).unwrap().is_none());
-            archive.images().iter_mut().map(|it| it.has_data()).next()
+            archive.images().first().map(Image::has_data)
         };
         assert!((0..CYCLES_MAX).any(|_| has_request(&mut own).is_some()));
         assert!((0..100).all(|_| has_request(&mut own) == Some(false)));

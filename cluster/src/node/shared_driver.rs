@@ -18,7 +18,7 @@ use taranis_runtime::{
     },
 };
 use taranis_transport::{
-    client::{Client, Handlers},
+    client::{Client, ExclusivePublication, Handlers},
     cnc::CNC_FILE,
     counters::{StreamKey, heartbeat_client_id, type_id},
     uri::{ChannelUri, keys},
@@ -27,12 +27,14 @@ use taranis_transport::{
 use super::{
     agents::client_context,
     cluster_settings::ModuleChoice,
-    environment::{Environment, Network},
+    environment::{Environment, Network, Time},
     error::NodeError,
     settings::NodeSettings,
 };
 
 const IPC: &str = "aeron:ipc";
+const PROBE: &str = "aeron:ipc?term-length=64k";
+const PROBE_TIMEOUT_NS: i64 = 3_000_000_000;
 /// How long a lock may stay taken. The kernel releases a killed process's locks with a delay.
 const LOCK_RELEASE_TIMEOUT_NS: i64 = 1_000_000_000;
 /// How long the driver may take to free the streams of a client that it has timed out.
@@ -100,7 +102,7 @@ impl DriverClaims {
         settings: &NodeSettings,
         environment: &Environment,
     ) -> Result<(), NodeError> {
-        self.archive = None;
+        drop(self.archive.take());
         if std::mem::take(&mut self.has_archive) {
             claims.push(Claim::of_archive(settings));
         }
@@ -157,9 +159,11 @@ impl Claim {
             let consensus = (&*context.consensus_channel, context.consensus_stream_id);
             claims.extend(Self::of_udp("consensus", &own.consensus, consensus));
             let server = &settings.archive.server;
-            let archive = ("aeron:udp", server.control_stream_id);
-            let is_own = server.control_channel.is_empty() && server.control_channel_enabled;
-            claims.extend(Self::of_udp("archive", &own.archive, archive).filter(|_| is_own));
+            let channel = Some(&*server.control_channel).filter(|it| !it.is_empty());
+            let archive = (channel.unwrap_or("aeron:udp"), server.control_stream_id);
+            if server.control_channel_enabled {
+                claims.extend(Self::of_udp("archive", &own.archive, archive));
+            }
         }
         claims
     }
@@ -243,14 +247,8 @@ fn await_unused(
     settings: &NodeSettings,
     environment: &Environment,
 ) -> Result<(), NodeError> {
-    // The driver shows a subscriber only while its stream has a publication.
-    let mut probes = Vec::new();
-    for (counter_type, stream_id) in claims.iter().filter_map(|claim| claim.sign) {
-        if counter_type == type_id::SUBSCRIBER_POSITION {
-            probes.push(client.add_exclusive_publication("aeron:ipc?term-length=64k", stream_id)?);
-        }
-    }
     let time = &environment.time;
+    let _probes = probe(claims, client, time)?;
     let timeout_ns = settings.driver.client_liveness_timeout.0;
     let deadline_ns = (time.now().mono_ns + CLEAN_UP_NS).saturating_add(timeout_ns);
     let mut first_heartbeats = BTreeMap::new();
@@ -270,14 +268,41 @@ fn await_unused(
             }
             let heartbeat = heartbeat_of(counters, user);
             let first = *first_heartbeats.entry(user).or_insert(heartbeat);
-            if heartbeat > first || now.mono_ns >= deadline_ns {
+            if heartbeat > first {
                 return Err(claim.refusal(settings));
             }
             is_unused = false;
         }
-        // If the driver has died, the components report that when they connect.
-        Ok((is_unused || client.aeron().is_closed()).then_some(()))
+        // The components report a driver that has died, or that keeps a dead module's counters.
+        let is_hopeless = client.aeron().is_closed() || now.mono_ns >= deadline_ns;
+        Ok((is_unused || is_hopeless).then_some(()))
     })
+}
+
+/// Adds a publication to each stream whose subscribers matter, because the driver shows a
+/// subscriber only while its stream has one.
+fn probe(
+    claims: &[Claim],
+    client: &mut Client,
+    time: &Time,
+) -> Result<Vec<ExclusivePublication>, NodeError> {
+    let signs = claims.iter().filter_map(|claim| claim.sign);
+    let read = signs.filter(|(counter_type, _)| *counter_type == type_id::SUBSCRIBER_POSITION);
+    // A driver may link the subscribers after its response, so await one more response.
+    let stream_ids = read.map(|(_, stream_id)| stream_id).chain([i32::MIN]);
+    // The caller may run the driver itself, and only after the node has been built.
+    let deadline_ns = time.now().mono_ns + PROBE_TIMEOUT_NS;
+    let mut probes = Vec::new();
+    for stream_id in stream_ids {
+        let mut pending = (client.aeron()).async_add_exclusive_publication(PROBE, stream_id)?;
+        let added = time.until(|now| {
+            client.invoke();
+            let is_late = now.mono_ns >= deadline_ns;
+            (pending.poll()).map(|added| (added.is_some() || is_late).then_some(added))
+        })?;
+        probes.extend(added);
+    }
+    Ok(probes)
 }
 
 /// Returns the time of a client's last heartbeat, or `None` if the client is gone.

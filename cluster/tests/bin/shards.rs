@@ -6,7 +6,7 @@ use taranis_runtime::{
     signals::terminate,
     testing::{FreshDir, free_ports},
 };
-use taranis_transport::{client::Client, cnc::CNC_FILE};
+use taranis_transport::cnc::CNC_FILE;
 
 use crate::{
     harness::{DriverProcess, output, taranis, text, until},
@@ -49,10 +49,18 @@ impl<'a> Shard<'a> {
         command.map(String::from).into_iter().chain(flags).collect()
     }
 
+    /// Starts the node with no settings or with `SECOND`, and waits until it leads.
     fn start(&self, settings: &[(&str, &str)]) -> Killed {
         let mut command = taranis(&[]);
         command.args(self.arguments(settings)).stdout(Stdio::null());
-        Killed(command.spawn().unwrap())
+        let mut running = Killed(command.spawn().unwrap());
+        let cluster_id = settings.first().map_or("0", |it| it.1);
+        let leads = format!("cluster leader --check --cluster-id {cluster_id}");
+        until("it leads", || {
+            assert_eq!(running.0.try_wait().unwrap(), None);
+            (look(self.driver.dir(), &leads).0 == 0).then_some(())
+        });
+        running
     }
 
     /// Sends a bid, and checks its number in the auction.
@@ -124,7 +132,7 @@ fn a_second_cluster_on_a_driver_needs_its_own_streams_and_then_keeps_its_own_dat
 fn a_node_is_refused_if_another_program_uses_one_of_its_streams() {
     let driver = DriverProcess::start("bin-shard-foreign", &[]);
     let shard = Shard::new(&driver, "bin-shard-foreign");
-    let mut other: Client = driver.client();
+    let mut other = driver.client();
     let _archive = other.add_subscription("aeron:ipc", 10).unwrap();
     shard.is_refused(&[], "archive.local_control_stream_id=`10`");
     let _module = other.add_publication("aeron:ipc", 104).unwrap();

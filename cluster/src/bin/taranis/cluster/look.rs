@@ -86,12 +86,10 @@ impl Members {
         let stream_of = |counter_type| {
             let owner_id = module?.owner_id;
             let own = (sample.of_type(counter_type)).filter(|it| it.owner_id == owner_id);
-            let mut streams = own.filter_map(|it| it.stream());
-            Some(
-                streams
-                    .find(|it| it.channel == channel.as_bytes())?
-                    .stream_id,
-            )
+            let streams = own.filter_map(|it| it.stream());
+            let streams = streams.filter(|it| it.channel == channel.as_bytes());
+            // The admin agent shares the client, and later adds the other end of each stream.
+            Some(streams.min_by_key(|it| it.registration_id)?.stream_id)
         };
         let reads = stream_of(type_id::SUBSCRIBER_POSITION);
         match (reads, stream_of(type_id::PUBLISHER_LIMIT)) {
