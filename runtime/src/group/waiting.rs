@@ -3,10 +3,11 @@
 //! A waker is the handle through which other threads wake a thread. The thread announces that it
 //! will park, runs a final duty cycle, and parks only if that cycle found no work.
 
-use std::{rc::Rc, thread};
+use std::{hint, rc::Rc, thread};
 
 use super::{Activity, AgentGroup, NextCycle, Slot, Turns};
 use crate::{
+    clock::Now,
     halt::Halt,
     idle::WakeReason,
     invoker::{CycleStatus, FaultHandler},
@@ -25,6 +26,11 @@ const LONGEST_OF_HELPERS_NS: u64 = 100_000_000;
 /// The duration of the first park if an agent may have unreported work, because it set no deadline,
 /// or received or queued I/O with a work count of 0.
 const FIRST_POLL_NS: u64 = 1_000_000;
+
+/// The time that is allowed for a store to leave another core's store buffer, which usually takes
+/// as long as a cache miss. No architecture guarantees a limit. A store that takes even longer is
+/// found when the park times out.
+const STORE_DELAY_NS: i64 = 4_000;
 
 /// The result of the final duty cycle before a park.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -145,12 +151,27 @@ impl AgentGroup {
             };
         };
         waker.announce();
+        let announced_ns = waker.has_remote_clients().then(|| Now::read().mono_ns);
         // The final cycle before a park may skip polling the sockets. A thread that runs all agents
         // of a node announces a park after every cycle, however, and may never park while I/O keeps
         // arriving. In that case it must still poll its sockets.
         let polls_sockets = self.is_whole_node && self.activity == Activity::Completion;
         self.next_cycle = NextCycle::BeforePark { polls_sockets };
-        let cycled = self.cycle(Turns::All, halt, on_fault);
+        let mut cycled = self.cycle(Turns::All, halt, on_fault);
+        // A remote client may have missed the announcement while its append was not yet visible.
+        // After any activity, the first park is short anyway.
+        if let Some(announced_ns) = announced_ns
+            && cycled == CycleStatus::Worked(0)
+            && !self.had_activity()
+        {
+            while !self.is_woken() && Now::read().mono_ns - announced_ns < STORE_DELAY_NS {
+                hint::spin_loop();
+            }
+            self.next_cycle = NextCycle::BeforePark {
+                polls_sockets: false,
+            };
+            cycled = self.cycle(Turns::All, halt, on_fault);
+        }
         ParkCheck {
             cycled,
             may_wait: cycled == CycleStatus::Worked(0) && !self.is_woken(),

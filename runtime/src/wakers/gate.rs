@@ -2,9 +2,9 @@
 //!
 //! A shared page next to the driver's `CnC` file records which threads are parked and identifies a
 //! pipe. Writing a byte to the pipe wakes them. After a client has produced work, it checks the
-//! page and writes to the pipe only if a thread is parked, so the usual cost is one load. Aeron's
-//! clients do not know this protocol. While any of them is connected, the driver's threads poll for
-//! work and park for shorter periods.
+//! page and writes to the pipe only if a thread is parked, so an append usually costs one load.
+//! Aeron's clients do not know this protocol. While any of them is connected, the driver's threads
+//! poll for work and park for shorter periods.
 //!
 //! By default the pipe has no name, because a program that copies the directory would block on it.
 //! Clients open the driver's descriptor under `/proc`. The driver polls for a client that cannot do
@@ -32,7 +32,7 @@ use std::{
         },
     },
     path::Path,
-    sync::atomic::{AtomicBool, Ordering, compiler_fence},
+    sync::atomic::{AtomicBool, Ordering, fence},
 };
 
 use crate::mem::{FileRegions, Pages, Region, RegionMapper, RegionSource, Word64};
@@ -125,6 +125,12 @@ impl Gate {
         client_slots.any(|slot| slot.load_relaxed() == client_id)
     }
 
+    /// Returns whether any client outside the node's threads has registered.
+    pub(super) fn has_clients(&self) -> bool {
+        let mut client_slots = self.client_slots.iter();
+        client_slots.any(|slot| slot.load_relaxed() != 0)
+    }
+
     /// Frees the slot of each client for which `keeps` returns false.
     pub(super) fn retain(&self, mut keeps: impl FnMut(i64) -> bool) {
         for slot in &self.client_slots {
@@ -166,13 +172,16 @@ impl RemoteWaker {
     /// A client calls this with each heartbeat, because all slots may have been taken when it
     /// connected, and because the driver frees the slot of a client that has sent no command yet.
     pub fn claim_slot(&self) {
-        if self
-            .slots()
-            .all(|slot| slot.load_relaxed() != self.client_id)
-        {
+        let has_none = || self.slots().all(|it| it.load_relaxed() != self.client_id);
+        if !self.is_in_process.load(Ordering::Relaxed) && has_none() {
             self.slots()
                 .any(|slot| slot.compare_and_set(0, self.client_id));
         }
+    }
+
+    fn free_slot(&self) {
+        self.slots()
+            .any(|slot| slot.compare_and_set(self.client_id, 0));
     }
 
     fn slots(&self) -> impl Iterator<Item = Word64> {
@@ -180,14 +189,10 @@ impl RemoteWaker {
     }
 
     /// Wakes the driver's parked threads. Call this after producing work for the driver.
-    ///
-    /// No CPU fence separates the client's stores from its check for parked threads. A thread that
-    /// has just announced its park makes a system call before it checks for work, so the stores are
-    /// visible long before then. If they were not, the thread would see them when its park times
-    /// out.
     #[inline]
     pub fn wake(&self) {
-        compiler_fence(Ordering::SeqCst);
+        // SYNC waker: follows the stores that produced the work; pairs with `Waiting::announce`.
+        fence(Ordering::SeqCst);
         if self.waiting.load_relaxed() != 0 {
             self.wake_sleepers();
         }
@@ -198,7 +203,8 @@ impl RemoteWaker {
     /// threads.
     #[inline]
     pub fn wake_readers(&self) {
-        compiler_fence(Ordering::SeqCst);
+        // SYNC waker: as in `Self::wake`.
+        fence(Ordering::SeqCst);
         if self.readers.load_relaxed() != 0 {
             self.wake_sleepers();
         }
@@ -206,6 +212,9 @@ impl RemoteWaker {
 
     /// Returns the shared word that is zero while [`Self::wake`] has no thread to wake. With
     /// `only_readers`, it returns the word for [`Self::wake_readers`].
+    ///
+    /// A client that reads it without a fence can miss a thread that is just announcing its park.
+    /// That thread therefore checks for work again a few microseconds later.
     pub fn sleepers(&self, only_readers: bool) -> Word64 {
         if only_readers {
             self.readers.clone()
@@ -229,13 +238,13 @@ impl RemoteWaker {
     /// Disables this waker, because the client runs on the driver's threads, which wake each other.
     pub(super) fn mark_in_process(&self) {
         self.is_in_process.store(true, Ordering::Relaxed);
+        self.free_slot();
     }
 }
 
 impl Drop for RemoteWaker {
     fn drop(&mut self) {
-        self.slots()
-            .any(|slot| slot.compare_and_set(self.client_id, 0));
+        self.free_slot();
     }
 }
 

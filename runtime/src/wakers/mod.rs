@@ -13,7 +13,9 @@
 //! In any interleaving, at least one of the two threads sees the other's stores. While no thread is
 //! parked, a duty cycle that did work costs one extra fence and one load.
 //!
-//! Clients in other processes wake a driver through a `RemoteWaker`.
+//! Clients in other processes wake a driver through a `RemoteWaker`. An append has no time for a
+//! fence, so while there are such clients, the idle thread checks for work a second time after
+//! their stores have had time to arrive.
 //!
 //! Each node has one [`Wakers`], which its threads receive with their [`Halt`](crate::halt::Halt).
 //! An [`Invoker`](crate::invoker::Invoker) registers its thread's [`Waker`] and runs this protocol,
@@ -229,6 +231,12 @@ impl Waker {
             gate.announce(self.bit(), readers & self.bit() != 0);
         }
         self.shared.waiting.announce(self.bit());
+    }
+
+    /// Returns whether a client outside the node's threads may append without a fence, and so miss
+    /// this thread's announcement.
+    pub(crate) fn has_remote_clients(&self) -> bool {
+        self.gate().is_some_and(Gate::has_clients)
     }
 
     /// Returns whether the thread has been woken since its announcement. If so, it must not park,

@@ -86,6 +86,11 @@ fn whoever_knocks_wakes_whoever_waits() {
 }
 
 #[test]
+fn an_append_that_appears_late_is_found_before_the_park() {
+    wakers::an_append_that_appears_late_is_found_before_the_park(make);
+}
+
+#[test]
 fn a_halt_wakes_everybody() {
     wakers::a_halt_wakes_everybody(make);
 }

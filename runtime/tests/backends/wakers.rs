@@ -132,6 +132,47 @@ pub(crate) fn whoever_knocks_wakes_whoever_waits(make: Make) {
     assert!(played.timeouts <= 20, "{played:?}");
 }
 
+/// An agent whose work appears only after it has been polled `polls` more times.
+struct LateWork {
+    polls: Word32,
+}
+
+impl Agent for LateWork {
+    fn name(&self) -> &str {
+        "late work"
+    }
+
+    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
+        cycle.wake.at(i64::MAX);
+        let polls = self.polls.load_acquire();
+        self.polls.store_release(polls - 1);
+        Ok(WorkStatus::Worked((polls == 0).into()))
+    }
+}
+
+/// A publisher can miss the announcement of a park while its append is still in its store buffer.
+/// It then sends no wake-up, and the first check for work finds nothing.
+pub(crate) fn an_append_that_appears_late_is_found_before_the_park(make: Make) {
+    let (polls, wakers, directory) = (Word32::alone(-1), Wakers::new(), FreshDir::in_shm("late"));
+    wakers.open_gate(directory.path()).unwrap();
+    let agent = Box::new(LateWork {
+        polls: polls.clone(),
+    });
+    let mut invoker = invoker(make, agent, &Halt::with_wakers(&wakers));
+    invoker.cycle().unwrap();
+    let mut is_found = || {
+        polls.store_release(1);
+        invoker.park(1).unwrap();
+        polls.load_acquire() < 0
+    };
+    let client = RemoteWaker::find(&RegionMapper::of_files(), directory.path(), 7).unwrap();
+    assert!(is_found());
+    // A client on the node's own threads has a fence after each duty cycle, so one check suffices.
+    wakers.waker_registry().take_in(&client);
+    client.claim_slot();
+    assert!(!is_found());
+}
+
 /// An agent that answers each datagram until it has received `DATAGRAMS` of them.
 struct Echo {
     socket: Option<Socket>,

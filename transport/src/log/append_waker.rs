@@ -44,9 +44,8 @@ impl AppendWaker {
     /// publisher may be waiting for a parked thread.
     #[inline]
     pub(crate) fn wake_consumers(&self) {
-        // A compiler fence is sufficient. A thread makes a system call between announcing that it
-        // parks and its last check for work, so the appended data is visible by then. At worst, the
-        // thread finds the data when its park times out.
+        // A CPU fence would cost more than the append. Without it, this can miss a thread that is
+        // just announcing its park, which therefore checks for work again a few microseconds later.
         compiler_fence(Ordering::SeqCst);
         if self.notice.is_requested() || self.sleepers.load_relaxed() != 0 {
             self.wake();
