@@ -2,6 +2,7 @@
 
 mod change;
 mod files;
+mod init;
 mod look;
 mod order;
 mod remote;
@@ -35,7 +36,7 @@ enum Sub {
     Status(status::Status),
     InitConfig(crate::init_config::InitConfig),
     /// Found a cluster with a roster, in the empty directories of one of its nodes.
-    Init(roster::Stopped),
+    Init(init::Init),
     /// Add learners, which run the services but do not vote, or voters.
     Add(change::Add),
     /// Make learners that have caught up voters.
@@ -132,7 +133,7 @@ impl Cluster {
         match self.sub {
             Sub::Status(status) => status.run(),
             Sub::InitConfig(init) => init.run(),
-            Sub::Init(node) => node.init(),
+            Sub::Init(init) => init.run(),
             Sub::Add(add) => add.run(),
             Sub::Promote(ids) => ids.run(MemberChanges::promote),
             Sub::Demote(ids) => ids.run(MemberChanges::demote),

@@ -15,7 +15,7 @@ use crate::{CLI, settings::SettingsFlags};
 #[command(after_help = "Run it with the node's settings, user and working directory.")]
 pub(super) struct Stopped {
     #[command(flatten)]
-    settings: SettingsFlags,
+    pub(super) settings: SettingsFlags,
 }
 
 /// The flags of `taranis cluster force`.
