@@ -68,6 +68,10 @@ impl Work {
     pub(super) fn is_blocking_op(&self) -> bool {
         matches!(self, Self::BlockingOp(_))
     }
+
+    pub(super) fn is_lookup(&self) -> bool {
+        matches!(self, Self::BlockingOp(BlockingOp::Resolve { .. }))
+    }
 }
 
 /// The size of a sector, which a device writes atomically.

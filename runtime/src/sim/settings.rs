@@ -16,7 +16,7 @@ pub struct Settings {
     /// The disks of all hosts.
     pub disk: Disk,
     /// The duration of one blocking operation, such as opening a file or binding a socket. A
-    /// thread's blocking operations run in order, except that name lookups have a separate queue.
+    /// thread's blocking operations run in order, except that name lookups run concurrently.
     pub chore: Delay,
     /// The duration of a lookup of an unknown host name. A name server may answer these slowly or
     /// not at all.

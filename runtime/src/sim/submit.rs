@@ -22,6 +22,9 @@ use crate::io::{
     net::{NetOp, Payload, Send},
     socket::SocketSource,
 };
+
+/// The number of lookups that can run at once, as in a node with the default settings.
+const RESOLVERS: usize = 5;
 use crate::mem::Span;
 
 /// The maximum number of receives from one socket in one pass.
@@ -377,15 +380,14 @@ impl WorldState {
     }
 
     fn submit_blocking_op(&mut self, thread: u32, ticket: Ticket, blocking_op: BlockingOp) {
-        let is_lookup = matches!(blocking_op, BlockingOp::Resolve { .. });
-        let is_unknown =
-            matches!(&blocking_op, BlockingOp::Resolve { host } if self.resolve(host).is_err());
-        let takes = if is_unknown {
-            self.settings.unknown_name
-        } else {
-            self.settings.chore
-        };
-        let delay = takes.draw(&mut self.random.blocking_ops);
+        if let BlockingOp::Resolve { host } = blocking_op {
+            let io = self.thread(thread);
+            // Register the agent now, so that the completion can be delivered to it.
+            io.agent(ticket.agent());
+            io.lookups.push(ticket, host);
+            return self.advance_lookups(thread);
+        }
+        let delay = self.settings.chore.draw(&mut self.random.blocking_ops);
         let from_ns = match blocking_op {
             BlockingOp::OpenFile { .. }
             | BlockingOp::Rename { .. }
@@ -393,14 +395,26 @@ impl WorldState {
             _ => self.now_ns,
         };
         let io = self.thread(thread);
-        let until_ns = if is_lookup {
-            &mut io.lookups_until_ns
-        } else {
-            &mut io.blocking_ops_until_ns
-        };
-        let at = (*until_ns).max(from_ns) + delay;
-        *until_ns = at;
+        let at = io.blocking_ops_until_ns.max(from_ns) + delay;
+        io.blocking_ops_until_ns = at;
         self.plan(thread, at, ticket, Work::BlockingOp(blocking_op));
+    }
+
+    /// Starts the lookups for which a resolver is free, and delivers the answers of a thread.
+    pub(super) fn advance_lookups(&mut self, thread: u32) {
+        while let Some((id, lookup)) = self.thread(thread).lookups.start(RESOLVERS) {
+            let takes = match &lookup {
+                BlockingOp::Resolve { host } if self.resolve(host).is_err() => {
+                    self.settings.unknown_name
+                }
+                _ => self.settings.chore,
+            };
+            let at = self.now_ns + takes.draw(&mut self.random.blocking_ops);
+            self.plan(thread, at, id, Work::BlockingOp(lookup));
+        }
+        while let Some((ticket, outcome)) = self.thread(thread).lookups.next_answer() {
+            self.complete((thread, ticket), outcome, &[], true);
+        }
     }
 
     fn plan(&mut self, thread: u32, at: u64, ticket: Ticket, work: Work) {

@@ -3,7 +3,8 @@
 
 use super::{ProcessId, disk::SimFile, network::SocketId};
 use crate::io::{
-    AgentId, CompletionQueue, File, FileAccess, Interest, IoQueues, IoWork, Outcome, Socket, Ticket,
+    AgentId, CompletionQueue, File, FileAccess, Interest, IoQueues, IoWork, Outcome, Socket,
+    Ticket, blocking::LookupQueue,
 };
 
 /// The I/O state of one simulated thread.
@@ -15,8 +16,7 @@ pub(super) struct ThreadIo {
     pub(super) agents: Vec<AgentIo>,
     /// The completion time of the last blocking operation submitted. They complete in order.
     pub(super) blocking_ops_until_ns: u64,
-    /// The completion time of the last name lookup submitted. Lookups have their own queue.
-    pub(super) lookups_until_ns: u64,
+    pub(super) lookups: LookupQueue,
     pub(super) first: usize,
 }
 
@@ -55,7 +55,7 @@ impl ThreadIo {
             work: IoWork::default(),
             agents: Vec::new(),
             blocking_ops_until_ns: 0,
-            lookups_until_ns: 0,
+            lookups: LookupQueue::default(),
             first: 0,
         }
     }

@@ -25,7 +25,7 @@ use super::{
 use crate::{
     clock::Now,
     halt::Halt,
-    io::{IoFailure, Ticket, blocking::LOOK_AGAIN_NS},
+    io::{IoFailure, Outcome, Ticket, blocking::LOOK_AGAIN_NS},
     mem::Region,
     wakers::Wakers,
 };
@@ -437,14 +437,32 @@ impl WorldState {
             return;
         }
         let is_blocking_op = operation.work.is_blocking_op();
+        let is_lookup = operation.work.is_lookup();
         let (outcome, bytes) = self.perform(operation.process, operation.work);
         let (thread, ticket) = (operation.thread, operation.ticket);
+        match self.threads.get_mut(&thread) {
+            Some(io) if is_lookup => {
+                io.lookups.finish(ticket, &outcome);
+                self.advance_lookups(thread);
+            }
+            _ => self.complete((thread, ticket), outcome, &bytes, is_blocking_op),
+        }
+    }
+
+    /// Delivers an outcome to its agent, and traces it with the bytes that the operation has read.
+    pub(super) fn complete(
+        &mut self,
+        (thread, ticket): (u32, Ticket),
+        outcome: Outcome,
+        bytes: &[u8],
+        is_blocking_op: bool,
+    ) {
         if let Some(numbers) = self
             .threads
             .get(&thread)
             .and_then(|thread| thread.knows(ticket).then(|| digest(&outcome)))
         {
-            self.note_completion(thread, ticket, &numbers, &bytes);
+            self.note_completion(thread, ticket, &numbers, bytes);
         }
         if let Some(thread) = self.threads.get_mut(&thread) {
             thread.post(ticket, outcome, is_blocking_op);

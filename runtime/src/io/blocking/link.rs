@@ -1,12 +1,12 @@
 //! An I/O backend's connection to the workers, the agents that perform blocking operations such as
 //! opening files. It sends them requests and collects the results.
 
-use std::{collections::VecDeque, rc::Rc};
+use std::{collections::VecDeque, rc::Rc, sync::Weak};
 
 use crossbeam_channel::{Receiver, Sender, unbounded};
 
 use super::{
-    BlockingOp,
+    BlockingOp, LookupQueue,
     worker::{Address, BlockingOpCounter, BlockingWorker, Reply, Request},
 };
 use crate::{
@@ -21,6 +21,11 @@ use crate::{
 pub(crate) struct BlockingOpLink {
     blocking_ops: WorkerLink,
     lookups: WorkerLink,
+    queue: LookupQueue,
+    /// The queue that the DNS workers share. Each of them holds one strong reference.
+    resolvers: Weak<Receiver<Request>>,
+    /// The number of DNS workers when they were last counted.
+    resolver_count: usize,
 }
 
 /// The link to one worker.
@@ -45,12 +50,16 @@ impl BlockingOpLink {
     /// Creates the links. Without a worker handle (`counter`), operations are performed inline on
     /// the calling thread.
     pub(crate) fn new(counter: Option<BlockingOpCounter>) -> Self {
+        let resolvers = counter.as_ref().map(|it| it.resolver.clone());
         let (blocking_ops, lookups) = counter
             .map(|counter| (counter.blocking_ops, counter.lookups))
             .unzip();
         Self {
             blocking_ops: WorkerLink::new(blocking_ops),
             lookups: WorkerLink::new(lookups),
+            queue: LookupQueue::default(),
+            resolvers: resolvers.unwrap_or_default(),
+            resolver_count: 0,
         }
     }
 
@@ -62,18 +71,45 @@ impl BlockingOpLink {
 
     pub(crate) fn take(&mut self, staged: &mut Vec<(Ticket, BlockingOp)>) {
         for (ticket, blocking_op) in staged.drain(..) {
-            let worker = match blocking_op {
-                BlockingOp::Resolve { .. } => &mut self.lookups,
-                _ => &mut self.blocking_ops,
-            };
-            worker.take(ticket, blocking_op);
+            if let BlockingOp::Resolve { host } = blocking_op {
+                self.count_resolvers();
+                self.queue.push(ticket, host);
+            } else {
+                self.blocking_ops.take(ticket, blocking_op);
+            }
         }
     }
 
     /// Sends the queued requests, and passes each available result to `deliver`.
     pub(crate) fn turn(&mut self, mut deliver: impl FnMut(Ticket, Outcome)) {
         self.blocking_ops.turn(&mut deliver);
-        self.lookups.turn(&mut deliver);
+        if self.queue.is_empty() {
+            return;
+        }
+        self.count_resolvers();
+        // A lookup that ends frees a worker, which gets the next one before this thread parks.
+        let mut has_ended = true;
+        while std::mem::take(&mut has_ended) {
+            while let Some((id, lookup)) = self.queue.start(self.resolver_count.max(1)) {
+                self.lookups.take(id, lookup);
+            }
+            self.lookups.turn(|id, outcome| {
+                self.queue.finish(id, &outcome);
+                has_ended = true;
+            });
+        }
+        while let Some((ticket, outcome)) = self.queue.next_answer() {
+            deliver(ticket, outcome);
+        }
+    }
+
+    /// Counts the DNS workers. The lookups that wait for them fail when the last one stops, because
+    /// shutdown must not wait for a DNS server.
+    fn count_resolvers(&mut self) {
+        let before = std::mem::replace(&mut self.resolver_count, self.resolvers.strong_count());
+        if before > 0 && self.resolver_count == 0 {
+            self.queue.cancel_waiting();
+        }
     }
 }
 

@@ -9,12 +9,14 @@
 
 mod filling;
 mod link;
+mod lookups;
 mod perform;
 mod worker;
 
 use std::{net::SocketAddr, path::PathBuf};
 
 pub(crate) use link::BlockingOpLink;
+pub(crate) use lookups::LookupQueue;
 pub(crate) use perform::{perform, read_directory, rename, sync_directory_of, unlink};
 pub(crate) use worker::{ADDRESS_IN_USE_NS, LOOK_AGAIN_NS};
 pub use worker::{BlockingOpCounter, BlockingWorker};

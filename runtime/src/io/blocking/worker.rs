@@ -57,7 +57,7 @@ pub struct BlockingOpCounter {
     pub(super) lookups: Address,
     /// The DNS worker's request queue, if lookups have their own worker. The reference is weak, so
     /// that senders notice when the last worker has stopped.
-    resolver: Weak<Receiver<Request>>,
+    pub(super) resolver: Weak<Receiver<Request>>,
     /// The fsync worker's request queue and wake target, if there is such a worker.
     pub(in crate::io) flushes: Option<(Sender<FlushRequest>, WakeTarget)>,
 }
