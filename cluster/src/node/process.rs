@@ -274,7 +274,7 @@ settings! {
         pub named_bell: bool = "false", env "TARANIS_NAMED_BELL", allowed "true or false";
         /// The number of extra threads for the driver's hostname lookups. This many slow lookups
         /// can be in progress without delaying other lookups.
-        pub spare_resolvers: u8 = "1", env "TARANIS_SPARE_RESOLVERS", allowed "0 to 16" if |count: &u8| *count <= 16;
+        pub spare_resolvers: u8 = "4", env "TARANIS_SPARE_RESOLVERS", allowed "0 to 16" if |count: &u8| *count <= 16;
         /// Whether the command prints the process and driver settings at start-up.
         pub print_configuration: bool = "false", env "AERON_PRINT_CONFIGURATION", allowed "true or false";
         /// The file to which the events of `driver.event_log` are appended. Empty: standard output.

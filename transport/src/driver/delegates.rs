@@ -94,11 +94,12 @@ pub(crate) enum FromSender {
     ResponseConnected {
         registration_id: i64,
     },
-    /// A peer is silent, so its hostname should be re-resolved. The peer is a destination, or the
-    /// endpoint's single target if `destination` is `None`.
-    Silent {
+    /// A peer's hostname may have to be re-resolved. The peer is a destination, or the endpoint's
+    /// single target if `destination` is `None`.
+    Doubt {
         endpoint: SendEndpointId,
         destination: Option<i64>,
+        doubt: super::silence::Doubt,
     },
     /// An error message for the error log.
     Problem(Box<str>),

@@ -1,7 +1,66 @@
-//! The periodic check for peers that have been silent for so long that their hostnames should be
-//! resolved again (spec 03 §2.11, §4.1). It does no I/O.
+//! The periodic check for peers whose hostnames should be resolved again, because they are silent
+//! (spec 03 §2.11, §4.1) or new. It does no I/O.
 
 use crate::frame::limits::DESTINATION_TIMEOUT_NS;
+
+/// How long the hostname of a new receiver is checked. It exceeds the usual lifetimes of DNS
+/// records in caches.
+const PROBATION_NS: i64 = 600_000_000_000;
+/// The pause between two such checks is the receiver's age divided by this number.
+const AGE_PER_PAUSE: i64 = 30;
+
+/// A reason to resolve a peer's hostname again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Doubt {
+    Silent,
+    /// The first receiver has recently begun to answer. It may have been found by a stale record.
+    FirstReceiver,
+    /// A receiver has recently replaced another, or has ended a silence. It may be another process
+    /// that has taken over the address.
+    LaterReceiver,
+}
+
+/// The sender's record of the receiver that answers for one target or destination.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ReceiverWatch {
+    receiver_id: Option<i64>,
+    /// The doubt about that receiver, or `None` if none has ever answered.
+    doubt: Option<Doubt>,
+    since_ns: i64,
+    next_ns: i64,
+}
+
+impl ReceiverWatch {
+    pub(crate) const NEW: Self = Self {
+        receiver_id: None,
+        doubt: None,
+        since_ns: 0,
+        next_ns: i64::MAX,
+    };
+
+    #[inline]
+    pub(crate) fn on_status_message(&mut self, receiver_id: i64, now_ns: i64) {
+        if self.receiver_id != Some(receiver_id) {
+            let doubt = (self.doubt).map_or(Doubt::FirstReceiver, |_| Doubt::LaterReceiver);
+            (self.receiver_id, self.doubt) = (Some(receiver_id), Some(doubt));
+            (self.since_ns, self.next_ns) = (now_ns, now_ns);
+        }
+    }
+
+    /// Returns the doubt to report in this periodic check, if any.
+    pub(crate) fn check(&mut self, is_silent: bool, now_ns: i64) -> Option<Doubt> {
+        if is_silent {
+            (self.receiver_id, self.next_ns) = (None, i64::MAX);
+            return Some(Doubt::Silent);
+        }
+        let age_ns = now_ns - self.since_ns;
+        if now_ns < self.next_ns || age_ns > PROBATION_NS {
+            return None;
+        }
+        self.next_ns = now_ns + age_ns / AGE_PER_PAUSE;
+        self.doubt
+    }
+}
 
 /// A timer for a periodic task, such as the check for silent peers.
 #[derive(Clone, Copy, Debug)]
@@ -43,6 +102,23 @@ pub(crate) fn is_silent(last_activity_ns: i64, now_ns: i64) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_new_receiver_is_checked_less_and_less_often_and_then_no_more() {
+        const SECOND: i64 = 1_000_000_000;
+        let mut watch = ReceiverWatch::NEW;
+        assert_eq!(watch.check(false, 0), None);
+        let is_checked = |second: &i64| {
+            watch.on_status_message(7, second * SECOND);
+            watch.check(false, second * SECOND) == Some(Doubt::FirstReceiver)
+        };
+        let checked: Vec<i64> = (0..1_000).filter(is_checked).collect();
+        assert!(checked.iter().copied().take(30).eq(0..30));
+        assert!(checked.len() < 120 && (580..=600).contains(checked.last().unwrap()));
+        watch.on_status_message(8, 1_000 * SECOND);
+        let doubt = watch.check(false, 1_000 * SECOND);
+        assert_eq!(doubt, Some(Doubt::LaterReceiver));
+    }
 
     #[test]
     fn rounds_are_an_interval_apart_and_an_interval_of_nothing_means_none() {

@@ -94,4 +94,7 @@ keys! {
     ATS = "ats";
     /// The names and groups of the drivers that may use an encrypted channel. Only Taranis has it.
     PEERS = "peers";
+    /// Whether a sender leaves even its first receiver if the hostname of `endpoint` turns out to
+    /// have another address. Only Taranis has it.
+    FOLLOW_NAME = "follow-name";
 }

@@ -328,3 +328,105 @@ fn a_table_says_where_names_lead_and_its_counters_choose() {
     pass(&mut world, &mut publication, &mut second);
     assert_eq!(changes(&world), 1);
 }
+
+#[test]
+fn a_slow_name_does_not_delay_the_re_resolution_of_another() {
+    let mut settings = Settings::seeded(91);
+    settings.unknown_name = Delay::between(30 * SECOND, 30 * SECOND + 1);
+    let mut world = World::new(settings, 2, |_| {});
+    let [_absent, mut publication] = ["absent.test", NAME].map(|name| {
+        world.simulation.set_name(name, &[address(8)]);
+        publish(&mut world, 0, &format!("aeron:udp?endpoint={name}:20000"))
+    });
+    world.simulation.set_name("absent.test", &[]);
+    world.run_for(8 * SECOND);
+    let mut subscription = subscribe(&mut world, 1, "aeron:udp?endpoint=10.0.0.2:20000");
+    world.simulation.set_name(NAME, &[address(1)]);
+    pass(&mut world, &mut publication, &mut subscription);
+    assert!(world.drivers[0].now_ns() < 11 * SECOND);
+}
+
+/// Subscribes to the same port on the second and the third driver.
+fn subscribe_both(world: &mut World) -> [Subscription; 2] {
+    [1, 2].map(|at| {
+        let channel = format!("aeron:udp?endpoint={}:20000", address(at));
+        subscribe(world, at, &channel)
+    })
+}
+
+/// Makes `NAME` resolve to the third driver, and checks that the publication arrives there soon.
+fn follows_soon(world: &mut World, publication: &mut ExclusivePublication, to: &mut Subscription) {
+    world.simulation.set_name(NAME, &[address(2)]);
+    let since_ns = world.drivers[0].now_ns();
+    pass(world, publication, to);
+    let took_ns = world.drivers[0].now_ns() - since_ns;
+    assert!(took_ns < 3 * SECOND, "{took_ns}");
+}
+
+#[test]
+fn follow_name_leaves_a_receiver_that_answers_at_a_stale_address() {
+    let channel = format!("aeron:udp?endpoint={NAME}:20000|follow-name=true");
+    for is_manual in [false, true] {
+        let mut world = world(92);
+        let [mut wrong, mut right] = subscribe_both(&mut world);
+        let mut publication = if is_manual {
+            let publication = publish(&mut world, 0, "aeron:udp?control-mode=manual");
+            world.answer(publication.async_add_destination(&channel).unwrap());
+            publication
+        } else {
+            publish(&mut world, 0, &channel)
+        };
+        pass(&mut world, &mut publication, &mut wrong);
+        // Neither a further address nor a failed lookup is a reason to leave, or to report.
+        for addresses in [&[address(2), address(1)][..], &[]] {
+            world.simulation.set_name(NAME, addresses);
+            world.run_for(2 * SECOND);
+        }
+        assert_eq!((changes(&world), recorded(&world, 0)), (0, vec![]));
+        follows_soon(&mut world, &mut publication, &mut right);
+    }
+}
+
+#[test]
+fn a_publication_leaves_a_receiver_that_has_taken_over_the_address_of_its_own() {
+    let mut world = World::new(Settings::seeded(93), 4, |_| {});
+    world.simulation.set_name(NAME, &[address(1)]);
+    let [mut first, mut moved] = subscribe_both(&mut world);
+    let mut publication = publish(&mut world, 0, &format!("aeron:udp?endpoint={NAME}:20000"));
+    pass(&mut world, &mut publication, &mut first);
+    world.stop(1);
+    for (driver, addresses) in [(1, &[][..]), (3, &[address(1)])] {
+        let host = world.drivers[driver].host;
+        world.simulation.move_host(host, addresses);
+    }
+    let mut stranger = subscribe(&mut world, 3, "aeron:udp?endpoint=10.0.0.2:20000");
+    pass(&mut world, &mut publication, &mut stranger);
+    follows_soon(&mut world, &mut publication, &mut moved);
+}
+
+#[test]
+fn a_new_publication_does_not_inherit_a_stale_address_at_which_a_receiver_answers() {
+    let mut world = world(94);
+    let [mut first, mut second] = subscribe_both(&mut world);
+    let channel = format!("aeron:udp?endpoint={NAME}:20000");
+    let mut old = publish(&mut world, 0, &channel);
+    world.run_for(2 * SECOND);
+    world.simulation.set_name(NAME, &[address(2), address(1)]);
+    let alike = publish(&mut world, 0, &channel);
+    assert_eq!(alike.local_socket_addresses(), old.local_socket_addresses());
+    world.simulation.set_name(NAME, &[address(2)]);
+    let mut new = publish(&mut world, 0, &channel);
+    follows_soon(&mut world, &mut new, &mut second);
+    pass(&mut world, &mut old, &mut first);
+}
+
+#[test]
+fn a_publication_to_a_name_reports_the_address_that_it_sends_from() {
+    let mut world = world(95);
+    let mut subscription = subscribe(&mut world, 1, "aeron:udp?endpoint=10.0.0.2:20000");
+    let mut publication = publish(&mut world, 0, &format!("aeron:udp?endpoint={NAME}:20000"));
+    pass(&mut world, &mut publication, &mut subscription);
+    let image = subscription.image_by_session_id(publication.session_id());
+    let source = image.unwrap().info().source_identity().to_owned();
+    assert_eq!(publication.local_socket_addresses(), [source]);
+}

@@ -41,7 +41,6 @@ impl PrivateDriver {
         let directory = Directory::create()?;
         let mut settings = NodeSettings::default();
         settings.process.threading_mode = ThreadingMode::Shared;
-        settings.process.spare_resolvers = 4;
         settings.driver.dir = Some(directory.0.join(DRIVER));
         settings.driver.counters_buffer_length = Bytes(1 << 20);
         settings.driver.low_file_store_warning_threshold = Bytes(0);

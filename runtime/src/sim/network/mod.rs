@@ -220,7 +220,9 @@ impl Network {
         self.sockets.insert(id, socket);
         self.ports.entry((host, port)).or_default().push(id);
         let handle = SocketHandle::new(id, self.dropped.0.clone());
-        Ok((handle, local, granted))
+        // As on Linux, a connected socket reports the source address of the route to its peer.
+        let source = (options.connect).and_then(|to| self.source_ip(host, ip, to.ip()).ok());
+        Ok((handle, SocketAddr::new(source.unwrap_or(ip), port), granted))
     }
 
     /// Returns whether another socket is already bound to the address.

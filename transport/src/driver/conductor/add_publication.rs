@@ -4,6 +4,8 @@
 //! binds a socket if one is needed, creates the log buffer and the counters, and announces the
 //! publication to the client.
 
+use std::net::IpAddr;
+
 use taranis_runtime::io::Outcome;
 
 use super::{
@@ -19,7 +21,7 @@ use super::{
     reply::Refusal,
     resolve::{Purpose, read_channel},
     responses::{check_correlation, check_ipc_response, requester, shrink_prototype},
-    send_endpoints::SendEndpoints,
+    send_endpoints::{SendEndpoints, find_source},
     subscriptions::Subscriptions,
     work::{CommandIds, CommandStep, Progress},
 };
@@ -37,6 +39,8 @@ pub(crate) struct AddPublication {
     pub(crate) params: PublicationParams,
     /// The channel URI as the client sent it.
     pub(crate) channel: String,
+    /// All addresses that the lookup of the endpoint's hostname has found.
+    pub(crate) addresses: Vec<IpAddr>,
 }
 
 /// A new IPC publication whose log is being mapped.
@@ -51,6 +55,8 @@ pub(crate) struct MapIpc {
 pub(crate) struct OpenSend {
     add: AddPublication,
     channel: UdpChannel,
+    /// The source address of the route to a hostname, once it is known.
+    source: Option<IpAddr>,
 }
 
 /// A new network publication whose log is being mapped.
@@ -105,6 +111,7 @@ impl PublicationCommand<'_> {
             is_exclusive,
             params,
             channel: channel.to_owned(),
+            addresses: Vec::new(),
         };
         if uri.is_ipc() {
             return self.add_ipc(add);
@@ -199,14 +206,22 @@ impl PublicationCommand<'_> {
         check_publication_addresses(&channel)?;
         check_correlation(&add.params, self.subscriptions, self.images)?;
         check_supported(&channel.uri)?;
-        let Some(endpoint) = self.endpoints.find(&channel, &self.context.policy)? else {
+        let policy = &self.context.policy;
+        let Some(endpoint) = self.endpoints.find(&channel, &add.addresses, policy)? else {
             check_original_publication(&channel)?;
             self.context
                 .policy
                 .check_mtu(&channel, add.params.mtu_length.value)?;
-            let blocking_op = self.endpoints.bind(self.context, &channel)?;
-            let step = CommandStep::OpenSend(Box::new(OpenSend { add, channel }));
-            return Ok(Progress::Waits(step, blocking_op));
+            let (probe, source) = (find_source(&channel), None);
+            let step = OpenSend {
+                add,
+                channel,
+                source,
+            };
+            return match probe {
+                Some(probe) => Ok(Progress::Waits(CommandStep::FindSource(step.into()), probe)),
+                None => self.bind(step),
+            };
         };
         if let Some(id) = self.pending.dependency(&add, Some(endpoint)) {
             return Ok(follow(id, add, Some(channel)));
@@ -238,12 +253,34 @@ impl PublicationCommand<'_> {
         Progress::Maps(CommandStep::MapNetwork(Box::new(step)), log)
     }
 
+    /// Continues with the source address of the route to a hostname. A missing route is no error,
+    /// because the name may get another address.
+    pub(super) fn on_source(
+        self,
+        mut step: OpenSend,
+        outcome: &Outcome,
+    ) -> Result<Progress, Refusal> {
+        if let Outcome::Socket(socket) = outcome {
+            step.source = Some(socket.local_address().ip());
+        }
+        self.bind(step)
+    }
+
+    fn bind(self, step: OpenSend) -> Result<Progress, Refusal> {
+        let bind = self.endpoints.bind(self.context, &step.channel)?;
+        Ok(Progress::Waits(CommandStep::OpenSend(step.into()), bind))
+    }
+
     pub(super) fn on_socket(self, step: OpenSend, outcome: Outcome) -> Result<Progress, Refusal> {
-        let OpenSend { add, channel } = step;
+        let OpenSend {
+            add,
+            channel,
+            source,
+        } = step;
         self.check_unused()?;
-        let endpoint = self
-            .endpoints
-            .create(self.context, self.request, &add, channel, outcome)?;
+        let endpoint =
+            self.endpoints
+                .create(self.context, self.request, &add, (channel, source), outcome)?;
         Ok(self.map_network(add, endpoint))
     }
 

@@ -322,6 +322,7 @@ impl SubscriptionCommand<'_> {
     ) -> Result<Progress, Refusal> {
         let uri = read_channel(self.context, channel)?;
         if !uri.is_ipc() && !uri.is_spy() {
+            self.manual_endpoint(subscription_id)?;
             return Progress::resolve(&uri, Purpose::RemoveReceiveDestination { subscription_id });
         }
         if !self

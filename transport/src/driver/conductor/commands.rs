@@ -13,6 +13,7 @@ use super::{
     context::Context,
     dispatch::Components,
     order::CommandScheduler,
+    references::References,
     reply::Refusal,
     work::{CommandIds, CommandStep, PendingCommand, Progress, WaitReason},
 };
@@ -95,7 +96,8 @@ impl Commands {
                 continue;
             };
             let progress = components.advance(context, work.request, work.step, outcome);
-            self.on_progress(context, components, cycle, work.request, progress);
+            let command = (work.request, work.references);
+            self.on_progress(context, components, cycle, command, progress);
             done += 1;
         }
         // If a command has just advanced and others are still in progress, take no new command in
@@ -114,6 +116,14 @@ impl Commands {
         cycle: &mut Cycle<'_>,
         completions: &mut Completions,
     ) -> Option<Outcome> {
+        let (client_id, is_lookup) = (work.request.client_id, work.step.is_lookup());
+        let may_continue = || {
+            if is_lookup {
+                self.order.may_begin(client_id, true)
+            } else {
+                !work.step.may_bind_next() || !self.order.is_binding()
+            }
+        };
         match &work.waiting {
             WaitReason::Room(blocking_op) => {
                 if let Ok(ticket) = cycle.chores.ask(blocking_op.clone()) {
@@ -121,11 +131,15 @@ impl Commands {
                 }
                 None
             }
-            _ if work.step.may_bind_next() && self.order.is_binding() => None,
-            WaitReason::Promise(id) => (!components.is_pending(*id)).then_some(Outcome::Done),
-            WaitReason::Outcome(ticket) => completions.take(*ticket).or_else(|| {
-                // A lookup that takes too long is replaced with the hostname's last known address.
-                let CommandStep::Resolve(step) = &work.step else {
+            WaitReason::Promise(id) => {
+                (!components.is_pending(*id) && may_continue()).then_some(Outcome::Done)
+            }
+            WaitReason::Outcome(ticket) if completions.contains(*ticket) => {
+                may_continue().then(|| completions.take(*ticket))?
+            }
+            // A lookup that takes too long is replaced with the hostname's last known address.
+            WaitReason::Outcome(ticket) => {
+                let CommandStep::Resolve(step) = &mut work.step else {
                     return None;
                 };
                 let late_ns = step.late_ns()?;
@@ -133,8 +147,11 @@ impl Commands {
                     cycle.wake.at(late_ns);
                     return None;
                 }
-                components.fall_back(step, *ticket)
-            }),
+                if !self.order.may_begin(client_id, true) {
+                    return None;
+                }
+                components.fall_back(step, *ticket, cycle.now.mono_ns)
+            }
         }
     }
 
@@ -156,7 +173,7 @@ impl Commands {
         if !context.has_room() {
             return 0;
         }
-        let mut taken = None;
+        let (mut taken, mut closes) = (None, false);
         let mut begin = |context: &mut Context, command: &Command<'_>| {
             context.reply.events.command(command);
             if let CommandBody::TerminateDriver { token } = command.body {
@@ -166,7 +183,14 @@ impl Commands {
                 client_id: command.client_id,
                 correlation_id: command.correlation_id,
             };
-            taken = Some((request, components.execute(context, request, command.body)));
+            let progress = components.execute(context, request, command.body);
+            // Only a command with a channel to resolve can be overtaken by its own client.
+            let references = match progress {
+                Ok(Progress::Resolves(_)) => References::of(command),
+                _ => References::default(),
+            };
+            closes = command.body == CommandBody::ClientClose;
+            taken = Some(((request, references), progress));
         };
         let work = if let Some(held) = self.order.release() {
             if let Ok(command) = Command::decode(held.type_id, &held.message) {
@@ -192,8 +216,11 @@ impl Commands {
                 1
             })
         };
-        if let Some((request, progress)) = taken {
-            self.on_progress(context, components, cycle, request, progress);
+        if let Some((command, progress)) = taken {
+            if closes {
+                components.give_up(self.order.on_close(command.0.client_id));
+            }
+            self.on_progress(context, components, cycle, command, progress);
         }
         work
     }
@@ -204,7 +231,7 @@ impl Commands {
         context: &mut Context,
         components: &mut Components,
         cycle: &mut Cycle<'_>,
-        request: CommandIds,
+        (request, references): (CommandIds, References),
         mut progress: Result<Progress, Refusal>,
     ) {
         let now_ms = context.now_ms();
@@ -251,6 +278,7 @@ impl Commands {
             self.order.in_progress.push_back(PendingCommand {
                 since_ns: cycle.now.mono_ns,
                 request,
+                references,
                 step,
                 waiting,
             });

@@ -10,6 +10,10 @@ impl Completions {
         self.0.extend(arrived);
     }
 
+    pub(super) fn contains(&self, ticket: Ticket) -> bool {
+        self.0.iter().any(|one| one.ticket == ticket)
+    }
+
     /// Takes the result of an operation, if it has arrived.
     pub(super) fn take(&mut self, ticket: Ticket) -> Option<Outcome> {
         let at = self.0.iter().position(|one| one.ticket == ticket)?;

@@ -11,7 +11,7 @@ use taranis_runtime::{
 
 use super::{
     add_publication::PublicationCommand,
-    add_subscription::SubscriptionCommand,
+    add_subscription::{AddSubscription, SubscriptionCommand},
     clients::Clients,
     completions::Completions,
     context::Context,
@@ -38,6 +38,7 @@ use crate::{
     driver::{
         delegates::{FromReceiver, FromSender},
         encryption::Links,
+        silence::Doubt,
     },
     loss_report::LossReport,
     uri::{CanonicalSuffixes, Resolved, UdpNames},
@@ -276,6 +277,9 @@ impl Components {
                 .on_resolved(*step, &outcome),
             CommandStep::ChooseInterface(step) => step.choose(&outcome),
             CommandStep::AddAgain(step) => self.publication(context, request).add_again(*step),
+            CommandStep::FindSource(step) => self
+                .publication(context, request)
+                .on_source(*step, &outcome),
             CommandStep::OpenSend(step) => {
                 self.publication(context, request).on_socket(*step, outcome)
             }
@@ -322,9 +326,43 @@ impl Components {
             .next_name(purpose, names, Resolved::default())
     }
 
-    pub(super) fn fall_back(&mut self, step: &Resolve, ticket: Ticket) -> Option<Outcome> {
+    pub(super) fn fall_back(
+        &mut self,
+        step: &mut Resolve,
+        ticket: Ticket,
+        now_ns: i64,
+    ) -> Option<Outcome> {
         let (names, mut peers) = self.names();
-        step.fall_back(names, &mut peers, ticket)
+        step.fall_back(names, &mut peers, ticket, now_ns)
+    }
+
+    /// Abandons lookups whose commands were dropped.
+    pub(super) fn give_up(&mut self, lookups: Vec<Ticket>) {
+        lookups.into_iter().for_each(|it| self.names.give_up(it));
+    }
+
+    /// Returns whether the publication or subscription whose destinations a command changes was
+    /// removed during the command's lookup.
+    fn has_lost_owner(&self, purpose: &Purpose) -> bool {
+        match *purpose {
+            Purpose::AddPublication(_) | Purpose::AddSubscription(_) | Purpose::AddSpy(_) => false,
+            Purpose::AddDestination { publication_id: id }
+            | Purpose::AddLostDestination { publication_id: id }
+            | Purpose::RemoveDestination { publication_id: id } => {
+                let endpoint = self.streams.network.endpoint_of(id);
+                endpoint.is_none_or(|it| self.streams.send_endpoints.check_manual(it, id).is_err())
+            }
+            Purpose::AddSpyDestination(AddSubscription {
+                registration_id: id,
+                ..
+            })
+            | Purpose::AddReceiveDestination {
+                subscription_id: id,
+            }
+            | Purpose::RemoveReceiveDestination {
+                subscription_id: id,
+            } => self.subscriptions.endpoint_of(id).is_none(),
+        }
     }
 
     /// Continues a command whose channel is resolved.
@@ -335,6 +373,9 @@ impl Components {
         resolved: ResolvedChannel,
     ) -> Result<Progress, Refusal> {
         let (channel, purpose) = resolved.finish(&mut self.suffixes)?;
+        if self.has_lost_owner(&purpose) {
+            return Ok(request.succeed(context));
+        }
         match purpose {
             Purpose::AddPublication(add) => {
                 self.publication(context, request).add_network(add, channel)
@@ -406,10 +447,11 @@ impl Components {
             FromSender::ResponseConnected { registration_id } => {
                 streams.end_response_setup(context, registration_id)
             }
-            FromSender::Silent {
+            FromSender::Doubt {
                 endpoint,
                 destination,
-            } => self.on_silent(PeerOwner::Send(endpoint, destination)),
+                doubt,
+            } => self.on_doubt(PeerOwner::Send(endpoint, destination), doubt),
             FromSender::Problem(text) => context.record_problem(&text),
         }
     }
@@ -443,14 +485,14 @@ impl Components {
             FromReceiver::Silent {
                 endpoint,
                 destination,
-            } => self.on_silent(PeerOwner::Control(endpoint, destination)),
+            } => self.on_doubt(PeerOwner::Control(endpoint, destination), Doubt::Silent),
             FromReceiver::Problem(text) => context.record_problem(&text),
         }
     }
 
-    fn on_silent(&mut self, owner: PeerOwner) {
+    fn on_doubt(&mut self, owner: PeerOwner, doubt: Doubt) {
         let (names, mut peers) = self.names();
-        names.on_silent(&mut peers, owner);
+        names.on_doubt(&mut peers, owner, doubt);
     }
 
     pub(super) fn poll_images(

@@ -3,22 +3,29 @@
 
 use std::collections::VecDeque;
 
-use taranis_runtime::io::Ticket;
+use taranis_runtime::io::{Outcome, Ticket};
 
-use super::name_table::NameTable;
+use super::{completions::Completions, name_table::NameTable};
 use crate::driver::stall::StallTracker;
 
 /// The longest time that the conductor sleeps between duty cycles during a re-resolution.
 pub(super) const MAX_SLEEP_NS: i64 = 10_000_000;
 /// After a lookup has stalled the conductor, the next one is delayed by this multiple of the stall.
 const FREE_SHARE: i64 = 100;
+/// The stall from which that pause applies to all names, and not only to the one looked up.
+const LONG_STALL_NS: i64 = 1_000_000_000;
+/// The maximum number of re-resolutions in progress.
+const IN_PROGRESS_MAX: usize = 32;
 
 /// The queue of hostnames to re-resolve, and the state that all lookups share.
 #[derive(Debug)]
 pub(crate) struct LookUps {
     table: Option<NameTable>,
     hosts: VecDeque<String>,
-    pub(super) in_progress: Option<PendingLookup>,
+    in_progress: Vec<PendingLookup>,
+    /// The hostnames that were just looked up, and the times at which their pauses end.
+    pauses: Vec<(String, i64)>,
+    /// The time at which the pause of all hostnames ends.
     next_ns: i64,
     /// The ids (tickets) of abandoned lookups, whose results are no longer awaited.
     given_up: Vec<Ticket>,
@@ -28,9 +35,9 @@ pub(crate) struct LookUps {
 
 /// A re-resolution in progress.
 #[derive(Debug)]
-pub(super) struct PendingLookup {
-    pub(super) host: String,
-    pub(super) ticket: Ticket,
+struct PendingLookup {
+    host: String,
+    ticket: Ticket,
     asked_ns: i64,
     turn_ns: i64,
     /// The longest gap between conductor duty cycles during the lookup, minus the allowed sleep.
@@ -38,7 +45,7 @@ pub(super) struct PendingLookup {
 }
 
 impl PendingLookup {
-    pub(super) fn new(host: String, ticket: Ticket, now_ns: i64) -> Self {
+    fn new(host: String, ticket: Ticket, now_ns: i64) -> Self {
         Self {
             host,
             ticket,
@@ -52,12 +59,11 @@ impl PendingLookup {
         self.stall_ns.max(now_ns - self.turn_ns - MAX_SLEEP_NS)
     }
 
-    /// Returns the earliest time for the next re-resolution, after a pause at least as long as this
-    /// lookup took.
+    /// Returns the earliest time for the next re-resolution of this name, after a pause at least as
+    /// long as this lookup took.
     ///
-    /// The pause keeps a name server that is slow for one name from delaying commands that resolve
-    /// other names. If lookups run on the conductor's thread, it also keeps them from monopolising
-    /// that thread.
+    /// The pause leaves the resolver's thread to other names for half of the time. If lookups run
+    /// on the conductor's thread, it also keeps them from monopolising that thread.
     fn next_after(&self, now_ns: i64) -> i64 {
         let took_ns = now_ns - self.asked_ns;
         now_ns + took_ns + FREE_SHARE * self.stall_by(now_ns).max(0)
@@ -69,7 +75,8 @@ impl LookUps {
         Self {
             table,
             hosts: VecDeque::new(),
-            in_progress: None,
+            in_progress: Vec::new(),
+            pauses: Vec::new(),
             next_ns: i64::MIN,
             given_up: Vec::new(),
             time,
@@ -84,37 +91,65 @@ impl LookUps {
 
     /// Returns whether a lookup is in progress or waits to start.
     pub(super) fn is_pending(&self) -> bool {
-        self.in_progress.is_some() || !self.hosts.is_empty()
+        self.is_in_progress() || !self.hosts.is_empty()
+    }
+
+    pub(super) fn is_in_progress(&self) -> bool {
+        !self.in_progress.is_empty()
+    }
+
+    pub(super) fn waits_for(&self, ticket: Ticket) -> bool {
+        self.in_progress.iter().any(|one| one.ticket == ticket)
     }
 
     /// Queues `host` for re-resolution, unless it is already queued or in progress.
     pub(super) fn want(&mut self, host: String) {
-        let is_under_way = self
-            .in_progress
-            .as_ref()
-            .is_some_and(|one| one.host == host);
+        let is_under_way = self.in_progress.iter().any(|one| one.host == host);
         if !is_under_way && !self.hosts.contains(&host) {
             self.hosts.push_back(host);
         }
     }
 
-    /// Returns the next hostname to re-resolve, if one is due.
+    /// Returns the next hostname to re-resolve, if one is due. A lookup starts beside another only
+    /// once that has shown that it does not stall the conductor.
     pub(super) fn next(&mut self, now_ns: i64) -> Option<String> {
-        if now_ns < self.next_ns {
+        let is_young = |one: &PendingLookup| now_ns - one.asked_ns < MAX_SLEEP_NS;
+        if now_ns < self.next_ns
+            || self.in_progress.len() >= IN_PROGRESS_MAX
+            || self.in_progress.iter().any(is_young)
+        {
             return None;
         }
-        self.hosts.pop_front()
+        self.pauses.retain(|(_, until_ns)| now_ns < *until_ns);
+        let is_due = |host: &String| self.pauses.iter().all(|(paused, _)| paused != host);
+        let at = self.hosts.iter().position(is_due)?;
+        self.hosts.remove(at)
     }
 
-    pub(super) fn keep_waiting(&mut self, mut in_progress: PendingLookup, now_ns: i64) {
-        in_progress.stall_ns = in_progress.stall_by(now_ns);
-        in_progress.turn_ns = now_ns;
-        self.in_progress = Some(in_progress);
+    pub(super) fn begin(&mut self, host: String, ticket: Ticket, now_ns: i64) {
+        self.in_progress
+            .push(PendingLookup::new(host, ticket, now_ns));
     }
 
-    pub(super) fn end(&mut self, in_progress: &PendingLookup, now_ns: i64) {
-        self.next_ns = in_progress.next_after(now_ns);
-        self.took(in_progress.asked_ns, now_ns);
+    /// Returns the hostname and the result of a re-resolution that has ended, if there is one.
+    pub(super) fn poll(
+        &mut self,
+        completions: &mut Completions,
+        now_ns: i64,
+    ) -> Option<(String, Outcome)> {
+        for one in &mut self.in_progress {
+            let stall_ns = one.stall_by(now_ns);
+            if stall_ns > one.stall_ns.max(LONG_STALL_NS) {
+                self.next_ns = now_ns + FREE_SHARE * stall_ns;
+            }
+            (one.stall_ns, one.turn_ns) = (stall_ns, now_ns);
+        }
+        let mut all = self.in_progress.iter().enumerate();
+        let (at, outcome) = all.find_map(|(at, one)| Some((at, completions.take(one.ticket)?)))?;
+        let ended = self.in_progress.remove(at);
+        self.took(ended.asked_ns, now_ns);
+        (self.pauses).push((ended.host.clone(), ended.next_after(now_ns)));
+        Some((ended.host, outcome))
     }
 
     /// Records the duration of a finished lookup.

@@ -39,6 +39,7 @@ mod publication_counters;
 mod publication_log;
 mod publication_setup;
 mod receive_endpoints;
+mod references;
 pub(crate) mod reply;
 mod reservations;
 mod resolve;

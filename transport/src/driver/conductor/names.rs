@@ -1,31 +1,31 @@
-//! The re-resolution of hostnames whose peers have gone silent, so that a peer that returns with a
+//! The re-resolution of hostnames whose addresses are in doubt, so that a peer that returns with a
 //! different address is found again (spec 03 §8.5).
 //!
-//! The sender or receiver reports a silent peer (`Silent`). The conductor finds the peer's name and
-//! address (`PeerAddress`) and queues a lookup. Lookups run one host at a time. If the address has
-//! changed, the conductor redirects the sender or receiver to the new one.
+//! The sender or receiver reports a peer that is silent or new (`Doubt`). The conductor finds the
+//! peer's name and address (`PeerAddress`) and queues a lookup. If the address has changed, the
+//! conductor redirects the sender or receiver to the new one.
 
 use std::net::IpAddr;
 
 use taranis_runtime::{
     agent::Fault,
     cycle::Cycle,
-    io::{BlockingOp, Ticket},
+    io::{BlockingOp, Outcome, Ticket},
 };
 
 use super::{
     completions::Completions,
     context::Context,
     gossip::Gossip,
-    look_ups::{LookUps, MAX_SLEEP_NS, PendingLookup},
+    look_ups::{LookUps, MAX_SLEEP_NS},
     peer_address::{PeerAddress, PeerOwner},
     receive_endpoints::ReceiveEndpoints,
-    resolve::{UNANSWERED, address_of},
+    resolve::{UNANSWERED, preferred},
     send_endpoints::SendEndpoints,
 };
 use crate::{
     counters::SystemCounter,
-    driver::{encryption::Links, event_log::Code},
+    driver::{encryption::Links, event_log::Code, silence::Doubt},
 };
 
 /// The way in which a hostname is to be resolved.
@@ -66,8 +66,12 @@ impl Names {
     }
 
     pub(super) fn waits_for(&self, ticket: Ticket) -> bool {
-        let in_progress = self.look_ups.in_progress.as_ref();
-        in_progress.is_some_and(|one| one.ticket == ticket)
+        self.look_ups.waits_for(ticket)
+    }
+
+    /// Abandons a command's lookup, so that its result is ignored.
+    pub(super) fn give_up(&mut self, ticket: Ticket) {
+        self.look_ups.give_up(ticket);
     }
 
     /// Records the duration of a command's lookup.
@@ -99,26 +103,35 @@ impl Names {
         }
     }
 
-    /// Marks a peer as silent, and queues its hostname for re-resolution.
-    pub(super) fn on_silent(&mut self, peers: &mut Peers<'_>, owner: PeerOwner) {
+    /// Queues a peer's hostname for re-resolution, if the doubt about its address calls for that.
+    pub(super) fn on_doubt(&mut self, peers: &mut Peers<'_>, owner: PeerOwner, doubt: Doubt) {
         let peer = match owner {
             PeerOwner::Send(id, destination) => peers.send.peer(id, destination),
             PeerOwner::Bootstrap(at) => self.gossip.as_mut().and_then(|gossip| gossip.peer(at)),
             PeerOwner::Control(id, destination) => peers.receive.peer(id, destination),
         };
-        if let Some(peer) = peer {
-            peer.set_silent();
-            if let Some(host) = peer.host() {
-                self.look_ups.want(host.to_owned());
-            }
+        if let Some(peer) = peer
+            && peer.on_doubt(doubt)
+            && let Some(host) = peer.host()
+        {
+            self.look_ups.want(host.to_owned());
         }
     }
 
     /// Applies a successful re-resolution of `host`, and redirects the peers whose address changed.
-    fn on_found(&mut self, context: &mut Context, peers: &mut Peers<'_>, host: &str, ip: IpAddr) {
+    fn on_found(
+        &mut self,
+        context: &mut Context,
+        peers: &mut Peers<'_>,
+        host: &str,
+        all: &[IpAddr],
+    ) {
+        let Some(ip) = preferred(all) else {
+            return self.on_lost(context, peers, host, UNANSWERED);
+        };
         let (now_ns, mut moved) = (context.now_ns(), Vec::new());
         self.each_named(peers, host, |owner, peer| {
-            moved.extend(peer.found(ip, now_ns).map(|address| (owner, address)));
+            moved.extend(peer.found(ip, all, now_ns).map(|address| (owner, address)));
         });
         if !moved.is_empty() {
             tracing::info!("{host} now resolves to {ip}; redirecting its traffic");
@@ -143,9 +156,13 @@ impl Names {
     }
 
     /// Handles a failed re-resolution of `host`. The last address stays in use. The failure is
-    /// logged only once until the name resolves again.
+    /// logged only if a peer is silent, and only once until the name resolves again.
     fn on_lost(&mut self, context: &mut Context, peers: &mut Peers<'_>, host: &str, why: &str) {
-        let (mut was_said, mut refusal) = (false, None);
+        let (mut is_silent, mut was_said, mut refusal) = (false, false, None);
+        self.each_named(peers, host, |_, peer| is_silent |= peer.take_silence());
+        if !is_silent {
+            return;
+        }
         self.each_named(peers, host, |_, peer| {
             was_said |= peer.lose();
             refusal.get_or_insert_with(|| peer.unknown_host(why));
@@ -200,14 +217,13 @@ impl Names {
         if let Some(gossip) = &mut self.gossip {
             work += gossip.poll(context, cycle, completions)?;
             for at in gossip.missing(context.now_ns()) {
-                self.on_silent(peers, PeerOwner::Bootstrap(at));
+                self.on_doubt(peers, PeerOwner::Bootstrap(at), Doubt::Silent);
             }
         }
         Ok(work + self.resolve_again(context, peers, cycle, completions))
     }
 
-    /// Advances re-resolution. Only one name is looked up at a time, so that lookups for client
-    /// commands can run in between.
+    /// Applies the result of one re-resolution, or starts one.
     fn resolve_again(
         &mut self,
         context: &mut Context,
@@ -216,18 +232,14 @@ impl Names {
         completions: &mut Completions,
     ) -> usize {
         let now_ns = context.now.mono_ns;
-        if let Some(in_progress) = self.look_ups.in_progress.take() {
-            let Some(outcome) = completions.take(in_progress.ticket) else {
-                self.look_ups.keep_waiting(in_progress, now_ns);
-                cycle.wake.at(now_ns + MAX_SLEEP_NS);
-                return 0;
-            };
-            self.look_ups.end(&in_progress, now_ns);
-            let (host, outcome) = (&in_progress.host, &outcome);
+        if self.look_ups.is_in_progress() {
+            cycle.wake.at(now_ns + MAX_SLEEP_NS);
+        }
+        if let Some((host, outcome)) = self.look_ups.poll(completions, now_ns) {
             context.note(Code::Resolve, &format_args!("{host}, again: {outcome:?}"));
-            match address_of(outcome) {
-                Some(ip) => self.on_found(context, peers, host, ip),
-                None => self.on_lost(context, peers, host, UNANSWERED),
+            match outcome {
+                Outcome::Addresses(all) => self.on_found(context, peers, &host, &all),
+                _ => self.on_lost(context, peers, &host, UNANSWERED),
             }
             return 1;
         }
@@ -235,12 +247,11 @@ impl Names {
             return 0;
         };
         match self.resolution_method(context, &host) {
-            ResolutionMethod::Known(ip) => self.on_found(context, peers, &host, ip),
+            ResolutionMethod::Known(ip) => self.on_found(context, peers, &host, &[ip]),
             ResolutionMethod::Unresolvable(why) => self.on_lost(context, peers, &host, why),
             ResolutionMethod::Ask(blocking_op) => match cycle.chores.ask(blocking_op) {
                 Ok(ticket) => {
-                    let in_progress = PendingLookup::new(host, ticket, now_ns);
-                    self.look_ups.in_progress = Some(in_progress);
+                    self.look_ups.begin(host, ticket, now_ns);
                     cycle.wake.at(now_ns + MAX_SLEEP_NS);
                 }
                 // The queue of blocking operations is full, so retry later.

@@ -1,16 +1,22 @@
 //! The order in which the conductor executes client commands.
 //!
 //! As in Aeron, commands run one at a time. Once a command has been waiting for [`TIMEOUT_NS`],
-//! however, other clients' commands may overtake it. Two rules always hold. Each client's commands
-//! run in order. Only one command at a time binds a socket, so its earlier check that no such
-//! endpoint exists is still valid afterwards. Log buffers can be created concurrently (see
+//! however, other clients' commands may overtake it. If it waits for a hostname, so may those of
+//! its own client that do not depend on it (see [`references`](super::references)). Otherwise each
+//! client's commands run in order.
+//!
+//! Only one command at a time binds a socket, so its earlier check that no such endpoint exists is
+//! still valid afterwards. Log buffers can be created concurrently (see
 //! [`pending_publications`](super::pending_publications)).
 
 use std::collections::VecDeque;
 
 use taranis_runtime::{idmap::IdMap, io::Ticket};
 
-use super::work::{PendingCommand, WaitReason};
+use super::{
+    references::References,
+    work::{PendingCommand, WaitReason},
+};
 use crate::command::{Command, CommandBody};
 
 const TIMEOUT_NS: i64 = 10_000_000;
@@ -22,7 +28,7 @@ const COMMANDS_MAX: usize = 1_024;
 #[derive(Debug, Default)]
 pub(super) struct CommandScheduler {
     /// The commands that wait for a blocking operation, or for another client's publication to be
-    /// created. Each client has at most one.
+    /// created. Each client has at most one, apart from those that wait for a hostname.
     pub(super) in_progress: VecDeque<PendingCommand>,
     /// The deferred commands, which have not started yet, by client id.
     held: IdMap<VecDeque<DeferredCommand>>,
@@ -36,15 +42,19 @@ pub(super) struct DeferredCommand {
     pub(super) message: Box<[u8]>,
     number: u64,
     may_bind: bool,
+    references: References,
 }
 
 impl CommandScheduler {
-    /// Returns the time from which other commands may overtake those in progress.
+    /// Returns the time from which other commands may overtake those in progress. Only the oldest
+    /// lookup counts, so that a series of slow names does not add up to a long delay.
     pub(super) fn passable_ns(&self) -> Option<i64> {
-        self.in_progress
-            .iter()
-            .map(|work| work.since_ns + TIMEOUT_NS)
-            .max()
+        let since_ns = |is_lookup| {
+            let all = self.in_progress.iter();
+            let alike = all.filter(move |work| work.step.is_lookup() == is_lookup);
+            alike.map(|work| work.since_ns)
+        };
+        Some(since_ns(false).max().max(since_ns(true).min())? + TIMEOUT_NS)
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -68,10 +78,17 @@ impl CommandScheduler {
     /// Defers a new command if it may not start yet, and returns whether it was deferred.
     pub(super) fn hold(&mut self, command: &Command<'_>, message: &[u8]) -> bool {
         let (client_id, may_bind) = (command.client_id, may_bind(&command.body));
-        let is_next = !self.held.contains_key(client_id) && self.may_begin(client_id, may_bind);
         // Keepalives are never deferred, so that a client that waits for a response does not time
         // out.
-        if is_next || command.body == CommandBody::ClientKeepalive {
+        if self.is_empty() || command.body == CommandBody::ClientKeepalive {
+            return false;
+        }
+        let references = References::of(command);
+        let earlier = self.held.get(client_id).into_iter().flatten();
+        let is_next = self.first_independent(client_id).is_none()
+            && !self.is_dependent(client_id, &references, earlier)
+            && self.may_begin(client_id, may_bind);
+        if is_next {
             return false;
         }
         self.next_number += 1;
@@ -81,31 +98,70 @@ impl CommandScheduler {
             message: message.into(),
             number: self.next_number,
             may_bind,
+            references,
         });
         true
     }
 
     /// Removes and returns the oldest deferred command that may start now.
     pub(super) fn release(&mut self) -> Option<DeferredCommand> {
-        let firsts = self
-            .held
-            .iter()
-            .filter_map(|(id, queue)| Some((id, queue.front()?)));
-        let ready = firsts.filter(|(id, first)| self.may_begin(*id, first.may_bind));
-        let (client_id, _) = ready.min_by_key(|(_, first)| first.number)?;
+        let ready = self.held.iter().filter_map(|(id, _)| {
+            let (at, first) = self.first_independent(id)?;
+            (self.may_begin(id, first.may_bind)).then_some((first.number, id, at))
+        });
+        let (_, client_id, at) = ready.min()?;
         let queue = self.held.get_mut(client_id)?;
-        let first = queue.pop_front();
+        let first = queue.remove(at);
         if queue.is_empty() {
             self.held.remove(client_id);
         }
         first
     }
 
-    fn may_begin(&self, client_id: i64, may_bind: bool) -> bool {
+    /// Drops the commands that a client's close has overtaken, so that they create nothing. Returns
+    /// the ids of their lookups.
+    pub(super) fn on_close(&mut self, client_id: i64) -> Vec<Ticket> {
+        let mut lookups = Vec::new();
+        self.held.remove(client_id);
+        self.in_progress.retain(|work| {
+            let is_dropped = work.request.client_id == client_id && work.step.is_lookup();
+            if let (true, WaitReason::Outcome(ticket)) = (is_dropped, &work.waiting) {
+                lookups.push(*ticket);
+            }
+            !is_dropped
+        });
+        lookups
+    }
+
+    /// Returns whether a client's command may start, or continue after a lookup.
+    pub(super) fn may_begin(&self, client_id: i64, may_bind: bool) -> bool {
         let is_in_the_way = |work: &PendingCommand| {
-            work.request.client_id == client_id || (may_bind && work.step.binds())
+            let is_own = work.request.client_id == client_id && !work.step.is_lookup();
+            is_own || (may_bind && work.step.binds())
         };
         !self.in_progress.iter().any(is_in_the_way)
+    }
+
+    /// Returns a client's oldest deferred command that depends on no other, and its index.
+    fn first_independent(&self, client_id: i64) -> Option<(usize, &DeferredCommand)> {
+        let queue = self.held.get(client_id)?;
+        let mut all = queue.iter().enumerate();
+        all.find(|(at, it)| !self.is_dependent(client_id, &it.references, queue.range(..*at)))
+    }
+
+    /// Returns whether a command depends on one of its client that is in progress, or on one of the
+    /// `earlier` deferred ones.
+    fn is_dependent<'a>(
+        &self,
+        client_id: i64,
+        references: &References,
+        mut earlier: impl Iterator<Item = &'a DeferredCommand>,
+    ) -> bool {
+        let mut started = self.in_progress.iter();
+        started.any(|it| it.request.client_id == client_id && references.depends_on(&it.references))
+            || earlier.any(|it| {
+                references.depends_on(&it.references) || references.removes_owner_of(&it.references)
+            })
     }
 }
 

@@ -7,8 +7,11 @@ use super::{
     resolve::{Key, unknown_host},
 };
 use crate::{
-    driver::delegates::{ReceiveEndpointId, SendEndpointId},
-    uri::{ChannelUri, Host, HostPort},
+    driver::{
+        delegates::{ReceiveEndpointId, SendEndpointId},
+        silence::Doubt,
+    },
+    uri::{ChannelUri, Host, HostPort, keys},
 };
 
 /// A peer's host and port as given in a channel, with the address that they resolve to.
@@ -20,8 +23,12 @@ pub(crate) struct PeerAddress {
     address: Option<SocketAddr>,
     /// The time at which `address` was resolved.
     found_ns: i64,
-    /// Whether the peer is silent, so that the next lookup of the hostname updates `address`.
-    is_silent: bool,
+    /// Whether the channel has `follow-name=true`.
+    follows_name: bool,
+    /// The last report on the peer.
+    last_doubt: Option<Doubt>,
+    /// The reason for which the next lookup of the hostname may change `address`.
+    doubt: Option<Doubt>,
     /// Whether the last lookup failed. That failure is already in the error log.
     is_lost: bool,
 }
@@ -51,6 +58,7 @@ impl PeerAddress {
             key,
             address,
             found_ns: now_ns,
+            follows_name: matches!(uri.bool(keys::FOLLOW_NAME), Ok(Some(true))),
             is_lost: address.is_none(),
             ..Self::to(name)
         })
@@ -63,7 +71,9 @@ impl PeerAddress {
             address: name.literal(),
             name,
             found_ns: i64::MIN,
-            is_silent: false,
+            follows_name: false,
+            last_doubt: None,
+            doubt: None,
             is_lost: false,
         }
     }
@@ -90,14 +100,26 @@ impl PeerAddress {
         Some((self.found_ns, self.address?.ip()))
     }
 
-    /// Marks the peer as silent, so that the next lookup of its hostname updates its address.
-    pub(super) fn set_silent(&mut self) {
-        self.is_silent = true;
+    /// Returns whether a receiver answers at the address, although `is_current` rejects it.
+    pub(super) fn is_stale(&self, is_current: impl Fn(IpAddr) -> bool) -> bool {
+        let answers = self.last_doubt.is_some_and(|it| it != Doubt::Silent);
+        answers && self.address.is_some_and(|it| !is_current(it.ip()))
+    }
+
+    /// Records a report on the peer, and returns whether its hostname should be looked up.
+    pub(super) fn on_doubt(&mut self, doubt: Doubt) -> bool {
+        self.last_doubt = Some(doubt);
+        self.doubt = (doubt != Doubt::FirstReceiver || self.follows_name).then_some(doubt);
+        self.doubt.is_some()
+    }
+
+    /// Ends the wait for a lookup that has failed, and returns whether the peer is silent.
+    pub(super) fn take_silence(&mut self) -> bool {
+        self.doubt.take() == Some(Doubt::Silent)
     }
 
     /// Records a failed lookup, and returns whether the one before had failed too.
     pub(super) fn lose(&mut self) -> bool {
-        self.is_silent = false;
         std::mem::replace(&mut self.is_lost, true)
     }
 
@@ -105,11 +127,13 @@ impl PeerAddress {
         unknown_host(self.key, &self.name.text, why)
     }
 
-    /// Applies the result of a lookup. Returns the new address if the peer was silent and its
-    /// address has changed.
-    pub(super) fn found(&mut self, ip: IpAddr, now_ns: i64) -> Option<SocketAddr> {
+    /// Applies a lookup that has found `all` these addresses, of which `ip` is preferred. Returns
+    /// the new address if the old one was in doubt and has changed. A peer that answers keeps its
+    /// address for as long as that is one of them.
+    pub(super) fn found(&mut self, ip: IpAddr, all: &[IpAddr], now_ns: i64) -> Option<SocketAddr> {
         self.is_lost = false;
-        if !std::mem::take(&mut self.is_silent) {
+        let is_current = self.address.is_some_and(|it| all.contains(&it.ip()));
+        if self.doubt.take()? != Doubt::Silent && is_current {
             return None;
         }
         self.found_ns = now_ns;

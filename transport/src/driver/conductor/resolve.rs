@@ -31,6 +31,8 @@ pub(crate) struct Resolve {
     resolved: Resolved,
     key: Key,
     asked_ns: i64,
+    /// The time at which the hostname's last known address is next looked for.
+    late_ns: i64,
 }
 
 /// The channel parameter that holds an address.
@@ -172,17 +174,19 @@ impl Resolve {
             self.purpose,
             Purpose::AddPublication(_) | Purpose::AddDestination { .. }
         );
-        (sends && self.key == Key::Endpoint).then_some(self.asked_ns + LATE_NS)
+        (sends && self.key == Key::Endpoint).then_some(self.late_ns)
     }
 
     /// Abandons the slow lookup `ticket` if the hostname's last address is known, and returns that
     /// address as a substitute result.
     pub(super) fn fall_back(
-        &self,
+        &mut self,
         names: &mut Names,
         peers: &mut Peers<'_>,
         ticket: Ticket,
+        now_ns: i64,
     ) -> Option<Outcome> {
+        self.late_ns = now_ns + LATE_NS;
         let ip = names.fall_back(peers, self.host()?, ticket)?;
         Some(Outcome::Addresses(vec![ip]))
     }
@@ -192,6 +196,7 @@ impl Resolve {
 /// warnings in the error log.
 pub(super) fn read_channel(context: &mut Context, text: &str) -> Result<ChannelUri, Refusal> {
     let uri = ChannelUri::parse(text)?;
+    uri.bool(keys::FOLLOW_NAME)?;
     for remark in uri.remarks() {
         context.warn(&format!("{remark}: channel={text}"));
     }
@@ -226,6 +231,11 @@ impl Resolution<'_> {
             .note(Code::Resolve, &format_args!("{host}: {outcome:?}"));
         match (step.address_in(outcome), outcome) {
             (Some(ip), _) => {
+                if let (Purpose::AddPublication(add), Key::Endpoint, Outcome::Addresses(all)) =
+                    (&mut step.purpose, step.key, outcome)
+                {
+                    add.addresses.clone_from(all);
+                }
                 step.found(ip);
                 self.next_name(step.purpose, step.names, step.resolved)
             }
@@ -289,6 +299,7 @@ impl Resolution<'_> {
                 resolved,
                 key,
                 asked_ns: self.context.now_ns(),
+                late_ns: self.context.now_ns() + LATE_NS,
             };
             let Some(host) = step.host() else {
                 // An unresolved host that is not a hostname is an IPv6 address whose scope names an
@@ -322,13 +333,13 @@ impl Resolution<'_> {
 
 /// Picks an address, preferring IPv4 to IPv6 regardless of the OS's order, so that all drivers
 /// choose the same one (03 §8.1).
-fn preferred(addresses: &[IpAddr]) -> Option<IpAddr> {
+pub(super) fn preferred(addresses: &[IpAddr]) -> Option<IpAddr> {
     let four = addresses.iter().find(|ip| ip.is_ipv4());
     four.or_else(|| addresses.first()).copied()
 }
 
 /// Returns the preferred address from a lookup's result, or `None` if the lookup failed.
-pub(super) fn address_of(outcome: &Outcome) -> Option<IpAddr> {
+fn address_of(outcome: &Outcome) -> Option<IpAddr> {
     match outcome {
         Outcome::Addresses(addresses) => preferred(addresses),
         _ => None,

@@ -1,7 +1,7 @@
 //! The conductor's state for send endpoints. It tracks which publications share a socket, closes
 //! the socket when none uses it, and manages manual destinations (spec 03 §2.11, §6.5, 04 §2.8).
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use taranis_runtime::{
     idmap::IdMap,
@@ -73,15 +73,28 @@ struct SendDestination {
 }
 
 impl SendEndpoints {
-    /// Returns the existing endpoint that `channel` refers to, if any.
+    /// Returns the existing endpoint that `channel` refers to, if any. `addresses` are those that
+    /// the channel's hostname has now.
+    ///
+    /// An endpoint whose receiver answers at a former address of that name is not shared, unless a
+    /// tag or a fixed port requires it. A silent endpoint is, because re-resolution corrects it.
     pub(super) fn find(
         &self,
         channel: &UdpChannel,
+        addresses: &[IpAddr],
         policy: &Policy,
     ) -> Result<Option<SendEndpointId>, Refusal> {
+        let is_free = channel.tag.is_none() && channel.local_control.port() == 0;
+        let is_current = |ip| ip == channel.remote_data.ip() || addresses.contains(&ip);
         let endpoint = |id| {
             let one = self.table.get(id)?;
-            (!policy.separates(&one.channel, channel)).then_some((&one.channel, one.is_closing))
+            let is_stale = is_free
+                && one
+                    .target
+                    .as_ref()
+                    .is_some_and(|it| it.is_stale(is_current));
+            let is_shared = !is_stale && !policy.separates(&one.channel, channel);
+            is_shared.then_some((&one.channel, one.is_closing))
         };
         Ok(self
             .index
@@ -161,13 +174,14 @@ impl SendEndpoints {
         })
     }
 
-    /// Creates an endpoint with the socket that [`Self::bind`] asked for.
+    /// Creates an endpoint with the socket that [`Self::bind`] asked for. `source` is the address
+    /// to report instead of the socket's wildcard address.
     pub(super) fn create(
         &mut self,
         context: &mut Context,
         request: CommandIds,
         add: &AddPublication,
-        channel: UdpChannel,
+        (channel, source): (UdpChannel, Option<IpAddr>),
         outcome: Outcome,
     ) -> Result<SendEndpointId, Refusal> {
         let what = format!("bind: uri={}", add.channel);
@@ -188,7 +202,8 @@ impl SendEndpoints {
         let id = SendEndpointId(self.last_id);
         let (uri, asked_id) = (&add.channel, request.correlation_id);
         let port = socket.local_address().port();
-        let bound = socket.local_address().to_string();
+        let bound = source.map_or(socket.local_address(), |ip| SocketAddr::new(ip, port));
+        let bound = bound.to_string();
         let mut batch = context.counters.batch(context.now.epoch_ms());
         let status = batch.add(|counters, now_ms| {
             let kind = (type_id::SEND_CHANNEL_STATUS, "snd-channel");
@@ -444,6 +459,22 @@ impl SendEndpoints {
 /// connected socket would keep its old source address. A socket connected to a group receives
 /// nothing from the members. Responses go to whichever receiver requests them.
 fn is_connected(channel: &UdpChannel) -> bool {
+    has_one_peer(channel) && !is_name(&channel.uri, Key::Endpoint)
+}
+
+fn has_one_peer(channel: &UdpChannel) -> bool {
     let is_one = channel.has_explicit_endpoint() && !channel.has_group_semantics();
-    is_one && !channel.uri.has_control_mode_response() && !is_name(&channel.uri, Key::Endpoint)
+    is_one && !channel.uri.has_control_mode_response()
+}
+
+/// Returns the blocking operation that finds the source address of a channel to a hostname, unless
+/// the channel names that address. It connects a temporary socket, which sends nothing.
+pub(super) fn find_source(channel: &UdpChannel) -> Option<BlockingOp> {
+    let local = SocketAddr::new(channel.local_control.ip(), 0);
+    let options = SocketOptions {
+        connect: Some(channel.remote_data),
+        ..SocketOptions::UNICAST
+    };
+    let is_unknown = local.ip().is_unspecified() && has_one_peer(channel) && !is_connected(channel);
+    is_unknown.then_some(BlockingOp::Bind { local, options })
 }

@@ -11,6 +11,7 @@ use super::{
     add_subscription::{OpenDestination, OpenReceive},
     context::Context,
     interfaces::{ChooseInterface, ResolvedChannel},
+    references::References,
     reply::Refusal,
     resolve::{Purpose, Resolve},
     storage::NewLog,
@@ -38,6 +39,7 @@ pub(crate) enum CommandStep {
     Resolve(Box<Resolve>),
     ChooseInterface(Box<ChooseInterface>),
     AddAgain(Box<AddAgain>),
+    FindSource(Box<OpenSend>),
     OpenSend(Box<OpenSend>),
     MapIpc(Box<MapIpc>),
     MapNetwork(Box<MapNetwork>),
@@ -50,8 +52,16 @@ impl CommandStep {
     pub(super) fn binds(&self) -> bool {
         matches!(
             self,
-            Self::OpenSend(_) | Self::OpenReceive(_) | Self::OpenDestination(_)
+            Self::FindSource(_)
+                | Self::OpenSend(_)
+                | Self::OpenReceive(_)
+                | Self::OpenDestination(_)
         )
+    }
+
+    /// Returns whether the step waits for a hostname.
+    pub(super) fn is_lookup(&self) -> bool {
+        matches!(self, Self::Resolve(_))
     }
 
     /// Returns whether the following step may bind a socket.
@@ -92,6 +102,7 @@ impl Progress {
 #[derive(Debug)]
 pub(crate) struct PendingCommand {
     pub(crate) request: CommandIds,
+    pub(crate) references: References,
     pub(crate) step: CommandStep,
     pub(crate) waiting: WaitReason,
     /// The time at which the command began to wait for this step.

@@ -12,7 +12,7 @@ use crate::{
     driver::{
         delegates::{DESTINATIONS_MAX, SendEndpointId, SendTarget},
         encryption::{Outlet, RUN_BYTES_MAX},
-        silence::is_silent,
+        silence::{Doubt, ReceiverWatch, is_silent},
     },
     frame::{StatusMessage, limits::DESTINATION_TIMEOUT_NS},
 };
@@ -48,6 +48,7 @@ enum Targets {
         address: SocketAddr,
         connected: bool,
         last_activity_ns: i64,
+        watch: ReceiverWatch,
     },
     Many(Destinations),
 }
@@ -72,6 +73,7 @@ struct Destination {
     /// Whether the destination was given as a hostname.
     is_named: bool,
     last_activity_ns: i64,
+    watch: ReceiverWatch,
 }
 
 /// The registration id of destinations that were learned from status messages.
@@ -98,6 +100,7 @@ impl Endpoint {
                 address,
                 connected,
                 last_activity_ns: now_ns,
+                watch: ReceiverWatch::NEW,
             },
             SendTarget::Manual => many(false),
             SendTarget::Dynamic => many(true),
@@ -223,33 +226,43 @@ impl Endpoint {
     ) {
         match &mut self.targets {
             Targets::One {
-                last_activity_ns, ..
-            } => *last_activity_ns = now_ns,
+                last_activity_ns,
+                watch,
+                ..
+            } => {
+                *last_activity_ns = now_ns;
+                watch.on_status_message(message.receiver_id, now_ns);
+            }
             Targets::Many(destinations) => destinations.on_status_message(message, from, now_ns),
         }
     }
 
-    /// Calls `report` for each silent or unresolved peer whose hostname may need re-resolution. The
-    /// argument is the destination's id, or `None` for the endpoint's single target.
-    pub(super) fn each_silent(&self, now_ns: i64, mut report: impl FnMut(Option<i64>)) {
-        match &self.targets {
+    /// Calls `report` for each peer whose hostname may need re-resolution. The first argument is
+    /// the destination's id, or `None` for the endpoint's single target.
+    pub(super) fn each_doubt(&mut self, now_ns: i64, mut report: impl FnMut(Option<i64>, Doubt)) {
+        match &mut self.targets {
             Targets::One {
                 connected,
                 last_activity_ns,
+                watch,
                 ..
             } => {
-                if !connected && is_silent(*last_activity_ns, now_ns) {
-                    report(None);
+                let is_silent = is_silent(*last_activity_ns, now_ns);
+                // In a group, different receivers answer all the time.
+                if !*connected
+                    && (is_silent || !self.group)
+                    && let Some(doubt) = watch.check(is_silent, now_ns)
+                {
+                    report(None, doubt);
                 }
             }
             Targets::Many(destinations) => {
-                let is_lost = |one: &&Destination| {
-                    one.address.is_none() || is_silent(one.last_activity_ns, now_ns)
-                };
-                let named = destinations.list.iter().filter(|one| one.is_named);
-                named
-                    .filter(is_lost)
-                    .for_each(|one| report(Some(one.registration_id)));
+                for one in destinations.list.iter_mut().filter(|one| one.is_named) {
+                    let is_lost = one.address.is_none() || is_silent(one.last_activity_ns, now_ns);
+                    if let Some(doubt) = one.watch.check(is_lost, now_ns) {
+                        report(Some(one.registration_id), doubt);
+                    }
+                }
             }
         }
     }
@@ -301,6 +314,7 @@ impl Endpoint {
                 address,
                 is_named,
                 last_activity_ns: now_ns,
+                watch: ReceiverWatch::NEW,
             });
         }
     }
@@ -329,6 +343,7 @@ impl Destinations {
         if let Some(known) = known.and_then(|at| self.list.get_mut(at)) {
             known.receiver_id = Some(receiver_id);
             known.last_activity_ns = now_ns;
+            known.watch.on_status_message(receiver_id, now_ns);
         } else if self.is_dynamic && from.port() != 0 && self.list.len() < DESTINATIONS_MAX {
             // The list is bounded so that remote hosts cannot exhaust memory. A receiver that finds
             // it full retries with its next status message. Port 0 is excluded because every send
@@ -339,6 +354,7 @@ impl Destinations {
                 address: Some(from),
                 is_named: false,
                 last_activity_ns: now_ns,
+                watch: ReceiverWatch::NEW,
             });
         }
     }

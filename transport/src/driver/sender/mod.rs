@@ -259,6 +259,13 @@ impl Sender {
                 if let Some(endpoint) = self.endpoints.get_mut(endpoint.0) {
                     endpoint.redirect(destination, address, now_ns);
                 }
+                let all = (endpoint, i32::MIN, i32::MIN)..=(endpoint, i32::MAX, i32::MAX);
+                for (_, &id) in self.index.range(all) {
+                    self.streams
+                        .get_mut(id)
+                        .into_iter()
+                        .for_each(Stream::on_redirect);
+                }
             }
         }
     }
@@ -313,23 +320,27 @@ impl Sender {
         }
     }
 
-    /// Asks the conductor to re-resolve the hostnames of silent peers. If the queue to the
+    /// Asks the conductor to re-resolve the hostnames of silent or new peers. If the queue to the
     /// conductor is full, the remaining peers are reported at the next periodic check.
     fn report_silence(&mut self, now_ns: i64) {
         if !self.rounds.is_due(now_ns) {
             return;
         }
         let outbox = &mut self.queues.outbox;
-        for endpoint in self.endpoints.values().filter(|one| !one.is_closing) {
-            endpoint.each_silent(now_ns, |destination| {
+        self.endpoints.for_each_mut(|id, endpoint| {
+            if endpoint.is_closing {
+                return;
+            }
+            endpoint.each_doubt(now_ns, |destination, doubt| {
                 if outbox.has_room_for_more() {
-                    outbox.send(FromSender::Silent {
-                        endpoint: endpoint.id,
+                    outbox.send(FromSender::Doubt {
+                        endpoint: SendEndpointId(id),
                         destination,
+                        doubt,
                     });
                 }
             });
-        }
+        });
     }
 
     /// Advances the encryption, and lets streams repeat what they could not send without a link.

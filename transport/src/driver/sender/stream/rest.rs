@@ -75,6 +75,13 @@ impl Stream {
         Binding(self.binding.0.filter(|_| holds))
     }
 
+    /// Releases a unicast publication from its peer, because its hostname has another address now.
+    pub(in crate::driver::sender) fn on_redirect(&mut self) {
+        if self.settings.role != Role::Responses {
+            self.binding = Binding::default();
+        }
+    }
+
     /// Returns whether the stream takes a control frame that `peer` has sealed at `from`.
     pub(in crate::driver::sender) fn admits(
         &mut self,
