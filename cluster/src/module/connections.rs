@@ -47,7 +47,12 @@ impl Component for Connections {
             needs.peers.probe_tails(now_ns);
         }
         needs.notices.look(now_ns, is_there);
-        (needs.peers).connect(&node.aeron, now_ns, is_there, report, needs.notices);
+        // A member that hears no majority has nothing to do but to reach the absent ones.
+        let voters = || election.other_voters();
+        let heard = voters().filter(|it| is_there(*it)).count();
+        let is_isolated = !election.is_closed() && 2 * heard < voters().count();
+        let is_urgent = |member| is_isolated || is_there(member);
+        (needs.peers).connect(&node.aeron, now_ns, is_urgent, report, needs.notices);
         needs.peers.send_again(&node.catchup_endpoint)?;
         node.log.settle_changes(report);
         node.log.reach_followers(now_ns, is_there, report);

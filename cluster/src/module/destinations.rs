@@ -3,7 +3,10 @@
 //! A destination is added only after a message from its member has arrived, so that resolving the
 //! hostname of an absent member delays nothing. If the driver rejects a destination, it is retried.
 
-use taranis_transport::client::{ExclusivePublication, Pending};
+use taranis_transport::{
+    client::{ExclusivePublication, Pending},
+    uri::{ChannelUri, HostPort, keys},
+};
 
 use super::{error::ModuleError, retry::Retry};
 
@@ -41,7 +44,9 @@ impl Destinations {
     }
 
     /// Makes `channels` the wanted destinations. The next poll removes all others.
-    pub(super) fn update(&mut self, mut channels: Vec<(i32, String)>) {
+    pub(super) fn update(&mut self, channels: Vec<(i32, String)>) {
+        let channels = (channels.into_iter()).map(|(member, it)| (member, following_name(it)));
+        let mut channels: Vec<_> = channels.collect();
         self.0.retain_mut(|old| {
             let is_it =
                 |(member, channel): &mut _| (*member, &*channel) == (old.member, &old.channel);
@@ -87,6 +92,21 @@ impl Destinations {
         }
         (self.0).retain(|it| it.is_wanted || !matches!(it.state, State::Missing(_)));
     }
+}
+
+/// Makes a channel to a member's hostname follow that name even if a receiver answers. All members
+/// use the same ports and streams, so the wrong one can answer at a stale address.
+pub(super) fn following_name(channel: String) -> String {
+    let follow = || {
+        let mut uri = ChannelUri::parse(&channel).ok()?;
+        let endpoint = HostPort::parse(keys::ENDPOINT, uri.get(keys::ENDPOINT)?).ok()?;
+        if endpoint.literal().is_some() || uri.contains(keys::FOLLOW_NAME) {
+            return None;
+        }
+        uri.put(keys::FOLLOW_NAME, "true").ok()?;
+        Some(uri.to_string())
+    };
+    follow().unwrap_or(channel)
 }
 
 impl Destination {

@@ -11,6 +11,7 @@ use taranis_transport::{
 use super::{
     channels,
     context::ModuleContext,
+    destinations::following_name,
     duplicates::Senders,
     error::ModuleError,
     events::Event,
@@ -103,7 +104,7 @@ impl Connecting {
         let mut peers = Vec::with_capacity(members.len());
         for other in members.others(context.member_id) {
             let channel = channels::consensus_publication(context, own, other)?;
-            peers.push(Peer::new(other.id, channel));
+            peers.push(Peer::new(other.id, following_name(channel)));
         }
         Ok(Self {
             subscription: aeron.async_add_subscription(
@@ -163,7 +164,7 @@ impl Peers {
     ) -> Result<(), ModuleError> {
         let (mut old, mut result) = (std::mem::take(&mut self.peers), Ok(()));
         for Contact { member, is_member } in contacts {
-            match channels::consensus_publication(context, own, member) {
+            match channels::consensus_publication(context, own, member).map(following_name) {
                 Ok(channel) => {
                     let is_it = |peer: &mut Peer| peer.id == member.id && peer.channel == channel;
                     let kept = old.extract_if(.., is_it).next();
@@ -177,18 +178,19 @@ impl Peers {
         result
     }
 
-    /// Adds any missing publications to other members.
+    /// Adds any missing publications to other members. Those for which `is_urgent` holds are retried
+    /// sooner.
     pub(super) fn connect(
         &mut self,
         aeron: &Aeron,
         now_ns: i64,
-        is_there: impl Fn(i32) -> bool,
+        is_urgent: impl Fn(i32) -> bool,
         report: &mut Vec<ModuleError>,
         notices: &mut Notices,
     ) {
         for peer in &mut self.peers {
-            let is_there = is_there(peer.id);
-            if let Err(error) = peer.connect((aeron, self.stream_id), now_ns, is_there) {
+            let is_urgent = is_urgent(peer.id);
+            if let Err(error) = peer.connect((aeron, self.stream_id), now_ns, is_urgent) {
                 report.push(error);
                 notices.on_retry(now_ns, &format!("its stream to member {}", peer.id));
             }
@@ -395,10 +397,10 @@ impl Peer {
         &mut self,
         (aeron, stream_id): (&Aeron, i32),
         now_ns: i64,
-        is_there: bool,
+        is_urgent: bool,
     ) -> Result<(), ModuleError> {
         match &mut self.link {
-            Link::None(retry) if retry.is_due(now_ns, is_there) => {
+            Link::None(retry) if retry.is_due(now_ns, is_urgent) => {
                 *retry = Retry::after(now_ns, now_ns);
                 let pending = aeron.async_add_exclusive_publication(&self.channel, stream_id)?;
                 self.link = Link::Adding {

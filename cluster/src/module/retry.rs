@@ -8,8 +8,8 @@ const LONG_PAUSE: i64 = 9;
 
 /// The time of the next attempt.
 ///
-/// A driver handles commands one at a time, so a slow, failing name lookup must not block the
-/// others most of the time. If the member is sending messages, its name probably resolves again, so
+/// A slow name lookup blocks Aeron's drivers, and ours if it runs on a single thread, so it must not
+/// run most of the time. If the member is sending messages, its name probably resolves again, so
 /// the pause is shorter.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Retry {

@@ -1,7 +1,9 @@
-//! A test in which a member returns with the same hostname but a new address, as a recreated
-//! container does.
+//! Tests in which members return with the same hostnames but other addresses, as recreated
+//! containers do.
 
-use taranis_runtime::sim::Simulation;
+use std::net::IpAddr;
+
+use taranis_runtime::sim::{Delay, Simulation};
 
 use super::{
     configs::{self, machine_of},
@@ -24,6 +26,11 @@ fn name(member: usize) -> String {
     format!("node{member}")
 }
 
+/// Returns the address with which a member's machine starts.
+fn address(member: usize) -> IpAddr {
+    [10, 0, 0, machine_of(member)].into()
+}
+
 /// Replaces the members' IP addresses in `text` with their hostnames.
 fn named(text: &str) -> String {
     (0..MEMBERS).fold(text.to_owned(), |text, member| {
@@ -33,7 +40,9 @@ fn named(text: &str) -> String {
 
 impl Cluster {
     fn start() -> Self {
-        let mut simulation = Simulation::new(configs::world(11));
+        let mut world = configs::world(11);
+        world.unknown_name = Delay::between(10 * SECOND_NS, 10 * SECOND_NS + 1);
+        let mut simulation = Simulation::new(world);
         let mut members: Vec<_> = configs::members(MEMBERS).iter().cloned().collect();
         for member in &mut members {
             for endpoint in [
@@ -70,11 +79,26 @@ impl Cluster {
     }
 
     fn start_member(&mut self, member: usize) {
-        let (settings, machine) = (self.settings(member), &mut self.machines[member]);
+        self.start_with(member, &self.settings(member));
+    }
+
+    fn start_with(&mut self, member: usize, settings: &NodeSettings) {
         let observed = (&mut self.observer, member);
-        machine.start_member(&mut self.simulation, observed, &settings, |parts| {
-            add_member(parts, &settings, Box::new(Idle))
+        self.machines[member].start_member(&mut self.simulation, observed, settings, |parts| {
+            add_member(parts, settings, Box::new(Idle))
         });
+    }
+
+    /// Kills the first member of each pair, and gives it the first address of the second.
+    fn exchange(&mut self, pairs: &[(usize, usize)]) {
+        for &(member, _) in pairs {
+            self.kill(member);
+            self.simulation.move_host(self.machines[member].host, &[]);
+        }
+        for &(member, other) in pairs {
+            let host = self.machines[member].host;
+            self.simulation.move_host(host, &[address(other)]);
+        }
     }
 
     fn kill(&mut self, member: usize) {
@@ -113,4 +137,82 @@ fn a_member_that_comes_back_with_another_address_is_found_again() {
     // although it has not seen the new address yet.
     cluster.kill(leader);
     cluster.settle(&[moved, third]);
+}
+
+#[test]
+fn members_that_restart_with_each_others_addresses_meet_once_the_names_are_right() {
+    let mut cluster = Cluster::start();
+    cluster.settle(&[0, 1, 2]);
+    let pairs = [(0, 1), (1, 2), (2, 0)];
+    cluster.exchange(&pairs);
+    for member in 0..MEMBERS {
+        (cluster.simulation).set_name(&name(member), &[address(member)]);
+    }
+    for (member, other) in pairs {
+        // A container knows its own address at once.
+        let own = |text: String| text.replace(&name(member), &address(other).to_string());
+        let members = own(cluster.members.to_string()).parse().unwrap();
+        let mut settings = configs::node(&members, member, ThreadingMode::Shared);
+        for channel in [
+            &mut settings.archive.server.replication_channel,
+            &mut settings.cluster.context.replication_channel,
+        ] {
+            *channel = own(named(channel));
+        }
+        cluster.start_with(member, &settings);
+    }
+    cluster.simulation.run_for(3 * SECOND_NS);
+    for (member, other) in pairs {
+        (cluster.simulation).set_name(&name(member), &[address(other)]);
+    }
+    let (_, took_ns) = cluster.settle(&[0, 1, 2]);
+    assert!(took_ns < 10 * SECOND_NS, "{took_ns}");
+}
+
+#[test]
+fn a_leader_finds_the_follower_whose_address_another_has_taken() {
+    let mut cluster = Cluster::start();
+    let (leader, _) = cluster.settle(&[0, 1, 2]);
+    let (moved, heir) = ((leader + 1) % MEMBERS, (leader + 2) % MEMBERS);
+    cluster.exchange(&[(moved, 7), (heir, moved)]);
+    cluster.start_member(heir);
+    cluster.start_member(moved);
+    let (_, took_ns) = cluster.settle(&[0, 1, 2]);
+    assert!(took_ns < 10 * SECOND_NS, "{took_ns}");
+}
+
+#[test]
+fn a_member_restarts_at_once_although_the_name_of_an_absent_one_is_slow() {
+    let mut cluster = Cluster::start();
+    cluster.settle(&[0, 1, 2]);
+    cluster.kill(0);
+    cluster.simulation.set_name(&name(0), &[]);
+    let follower = 3 - cluster.settle(&[1, 2]).0;
+    cluster.kill(follower);
+    cluster.start_member(follower);
+    let (_, took_ns) = cluster.settle(&[1, 2]);
+    assert!(took_ns < 8 * SECOND_NS, "{took_ns}");
+}
+
+/// No member hears another, so no message shows that the names resolve again.
+#[test]
+fn members_meet_soon_after_the_name_server_has_recovered() {
+    let mut cluster = Cluster::start();
+    cluster.settle(&[0, 1, 2]);
+    for member in 0..MEMBERS {
+        cluster.kill(member);
+        cluster.simulation.set_name(&name(member), &[]);
+    }
+    for member in 0..MEMBERS {
+        let own = |text: String| text.replace(&name(member), &address(member).to_string());
+        let members = own(cluster.members.to_string()).parse().unwrap();
+        let settings = configs::node(&members, member, ThreadingMode::Shared);
+        cluster.start_with(member, &settings);
+    }
+    cluster.simulation.run_for(11 * SECOND_NS);
+    for member in 0..MEMBERS {
+        (cluster.simulation).set_name(&name(member), &[address(member)]);
+    }
+    let (_, took_ns) = cluster.settle(&[0, 1, 2]);
+    assert!(took_ns < 15 * SECOND_NS, "{took_ns}");
 }

@@ -156,7 +156,8 @@ impl Link {
 
     fn connect(&mut self, aeron: &Aeron, context: &RemoteContext, now_ns: i64) {
         let send = || {
-            let mut channel = channel_to(&self.endpoint);
+            // Another member may answer at a stale address of this one.
+            let mut channel = channel_to(&self.endpoint) + "|follow-name=true";
             // A member answers to the address that the query came from.
             let host = context.reply_endpoint.map(|endpoint| endpoint.ip());
             if let Some(host) = host.filter(|host| !host.is_unspecified()) {
