@@ -118,6 +118,15 @@ impl ClusterBackup {
         self
     }
 
+    /// Stores the members that the node learns of in this file, so that it still finds them after a
+    /// restart.
+    pub(crate) fn with_known_members(mut self, known: super::KnownMembers) -> Self {
+        if let Stage::Starting(starting) = &mut self.stage {
+            starting.known = known;
+        }
+        self
+    }
+
     fn record(&mut self, cycle: &Cycle<'_>, fault: &BackupError) {
         let fault = fault.to_string();
         if let Some(again) = self.error_limiter.admit(&fault, cycle.now.mono_ns) {

@@ -20,6 +20,7 @@
 //! | `sources`, `response` | Backup queries to members, and validation of their responses |
 //! | `live` | The live copy of the log |
 //! | `identity` | The check that responses come from the same cluster |
+//! | `known_members` | The members that the node has learned of |
 //! | `context`, `counters`, `error` | Settings, counters and errors |
 
 mod agent;
@@ -27,6 +28,7 @@ mod context;
 mod counters;
 mod error;
 mod identity;
+mod known_members;
 mod live;
 mod response;
 mod running;
@@ -37,3 +39,4 @@ pub use agent::ClusterBackup;
 pub use context::{BackupContext, ReplayStart, SourceType};
 pub(crate) use counters::BackupState;
 pub use error::BackupError;
+pub(crate) use known_members::KnownMembers;

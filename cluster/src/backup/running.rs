@@ -172,17 +172,21 @@ impl Backup {
         self.archive.close();
         self.counters.set_state(BackupState::Closed);
         self.write(cycle)?;
-        Ok(self.log.is_idle() && self.identity.is_idle() && self.garbage.is_idle())
+        let are_lists_stored = self.garbage.is_idle() && self.sources.known.is_idle();
+        Ok(self.log.is_idle() && self.identity.is_idle() && are_lists_stored)
     }
 
     fn write(&mut self, cycle: &mut Cycle<'_>) -> Result<(), BackupError> {
+        let known = &mut self.sources.known;
         for completion in cycle.mail.take_completions() {
             if let Some(completion) = self.log.take(completion, cycle.files, cycle.chores)
                 && let Some(completion) = self.garbage.take(completion, cycle.files, cycle.chores)
+                && let Some(completion) = known.take(completion, cycle.files, cycle.chores)
             {
                 self.identity.take(completion, cycle.files, cycle.chores);
             }
         }
+        known.work(cycle.files, cycle.chores)?;
         self.identity.work(cycle.files, cycle.chores)?;
         self.garbage.work(cycle.files, cycle.chores);
         self.log.work(cycle.files, cycle.chores)?;
@@ -235,14 +239,13 @@ impl Backup {
     }
 
     fn advance(&mut self, step: Step, cycle: &mut Cycle<'_>) -> Result<Step, BackupError> {
-        let now_ns = self.now.mono_ns;
+        let (aeron, contexts, now_ns) = (&self.aeron, &self.contexts, self.now.mono_ns);
         Ok(match step {
             Step::Pause if !self.backoff.is_due(now_ns) => Step::Pause,
             Step::Pause => Step::Query,
-            Step::Query => match self.sources.ask(&self.aeron, &self.contexts, now_ns)? {
-                Some((told, identity)) => {
+            Step::Query => match (self.sources).ask(aeron, contexts, &mut self.identity, now_ns)? {
+                Some(told) => {
                     let endpoint = self.sources.endpoint();
-                    self.identity.check(identity, &endpoint)?;
                     let told = read(told).map_err(|why| BackupError::Answer { endpoint, why })?;
                     self.choose(told, cycle)?
                 }
@@ -276,7 +279,13 @@ impl Backup {
             }
             Step::Rest if self.now.epoch_ms() > self.counters.deadline() => Step::Query,
             Step::Name(come_to, since_ns) => self.await_snapshot(come_to, since_ns)?,
-            step @ (Step::Begin | Step::Rest) => step,
+            Step::Rest => {
+                // The copy of the log does not depend on this query, so it goes on after an error.
+                let refreshed = (self.sources).refresh(aeron, contexts, &mut self.identity, now_ns);
+                self.faults.extend(refreshed.err());
+                Step::Rest
+            }
+            Step::Begin => Step::Begin,
         })
     }
 

@@ -1,4 +1,4 @@
-//! Sends a backup query to each configured member in turn, until one of them responds (09 §18).
+//! Sends a backup query to each known member in turn, until one of them responds (09 §18).
 
 use taranis_runtime::{cycle::Rng, sbe::Message as _};
 use taranis_transport::{
@@ -6,7 +6,9 @@ use taranis_transport::{
     security::CredentialsSupplier,
 };
 
-use super::{error::BackupError, start::Contexts};
+use super::{
+    error::BackupError, identity::BackupIdentity, known_members::KnownMembers, start::Contexts,
+};
 use crate::{
     client::PROTOCOL_VERSION,
     codecs::{
@@ -15,16 +17,20 @@ use crate::{
         egress::{Challenge, SessionEvent},
         ingress::ChallengeResponse,
     },
-    identity::{Identity, Trailer},
+    identity::Trailer,
     login::Credentials,
+    members::Members,
     module::BackupInfo,
 };
 
 /// The maximum number of fragments read per poll.
 const FRAGMENT_LIMIT: usize = 10;
 
-/// A member's response, and the cluster identity if the response carries one.
-type Answer = (BackupInfo, Option<Identity>);
+/// The interval at which a cluster with a roster is queried for its members.
+const REFRESH_NS: i64 = 5_000_000_000;
+
+/// A member's response, and its trailer if it has one.
+type Answer = (BackupInfo, Option<Trailer>);
 
 /// The members to query, and the subscription for their responses.
 #[derive(Debug)]
@@ -32,6 +38,11 @@ pub(super) struct Sources {
     answers: Subscription,
     /// The resolved channel of the `answers` subscription, to which members send responses.
     response_channel: String,
+    configured: Vec<String>,
+    pub(super) known: KnownMembers,
+    /// The time of the next query for the members, or `None` if the cluster has no roster.
+    refresh_ns: Option<i64>,
+    /// The configured and the learned endpoints.
     endpoints: Vec<String>,
     /// The index of the endpoint that is being queried, or is queried next.
     at: usize,
@@ -60,14 +71,17 @@ impl Sources {
     pub(super) fn new(
         answers: Subscription,
         response_channel: String,
-        mut endpoints: Vec<String>,
+        (mut configured, known): (Vec<String>, KnownMembers),
         rng: &mut Rng,
     ) -> Self {
-        rng.shuffle(&mut endpoints);
+        rng.shuffle(&mut configured);
         Self {
             answers,
             response_channel,
-            endpoints,
+            endpoints: known.merged_with(&configured),
+            configured,
+            known,
+            refresh_ns: None,
             at: 0,
             pending_query: None,
             seeks_seed: false,
@@ -85,8 +99,56 @@ impl Sources {
         self.at = (self.at + 1) % self.endpoints.len().max(1);
     }
 
-    /// Advances the query, and returns the response once it has arrived.
+    /// Advances the query, and returns the response once a member of this node's cluster has sent
+    /// it.
     pub(super) fn ask(
+        &mut self,
+        aeron: &Aeron,
+        contexts: &Contexts,
+        identity: &mut BackupIdentity,
+        now_ns: i64,
+    ) -> Result<Option<BackupInfo>, BackupError> {
+        let Some((info, trailer)) = self.poll(aeron, contexts, now_ns)? else {
+            return Ok(None);
+        };
+        identity.check(trailer.and_then(|it| it.identity), &self.endpoint())?;
+        let has_roster = trailer.is_some_and(|it| it.sender.is_some());
+        self.refresh_ns = has_roster.then(|| now_ns.saturating_add(REFRESH_NS));
+        if has_roster && let Ok(members) = info.cluster_members.parse::<Members>() {
+            self.learn(&members);
+        }
+        Ok(Some(info))
+    }
+
+    /// Keeps the list of members current between the queries for snapshots. Otherwise all members
+    /// that the node knows could be replaced while it follows the log of the last one.
+    pub(super) fn refresh(
+        &mut self,
+        aeron: &Aeron,
+        contexts: &Contexts,
+        identity: &mut BackupIdentity,
+        now_ns: i64,
+    ) -> Result<(), BackupError> {
+        if self.refresh_ns.is_none_or(|at_ns| now_ns < at_ns) {
+            return Ok(());
+        }
+        let asked = self.ask(aeron, contexts, identity, now_ns);
+        asked.map(drop).inspect_err(|_| {
+            self.next_member();
+            self.refresh_ns = Some(now_ns.saturating_add(REFRESH_NS));
+        })
+    }
+
+    fn learn(&mut self, members: &Members) {
+        let endpoints = members.iter().map(|it| it.consensus.clone());
+        if self.known.replace(endpoints.collect()) {
+            let current = self.endpoint();
+            self.endpoints = self.known.merged_with(&self.configured);
+            self.at = (self.endpoints.iter().position(|it| *it == current)).unwrap_or(0);
+        }
+    }
+
+    fn poll(
         &mut self,
         aeron: &Aeron,
         contexts: &Contexts,
@@ -119,7 +181,7 @@ impl Sources {
         contexts: &Contexts,
         now_ns: i64,
     ) -> Result<PendingQuery, BackupError> {
-        let channel = format!("aeron:udp?endpoint={}", self.endpoint());
+        let channel = format!("aeron:udp?endpoint={}|term-length=64k", self.endpoint());
         let stream_id = self.answers.stream_id();
         let mut supplier = contexts.credentials.as_ref().map(Credentials::supplier);
         let supplied = supplier.as_mut().map(|it| it.encoded_credentials());
@@ -157,8 +219,7 @@ impl PendingQuery {
                 ConsensusMessage::decode(message.payload)
             {
                 if response.correlation_id == asked {
-                    let identity = Trailer::of(message.payload).and_then(|it| it.identity);
-                    told = Some((BackupInfo::of(&response), identity));
+                    told = Some((BackupInfo::of(&response), Trailer::of(message.payload)));
                 }
                 return;
             }

@@ -13,6 +13,7 @@ use super::{
     counters::{self, Counters},
     error::BackupError,
     identity::BackupIdentity,
+    known_members::KnownMembers,
     running::{Backup, Parts},
     sources::Sources,
 };
@@ -87,6 +88,7 @@ pub(super) struct Starting {
     log: Option<Box<RecordingLog>>,
     pub(super) identity: BackupIdentity,
     pub(super) garbage: Garbage,
+    pub(super) known: KnownMembers,
     /// The pending requests for the counters, the subscription and the archive session. `None`
     /// until the first duty cycle.
     connecting: Option<Box<Connecting>>,
@@ -142,6 +144,7 @@ impl Starting {
             log: Some(Box::new(log)),
             identity: BackupIdentity::default(),
             garbage: Garbage::default(),
+            known: KnownMembers::default(),
             connecting: None,
         }
     }
@@ -165,7 +168,8 @@ impl Starting {
         };
         let log = self.log.take().ok_or(ModuleError::AeronClosed)?;
         let endpoints = self.contexts.backup.endpoints();
-        let sources = Sources::new(answers, response_channel, endpoints, cycle.rng);
+        let known = std::mem::take(&mut self.known);
+        let sources = Sources::new(answers, response_channel, (endpoints, known), cycle.rng);
         Ok(Some(Box::new(Backup::new(
             Parts {
                 aeron: self.aeron.clone(),

@@ -91,11 +91,21 @@ impl Connect {
     /// # Errors
     /// Fails if a channel or the endpoints cannot be parsed, or are required but not set.
     pub fn new(context: ClusterContext, now: Now) -> Result<Self, ClusterError> {
-        let endpoints = Endpoints::parse(&context.ingress_endpoints)?;
-        let context = context.concluded(&endpoints)?;
+        Self::with_learned(context, &Endpoints::default(), now)
+    }
+
+    /// Like `new`, but also tries the endpoints that an earlier session has learned. If a member's
+    /// learned and configured endpoints differ, either may be stale, so both are tried.
+    pub(super) fn with_learned(
+        context: ClusterContext,
+        learned: &Endpoints,
+        now: Now,
+    ) -> Result<Self, ClusterError> {
+        let configured = Endpoints::parse(&context.ingress_endpoints)?;
+        let context = context.concluded(&configured)?;
+        let endpoints = learned.extended(&configured);
         let timeout_ns = context.message_timeout.0;
-        let mut contacts = Contacts::default();
-        contacts.seek_any(&endpoints);
+        let contacts = Contacts::new(&endpoints, configured.contradicted_by(learned));
         Ok(Self {
             context,
             endpoints,

@@ -17,8 +17,16 @@ const ANY_MEMBER: i32 = -1;
 #[derive(Debug, Default)]
 pub(super) struct Contacts {
     /// The first of these to connect receives a request, and the others are dropped.
-    sought: Vec<PendingIngress>,
+    sought: Vec<Sought>,
     asked: Vec<Asked>,
+    /// The second endpoints of members that may be reachable at either.
+    alternatives: Endpoints,
+}
+
+#[derive(Debug)]
+struct Sought {
+    ingress: PendingIngress,
+    is_alternative: bool,
 }
 
 #[derive(Debug)]
@@ -30,22 +38,42 @@ struct Asked {
 }
 
 impl Contacts {
+    /// Starts to seek all members, at both their endpoints if they have an alternative.
+    pub(super) fn new(endpoints: &Endpoints, alternatives: Endpoints) -> Self {
+        let mut contacts = Self {
+            alternatives,
+            ..Self::default()
+        };
+        contacts.seek_any(endpoints);
+        contacts
+    }
+
     /// Tries to reach any member that has not been asked.
     pub(super) fn seek_any(&mut self, endpoints: &Endpoints) {
         let everyone = endpoints.is_empty().then_some(ANY_MEMBER);
         for id in endpoints.ids().chain(everyone) {
-            if !self.is_asked(id) && self.sought.iter().all(|it| it.member_id != id) {
-                self.sought.push(PendingIngress::to(id));
-            }
+            self.add(id);
         }
+    }
+
+    /// Seeks a member too, unless it is sought or has been asked.
+    fn add(&mut self, member_id: i32) {
+        let mut sought = self.sought.iter();
+        if self.is_asked(member_id) || sought.any(|it| it.ingress.member_id == member_id) {
+            return;
+        }
+        let has_two = self.alternatives.ids().any(|id| id == member_id);
+        let choices = [false].into_iter().chain(has_two.then_some(true));
+        self.sought.extend(choices.map(|is_alternative| Sought {
+            ingress: PendingIngress::to(member_id),
+            is_alternative,
+        }));
     }
 
     /// Tries to reach only this member, unless it has been asked.
     pub(super) fn seek(&mut self, member_id: i32) {
         self.sought.clear();
-        if !self.is_asked(member_id) {
-            self.sought.push(PendingIngress::to(member_id));
-        }
+        self.add(member_id);
     }
 
     /// Makes a request due for each member that was asked and still listens, and for one other.
@@ -64,12 +92,21 @@ impl Contacts {
     pub(super) fn advance(
         &mut self,
         aeron: &Aeron,
-        settings: (&ClusterContext, &Endpoints),
+        (context, endpoints): (&ClusterContext, &Endpoints),
     ) -> Result<(), ClusterError> {
-        let usable = self.sought.iter().filter(|it| !it.is_refused());
+        let usable = self.sought.iter().filter(|it| !it.ingress.is_refused());
         let mut left = usable.count() + self.asked.len();
-        for sought in &mut self.sought {
-            match sought.advance(aeron, settings) {
+        for Sought {
+            ingress: sought,
+            is_alternative,
+        } in &mut self.sought
+        {
+            let endpoints = if *is_alternative {
+                &self.alternatives
+            } else {
+                endpoints
+            };
+            match sought.advance(aeron, (context, endpoints)) {
                 Err(error) if sought.is_refused() && left > 1 => {
                     left -= 1;
                     let member = sought.member_id;
@@ -78,7 +115,8 @@ impl Contacts {
                 advanced => advanced?,
             }
         }
-        if let Some(reached) = self.sought.iter_mut().find(|it| it.is_connected())
+        let mut sought = self.sought.iter_mut().map(|it| &mut it.ingress);
+        if let Some(reached) = sought.find(|it| it.is_connected())
             && let Some(publication) = reached.take()
         {
             self.asked.push(Asked {
@@ -149,7 +187,7 @@ impl Contacts {
     }
 
     pub(super) fn has_refusal(&self) -> bool {
-        self.sought.iter().any(PendingIngress::is_refused)
+        self.sought.iter().any(|it| it.ingress.is_refused())
     }
 
     fn is_asked(&self, member_id: i32) -> bool {

@@ -74,6 +74,13 @@ impl Endpoints {
         Self { members }
     }
 
+    /// Returns the members of this list that have a different endpoint in `others`.
+    pub(super) fn contradicted_by(&self, others: &Self) -> Self {
+        let mut members = self.members.clone();
+        members.retain(|id, own| others.members.get(id).is_some_and(|other| other != own));
+        Self { members }
+    }
+
     /// Returns the first member's host, if all members have loopback addresses.
     pub(super) fn loopback_host(&self) -> Option<&str> {
         let is_here = |endpoint: &String| {

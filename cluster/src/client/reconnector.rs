@@ -9,6 +9,7 @@ use super::{
     connect::{Connect, SESSION_LIMIT},
     context::ClusterContext,
     egress::Egress,
+    endpoints::Endpoints,
     error::ClusterError,
     event::{ClientEvent, EventRelay, Reconnection},
     requester::{Matcher, Requester},
@@ -27,6 +28,8 @@ pub(super) const PAUSE_NS: i64 = 250_000_000;
 #[derive(Debug)]
 pub struct Reconnector {
     context: ClusterContext,
+    /// The members' endpoints as the last session knew them.
+    learned: Endpoints,
     credentials: Option<Credentials>,
     /// If set, the first `Requester` is kept, and opens the later sessions itself.
     is_exactly_once: bool,
@@ -58,6 +61,7 @@ impl Reconnector {
         let endpoints = context.ingress_endpoints.parse()?;
         Ok(Self {
             context: context.concluded(&endpoints)?,
+            learned: Endpoints::default(),
             credentials: None,
             is_exactly_once: false,
             link: Link::Pausing { until_ns: i64::MIN },
@@ -246,7 +250,7 @@ impl Reconnector {
         let Link::Open(mut requester) = mem::replace(&mut self.link, pausing) else {
             return;
         };
-        self.context.ingress_endpoints = requester.session().endpoints_for_next_session();
+        self.learned.clone_from(&requester.session().endpoints);
         let detail = self.close_detail.take();
         self.ended = Some(Reconnection {
             why: detail.map_or_else(|| why.to_owned(), |detail| format!("{why}: {detail}")),
@@ -266,7 +270,7 @@ impl Reconnector {
         let polled = match &mut self.link {
             Link::Connecting(connect) => connect.poll(aeron, now),
             Link::Pausing { until_ns } if now.mono_ns >= *until_ns && !aeron.is_closed() => {
-                let mut connect = Connect::new(self.context.clone(), now)?;
+                let mut connect = Connect::with_learned(self.context.clone(), &self.learned, now)?;
                 if let Some(credentials) = &self.credentials {
                     connect = connect.with_credentials(credentials.supplier());
                 }

@@ -77,9 +77,8 @@ impl Reopening {
     }
 
     fn begin(&mut self, session: &mut ClusterSession, now: Now) -> Result<(), ClusterError> {
-        let mut context = session.context().clone();
-        context.ingress_endpoints = session.endpoints_for_next_session();
-        let mut connect = Connect::new(context, now)?;
+        let context = session.context().clone();
+        let mut connect = Connect::with_learned(context, &session.endpoints, now)?;
         connect.credentials = session.credentials.get().take();
         *self.connect.get() = Some(Box::new(connect));
         // A service may close each session at once.

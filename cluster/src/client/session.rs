@@ -318,14 +318,6 @@ impl ClusterSession {
         Queries(self)
     }
 
-    /// Returns the ingress endpoints with which to open the next session: the configured ones, and
-    /// those of the members that have joined the cluster since.
-    pub(super) fn endpoints_for_next_session(&self) -> String {
-        self.configured_endpoints()
-            .extended(&self.endpoints)
-            .to_string()
-    }
-
     pub(super) fn configured_endpoints(&self) -> Endpoints {
         // The list was checked when the session was opened.
         Endpoints::parse(&self.context.ingress_endpoints).unwrap_or_default()

@@ -262,10 +262,12 @@ pub(super) fn backup(
         cause: cause.into(),
     })?;
     let garbage = Garbage::open(&*environment.disk, &context.dir, &log, |_| false);
+    let known = crate::backup::KnownMembers::open(&*environment.disk, &context.dir);
     let contexts = (settings.backup.clone(), context, archive);
     let backup = ClusterBackup::new(aeron, contexts, log, Some(mark))?
         .with_identity(identity)
         .with_garbage(garbage)
+        .with_known_members(known)
         .with_credentials(credential_overrides.to_members.clone())
         .with_archive_credentials(credential_overrides.to_archives.clone());
     let agents: Agents = vec![

@@ -7,7 +7,7 @@ use taranis_runtime::{
     config::{Bytes, Nanos},
     cycle::Rng,
     mem::counters::CountersReader,
-    sim::Simulation,
+    sim::{HostId, Simulation},
 };
 use taranis_transport::{
     cnc::{CNC_FILE, CncProbe, probe_cnc},
@@ -29,7 +29,7 @@ use crate::{
 
 const MEMBERS: usize = 3;
 /// The machine indexes of the backup and of the member that is restored from it.
-const BACKUP: usize = 3;
+pub(super) const BACKUP: usize = 3;
 const RESTORED: usize = 4;
 const KILLS: u64 = 4;
 const LOOK_NS: u64 = 5_000_000;
@@ -117,7 +117,7 @@ fn keeping_little(mut settings: NodeSettings) -> NodeSettings {
     settings
 }
 
-fn backup_settings(members: &Members) -> NodeSettings {
+pub(super) fn backup_settings(members: &Members) -> NodeSettings {
     let mut settings = configs::driver();
     let data = Path::new(DATA_DIR);
     settings.archive.storage.dir = data.join("archive");
@@ -130,6 +130,23 @@ fn backup_settings(members: &Members) -> NodeSettings {
     settings.backup.snapshots_kept = 2;
     settings.fill_for_backup();
     settings
+}
+
+/// Returns the backup's live log position, if it is currently in the `BACKING_UP` state.
+pub(super) fn backed_up(simulation: &Simulation, host: HostId) -> Option<i64> {
+    let names = simulation.names(host);
+    let Ok(CncProbe::Found(cnc)) = probe_cnc(&names, &Path::new(AERON_DIR).join(CNC_FILE)) else {
+        return None;
+    };
+    let (values, metadata) = (cnc.counters_values(), cnc.counters_metadata());
+    let counters = CountersReader::open(values.clone(), metadata.clone()).ok()?;
+    let of = |type_id| {
+        let mut all = counters.iter();
+        Some(all.find(|one| one.type_id() == type_id)?.value())
+    };
+    (of(type_id::BACKUP_STATE)? == BACKING_UP)
+        .then(|| of(type_id::BACKUP_LIVE_LOG_POSITION))
+        .flatten()
 }
 
 struct World {
@@ -193,22 +210,8 @@ impl World {
         }
     }
 
-    /// Returns the backup's live log position, if it is currently in the `BACKING_UP` state.
     fn whole(&self) -> Option<i64> {
-        let names = self.simulation.names(self.machines[BACKUP].host);
-        let Ok(CncProbe::Found(cnc)) = probe_cnc(&names, &Path::new(AERON_DIR).join(CNC_FILE))
-        else {
-            return None;
-        };
-        let (values, metadata) = (cnc.counters_values(), cnc.counters_metadata());
-        let counters = CountersReader::open(values.clone(), metadata.clone()).ok()?;
-        let of = |type_id| {
-            let mut all = counters.iter();
-            Some(all.find(|one| one.type_id() == type_id)?.value())
-        };
-        (of(type_id::BACKUP_STATE)? == BACKING_UP)
-            .then(|| of(type_id::BACKUP_LIVE_LOG_POSITION))
-            .flatten()
+        backed_up(&self.simulation, self.machines[BACKUP].host)
     }
 
     /// Kills the backup after `after_ns` plus `steps` simulation steps. Returns the highest

@@ -1,0 +1,115 @@
+//! The consensus endpoints that a backup node has learned from a cluster with a roster. They are
+//! kept in `backup-members.txt`, one on each line, so that the node finds the cluster after its
+//! configured members have been replaced.
+
+use std::{io, path::Path};
+
+use taranis_runtime::io::{BlockingOps, Completion, Disk, FileOps};
+
+use crate::{
+    file_writer::{FileWriter, Step, WriteFailed},
+    members::is_endpoint,
+};
+
+const FILE_NAME: &str = "backup-members.txt";
+
+/// The consensus endpoints in the last list of members that the node has received.
+#[derive(Debug, Default)]
+pub(crate) struct KnownMembers {
+    endpoints: Vec<String>,
+    /// The file's writer. `None` if the application built the agent without `NodeBuilder`.
+    writer: Option<FileWriter<()>>,
+}
+
+impl KnownMembers {
+    /// Reads the file. A damaged one only causes a warning, because the configured members may
+    /// suffice, and their first response replaces it.
+    pub(crate) fn open(disk: &dyn Disk, directory: &Path) -> Self {
+        let path = directory.join(FILE_NAME);
+        let endpoints = match disk.read(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+            Err(error) => Err(error.to_string()),
+            Ok(bytes) => decode(&bytes),
+        };
+        let endpoints = endpoints.inspect_err(|why| {
+            tracing::warn!("{}: {why}; the file is ignored", path.display());
+        });
+        Self {
+            endpoints: endpoints.unwrap_or_default(),
+            writer: Some(FileWriter::new(directory.to_owned(), FILE_NAME)),
+        }
+    }
+
+    /// Returns all endpoints to query: the configured ones that are members, then the other
+    /// members, then the remaining configured ones.
+    pub(super) fn merged_with(&self, configured: &[String]) -> Vec<String> {
+        let is_member = |it: &&String| self.endpoints.contains(it);
+        let (members, rest): (Vec<_>, Vec<_>) = configured.iter().partition(is_member);
+        let learned = self.endpoints.iter().filter(|it| !configured.contains(it));
+        (members.into_iter().chain(learned).chain(rest).cloned()).collect()
+    }
+
+    /// Replaces the endpoints, and returns whether they have changed.
+    pub(super) fn replace(&mut self, endpoints: Vec<String>) -> bool {
+        if endpoints == self.endpoints {
+            return false;
+        }
+        if let Some(writer) = &mut self.writer {
+            let image = (endpoints.join("\n") + "\n").into_bytes();
+            writer.stage([Step::Replace { image }], None);
+        }
+        self.endpoints = endpoints;
+        true
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.writer.as_ref().is_none_or(FileWriter::is_idle)
+    }
+
+    /// Advances the write to the file.
+    pub(super) fn work(
+        &mut self,
+        files: &mut FileOps,
+        blocking_ops: &mut BlockingOps,
+    ) -> Result<usize, WriteFailed> {
+        (self.writer.as_mut()).map_or(Ok(0), |it| it.work(files, blocking_ops))
+    }
+
+    /// Takes a completion if it belongs to the file, and returns it otherwise.
+    pub(super) fn take(
+        &mut self,
+        completion: Completion,
+        files: &mut FileOps,
+        blocking_ops: &mut BlockingOps,
+    ) -> Option<Completion> {
+        match &mut self.writer {
+            Some(writer) => writer.take(completion, files, blocking_ops),
+            None => Some(completion),
+        }
+    }
+}
+
+fn decode(bytes: &[u8]) -> Result<Vec<String>, String> {
+    let text = String::from_utf8_lossy(bytes);
+    let endpoint = |line: &str| {
+        let invalid = || format!("`{}` is invalid; expected host:port", line.escape_debug());
+        (is_endpoint(line).then(|| line.to_owned())).ok_or_else(invalid)
+    };
+    text.lines().map(endpoint).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn configured_members_come_first_and_former_ones_last() {
+        let mut known = KnownMembers::default();
+        let configured = decode(b"gone:1\nkept:1\n").unwrap();
+        assert_eq!(known.merged_with(&configured), configured);
+        assert!(known.replace(decode(b"new:1\nkept:1\n").unwrap()));
+        let merged = known.merged_with(&configured);
+        assert_eq!(merged, ["kept:1", "new:1", "gone:1"]);
+        assert!(decode(b"a:1\nb\n").unwrap_err().contains("`b`"));
+    }
+}
