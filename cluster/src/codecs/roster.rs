@@ -9,7 +9,10 @@ sbe::messages! {
 
     /// The announcement of a node that knows no leader. Its incarnation and its stamp are in the
     /// trailer. A node with a newer roster answers with that.
-    Hello<'a> = 1010, block 0 {
+    Hello<'a> = 1010 version 17, block 16 {
+        /// The term and the end of the last data in the sender's log that it knows to be committed.
+        committed_term: Option<i64> = since 17 or None,
+        committed_position: Option<i64> = since 17 or None,
         ;
         /// The sender's id and endpoints, as in `cluster.members`.
         member: &'a str,
@@ -56,5 +59,24 @@ sbe::enums! {
         Later = 2,
         /// The request has changed nothing.
         Refused = 3,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use taranis_runtime::sbe::Decode as _;
+
+    use super::*;
+
+    #[test]
+    fn the_hello_of_an_older_release_is_read_without_a_committed_position() {
+        let header = [0, 1010, CLUSTER.id, 16].map(u16::to_le_bytes);
+        let bytes = [header.as_flattened(), &1_u32.to_le_bytes(), b"m"].concat();
+        let expected = Hello {
+            committed_term: None,
+            committed_position: None,
+            member: "m",
+        };
+        assert_eq!(Hello::decode(&bytes), Ok(expected));
     }
 }

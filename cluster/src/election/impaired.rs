@@ -28,6 +28,8 @@ pub(crate) struct Impaired {
     /// position from that term's leader, because under load a slow disk would never reach the
     /// latest one.
     goal: Option<(i64, i64)>,
+    /// The rank below which a candidate lacks committed data that another node has, or may have.
+    pub(super) least_rank: Option<Rank>,
     clearing_flag: Option<Ticket>,
     is_reported: bool,
 }
@@ -64,6 +66,7 @@ impl Impaired {
             doubtful_from: recovered.doubtful_from,
             given_up: None,
             goal: None,
+            least_rank: None,
             clearing_flag: None,
             is_reported: false,
         })
@@ -123,18 +126,19 @@ impl StepContext<'_> {
 
     /// Returns whether this node may vote for `candidate`, which may be itself. A node that has
     /// lost state may do so only if all other voters have reported since it entered `CANVASS`, and
-    /// no log is better than the candidate's last term and position, `rank` (09 §19.4 D 2).
+    /// no log is better than the candidate's last term and position, `rank` (09 §19.4 D 2). The
+    /// candidate must also have the committed data of the learners (K 13).
     pub(crate) fn may_elect(&self, candidate: usize, rank: Rank) -> bool {
-        if self.common.impaired.is_none() {
+        let Some(impaired) = &self.common.impaired else {
             return true;
-        }
+        };
         let common = &*self.common;
         let mut others = common.other_voters().filter(|&member| member != candidate);
         let is_best = others.all(|member| {
             let evidence = common.evidence_at_stamp(member);
             common.members[member].is_wiped || evidence.is_some_and(|it| it.rank() <= rank)
         });
-        is_best && self.rank() <= rank
+        is_best && self.rank() <= rank && impaired.least_rank <= Some(rank)
     }
 
     /// Returns the truncation that drops the possibly damaged end of the log, if this leader can
@@ -165,11 +169,9 @@ impl StepContext<'_> {
             return;
         };
         let due_ns = impaired.start_ns + self.facts.settings.startup_canvass_timeout_ns;
-        let is_led = self
-            .common
-            .members
-            .iter()
-            .any(|member| member.leads.is_some());
+        let since_ns = self.now() - self.facts.settings.leader_heartbeat_timeout_ns;
+        let mut members = self.common.members.iter();
+        let is_led = members.any(|it| it.leads.is_some() && it.heard_ns > Some(since_ns));
         let votes = self.common.votes(self.common.own);
         if impaired.is_reported || is_led || !votes || self.now() < due_ns {
             return;
@@ -244,10 +246,10 @@ impl StepContext<'_> {
         self.send_to(member, Message::Vote(Proven::refusal(vote)));
     }
 
+    /// A blank node in a member's place has no term to report (09 §19.4 K 12).
     fn all_reported_terms(&self) -> bool {
-        self.common
-            .others()
-            .all(|member| self.common.members[member].told)
+        let mut others = self.common.others().map(|at| &self.common.members[at]);
+        others.all(|member| member.told || member.is_wiped)
     }
 
     /// Records that `member` has reported `term`. A node that has lost state raises its own

@@ -140,7 +140,8 @@ fn propose(turn: &mut StepContext<'_>) -> Option<Ticket> {
     if ours {
         common.raise_promise(common.term_history.last_term());
     }
-    if !common.is_only_voter() {
+    // An only voter that must wait for its learners does so in `CANVASS` (09 §19.4 K 13).
+    if !common.is_only_voter() || !turn.may_elect(turn.common.own, turn.rank()) {
         return None;
     }
     turn.common.candidate_term += 1;

@@ -7,8 +7,9 @@ use super::effect::Effect;
 use super::reason::Reason;
 use super::state::{Closed, Leading, State};
 use super::turn::StepContext;
-use crate::evidence::{FollowerProgress, Kind};
+use crate::evidence::{FollowerProgress, Kind, Rank};
 use crate::quorum::{Question, Quorum, quorum, threshold};
+use crate::recorded::Recorded;
 use crate::roster::{Entry, MEMBERS_MAX, Report, Stamp, Standing, Stored};
 
 /// What the membership tells the election.
@@ -19,8 +20,10 @@ pub(crate) enum RosterInput {
     /// The leader commits only what a majority of these members has too, because they are the
     /// voters of its next roster. `None` ends that.
     NextVoters(Option<Vec<i32>>),
-    /// A node without a roster has this member's endpoints, so the member's log is lost.
-    Wiped(i32),
+    /// Other processes have taken the places of exactly these members, whose logs count as empty.
+    Wiped(Vec<i32>),
+    /// An impaired node elects no candidate whose log ranks below this (K 13).
+    LeastRank(Option<Rank>),
 }
 
 /// A set of indices into `Common::members`. A roster needs at most `MEMBERS_MAX + 1` of them.
@@ -119,6 +122,23 @@ impl Common {
         self.evidence[index].filter(|_| self.members[index].stamp == self.roles.stamp)
     }
 
+    /// Returns the best log of any voter, if this node is one and has heard all the others.
+    pub(crate) fn best_log(&self, append: Recorded) -> Option<Rank> {
+        let own = self.votes(self.own).then(|| self.rank(append))?;
+        let mut others = self.other_voters().filter(|at| !self.members[*at].is_wiped);
+        others.try_fold(own, |best, at| {
+            Some(best.max(self.evidence_at_stamp(at)?.rank()))
+        })
+    }
+
+    /// Returns the term and the end of the last data that this node has, and knows to be committed.
+    pub(crate) fn committed_rank(&self, append: Recorded) -> Option<Rank> {
+        let position = self.protected().min(append.position());
+        let mut terms = self.term_history.entries().iter();
+        let term = terms.rfind(|it| it.base < position)?.term;
+        Some(Rank { term, position })
+    }
+
     /// Returns whether this node's roster, if any, was written by the leader of `term`.
     pub(super) fn has_roster_of(&self, term: i64) -> bool {
         self.roles.stamp.is_none_or(|stamp| stamp.term == term)
@@ -192,10 +212,11 @@ pub(super) fn on_input(state: State, turn: &mut StepContext<'_>, input: RosterIn
             };
             common.roles.next_non_voters = voters.map(others);
         }
-        RosterInput::Wiped(id) => {
-            if let Some(index) = common.index_of(id) {
-                common.members[index].is_wiped = true;
-            }
+        RosterInput::Wiped(ids) => {
+            (common.members.iter_mut()).for_each(|it| it.is_wiped = ids.contains(&it.id));
+        }
+        RosterInput::LeastRank(rank) => {
+            (common.impaired.iter_mut()).for_each(|it| it.least_rank = rank);
         }
     }
     state
@@ -298,10 +319,11 @@ fn assign_indices(common: &mut Common, entries: &[Entry], stamp: Option<Stamp>) 
     };
 }
 
-/// Starts a new election if a standby's replay has stalled, although its leader has committed more.
-/// The leader may have ended the replay under a roster that this node never saw.
+/// Starts a new election if a learner's log has stalled, although its leader has committed more.
+/// The leader may have ended a standby's replay under a roster that this node never saw, or may
+/// have stopped sending it the live log (K 11).
 pub(super) fn watch_replay(state: State, turn: &mut StepContext<'_>) -> State {
-    if !turn.common.is_standby() || !matches!(state, State::Closed(Closed::Follower(_))) {
+    if turn.common.votes(turn.common.own) || !matches!(state, State::Closed(Closed::Follower(_))) {
         return state;
     }
     let (now, timeout_ns) = (

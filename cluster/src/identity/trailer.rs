@@ -7,7 +7,8 @@
 //! ```
 //!
 //! A member whose membership is static writes the incarnation, the roster's stamp and the flags as
-//! zero. The flags are 1 if the sender is impaired, and 2 if it follows the live log.
+//! zero. The flags are 1 if the sender is impaired, 2 if it follows the live log, and 4 if it is
+//! blank.
 
 use taranis_runtime::sbe::MessageHeader;
 
@@ -22,6 +23,7 @@ const MEMBER_ID_AT: usize = 28;
 const FLAGS_AT: usize = 32;
 const IMPAIRED: u8 = 1;
 const LIVE: u8 = 2;
+const BLANK: u8 = 4;
 const MAGIC_AT: usize = 36;
 /// Marks the end of a trailer. No consensus message otherwise ends in these bytes: they are not
 /// UTF-8, and as an integer, or the high half of one, they are far below -1.
@@ -48,8 +50,9 @@ impl Trailer {
             bytes[INCARNATION_AT..TERM_AT].copy_from_slice(&sender.incarnation.get().to_le_bytes());
             bytes[TERM_AT..VERSION_AT].copy_from_slice(&term.to_le_bytes());
             bytes[VERSION_AT..MEMBER_ID_AT].copy_from_slice(&version.to_le_bytes());
-            bytes[FLAGS_AT] =
-                (u8::from(sender.is_impaired) * IMPAIRED) | (u8::from(sender.is_live) * LIVE);
+            bytes[FLAGS_AT] = (u8::from(sender.is_impaired) * IMPAIRED)
+                | (u8::from(sender.is_live) * LIVE)
+                | (u8::from(sender.is_blank) * BLANK);
         }
         bytes
     }
@@ -79,6 +82,7 @@ impl Trailer {
                 stamp: (stamp.version > 0).then_some(stamp),
                 is_impaired: bytes[FLAGS_AT] & IMPAIRED != 0,
                 is_live: bytes[FLAGS_AT] & LIVE != 0,
+                is_blank: bytes[FLAGS_AT] & BLANK != 0,
             }),
             identity: Identity::new(u64::from_le_bytes(*bytes.first_chunk()?)),
             member_id: i32::from_le_bytes(*bytes[MEMBER_ID_AT..].first_chunk()?),
@@ -105,11 +109,12 @@ mod tests {
         for length in 0..=bytes.len() {
             assert_eq!(Trailer::of(&bytes[..length]), None);
         }
-        let sender = |stamp, is_live: bool| Sender {
+        let sender = |stamp: Option<Stamp>, is_live: bool| Sender {
             incarnation: Incarnation::drawn(u64::MAX - 1),
             stamp,
             is_impaired: !is_live,
             is_live,
+            is_blank: stamp.is_none(),
         };
         for (identity, sender) in [
             (None, None),

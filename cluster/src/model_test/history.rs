@@ -87,6 +87,14 @@ pub enum Violation {
     /// A message of an exactly-once client did not have the outcome that the client was told.
     #[error("a message was not applied exactly once; the last line of the trace says how")]
     NotExactlyOnce,
+    /// A leader gave a member's place to a process that had long been silent.
+    #[error("leader {leader} gives the place of member {member} to a silent process")]
+    SilentAdmitted {
+        /// The leader's member id.
+        leader: i32,
+        /// The id of the member that is replaced.
+        member: i32,
+    },
 }
 
 /// A committed log frame, and the lowest term in which it is known to be committed.
@@ -214,6 +222,7 @@ impl History {
             | Violation::Purged { .. }
             | Violation::StaleRead { .. }
             | Violation::NotExactlyOnce
+            | Violation::SilentAdmitted { .. }
             | Violation::Stopped { .. }
             | Violation::NotLive { .. } => None,
         }

@@ -15,6 +15,8 @@ pub(super) struct Election {
     common: Common,
     state: State,
     effects: Effects,
+    /// The end of the log, as the last step saw it.
+    append: Recorded,
     /// What the last tick saw, or `None` if an input or a state change has come since.
     ticked: Option<Observed>,
     ticked_ns: i64,
@@ -39,12 +41,14 @@ impl Election {
         options: StartOptions,
         now_ns: i64,
     ) -> Self {
+        let append = recovered.append;
         let (common, state) = Common::start_with(&settings, recovered, options, now_ns);
         Self {
             effects: Effects::with_room_for(settings.members.len()),
             settings,
             common,
             state,
+            append,
             ticked: None,
             ticked_ns: now_ns,
             deadlines: None,
@@ -61,6 +65,10 @@ impl Election {
 
     pub(super) const fn state(&self) -> &State {
         &self.state
+    }
+
+    pub(super) const fn append(&self) -> Recorded {
+        self.append
     }
 
     /// Returns whether no election is running.
@@ -164,6 +172,7 @@ impl Election {
         random: u64,
     ) -> impl Iterator<Item = Effect> + use<'_> {
         let observed = self.observe(node);
+        self.append = observed.recorded;
         let facts = StepInputs {
             settings: &self.settings,
             now_ns: node.now.mono_ns,

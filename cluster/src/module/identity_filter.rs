@@ -34,6 +34,8 @@ pub(super) struct IdentityFilter {
     agreement: Agreement,
     /// The cluster identity that this member has proposed or confirmed, if any, as stored on disk.
     claim: Claim,
+    /// The identity in this member's roster. It holds even before `claim` has been stored.
+    of_roster: Option<Identity>,
     /// The cluster identity in the last message that passed `admit` and carried one.
     admitted: Option<Identity>,
     /// Whether the other members need an introduction at once.
@@ -64,6 +66,7 @@ impl IdentityFilter {
             cluster_dir: context.dir.clone(),
             agreement: Agreement::new(context.member_id, &ids, CLAIM_TIMEOUT_NS),
             claim: Claim::None,
+            of_roster: None,
             admitted: None,
             is_awaited: true,
             now_ns: 0,
@@ -97,7 +100,12 @@ impl IdentityFilter {
 
     /// Returns the identity of this member's cluster, even if it is not stored yet.
     pub(super) fn identity(&self) -> Option<Identity> {
-        self.claim.confirmed().or(self.admitted)
+        self.claim.confirmed().or(self.of_roster).or(self.admitted)
+    }
+
+    /// Notes the identity of a roster that has come into force.
+    pub(super) const fn on_roster(&mut self, identity: Identity) {
+        self.of_roster = Some(identity);
     }
 
     /// Checks the cluster identity of a member's message, and returns whether it may be processed.
@@ -116,6 +124,12 @@ impl IdentityFilter {
         else {
             return true;
         };
+        let own = self.of_roster.map_or(self.claim, Claim::Confirmed);
+        if own.confirmed().is_none() && self.sender.is_some_and(|it| it.is_blank) {
+            // A blank node acts only on a roster that names its incarnation (K 9). It must not
+            // remember the clusters that it has heard, or it would ignore all of them (I 6).
+            return true;
+        }
         if let Some(theirs) = identity {
             (self.agreement).hear(member_id, Claim::Confirmed(theirs), self.now_ns);
         }
@@ -125,13 +139,13 @@ impl IdentityFilter {
         let Some(theirs) = identity else {
             return true;
         };
-        let Some(other) = self.agreement.conflict(self.claim, theirs) else {
+        let Some(other) = self.agreement.conflict(own, theirs) else {
             self.admitted = Some(theirs);
             return true;
         };
         if self.is_new(member_id, Conflict::Identity(theirs)) {
             let (theirs, other) = (theirs.get(), other.get());
-            report.push(match self.claim {
+            report.push(match own {
                 Claim::Confirmed(_) => ModuleError::OtherCluster {
                     member_id,
                     theirs,

@@ -102,7 +102,7 @@ pub(super) fn roster_event(
     match message {
         PeerMessage::Hello(hello) => {
             let sender = trailer?.sender?;
-            Some(roster::member_of(hello.member).map(|it| RosterEvent::Hello(it, sender)))
+            Some(roster::member_of(hello.member).map(|it| RosterEvent::hello(it, sender, hello)))
         }
         &PeerMessage::RosterMessage(RosterMessage { is_settled, roster }) => {
             Some((roster.parse()).map(|roster| RosterEvent::Roster { roster, is_settled }))

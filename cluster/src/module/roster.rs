@@ -19,6 +19,7 @@ use crate::{
     NOTICE,
     codecs::roster::{Hello, RosterMessage},
     election::{ExecutorInput, RosterInput, To},
+    evidence::Rank,
     members::{Member, Members},
     roster::{Action, Membership, Roster, Sender, View},
 };
@@ -26,8 +27,19 @@ use crate::{
 /// A message about the membership from another node.
 #[derive(Clone, Debug)]
 pub(super) enum RosterEvent {
-    Hello(Member, Sender),
+    Hello(Member, Sender, Option<Rank>),
     Roster { roster: Roster, is_settled: bool },
+}
+
+impl RosterEvent {
+    pub(super) fn hello(member: Member, sender: Sender, hello: &Hello<'_>) -> Self {
+        let committed = hello.committed_term.zip(hello.committed_position);
+        Self::Hello(
+            member,
+            sender,
+            committed.map(|(term, position)| Rank { term, position }),
+        )
+    }
 }
 
 needs! {
@@ -57,7 +69,7 @@ pub(super) fn observe(view: &mut View, election: &Election, control: &Control, n
     let stops = [Activity::Transfer, Activity::Leaving, Activity::Termination];
     let is_leaving = stops.into_iter().any(|activity| control.has(activity));
     let parts = (election.common(), election.state(), election.settings());
-    view.update(parts, is_leaving, now_ns);
+    view.update(parts, election.append(), is_leaving, now_ns);
 }
 
 impl Component for RosterKeeper {
@@ -113,9 +125,9 @@ impl Component for RosterKeeper {
         let now_ns = needs.node.now.mono_ns;
         membership.set_identity(needs.peers.identity.confirmed().or(needs.node.joins_only));
         match event {
-            RosterEvent::Hello(member, sender) => {
+            RosterEvent::Hello(member, sender, committed) => {
                 observe(&mut self.view, needs.election, needs.control, now_ns);
-                membership.on_hello(member, *sender, &self.view);
+                membership.on_hello(member, *sender, *committed, &self.view);
             }
             RosterEvent::Roster { roster, is_settled } => {
                 membership.on_roster(roster.clone(), *is_settled, now_ns);
@@ -156,7 +168,9 @@ impl RosterKeeper {
             Action::Input(input) => {
                 let roster = match &input {
                     RosterInput::InForce(stored) => stored.roster().cloned(),
-                    RosterInput::NextVoters(_) | RosterInput::Wiped(_) => None,
+                    RosterInput::NextVoters(_)
+                    | RosterInput::Wiped(_)
+                    | RosterInput::LeastRank(_) => None,
                 };
                 needs.outbox.submit(ExecutorInput::Roster(Box::new(input)));
                 if let Some(roster) = roster {
@@ -169,11 +183,14 @@ impl RosterKeeper {
                     .peers
                     .set_contacts(&needs.node.context, own, contacts)?;
             }
-            Action::SendHello { to } => {
-                let member = &own.show();
-                needs
-                    .peers
-                    .send_message(To::Member(to), &Hello { member })?;
+            Action::UpdateLogDestinations => update_log_destinations(needs)?,
+            Action::SendHello { to, committed } => {
+                let hello = Hello {
+                    committed_term: committed.map(|it| it.term),
+                    committed_position: committed.map(|it| it.position),
+                    member: &own.show(),
+                };
+                needs.peers.send_message(To::Member(to), &hello)?;
             }
             // Encoding allocates, and a leader offers its roster to a silent member for ever.
             Action::SendRoster { to, .. } if !needs.peers.is_connected(to) => {}
@@ -202,6 +219,7 @@ impl RosterKeeper {
     ) -> Result<(), ModuleError> {
         let node = &mut *needs.node;
         self.text = roster.to_string();
+        needs.peers.identity.on_roster(roster.identity);
         if node
             .roster
             .as_ref()
@@ -223,10 +241,17 @@ impl RosterKeeper {
             node.members = members;
         }
         node.roster = Some(roster);
-        if node.log.publication.is_some() || node.log.publisher.is_some() {
-            let channels = node.log_destinations()?;
-            node.log.followers.update(channels);
-        }
-        Ok(())
+        update_log_destinations(needs)
     }
+}
+
+/// Sets the destinations of this node's log publication, if it has one.
+fn update_log_destinations(needs: &mut RosterKeeperNeeds<'_>) -> Result<(), ModuleError> {
+    let node = &mut *needs.node;
+    if node.log.publication.is_some() || node.log.publisher.is_some() {
+        let mut channels = node.log_destinations()?;
+        channels.retain(|(id, _)| needs.membership.iter().all(|it| it.receives_log(*id)));
+        node.log.followers.update(channels);
+    }
+    Ok(())
 }

@@ -96,7 +96,10 @@ impl Gossip {
         }
         self.hello_ns = Some(view.now_ns);
         let permanent = self.links.iter().filter(|link| link.expires_ns.is_none());
-        out.extend(permanent.map(|link| Action::SendHello { to: link.id() }));
+        out.extend(permanent.map(|link| Action::SendHello {
+            to: link.id(),
+            committed: view.committed,
+        }));
     }
 
     /// Sends the roster to the nodes that need it.

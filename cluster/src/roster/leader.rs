@@ -9,7 +9,8 @@
 use std::collections::VecDeque;
 
 use super::{
-    Answer, Change, Entry, Incarnation, MEMBERS_MAX, Roster, Stamp, change,
+    Answer, Change, Entry, Incarnation, Roster, Stamp, change,
+    live_log::LiveLog,
     membership::Action,
     plan::{Facts, Step},
 };
@@ -26,20 +27,19 @@ pub(super) struct Leader {
     /// The time before which the leader takes no step.
     paused_until_ns: i64,
     has_tried_to_leave: bool,
-    /// The nodes that have a member's id and endpoints, but not its incarnation.
-    arrivals: Vec<(i32, Incarnation)>,
+    live_log: LiveLog,
 }
 
 impl Leader {
     /// Takes no step before `first_step_ns`, so that clients can reconnect undisturbed.
-    pub(super) const fn new(term: i64, first_step_ns: i64) -> Self {
+    pub(super) fn new(term: i64, first_step_ns: i64) -> Self {
         Self {
             term,
             settled: None,
             preparing: None,
             paused_until_ns: first_step_ns,
             has_tried_to_leave: false,
-            arrivals: Vec::new(),
+            live_log: LiveLog::default(),
         }
     }
 
@@ -51,29 +51,73 @@ impl Leader {
         self.preparing.is_some()
     }
 
-    pub(super) fn on_arrival(&mut self, id: i32, incarnation: Incarnation) {
-        self.arrivals.retain(|(other, _)| *other != id);
-        if self.arrivals.len() < MEMBERS_MAX {
-            self.arrivals.push((id, incarnation));
-        }
+    /// Returns the ids of the learners that must not be destinations of the log.
+    pub(super) fn excluded(&self) -> &[i32] {
+        self.live_log.excluded()
     }
 
-    /// Forgets the arrivals that a new roster has admitted, or for which it has no place.
-    pub(super) fn on_roster(&mut self, roster: &Roster) {
-        (self.arrivals).retain(|&(id, it)| roster.entry(id).is_some() && !roster.names(id, it));
+    /// Drops any next roster, because the one that it would replace is no longer in force.
+    pub(super) fn on_roster(&mut self) {
+        self.preparing = None;
     }
 
-    /// Advances the changes, and returns the next roster once it may be stored.
-    pub(super) fn poll(&mut self, facts: Facts<'_>, out: &mut VecDeque<Action>) -> Option<Roster> {
+    /// Asserts that the next roster is a neighbour of `roster`, which is in force (K 8).
+    pub(super) fn check_invariants(&self, roster: &Roster, own_id: i32) {
+        assert!(
+            self.settled <= Some(roster.stamp),
+            "a roster is settled before it is stored"
+        );
+        let Some((next, _)) = &self.preparing else {
+            return;
+        };
+        let expected = (roster.identity, roster.stamp.term, roster.stamp.version + 1);
+        let found = (next.identity, next.stamp.term, next.stamp.version);
+        assert_eq!(
+            found, expected,
+            "the next roster has the wrong identity or stamp"
+        );
+        let votes_in = |it: &Roster, entry: &Entry| {
+            let other = it.entry(entry.id());
+            other.is_some_and(|other| other.is_voter && other.incarnation == entry.incarnation)
+        };
+        let entries = roster.entries.iter().chain(&next.entries);
+        let mut changed =
+            entries.filter(|it| it.is_voter && votes_in(roster, it) != votes_in(next, it));
+        assert!(
+            changed.next().is_none_or(|it| it.id() != own_id),
+            "the leader changes its own vote"
+        );
+        assert!(
+            changed.next().is_none(),
+            "the next roster changes more than one voter"
+        );
+    }
+
+    /// Advances the changes, and returns the next roster once it may be stored. `arrivals` are the
+    /// processes that have taken a member's place.
+    pub(super) fn poll(
+        &mut self,
+        facts: Facts<'_>,
+        arrivals: &[(i32, Incarnation)],
+        out: &mut VecDeque<Action>,
+    ) -> Option<Roster> {
         let (roster, view) = (facts.roster, facts.view);
         if roster.has_majority(|id| view.has_reported(id, |it| it.stamp == Some(roster.stamp))) {
             self.settled = Some(roster.stamp);
         }
+        if self.live_log.poll(facts) {
+            out.push_back(Action::UpdateLogDestinations);
+        }
         if let Some((next, until_ns)) = self.preparing.take() {
-            if next.has_majority(|id| view.has_reported(id, |it| it.position >= view.commit)) {
+            // A process that is being admitted may have ended, or its member may be back.
+            let mut named = (next.entries.iter()).filter_map(|it| Some((it.id(), it.incarnation?)));
+            let is_current = named.all(|it| roster.names(it.0, it.1) || arrivals.contains(&it));
+            if is_current
+                && next.has_majority(|id| view.has_reported(id, |it| it.position >= view.commit))
+            {
                 return Some(next);
             }
-            if view.now_ns < until_ns {
+            if is_current && view.now_ns < until_ns {
                 self.preparing = Some((next, until_ns));
             } else {
                 self.pause(facts);
@@ -83,7 +127,7 @@ impl Leader {
             // A transfer is quickest before there are more voters, and newcomers then copy from
             // the leader that stays. One that has failed must not hold the other steps up.
             let first = facts.hand_over().filter(|_| !self.has_tried_to_leave);
-            match first.or_else(|| facts.next_step(&self.arrivals))? {
+            match first.or_else(|| facts.next_step(arrivals))? {
                 Step::Replace(next) => self.prepare(next, facts, out),
                 Step::HandOver(to) => {
                     self.has_tried_to_leave = true;

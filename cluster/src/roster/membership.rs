@@ -3,56 +3,28 @@
 
 use std::collections::VecDeque;
 
+pub(crate) use super::options::Options;
 use super::{
-    Answer, Change, Contact, Entry, Roster, Sender, Stamp, Standing, Stored,
+    Answer, Change, Contact, Incarnation, Roster, Sender, Stamp, Standing, Stored,
+    first::{StaticCluster, Unready},
     gossip::Gossip,
+    hellos::{Hellos, Seeker},
     leader::Leader,
     plan::Facts,
     view::{Role, Trailers, View},
 };
 use crate::{
-    election::{Common, RosterInput, Settings, State},
+    election::{Common, RosterInput, State},
+    evidence::Rank,
     identity::Identity,
-    members::{Member, Members},
+    members::Member,
 };
 
-/// The settings of a node's membership.
-#[derive(Clone, Debug)]
-pub(crate) struct Options {
-    /// This node's endpoints. They come from its settings, even if its roster has others.
-    pub(super) own: Member,
-    /// The members in the settings.
-    configured: Members,
-    /// The endpoints that take the place of the roster's.
-    pub(crate) reach: Option<Members>,
-    /// Whether the log can reach other members.
-    pub(crate) can_grow: bool,
-    pub(super) status_interval_ns: i64,
-    pub(super) election_timeout_ns: i64,
-    /// The leader heartbeat timeout.
-    pub(super) timeout_ns: i64,
-    /// The number of bytes by which a learner may be behind when it is promoted.
-    pub(super) lag_max: i64,
-}
-
-impl Options {
-    pub(crate) const fn new(own: Member, configured: Members, settings: &Settings) -> Self {
-        Self {
-            own,
-            configured,
-            reach: None,
-            can_grow: true,
-            status_interval_ns: settings.election_status_interval_ns,
-            election_timeout_ns: settings.election_timeout_ns,
-            timeout_ns: settings.leader_heartbeat_timeout_ns,
-            lag_max: settings.live_join_window,
-        }
-    }
-
-    pub(super) fn reach_of(&self, id: i32) -> Option<&Member> {
-        self.reach.as_ref()?.get(id)
-    }
-}
+/// A rank that no log has.
+const UNREACHABLE: Rank = Rank {
+    term: i64::MAX,
+    position: i64::MAX,
+};
 
 /// What the membership asks its node to do, in order.
 #[derive(Clone, Debug)]
@@ -63,8 +35,12 @@ pub(crate) enum Action {
     Input(RosterInput),
     /// Update the streams, because [`Membership::contacts`] have changed.
     Connect,
+    /// Update the destinations of the log, because [`Membership::receives_log`] has changed.
+    UpdateLogDestinations,
     SendHello {
         to: i32,
+        /// The end of the data in this node's log that it knows to be committed.
+        committed: Option<Rank>,
     },
     SendRoster {
         to: i32,
@@ -93,9 +69,17 @@ pub(crate) struct Membership {
     offered: Option<Roster>,
     /// The stamp of a settled roster that lacks this member.
     removed_by: Option<Stamp>,
-    /// A roster that lists a blank node's endpoints but not its incarnation. It says whom to ask.
-    hint: Option<Roster>,
+    /// A roster that lists a blank node's endpoints but not its incarnation. It says whom to ask,
+    /// until the time at which it expires.
+    hint: Option<(Roster, i64)>,
     trailers: Trailers,
+    hellos: Hellos,
+    /// The members whose log the election takes as empty.
+    wiped: Vec<i32>,
+    /// The rank below which the election accepts no candidate.
+    least_rank: Option<Rank>,
+    /// The time until which an impaired node waits for the `Hello` of each learner.
+    awaits_learners_until_ns: i64,
     gossip: Gossip,
     leader: Option<Leader>,
     /// The time at which the roster came into force.
@@ -106,6 +90,11 @@ pub(crate) struct Membership {
 impl Membership {
     pub(crate) fn new(options: Options, stored: Stored, now_ns: i64) -> Self {
         let mut membership = Self {
+            hellos: Hellos::new(options.timeout_ns),
+            wiped: Vec::new(),
+            least_rank: None,
+            // A learner sends `Hello` only once it has given its leader up.
+            awaits_learners_until_ns: now_ns + options.timeout_ns + options.election_timeout_ns,
             options,
             stored: stored.clone(),
             is_storing: false,
@@ -120,6 +109,7 @@ impl Membership {
             actions: VecDeque::new(),
         };
         membership.on_stored(stored, now_ns);
+        membership.set_least_rank(membership.required_rank(now_ns));
         membership
     }
 
@@ -131,8 +121,49 @@ impl Membership {
         self.gossip.contacts()
     }
 
+    /// Returns whether this node, if it leads, may make a member a destination of its log.
+    pub(crate) fn receives_log(&self, id: i32) -> bool {
+        (self.leader.as_ref()).is_none_or(|it| !it.excluded().contains(&id))
+    }
+
+    /// Takes the next action. The node calls this after every step, until there is none.
     pub(crate) fn next_action(&mut self) -> Option<Action> {
+        if cfg!(debug_assertions) && self.actions.is_empty() {
+            self.check_invariants();
+        }
         self.actions.pop_front()
+    }
+
+    /// Asserts what holds after every step, whatever other nodes have sent.
+    fn check_invariants(&self) {
+        let own_id = self.options.own.id;
+        let is_blank = self.stored.standing == Standing::Blank;
+        assert!(is_blank || self.hint.is_none(), "a member keeps a hint");
+        assert!(!is_blank || self.leader.is_none(), "a blank node leads");
+        assert!(
+            self.contacts().all(|it| it.member.id != own_id),
+            "a node is its own contact"
+        );
+        for Seeker { id, .. } in self.hellos.iter() {
+            let count = self.hellos.iter().filter(|it| it.id == *id).count();
+            assert!(
+                count == 1 && *id != own_id,
+                "member {id} has a surplus `Hello`"
+            );
+        }
+        let Some(roster) = self.stored.roster() else {
+            return;
+        };
+        let is_newer = |it: &Roster| it.identity == roster.identity && it.stamp > roster.stamp;
+        assert!(
+            self.offered.as_ref().is_none_or(is_newer),
+            "an older or foreign roster is about to be adopted"
+        );
+        assert!(
+            self.trailers.are_named_by(roster),
+            "a process outside the roster counts as a member"
+        );
+        (self.leader.iter()).for_each(|it| it.check_invariants(roster, own_id));
     }
 
     /// Sets the identity that the node has confirmed or is configured with.
@@ -148,6 +179,7 @@ impl Membership {
             stamp: common.stamp(),
             is_impaired: common.is_impaired(),
             is_live: state.follows_live_log() && !common.is_standby(),
+            is_blank: matches!(self.stored.standing, Standing::Blank),
         }
     }
 
@@ -185,36 +217,124 @@ impl Membership {
         }
     }
 
-    /// Handles a `Hello` from a node that knows no leader.
-    pub(crate) fn on_hello(&mut self, member: &Member, sender: Sender, view: &View) {
-        let Some(roster) = self
-            .stored
-            .roster()
-            .filter(|_| member.id != self.options.own.id)
-        else {
+    /// Handles a `Hello` from a node that knows no leader. Its log has committed data up to
+    /// `committed`.
+    pub(crate) fn on_hello(
+        &mut self,
+        member: &Member,
+        sender: Sender,
+        committed: Option<Rank>,
+        view: &View,
+    ) {
+        let id = member.id;
+        let (listed, is_named) = match &self.stored.standing {
+            _ if id == self.options.own.id => return,
+            Standing::Known(roster) => {
+                let entry = roster.entry(id);
+                let is_owed =
+                    sender.stamp < Some(roster.stamp) || entry.is_none() && self.leader.is_some();
+                (self.gossip).on_hello(member, is_owed, view.now_ns + self.options.timeout_ns);
+                (
+                    entry.map(|it| &it.member),
+                    roster.names(id, sender.incarnation),
+                )
+            }
+            Standing::Static if sender.is_blank => (self.options.configured.get(id), false),
+            Standing::Static | Standing::Blank => return,
+        };
+        let Some(listed) = listed else {
             return;
         };
-        let (id, entry) = (member.id, roster.entry(member.id));
-        let is_owed = sender.stamp < Some(roster.stamp) || entry.is_none() && self.leader.is_some();
-        (self.gossip).on_hello(member, is_owed, view.now_ns + self.options.timeout_ns);
-        let Some(entry) = entry else {
-            return;
-        };
-        if roster.names(id, sender.incarnation) {
-            return self.trailers.record(id, Some(sender), view.now_ns);
-        }
-        let silent_ns = view.now_ns - self.options.timeout_ns;
-        if entry.member != *member && self.options.reach_of(id) != Some(member) {
-            let (theirs, ours) = (member.show(), entry.member.show());
-            self.actions.push_back(Action::Notice(format!(
-                "a node asks to join as `{theirs}`, but the roster has `{ours}`. Correct its \
+        if is_named {
+            self.trailers.record(id, Some(sender), view.now_ns);
+        } else if listed != member && self.options.reach_of(id) != Some(member) {
+            let (theirs, ours) = (member.show(), listed.show());
+            return self.actions.push_back(Action::Notice(format!(
+                "a node asks to join as `{theirs}`, but that member is `{ours}`. Correct its \
                  settings, or run `taranis cluster move`"
             )));
-        } else if let Some(leader) = &mut self.leader {
-            leader.on_arrival(id, sender.incarnation);
-        } else if sender.stamp.is_none() && self.trailers.is_silent(id, silent_ns) {
-            self.actions
-                .push_back(Action::Input(RosterInput::Wiped(id)));
+        }
+        // The log of a node without a roster may be that of another cluster.
+        let committed = committed.filter(|_| sender.stamp.is_some());
+        self.hellos.record(id, sender, committed, view.now_ns);
+        // The election forgets the wiped members whenever it begins to canvass.
+        self.inform_election(view, self.wiped.contains(&id));
+        let notice = self.obstacle_for(id, committed, view);
+        self.actions.extend(notice.map(Action::Notice));
+    }
+
+    /// Returns what the operator must decide before the sender of a `Hello` can follow a leader.
+    fn obstacle_for(&self, id: i32, committed: Option<Rank>, view: &View) -> Option<String> {
+        if let (Standing::Static, Some(leader)) = (&self.stored.standing, &self.leader) {
+            self.arrivals().find(|it| it.id == id)?;
+            let why = self.first_roster(leader.term, view).err()?;
+            return Some(format!(
+                "member {id} has lost its files, and cannot join before the cluster has a roster: \
+                 {why}. To bring it back now, start it once without `membership.mode`"
+            ));
+        }
+        let (theirs, best) = committed.zip(view.best_log)?;
+        if !view.is_impaired || theirs <= best {
+            return None;
+        }
+        let (theirs, best) = (theirs.position, best.position);
+        Some(format!(
+            "no leader is elected, because the voters have lost committed data: their best log ends \
+             at {best}, and member {id} has committed data up to {theirs}. To keep that data, stop \
+             the voters first, and then run `taranis cluster force` on member {id}. To drop it, \
+             start member {id} on empty directories"
+        ))
+    }
+
+    /// Returns the processes that have taken a member's place, and are not that member (K 9).
+    fn arrivals(&self) -> impl Iterator<Item = &Seeker> {
+        self.hellos.iter().filter(|seeker| {
+            let is_voter = match self.stored.roster().map(|it| it.entry(seeker.id)) {
+                Some(Some(entry)) if entry.incarnation != Some(seeker.sender.incarnation) => {
+                    entry.is_voter
+                }
+                Some(_) => return false,
+                None => true,
+            };
+            self.hellos.has_replaced(seeker, is_voter, &self.trailers)
+        })
+    }
+
+    fn arrived_incarnations(&self) -> Vec<(i32, Incarnation)> {
+        (self.arrivals().map(|it| (it.id, it.sender.incarnation))).collect()
+    }
+
+    /// Passes on to the election what the `Hello` messages say, if that has changed.
+    fn inform_election(&mut self, view: &View, repeats_wiped: bool) {
+        // A process with a newer roster may be the member that this roster does not know yet.
+        let stamp = self.stored.roster().map(|it| it.stamp);
+        let is_wiped = |it: &&Seeker| self.leader.is_none() && it.sender.stamp <= stamp;
+        let mut wiped: Vec<_> = self.arrivals().filter(is_wiped).map(|it| it.id).collect();
+        wiped.sort_unstable();
+        if repeats_wiped || wiped != self.wiped {
+            self.wiped.clone_from(&wiped);
+            (self.actions).push_back(Action::Input(RosterInput::Wiped(wiped)));
+        }
+        if view.is_impaired {
+            self.set_least_rank(self.required_rank(view.now_ns));
+        }
+    }
+
+    /// Returns the rank that a candidate needs for the vote of an impaired node (K 13).
+    fn required_rank(&self, now_ns: i64) -> Option<Rank> {
+        let is_heard =
+            |id: i32| id == self.options.own.id || self.hellos.iter().any(|it| it.id == id);
+        let entries = self.stored.roster()?.entries.iter();
+        let mut learners = entries.filter(|it| !it.is_voter && it.incarnation.is_some());
+        if now_ns < self.awaits_learners_until_ns && !learners.all(|it| is_heard(it.id())) {
+            return Some(UNREACHABLE);
+        }
+        self.hellos.iter().filter_map(|it| it.committed).max()
+    }
+
+    fn set_least_rank(&mut self, rank: Option<Rank>) {
+        if std::mem::replace(&mut self.least_rank, rank) != rank {
+            (self.actions).push_back(Action::Input(RosterInput::LeastRank(rank)));
         }
     }
 
@@ -235,7 +355,7 @@ impl Membership {
             Standing::Blank => is_named,
         };
         if !is_acceptable {
-            return self.take_hint(roster, now_ns);
+            return self.take_hint(roster, is_settled, now_ns);
         }
         if is_settled && roster.entry(own.id).is_none() {
             self.removed_by = self.removed_by.max(Some(roster.stamp));
@@ -246,7 +366,7 @@ impl Membership {
         }
     }
 
-    fn take_hint(&mut self, roster: Roster, now_ns: i64) {
+    fn take_hint(&mut self, roster: Roster, is_settled: bool, now_ns: i64) {
         let own = &self.options.own;
         if roster
             .entry(own.id)
@@ -258,10 +378,17 @@ impl Membership {
                  `taranis cluster add {own}`, or `move` if the member has new endpoints"
             )));
         }
-        let is_new = |hint: &Roster| hint.identity != roster.identity || hint.stamp < roster.stamp;
-        if self.stored.standing == Standing::Blank && self.hint.as_ref().is_none_or(is_new) {
-            self.hint = Some(roster);
-            self.update_contacts(now_ns);
+        // After `force`, the old cluster's members may still run, but only the new one has a leader.
+        let is_better = |(hint, _): &(Roster, _)| match hint.identity == roster.identity {
+            true => hint.stamp <= roster.stamp,
+            false => is_settled,
+        };
+        if self.stored.standing == Standing::Blank && self.hint.as_ref().is_none_or(is_better) {
+            let is_new = self.hint.as_ref().is_none_or(|(hint, _)| *hint != roster);
+            self.hint = Some((roster, now_ns + self.options.timeout_ns));
+            if is_new {
+                self.update_contacts(now_ns);
+            }
         }
     }
 
@@ -294,10 +421,18 @@ impl Membership {
 
     /// Puts into force what [`Action::Store`] has written.
     pub(crate) fn on_stored(&mut self, stored: Stored, now_ns: i64) {
+        if let (true, Some(old)) = (self.is_storing, self.stored.roster()) {
+            let is_newer = |new: &Roster| new.identity == old.identity && new.stamp > old.stamp;
+            debug_assert!(
+                stored.roster().is_some_and(is_newer),
+                "the stamp does not rise"
+            );
+        }
+        debug_assert_eq!(stored.incarnation, self.stored.incarnation);
         (self.is_storing, self.since_ns, self.hint) = (false, now_ns, None);
         if let Some(roster) = stored.roster() {
             self.trailers.retain(&roster.entries);
-            self.leader.iter_mut().for_each(|it| it.on_roster(roster));
+            self.leader.iter_mut().for_each(Leader::on_roster);
             let is_obsolete =
                 |it: &mut Roster| it.stamp <= roster.stamp || it.identity != roster.identity;
             self.offered.take_if(is_obsolete);
@@ -308,7 +443,10 @@ impl Membership {
     }
 
     fn update_contacts(&mut self, now_ns: i64) {
-        let roster = self.stored.roster().or(self.hint.as_ref());
+        let roster = self
+            .stored
+            .roster()
+            .or_else(|| Some(&self.hint.as_ref()?.0));
         let listed = roster
             .iter()
             .flat_map(|it| &it.entries)
@@ -341,6 +479,15 @@ impl Membership {
     /// Does what is due. The election must have had the inputs of all earlier actions.
     pub(crate) fn poll(&mut self, view: &View) {
         self.follow_role(view);
+        self.hellos.expire(view.now_ns);
+        self.inform_election(view, false);
+        if (self
+            .hint
+            .take_if(|(_, expires_ns)| *expires_ns <= view.now_ns))
+        .is_some()
+        {
+            self.update_contacts(view.now_ns);
+        }
         if !self.is_storing
             && let Some(roster) = self.next_roster(view)
         {
@@ -375,9 +522,8 @@ impl Membership {
         if self.offered.is_some() {
             return self.offered.take();
         }
-        let leader = self.leader.as_mut()?;
+        let term = self.leader.as_ref()?.term;
         let Some(roster) = self.stored.roster() else {
-            let term = leader.term;
             return self.first_roster(term, view).ok();
         };
         let facts = Facts {
@@ -386,42 +532,24 @@ impl Membership {
             trailers: &self.trailers,
             options: &self.options,
         };
-        leader.poll(facts, &mut self.actions)
+        let arrivals = self.arrived_incarnations();
+        (self.leader.as_mut()?).poll(facts, &arrivals, &mut self.actions)
     }
 
     /// Returns the first roster of a cluster whose members were static, or what it waits for.
     fn first_roster(&self, term: i64, view: &View) -> Result<Roster, Unready> {
-        let incarnation_of = |id: i32| {
-            let (incarnation, is_impaired) = match self.trailers.sender(id) {
-                _ if id == view.own_id() => (self.stored.incarnation, view.is_impaired()),
-                _ if !view.is_reachable(id) => return Err(Unready::Absent(id)),
-                Some(sender) => (sender.incarnation, sender.is_impaired),
-                None => return Err(Unready::Static(id)),
-            };
-            (!is_impaired)
-                .then_some(incarnation)
-                .ok_or(Unready::Absent(id))
+        let cluster = StaticCluster {
+            members: &self.options.configured,
+            identity: self.identity,
+            incarnation: self.stored.incarnation,
+            arrivals: &self.arrived_incarnations(),
+            trailers: &self.trailers,
+            view,
         };
-        let members = &self.options.configured;
-        (members.iter()).try_for_each(|member| incarnation_of(member.id).map(drop))?;
-        let identity = self.identity.ok_or(Unready::NoIdentity)?;
-        let entries = members.iter();
-        let entries = entries.map(|it| Ok(Entry::voter(it.clone(), incarnation_of(it.id)?)));
-        Ok(Roster {
-            identity,
-            stamp: Stamp { term, version: 1 },
-            entries: entries.collect::<Result<_, _>>()?,
-        })
+        cluster.first_roster(term)
     }
 }
 
-/// The reason why a cluster with static members cannot get its first roster yet.
-#[derive(Clone, Copy, Debug, thiserror::Error)]
-enum Unready {
-    #[error("member {0} is not responding, or has not caught up")]
-    Absent(i32),
-    #[error("member {0} runs Java or an older release, or lacks `membership.mode = \"roster\"`")]
-    Static(i32),
-    #[error("its members have not agreed on an identity")]
-    NoIdentity,
-}
+#[cfg(test)]
+#[path = "membership_tests.rs"]
+mod tests;

@@ -17,16 +17,24 @@
 //! |---|---|
 //! | `membership` | The state machine of one node: what it accepts, adopts and stores |
 //! | `gossip` | Whom a node sends its roster or a `Hello` to |
+//! | `hellos` | The processes that know no leader, and whether one has taken a member's place |
+//! | `first` | The first roster of static members |
+//! | `live_log` | The learners that an only voter sends no live log to |
 //! | `leader`, `plan` | When a leader may replace the roster, and by which one |
 //! | `change` | An operator's requests, and the reasons to refuse them |
 //! | `view` | What the state machine knows about the election and the other members |
-//! | `text`, `file`, `settings` | The roster's format, `roster.dat`, and the `[membership]` section |
+//! | `text`, `file` | The roster's format, and `roster.dat` |
+//! | `settings`, `options` | The `[membership]` section, and the settings that the state machine needs |
 
 mod change;
 mod file;
+mod first;
 mod gossip;
+mod hellos;
 mod leader;
+mod live_log;
 mod membership;
+mod options;
 mod plan;
 mod settings;
 #[cfg(test)]
@@ -94,6 +102,10 @@ impl fmt::Display for Incarnation {
 
 /// What a node says about itself in the trailer of each message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "the flags of the trailer, each of which is one bit"
+)]
 pub(crate) struct Sender {
     pub(crate) incarnation: Incarnation,
     /// The stamp of its roster, if it has one.
@@ -102,6 +114,8 @@ pub(crate) struct Sender {
     pub(crate) is_impaired: bool,
     /// Whether it follows the leader's live log.
     pub(crate) is_live: bool,
+    /// Whether it has no roster, and is no static member either.
+    pub(crate) is_blank: bool,
 }
 
 /// The role that an operator wants a member to have.

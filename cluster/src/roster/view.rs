@@ -1,7 +1,11 @@
 //! What the membership knows about its node's election, and about the other members.
 
-use super::{Entry, Sender, Stamp};
-use crate::election::{Closed, Common, Settings, State};
+use super::{Entry, Roster, Sender, Stamp};
+use crate::{
+    election::{Closed, Common, Settings, State},
+    evidence::Rank,
+    recorded::Recorded,
+};
 
 /// A member is reachable for this many heartbeat intervals after its last report.
 const CONTACT_INTERVALS: i64 = 5;
@@ -36,12 +40,16 @@ pub(crate) struct View {
     pub(super) now_ns: i64,
     pub(super) role: Role,
     own_id: i32,
-    is_impaired: bool,
+    pub(super) is_impaired: bool,
     /// Whether this leader is transferring its leadership or stopping the cluster.
     pub(super) is_leaving: bool,
     /// The position up to which the log may have been acknowledged to clients.
     pub(crate) commit: i64,
     pub(crate) reports: Vec<Report>,
+    /// The end of the data in this node's log that it knows to be committed, while it has no leader.
+    pub(super) committed: Option<Rank>,
+    /// The best log of any voter, while this node has no leader and has heard all of them.
+    pub(super) best_log: Option<Rank>,
     /// Reports from before this time are too old to show that a member is reachable.
     contact_since_ns: i64,
 }
@@ -50,6 +58,7 @@ impl View {
     pub(crate) fn update(
         &mut self,
         (common, state, settings): (&Common, &State, &Settings),
+        append: Recorded,
         is_leaving: bool,
         now_ns: i64,
     ) {
@@ -70,14 +79,14 @@ impl View {
             _ if state.is_following() => Role::Following,
             _ => Role::Seeking,
         };
+        (self.committed, self.best_log) = match self.role {
+            Role::Seeking => (common.committed_rank(append), common.best_log(append)),
+            Role::Following | Role::Elected(_) | Role::Leading(_) => (None, None),
+        };
     }
 
     pub(super) const fn own_id(&self) -> i32 {
         self.own_id
-    }
-
-    pub(super) const fn is_impaired(&self) -> bool {
-        self.is_impaired
     }
 
     /// Returns a member's report, if it is recent.
@@ -139,6 +148,15 @@ impl Trailers {
     /// Returns whether a member has sent nothing after `since_ns`.
     pub(super) fn is_silent(&self, id: i32, since_ns: i64) -> bool {
         self.heard(id).is_none_or(|it| it.at_ns <= since_ns)
+    }
+
+    /// Returns whether `roster` names every member that has been heard.
+    pub(super) fn are_named_by(&self, roster: &Roster) -> bool {
+        let is_named = |it: &Heard| {
+            it.sender
+                .is_some_and(|sender| roster.names(it.id, sender.incarnation))
+        };
+        self.0.iter().all(is_named)
     }
 
     /// Forgets the incarnations that are not among `entries`.

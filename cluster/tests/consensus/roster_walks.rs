@@ -27,6 +27,7 @@ fn assert_no_violation(plan: &RosterPlan) {
         report.converged > walks / 2
             && report.voter_changes > walks
             && report.power_failures > walks / 4
+            && report.wrong_disks > walks / 4
             && report.departures > walks / 4
             && report.reads > 50 * walks
             && report.requests > walks
@@ -66,6 +67,8 @@ fn walks_fail_without_each_rule_09_19_4_k() {
         (Flaw::IncarnationKept, false),
         (Flaw::ImpairedVotesAlone, true),
         (Flaw::LearnersEcho, false),
+        (Flaw::OldDiskIgnored, false),
+        (Flaw::HelloKept, false),
     ] {
         let mut plan = plan(is_harsh, Some(flaw));
         let report = run(&plan, 0, 2_000);

@@ -110,7 +110,7 @@ pub(super) fn has_roster(world: &World) -> bool {
 
 /// Returns whether a member may lose data. The rules tolerate one such loss at a time, and none on
 /// the only voter. Which member holds what is not considered.
-fn can_spare(world: &World, index: usize) -> bool {
+pub(super) fn can_spare(world: &World, index: usize) -> bool {
     let id = world.members[index].settings.member_id;
     let is_intact = |roster: &Roster| {
         let is_sound = |member: &Member| match roster.entry(member.settings.member_id) {

@@ -3,13 +3,15 @@
 //!
 //! A walk has up to six nodes. It begins with static members that get their first roster, or with
 //! one founder. An operator then adds, promotes, demotes and removes members at random, among the
-//! faults of [`random`](super::random), wiped disks and power failures.
+//! faults of [`random`](super::random), wiped disks and power failures. In some walks the
+//! operator also starts nodes on the wrong disk.
 
 mod faults;
 mod node;
 #[cfg(test)]
 mod scripts;
 mod walk;
+mod wrong_disks;
 
 use super::Violation;
 
@@ -44,11 +46,16 @@ pub enum Flaw {
     ImpairedVotesAlone,
     /// Q 3: a learner's echo confirms a read. It shows only in walks with clients.
     LearnersEcho,
+    /// K 9: only a blank node's `Hello` stands for an empty log, and not that of an old disk.
+    OldDiskIgnored,
+    /// K 9: a blank node's `Hello` is never forgotten.
+    HelloKept,
 }
 
 impl Flaw {
-    /// Returns whether a violation is what the broken rule prevents. Only K 3 is for liveness.
+    /// Returns whether a violation is what the broken rule prevents. Most rules are for safety.
     fn explains(self, violation: &Violation) -> bool {
-        matches!(violation, Violation::NotLive { .. }) == (self == Self::OnlyLeadersSpread)
+        let is_for_liveness = matches!(self, Self::OnlyLeadersSpread | Self::OldDiskIgnored);
+        matches!(violation, Violation::NotLive { .. }) == is_for_liveness
     }
 }

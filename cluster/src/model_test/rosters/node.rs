@@ -2,8 +2,10 @@
 
 use super::Flaw;
 use crate::election::{ExecutorInput, Input, Packet, RosterInput};
+use crate::evidence::Rank;
 use crate::identity::Identity;
 use crate::members::{Member, Members};
+use crate::model_test::history::Violation;
 use crate::model_test::network::InFlight;
 use crate::model_test::transfer::LeadershipTransfer;
 use crate::model_test::world::World;
@@ -38,7 +40,7 @@ struct Flight {
 
 #[derive(Debug)]
 enum RosterMessage {
-    Hello(Sender),
+    Hello(Sender, Option<Rank>),
     Roster(Roster, bool),
 }
 
@@ -48,6 +50,8 @@ pub(crate) struct RosterProcess {
     membership: Membership,
     view: View,
     writes: Vec<Write>,
+    /// The latest `Hello` of each other process, with its member id and the time of its arrival.
+    hellos: Vec<(i32, Sender, i64)>,
 }
 
 /// A pending write of `roster.dat`. The process may learn of it later than it reaches the disk.
@@ -114,6 +118,7 @@ impl Rosters {
             membership,
             view: View::default(),
             writes: Vec::new(),
+            hellos: Vec::new(),
         });
         perform_all(world, index);
     }
@@ -172,7 +177,17 @@ impl Rosters {
             due.into_iter().for_each(|flight| receive(world, flight));
         }
         write(world, index);
+        let keeps_hellos = has_flaw(world, Flaw::HelloKept);
         if let Some(process) = observed(world, index) {
+            for (id, sender, _) in process
+                .hellos
+                .iter()
+                .filter(|it| keeps_hellos && it.1.stamp.is_none())
+            {
+                process
+                    .membership
+                    .on_hello(&member(*id), *sender, None, &process.view);
+            }
             process.membership.poll(&process.view);
             perform_all(world, index);
         }
@@ -216,7 +231,12 @@ fn observed(world: &mut World, index: usize) -> Option<&mut RosterProcess> {
     let process = member.process.as_mut()?;
     let roster = process.roster.as_mut()?;
     let election = (&process.common, &process.state, &member.settings);
-    (roster.view).update(election, process.handing_over.is_some(), now_ns);
+    (roster.view).update(
+        election,
+        member.disk.recorded(),
+        process.handing_over.is_some(),
+        now_ns,
+    );
     if is_unchecked {
         roster.view.commit = 0;
     }
@@ -229,12 +249,19 @@ fn receive(world: &mut World, flight: Flight) {
         world.members[flight.from].settings.member_id,
     );
     let ignores_term = has_flaw(world, Flaw::VersionBeatsTerm);
+    let leads = matches!(world.members[flight.to].is_settled(), Some((_, true)));
+    let ignores_old_disks = has_flaw(world, Flaw::OldDiskIgnored) && !leads;
     let Some(process) = observed(world, flight.to) else {
         return;
     };
     let membership = &mut process.membership;
     match flight.message {
-        RosterMessage::Hello(sender) => membership.on_hello(&member(id), sender, &process.view),
+        RosterMessage::Hello(sender, _) if ignores_old_disks && sender.stamp.is_some() => {}
+        RosterMessage::Hello(sender, committed) => {
+            (process.hellos).retain(|it| (it.0, it.1.incarnation) != (id, sender.incarnation));
+            process.hellos.push((id, sender, now_ns));
+            membership.on_hello(&member(id), sender, committed, &process.view);
+        }
         RosterMessage::Roster(mut roster, is_settled) => {
             let own = membership.stored().roster().map(|it| it.stamp);
             if let Some(own) = own.filter(|own| ignores_term && own.version < roster.stamp.version)
@@ -275,8 +302,9 @@ fn perform_all(world: &mut World, index: usize) {
         match action {
             Action::Store(stored) => store(world, index, stored),
             Action::Input(input) => step(world, index, input),
-            Action::SendHello { to } => {
-                let hello = Rosters::sender(world, index).map(RosterMessage::Hello);
+            Action::SendHello { to, committed } => {
+                let hello =
+                    Rosters::sender(world, index).map(|it| RosterMessage::Hello(it, committed));
                 send(world, index, to, hello);
             }
             Action::SendRoster { to, is_settled } => {
@@ -298,7 +326,7 @@ fn perform_all(world: &mut World, index: usize) {
                 world.kill(index, false);
                 world.rosters.iter_mut().for_each(|it| it.departures += 1);
             }
-            Action::Connect | Action::Notice(_) => {}
+            Action::Connect | Action::UpdateLogDestinations | Action::Notice(_) => {}
         }
     }
 }
@@ -308,7 +336,24 @@ fn in_force(world: &World, index: usize) -> Option<&Roster> {
     process.roster.as_ref()?.membership.stored().roster()
 }
 
+/// Returns a member to which a leader's `next` roster gives an incarnation that this leader has not
+/// heard within its heartbeat timeout.
+fn silent_newcomer(world: &World, index: usize, next: &Roster) -> Option<i32> {
+    let (leader, old) = (&world.members[index], in_force(world, index)?);
+    (leader.is_settled() == Some((next.stamp.term, true))).then_some(())?;
+    let hellos = &leader.process.as_ref()?.roster.as_ref()?.hellos;
+    let since_ns = world.now_ns() - leader.settings.leader_heartbeat_timeout_ns;
+    let is_heard = |new| (hellos.iter()).any(|it| it.1.incarnation == new && it.2 >= since_ns);
+    let mut named = (next.entries.iter()).filter_map(|it| Some((it.id(), it.incarnation?)));
+    let silent = named.find(|(id, new)| !old.names(*id, *new) && !is_heard(*new));
+    silent.map(|(id, _)| id)
+}
+
 fn store(world: &mut World, index: usize, mut stored: Stored) {
+    if let Some(member) = (stored.roster()).and_then(|next| silent_newcomer(world, index, next)) {
+        let leader = world.members[index].settings.member_id;
+        (world.history).broken(Violation::SilentAdmitted { leader, member });
+    }
     let (own_id, process_of) = (
         world.members[index].settings.member_id,
         &world.members[index],

@@ -168,3 +168,25 @@ fn a_vote_outlives_a_power_failure_09_19_4_k1() {
         pass(world, 100);
     });
 }
+
+/// A voter loses data in a power failure. The only other copy is on the disk of a voter that runs on
+/// empty directories for a while, and is then stopped.
+#[test]
+fn a_blank_node_stands_for_an_empty_log_only_while_it_runs_09_19_4_k9() {
+    assert_is_needed(Flaw::HelloKept, 3, |world| {
+        split(world, &[&[0, 2]]);
+        pass(world, 40);
+        world.kill(0, false);
+        let kept = world.members[1].disk.log.blocks.len();
+        let disk = &mut world.members[0].disk;
+        disk.log.blocks.truncate(kept);
+        disk.entry.iter_mut().for_each(|it| it.impaired = true);
+        world.wipe(2);
+        [0, 2].into_iter().for_each(|index| world.start(index));
+        pass(world, 40);
+        world.kill(2, false);
+        pass(world, 20);
+        split(world, &[&[0, 1]]);
+        pass(world, 150);
+    });
+}

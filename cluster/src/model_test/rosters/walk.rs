@@ -4,6 +4,7 @@
 use super::Flaw;
 use super::faults::{RosterFaults, Tally, has_roster, is_named, newest};
 use super::node::{Rosters, member};
+use super::wrong_disks::WrongDisks;
 use crate::model_test::callers::Callers;
 use crate::model_test::disk::Disk;
 use crate::model_test::fault_schedule;
@@ -47,6 +48,8 @@ pub struct RosterReport {
     pub voter_changes: u64,
     /// The number of disks that were wiped.
     pub wipes: u64,
+    /// The number of times that a node was started on another disk than its last.
+    pub wrong_disks: u64,
     /// The number of power failures.
     pub power_failures: u64,
     /// The number of times that a removed member stopped by itself.
@@ -102,6 +105,7 @@ fn walk(
     let roster_faults = RosterFaults::draw(&mut world, plan.is_harsh);
     let mut callers = plan.has_clients.then(|| Callers::new(seed, nodes));
     world.reads = plan.has_clients.then(|| reads(seed, nodes, plan.flaw));
+    let mut wrong_disks = matches!(seed % 5, 0 | 2).then(|| WrongDisks::draw(&mut world));
     begin(&mut world);
     let (mut schedule, mut tally) = (None, Tally::default());
     while world.round < ROUNDS && world.history.violation.is_none() {
@@ -114,6 +118,9 @@ fn walk(
             (0..nodes).for_each(|index| world.start(index));
         }
         roster_faults.inject(&mut world, &mut tally);
+        if let Some(operator) = &mut wrong_disks {
+            report.wrong_disks += u64::from(operator.act(&mut world));
+        }
         world.run_round();
         callers.iter_mut().for_each(|it| it.work(&mut world));
     }

@@ -1,9 +1,11 @@
 //! The fixture for scenario tests of membership changes: eight machines, an operator and a client.
 
+use std::path::{Path, PathBuf};
+
 use taranis_runtime::{
     agent::Agent,
     config::{Bytes, Nanos},
-    sim::{Delay, Simulation},
+    sim::{Act, Delay, DiskFaults, Simulation},
 };
 use taranis_transport::client::Aeron;
 
@@ -15,7 +17,7 @@ use crate::{
     roster::{Change, Mode, Roster},
     service::ClusteredService,
     sim::{
-        configs::{self, CLIENT, machine_of},
+        configs::{self, CLIENT, DATA_DIR, machine_of},
         machine::{Machine, add_member},
         observer::Observer,
         roster::{Operator, found, stored_on},
@@ -25,6 +27,9 @@ use crate::{
 
 pub(super) const MACHINES: usize = 8;
 pub(super) const MS: u64 = 1_000_000;
+
+/// The paths and contents of a machine's files.
+pub(super) type DiskImage = Vec<(PathBuf, Vec<u8>)>;
 
 pub(super) struct RosterStage {
     pub(super) simulation: Simulation,
@@ -138,6 +143,45 @@ impl RosterStage {
         self.kill(at);
         self.machines[at].wipe(&mut self.simulation);
         self.start(at);
+    }
+
+    /// Returns a copy of a machine's archive and cluster files.
+    pub(super) fn disk_image(&self, at: usize) -> DiskImage {
+        let (simulation, host) = (&self.simulation, self.machines[at].host);
+        let paths = ["archive", "cluster"].into_iter().flat_map(|name| {
+            let directory = Path::new(DATA_DIR).join(name);
+            let files = simulation.list(host, &directory).unwrap();
+            files.into_iter().map(move |it| directory.join(it.name))
+        });
+        let read = |path: PathBuf| Some((path.clone(), simulation.read_file(host, &path).ok()?));
+        paths.filter_map(read).collect()
+    }
+
+    /// Kills a member and gives it these files. Returns the files that it had.
+    pub(super) fn swap_disk(&mut self, at: usize, image: DiskImage) -> DiskImage {
+        self.kill(at);
+        let (old, host) = (self.disk_image(at), self.machines[at].host);
+        self.machines[at].wipe(&mut self.simulation);
+        for (path, bytes) in image {
+            self.simulation.write_file(host, &path, &bytes).unwrap();
+        }
+        old
+    }
+
+    /// Makes every later write survive a power failure. A member cannot know that it has.
+    pub(super) fn write_through(&mut self) {
+        let faults = DiskFaults {
+            writeback_ns: 0,
+            ..DiskFaults::default()
+        };
+        for machine in &self.machines {
+            self.simulation.set_disk_faults(machine.host, faults);
+        }
+    }
+
+    pub(super) fn cut_power(&mut self, at: usize) {
+        self.simulation.act(Act::CutPower(self.machines[at].host));
+        self.kill(at);
     }
 
     pub(super) fn is_alive(&self, at: usize) -> bool {

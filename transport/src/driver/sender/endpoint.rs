@@ -138,6 +138,11 @@ impl Endpoint {
         window.min(self.run_bytes_max.max(mtu.into()))
     }
 
+    /// Returns whether the endpoint's destinations are added by hand, and it has none.
+    pub(super) fn lacks_destinations(&self) -> bool {
+        matches!(&self.targets, Targets::Many(it) if !it.is_dynamic && it.list.is_empty())
+    }
+
     /// Returns whether a single send reaches all receivers.
     pub(super) fn has_one_target(&self) -> bool {
         matches!(self.targets, Targets::One { .. })

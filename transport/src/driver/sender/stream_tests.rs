@@ -607,6 +607,19 @@ fn spies_alone_move_the_stream_but_not_anywhere() {
     }
 }
 
+#[test]
+fn spies_do_not_wait_for_a_receiver_whose_destination_is_gone() {
+    let settings = SenderSettings {
+        spies_simulate_connection: true,
+        ..settings()
+    };
+    let mut fixture = Fixture::with((SendTarget::Manual, true), settings, 0);
+    fixture.receive_status(0, 0, 0);
+    fixture.conductor.set_spies(Some(4_096));
+    fixture.turn(MS);
+    assert_eq!(fixture.position(), 4_096);
+}
+
 /// Clients can write to every counter, so the sender must not rely on counter values.
 #[test]
 fn a_scribbled_position_counter_does_not_lead_the_sender_astray() {

@@ -196,6 +196,10 @@ impl Stream {
         self.retransmit(endpoint, out, now_ns)?;
         if !self.send_data(endpoint, out, now_ns)? {
             self.check_heartbeat(endpoint, out, now_ns)?;
+            if self.settings.spies_simulate_connection && endpoint.lacks_destinations() {
+                // The receivers get nothing more, so the spies do not wait for them to time out.
+                self.receivers.expire(0, now_ns);
+            }
             self.idle(now_ns);
         }
         Ok(())
