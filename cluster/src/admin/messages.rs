@@ -97,12 +97,14 @@ sbe::messages! {
 
     /// A request to change the members. The tool repeats it until its result is final, and the
     /// member passes each repetition on to its consensus module.
-    ChangeCommand<'a> = 1046, block 28 {
+    ChangeCommand<'a> = 1046 version 17, block 36 {
         token: i64,
         challenge: i64,
         command_id: i64,
         /// Whether an earlier answer to this request was `Accepted`.
         is_accepted: bool,
+        /// The roster's version when the request began, or 0 to ask the leader for it.
+        first_version: Option<i64> = since 17 or None,
         ;
         /// One change on each line.
         changes: &'a str,

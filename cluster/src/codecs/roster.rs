@@ -28,12 +28,14 @@ sbe::messages! {
 
     /// An operator's request to change the members. A tool sends it on the control stream until
     /// the answer is final, and a follower passes it on to its leader.
-    ChangeRequest<'a> = 1012, block 16 {
+    ChangeRequest<'a> = 1012 version 17, block 24 {
         correlation_id: i64,
         /// The follower that has passed the request on.
         via_member_id: Option<i32>,
         /// Whether an earlier answer to this request was `Accepted`.
         is_accepted: bool,
+        /// The roster's version when the request began, or 0 to ask the leader for it.
+        first_version: Option<i64> = since 17 or None,
         ;
         /// One change on each line.
         changes: &'a str,

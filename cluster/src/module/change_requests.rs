@@ -15,7 +15,7 @@ use crate::{
     NOTICE,
     codecs::roster::{ChangeAnswer, ChangeRequest, ChangeVerdict},
     election::To,
-    roster::{Answer, Change, Membership, View},
+    roster::{Answer, Change, History, Membership, View},
 };
 
 /// The maximum length of an answer's text, which may quote a request of any length.
@@ -27,6 +27,7 @@ pub(super) struct Request {
     correlation_id: i64,
     via_member_id: Option<i32>,
     is_accepted: bool,
+    first_version: Option<i64>,
     changes: String,
 }
 
@@ -36,6 +37,7 @@ impl Request {
             correlation_id: request.correlation_id,
             via_member_id: request.via_member_id,
             is_accepted: request.is_accepted,
+            first_version: request.first_version,
             changes: request.changes.to_owned(),
         }
     }
@@ -52,7 +54,10 @@ needs! {
 
 /// The component that answers requests from the control stream, and from followers.
 #[derive(Debug, Default)]
-pub(super) struct ChangeRequests(View);
+pub(super) struct ChangeRequests {
+    view: View,
+    history: History,
+}
 
 impl Component for ChangeRequests {
     type Needs<'a> = ChangeRequestsNeeds<'a>;
@@ -75,6 +80,7 @@ impl Component for ChangeRequests {
                 correlation_id: request.correlation_id,
                 via_member_id: Some(needs.node.own.id),
                 is_accepted: request.is_accepted,
+                first_version: request.first_version,
                 changes: &request.changes,
             };
             let leader = To::Member(needs.election.leader());
@@ -127,12 +133,17 @@ impl ChangeRequests {
             (Some(_), Err(why)) => Answer::Refused(why),
             (Some(membership), Ok(changes)) => {
                 observe(
-                    &mut self.0,
+                    &mut self.view,
                     needs.election,
                     needs.control,
                     needs.node.now.mono_ns,
                 );
-                let answer = membership.on_request((&changes, request.is_accepted), &self.0);
+                let leads = needs.election.state().leading().is_some();
+                let answer = (membership.stored().roster().filter(|_| leads))
+                    .and_then(|it| self.history.intercept(&changes, request.first_version, it))
+                    .unwrap_or_else(|| {
+                        membership.on_request((&changes, request.is_accepted), &self.view)
+                    });
                 if matches!(answer, Answer::Accepted(_)) && !request.is_accepted {
                     let changes: Vec<_> = changes.iter().map(Change::to_string).collect();
                     let (id, changes) = (needs.node.own.id, changes.join("; "));

@@ -101,8 +101,9 @@ pub(super) fn roster_event(
 ) -> Option<Result<RosterEvent, String>> {
     match message {
         PeerMessage::Hello(hello) => {
-            let sender = trailer?.sender?;
-            Some(roster::member_of(hello.member).map(|it| RosterEvent::hello(it, sender, hello)))
+            let (sender, identity) = (trailer?.sender?, trailer?.identity);
+            let event = |it| RosterEvent::hello(it, (sender, identity), hello);
+            Some(roster::member_of(hello.member).map(event))
         }
         &PeerMessage::RosterMessage(RosterMessage { is_settled, roster }) => {
             Some((roster.parse()).map(|roster| RosterEvent::Roster { roster, is_settled }))

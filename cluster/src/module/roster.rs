@@ -20,6 +20,7 @@ use crate::{
     codecs::roster::{Hello, RosterMessage},
     election::{ExecutorInput, RosterInput, To},
     evidence::Rank,
+    identity::Identity,
     members::{Member, Members},
     roster::{Action, Membership, Roster, Sender, View},
 };
@@ -27,7 +28,7 @@ use crate::{
 /// A message about the membership from another node.
 #[derive(Clone, Debug)]
 pub(super) enum RosterEvent {
-    Hello(Member, Sender, Option<Rank>),
+    Hello(Member, Sender, Option<Identity>, Option<Rank>),
     Roster { roster: Roster, is_settled: bool },
 }
 
@@ -125,7 +126,8 @@ impl Component for RosterKeeper {
         let now_ns = needs.node.now.mono_ns;
         membership.set_identity(needs.peers.identity.confirmed().or(needs.node.joins_only));
         match event {
-            RosterEvent::Hello(member, sender, committed) => {
+            RosterEvent::Hello(member, sender, identity, committed) => {
+                identity.inspect(|it| membership.on_cluster(*it, now_ns));
                 observe(&mut self.view, needs.election, needs.control, now_ns);
                 membership.on_hello(member, *sender, *committed, &self.view);
             }

@@ -1,7 +1,7 @@
 //! An operator's request to change the members, and its progress (09 §19.4 K 8).
 
 use crate::{
-    codecs::roster::ChangeVerdict,
+    codecs::roster::{ChangeRequest, ChangeVerdict},
     members::Member,
     operator::OperatorError,
     roster::{self, Change},
@@ -17,7 +17,8 @@ const FIRST_REPEATS: u32 = 50;
 /// `membership.mode = "roster"`.
 ///
 /// Promotions take effect before demotions and removals. So a member is replaced by adding a voter
-/// and removing the member in one request.
+/// and removing the member in one request. A later request that removes or demotes the newcomer
+/// before it votes also cancels that removal.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemberChanges(Vec<Change>);
 
@@ -68,6 +69,10 @@ impl MemberChanges {
         self
     }
 
+    pub(crate) fn of(changes: &[Change]) -> Self {
+        Self(changes.to_vec())
+    }
+
     pub(crate) fn removes(&self, id: i32) -> bool {
         self.0.contains(&Change::Remove(id))
     }
@@ -84,8 +89,10 @@ impl MemberChanges {
 #[derive(Debug)]
 pub(crate) struct PendingChange {
     text: String,
-    /// The members that are to be removed, and that existed when the request began.
-    leaving: Vec<i32>,
+    /// The members that are to be removed, but did not exist when the request began.
+    absent: Vec<i32>,
+    /// The roster's version when the request began, once a leader has named it.
+    first_version: i64,
     is_accepted: bool,
     /// What the request waits for, according to the last answer.
     awaited: String,
@@ -117,9 +124,15 @@ impl PendingChange {
                 "`{text}` is invalid; expected endpoints of the form host:port, in ASCII"
             )));
         }
+        let removals = changes.0.iter().filter_map(|change| match change {
+            Change::Remove(id) => Some(*id),
+            _ => None,
+        });
+        let ids: Vec<_> = ids.collect();
         Ok(Self {
             text,
-            leaving: ids.filter(|id| changes.removes(*id)).collect(),
+            absent: removals.filter(|id| !ids.contains(id)).collect(),
+            first_version: roster::UNKNOWN_VERSION,
             is_accepted: false,
             awaited: "no member has answered".to_owned(),
             repeats: 0,
@@ -133,6 +146,21 @@ impl PendingChange {
 
     pub(crate) const fn is_accepted(&self) -> bool {
         self.is_accepted
+    }
+
+    pub(crate) const fn first_version(&self) -> i64 {
+        self.first_version
+    }
+
+    /// Returns the next repetition, for a consensus module's control stream.
+    pub(crate) fn request(&self, correlation_id: i64) -> ChangeRequest<'_> {
+        ChangeRequest {
+            correlation_id,
+            via_member_id: None,
+            is_accepted: self.is_accepted,
+            first_version: Some(self.first_version),
+            changes: &self.text,
+        }
     }
 
     pub(crate) fn awaited(&self) -> &str {
@@ -161,12 +189,17 @@ impl PendingChange {
         text: &[u8],
     ) -> Result<Option<String>, OperatorError> {
         let text = String::from_utf8_lossy(text).replace(char::is_control, " ");
-        let has_left = |id: &i32| text.starts_with(&roster::no_member(*id));
+        // Only the first version counts, because the request may have taken effect since.
+        if self.first_version == roster::UNKNOWN_VERSION
+            && let Some(version) = roster::first_version_in(&text)
+        {
+            (self.first_version, self.due_ns) = (version, i64::MIN);
+        }
         match verdict {
-            ChangeVerdict::Done => return Ok(Some(format!("the roster has {text}"))),
-            // The acceptance was lost with a leader, and the member has been removed since.
-            ChangeVerdict::Refused if !self.is_accepted && self.leaving.iter().any(has_left) => {
-                self.is_accepted = true;
+            ChangeVerdict::Done => {
+                let add = |text, id| format!("{text}; member {id} was already absent");
+                let done = format!("the roster has {text}");
+                return Ok(Some(self.absent.iter().fold(done, add)));
             }
             ChangeVerdict::Refused if self.is_accepted => {
                 let why = format!("the request was accepted, but it no longer applies: {text}");
@@ -194,6 +227,8 @@ impl PendingChange {
 
 #[cfg(test)]
 mod tests {
+    use taranis_runtime::sbe::{Decode as _, Message as _};
+
     use super::*;
 
     fn removal_of(id: i32) -> PendingChange {
@@ -201,13 +236,22 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_is_gone_is_an_error_only_if_it_was_not_there_at_first() {
-        let answer = |id| format!("{}: version 4", roster::no_member(id)).into_bytes();
-        let mut known = removal_of(2);
-        let next = known.on_answer(ChangeVerdict::Refused, &answer(2));
-        assert!(next.unwrap().is_none() && known.is_accepted());
-        let error = removal_of(7).on_answer(ChangeVerdict::Refused, &answer(7));
-        assert!(matches!(error, Err(OperatorError::Refused { .. })));
+    fn a_request_of_an_older_release_has_no_first_version() {
+        let mut bytes = removal_of(2).request(7).to_vec();
+        // The header has the block length and the version, and the field ends the block.
+        bytes.drain(24..32);
+        (bytes[0], bytes[6]) = (16, 16);
+        let old = ChangeRequest::decode(&bytes).unwrap();
+        assert_eq!((old.first_version, old.changes), (None, "remove 2"));
+    }
+
+    #[test]
+    fn the_result_names_a_removed_member_that_was_not_there_at_first() {
+        for (id, remark) in [(2, ""), (7, "; member 7 was already absent")] {
+            let done = removal_of(id).on_answer(ChangeVerdict::Done, b"version 4");
+            let expected = format!("the roster has version 4{remark}");
+            assert_eq!(done.unwrap(), Some(expected));
+        }
     }
 
     #[test]

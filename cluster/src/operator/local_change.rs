@@ -11,10 +11,7 @@ use super::{
     CLOSED, Control, Member, MemberChanges, Members, OperatorError, POLL_INTERVAL, PendingChange,
     members::MembersQueryClient,
 };
-use crate::{
-    codecs::roster::{ChangeAnswer, ChangeRequest},
-    module::MemberRole,
-};
+use crate::{codecs::roster::ChangeAnswer, module::MemberRole};
 
 /// The maximum length of a request, with which it fits a message between members.
 const LENGTH_MAX: usize = 8_000;
@@ -50,13 +47,7 @@ impl MemberChanges {
         let correlation_id = streams.next_correlation_id();
         loop {
             let now_ns = Now::read().mono_ns;
-            let request = ChangeRequest {
-                correlation_id,
-                via_member_id: None,
-                is_accepted: pending.is_accepted(),
-                changes: pending.text(),
-            };
-            if pending.is_due(now_ns) && streams.send(&request.to_vec()) {
+            if pending.is_due(now_ns) && streams.send(&pending.request(correlation_id).to_vec()) {
                 pending.on_sent(now_ns);
             }
             // A module sets its role before it ends, so the role is read after this.

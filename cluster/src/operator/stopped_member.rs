@@ -74,8 +74,11 @@ impl<'a> StoppedMember<'a> {
         })
     }
 
-    /// Founds a cluster in the empty directories of a node. That node is the only voter, and the
-    /// others in `cluster.members` become voters once they have joined. Returns a description.
+    /// Makes a node the founder of a cluster, and returns a description. Its directories must be
+    /// empty, or have been used only by a node that never joined a cluster.
+    ///
+    /// The node founds the cluster once all others in `cluster.members` run on empty directories.
+    /// They become voters when they have joined. If they have a cluster, the node joins that.
     ///
     /// # Errors
     /// [`OperatorError::Refused`] if a directory is not empty or the settings do not allow a new
@@ -87,15 +90,18 @@ impl<'a> StoppedMember<'a> {
         let both = [directories.cluster, directories.archive];
         // A directory with a lock file may be in use, which is the more helpful error.
         let unlocked = both.iter().filter(|it| !it.join(LOCK_FILE_NAME).exists());
-        for directory in unlocked {
-            check_empty(directory, directories)?;
+        if !has_never_joined(settings) {
+            for directory in unlocked {
+                check_empty(directory, directories)?;
+            }
         }
         for directory in both {
             fs::create_dir_all(directory).map_err(of_file(directory))?;
         }
         let this = Self::lock(settings)?;
-        both.iter()
-            .try_for_each(|it| check_empty(it, directories))?;
+        if !has_never_joined(settings) {
+            (both.iter()).try_for_each(|it| check_empty(it, directories))?;
+        }
         let (id, incarnation) = (this.own.id, draw()?);
         let roster = Roster::founded(this.own.clone(), incarnation, this.members.others(id));
         let identity = roster.identity;
@@ -265,6 +271,17 @@ fn check_settings(settings: &NodeSettings) -> Result<(), OperatorError> {
         (Mode::Roster, None, None) => return Ok(()),
     };
     Err(refused(format!("membership.{fault}")))
+}
+
+/// Returns whether a node has run in its directories, but has neither a cluster nor any data.
+fn has_never_joined(settings: &NodeSettings) -> bool {
+    let Directories { cluster, archive } = directories_of(settings);
+    let is_blank = |stored: Stored| stored.standing == Standing::Blank;
+    let has_no_identity = |directory| identity::stored_in(&OsDisk, directory).is_none();
+    let services = settings.cluster.context.service_count;
+    Stored::read(&OsDisk, cluster).is_ok_and(|it| it.is_some_and(is_blank))
+        && [cluster, archive].into_iter().all(has_no_identity)
+        && Plan::read(cluster, archive, services).is_ok_and(|plan| !plan.has_data())
 }
 
 /// Checks that a directory is missing, or holds nothing that a node has written.

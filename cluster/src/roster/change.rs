@@ -1,7 +1,7 @@
 //! An operator's requests to change the members, and the leader's answers (09 §19.4 K 8).
 //!
 //! A request only sets wanted roles and endpoints. It can therefore be repeated, and it outlives
-//! the leader that accepted it.
+//! the leader that accepted it. `history` keeps a repetition from overruling a later request.
 
 use std::{fmt, str::FromStr};
 
@@ -35,7 +35,7 @@ pub(crate) enum Answer {
 }
 
 impl Change {
-    const fn id(&self) -> i32 {
+    pub(super) const fn id(&self) -> i32 {
         match self {
             Self::AddLearner(member) | Self::AddVoter(member) | Self::Move(member) => member.id,
             Self::Promote(id) | Self::Demote(id) | Self::Remove(id) => *id,
@@ -48,6 +48,22 @@ impl Change {
             Self::AddLearner(_) | Self::Demote(_) => Some(Wanted::Learner),
             Self::Remove(_) => Some(Wanted::Gone),
             Self::Move(_) => None,
+        }
+    }
+
+    /// Returns whether a roster has the wanted role and the endpoints that this change sets.
+    pub(super) fn is_recorded_in(&self, roster: &Roster) -> bool {
+        let Some(entry) = roster.entry(self.id()) else {
+            return matches!(self, Self::Remove(_));
+        };
+        self.member().is_none_or(|member| *member == entry.member)
+            && self.wanted().is_none_or(|wanted| wanted == entry.wanted)
+    }
+
+    const fn member(&self) -> Option<&Member> {
+        match self {
+            Self::AddLearner(member) | Self::AddVoter(member) | Self::Move(member) => Some(member),
+            Self::Promote(_) | Self::Demote(_) | Self::Remove(_) => None,
         }
     }
 
@@ -103,6 +119,7 @@ pub(super) fn apply(
     facts: Facts<'_>,
 ) -> Result<Roster, String> {
     let mut next = facts.roster.clone();
+    let is_repeated = changes.iter().all(|it| it.is_recorded_in(facts.roster));
     for (at, change) in changes.iter().enumerate() {
         let id = change.id();
         if changes.iter().take(at).any(|earlier| earlier.id() == id) {
@@ -113,14 +130,18 @@ pub(super) fn apply(
                 let entry = Entry::added(member.clone(), change.wanted().unwrap_or(Wanted::Gone));
                 match found {
                     Some(old) if (&old.member, old.wanted) == (member, entry.wanted) => {}
+                    Some(old) if (&old.member, old.wanted) == (member, Wanted::Learner) => {
+                        old.wanted = entry.wanted;
+                    }
                     Some(old) => return Err(duplicate_id(old)),
                     None => next.entries.push(entry),
                 }
             }
-            (Change::Remove(_), None) if is_accepted => {}
+            // In a request that changes anything else, an unknown id is more likely a mistake.
+            (Change::Remove(_), None) if is_accepted || is_repeated => {}
             (_, None) => {
                 let members = facts.roster.summary();
-                return Err(format!("{}: {members}", no_member(id)));
+                return Err(format!("there is no member {id} in the roster: {members}"));
             }
             (Change::Move(member), Some(entry)) => entry.member = member.clone(),
             (Change::Promote(_) | Change::Demote(_) | Change::Remove(_), Some(entry)) => {
@@ -128,6 +149,7 @@ pub(super) fn apply(
             }
         }
     }
+    keep_unreplaced_voters(&mut next, changes, facts.roster);
     if next != *facts.roster {
         check_layout(&next, changes, facts)?;
         if !is_accepted {
@@ -137,9 +159,18 @@ pub(super) fn apply(
     Ok(next)
 }
 
-/// Returns the start of the refusal of a request that names an unknown member.
-pub(crate) fn no_member(id: i32) -> String {
-    format!("there is no member {id} in the roster")
+/// Cancels the departures that earlier requests have left waiting for a promotion, if `changes`
+/// cancel a promotion without adding another. The roster does not say which newcomer replaces which
+/// voter, so all voters stay that `changes` do not name.
+fn keep_unreplaced_voters(next: &mut Roster, changes: &[Change], before: &Roster) {
+    let promotions = |it: &Roster| it.entries.iter().filter(|it| it.awaits_promotion()).count();
+    if promotions(next) < promotions(before) {
+        let is_named = |id| (changes.iter()).any(|it| it.id() == id && it.wanted().is_some());
+        let departing = next.entries.iter_mut().filter(|it| it.awaits_demotion());
+        for entry in departing.filter(|it| !is_named(it.id())) {
+            entry.wanted = Wanted::Voter;
+        }
+    }
 }
 
 fn duplicate_id(entry: &Entry) -> String {
@@ -158,11 +189,7 @@ fn check_layout(next: &Roster, changes: &[Change], facts: Facts<'_>) -> Result<(
     if !next.entries.iter().any(|it| it.wanted == Wanted::Voter) {
         return Err("the cluster would have no voter left; add or promote another first".into());
     }
-    for change in changes {
-        let (Change::AddLearner(member) | Change::AddVoter(member) | Change::Move(member)) = change
-        else {
-            continue;
-        };
+    for member in changes.iter().filter_map(Change::member) {
         let others = next.entries.iter().filter(|it| it.id() != member.id);
         // Port 0 selects any free port, so it never conflicts.
         for endpoint in member.endpoints().filter(|it| !it.ends_with(":0")) {

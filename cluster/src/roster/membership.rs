@@ -7,6 +7,7 @@ pub(crate) use super::options::Options;
 use super::{
     Answer, Change, Contact, Incarnation, Roster, Sender, Stamp, Standing, Stored,
     first::{StaticCluster, Unready},
+    founding::Founding,
     gossip::Gossip,
     hellos::{Hellos, Seeker},
     leader::Leader,
@@ -72,6 +73,7 @@ pub(crate) struct Membership {
     /// A roster that lists a blank node's endpoints but not its incarnation. It says whom to ask,
     /// until the time at which it expires.
     hint: Option<(Roster, i64)>,
+    founding: Option<Founding>,
     trailers: Trailers,
     hellos: Hellos,
     /// The members whose log the election takes as empty.
@@ -89,6 +91,7 @@ pub(crate) struct Membership {
 
 impl Membership {
     pub(crate) fn new(options: Options, stored: Stored, now_ns: i64) -> Self {
+        let (stored, founding) = Founding::begin(stored, now_ns);
         let mut membership = Self {
             hellos: Hellos::new(options.timeout_ns),
             wiped: Vec::new(),
@@ -102,6 +105,7 @@ impl Membership {
             offered: None,
             removed_by: None,
             hint: None,
+            founding,
             trailers: Trailers::default(),
             gossip: Gossip::default(),
             leader: None,
@@ -217,6 +221,11 @@ impl Membership {
         }
     }
 
+    /// Notes that the sender of a `Hello` or of a roster belongs to a cluster (K 12).
+    pub(crate) fn on_cluster(&mut self, identity: Identity, now_ns: i64) {
+        (self.founding.iter_mut()).for_each(|it| it.on_cluster(identity, now_ns));
+    }
+
     /// Handles a `Hello` from a node that knows no leader. Its log has committed data up to
     /// `committed`.
     pub(crate) fn on_hello(
@@ -227,6 +236,7 @@ impl Membership {
         view: &View,
     ) {
         let id = member.id;
+        (self.founding.iter_mut()).for_each(|it| it.on_hello(id, sender, view.now_ns));
         let (listed, is_named) = match &self.stored.standing {
             _ if id == self.options.own.id => return,
             Standing::Known(roster) => {
@@ -340,6 +350,7 @@ impl Membership {
 
     /// Handles another node's roster (K 3, K 10). Only a leader says that its roster is settled.
     pub(crate) fn on_roster(&mut self, roster: Roster, is_settled: bool, now_ns: i64) {
+        self.on_cluster(roster.identity, now_ns);
         let own = &self.options.own;
         let is_named = roster.names(own.id, self.stored.incarnation);
         let expected = (self.stored.roster().map(|it| it.identity)).or(self.identity);
@@ -431,6 +442,7 @@ impl Membership {
         debug_assert_eq!(stored.incarnation, self.stored.incarnation);
         (self.is_storing, self.since_ns, self.hint) = (false, now_ns, None);
         if let Some(roster) = stored.roster() {
+            self.founding = None;
             self.trailers.retain(&roster.entries);
             self.leader.iter_mut().for_each(Leader::on_roster);
             let is_obsolete =
@@ -498,7 +510,9 @@ impl Membership {
             }));
         }
         self.gossip.expire(view.now_ns, &mut self.actions);
-        self.gossip.greet(view, &self.options, &mut self.actions);
+        if !self.founding.as_ref().is_some_and(Founding::is_silent) {
+            self.gossip.greet(view, &self.options, &mut self.actions);
+        }
         if let Some(roster) = self.stored.roster() {
             let is_settled = self.leader.as_ref().is_some_and(|it| it.is_settled(roster));
             let facts = (view, &self.trailers, &self.options);
@@ -521,6 +535,9 @@ impl Membership {
         }
         if self.offered.is_some() {
             return self.offered.take();
+        }
+        if let Some(founding) = &mut self.founding {
+            return founding.poll(&self.options, view.now_ns, &mut self.actions);
         }
         let term = self.leader.as_ref()?.term;
         let Some(roster) = self.stored.roster() else {

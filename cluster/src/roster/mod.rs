@@ -16,12 +16,14 @@
 //! | File | Contents |
 //! |---|---|
 //! | `membership` | The state machine of one node: what it accepts, adopts and stores |
+//! | `founding` | When the roster from `taranis cluster init` comes into force |
 //! | `gossip` | Whom a node sends its roster or a `Hello` to |
 //! | `hellos` | The processes that know no leader, and whether one has taken a member's place |
 //! | `first` | The first roster of static members |
 //! | `live_log` | The learners that an only voter sends no live log to |
 //! | `leader`, `plan` | When a leader may replace the roster, and by which one |
 //! | `change` | An operator's requests, and the reasons to refuse them |
+//! | `history` | Which members were changed when, so that no request takes effect twice |
 //! | `view` | What the state machine knows about the election and the other members |
 //! | `text`, `file` | The roster's format, and `roster.dat` |
 //! | `settings`, `options` | The `[membership]` section, and the settings that the state machine needs |
@@ -29,8 +31,10 @@
 mod change;
 mod file;
 mod first;
+mod founding;
 mod gossip;
 mod hellos;
+mod history;
 mod leader;
 mod live_log;
 mod membership;
@@ -44,9 +48,10 @@ mod view;
 
 use std::{fmt, num::NonZeroU64};
 
-pub(crate) use change::{Answer, Change, no_member};
+pub(crate) use change::{Answer, Change};
 pub(crate) use file::{FILE_NAME, RosterFile, Standing, Stored};
 pub(crate) use gossip::Contact;
+pub(crate) use history::{History, UNKNOWN_VERSION, first_version_in};
 pub(crate) use membership::{Action, Membership, Options};
 pub(crate) use settings::{MembershipSettings, Mode};
 pub(crate) use text::member_of;

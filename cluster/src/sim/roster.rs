@@ -16,8 +16,9 @@ use taranis_transport::client::{Adding, Aeron, ImageHandlers, Publication, Subsc
 
 use super::configs::DATA_DIR;
 use crate::{
-    codecs::roster::{ChangeAnswer, ChangeRequest, ChangeVerdict},
+    codecs::roster::{ChangeAnswer, ChangeVerdict},
     node::{Members, NodeBuilder, NodeError, NodeSettings},
+    operator::{MemberChanges, PendingChange},
     roster::{Change, FILE_NAME, Incarnation, Roster, Standing, Stored},
 };
 
@@ -57,8 +58,7 @@ pub(super) struct Operator {
     requests: Vec<Sender<Vec<u8>>>,
     answers: (Sender<Answered>, Receiver<Answered>),
     correlation_id: i64,
-    changes: String,
-    is_accepted: bool,
+    pending: Option<PendingChange>,
     next_ns: u64,
     /// The text of the latest answer.
     pub(super) text: String,
@@ -70,8 +70,7 @@ impl Operator {
             requests: Vec::new(),
             answers: channel(),
             correlation_id: 0,
-            changes: String::new(),
-            is_accepted: false,
+            pending: None,
             next_ns: 0,
             text: String::new(),
         }
@@ -105,34 +104,39 @@ impl Operator {
 
     /// Begins a request, and abandons any earlier one.
     pub(super) fn begin(&mut self, changes: &[Change]) {
-        let lines: Vec<_> = changes.iter().map(Change::to_string).collect();
+        let pending = PendingChange::new(&MemberChanges::of(changes), [].into_iter(), usize::MAX);
+        self.resume(pending.expect("a simulated request is valid"));
+    }
+
+    /// Stops repeating the request, as if its tool were paused.
+    #[cfg(test)]
+    pub(super) fn suspend(&mut self) -> PendingChange {
+        self.pending.take().unwrap()
+    }
+
+    /// Goes on with a request, and abandons any other. Answers that are on their way are lost.
+    pub(super) fn resume(&mut self, pending: PendingChange) {
         self.correlation_id += 1;
-        (self.changes, self.is_accepted) = (lines.join("\n"), false);
+        self.pending = Some(pending);
         self.text.clear();
     }
 
     /// Repeats the request, to each member in turn. Returns whether it has taken effect, once it
     /// has or has been refused.
     pub(super) fn poll(&mut self, now_ns: u64) -> Option<bool> {
+        let pending = self.pending.as_mut()?;
         for (correlation_id, verdict, text) in self.answers.1.try_iter() {
             if correlation_id != self.correlation_id {
                 continue;
             }
             self.text = text;
-            match verdict {
-                ChangeVerdict::Done => return Some(true),
-                ChangeVerdict::Refused => return Some(false),
-                ChangeVerdict::Accepted => self.is_accepted = true,
-                ChangeVerdict::Later => {}
+            match pending.on_answer(verdict, self.text.as_bytes()) {
+                Ok(None) => {}
+                ended => return Some(ended.is_ok()),
             }
         }
         while now_ns >= self.next_ns && !self.requests.is_empty() {
-            let request = ChangeRequest {
-                correlation_id: self.correlation_id,
-                via_member_id: None,
-                is_accepted: self.is_accepted,
-                changes: &self.changes,
-            };
+            let request = pending.request(self.correlation_id);
             // The queue of a process that has ended is closed.
             let queue = self.requests.remove(0);
             if queue.send(request.to_vec()).is_ok() {

@@ -22,8 +22,8 @@ struct Request {
     /// The command and its sender, as they appear in the log.
     title: String,
     correlation_id: Option<i64>,
-    /// Whether the tool has had an acceptance, while a repetition waits to be passed on.
-    unsent: Option<bool>,
+    /// The fields `is_accepted` and `first_version` of a repetition that waits to be passed on.
+    unsent: Option<(bool, Option<i64>)>,
     answer: Option<(ChangeVerdict, Vec<u8>)>,
     owes_answer: bool,
 }
@@ -65,7 +65,7 @@ impl ChangeRelay {
         }
         match self.0.as_mut().filter(|it| it.command_id == command_id) {
             Some(request) if request.has_ended() => request.owes_answer = true,
-            Some(request) => request.unsent = Some(command.is_accepted),
+            Some(request) => request.unsent = Some((command.is_accepted, command.first_version)),
             None => {}
         }
     }
@@ -101,11 +101,13 @@ impl ChangeRelay {
             (request.answer, request.owes_answer) = (Some((verdict, text)), true);
         }
         // The tool repeats a request that cannot be offered now.
-        if let Some(is_accepted) = request.unsent.take().filter(|_| !request.has_ended()) {
+        let unsent = request.unsent.take().filter(|_| !request.has_ended());
+        if let Some((is_accepted, first_version)) = unsent {
             local.membership.offer_change(&ChangeRequest {
                 correlation_id,
                 via_member_id: None,
                 is_accepted,
+                first_version,
                 changes: &request.changes,
             });
         }

@@ -11,7 +11,7 @@ use taranis_transport::security::Secret;
 
 use crate::{
     CLI, keys,
-    member_files::{self, Host, NewFile, quoted, refused},
+    member_files::{self, Host, NewFile, ROSTER_MAX, quoted, refused},
 };
 
 /// The settings that `--roster` adds.
@@ -23,8 +23,6 @@ mode = \"roster\"
 /// The variables with which a command uses the client's key that `--encrypt` writes.
 const CLIENT_VARIABLES: &str = "TARANIS_ENCRYPTION=require TARANIS_ENCRYPTION_KEY=client.key \
     TARANIS_ENCRYPTION_TRUSTED=trusted TARANIS_ENCRYPTION_PEERS=members ";
-/// The maximum number of members in a roster.
-const ROSTER_MAX: usize = 16;
 
 /// Write a settings file for each member of a new cluster.
 ///
@@ -50,6 +48,19 @@ pub(crate) struct InitConfig {
     /// file.
     #[arg(long)]
     encrypt: bool,
+    /// Accept commands from other machines, from the users in this file on each member. You create
+    /// the file with htpasswd.
+    #[arg(long, value_name = "FILE", value_parser = parse_path)]
+    admins: Option<String>,
+}
+
+/// Parses a path that needs no escapes in a settings file.
+fn parse_path(text: &str) -> Result<String, &'static str> {
+    let needs_escape = |c: char| c.is_control() || c == '"' || c == '\\';
+    if text.is_empty() || text.contains(needs_escape) {
+        return Err("expected a path without quotation marks, backslashes or control characters");
+    }
+    Ok(text.to_owned())
 }
 
 impl InitConfig {
@@ -93,6 +104,9 @@ impl InitConfig {
     /// Returns the sections that the flags add to a member's settings.
     fn sections(&self, id: i32) -> String {
         let mut text = if self.roster { ROSTER } else { "" }.to_owned();
+        if let Some(admins) = &self.admins {
+            text += &format!("\n[admin]\nusers = \"{admins}\"\n");
+        }
         if self.encrypt {
             text += &format!(
                 "\n[encryption]\nmode = \"require\"\nkey = \"node-{id}.key\"\ntrusted = \"trusted\"\n"
@@ -117,6 +131,12 @@ impl InitConfig {
                 "any machine",
             ),
         };
+        if let Some(admins) = &self.admins {
+            text = format!(
+                "Each member needs the file {admins}. Create it with `htpasswd -B -c FILE NAME`.\n\
+                 {text}"
+            );
+        }
         let places = files.iter().zip(&self.hosts);
         let mut places = places
             .map(|(file, host)| (quoted(file), host.as_str()))

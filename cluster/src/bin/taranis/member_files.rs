@@ -18,6 +18,8 @@ use taranis_transport::security::Secret;
 pub(crate) const PORTS_PER_MEMBER: u16 = 4;
 /// The first of those ports, unless the user chooses another.
 pub(crate) const FIRST_PORT: u16 = 9002;
+/// The maximum number of members in a roster.
+pub(crate) const ROSTER_MAX: usize = 16;
 /// The distance between the first ports of members that share a host.
 const PORT_STEP: u16 = 100;
 
@@ -141,13 +143,19 @@ pub(crate) fn name(id: i32) -> String {
     format!("node-{id}.toml")
 }
 
+/// Returns the comment at the top of a member's settings file.
+pub(crate) fn heading(id: i32) -> String {
+    format!(
+        "# Member {id} of a Taranis cluster. `taranis node --print-config` explains every setting.\n\
+         # Relative paths begin in the node's working directory.\n"
+    )
+}
+
 /// Returns the content of a member's settings file.
 pub(crate) fn text(members: &Members, id: i32) -> String {
-    let entries = members.to_string().replace('|', "|\\\n    ");
+    let (heading, entries) = (heading(id), members.to_string().replace('|', "|\\\n    "));
     format!(
-        r#"# Member {id} of a Taranis cluster. `taranis node --print-config` explains every setting.
-# Relative paths begin in the node's working directory.
-
+        r#"{heading}
 [process]
 threading_mode = "AUTO"
 # metrics_endpoint = "127.0.0.1:9404"

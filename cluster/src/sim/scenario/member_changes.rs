@@ -68,8 +68,6 @@ fn change(
         let now_ns = scenario.simulation.now_ns();
         match scenario.operator.poll(now_ns).filter(|_| !is_done) {
             Some(true) => is_done = true,
-            // An answer may be lost, and a removal is then refused because it has taken effect.
-            Some(false) if scenario.operator.text.contains("there is no member") => is_done = true,
             // The members' condition may be the reason, and an operator would try again.
             Some(false) => scenario.operator.begin(&changes),
             None => {}

@@ -4,14 +4,14 @@ use std::path::Path;
 
 use taranis_runtime::sim::Act;
 
-use super::roster_stage::{MS, RosterStage, member};
+use super::roster_stage::{MS, RosterStage, member, members};
 use crate::{
     node_state,
-    roster::{Change, Mode},
+    roster::{Change, Entry, Mode, Standing, Wanted},
     sim::{
         configs::DATA_DIR,
         machine::add_member,
-        roster::{roster_file, stored_on},
+        roster::{found, roster_file, stored_on},
     },
 };
 
@@ -85,6 +85,81 @@ fn a_wiped_founder_founds_nothing_and_returns_as_a_learner_first() {
     assert_eq!(stage.count(0), 5);
 }
 
+/// Runs the simulation for a while, and asserts that these nodes neither lead nor follow.
+#[track_caller]
+fn stay_outside(stage: &mut RosterStage, nodes: &[usize]) {
+    let until_ns = stage.simulation.now_ns() + 1_500 * MS;
+    stage.until("time passes", |stage| {
+        let mut shown = nodes.iter().filter_map(|at| stage.observer.shown(*at));
+        assert!(shown.all(|it| !it.is_settled()));
+        stage.simulation.now_ns() > until_ns
+    });
+}
+
+/// Empties the first machine, runs `taranis cluster init` there, and starts its node.
+fn found_again(stage: &mut RosterStage) {
+    stage.kill(0);
+    stage.machines[0].wipe(&mut stage.simulation);
+    let host = stage.machines[0].host;
+    found(&mut stage.simulation, host, &members(&[0, 1, 2]), 0xf00d);
+    stage.start(0);
+}
+
+#[test]
+fn a_wiped_founder_that_is_initialised_again_serves_nobody_and_rejoins_its_cluster() {
+    let mut stage = RosterStage::founded(8, &[0, 1, 2]);
+    stage.call(5);
+    let identity = stage.roster(1).unwrap().identity;
+    set_cut(&mut stage, &[0], &[1, 2], true);
+    found_again(&mut stage);
+    stay_outside(&mut stage, &[0]);
+    set_cut(&mut stage, &[0], &[1, 2], false);
+    stage.settle(&[0, 1, 2], &[]);
+    assert_eq!(stage.roster(0).unwrap().identity, identity);
+    assert_eq!(stage.count(0), 5);
+}
+
+#[test]
+fn a_founder_waits_for_every_member_that_may_hold_data() {
+    let mut stage = RosterStage::founded(9, &[0, 1, 2]);
+    stage.call(5);
+    stage.kill(2);
+    stage.replace_disk(1);
+    found_again(&mut stage);
+    stay_outside(&mut stage, &[0, 1]);
+    stage.start(2);
+    stay_outside(&mut stage, &[0, 1, 2]);
+
+    // The founder forgets the old cluster once that is gone.
+    stage.replace_disk(2);
+    stage.until("it leads", |stage| stage.observer.leader() == Some(0));
+}
+
+#[test]
+fn a_founder_does_not_take_static_members_for_empty_ones() {
+    let mut stage = RosterStage::new(10, &[0, 1, 2]);
+    stage.set = |settings| settings.added.membership.mode = Mode::Static;
+    (0..3).for_each(|at| stage.start(at));
+    stage.call(5);
+    stage.pass(1_500 * MS);
+    stage.set = |_| {};
+    (1..3).for_each(|at| stage.kill(at));
+    found_again(&mut stage);
+    (1..3).for_each(|at| stage.start(at));
+    stay_outside(&mut stage, &[0]);
+}
+
+#[test]
+fn several_founders_found_nothing() {
+    let mut stage = RosterStage::new(11, &[0, 1, 2]);
+    stage.found(&[0, 1, 2]);
+    stage.found(&[1, 0, 2]);
+    (0..3).for_each(|at| stage.start(at));
+    stay_outside(&mut stage, &[0, 1, 2]);
+    stage.replace_disk(1);
+    stage.settle(&[0, 1, 2], &[]);
+}
+
 #[test]
 fn a_wiped_majority_elects_nobody() {
     let mut stage = RosterStage::founded(3, &[0, 1, 2]);
@@ -138,7 +213,21 @@ fn a_member_of_another_cluster_at_a_members_address_is_ignored_and_named() {
     let (ours, term) = (stage.roster(0).unwrap(), stage.term());
     stage.kill(2);
     stage.machines[2].wipe(&mut stage.simulation);
-    stage.found(&[2, 0, 1]);
+    // The other cluster has come to list the first two machines too.
+    stage.found(&[2]);
+    stage.start(2);
+    stage.until("it has led", |stage| {
+        stage.roster(2).is_some_and(|it| it.stamp.term >= 0)
+    });
+    stage.kill(2);
+    let host = stage.machines[2].host;
+    let mut stored = stored_on(&stage.simulation, host).unwrap();
+    if let Standing::Known(roster) = &mut stored.standing {
+        (roster.entries).extend([0, 1].map(|at| Entry::added(member(at), Wanted::Voter)));
+    }
+    (stage.simulation)
+        .write_file(host, &roster_file(), &stored.encode())
+        .unwrap();
     stage.start(2);
     stage.pass(1_500 * MS);
     stage.configured = vec![0, 1];

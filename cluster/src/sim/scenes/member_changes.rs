@@ -5,7 +5,7 @@ use taranis_runtime::{cycle::Rng, sim::Act};
 use super::roster_stage::{MACHINES, MS, RosterStage, member, members};
 use crate::{
     members::Member,
-    roster::{Change, Mode, Roster},
+    roster::{Change, Entry, Mode, Roster},
     sim::configs::ip,
 };
 
@@ -268,7 +268,8 @@ fn a_request_that_is_refused_changes_nothing() {
             vec![Change::Move(elsewhere(0, 3))],
             "transfer the leadership first",
         ),
-        (vec![Change::Remove(7)], "there is no member 7"),
+        (replace(7, 3), "there is no member 7"),
+        ([7, 1].map(Change::Remove).to_vec(), "there is no member 7"),
         (vec![Change::Remove(1), Change::Promote(1)], "named twice"),
         ([0, 1, 2].map(Change::Remove).to_vec(), "no voter left"),
     ] {
@@ -287,22 +288,145 @@ fn a_request_that_is_refused_changes_nothing() {
     assert_eq!(stage.roster(0), before);
 }
 
-#[test]
-fn a_newcomer_that_never_starts_is_named_and_can_be_removed() {
-    let mut stage = RosterStage::founded(7, &[0, 1, 2]);
-    stage.operator.begin(&replace(1, 3));
-    stage.until("the answer names it", |stage| {
+/// Begins a request, and repeats it until it waits for member 3, which has not started.
+#[track_caller]
+fn begin_waiting(stage: &mut RosterStage, changes: &[Change]) {
+    stage.operator.begin(changes);
+    stage.until("the answer names the newcomer", |stage| {
         assert_eq!(stage.operator.poll(stage.simulation.now_ns()), None);
-        stage
-            .operator
-            .text
-            .contains("member 3 has never been in contact")
+        (stage.operator.text).contains("member 3 has never been in contact")
     });
-    stage.call(5);
-    stage
-        .change(&[Change::Remove(3), Change::Promote(1)])
-        .unwrap();
-    stage.settle(&[0, 1, 2], &[]);
+}
+
+/// Waits until these members have these roles, and asserts that no further change is wanted.
+#[track_caller]
+fn stays_at(stage: &mut RosterStage, voters: &[usize], learners: &[usize]) {
+    let leader = stage.settle(voters, learners);
+    let roster = stage.roster(leader).unwrap();
+    let is_pending = |it: &Entry| it.awaits_promotion() || it.awaits_demotion();
+    assert!(!roster.entries.iter().any(is_pending), "{roster}");
+}
+
+fn restart_leader(stage: &mut RosterStage) {
+    let (leader, term) = (stage.observer.leader().unwrap(), stage.term());
+    stage.kill(leader);
+    stage.start(leader);
+    stage.until("another term has begun", |stage| {
+        stage.observer.are_settled(0..3) && stage.observer.leader().is_some() && stage.term() > term
+    });
+}
+
+#[test]
+fn cancelling_a_newcomer_keeps_the_member_that_it_was_to_replace() {
+    let mut stage = RosterStage::founded(7, &[0, 1, 2]);
+    for undo in [
+        &[Change::Remove(3)][..],
+        &[Change::Remove(3), Change::Promote(1)],
+    ] {
+        begin_waiting(&mut stage, &replace(1, 3));
+        stage.call(5);
+        stage.change(undo).unwrap();
+        stays_at(&mut stage, &[0, 1, 2], &[]);
+    }
+    begin_waiting(&mut stage, &replace(1, 3));
+    restart_leader(&mut stage);
+    stage.change(&[Change::Demote(3)]).unwrap();
+    stage.start(3);
+    stays_at(&mut stage, &[0, 1, 2], &[3]);
+
+    // A learner can take a voter's place too.
+    stage.change(&replace(1, 3)).unwrap();
+    stays_at(&mut stage, &[0, 2, 3], &[]);
+}
+
+#[test]
+fn a_newcomer_that_takes_the_place_of_another_completes_the_replacement() {
+    let mut stage = RosterStage::founded(10, &[0, 1, 2]);
+    begin_waiting(&mut stage, &replace(1, 3));
+    stage.start(4);
+    stage.change(&replace(3, 4)).unwrap();
+    stays_at(&mut stage, &[0, 2, 4], &[]);
+}
+
+#[test]
+fn a_waiting_request_does_not_overrule_a_later_one_under_any_leader() {
+    let mut stage = RosterStage::founded(11, &[0, 1, 2]);
+    let undo = [Change::Remove(3), Change::Promote(1)];
+    for (restarts_before, restarts_after) in [(false, false), (true, false), (false, true)] {
+        begin_waiting(&mut stage, &replace(1, 3));
+        let waiting = stage.operator.suspend();
+        if restarts_before {
+            restart_leader(&mut stage);
+        }
+        stage.change(&undo).unwrap();
+        if restarts_after {
+            restart_leader(&mut stage);
+        }
+        stage.operator.resume(waiting);
+        let refusal = stage.await_answer().unwrap_err();
+        assert!(refusal.contains("since this request began"), "{refusal}");
+        stays_at(&mut stage, &[0, 1, 2], &[]);
+    }
+}
+
+/// The first tool is suspended as soon as the leader has stored its request, so it may not have had
+/// any acceptance.
+#[test]
+fn each_request_can_be_repeated_and_reversed_and_takes_effect_only_once() {
+    let mut stage = RosterStage::founded(12, &[0, 1, 2]);
+    stage.start(3);
+    let moved = |at| {
+        Change::Move(Member {
+            id: 4,
+            ..member(at)
+        })
+    };
+    let added = Change::AddLearner(member(4));
+    stage.change(&[added]).unwrap();
+    for (request, reverse) in [
+        (moved(5), moved(4)),
+        (Change::Remove(4), Change::AddLearner(member(4))),
+        (Change::AddVoter(member(3)), Change::Remove(3)),
+        (Change::AddLearner(member(5)), Change::Remove(5)),
+        (Change::Demote(2), Change::Promote(2)),
+    ] {
+        let (request, reverse, before) = ([request], [reverse], stage.roster(0));
+        stage.operator.begin(&request);
+        stage.until("the leader has stored the request", |stage| {
+            let is_stored = stage.roster(0) != before;
+            assert!(is_stored || stage.operator.poll(stage.simulation.now_ns()).is_none());
+            is_stored
+        });
+        let first = stage.operator.suspend();
+        for changes in [&request, &reverse] {
+            stage.change(changes).unwrap();
+            let done = stage.roster(0);
+            stage.change(changes).unwrap();
+            assert_eq!(stage.roster(0), done, "{changes:?}");
+        }
+        let reversed = stage.roster(0);
+        stage.operator.resume(first);
+        let refusal = stage.await_answer().unwrap_err();
+        assert!(refusal.contains("since this request began"), "{refusal}");
+        assert_eq!(stage.roster(0), reversed, "{request:?}");
+    }
+}
+
+#[test]
+fn a_waiting_replacement_outlives_other_requests_and_can_be_repeated_after_its_end() {
+    let mut stage = RosterStage::founded(13, &[0, 1, 2]);
+    begin_waiting(&mut stage, &replace(1, 3));
+    let waiting = stage.operator.suspend();
+    stage.change(&[Change::AddLearner(member(4))]).unwrap();
+    stage.change(&[Change::Remove(4)]).unwrap();
+    restart_leader(&mut stage);
+    stage.start(3);
+    stage.operator.resume(waiting);
+    stage.await_answer().unwrap();
+    stays_at(&mut stage, &[0, 2, 3], &[]);
+    let done = stage.roster(0);
+    stage.change(&replace(1, 3)).unwrap();
+    assert_eq!(stage.roster(0), done);
 }
 
 #[test]

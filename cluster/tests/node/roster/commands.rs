@@ -4,6 +4,7 @@ use std::{
     fs,
     io::{Read as _, Write as _},
     net::TcpStream,
+    process::Stdio,
 };
 
 use super::{Cluster, ROSTER, rows};
@@ -91,7 +92,37 @@ fn a_learner_is_added_shown_promoted_demoted_and_removed_through_a_local_member(
     cluster.expect(cluster.local(1, "remove 1"), 0, "");
     cluster.nodes.await_good_end(1);
     cluster.await_roles(&[0], &[]);
+    let text = cluster.expect(
+        cluster.local(0, "remove 1"),
+        0,
+        "member 1 was already absent",
+    );
+    assert!(!text.contains("revoke"), "{text}");
     cluster.bid(0, 5);
+}
+
+#[test]
+fn a_waiting_replacement_ends_when_it_is_cancelled_and_its_old_member_stays() {
+    let mut cluster = Cluster::configure("roster-cancel", None, 2, &[0], &LONG_TIMEOUTS);
+    cluster.found(&[0]);
+    let replace = "replace 0 #1 --timeout 60";
+    let commands = [cluster.local(0, replace), cluster.remote(&[0], replace)];
+    for (earlier, mut command) in commands.into_iter().enumerate() {
+        let waiting = command.stderr(Stdio::piped()).spawn().unwrap();
+        cluster.nodes.until("the leader has stored it", || {
+            (cluster.nodes.log(0).matches("learners [1]").count() > earlier).then_some(())
+        });
+        cluster.expect(cluster.local(0, "remove 1"), 0, "voters [0], learners []");
+        let ended = waiting.wait_with_output().unwrap();
+        let text = String::from_utf8(ended.stderr).unwrap();
+        assert_eq!(ended.status.code(), Some(1), "{text}");
+        assert!(
+            text.contains("another command has changed member 1"),
+            "{text}"
+        );
+        assert!(text.contains("member_id = 1"), "{text}");
+        cluster.await_roles(&[0], &[]);
+    }
 }
 
 #[test]
@@ -125,7 +156,7 @@ fn an_admin_replaces_the_leader_and_moves_a_learner_from_another_machine() {
     );
     let mut again = cluster.remote(&[0], "replace 0 #1 --timeout 90");
     let before = cluster.nodes.log(0).matches("admin command CHANGE").count();
-    let mut again = again.stdout(std::process::Stdio::null()).spawn().unwrap();
+    let mut again = again.stdout(Stdio::null()).spawn().unwrap();
     cluster.nodes.until("the command is waiting", || {
         (cluster.nodes.log(0).matches("admin command CHANGE").count() > before).then_some(())
     });

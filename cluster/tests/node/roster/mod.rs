@@ -2,6 +2,8 @@
 
 mod commands;
 mod history;
+#[cfg(feature = "encryption")]
+mod manual;
 mod offline;
 mod under_load;
 mod upgrade;

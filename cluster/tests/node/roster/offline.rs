@@ -200,6 +200,28 @@ fn a_cluster_with_a_roster_is_seeded_and_is_restored_from_its_backup() {
 }
 
 #[test]
+fn a_forgotten_init_is_named_and_made_up_for_and_a_founder_names_whom_it_awaits() {
+    let mut cluster = Cluster::configure("roster-forgotten", None, 2, &[0, 1], &[]);
+    cluster.nodes.start_node(0);
+    cluster.await_line(0, &["run `taranis cluster init`"]);
+    cluster.nodes.terminate(0);
+    cluster.expect(cluster.offline(0, "init"), 0, "founds cluster");
+    cluster.nodes.start_node(0);
+    cluster.await_line(0, &["founds its cluster once the members [1] run"]);
+    cluster.nodes.start_node(1);
+    cluster.await_roles(&[0, 1], &[]);
+
+    // A node that has only lost its roster still has a cluster, and makes itself blank.
+    (0..2).for_each(|id| cluster.nodes.kill(id));
+    let roster = cluster.nodes.cluster_dir(1).join("roster.dat");
+    fs::remove_file(&roster).unwrap();
+    cluster.nodes.start_node(1);
+    (cluster.nodes).until("it is blank", || roster.exists().then_some(()));
+    cluster.nodes.kill(1);
+    cluster.expect(cluster.offline(1, "init"), 1, "founded only once");
+}
+
+#[test]
 fn init_config_writes_settings_with_which_a_cluster_is_founded() {
     let dir = taranis_runtime::testing::FreshDir::on_disk("roster-init-config");
     let taranis = |words: &str| {

@@ -8,9 +8,11 @@ use taranis_cluster::{
     node::{Member, NodeError},
     operator::{self, Cell, MemberChanges},
 };
+use taranis_runtime::clock::Now;
+use taranis_transport::counters::type_id;
 
-use super::{look::Members, remote::RemoteFlags};
-use crate::member_files;
+use super::{look::Members, new_nodes::NewNodes, remote::RemoteFlags};
+use crate::{member_files, stat::DriverDirFlag};
 
 const IDS: RangeInclusive<u64> = 0..=i32::MAX as u64;
 const MEMBER: &str = "ID,HOST[:PORT]|ID,ENDPOINTS";
@@ -38,6 +40,8 @@ pub(super) struct Add {
     #[arg(long)]
     voter: bool,
     #[command(flatten)]
+    files: NewNodes,
+    #[command(flatten)]
     via: Via,
 }
 
@@ -59,9 +63,11 @@ pub(super) struct Replace {
     #[arg(value_name = "OLD", required = true, num_args = 1, action = clap::ArgAction::Set)]
     #[arg(value_delimiter = ',', value_parser = number::<i32>(IDS))]
     old: Vec<i32>,
-    /// The new voters, with new ids.
+    /// The new voters: members with new ids, or learners.
     #[arg(value_name = MEMBER, required = true, value_parser = member_files::parse_member)]
     new: Vec<Member>,
+    #[command(flatten)]
+    files: NewNodes,
     #[command(flatten)]
     via: Via,
 }
@@ -88,6 +94,7 @@ impl Add {
         } else {
             MemberChanges::add_learner
         };
+        self.files.prepare(&self.members)?;
         self.via.send(&all(self.members, add))
     }
 }
@@ -99,12 +106,16 @@ impl Ids {
     ) -> Result<ExitCode, NodeError> {
         self.via.send(&all(self.ids, change))
     }
+
+    pub(super) fn remove(self) -> Result<ExitCode, NodeError> {
+        self.via.remove(MemberChanges::new(), &self.ids)
+    }
 }
 
 impl Replace {
     pub(super) fn run(self) -> Result<ExitCode, NodeError> {
-        let added = all(self.new, MemberChanges::add_voter);
-        (self.via).send(&self.old.into_iter().fold(added, MemberChanges::remove))
+        self.files.prepare(&self.new)?;
+        (self.via).remove(all(self.new, MemberChanges::add_voter), &self.old)
     }
 }
 
@@ -115,6 +126,32 @@ impl Move {
 }
 
 impl Via {
+    /// Sends a request that also removes the members `ids`, and says which keys to revoke.
+    fn remove(&self, others: MemberChanges, ids: &[i32]) -> Result<ExitCode, NodeError> {
+        // The local driver stops if its own member is removed.
+        let is_encrypted = self.is_encrypted()?;
+        let status = self.send(&ids.iter().copied().fold(others, MemberChanges::remove))?;
+        for id in ids.iter().filter(|_| is_encrypted) {
+            crate::CLI.note(&format!(
+                "Once member {id} has stopped, revoke its key: delete its line from every trust \
+                 file. If init-config or --like wrote the key, its name is node-{id}."
+            ));
+        }
+        Ok(status)
+    }
+
+    fn is_encrypted(&self) -> Result<bool, NodeError> {
+        if self.remote.has_endpoints() {
+            return self.remote.is_encrypted();
+        }
+        let dir = Some(self.local.node.dir()?);
+        // If there is no driver, the request fails with a better message.
+        Ok(DriverDirFlag { dir }.open().is_ok_and(|stat| {
+            let sample = stat.sample(Now::read());
+            sample.of_type(type_id::ENCRYPTED_SOCKETS).count() > 0
+        }))
+    }
+
     /// Sends a request, waits until it has taken effect, and prints the result.
     fn send(&self, changes: &MemberChanges) -> Result<ExitCode, NodeError> {
         let node = &self.local.node;

@@ -4,6 +4,7 @@ mod change;
 mod files;
 mod init;
 mod look;
+mod new_nodes;
 mod order;
 mod remote;
 mod roster;
@@ -137,7 +138,7 @@ impl Cluster {
             Sub::Add(add) => add.run(),
             Sub::Promote(ids) => ids.run(MemberChanges::promote),
             Sub::Demote(ids) => ids.run(MemberChanges::demote),
-            Sub::Remove(ids) => ids.run(MemberChanges::remove),
+            Sub::Remove(ids) => ids.remove(),
             Sub::Replace(replace) => replace.run(),
             Sub::Move(members) => members.run(),
             Sub::Snapshot(leader) => leader.order(AdminCommand::Snapshot),

@@ -53,6 +53,13 @@ impl RemoteFlags {
         !self.endpoints.is_empty()
     }
 
+    /// Returns whether this command encrypts its traffic.
+    pub(super) fn is_encrypted(&self) -> Result<bool, NodeError> {
+        let mut context = RemoteContext::default();
+        context.encrypt_like(&self.encryption()?)?;
+        Ok(context.encryption.is_some())
+    }
+
     pub(super) fn connect(&self, cluster_id: Option<i32>) -> Result<Remote, NodeError> {
         let mut context = RemoteContext::default();
         context.endpoints.clone_from(&self.endpoints);

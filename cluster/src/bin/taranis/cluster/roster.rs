@@ -34,7 +34,10 @@ impl Stopped {
         self.run(|settings| {
             let done = StoppedMember::init(settings)?;
             CLI.print(&format!("{done}\n"))?;
-            CLI.note("Start all members. Do not run this command for the others.");
+            CLI.note(
+                "Start all members, and do not run this command for the others. If they have a \
+                 cluster already, this node joins that instead.",
+            );
             Ok(ExitCode::SUCCESS)
         })
     }
