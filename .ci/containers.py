@@ -20,8 +20,8 @@ from pathlib import Path
 import yaml
 
 BINARY, WORK = Path(sys.argv[1]), Path(sys.argv[2])
-# The bridge and the containers have addresses of the range that is reserved for documentation.
-SUBNET = "192.0.2"
+# The bridge and the containers have addresses of the ranges that are reserved for documentation.
+SUBNET, SUBNET6 = "192.0.2", "2001:db8:"
 TIMEOUT = 90
 NUMBERS = itertools.count(2)
 # With bid 1, customer 7 offers 100. The answer ends with the bid's number in the auction.
@@ -44,6 +44,8 @@ class Spec:
     probes: dict = field(default_factory=dict)
     # The source and the mode of each file of a Secret, by its path in the container.
     secrets: dict = field(default_factory=dict)
+    # The commands of the init containers.
+    before: list = field(default_factory=list)
 
 
 def run(command):
@@ -102,6 +104,23 @@ def compose_specs():
         )
 
 
+def expand(text, env):
+    return re.sub(r"\$\((\w+)\)", lambda name: env[name[1]], text)
+
+
+def secret_files(container, volumes, env):
+    """Yields the path, the source and the mode of each file of a Secret that a container sees."""
+    secrets = {it["name"]: it["secret"] for it in volumes}
+    for mount in filter(lambda it: it["name"] in secrets, container["volumeMounts"]):
+        secret, path = secrets[mount["name"]], mount["mountPath"]
+        if "subPathExpr" in mount:
+            files = {path: expand(mount["subPathExpr"], env)}
+        else:
+            files = {f"{path}/{it['path']}": it["key"] for it in secret["items"]}
+        for path, key in files.items():
+            yield path, (f"{secret['secretName']}/{key}", secret["defaultMode"])
+
+
 def chart_specs(file):
     objects = {it["kind"]: it for it in yaml.safe_load_all((WORK / file).read_text())}
     name, namespace = (objects["StatefulSet"]["metadata"][key] for key in ("name", "namespace"))
@@ -122,11 +141,9 @@ def chart_specs(file):
     expect(shm["emptyDir"]["medium"] == "Memory", "/dev/shm is in memory")
     ports = {it["name"]: it["containerPort"] for it in container["ports"]}
     gets = {it: container[f"{it}Probe"]["httpGet"] for it in ("startup", "liveness", "readiness")}
-    secrets = {
-        f"{mounts[name]}/{it['path']}": (f"{secret['secretName']}/{it['key']}", secret["defaultMode"])
-        for name, secret in ((volume["name"], volume["secret"]) for volume in keys)
-        for it in secret["items"]
-    }
+    inits = pod.get("initContainers", [])
+    for key in "env", "volumeMounts":
+        expect(all(it[key] == container[key] for it in inits), f"all containers have one {key}")
     expect(pod["securityContext"]["fsGroup"] == IMAGE["USER"], "volumes have the user's group")
     for ordinal in range(members["replicas"]):
         fields = {"metadata.labels['apps.kubernetes.io/pod-index']": str(ordinal)}
@@ -134,7 +151,7 @@ def chart_specs(file):
         for it in container["env"]:
             value = it.get("value") or fields[it["valueFrom"]["fieldRef"]["fieldPath"]]
             # A value may refer to the variables before it.
-            env[it["name"]] = re.sub(r"\$\((\w+)\)", lambda name: env[name[1]], value)
+            env[it["name"]] = expand(value, env)
         yield Spec(
             name=f"{name}-{ordinal}",
             hostname=f"{name}-{ordinal}.{members['serviceName']}.{namespace}.svc.cluster.local",
@@ -145,7 +162,8 @@ def chart_specs(file):
             volume=mounts[claim["metadata"]["name"]],
             grace=pod["terminationGracePeriodSeconds"],
             probes={probe: (ports[get["port"]], get["path"]) for probe, get in gets.items()},
-            secrets=secrets,
+            secrets=dict(secret_files(container, keys, env)),
+            before=[it["command"] + it["args"] for it in inits],
         )
 
 
@@ -153,10 +171,10 @@ class Container:
     def __init__(self, spec):
         self.spec, self.root = spec, WORK / spec.name
         self.log = WORK / f"{spec.name}.log"
-        self.process = self.address = self.network = None
+        self.process = self.address = self.address6 = self.network = None
         needed = subprocess.run(["ldd", BINARY], capture_output=True, text=True).stdout
         libraries = [(it, it) for it in re.findall(r"/\S+", needed) if it != str(BINARY)]
-        for source, target in IMAGE["COPY"] + libraries:
+        for source, target in IMAGE["COPY"] + libraries + [("/dev/urandom", "/dev/urandom")]:
             self.path(target).parent.mkdir(parents=True, exist_ok=True)
             self.path(target).touch()
             source = BINARY if source.endswith("/bin/taranis") else source
@@ -179,10 +197,12 @@ class Container:
         """Gives the container a new address and new shared memory. Only its own name resolves."""
         number = next(NUMBERS)
         self.address, self.network = f"{SUBNET}.{number}", f"host{number}"
+        self.address6 = f"{SUBNET6}:{number}"
         run(f"ip netns add {self.network}")
         run(f"ip link add {self.network} type veth peer name eth0 netns {self.network}")
         run(f"ip link set {self.network} master bridge0 up")
         run(f"ip -netns {self.network} address add {self.address}/24 dev eth0")
+        run(f"ip -netns {self.network} address add {self.address6}/64 dev eth0 nodad")
         for interface in "eth0", "lo":
             run(f"ip -netns {self.network} link set {interface} up")
         run(f"mount -t tmpfs -o size={self.spec.shm} tmpfs {self.path('/dev/shm')}")
@@ -203,6 +223,8 @@ class Container:
     def start(self):
         self.create()
         with self.log.open("a") as log:
+            for command in self.spec.before:
+                subprocess.run(**self.inside(command), stdout=log, stderr=log, check=True)
             command = self.inside(self.spec.command)
             self.process = subprocess.Popen(**command, stdout=log, stderr=log)
 
@@ -228,10 +250,10 @@ class Container:
         expect(self.process.wait(self.spec.grace) == 0, f"{self.spec.name} exits with status 0")
         run(f"ip netns delete {self.network}")
 
-    def probe(self, name):
+    def probe(self, name, address=None):
         """Returns the HTTP status, or None if nothing answers."""
         port, path = self.spec.probes[name]
-        connection = http.client.HTTPConnection(self.address, port, timeout=5)
+        connection = http.client.HTTPConnection(address or self.address, port, timeout=5)
         try:
             connection.request("GET", path)
             return connection.getresponse().status
@@ -265,7 +287,7 @@ def serves(client, nodes, number):
     expect(found == number, f"the answer is that to bid {number}, not {found}")
 
 
-def exercise(nodes):
+def client_of(nodes):
     first = nodes[0].spec
     # The client has as little shared memory as a container has by default.
     spec = Spec(f"{first.name}-client", "client", [], {}, first.user, "64m", first.volume, 0)
@@ -278,32 +300,47 @@ def exercise(nodes):
         }
     client = Container(spec)
     client.create()
+    return client
 
-    def publish(running):
-        for container in [*running, client]:
-            container.learn(running)
 
-    def await_leader(running):
-        until("all members are healthy", lambda: all(it.is_healthy() for it in running))
-        return until("there is a leader", lambda: next((it for it in running if it.leads()), None))
+def publish(running, client):
+    for container in [*running, client]:
+        container.learn(running)
 
+
+def await_leader(running):
+    until("all members are healthy", lambda: all(it.is_healthy() for it in running))
+    return until("there is a leader", lambda: next((it for it in running if it.leads()), None))
+
+
+def await_ready(nodes):
+    until("all pods are ready", lambda: all(it.probe("readiness") == 200 for it in nodes))
+
+
+def exercise(nodes):
+    client = client_of(nodes)
     for node in nodes:
         node.start()
     for node in nodes:
         until("a member misses the others' names", node.misses_names)
     wrong = wrong_probes(nodes, are_ready=False)
-    publish(nodes)
+    for node in filter(lambda it: it.spec.probes, nodes):
+        expect(node.probe("liveness", node.address6) == 200, "probes are answered over IPv6")
+    publish(nodes, client)
     leader = await_leader(nodes)
     wrong += wrong_probes(nodes, are_ready=True)
     serves(client, nodes, 1)
     print("  The members have found each other by late names, and serve a client.")
-    if first.secrets:
+    if client.spec.secrets:
+        for number, node in enumerate(nodes):
+            keys = [source for source, _ in node.spec.secrets.values() if source.endswith(".key")]
+            expect(keys == [f"keys/node-{number}.key"], f"a pod has only its own key: {keys}")
         links = leader.execute(["taranis", "keys", "links"]).stdout
         expect(len(set(re.findall(r"node-\d+", links))) >= len(nodes) - 1, f"links are up: {links}")
 
     others = [it for it in nodes if it is not leader]
     leader.stop()
-    publish(others)
+    publish(others, client)
     await_leader(others)
     logs = "".join(it.log.read_text() for it in nodes)
     expect("leadership handed over" in logs, "the leader transfers the leadership")
@@ -311,7 +348,7 @@ def exercise(nodes):
     print("  The leader has transferred the leadership on SIGTERM, and the others serve.")
 
     leader.start()
-    publish(nodes)
+    publish(nodes, client)
     await_leader(nodes)
     wrong += wrong_probes(nodes, are_ready=True)
     serves(leader, nodes, 3)
@@ -321,22 +358,67 @@ def exercise(nodes):
     return wrong
 
 
+def upgrade_and_scale(nodes):
+    """Takes the released chart's pods to this chart, then to five members, and back to three."""
+    client = client_of(nodes)
+    for node in nodes:
+        node.start()
+    publish(nodes, client)
+    await_ready(nodes)
+    serves(client, nodes, 1)
+    for node, spec in zip(nodes, chart_specs("upgraded.yaml")):
+        node.stop()
+        node.spec = spec
+        node.start()
+        publish(nodes, client)
+        await_ready(nodes)
+    serves(client, nodes, 2)
+    print("  The pods were replaced one at a time, and have kept their data.")
+
+    added = [Container(spec) for spec in list(chart_specs("grown.yaml"))[3:]]
+    nodes += added
+    for node in added:
+        node.start()
+    publish(nodes, client)
+    members = [f"{number},{nodes[number].spec.hostname}" for number in (3, 4)]
+    change(nodes[0], "add", "--voter", *members)
+    await_ready(nodes)
+    serves(client, nodes, 3)
+    change(nodes[0], "remove", "3", "4")
+    for node in added:
+        expect(node.process.wait(TIMEOUT) == 0, f"{node.spec.name} exits after its removal")
+    await_ready(nodes[:3])
+    serves(client, nodes[:3], 4)
+    print("  The cluster has grown to five members and shrunk to three, with all bids.")
+    for node in nodes[:3]:
+        node.stop()
+    return []
+
+
+def change(node, *request):
+    command = ["taranis", "cluster", *request, "--timeout", "60"]
+    # The leader refuses a request until it has written the first roster.
+    until(f"`{' '.join(command)}` succeeds", lambda: node.passes(command))
+
+
 def main():
     os.umask(0o022)
     run("mount -t tmpfs tmpfs /run")
     run("ip link add bridge0 type bridge")
     run(f"ip address add {SUBNET}.1/24 dev bridge0")
+    run(f"ip address add {SUBNET6}:1/64 dev bridge0 nodad")
     run("ip link set bridge0 up")
     wrong = []
-    for title, specs in (
-        ("Compose file", compose_specs()),
-        ("Helm chart", chart_specs("chart.yaml")),
-        ("Helm chart with encryption", chart_specs("encrypted.yaml")),
+    for title, specs, test in (
+        ("Compose file", compose_specs(), exercise),
+        ("Helm chart", chart_specs("chart.yaml"), exercise),
+        ("Helm chart with encryption", chart_specs("encrypted.yaml"), exercise),
+        ("Released Helm chart", chart_specs("released.yaml"), upgrade_and_scale),
     ):
         print(f"{title}:", flush=True)
         nodes = [Container(spec) for spec in specs]
         try:
-            wrong += exercise(nodes)
+            wrong += test(nodes)
         except Exception:
             for node in filter(lambda it: it.log.exists(), nodes):
                 print(f"--- {node.spec.name}\n{node.log.read_text()[-3000:]}")

@@ -1,4 +1,5 @@
-# The number of members. Membership is static, so never change it for an installed release.
+# The number of pods. After raising it, add the new members with `taranis cluster add`. Before
+# lowering it, remove the last ones with `taranis cluster remove`.
 members: 3
 
 # Build the image from cluster/deploy/Containerfile, and push it where your cluster can pull it.
@@ -12,9 +13,14 @@ imagePullSecrets: []
 # The arguments of the image's entry point. All settings are passed as variables, so the image may
 # also be a program of your own that loads its settings with NodeSettings::from_env.
 args: [node]
+# The image whose `taranis` command founds a new cluster. Empty: the image above.
+initImage: ""
 
 # Further settings, by their variables. They override those of the chart. For example:
 #   AERON_CLUSTER_LEADER_HEARTBEAT_TIMEOUT: 2s
+# A new release takes a snapshot after each 1 GiB of log, and keeps two. That suits 10Gi of storage:
+#   TARANIS_CLUSTER_SNAPSHOT_LOG_LENGTH: 1g
+#   TARANIS_CLUSTER_SNAPSHOTS_KEPT: 2
 env: {}
 # Sources of further variables, such as a Secret with TARANIS_ARCHIVE_CREDENTIALS.
 envFrom: []
@@ -37,6 +43,8 @@ sharedMemory: 2Gi
 
 # The domain that ends the pods' DNS names.
 clusterDomain: cluster.local
+# How long DNS may answer with a pod's old address. A pod is ready 10 s after that at the earliest.
+dnsCacheSeconds: 30
 
 # How long a member may take to transfer the leadership and to stop.
 terminationGracePeriodSeconds: 60

@@ -1,19 +1,8 @@
-{{- $env := dict
-  "AERON_DIR" "/dev/shm/aeron-taranis"
-  "AERON_ARCHIVE_DIR" "/var/lib/taranis/archive"
-  "AERON_CLUSTER_DIR" "/var/lib/taranis/cluster"
-  "AERON_CLUSTER_MEMBERS" (include "taranis.members" .)
-  "AERON_THREADING_MODE" "AUTO"
-  "TARANIS_METRICS_ENDPOINT" "0.0.0.0:9404"
-}}
-{{- if .Values.encryption.secretName }}
-{{- $_ := set $env "TARANIS_ENCRYPTION" .Values.encryption.mode }}
-{{- $_ := set $env "TARANIS_ENCRYPTION_KEY" "/etc/taranis/keys/node-$(AERON_CLUSTER_MEMBER_ID).key" }}
-{{- $_ := set $env "TARANIS_ENCRYPTION_TRUSTED" "/etc/taranis/keys/trusted" }}
-{{- end }}
-{{- range $name, $value := .Values.env }}
-{{- $_ := set $env $name (include "taranis.text" $value) }}
-{{- end }}
+{{- $live := include "taranis.live" . | fromJson }}
+{{- $env := include "taranis.env" . | fromJson }}
+{{- $hasRoster := eq (lower $env.TARANIS_MEMBERSHIP_MODE) "roster" }}
+{{- include "taranis.checkMembers" . }}
+{{- $image := printf "%s:%s" .Values.image.repository (include "taranis.text" (.Values.image.tag | default .Chart.AppVersion)) }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -26,6 +15,11 @@ spec:
   replicas: {{ .Values.members }}
   # A new cluster needs all of its members, so none can wait for another to get ready.
   podManagementPolicy: Parallel
+  # A rolling update of parallel pods deletes a healthy pod while another is down, and ignores the
+  # disruption budget. cluster/deploy/helm/restart replaces the pods instead.
+  updateStrategy:
+    type: OnDelete
+    rollingUpdate: null
   selector:
     matchLabels:
       {{- include "taranis.selector" . | nindent 6 }}
@@ -76,24 +70,22 @@ spec:
                   matchLabels:
                     {{- include "taranis.selector" . | nindent 20 }}
         {{- end }}
+      {{- /* A release that was installed without this container has its cluster already. */}}
+      {{- if and $hasRoster (or (not $live) $live.spec.template.spec.initContainers) }}
+      initContainers:
+        # This does nothing except on the first pod's empty volume. Even there, the node founds no
+        # cluster while another member has data.
+        - name: init
+          image: {{ .Values.initImage | default $image | quote }}
+          command: [taranis]
+          args: [cluster, init, --if-needed]
+          {{- include "taranis.container" . | nindent 10 }}
+      {{- end }}
       containers:
         - name: taranis
-          image: "{{ .Values.image.repository }}:{{ include "taranis.text" (.Values.image.tag | default .Chart.AppVersion) }}"
-          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          image: {{ $image | quote }}
           args: {{ toJson .Values.args }}
-          env:
-            - name: AERON_CLUSTER_MEMBER_ID
-              valueFrom:
-                fieldRef:
-                  fieldPath: metadata.labels['apps.kubernetes.io/pod-index']
-            {{- range $name, $value := $env }}
-            - name: {{ $name | quote }}
-              value: {{ $value | quote }}
-            {{- end }}
-          {{- with .Values.envFrom }}
-          envFrom:
-            {{- toYaml . | nindent 12 }}
-          {{- end }}
+          {{- include "taranis.container" . | nindent 10 }}
           ports:
             - { name: ingress, containerPort: 9002, protocol: UDP }
             - { name: consensus, containerPort: 9003, protocol: UDP }
@@ -112,39 +104,25 @@ spec:
             failureThreshold: 6
           readinessProbe:
             httpGet: { path: /readyz, port: metrics }
+            # A new pod can follow the leader while others still have its old address. It must not
+            # count as a member before their DNS caches have expired and they have looked again.
+            initialDelaySeconds: {{ add (.Values.dnsCacheSeconds | default 30) 10 }}
             periodSeconds: 2
             timeoutSeconds: 2
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities:
-              drop: [ALL]
-          resources:
-            {{- toYaml .Values.resources | nindent 12 }}
-          volumeMounts:
-            - { name: data, mountPath: /var/lib/taranis }
-            - { name: shared-memory, mountPath: /dev/shm }
-            {{- if .Values.encryption.secretName }}
-            - { name: keys, mountPath: /etc/taranis/keys, readOnly: true }
-            {{- end }}
       volumes:
         - name: shared-memory
           emptyDir:
             medium: Memory
             sizeLimit: {{ .Values.sharedMemory }}
         {{- with .Values.encryption.secretName }}
-        # All pods have one template, and a subPath would not follow changes to the Secret. Each
-        # pod therefore gets the keys of all members.
+        # The mode is 0440. The files belong to root and to the pod's fsGroup.
         - name: keys
+          secret: { secretName: {{ . | quote }}, defaultMode: 288 }
+        - name: trusted
           secret:
             secretName: {{ . | quote }}
-            # This is 0440. The files belong to root and to the pod's fsGroup.
             defaultMode: 288
-            items:
-              - { key: trusted, path: trusted }
-              {{- range $id := until (int $.Values.members) }}
-              - { key: node-{{ $id }}.key, path: node-{{ $id }}.key }
-              {{- end }}
+            items: [{ key: trusted, path: trusted }]
         {{- end }}
   volumeClaimTemplates:
     - metadata:

@@ -1,0 +1,64 @@
+{{/* The settings of a member as a JSON object, by their variables. */}}
+{{- define "taranis.env" -}}
+{{- $env := dict
+  "AERON_DIR" "/dev/shm/aeron-taranis"
+  "AERON_ARCHIVE_DIR" "/var/lib/taranis/archive"
+  "AERON_CLUSTER_DIR" "/var/lib/taranis/cluster"
+  "AERON_CLUSTER_MEMBERS" (include "taranis.members" .)
+  "AERON_THREADING_MODE" "AUTO"
+  "TARANIS_MEMBERSHIP_MODE" "roster"
+  "TARANIS_METRICS_ENDPOINT" "[::]:9404"
+}}
+{{- /* An upgrade does not begin to delete the log of a release that has kept all of it. */}}
+{{- $live := include "taranis.live" . }}
+{{- range $name, $value := dict "TARANIS_CLUSTER_SNAPSHOTS_KEPT" "2" "TARANIS_CLUSTER_SNAPSHOT_LOG_LENGTH" "1g" }}
+{{- if or (eq $live "{}") (contains (printf "\"name\":%q" $name) $live) }}
+{{- $_ := set $env $name $value }}
+{{- end }}
+{{- end }}
+{{- if .Values.encryption.secretName }}
+{{- $_ := set $env "TARANIS_ENCRYPTION" .Values.encryption.mode }}
+{{- $_ := set $env "TARANIS_ENCRYPTION_KEY" "/etc/taranis/node.key" }}
+{{- $_ := set $env "TARANIS_ENCRYPTION_TRUSTED" "/etc/taranis/keys/trusted" }}
+{{- end }}
+{{- range $name, $value := .Values.env }}
+{{- $_ := set $env $name (include "taranis.text" $value) }}
+{{- end }}
+{{- toJson $env }}
+{{- end -}}
+
+{{/* What the node's container and the init container have in common. */}}
+{{- define "taranis.container" -}}
+imagePullPolicy: {{ .Values.image.pullPolicy }}
+env:
+  - name: AERON_CLUSTER_MEMBER_ID
+    valueFrom:
+      fieldRef:
+        fieldPath: metadata.labels['apps.kubernetes.io/pod-index']
+  {{- range $name, $value := include "taranis.env" . | fromJson }}
+  - name: {{ $name | quote }}
+    value: {{ $value | quote }}
+  {{- end }}
+{{- with .Values.envFrom }}
+envFrom:
+  {{- toYaml . | nindent 2 }}
+{{- end }}
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities:
+    drop: [ALL]
+resources:
+  {{- toYaml .Values.resources | nindent 2 }}
+volumeMounts:
+  - { name: data, mountPath: /var/lib/taranis }
+  - { name: shared-memory, mountPath: /dev/shm }
+  {{- if .Values.encryption.secretName }}
+  # A container sees only its own key. Unlike the trust file, that does not follow the Secret.
+  - name: keys
+    mountPath: /etc/taranis/node.key
+    subPathExpr: node-$(AERON_CLUSTER_MEMBER_ID).key
+    readOnly: true
+  - { name: trusted, mountPath: /etc/taranis/keys, readOnly: true }
+  {{- end }}
+{{- end -}}
