@@ -28,16 +28,25 @@ use crate::{
 /// A message about the membership from another node.
 #[derive(Clone, Debug)]
 pub(super) enum RosterEvent {
+    /// With the sender's cluster, and the end of the committed data in its log.
     Hello(Member, Sender, Option<Identity>, Option<Rank>),
-    Roster { roster: Roster, is_settled: bool },
+    Roster {
+        roster: Roster,
+        is_settled: bool,
+    },
 }
 
 impl RosterEvent {
-    pub(super) fn hello(member: Member, sender: Sender, hello: &Hello<'_>) -> Self {
+    pub(super) fn hello(
+        member: Member,
+        (sender, identity): (Sender, Option<Identity>),
+        hello: &Hello<'_>,
+    ) -> Self {
         let committed = hello.committed_term.zip(hello.committed_position);
         Self::Hello(
             member,
             sender,
+            identity,
             committed.map(|(term, position)| Rank { term, position }),
         )
     }

@@ -16,8 +16,7 @@ use taranis_transport::{
 
 use super::{
     configs::{self, AERON_DIR, DATA_DIR, machine_of},
-    fixture::add_backup,
-    machine::{Machine, add_member},
+    machine::{Machine, add_backup, add_member},
     observer::Observer,
     slow_names::{SECOND_NS, TYPES},
 };

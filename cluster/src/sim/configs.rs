@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use taranis_runtime::{
     config::{Bytes, Nanos},
-    sim::Settings,
+    sim::{Fate, OnWire, Settings},
 };
 use taranis_transport::cnc::Lengths;
 
@@ -43,6 +43,14 @@ pub(crate) fn world(seed: u64) -> Settings {
     settings
 }
 
+/// Returns the fate of a datagram on a network that drops those longer than `longest`.
+pub(super) fn fate_within(longest: usize, datagram: &OnWire<'_>) -> Fate {
+    if datagram.bytes.len() > longest && datagram.from.ip() != datagram.to.ip() {
+        return Fate::Lose;
+    }
+    Fate::Pass
+}
+
 /// Returns the layout of every driver's CnC file, for use before the file exists.
 pub(super) fn cnc_lengths() -> Lengths {
     let values = driver().driver.counters_buffer_length.0;
@@ -68,6 +76,15 @@ pub(crate) fn machine_of(member: usize) -> u8 {
 
 /// Returns a list of `count` members, each on its own machine.
 pub(crate) fn members(count: usize) -> Members {
+    members_at(count, endpoint)
+}
+
+/// Like [`members`], with the machines' hostnames instead of their addresses.
+pub(super) fn named_members(count: usize) -> Members {
+    members_at(count, |machine, port| format!("node{}:{port}", machine - 1))
+}
+
+fn members_at(count: usize, endpoint: fn(u8, u16) -> String) -> Members {
     let members = (0..count).map(|member| {
         let machine = machine_of(member);
         Member {
@@ -108,7 +125,6 @@ pub(crate) fn node(
     cluster.leader_heartbeat_timeout = HEARTBEAT_TIMEOUT;
     cluster.election_timeout = ELECTION_TIMEOUT;
     cluster.startup_canvass_timeout = CANVASS_TIMEOUT;
-    settings.fill_from_members();
     settings
 }
 

@@ -26,21 +26,13 @@ pub(super) struct Encrypted {
     bug: Option<Bug>,
 }
 
-/// Returns whether a run is encrypted. Most planted bugs need to read the traffic.
-pub(super) fn is_encrypted(seed: u64, bug: Option<Bug>) -> bool {
-    match bug {
-        None => cfg!(feature = "encryption") && matches!(seed % 7, 3 | 6),
-        Some(bug) => matches!(bug, Bug::ClonedMachines | Bug::PlainLog),
-    }
-}
-
 impl Encrypted {
-    /// Gives a key to each of the machines, of which the last is the client's, and puts an attacker
-    /// on the network.
+    /// Gives a key to each of the machines, of which the last is the client's.
     pub(super) fn set_up(
         simulation: &mut Simulation,
-        machines: &mut [Machine],
-        (seed, bug): (u64, Option<Bug>),
+        machines: &mut [&mut Machine],
+        attacker: Attacker,
+        bug: Option<Bug>,
     ) -> Result<Self, SimError> {
         let (is_cloned, client) = (bug == Some(Bug::ClonedMachines), machines.len() - 1);
         let key_file = |at: usize| {
@@ -68,7 +60,6 @@ impl Encrypted {
             let audit = Rc::clone(&audit);
             machine.adjust = Box::new(move |environment| adjust(environment, &audit, is_cloned));
         }
-        let attacker = Attacker::listen(simulation, seed);
         Ok(Self {
             audit,
             attacker,

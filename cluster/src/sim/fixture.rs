@@ -58,16 +58,6 @@ impl Observer {
     }
 }
 
-/// Adds the components of a backup node: driver, archive and cluster backup.
-pub(super) fn add_backup(
-    parts: &mut NodeBuilder,
-    settings: &NodeSettings,
-) -> Result<(), NodeError> {
-    parts.add_driver(settings)?;
-    parts.add_archive(settings)?;
-    parts.add_backup(settings)
-}
-
 /// Returns the frames' payloads in the first segment of a member's latest snapshot of a service.
 pub(super) fn snapshot_messages(
     simulation: &Simulation,

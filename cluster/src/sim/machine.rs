@@ -57,7 +57,6 @@ impl Machine {
     }
 
     /// Returns a handle for one more process on the same host.
-    #[cfg(test)]
     pub(super) fn another_process(&self, name: &str) -> Self {
         Self {
             name: format!("{}-{name}", self.name),
@@ -161,9 +160,28 @@ pub(crate) fn add_member(
     settings: &NodeSettings,
     service: Box<dyn ClusteredService>,
 ) -> Result<(), NodeError> {
+    add_node(parts, settings, Some(service))
+}
+
+/// Like [`add_member`], but the service may run in another process.
+pub(super) fn add_node(
+    builder: &mut NodeBuilder,
+    settings: &NodeSettings,
+    service: Option<Box<dyn ClusteredService>>,
+) -> Result<(), NodeError> {
+    builder.add_driver(settings)?;
+    builder.add_archive(settings)?;
+    builder.add_member(settings, service)
+}
+
+/// Adds the components of a backup node: driver, archive and cluster backup.
+pub(super) fn add_backup(
+    parts: &mut NodeBuilder,
+    settings: &NodeSettings,
+) -> Result<(), NodeError> {
     parts.add_driver(settings)?;
     parts.add_archive(settings)?;
-    parts.add_member(settings, Some(service))
+    parts.add_backup(settings)
 }
 
 fn environment(place: &mut Place, me: Owner, before: Option<Owner>) -> Environment {

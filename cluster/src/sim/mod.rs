@@ -30,6 +30,7 @@ pub(crate) mod configs;
 mod encryption;
 mod error;
 mod extra_load;
+mod features;
 #[cfg(test)]
 mod fixture;
 mod leaks;

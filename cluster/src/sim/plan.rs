@@ -152,8 +152,6 @@ mod tests {
         }
         assert!(has(&|plan| plan.has_purges && plan.slow_purge_at.is_some()));
         assert!(has(&|plan| plan.extra_load.flood.is_some()));
-        #[cfg(feature = "encryption")]
-        assert!((1..=8).any(|seed| crate::sim::encryption::is_encrypted(seed, None)));
         for level in [0, 1] {
             for trouble in DiskFaultKind::ALL {
                 let is_so =

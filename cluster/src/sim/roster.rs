@@ -57,6 +57,9 @@ pub(super) struct Operator {
     /// The queue of encoded requests to each process that has been started.
     requests: Vec<Sender<Vec<u8>>>,
     answers: (Sender<Answered>, Receiver<Answered>),
+    /// The roles of the relay's client and of the relay. They are those of an additional service,
+    /// for which every threading mode has a thread.
+    roles: (&'static str, &'static str),
     correlation_id: i64,
     pending: Option<PendingChange>,
     next_ns: u64,
@@ -69,10 +72,20 @@ impl Operator {
         Self {
             requests: Vec::new(),
             answers: channel(),
+            roles: ("service-8-client", "service-8"),
             correlation_id: 0,
             pending: None,
             next_ns: 0,
             text: String::new(),
+        }
+    }
+
+    /// Creates an operator whose requests differ from those of the one that [`Self::new`] creates.
+    pub(super) fn second() -> Self {
+        Self {
+            roles: ("service-9-client", "service-9"),
+            correlation_id: 1 << 32,
+            ..Self::new()
         }
     }
 
@@ -96,9 +109,8 @@ impl Operator {
             answers: self.answers.0.clone(),
         };
         self.requests.push(sender);
-        // Use the role names of an additional service, for which every threading mode has a thread.
-        parts.add("service-8-client", Box::new(conductor));
-        parts.add("service-8", Box::new(relay));
+        parts.add(self.roles.0, Box::new(conductor));
+        parts.add(self.roles.1, Box::new(relay));
         Ok(())
     }
 

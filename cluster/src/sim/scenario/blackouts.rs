@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 
-use super::{POWER_WITHIN_NS, Scenario, disks::faults_of};
+use super::{POWER_WITHIN_NS, Scenario, disks::faults_of, replicas};
 use crate::sim::{
     bidder::ClientCommand,
     error::SimError,
@@ -96,13 +96,7 @@ impl Blackout {
         let answered = scenario.rng.usize(scenario.answered.min(bids)..=bids);
         scenario.let_send(bids);
         scenario.wait_for_bids("bids before a blackout", answered)?;
-        Self::cut_power(scenario, &down)?;
-        if scenario.plan.sync_level() == 0 && spared != Some(leader) {
-            Self::forget_unwritten(scenario, spared);
-        }
-        for member in &down {
-            scenario.observer.on_kill(*member);
-        }
+        Self::cut_power(scenario, &down, spared.map(|it| (it, it == leader)))?;
         scenario.rng.shuffle(&mut down);
         for member in down {
             let until_ns = scenario.simulation.now_ns() + scenario.rng.u64(1..DOWN_NS);
@@ -113,7 +107,12 @@ impl Blackout {
     }
 
     /// Cuts the power of these members, either simultaneously or within a few milliseconds.
-    fn cut_power(scenario: &mut Scenario<'_>, members: &[usize]) -> Result<(), SimError> {
+    /// `spared` is the member that keeps its power, and whether it leads.
+    pub(super) fn cut_power(
+        scenario: &mut Scenario<'_>,
+        members: &[usize],
+        spared: Option<(usize, bool)>,
+    ) -> Result<(), SimError> {
         let within_ns = if scenario.rng.bool() {
             POWER_WITHIN_NS
         } else {
@@ -124,7 +123,15 @@ impl Blackout {
             machine.lose_power_after(&mut scenario.simulation, scenario.rng.u64(0..within_ns));
             machine.process = None;
         }
-        scenario.pass_until(scenario.simulation.now_ns() + within_ns)
+        scenario.pass_until(scenario.simulation.now_ns() + within_ns)?;
+        if scenario.plan.sync_level() == 0 && spared.is_none_or(|(_, leads)| !leads) {
+            Self::forget_unwritten(scenario, spared.map(|(member, _)| member));
+            replicas::reset(scenario)?;
+        }
+        for member in members {
+            scenario.observer.on_kill(*member);
+        }
+        Ok(())
     }
 
     /// Tells the invariant checks and the client to forget what a power failure may lose if members

@@ -4,17 +4,15 @@
 use super::Scenario;
 use crate::{
     roster::{Change, Stored},
-    sim::{error::SimError, options::Options, roster::stored_on},
+    sim::{configs, error::SimError, roster::stored_on},
 };
 
-/// Every seed from this one on uses a roster. Of the lower ones, two in nine do.
-const ALWAYS_FROM: u64 = 1_000;
+/// The index of a machine that does not exist.
+const ABSENT: usize = 7;
+/// How long two operators' commands overlap.
+const OVERLAP_NS: u64 = 1_000_000_000;
 /// The kill comes within this time after a request.
 const KILL_WITHIN_NS: u64 = 60_000_000;
-
-pub(super) fn has_roster(options: &Options) -> bool {
-    options.seed >= ALWAYS_FROM || matches!(options.seed % 9, 4 | 7)
-}
 
 /// Takes a random member out of the voters and back, while the client sends requests (bids) up to
 /// a total of `bids`. The member is demoted and promoted, or removed and added again.
@@ -54,22 +52,61 @@ pub(super) fn inject(scenario: &mut Scenario<'_>, bids: usize) -> Result<(), Sim
     scenario.wait_for_all("all members to vote again")
 }
 
+/// Replaces a random member by one that never starts. A second operator undoes that, and repeats the
+/// undo, while the first command is abandoned or still waits. The voters must end as they began.
+pub(super) fn overlap(scenario: &mut Scenario<'_>, bids: usize) -> Result<(), SimError> {
+    scenario.wait_for_followers()?;
+    scenario.observer.rules.release_leader();
+    scenario.let_send(bids);
+    let absent = configs::members(ABSENT + 1).iter().last().cloned();
+    let absent = absent.expect("a list of members is never empty");
+    let (id, replaced) = (absent.id, scenario.rng.usize(..scenario.options.members));
+    let replace = [Change::AddVoter(absent), Change::Remove(replaced as i32)];
+    let lists_absent = |scenario: &Scenario<'_>, member: usize| {
+        let stored = stored_on(&scenario.simulation, scenario.machines[member].host);
+        stored.is_some_and(|it| it.roster().is_some_and(|it| it.entry(id).is_some()))
+    };
+    scenario.operators[1].begin(&replace);
+    scenario.wait("a replacement to be accepted", |scenario| {
+        if scenario.operators[1].poll(scenario.simulation.now_ns()) == Some(false) {
+            scenario.operators[1].begin(&replace);
+        }
+        (0..scenario.options.members).all(|member| lists_absent(scenario, member))
+    })?;
+    let mut is_waiting = scenario.rng.bool();
+    for _ in 0..2 {
+        let spared = scenario.rng.bool().then_some(replaced);
+        change(scenario, Change::Remove(id), spared)?;
+        let until_ns = scenario.simulation.now_ns() + OVERLAP_NS;
+        scenario.wait("the end of a command that was undone", |scenario| {
+            let now_ns = scenario.simulation.now_ns();
+            is_waiting = is_waiting && scenario.operators[1].poll(now_ns).is_none();
+            now_ns >= until_ns
+        })?;
+        scenario.wait("an undone replacement to stay undone", |scenario| {
+            !(0..scenario.options.members).any(|member| lists_absent(scenario, member))
+        })?;
+    }
+    scenario.wait_for_bids("bids during overlapping commands", bids)?;
+    scenario.wait_for_all("all members to vote after overlapping commands")
+}
+
 /// Requests a change until it has taken effect. If `spared` is given, another member than that one
 /// is killed and restarted meanwhile.
-fn change(
+pub(super) fn change(
     scenario: &mut Scenario<'_>,
     change: Change,
     spared: Option<usize>,
 ) -> Result<(), SimError> {
     let changes = [change];
-    scenario.operator.begin(&changes);
+    scenario.operators[0].begin(&changes);
     let mut is_done = false;
     let mut poll = |scenario: &mut Scenario<'_>| {
         let now_ns = scenario.simulation.now_ns();
-        match scenario.operator.poll(now_ns).filter(|_| !is_done) {
+        match scenario.operators[0].poll(now_ns).filter(|_| !is_done) {
             Some(true) => is_done = true,
             // The members' condition may be the reason, and an operator would try again.
-            Some(false) => scenario.operator.begin(&changes),
+            Some(false) => scenario.operators[0].begin(&changes),
             None => {}
         }
         is_done

@@ -5,18 +5,23 @@
 //! verification.
 
 mod actions;
+mod addresses;
 mod blackouts;
+mod clocks;
 mod cuts;
 mod disks;
 mod installs;
 mod kills;
 mod member_changes;
 mod mistakes;
+mod nodes;
 mod overruns;
 mod purges;
+mod replicas;
 mod requests;
 mod slow_purges;
 mod stalls;
+mod wrong_disks;
 
 use std::{
     any::Any,
@@ -39,14 +44,15 @@ pub(super) use self::{
 };
 use self::{
     blackouts::History, disks::SupervisedMember, kills::Kills, mistakes::Mistake,
-    overruns::Overrun, slow_purges::SlowPurge,
+    nodes::ServiceProcess, overruns::Overrun, replicas::Replicas, slow_purges::SlowPurge,
 };
 use super::{
     bidder::{Bidder, ClientCommand, ClientEvent},
     bug::Bug,
     configs::{self, CLIENT, machine_of},
-    encryption::{Encrypted, is_encrypted},
+    encryption::Encrypted,
     error::SimError,
+    features::{Feature, Features},
     machine::{self, Machine},
     observer::{Observer, WATCHED},
     options::Options,
@@ -54,12 +60,10 @@ use super::{
     roster::{Operator, found},
     stray,
     tally_client::{TallyClient, TallyControl},
-    timer_workload::TimerWorkload,
 };
 use crate::{
     demo::{Sizes, bids::Bids, verify::verify, workload::Workload},
     node::Members,
-    roster::Mode,
 };
 
 /// The timeout of each wait in the scenario, in virtual time.
@@ -69,6 +73,9 @@ const POWER_WITHIN_NS: u64 = 20_000_000;
 /// Mixed into the seed so that the scenario's random numbers differ from the simulator's.
 const KILLS: u64 = 0x5EED_D1E5;
 const SIZES: Sizes = Sizes { min: 32, max: 288 };
+
+/// Injects a fault while the client sends requests (bids) up to the given total.
+type Fault = fn(&mut Scenario<'_>, usize) -> Result<(), SimError>;
 
 /// The result of a successful run. Times are in nanoseconds of virtual time.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -134,13 +141,14 @@ fn run_scenario(mut scenario: Scenario<'_>) -> Result<Outcome, SimError> {
     let (Options { bids, members, .. }, plan) = (*scenario.options, scenario.plan);
     scenario.wait("a leader", |scenario| scenario.observer.leader().is_some())?;
     let election_ns = scenario.simulation.now_ns();
-    let has_roster = member_changes::has_roster(scenario.options);
+    let has_roster = scenario.features.has(Feature::Roster);
     if has_roster {
         scenario.wait("all members to vote", |scenario| scenario.all(|_| true))?;
     }
     if stalls::has_stall(scenario.options, &plan) {
         stalls::inject(&mut scenario)?;
     }
+    replicas::add(&mut scenario)?;
     if let Some(overrun) = Overrun::of(scenario.options, &plan) {
         overrun.inject(&mut scenario)?;
     }
@@ -171,6 +179,19 @@ fn run_scenario(mut scenario: Scenario<'_>) -> Result<Outcome, SimError> {
     if let Some(mistake) = Mistake::of(scenario.options, &plan) {
         mistake.inject(&mut scenario, shares(7))?;
     }
+    // The exchange comes last, because other faults take a member's address from its index.
+    let faults: [(Feature, Fault); 4] = [
+        (Feature::ClockStep, clocks::step),
+        (Feature::OverlappingCommands, member_changes::overlap),
+        (Feature::WrongDisk, wrong_disks::inject),
+        (Feature::Hostnames, addresses::exchange),
+    ];
+    for (feature, inject) in faults {
+        if scenario.features.has(feature) {
+            let total = scenario.allowed + (bids - scenario.allowed) / 4;
+            inject(&mut scenario, total)?;
+        }
+    }
     scenario.let_send(bids);
     scenario.wait("all bids to be answered", |scenario| {
         scenario.done.is_some()
@@ -182,6 +203,7 @@ fn run_scenario(mut scenario: Scenario<'_>) -> Result<Outcome, SimError> {
     })?;
     scenario.wait("a read on every member", |scenario| scenario.are_reads_done)?;
     scenario.check_leaks()?;
+    replicas::conclude(&mut scenario)?;
     scenario.conclude(election_ns, failover_ns)
 }
 
@@ -194,14 +216,18 @@ pub(crate) fn text_of_panic(panic: &(dyn Any + Send)) -> String {
 struct Scenario<'o> {
     options: &'o Options,
     plan: Plan,
+    features: Features,
     bug: Option<Bug>,
     simulation: Simulation,
     rng: Rng,
     members: Members,
     /// The members' machines, followed by the client's.
     machines: Vec<Machine>,
+    /// The process of each member's service. It is empty if the services run in the nodes.
+    services: Vec<ServiceProcess>,
+    replicas: Replicas,
     observer: Observer,
-    operator: Operator,
+    operators: [Operator; 2],
     heard: Receiver<ClientEvent>,
     orders: Sender<ClientCommand>,
     /// The total number of bids that the client may send so far.
@@ -227,7 +253,9 @@ impl<'o> Scenario<'o> {
         bug: Option<Bug>,
         trace: Option<Sink>,
     ) -> Result<Self, SimError> {
-        let mut simulation = Simulation::new(configs::world(options.seed));
+        let (features, mut world) = (Features::of(options, bug), configs::world(options.seed));
+        world.unknown_name = addresses::unknown_name_delay();
+        let mut simulation = Simulation::new(world);
         if let Some(trace) = trace {
             simulation.trace_to(trace);
         }
@@ -243,10 +271,14 @@ impl<'o> Scenario<'o> {
         if let Some(bug) = bug {
             bug.plant(&mut simulation, &machines);
         }
+        let services = (machines.iter())
+            .filter(|_| features.has(Feature::ServiceProcesses))
+            .map(ServiceProcess::beside)
+            .collect();
+        let mut replicas = Replicas::new(&mut simulation, &features);
         machines.push(Machine::new(&mut simulation, "client", CLIENT));
-        let encrypted = is_encrypted(options.seed, bug)
-            .then(|| Encrypted::set_up(&mut simulation, &mut machines, (options.seed, bug)))
-            .transpose()?;
+        let all = replicas.machines().chain(&mut machines).collect();
+        let encrypted = nodes::set_up_network(&mut simulation, all, &features, options.seed, bug)?;
         let (told, heard) = channel();
         let (orders, ordered) = channel();
         let workload = Workload::new(options.application, SIZES).flipping(options.flipped);
@@ -256,10 +288,13 @@ impl<'o> Scenario<'o> {
             bug,
             simulation,
             rng: Rng::with_seed(options.seed ^ KILLS),
-            members: configs::members(options.members),
+            members: addresses::members(options.members, &features),
+            features,
             machines,
-            observer: Observer::new(options.members, options.application.counters),
-            operator: Operator::new(),
+            services,
+            replicas,
+            observer: Observer::new(replicas::LEARNER + 1, options.application.counters),
+            operators: [Operator::new(), Operator::second()],
             heard,
             orders,
             allowed: 0,
@@ -276,7 +311,7 @@ impl<'o> Scenario<'o> {
             tally: None,
             encrypted,
         };
-        if member_changes::has_roster(options) {
+        if scenario.features.has(Feature::Roster) {
             let (host, random) = (scenario.machines[0].host, options.seed ^ KILLS);
             found(&mut scenario.simulation, host, &scenario.members, random);
         }
@@ -286,15 +321,13 @@ impl<'o> Scenario<'o> {
         let context = configs::client(&scenario.members);
         let work = (options.application, workload, options.bids);
         let mut settings = configs::driver();
-        if let Some(encrypted) = &scenario.encrypted {
-            encrypted.require(&mut settings);
-        }
-        let client = options.members;
+        nodes::fit_network(&scenario, &mut settings);
+        let (client, tally) = (options.members, requests::options(&scenario));
         scenario.let_send(plan.sent_before[0]);
         scenario.machines[client].start(&mut scenario.simulation, &settings, |parts| {
             parts.add_driver(&settings)?;
             let (aeron, conductor) = parts.connect(&settings, "bidder")?;
-            if let Some(conduct) = requests::options(options.seed, &plan, bug) {
+            if let Some(conduct) = tally {
                 let (tally, control) = TallyClient::new(aeron.clone(), context.clone(), conduct);
                 parts.add("bidder", Box::new(tally));
                 scenario.tally = Some(control);
@@ -312,45 +345,29 @@ impl<'o> Scenario<'o> {
     }
 
     fn start(&mut self, member: usize) -> Result<(), SimError> {
-        let mut settings = configs::node(&self.members, member, self.plan.threading_mode);
-        if Overrun::of(self.options, &self.plan).is_some() {
-            Overrun::shorten_log_terms(&mut settings);
-        }
-        let has_roster = member_changes::has_roster(self.options);
-        if has_roster {
-            settings.added.membership.mode = Mode::Roster;
-        }
-        let storage = &mut settings.archive.storage;
-        storage.file_sync_level = self.plan.sync_level();
-        storage.catalog_file_sync_level = storage.file_sync_level;
-        storage.record_checksum = self.checksum_of(member);
-        if self.plan.has_purges {
-            purges::keep_little(&mut settings);
-        }
-        let fails = matches!(
-            self.plan.trouble,
-            Some(DiskFaultKind::Full | DiskFaultKind::FailedSyncs)
-        );
-        if self.plan.has_purges || fails {
-            purges::shorten_segments(&mut settings);
-        }
-        if let Some(encrypted) = &self.encrypted {
-            encrypted.require(&mut settings);
-        }
-        let timer_workload = TimerWorkload::around((self.options.service)());
-        let timer_workload = timer_workload.with_tally();
-        let service = Box::new(timer_workload.with_extra_load(self.plan.extra_load));
+        let settings = nodes::settings(self, &self.members, member);
+        let mut service = Some(nodes::service(self));
+        let own_process = self.services.get_mut(member);
+        let own_process = own_process.and_then(|process| Some((process, service.take()?)));
+        let operators = [Feature::Roster, Feature::OverlappingCommands];
+        let operators = operators
+            .iter()
+            .filter(|it| self.features.has(**it))
+            .count();
         let machine = &mut self.machines[member];
         machine.start(&mut self.simulation, &settings, |parts| {
-            machine::add_member(parts, &settings, service)?;
-            if has_roster {
-                self.operator.attach(parts, &settings)?;
+            machine::add_node(parts, &settings, service)?;
+            for operator in &mut self.operators[..operators] {
+                operator.attach(parts, &settings)?;
             }
             if self.bug == Some(Bug::StrayRecordings) {
                 stray::add_recorder(parts, &settings)?;
             }
             Ok(())
         })?;
+        if let Some((process, service)) = own_process {
+            process.restart(&mut self.simulation, settings, service)?;
+        }
         let names = self.simulation.names(machine.host);
         self.observer.on_start(member, &names);
         Ok(())
@@ -362,7 +379,8 @@ impl<'o> Scenario<'o> {
     /// bytes of a snapshot.
     fn checksum_of(&self, member: usize) -> Option<Checksum> {
         let is_torn = disks::faults_of(self.options.seed, member).torn_ppm > 0;
-        let is_unique = self.plan.blackout.is_some() || self.plan.has_purges;
+        let has_blackout = self.plan.blackout.is_some() || self.features.has(Feature::WrongDisk);
+        let is_unique = has_blackout || self.plan.has_purges;
         (is_torn && is_unique).then_some(Checksum::Crc32c)
     }
 
@@ -497,6 +515,7 @@ impl<'o> Scenario<'o> {
 
     fn check_processes(&mut self) -> Result<(), SimError> {
         self.restart_after_install()?;
+        replicas::supervise(self)?;
         if let Some(supervised) = self.supervised {
             supervised.supervise(self)?;
         }
@@ -520,7 +539,7 @@ impl<'o> Scenario<'o> {
     }
 
     fn do_all_vote(&self) -> bool {
-        !member_changes::has_roster(self.options) || member_changes::do_all_vote(self)
+        !self.features.has(Feature::Roster) || member_changes::do_all_vote(self)
     }
 
     fn faults(&mut self) -> String {

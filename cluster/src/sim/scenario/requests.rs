@@ -1,19 +1,20 @@
 //! The exactly-once client of a run, which sends its requests among the bids and meets every fault.
 
 use super::Scenario;
-use crate::sim::{bug::Bug, error::SimError, plan::Plan, tally_client::TallyOptions};
+use crate::sim::{error::SimError, features::Feature, tally_client::TallyOptions};
 
 /// The client may send one request for this many answered bids.
 const BIDS_PER_REQUEST: usize = 2;
 
-/// Returns how the client of this run behaves, if the run has one. Runs with other planted bugs
-/// have none, because those bugs pick their messages by length. Nor have the seeds with a slow
-/// purge, which count on the bids alone to fill a segment.
-pub(super) fn options(seed: u64, plan: &Plan, bug: Option<Bug>) -> Option<TallyOptions> {
-    let has_client = bug.map_or(seed % 15 != 2, |bug| bug == Bug::BlindResends);
+/// Returns how the client of this run behaves, if the run has one. The seeds with a slow purge have
+/// none, because they count on the bids alone to fill a segment.
+pub(super) fn options(scenario: &Scenario<'_>) -> Option<TallyOptions> {
+    let Scenario { plan, bug, .. } = scenario;
+    let has_client = scenario.features.has(Feature::ExactlyOnce) && plan.slow_purge_at.is_none();
+    let has_blackout = plan.blackout.is_some() || scenario.features.has(Feature::WrongDisk);
     has_client.then_some(TallyOptions {
         is_exactly_once: bug.is_none(),
-        may_lose_data: plan.blackout.is_some() && plan.sync_level() == 0,
+        may_lose_data: has_blackout && plan.sync_level() == 0,
     })
 }
 

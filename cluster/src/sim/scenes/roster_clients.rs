@@ -14,7 +14,7 @@ use crate::{
     sim::{
         backups::{BACKUP, backed_up, backup_settings},
         configs::{self, machine_of},
-        fixture::add_backup,
+        machine::add_backup,
         tally::Tally,
         tally_client::{TallyClient, TallyControl, TallyOptions},
     },

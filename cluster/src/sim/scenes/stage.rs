@@ -22,8 +22,7 @@ use crate::{
     service::ClusteredService,
     sim::{
         configs::{self, AERON_DIR, CLIENT, DATA_DIR, machine_of},
-        fixture::add_backup,
-        machine::{Machine, add_member},
+        machine::{Machine, add_backup, add_member},
         observer::Observer,
         slow_names::{SECOND_NS, TYPES},
     },
