@@ -171,7 +171,7 @@ fn a_leader_that_has_forgotten_a_change_refuses_the_requests_from_before_it() {
         // A tool of an older release is never intercepted.
         assert_eq!(history.intercept(&request, None, &roster), None);
         let is_refused = history.intercept(&request, Some(1), &roster).is_some();
-        refused_from = refused_from.or(is_refused.then_some(id));
+        refused_from = refused_from.or_else(|| is_refused.then_some(id));
     }
     assert_eq!(refused_from, Some(74));
     assert_eq!(history.intercept(&request, Some(80), &roster), None);

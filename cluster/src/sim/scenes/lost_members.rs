@@ -146,7 +146,8 @@ fn a_founder_does_not_take_static_members_for_empty_ones() {
     (1..3).for_each(|at| stage.kill(at));
     found_again(&mut stage);
     (1..3).for_each(|at| stage.start(at));
-    stay_outside(&mut stage, &[0]);
+    stage.settle(&[0, 1, 2], &[]);
+    assert_eq!([0, 1, 2].map(|at| stage.count(at)), [5; 3]);
 }
 
 #[test]

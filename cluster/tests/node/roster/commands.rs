@@ -107,10 +107,12 @@ fn a_waiting_replacement_ends_when_it_is_cancelled_and_its_old_member_stays() {
     cluster.found(&[0]);
     let replace = "replace 0 #1 --timeout 60";
     let commands = [cluster.local(0, replace), cluster.remote(&[0], replace)];
-    for (earlier, mut command) in commands.into_iter().enumerate() {
+    for mut command in commands {
         let waiting = command.stderr(Stdio::piped()).spawn().unwrap();
         cluster.nodes.until("the leader has stored it", || {
-            (cluster.nodes.log(0).matches("learners [1]").count() > earlier).then_some(())
+            let log = cluster.nodes.log(0);
+            let (_, latest) = log.rsplit_once("has the roster")?;
+            latest.contains("learners [1]").then_some(())
         });
         cluster.expect(cluster.local(0, "remove 1"), 0, "voters [0], learners []");
         let ended = waiting.wait_with_output().unwrap();

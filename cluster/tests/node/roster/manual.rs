@@ -81,7 +81,10 @@ impl Site {
 
     /// Returns the working directory of a machine, or of the operator.
     fn home(&self, host: Option<u8>) -> PathBuf {
-        let name = host.map_or("operator".to_owned(), |it| format!("{}{it}", self.network));
+        let name = host.map_or_else(
+            || "operator".to_owned(),
+            |it| format!("{}{it}", self.network),
+        );
         let home = self.disk.join(name);
         fs::create_dir_all(&home).unwrap();
         home

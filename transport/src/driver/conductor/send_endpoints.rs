@@ -201,9 +201,8 @@ impl SendEndpoints {
         self.last_id += 1;
         let id = SendEndpointId(self.last_id);
         let (uri, asked_id) = (&add.channel, request.correlation_id);
-        let port = socket.local_address().port();
-        let bound = source.map_or(socket.local_address(), |ip| SocketAddr::new(ip, port));
-        let bound = bound.to_string();
+        let (any, port) = (socket.local_address().ip(), socket.local_address().port());
+        let bound = SocketAddr::new(source.unwrap_or(any), port).to_string();
         let mut batch = context.counters.batch(context.now.epoch_ms());
         let status = batch.add(|counters, now_ms| {
             let kind = (type_id::SEND_CHANNEL_STATUS, "snd-channel");

@@ -136,4 +136,8 @@ impl Disk for WatchedDisk<'_> {
     fn page_cache_id(&self, directory: &Path) -> io::Result<u128> {
         OsDisk.page_cache_id(directory)
     }
+
+    fn modified_ns(&self, path: &Path) -> Option<u128> {
+        OsDisk.modified_ns(path)
+    }
 }

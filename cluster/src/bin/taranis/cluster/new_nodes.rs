@@ -43,7 +43,7 @@ impl NewNodes {
             new.iter().for_each(|member| CLI.note(&outline(member)));
             return Ok(());
         };
-        let dir = self.into.as_deref().unwrap_or(Path::new("."));
+        let dir = self.into.as_deref().unwrap_or_else(|| Path::new("."));
         let (mut files, mut notes) = (Vec::new(), Vec::new());
         for member in new {
             let node = NewNode::like(like, member, new)?;
