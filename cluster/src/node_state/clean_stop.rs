@@ -3,7 +3,7 @@
 //!
 //! ```text
 //!   version (u32), modification time of recording.log (u128)
-//!   per file in `CleanStop::files`: CRC-32 (u32)
+//!   per file in `CleanStop::files`, and for the mark file: CRC-32 (u32)
 //! ```
 //!
 //! Each start destroys the record durably before the member changes anything. Aeron and older
@@ -101,7 +101,7 @@ impl CleanStop {
 
     fn try_record(&self, disk: &mut dyn Disk) -> Result<(), NotClean> {
         let files = self.files();
-        let [node_state, recording_log, catalog, _] = &files;
+        let [node_state, recording_log, catalog] = &files;
         let state = read(disk, node_state)?.ok_or(NotClean::Impaired)?;
         let (_, entry) = decode(&state).map_err(|(_, what)| io::Error::other(what))?;
         let entry = entry.unwrap_or(NodeStateEntry::ABSENT);
@@ -128,18 +128,24 @@ impl CleanStop {
                 return Err(error.into());
             }
         }
+        // If the mark file is lost, the record merely does not count.
+        let _ = disk.sync(&self.mark());
         let record = self.encode(disk)?;
         Ok(disk.create(&self.cluster.join(FILE_NAME), &record, record.len() as u64)?)
     }
 
-    /// Returns the files of which at least one changes whenever a consensus module runs.
-    fn files(&self) -> [PathBuf; 4] {
+    /// Returns the files that hold the votes and describe the log.
+    fn files(&self) -> [PathBuf; 3] {
         [
             self.cluster.join(super::FILE_NAME),
             self.cluster.join(layout::FILE_NAME),
             self.archive.join(catalog::layout::FILE_NAME),
-            self.cluster.join("cluster-mark.dat"),
         ]
+    }
+
+    /// Returns the mark file, which Aeron changes at every start. It holds no data of the member.
+    fn mark(&self) -> PathBuf {
+        self.cluster.join("cluster-mark.dat")
     }
 
     /// Returns the record that is valid for the files as they are now.
@@ -151,6 +157,8 @@ impl CleanStop {
             let bytes = read(disk, &path)?.unwrap_or_default();
             record.extend(crc32fast::hash(&bytes).to_le_bytes());
         }
+        let mark = disk.read(&self.mark()).unwrap_or_default();
+        record.extend(crc32fast::hash(&mark).to_le_bytes());
         Ok(record)
     }
 }
