@@ -89,5 +89,5 @@ pub use crate::login::Credentials;
 /// Items for the `taranis` command. They are not part of the API.
 #[doc(hidden)]
 pub mod __private {
-    pub use super::mtu::MtuCheck;
+    pub use super::{mtu::MtuCheck, process::HELPERS};
 }

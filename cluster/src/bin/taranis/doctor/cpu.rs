@@ -2,15 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use taranis_cluster::node::NodeSettings;
+use taranis_cluster::node::{__private::HELPERS, NodeSettings};
 use taranis_runtime::{layout::ThreadSpec, pin};
 
 use super::{Finding, Status, host::Host};
 
 const CPU: &str = "sys/devices/system/cpu";
 const CLOCK: &str = "sys/devices/system/clocksource/clocksource0";
-/// The roles whose threads do blocking work, off the path of a message.
-const HELPERS: [&str; 3] = ["chores", "resolver", "flushes"];
 /// The clock sources that a process reads without a system call, the best first.
 const FAST_CLOCKS: [&str; 5] = [
     "tsc",
