@@ -37,7 +37,7 @@ fn is_encrypted(settings: &NodeSettings) -> bool {
 /// Returns the settings with which the driver runs.
 pub(super) fn driver_settings(settings: &NodeSettings) -> DriverSettings {
     let mut driver = settings.driver.clone();
-    if is_encrypted(settings) && driver.mtu_length == DriverSettings::default().mtu_length {
+    if is_encrypted(settings) && !settings.has_chosen_mtu() {
         driver.mtu_length = ENCRYPTED_MTU;
     }
     driver
@@ -191,6 +191,10 @@ mod tests {
         assert!(mtu(EncryptionMode::Require, 1_408) + SEAL + IPV6_HEADERS <= 1_450);
         assert_eq!(mtu(EncryptionMode::Require, 8_192), 8_192);
         assert_eq!(mtu(EncryptionMode::Off, 1_408), 1_408);
+        let lookup = |name: &str| (name == "AERON_MTU_LENGTH").then(|| "1408".to_owned());
+        let mut given = NodeSettings::load(&[], lookup, &[]).unwrap();
+        given.added.encryption.mode = EncryptionMode::Require;
+        assert_eq!(driver_settings(&given).mtu_length.0, 1_408);
     }
 
     #[test]

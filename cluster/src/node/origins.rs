@@ -47,6 +47,10 @@ impl Origins {
             .insert((section, key), flag.spelling().to_owned());
     }
 
+    pub(super) fn has(&self, section: &'static str, key: &'static str) -> bool {
+        self.places.contains_key(&(section, key))
+    }
+
     /// Prefixes an error about contradictory settings with the origins of the settings that it
     /// names. If none of them was given, a setting is missing, so the prefix lists the files to
     /// which it could be added.

@@ -76,7 +76,8 @@ settings! {
             allowed "a power of two from 4k to 1g" if |v: &Bytes| is_power(v, 4_096, GIB);
         /// Whether a network publication counts as connected when it has only spies.
         pub spies_simulate_connection: bool = "false", env "AERON_SPIES_SIMULATE_CONNECTION", allowed "true or false";
-        /// The maximum datagram length of network publications, including the frame header.
+        /// The maximum datagram length of network publications, including the frame header. With
+        /// encryption, the default is 1376.
         pub mtu_length: Bytes = "1408", env "AERON_MTU_LENGTH",
             allowed "a multiple of 32 from 64 to 65504" if is_mtu;
         /// The maximum frame length of IPC publications, including the frame header.

@@ -97,6 +97,12 @@ pub enum ProcessRole {
 }
 
 impl NodeSettings {
+    /// Returns whether a file, a variable, a flag or code has chosen `driver.mtu_length`.
+    pub(super) fn has_chosen_mtu(&self) -> bool {
+        self.origins.has(DRIVER, "mtu_length")
+            || self.driver.mtu_length != DriverSettings::default().mtu_length
+    }
+
     /// Loads the application's `defaults`, each in the form `section.key=value`, and overrides them
     /// with environment variables. It logs a warning for each Aeron or Taranis variable that
     /// matches no setting.
