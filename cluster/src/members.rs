@@ -216,6 +216,11 @@ pub(crate) fn is_endpoint(text: &str) -> bool {
     })
 }
 
+/// Returns the IP address in an endpoint, or `None` if it has a hostname.
+pub(crate) fn address_in(endpoint: &str) -> Option<std::net::IpAddr> {
+    endpoint.parse().ok().as_ref().map(std::net::SocketAddr::ip)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,7 +1,9 @@
 //! Detects two nodes that run with the same member id.
 //!
 //! A node sends its messages to this member on one publication. A restart replaces that with
-//! another, so only two publications that both stay active reveal a second node.
+//! another, so only two publications that both stay active reveal a second node. If members have
+//! hostnames, the two must also come from different hosts, because a stale name can send a node's
+//! publication for another member here too.
 
 use super::{
     alarm::{Alarm, STALL_NS},
@@ -12,6 +14,7 @@ use super::{
     peers::Peers,
     problem::{Area, Cause},
 };
+use crate::members::address_in;
 
 /// The most publications that are remembered. The member ids come from the network.
 const SENDERS_MAX: usize = 64;
@@ -49,16 +52,18 @@ impl Senders {
         }
     }
 
-    /// Forgets the silent publications, and returns two of one member that have both been active
-    /// for `STALL_NS`.
-    fn duplicates(&mut self, now_ns: i64) -> Option<[Sender; 2]> {
+    /// Forgets the silent publications, and returns the pairs of one member that have both been
+    /// active for `STALL_NS`.
+    fn duplicates(&mut self, now_ns: i64) -> Vec<[Sender; 2]> {
         self.0.retain(|it| now_ns - it.last_ns < STALL_NS);
-        self.0.iter().enumerate().find_map(|(at, later)| {
-            let overlaps =
-                |it: &&Sender| it.last_ns.min(later.last_ns) - later.first_ns >= STALL_NS;
-            let mut same = (self.0.iter().take(at)).filter(|it| it.member_id == later.member_id);
-            Some([*same.find(overlaps)?, *later])
-        })
+        let pairs = self.0.iter().enumerate().flat_map(|(at, later)| {
+            let overlaps = |it: &&Sender| {
+                it.member_id == later.member_id
+                    && it.last_ns.min(later.last_ns) - later.first_ns >= STALL_NS
+            };
+            (self.0.iter().take(at).filter(overlaps)).map(|earlier| [*earlier, *later])
+        });
+        pairs.collect()
     }
 }
 
@@ -85,13 +90,20 @@ impl Component for DuplicateWatch {
     }
 
     fn poll(&mut self, needs: &mut DuplicateWatchNeeds<'_>) -> Result<usize, ModuleError> {
-        let found = needs.peers.senders.duplicates(needs.node.now.mono_ns);
-        let problem = found.map(|[one, _]| Cause::DuplicateMember.with(one.member_id));
+        let pairs = needs.peers.senders.duplicates(needs.node.now.mono_ns);
+        let found = pairs.into_iter().find_map(|both| {
+            let [one, other] = both.map(|it| needs.peers.source_of(it.session_id));
+            let (one, other) = (one?, other?);
+            let has_names =
+                (needs.node.members.iter()).any(|it| address_in(&it.consensus).is_none());
+            let is_one_node = has_names && address_in(&one) == address_in(&other);
+            (!is_one_node).then_some((both[0].member_id, one, other))
+        });
+        let problem = (found.as_ref()).map(|(id, ..)| Cause::DuplicateMember.with(*id));
         if self.0.show(problem, needs.counters, needs.node)
-            && let Some(both) = found
-            && let [Some(one), Some(other)] = both.map(|it| needs.peers.source_of(it.session_id))
+            && let Some((id, one, other)) = found
         {
-            let (member, id) = (needs.node.own.id, both[0].member_id);
+            let member = needs.node.own.id;
             tracing::warn!(member, "member {id} sends from both {one} and {other}");
         }
         Ok(0)

@@ -244,7 +244,9 @@ impl Peers {
         now_ns: i64,
         report: &mut Vec<ModuleError>,
     ) -> usize {
-        self.subscription.poll(FRAGMENT_LIMIT, |fragment| {
+        // The place of each query among the events, and its session id.
+        let mut queries = Vec::new();
+        let count = self.subscription.poll(FRAGMENT_LIMIT, |fragment| {
             let decoded = PeerMessage::decode(fragment.payload);
             let introduction = match &decoded {
                 Ok(PeerMessage::Introduction(introduction)) => Some(introduction),
@@ -271,6 +273,7 @@ impl Peers {
                     None => return,
                 }
             }
+            queries.extend(is_query.then_some((self.events.len(), fragment.header.session_id)));
             let stamp = trailer.and_then(|it| it.sender?.stamp);
             match decoded {
                 Ok(message) => match from_member(&message, stamp) {
@@ -282,7 +285,14 @@ impl Peers {
                     malformed,
                 }),
             }
-        })
+        });
+        for (at, session_id) in queries {
+            let source = self.source_of(session_id).unwrap_or_default();
+            if let Some(Event::NodeRequest(request)) = self.events.get_mut(at) {
+                request.source = source;
+            }
+        }
+        count
     }
 
     /// Returns the address from which the publication with this session id sends.

@@ -458,8 +458,7 @@ impl Starting {
                 .map(|log| log.forced()),
         };
         let mut sessions = Sessions::new(self.session_settings(), self.aeron.clone());
-        let archive_stream_id = self.archive.context.control_stream_id;
-        sessions.protect_streams(&self.context, archive_stream_id, &self.members);
+        sessions.protect_streams(&self.context, &self.archive.context, &self.members);
         sessions.set_time_unit(self.context.time_unit);
         sessions.guard(mem::take(&mut self.guards));
         sessions.callers.settings = self.callers.clone();

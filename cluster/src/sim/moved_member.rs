@@ -9,6 +9,7 @@ use super::{
     configs::{self, machine_of},
     machine::{Machine, add_member},
     observer::Observer,
+    scenes::messages::Messages,
     slow_names::{Idle, SECOND_NS, TYPES},
 };
 use crate::node::{Members, NodeSettings, ThreadingMode};
@@ -43,24 +44,12 @@ impl Cluster {
         let mut world = configs::world(11);
         world.unknown_name = Delay::between(10 * SECOND_NS, 10 * SECOND_NS + 1);
         let mut simulation = Simulation::new(world);
-        let mut members: Vec<_> = configs::members(MEMBERS).iter().cloned().collect();
-        for member in &mut members {
-            for endpoint in [
-                &mut member.ingress,
-                &mut member.consensus,
-                &mut member.log,
-                &mut member.catchup,
-                &mut member.archive,
-            ] {
-                *endpoint = named(endpoint);
-            }
-        }
         let machines = (0..MEMBERS).map(|member| Machine::node(&mut simulation, member));
         let machines = machines.collect();
         let mut cluster = Self {
             simulation,
             machines,
-            members: Members::new(members).unwrap(),
+            members: configs::named_members(MEMBERS),
             observer: Observer::new(MEMBERS, TYPES),
         };
         (0..MEMBERS).for_each(|member| cluster.start_member(member));
@@ -179,6 +168,20 @@ fn a_leader_finds_the_follower_whose_address_another_has_taken() {
     cluster.start_member(moved);
     let (_, took_ns) = cluster.settle(&[0, 1, 2]);
     assert!(took_ns < 10 * SECOND_NS, "{took_ns}");
+}
+
+#[test]
+fn a_stale_name_does_not_make_one_node_look_like_two() {
+    let mut cluster = Cluster::start();
+    let (leader, _) = cluster.settle(&[0, 1, 2]);
+    let (absent, heir) = ((leader + 1) % MEMBERS, (leader + 2) % MEMBERS);
+    let messages = Messages::capture();
+    cluster.exchange(&[(absent, 7), (heir, absent)]);
+    (cluster.simulation).set_name(&name(absent), &[address(absent)]);
+    cluster.start_member(heir);
+    cluster.settle(&[leader, heir]);
+    cluster.simulation.run_for(5 * SECOND_NS);
+    assert_eq!(messages.count(None, "two nodes"), 0);
 }
 
 #[test]

@@ -103,9 +103,11 @@ impl NodeRequests {
         messenger: &mut Messenger,
         time: Time,
     ) {
+        let streams = &messenger.member_streams;
+        let admits_ipc = streams.admits_ipc(&question.source, question.response_stream_id);
         let response = match messenger
             .settings()
-            .refine(&question.response_channel, false)
+            .refine(&question.response_channel, admits_ipc)
         {
             Ok(channel) => Response {
                 channel: channel.into(),

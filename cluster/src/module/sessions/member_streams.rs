@@ -1,8 +1,15 @@
 //! The streams on which members listen, and to which no client may direct its responses (08 §3.3).
 
+use std::net::IpAddr;
+
+use taranis_archive::client::ArchiveContext;
 use taranis_transport::uri::{ChannelUri, HostPort, UriError, keys};
 
-use crate::{members::Members, module::ModuleContext};
+use crate::{
+    members::{Members, address_in},
+    module::ModuleContext,
+    snapshot::{MODULE_STREAM, SERVICE_STREAM},
+};
 
 /// The members' streams, each as a port and a stream id. Hosts are not compared, because a host has
 /// many names.
@@ -13,15 +20,24 @@ pub(super) struct MemberStreams {
     /// The streams whose channels name an endpoint of their own.
     of_channels: Vec<(u16, i32)>,
     of_members: Vec<(u16, i32)>,
+    /// The stream ids that only the components of this node use, usually over IPC.
+    internal_ids: Vec<i32>,
+    own_id: i32,
+    /// The addresses in this member's endpoints.
+    own_addresses: Vec<IpAddr>,
 }
 
 impl MemberStreams {
-    pub(super) fn new(context: &ModuleContext, archive_stream_id: i32, members: &Members) -> Self {
+    pub(super) fn new(
+        context: &ModuleContext,
+        archive: &ArchiveContext,
+        members: &Members,
+    ) -> Self {
         let stream_ids = [
             context.ingress_stream_id,
             context.consensus_stream_id,
             context.log_stream_id,
-            archive_stream_id,
+            archive.control_stream_id,
         ];
         let channels = [
             &context.ingress_channel,
@@ -33,7 +49,16 @@ impl MemberStreams {
         let mut streams = Self {
             stream_ids,
             of_channels: of_channels.collect(),
-            of_members: Vec::new(),
+            internal_ids: vec![
+                context.service_stream_id,
+                context.consensus_module_stream_id,
+                context.replay_stream_id,
+                context.snapshot_stream_id.unwrap_or(SERVICE_STREAM),
+                context.snapshot_stream_id.unwrap_or(MODULE_STREAM),
+                archive.control_response_stream_id,
+            ],
+            own_id: context.member_id,
+            ..Self::default()
         };
         streams.set_members(members);
         streams
@@ -52,6 +77,17 @@ impl MemberStreams {
         });
         let streams = all.filter_map(|(endpoint, id)| Some((port_of(endpoint)?, id)));
         self.of_members = streams.collect();
+        let own = members.get(self.own_id).into_iter();
+        self.own_addresses = (own.flat_map(|it| it.endpoints()).filter_map(address_in)).collect();
+    }
+
+    /// Returns whether a request from `source`, an image's source identity, may name an IPC response
+    /// channel. Over UDP, it must come from this machine and name none of the node's streams.
+    pub(super) fn admits_ipc(&self, source: &str, stream_id: i32) -> bool {
+        let is_local = |ip: IpAddr| ip.is_loopback() || self.own_addresses.contains(&ip);
+        let mut reserved = self.stream_ids.iter().chain(&self.internal_ids);
+        source == "aeron:ipc"
+            || address_in(source).is_some_and(is_local) && reserved.all(|id| *id != stream_id)
     }
 
     /// Refuses a response channel that may lead to a member's stream.
@@ -74,4 +110,27 @@ fn port_of(endpoint: &str) -> Option<u16> {
 
 fn port_of_channel(channel: &str) -> Option<u16> {
     port_of(ChannelUri::parse(channel).ok()?.get(keys::ENDPOINT)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_udp_request_gets_ipc_only_from_this_machine_and_beside_the_nodes_streams() {
+        let members = "0,10.0.0.1:1,10.0.0.1:2,10.0.0.1:3,10.0.0.1:4,10.0.0.1:5";
+        let (context, archive) = (ModuleContext::default(), ArchiveContext::default());
+        let streams = MemberStreams::new(&context, &archive, &members.parse().unwrap());
+        for (source, stream_id, is_admitted) in [
+            ("aeron:ipc", 102, true),
+            ("127.0.0.1:9", 102, true),
+            ("10.0.0.1:9", 102, true),
+            ("10.0.0.2:9", 102, false),
+            ("127.0.0.1:9", archive.control_stream_id, false),
+            ("127.0.0.1:9", context.service_stream_id, false),
+        ] {
+            let found = streams.admits_ipc(source, stream_id);
+            assert_eq!(found, is_admitted, "{source}, {stream_id}");
+        }
+    }
 }

@@ -59,9 +59,10 @@ impl Messenger {
         request: &SessionConnectRequest<'_>,
         image: &ImageInfo,
     ) -> Result<String, UriError> {
-        let is_local = image.source_identity() == "aeron:ipc";
-        let refined = self.settings.refine(request.response_channel, is_local)?;
-        (self.member_streams).check(&refined, request.response_stream_id)?;
+        let (source, stream_id) = (image.source_identity(), request.response_stream_id);
+        let admits_ipc = self.member_streams.admits_ipc(source, stream_id);
+        let refined = self.settings.refine(request.response_channel, admits_ipc)?;
+        (self.member_streams).check(&refined, stream_id)?;
         let channel = queries::keep_alias(request.response_channel, refined)?;
         Ok(image.origin().pin(channel))
     }

@@ -21,6 +21,8 @@ pub(in crate::module) struct NodeRequest {
     pub(in crate::module) response_channel: String,
     pub(super) response_stream_id: i32,
     pub(super) encoded_credentials: Vec<u8>,
+    /// The source identity of the request's image, or nothing if that is unknown.
+    pub(in crate::module) source: String,
 }
 
 /// The kind of request that a backup or standby node has sent.
@@ -56,6 +58,7 @@ impl From<BackupQuery<'_>> for NodeRequest {
             response_channel: query.response_channel.to_owned(),
             response_stream_id: query.response_stream_id,
             encoded_credentials: query.encoded_credentials.to_vec(),
+            source: String::new(),
         }
     }
 }
@@ -69,6 +72,7 @@ impl From<HeartbeatRequest<'_>> for NodeRequest {
             response_channel: request.response_channel.to_owned(),
             response_stream_id: request.response_stream_id,
             encoded_credentials: request.encoded_credentials.to_vec(),
+            source: String::new(),
         }
     }
 }
@@ -90,6 +94,7 @@ impl From<StandbySnapshot<'_>> for NodeRequest {
             response_channel: taken.response_channel.to_owned(),
             response_stream_id: taken.response_stream_id,
             encoded_credentials: taken.encoded_credentials.to_vec(),
+            source: String::new(),
         }
     }
 }

@@ -46,14 +46,13 @@ impl Default for SessionSettings {
 
 impl SessionSettings {
     /// Returns the response channel to use, after applying `egress_channel` to the one that a
-    /// client sent (08 §3.3). Only a client whose request has arrived over IPC `is_local`, and may
-    /// name an IPC channel.
-    pub(super) fn refine(&self, received: &str, is_local: bool) -> Result<String, UriError> {
+    /// client sent (08 §3.3). The client may name an IPC channel only if `admits_ipc`.
+    pub(super) fn refine(&self, received: &str, admits_ipc: bool) -> Result<String, UriError> {
         let (named, has_template) = (
             ChannelUri::parse(received)?,
             !self.egress_channel.is_empty(),
         );
-        if named.is_ipc() && is_local && (self.ingress_ipc_allowed || !has_template) {
+        if named.is_ipc() && admits_ipc && (self.ingress_ipc_allowed || !has_template) {
             return Ok(received.to_owned());
         }
         if named.is_ipc() && has_template {

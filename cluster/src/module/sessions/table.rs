@@ -156,10 +156,10 @@ impl Sessions {
     pub(in crate::module) fn protect_streams(
         &mut self,
         context: &ModuleContext,
-        archive_stream_id: i32,
+        archive: &taranis_archive::client::ArchiveContext,
         members: &Members,
     ) {
-        self.messenger.member_streams = MemberStreams::new(context, archive_stream_id, members);
+        self.messenger.member_streams = MemberStreams::new(context, archive, members);
     }
 
     /// Replaces the members whose streams are protected.

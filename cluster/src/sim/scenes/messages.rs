@@ -15,10 +15,10 @@ thread_local! {
 }
 
 /// Captures the messages that this thread logs, until it is dropped.
-pub(super) struct Messages(());
+pub(in crate::sim) struct Messages(());
 
 impl Messages {
-    pub(super) fn capture() -> Self {
+    pub(in crate::sim) fn capture() -> Self {
         // Install one global subscriber, because a subscriber for one thread would miss events. If
         // a thread without a subscriber reaches an event first, `tracing` caches it as disabled for
         // all threads.
@@ -30,7 +30,7 @@ impl Messages {
 
     /// Asserts that a message contains `text`. If `member` is given, the message must name it.
     #[track_caller]
-    pub(super) fn assert_logged(&self, member: Option<usize>, text: &str) {
+    pub(in crate::sim) fn assert_logged(&self, member: Option<usize>, text: &str) {
         let events = EVENTS.with_borrow(Clone::clone).unwrap();
         let is_logged = self.count(member, text) > 0;
         assert!(is_logged, "no message contains `{text}`: {events:?}");
@@ -41,7 +41,7 @@ impl Messages {
         clippy::unused_self,
         reason = "messages are captured only while this value lives"
     )]
-    pub(super) fn count(&self, member: Option<usize>, text: &str) -> usize {
+    pub(in crate::sim) fn count(&self, member: Option<usize>, text: &str) -> usize {
         let member = member.map(|member| format!("member={member}"));
         let matches = |fields: &&Vec<String>| {
             member.as_ref().is_none_or(|it| fields.contains(it))

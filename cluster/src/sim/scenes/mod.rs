@@ -25,7 +25,7 @@ mod ledger;
 mod logins;
 mod lost_members;
 mod member_changes;
-mod messages;
+pub(super) mod messages;
 mod orders;
 mod overruns;
 mod pauses;
