@@ -1,6 +1,7 @@
 //! The `taranis pub`, `sub` and `request` commands, which send and receive messages from a shell.
 
 mod connection;
+mod egress;
 mod input;
 mod output;
 mod publish;

@@ -1,10 +1,6 @@
 //! The `taranis request` command.
 
-use std::{
-    ffi::OsString,
-    net::{SocketAddr, ToSocketAddrs as _},
-    process::ExitCode,
-};
+use std::{ffi::OsString, process::ExitCode};
 
 use clap::Args;
 use taranis_cluster::{
@@ -19,6 +15,7 @@ use taranis_runtime::{clock::Now, config::Nanos};
 use super::{
     Format,
     connection::{Connection, DriverFlag},
+    egress::egress_towards,
     input::{Input, Next},
     output::Output,
 };
@@ -218,32 +215,4 @@ impl Request {
             }
         }
     }
-}
-
-/// Returns a channel on the local address from which the first reachable member would be reached.
-#[expect(
-    clippy::disallowed_types,
-    reason = "the socket only asks the kernel for a route"
-)]
-fn egress_towards(endpoints: &str) -> Option<String> {
-    endpoints.split(',').find_map(|entry| {
-        let (_, endpoint) = entry.split_once('=')?;
-        // The driver prefers IPv4 too.
-        let member = endpoint
-            .trim()
-            .to_socket_addrs()
-            .ok()?
-            .min_by_key(SocketAddr::is_ipv6)?;
-        let any = if member.is_ipv6() {
-            "[::]:0"
-        } else {
-            "0.0.0.0:0"
-        };
-        let socket = std::net::UdpSocket::bind(any).ok()?;
-        socket.connect(member).ok()?;
-        let local = SocketAddr::new(socket.local_addr().ok()?.ip(), 0);
-        // With the members' default term length, the log buffer would not fit into the 64 MiB of
-        // shared memory that a container has by default.
-        Some(format!("aeron:udp?endpoint={local}|term-length=4m"))
-    })
 }

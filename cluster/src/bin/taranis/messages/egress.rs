@@ -1,0 +1,77 @@
+//! The default egress channel of `taranis request`.
+
+use std::{
+    net::{SocketAddr, ToSocketAddrs as _},
+    sync::mpsc,
+    thread,
+};
+
+/// Returns a channel on the local address from which a member would be reached.
+pub(super) fn egress_towards(endpoints: &str) -> Option<String> {
+    let local = addresses(endpoints, look_up).find_map(source_towards)?;
+    // With the members' default term length, the log buffer would not fit into the 64 MiB of
+    // shared memory that a container has by default.
+    Some(format!("aeron:udp?endpoint={local}|term-length=4m"))
+}
+
+/// Returns the members' addresses as they become known. Each hostname is resolved on a thread of its
+/// own, so that the slow name of an absent member does not delay the others.
+fn addresses(
+    endpoints: &str,
+    resolve: fn(&str) -> Option<SocketAddr>,
+) -> impl Iterator<Item = SocketAddr> {
+    let (sender, resolved) = mpsc::channel();
+    let mut literals = Vec::new();
+    for (_, endpoint) in endpoints.split(',').filter_map(|it| it.split_once('=')) {
+        let (endpoint, sender) = (endpoint.trim().to_owned(), sender.clone());
+        if let Ok(literal) = endpoint.parse() {
+            literals.push(literal);
+            continue;
+        }
+        let resolver = thread::Builder::new().name("egress-lookup".to_owned());
+        if let Err(error) = resolver.spawn(move || sender.send(resolve(&endpoint))) {
+            tracing::warn!("cannot start a thread to resolve a member's name: {error}");
+        }
+    }
+    literals.into_iter().chain(resolved.into_iter().flatten())
+}
+
+fn look_up(endpoint: &str) -> Option<SocketAddr> {
+    // The driver prefers IPv4 too.
+    (endpoint.to_socket_addrs().ok()?).min_by_key(SocketAddr::is_ipv6)
+}
+
+#[expect(
+    clippy::disallowed_types,
+    reason = "the socket only asks the kernel for a route"
+)]
+fn source_towards(member: SocketAddr) -> Option<SocketAddr> {
+    let any = if member.is_ipv6() {
+        "[::]:0"
+    } else {
+        "0.0.0.0:0"
+    };
+    let socket = std::net::UdpSocket::bind(any).ok()?;
+    socket.connect(member).ok()?;
+    Some(SocketAddr::new(socket.local_addr().ok()?.ip(), 0))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lookup_that_never_ends_does_not_delay_the_others() {
+        let resolve = |endpoint: &str| match endpoint {
+            "slow:1" => loop {
+                thread::park();
+            },
+            "known:1" => "127.0.0.2:1".parse().ok(),
+            _ => None,
+        };
+        let found = addresses("0=slow:1,1=unknown:1,2=known:1,3=127.0.0.3:1", resolve);
+        let found: Vec<_> = found.take(2).map(|it| it.to_string()).collect();
+        assert_eq!(found, ["127.0.0.3:1", "127.0.0.2:1"]);
+        assert_eq!(addresses("0=unknown:1", resolve).next(), None);
+    }
+}
