@@ -15,6 +15,7 @@ mod kills;
 mod member_changes;
 mod mistakes;
 mod nodes;
+mod outcome;
 mod overruns;
 mod purges;
 mod replicas;
@@ -39,6 +40,7 @@ use taranis_transport::cnc::{
     layout::{COUNTER_VALUE_LENGTH, Section},
 };
 
+pub use self::outcome::Outcome;
 pub(super) use self::{
     blackouts::Blackout, cuts::Cut, disks::DiskFaultKind, installs::SlowInstall,
 };
@@ -62,7 +64,7 @@ use super::{
     tally_client::{TallyClient, TallyControl},
 };
 use crate::{
-    demo::{Sizes, bids::Bids, verify::verify, workload::Workload},
+    demo::{Sizes, bids::Bids, workload::Workload},
     node::Members,
 };
 
@@ -76,38 +78,6 @@ const SIZES: Sizes = Sizes { min: 32, max: 288 };
 
 /// Injects a fault while the client sends requests (bids) up to the given total.
 type Fault = fn(&mut Scenario<'_>, usize) -> Result<(), SimError>;
-
-/// The result of a successful run. Times are in nanoseconds of virtual time.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Outcome {
-    /// The seed of the run.
-    pub seed: u64,
-    /// A hash of every delivered byte, I/O completion and counter store. Equal runs have equal
-    /// hashes.
-    pub hash: u64,
-    /// The number of simulation events.
-    pub events: u64,
-    /// The duration of the run.
-    pub took_ns: u64,
-    /// The time from the start until the first leader was elected.
-    pub election_ns: u64,
-    /// The time from the leader's kill until a new leader answered a bid, or `None` in a
-    /// single-member cluster.
-    pub failover_ns: Option<u64>,
-    /// The number of answered bids, which is all of them.
-    pub answered: usize,
-    /// The number of times a bid was resent.
-    pub repeats: usize,
-    /// The number of back-pressure events on egress streams by the time the client resumed reading
-    /// after its pause. It is 0 if the client never paused.
-    pub held_up: i64,
-    /// The number of leadership terms in which a leader was observed.
-    pub terms: usize,
-    /// The final digest of the service's state, on which all members and the client agree.
-    pub digest: u64,
-    /// The log position after the last bid, on which all members agree.
-    pub position: i64,
-}
 
 /// Runs the simulation for one seed. Each event is passed to `trace`, if given.
 ///
@@ -204,7 +174,7 @@ fn run_scenario(mut scenario: Scenario<'_>) -> Result<Outcome, SimError> {
     scenario.wait("a read on every member", |scenario| scenario.are_reads_done)?;
     scenario.check_leaks()?;
     replicas::conclude(&mut scenario)?;
-    scenario.conclude(election_ns, failover_ns)
+    outcome::conclude(scenario, election_ns, failover_ns)
 }
 
 pub(crate) fn text_of_panic(panic: &(dyn Any + Send)) -> String {
@@ -560,38 +530,6 @@ impl<'o> Scenario<'o> {
             members.join(", "),
             faults
         )
-    }
-
-    fn conclude(mut self, election_ns: u64, failover_ns: Option<u64>) -> Result<Outcome, SimError> {
-        let states: Vec<_> = (0..self.options.members)
-            .map(|member| self.observer.shown(member).map(|shown| shown.service))
-            .collect();
-        let bids = self.done.as_ref().expect("it was waited for");
-        let verdict = verify(bids, (&self.options.application, &self.workload), &states);
-        let mut broken = verdict.differences;
-        if self.observer.has_unwatched() {
-            broken.push(format!(
-                "a member has more than {WATCHED} counters, so some were not observed"
-            ));
-        }
-        if !broken.is_empty() {
-            return Err(SimError::Broken(broken));
-        }
-        let state = states.into_iter().flatten().next();
-        Ok(Outcome {
-            seed: self.options.seed,
-            hash: self.simulation.hash(),
-            events: self.simulation.events(),
-            took_ns: self.simulation.now_ns(),
-            election_ns,
-            failover_ns,
-            answered: bids.acknowledged(),
-            repeats: bids.repeats(),
-            held_up: self.held_up,
-            terms: self.observer.rules.leaders().len(),
-            digest: state.map_or(0, |state| state.digest),
-            position: state.map_or(0, |state| state.position),
-        })
     }
 }
 
