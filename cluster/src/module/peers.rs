@@ -246,6 +246,7 @@ impl Peers {
     ) -> usize {
         // The place of each query among the events, and its session id.
         let mut queries = Vec::new();
+        let own_id = self.identity.trailer().member_id;
         let count = self.subscription.poll(FRAGMENT_LIMIT, |fragment| {
             let decoded = PeerMessage::decode(fragment.payload);
             let introduction = match &decoded {
@@ -254,6 +255,12 @@ impl Peers {
             };
             let is_query = decoded.as_ref().is_ok_and(is_query);
             let trailer = Trailer::of(fragment.payload);
+            // A stale name can lead this member's stream to another one back to itself.
+            if trailer.is_some_and(|it| it.member_id == own_id)
+                && (self.peers.iter()).any(|it| it.sends_with(fragment.header.session_id))
+            {
+                return;
+            }
             if !is_query && !self.identity.admit(trailer, introduction, report) {
                 return;
             }
@@ -388,6 +395,11 @@ impl Peers {
 }
 
 impl Peer {
+    /// Returns whether the publication to this node has the given session id.
+    fn sends_with(&self, session_id: i32) -> bool {
+        matches!(&self.link, Link::There(it) if it.session_id() == session_id)
+    }
+
     fn new(id: i32, channel: String) -> Self {
         Self {
             id,

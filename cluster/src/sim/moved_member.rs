@@ -181,7 +181,7 @@ fn a_stale_name_does_not_make_one_node_look_like_two() {
     cluster.start_member(heir);
     cluster.settle(&[leader, heir]);
     cluster.simulation.run_for(5 * SECOND_NS);
-    assert_eq!(messages.count(None, "two nodes"), 0);
+    messages.assert_not_logged("two nodes");
 }
 
 #[test]

@@ -36,6 +36,14 @@ impl Messages {
         assert!(is_logged, "no message contains `{text}`: {events:?}");
     }
 
+    /// Asserts that no message contains `text`.
+    #[track_caller]
+    pub(in crate::sim) fn assert_not_logged(&self, text: &str) {
+        let events = EVENTS.with_borrow(Clone::clone).unwrap();
+        let is_logged = self.count(None, text) > 0;
+        assert!(!is_logged, "a message contains `{text}`: {events:?}");
+    }
+
     /// Counts the messages that contain `text` and, if it is given, name `member`.
     #[expect(
         clippy::unused_self,

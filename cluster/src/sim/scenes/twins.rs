@@ -63,5 +63,5 @@ fn a_member_that_restarts_is_not_taken_for_two_nodes() {
         stage.settle();
     }
     stage.simulation.run_for(REPORT_NS);
-    assert_eq!(messages.count(None, "two nodes"), 0);
+    messages.assert_not_logged("two nodes");
 }
