@@ -139,7 +139,9 @@ impl StepContext<'_> {
             Rules::Aeron => count.position,
             Rules::Mixed | Rules::Strict if leading.gate_open => self.common.commit,
             Rules::Mixed | Rules::Strict => match self.common.evidence[member] {
-                Some(evidence) if evidence.position < leading.base => self.common.floor(),
+                Some(evidence) if evidence.position < leading.base => {
+                    self.common.floor().min(leading.base)
+                }
                 Some(_) | None => 0,
             },
         }

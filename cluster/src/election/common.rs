@@ -141,7 +141,6 @@ pub struct Common {
     pub(crate) consumed_term: i64,
     /// The highest position known to be committed since the node started.
     pub(crate) commit: i64,
-    pub(crate) snapshot: i64,
     /// The term of the seed: a snapshot from which the log was restarted at 0 (09 §19.4 S 5).
     pub(crate) seed_term: Option<i64>,
     /// The highest commit position received from the leader since this election began.
@@ -213,6 +212,10 @@ impl Common {
         let on_disk = recovered.node_state.map(|(_, entry)| entry);
         let mut entry = on_disk.unwrap_or(NodeStateEntry::ABSENT);
         entry.impaired = impaired.is_some();
+        if entry.impaired {
+            // If every member has lost the same data, other entries will take its positions.
+            entry.commit = entry.commit.min(recovered.append.position());
+        }
         entry.strict_from = match settings.rules {
             Rules::Aeron | Rules::Mixed => -1,
             Rules::Strict if entry.strict_from < 0 => recovered.ladder.last_term() + 1,
@@ -259,7 +262,6 @@ impl Common {
             // The snapshot may lie beyond the end of a log that has lost data. Only data that is
             // still in the log counts as committed.
             commit: recovered.snapshot.min(recovered.append.position()),
-            snapshot: recovered.snapshot,
             seed_term: options.seed_term,
             notified: 0,
             impaired,
@@ -329,14 +331,14 @@ impl Common {
     /// has adopted its term (09 §19.4 G).
     #[must_use]
     pub fn floor(&self) -> i64 {
-        self.known_commit().max(self.proven_base(self.floor_from))
+        self.commit.max(self.proven_base(self.floor_from))
     }
 
     /// Returns the position below which the log must never be truncated (09 §19.4 X).
     #[must_use]
     pub fn protected(&self) -> i64 {
         let proven = self.proven_base(self.entry.strict_from);
-        self.known_commit().max(proven).max(self.entry.commit)
+        self.commit.max(proven).max(self.entry.commit)
     }
 
     /// Returns when an established leader sends its commit position under these rules.
@@ -345,10 +347,6 @@ impl Common {
             Rules::Aeron => CommitPacing::AT_ONCE,
             Rules::Mixed | Rules::Strict => self.commit_pacing,
         }
-    }
-
-    fn known_commit(&self) -> i64 {
-        self.commit.max(self.snapshot)
     }
 
     fn proven_base(&self, from: i64) -> i64 {

@@ -288,3 +288,37 @@ pub(crate) fn written(turn: &mut StepContext<'_>, ticket: Ticket, outcome: &Outc
     });
     turn.common.entry.impaired = !is_written;
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::election::Common;
+    use crate::proposed::TermProposed;
+    use crate::recorded::Recorded;
+    use crate::term_history::{Change, TermHistory, TermHistoryWritten};
+
+    /// If all members have lost the same data, other entries will take its positions.
+    #[test]
+    fn positions_whose_data_is_lost_do_not_count_as_committed() {
+        let mut ladder = TermHistory::default();
+        let first = Change::Term { term: 0, base: 0 };
+        ladder.complete(TermHistoryWritten::completed(first));
+        let entry = NodeStateEntry {
+            commit: 4096,
+            ..NodeStateEntry::ABSENT
+        };
+        let recovered = Recovered {
+            node_state: Some((TermProposed::completed(0), entry)),
+            ladder,
+            recording_id: Some(0),
+            log_start: 0,
+            append: Recorded::completed(1024),
+            snapshot: 2048,
+            snapshot_term: 0,
+            doubtful_from: None,
+        };
+        let (common, _) = Common::start(&Settings::new(0, vec![0, 1, 2]), recovered, 0);
+        assert!(common.is_impaired());
+        assert_eq!((common.floor(), common.protected()), (1024, 1024));
+    }
+}

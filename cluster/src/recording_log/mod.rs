@@ -173,6 +173,9 @@ impl RecordingLog {
     /// Queues the writes for a change to the term history. `next_done` returns `ticket` when they
     /// have completed.
     pub(crate) fn write(&mut self, ticket: Ticket, change: Change, stamp: Stamp) {
+        if let Change::Term { term, base } = change {
+            self.invalidate_lost_snapshots(term, base);
+        }
         let steps = self.steps_of(change, stamp);
         self.writer
             .stage(steps, Some(PendingWrite::Change(ticket, change)));

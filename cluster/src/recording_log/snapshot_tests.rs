@@ -140,3 +140,28 @@ fn a_snapshot_without_one_of_the_services_is_none() {
     assert!(log.snapshots(SERVICES + 1).is_empty());
     assert_eq!(log.snapshots(1).len(), 1);
 }
+
+/// If all members lose the end of the log, the next term begins before a snapshot that was taken
+/// there. That snapshot must not be loaded once the new log has grown past it.
+#[test]
+fn a_term_that_begins_before_a_snapshot_invalidates_it() {
+    let start = disk(&[set(960, 1), set(1_920, 4)]);
+    let stamp = Stamp {
+        recording_id: 0,
+        timestamp: 2_000,
+    };
+    for_each_crash_point(|crash_point: CrashPoint| {
+        let mut log = open(&mut start.clone());
+        log.write(Ticket(2), Change::Term { term: 1, base: 960 }, stamp);
+        let mut bench = Bench::new(start.clone(), FILE_NAME);
+        let torn = bench.run_to(&mut log.writer, crash_point);
+        let log = open(&mut bench.disk);
+        let sets = log.snapshots(SERVICES);
+        let positions: Vec<_> = sets.iter().map(|it| it.at.log_position).collect();
+        assert!(positions.contains(&960));
+        if log.term_history().last_term() == 1 {
+            assert_eq!(positions, [960]);
+        }
+        torn
+    });
+}

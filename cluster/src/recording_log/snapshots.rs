@@ -195,6 +195,22 @@ impl RecordingLog {
         room
     }
 
+    /// Invalidates the snapshots of earlier terms that lie beyond the `base` of a new `term`. Every
+    /// member has lost the log before them, and other entries will take those positions.
+    pub(super) fn invalidate_lost_snapshots(&mut self, term: i64, base: i64) {
+        for SnapshotSet { at, .. } in self.snapshots(0) {
+            if at.leadership_term_id < term && at.log_position > base {
+                tracing::warn!(
+                    "term {term} begins at log position {base}, so the committed entries from \
+                     there to the snapshot at {} are lost, and that snapshot is no longer used. \
+                     Raise archive.file_sync_level to survive a power failure of all members",
+                    at.log_position
+                );
+                self.invalidate_snapshot(at);
+            }
+        }
+    }
+
     /// Invalidates a snapshot that cannot be loaded, starting with the consensus module's entry.
     pub(crate) fn invalidate_snapshot(&mut self, place: At) {
         let durability = self.durability;
