@@ -7,9 +7,9 @@ use taranis::{Bytes, IdleStrategy, client::SharedClient};
 fn main() -> Result<(), Box<dyn Error>> {
     let settings = NodeSettings::default().with_term_length(Bytes(1 << 20));
     let settings = settings.with_env()?;
-    let mut parts = NodeBuilder::without_signals();
-    parts.add_driver(&settings)?;
-    let driver = parts.run(&settings.process)?;
+    let mut builder = NodeBuilder::without_signals();
+    builder.add_driver(&settings)?;
+    let driver = builder.run(&settings.process)?;
 
     let client = SharedClient::from_env()?;
     let mut subscription = client.add_subscription("aeron:ipc", 1001)?;

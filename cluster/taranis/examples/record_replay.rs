@@ -8,10 +8,10 @@ use taranis::{IdleStrategy, client::SharedClient};
 fn main() -> Result<(), Box<dyn Error>> {
     let settings = NodeSettings::default().with_archive_dir("recordings");
     let settings = settings.with_env()?;
-    let mut parts = NodeBuilder::without_signals();
-    parts.add_driver(&settings)?;
-    parts.add_archive(&settings)?;
-    let server = parts.run(&settings.process)?;
+    let mut builder = NodeBuilder::without_signals();
+    builder.add_driver(&settings)?;
+    builder.add_archive(&settings)?;
+    let server = builder.run(&settings.process)?;
 
     let client = SharedClient::from_env()?;
     let mut archive = Archive::with_client(&client, ArchiveContext::default())?;
