@@ -41,6 +41,8 @@ impl ArchiveSetup {
     /// Each agent may run on any thread. Keep this order if they share one, so that the conductor
     /// closes first. When they close, the recorder and the replayer wait up to 10 s for the
     /// conductor to end their sessions.
+    ///
+    /// `ArchiveConductor::new` always creates the whole archive as one agent instead.
     pub fn into_agents(mut self) -> Vec<(&'static str, Box<dyn Agent>)> {
         let mut agents = match self.settings.threading_mode {
             ArchiveThreadingMode::Shared => Vec::new(),
