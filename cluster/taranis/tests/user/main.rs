@@ -1,11 +1,13 @@
 //! Tests of applications that depend only on the `taranis` crate.
 
 mod clients;
+mod excerpts;
 mod programs;
 mod reconnecting;
 mod released_paths;
 mod renamed_settings;
 mod services;
 mod settings_page;
+mod snippets;
 mod testing;
 mod tutorial;

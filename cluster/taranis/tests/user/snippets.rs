@@ -1,0 +1,120 @@
+//! The manual's Rust blocks that are in no example. `excerpts.rs` compares the pages with this file.
+#![expect(dead_code, reason = "the snippets are only compiled")]
+
+use std::{collections::BTreeMap, error::Error, path::Path, time::Duration};
+
+use taranis::{
+    archive::{Archive, RecordingReader},
+    client::SharedClient,
+    cluster::{
+        AeronCluster, ClientSession, Cluster, ClusterContext, ClusterError, ClusteredService,
+        Level, Query, QueryError, Reconnector, ServiceError,
+    },
+    config::system_environment,
+    node::{NodeError, NodeSettings, Supervisor, run_member},
+    testing::{Failure, ServiceTest, TestCluster},
+};
+
+#[derive(Default)]
+struct Store {
+    entries: BTreeMap<Vec<u8>, String>,
+}
+
+impl ClusteredService for Store {
+    fn on_session_message(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        session: Option<ClientSession>,
+        _timestamp: i64,
+        message: &[u8],
+    ) -> Result<(), ServiceError> {
+        let request = str::from_utf8(message)?;
+        if let Some((key, value)) = request.split_once('=') {
+            self.entries.insert(key.into(), value.to_owned());
+        }
+        let value = self.entries.get(message).map_or("", String::as_str);
+        if let Some(session) = session {
+            session.offer_within(cluster, Duration::from_secs(1), value.as_bytes())?;
+        }
+        Ok(())
+    }
+
+    fn on_query(&self, query: &Query<'_>, answer: &mut Vec<u8>) -> Result<(), QueryError> {
+        let value = self.entries.get(query.bytes);
+        let value = value.ok_or_else(|| QueryError::rejected("no such key"))?;
+        answer.extend_from_slice(value.as_bytes());
+        Ok(())
+    }
+}
+
+fn start_with_one_call() -> Result<(), NodeError> {
+    let settings = NodeSettings::load(&["node.toml".into()], system_environment, &[])?;
+    let reason = run_member(&settings, Store::default)?;
+    println!("ended by {}", reason.why);
+    Ok(())
+}
+
+fn start_with_a_builder(path: &Path) -> Result<(), NodeError> {
+    let settings = NodeSettings::load(&[path.into()], system_environment, &[])?;
+    let reason = Supervisor::new()?.run(|mut builder| {
+        builder.add_driver(&settings)?;
+        builder.add_archive(&settings)?;
+        builder.add_member(&settings, Some(Box::new(Store::default())))?;
+        builder.run(&settings.process)?.wait()
+    })?;
+    println!("ended by {}", reason.why);
+    Ok(())
+}
+
+fn request_exactly_once(context: ClusterContext) -> Result<(), Box<dyn Error>> {
+    let mut cluster = AeronCluster::with_client(SharedClient::from_env()?, context)?.exactly_once();
+    match cluster.request(b"add 1") {
+        Ok(answer) => println!("applied once: {answer:?}"),
+        Err(ClusterError::AppliedUnanswered) => println!("applied once, but the answer is lost"),
+        Err(error) => println!("applied at most once: {error}"),
+    }
+    Ok(())
+}
+
+fn query(cluster: &mut AeronCluster<'_>) -> Result<(), ClusterError> {
+    let position = cluster.query(b"price")?.log_position; // on the leader
+    let answer = cluster.query_at(2, Level::AtLeast(position), b"price")?; // on member 2
+    println!("{}", answer.bytes.escape_ascii());
+    Ok(())
+}
+
+fn read_in_place(
+    archive: &mut Archive<'_>,
+    archive_dir: &Path,
+    recording_id: i64,
+) -> Result<(), Box<dyn Error>> {
+    let recording = &archive.list_recordings(recording_id, 1)?[0];
+    let mut reader = RecordingReader::open(archive_dir, recording, recording.start_position)?;
+    while !reader.is_at_limit() {
+        reader.poll(256, |message| println!("{} bytes", message.payload.len()))?;
+    }
+    Ok(())
+}
+
+fn script() -> Result<(), Failure> {
+    let test = ServiceTest::new(Store::default).with_seeds(1..=5);
+    test.run(|cluster| {
+        let client = cluster.connect()?;
+        cluster.request(client, "a=1")?;
+        cluster.inject_fault()?;
+        assert_eq!(cluster.request(client, "a")?, b"1");
+        Ok(())
+    })
+}
+
+fn own_client(cluster: &mut TestCluster) -> Result<(), Failure> {
+    let mut client = Reconnector::new(cluster.client_context()).unwrap();
+    let mut has_begun = false;
+    cluster.start_client(move |aeron, now| {
+        if !std::mem::replace(&mut has_begun, true) {
+            client.begin(b"colour", now);
+        }
+        Ok(client.poll(aeron, now, |_| {})?.is_some())
+    });
+    cluster.wait_for_clients()
+}
