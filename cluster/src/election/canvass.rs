@@ -2,7 +2,6 @@
 //! logs end, and then becomes a candidate or waits for one.
 
 use super::ballot;
-use super::common::Startup;
 use super::edges::Code;
 use super::effect::{Ticket, To};
 use super::message::{RequestVote, UnsentMessage};
@@ -56,7 +55,7 @@ pub(crate) fn tick(mut canvass: Canvass, turn: &mut StepContext<'_>) -> State {
 }
 
 fn send_positions(turn: &mut StepContext<'_>) {
-    let is_member = !turn.common.roles.vacant.contains(turn.common.own);
+    let is_member = turn.common.is_member();
     if !is_member || !turn.interval_passed(turn.facts.settings.election_status_interval_ns) {
         return;
     }
@@ -117,7 +116,7 @@ fn may_nominate(canvass: &Canvass, turn: &StepContext<'_>) -> Option<Reason> {
     if unanimous && count >= turn.needed() {
         return Some(Reason::UnanimousCanvass);
     }
-    let deadline_ns = if turn.common.startup == Startup::Canvassing {
+    let deadline_ns = if turn.common.is_in_first_canvass() {
         turn.common.since_ns + settings.startup_canvass_timeout_ns
     } else {
         turn.common

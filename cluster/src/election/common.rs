@@ -381,6 +381,11 @@ impl Common {
         *self.evidence.get(self.index_of(id)?)?
     }
 
+    /// Returns whether the first canvass, which has a longer timeout, has not ended.
+    pub(crate) fn is_in_first_canvass(&self) -> bool {
+        self.startup == Startup::Canvassing
+    }
+
     /// Returns whether a message from member `id` has arrived at or after `since_ns`.
     pub(crate) fn is_heard_since(&self, id: i32, since_ns: i64) -> bool {
         let mut members = self.members.iter();

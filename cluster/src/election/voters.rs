@@ -91,6 +91,11 @@ impl Common {
         threshold(self.voter_count())
     }
 
+    /// Returns whether this node is a voter or a learner.
+    pub(crate) const fn is_member(&self) -> bool {
+        !self.roles.vacant.contains(self.own)
+    }
+
     pub(super) const fn votes(&self, index: usize) -> bool {
         !self.roles.non_voters.contains(index)
     }

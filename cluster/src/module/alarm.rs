@@ -36,6 +36,15 @@ impl Alarm {
         self.shown.is_some()
     }
 
+    /// Publishes the present problem without logging it. Returns whether it has changed.
+    pub(super) fn publish(&mut self, problem: Option<Problem>, counters: &ModuleCounters) -> bool {
+        let has_changed = std::mem::replace(&mut self.shown, problem) != problem;
+        if has_changed {
+            counters.set_problem(self.area, problem);
+        }
+        has_changed
+    }
+
     /// Publishes the present problem, or that there is none. Returns whether it has logged one. A
     /// problem that comes and goes is logged once per `STALL_NS` at most.
     pub(super) fn show(
@@ -44,9 +53,7 @@ impl Alarm {
         counters: &ModuleCounters,
         node: &Node,
     ) -> bool {
-        if std::mem::replace(&mut self.shown, problem) != problem {
-            counters.set_problem(self.area, problem);
-        }
+        self.publish(problem, counters);
         let (member, now_ns) = (node.own.id, node.now.mono_ns);
         let Some(problem) = problem else {
             if self.logged.take().is_some() {

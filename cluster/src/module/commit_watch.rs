@@ -1,7 +1,8 @@
-//! Detects that an elected member's log does not commit, and finds the likely cause.
+//! Detects that a member's log does not commit, and finds the likely cause.
 //!
-//! An entry must be waiting while the commit position stands still, or the members that a commit
-//! needs must be silent. An idle, suspended or slow cluster meets neither condition.
+//! An entry must be waiting while the commit position stands still, the members that a commit
+//! needs must be silent, or an election must find no leader. An idle, suspended or slow cluster
+//! meets none of these conditions.
 
 use taranis_runtime::mem::counters::ReadableCounter;
 use taranis_transport::{counters::type_id, frame::limits::DATA_HEADER_LENGTH};
@@ -17,7 +18,10 @@ use super::{
     node::Node,
     problem::{Area, Cause, Problem},
 };
-use crate::election::Following;
+use crate::{
+    NOTICE,
+    election::{Code, Following},
+};
 
 /// A stall lasts at least this many heartbeat intervals, because an idle member is silent for one.
 const STALL_INTERVALS: i64 = 5;
@@ -39,6 +43,8 @@ pub(super) struct CommitWatch {
     /// The id of a follower's log image, and the counter of the highest position that its driver
     /// has heard of. The sender's heartbeats advance it even if no data arrives.
     high_water_mark: Option<(i64, Option<ReadableCounter>)>,
+    /// The time since which the member has been canvassing or voting without finding a leader.
+    leaderless_ns: Option<i64>,
 }
 
 impl Component for CommitWatch {
@@ -49,6 +55,7 @@ impl Component for CommitWatch {
             alarm: Alarm::new(Area::Commits),
             waiting: None,
             high_water_mark: None,
+            leaderless_ns: None,
         }
     }
 
@@ -61,6 +68,14 @@ impl Component for CommitWatch {
         let interval_ns = election.settings().leader_heartbeat_interval_ns;
         let limit_ns = STALL_NS.max(interval_ns.saturating_mul(STALL_INTERVALS));
         let since_ns = needs.node.now.mono_ns.saturating_sub(limit_ns);
+        if let Some(problem) = self.of_election(since_ns, needs) {
+            // `Notices` logs whom an election waits for, but not for how long.
+            let is_new = self.alarm.publish(Some(problem), needs.counters);
+            if is_new && problem.cause() == Some(Cause::StartupCanvass) {
+                tracing::info!(target: NOTICE, "member {} {problem}", needs.node.own.id);
+            }
+            return Ok(0);
+        }
         let problem = match election.following() {
             Some(following) => self.of_follower(following, since_ns, needs),
             None if election.leads() => self.of_leader(since_ns, needs),
@@ -70,7 +85,6 @@ impl Component for CommitWatch {
         Ok(0)
     }
 
-    /// A member in an election is not healthy anyway, and logs what it waits for.
     fn on_election(&mut self, _: i64, _: &mut CommitWatchNeeds<'_>) {
         (self.waiting, self.high_water_mark) = (None, None);
     }
@@ -82,6 +96,36 @@ impl CommitWatch {
         let known = self.waiting.filter(|(before, _)| *before == commit);
         self.waiting = is_waiting.then_some(known.unwrap_or((commit, now_ns)));
         self.waiting.map(|(_, since_ns)| since_ns)
+    }
+
+    /// Returns the problem of a member that has known no leader since `since_ns`, or that was
+    /// stalled already when it lost its leader.
+    fn of_election(&mut self, since_ns: i64, needs: &CommitWatchNeeds<'_>) -> Option<Problem> {
+        let (election, now_ns) = (needs.election, needs.node.now.mono_ns);
+        let (common, is_raised) = (election.common(), self.alarm.is_raised());
+        let is_leaderless = match election.state().code() {
+            // A starting member stays in this state while its services load their snapshots.
+            Code::Init => is_raised || self.leaderless_ns.is_some(),
+            Code::Canvass | Code::Nominate | Code::CandidateBallot | Code::FollowerBallot => true,
+            _ => false,
+        };
+        if !is_leaderless || !common.is_member() {
+            self.leaderless_ns = None;
+            return None;
+        }
+        if *self.leaderless_ns.get_or_insert(now_ns) > since_ns && !is_raised {
+            return None;
+        }
+        let timeout_ns = election.settings().startup_canvass_timeout_ns;
+        let others = election.other_voters().count();
+        let is_heard = |id: &i32| common.is_heard_since(*id, since_ns);
+        let heard = election.other_voters().filter(is_heard).count();
+        let is_starting = common.is_in_first_canvass() && now_ns - common.since_ns < timeout_ns;
+        Some(if is_starting && 2 * heard >= others && heard < others {
+            Cause::StartupCanvass.with(timeout_ns / 1_000_000_000)
+        } else {
+            Cause::NoLeader.into()
+        })
     }
 
     /// Returns a leader's problem, if it has lasted since `since_ns`.

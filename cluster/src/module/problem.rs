@@ -48,6 +48,9 @@ pub(crate) enum Cause {
     LogNotArriving = 7,
     /// The leader's id.
     LeaderNotCommitting = 8,
+    NoLeader = 9,
+    /// The startup canvass timeout in seconds.
+    StartupCanvass = 10,
     /// The id of the member that is behind.
     MemberBehind = 20,
     ArchiveBusy = 21,
@@ -62,7 +65,7 @@ pub(crate) enum Cause {
 }
 
 /// Each cause, with its area and its label in the metrics.
-pub(crate) const CAUSES: [(Cause, Area, &str); 15] = {
+pub(crate) const CAUSES: [(Cause, Area, &str); 17] = {
     use {Area::*, Cause::*};
     [
         (MajoritySilent, Commits, "majority_silent"),
@@ -73,6 +76,8 @@ pub(crate) const CAUSES: [(Cause, Area, &str); 15] = {
         (LeaderSilent, Commits, "leader_silent"),
         (LogNotArriving, Commits, "log_not_arriving"),
         (LeaderNotCommitting, Commits, "leader_not_committing"),
+        (NoLeader, Commits, "no_leader"),
+        (StartupCanvass, Commits, "startup_canvass"),
         (MemberBehind, Purges, "member_behind"),
         (ArchiveBusy, Purges, "archive_busy"),
         (PurgeFailed, Purges, "purge_failed"),
@@ -159,6 +164,14 @@ impl fmt::Display for Problem {
                 f,
                 "cannot commit: this member has recorded entries that the leader, member {detail}, \
                  does not commit; see the leader's health"
+            ),
+            Cause::NoLeader => f.write_str(
+                "cannot commit: this member finds no leader; its log says whom it waits for",
+            ),
+            Cause::StartupCanvass => write!(
+                f,
+                "cannot commit: a majority runs, but a member that has just started waits {detail} \
+                 s for the others; start them, or lower cluster.startup_canvass_timeout"
             ),
             Cause::MemberBehind => write!(
                 f,

@@ -194,6 +194,41 @@ fn members_of_an_idle_cluster_report_a_partition_before_their_heartbeat_timeout(
 }
 
 #[test]
+fn a_member_keeps_reporting_a_lost_majority_after_its_election_has_begun() {
+    let (mut stage, leader) = start_patient();
+    let others = ALL.into_iter().filter(|it| *it != leader);
+    others.for_each(|member| stage.kill(member));
+    stage.simulation.run_for(REPORT_NS);
+    for _ in 0..100 {
+        assert_eq!(causes(&stage, leader).len(), 1);
+        stage.simulation.run_for(SECOND_NS / 10);
+    }
+    assert_stalled(&stage, leader, "no_leader", "finds no leader");
+}
+
+#[test]
+fn a_majority_that_has_just_started_names_the_timeout_that_it_waits_for() {
+    let (mut stage, _) = start_patient();
+    let messages = Messages::capture();
+    ALL.into_iter().for_each(|member| stage.kill(member));
+    stage.start(0);
+    stage.simulation.run_for(REPORT_NS);
+    assert_stalled(&stage, 0, "no_leader", "finds no leader");
+
+    stage.start(1);
+    stage.simulation.run_for(REPORT_NS);
+    for member in [0, 1] {
+        assert_stalled(&stage, member, "startup_canvass", "waits 20 s");
+        let text = format!("member {member} cannot commit: a majority runs");
+        assert_eq!(messages.count(None, &text), 1);
+    }
+    stage.start(2);
+    stage.settle();
+    stage.simulation.run_for(SECOND_NS / 10);
+    assert!(are_all_fine(&stage));
+}
+
+#[test]
 fn an_idle_suspended_or_busy_cluster_raises_no_alarm() {
     let mut stage = Stage::new(1);
     let leader = stage.start_all();
