@@ -48,7 +48,7 @@ impl ChangeRelay {
             let changes = command.changes.replace('\n', "; ");
             let title = format!("admin command CHANGE {changes:?} from {sender}");
             match objection {
-                None => tracing::info!(target: NOTICE, "{title}: accepted"),
+                None => tracing::info!(target: NOTICE, "{title}: received"),
                 // A session that may not send commands writes only one line to the log.
                 Some(why) if is_first => tracing::warn!("{title}: refused: {why}"),
                 Some(_) => {}

@@ -307,7 +307,14 @@ impl MemberStatus {
         };
         let target = of_leader.map(|it| it.commit_position);
         let lag = (target.zip(position)).map(|(to, at)| to.saturating_sub(at).max(0));
-        let roster_role = sighting.roster_role;
+        // Nodes without a roster take each other for voters, so a node's own word counts.
+        let own_role = report.and_then(|it| peer(it, id)).map(|it| it.roster_role);
+        let roster_role = match own_role {
+            Some(role) if role == MemberRole::Outside as i32 && leader.is_none() => {
+                MemberRole::Outside
+            }
+            _ => sighting.roster_role,
+        };
         let role = match report {
             _ if roster_role.is_learner() => Some(operator::LEARNER),
             _ if roster_role == MemberRole::Outside => None,
@@ -315,7 +322,12 @@ impl MemberStatus {
             None if leader == Some(id) => Some("LEADER"),
             None => in_contact.and(leader).map(|_| "FOLLOWER"),
         };
+        let is_new = |report: &Report<'_>| report.roster_version == 0 && leader.is_none();
         let health = match (report, &sighting.problem) {
+            (Some(report), _) if roster_role == MemberRole::Outside && is_new(report) => {
+                let detail = "it has no roster; a new cluster needs `taranis cluster init`";
+                Health::new("not a member", detail)
+            }
             (Some(_), _) if roster_role == MemberRole::Outside => {
                 Health::new("not a member", "it has not been added, or has been removed")
             }
@@ -365,6 +377,7 @@ fn health_of(report: &Report<'_>, leader: Option<i32>, target: Option<i64>) -> H
         .snapshot_bytes
         .map(|it| format!("{} so far", size(it)));
     let state = operator::state_name(report.state);
+    let stall = Problem::of(report.commit_problem).map(|it| it.to_string());
     match election {
         Some(Code::Closed) => {}
         Some(Code::Init) if state == "INIT" => return Health::new("starting", ""),
@@ -381,12 +394,15 @@ fn health_of(report: &Report<'_>, leader: Option<i32>, target: Option<i64>) -> H
         Some(Code::LeaderReplay) => {
             return Health::new("catching up", &progress(report.commit_position, None));
         }
-        _ => return Health::new("electing", election.map_or("", Code::name)),
+        _ => {
+            let cause = stall.map(|it| format!("; {it}")).unwrap_or_default();
+            let name = election.map_or("", Code::name);
+            return Health::new("electing", &format!("{name}{cause}"));
+        }
     }
     let mut peers = report.members.into_iter();
     let has_lost_leader = peers.any(|it| it.leads && it.silent_ms.is_some() && !it.is_in_contact);
     let is_deposed = report.role == operator::LEADER && leader != Some(report.member_id);
-    let stall = Problem::of(report.commit_problem).map(|it| it.to_string());
     match state {
         "QUITTING" | "TERMINATING" | "CLOSED" => Health::new("stopping", ""),
         _ if is_deposed => Health::new("electing", "another member leads a later term"),

@@ -203,3 +203,21 @@ fn a_deposed_leader_appears_to_lead_until_its_successor_has_reported() {
     let later = status([deposed, Some(successor), None]);
     assert_eq!((later.leader(), later.has_report_of(1)), (Some(1), true));
 }
+
+#[test]
+fn every_node_of_a_cluster_that_lacks_its_init_says_so() {
+    let outside = |id| {
+        [Peer {
+            roster_role: MemberRole::Outside as i32,
+            leads: false,
+            ..heard(id, 0, 0)
+        }]
+    };
+    let own = [outside(0), outside(1), outside(2)];
+    let reports = [0, 1, 2].map(|id| Report {
+        role: 0,
+        ..report(id, Code::Canvass, &own[id as usize])
+    });
+    let text = status(reports.map(Some)).to_text();
+    assert_eq!(text.matches("`taranis cluster init`").count(), 3, "{text}");
+}
