@@ -43,7 +43,8 @@ const LONGEST_PATIENCE_NS: i64 = 4_000_000_000;
 /// session.
 ///
 /// An unanswered request is repeated after a second, or after a quarter of the `message_timeout` if
-/// that is shorter, and then at growing intervals.
+/// that is shorter, and then at intervals that grow to 4 s. A Taranis leader recognises a
+/// repetition. If another leader opens a second session for it, the client closes that session.
 #[derive(Debug)]
 pub struct Connect {
     context: ClusterContext,

@@ -8,8 +8,9 @@
 //! ```
 //!
 //! Start with [`ClusterSession`]. It never blocks, so an agent can poll it in its duty cycle.
-//! [`AeronCluster`] is a blocking wrapper around it. A session that has ended stays closed.
-//! [`Reconnector`] and its blocking form [`ReconnectingCluster`] open a new one instead.
+//! [`AeronCluster`] is a blocking wrapper around it. A session that has ended stays closed, unless
+//! the client is an exactly-once client, which opens a new one. [`Reconnector`] and its blocking
+//! form [`ReconnectingCluster`] always open a new one.
 //!
 //! A successful offer does not mean that the message is committed. A message that has no response
 //! when the leader changes may be lost. [`AeronCluster::request`] and [`Requester`] resend such a

@@ -1,5 +1,8 @@
 //! The one list of a member's components, from which their creation, polling, deadlines, election
 //! resets and event delivery are all generated.
+//!
+//! The order is also the priority for room in the log: operator commands, snapshots, and session
+//! opens and closes come before the messages of services and clients.
 
 use taranis_runtime::clock::Now;
 

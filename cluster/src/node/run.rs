@@ -110,7 +110,8 @@ impl NodeBuilder {
         self.make_scheduler = Some(Box::new(move || Box::new(make())));
     }
 
-    /// Starts the node's threads.
+    /// Starts the node's threads. Without a [`Supervisor`](super::Supervisor), the caller must
+    /// start the node again if [`needs_restart`] returns true for the reason why it stopped.
     ///
     /// # Errors
     /// [`NodeError`] if the thread layout does not fit the machine, or if a thread or an `io_uring`
@@ -130,7 +131,8 @@ impl NodeBuilder {
     /// `consensus` also invokes `consensus-admin`.
     ///
     /// A role that ends in `*` matches all roles with that prefix. Keep a component together with
-    /// its Aeron client, as `consensus*` does.
+    /// its Aeron client, as `consensus*` does. The `pulse` thread runs even if `roles` is `["*"]`,
+    /// so that heartbeats continue while a callback or a disk blocks the caller.
     ///
     /// ```no_run
     /// use taranis_cluster::node::{NodeSettings, NodeBuilder};

@@ -86,7 +86,7 @@ impl Supervisor {
     }
 
     /// Runs one member for each of `members` in this process, until all have stopped. Returns their
-    /// reasons in the same order.
+    /// reasons in the same order. Each member needs its own directories.
     ///
     /// # Errors
     /// If a member cannot start or an error stops it, the others are stopped too, and the error of

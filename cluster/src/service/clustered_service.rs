@@ -37,7 +37,9 @@ pub type ServiceError = Box<dyn Error + Send + Sync>;
 ///
 /// # Panics
 /// A panic in any callback stops the node. If it happens while a snapshot is taken, or in
-/// [`Self::digest`], the node skips that work when it replays the log after its restart.
+/// [`Self::digest`], the node skips that work when it replays the log after its restart: the
+/// service fails that snapshot and all earlier ones, or the next process does not call `digest` and
+/// says so in the service's error log.
 pub trait ClusteredService: Send {
     /// Called once, before any other callback. The service may add counters here, but must not send
     /// messages or schedule timers.
@@ -92,7 +94,8 @@ pub trait ClusteredService: Send {
     /// Answers a client's query from the current state, by writing to the empty buffer `answer`.
     ///
     /// A query is not in the log. Only the member that the client has asked runs it, between two
-    /// events, and possibly more than once. It must not change the replicated state.
+    /// events, and possibly more than once. It must not change the replicated state. Answers are
+    /// not part of the output that members compare.
     ///
     /// # Errors
     /// The error is sent to the client, and has no other effect.
@@ -194,6 +197,9 @@ pub trait ClusteredService: Send {
     /// Members compare digests about once per second of cluster time, and report a member that
     /// differs from the majority. The service's output is compared even without a state digest. The
     /// result must depend only on the replicated state, and the call must be fast.
+    ///
+    /// The output includes the responses of followers, which are never transmitted. A service that
+    /// responds only while it leads does not count as diverged.
     fn digest(&self) -> Option<u64> {
         None
     }

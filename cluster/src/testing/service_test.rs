@@ -103,7 +103,9 @@ impl<S: ClusteredService + 'static> ServiceTest<S> {
     }
 
     /// Sends this many messages from `generate` through two clients, among snapshots, kills,
-    /// partitions and restarts that the seed chooses. The service need not respond to them.
+    /// partitions and restarts that the seed chooses. The service need not respond to them. The
+    /// first half of the messages meets no fault, and includes a snapshot from which one member
+    /// then restarts. The second half meets four faults.
     ///
     /// # Errors
     /// Fails like [`Self::run`].

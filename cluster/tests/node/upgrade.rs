@@ -130,7 +130,7 @@ fn a_rolling_upgrade_that_skips_a_release_loses_no_bid() {
     upgrade_under_load("node-upgrade-former", former_binary());
 }
 
-/// Follows the procedure in `docs/operations.md`: one member at a time, and the leader last.
+/// Follows the procedure in `docs/upgrading.md`: one member at a time, and the leader last.
 fn upgrade_under_load(test: &str, released: PathBuf) {
     let current = current_binary();
     let mut nodes = Nodes::configure(test, None, 3, &[]);

@@ -9,7 +9,9 @@ pub enum Level {
     #[default]
     Linearizable,
     /// The answer reflects the log at least up to this position, and is not older than an answer
-    /// that this session had received before. It may be stale, but the member asks no other.
+    /// that this session had received before. It may be stale, but the member asks no other. The
+    /// member holds the query until it has reached the position, and answers even while it is cut
+    /// off from the others, until it begins an election.
     AtLeast(i64),
 }
 

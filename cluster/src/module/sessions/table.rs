@@ -69,7 +69,8 @@ pub enum SessionRole<'a> {
 /// # Threading
 ///
 /// The consensus module's agent owns the table. No method blocks or reads a clock, and appending a
-/// client message does not allocate.
+/// client message does not allocate. The leader never scans all sessions: it keeps them ordered by
+/// timeout, and visits each once per session timeout.
 #[derive(Debug)]
 pub struct Sessions {
     pub(super) messenger: Messenger,
