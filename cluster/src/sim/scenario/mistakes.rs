@@ -5,7 +5,11 @@ use super::Scenario;
 use crate::{
     node::{Member, Members},
     sim::{
-        configs, error::SimError, machine, options::Options, plan::Plan,
+        configs,
+        error::SimError,
+        machine,
+        options::Options,
+        plan::{Plan, Power},
         timer_workload::TimerWorkload,
     },
 };
@@ -14,6 +18,8 @@ use crate::{
 const ELECTION_NS: u64 = 6_000_000_000;
 /// Long enough for a cluster of one member to begin a term and to store its identity.
 const TERM_NS: u64 = 300_000_000;
+/// Long enough for the heartbeat in a mark file to become stale.
+const STALE_MARK_NS: u64 = 11_000_000_000;
 
 /// A fault that the member cannot see in its own log.
 #[derive(Clone, Copy, Debug)]
@@ -82,6 +88,11 @@ impl Mistake {
         scenario.machines[follower].wipe(&mut scenario.simulation);
         for _ in 0..term + 3 {
             Self::run_alone(scenario, follower)?;
+        }
+        // Those runs had the service inside the node. A service in its own process holds another
+        // lock, so it takes over their mark file only once that is stale or a power cut has lost it.
+        if !scenario.services.is_empty() && scenario.plan.power != Power::OfOne {
+            scenario.pass_until(scenario.simulation.now_ns() + STALE_MARK_NS)?;
         }
         scenario.observer.rules.keep_leader();
         scenario.start(follower)?;
