@@ -6,7 +6,7 @@ use std::{convert::identity, path::Path};
 use taranis_runtime::{
     halt::Halt,
     invoker::Invoker,
-    mem::dir_lock::{Owner, Predecessors},
+    mem::dir_lock::Owner,
     sim::{Act, HostId, Place, ProcessId, Simulation},
 };
 
@@ -29,9 +29,9 @@ pub(crate) struct Machine {
     pub(super) name: String,
     pub(crate) host: HostId,
     pub(crate) process: Option<ProcessId>,
-    /// The processes started so far. The next one sees them as previous owners of the directory
-    /// locks, whichever of the machine's disks is mounted.
-    before: Vec<Owner>,
+    /// The most recently started process. The next process sees it as the previous owner of the
+    /// directory locks.
+    before: Option<Owner>,
     /// The process's shutdown handle, which holds the reason if the process stops by itself.
     halt: Option<Halt>,
     lives: u32,
@@ -47,7 +47,7 @@ impl Machine {
             name: name.to_owned(),
             host: simulation.add_host(name, &[ip(number).into()]),
             process: None,
-            before: Vec::new(),
+            before: None,
             halt: None,
             lives: 0,
             adjust: Box::new(|_| {}),
@@ -62,7 +62,7 @@ impl Machine {
             name: format!("{}-{name}", self.name),
             host: self.host,
             process: None,
-            before: Vec::new(),
+            before: None,
             halt: None,
             lives: 0,
             adjust: Box::new(|_| {}),
@@ -84,8 +84,7 @@ impl Machine {
             pid: self.lives,
             start_ms: simulation.now_of(self.host).epoch_ms(),
         };
-        let before = self.before.iter().rev().copied().collect();
-        self.before.push(me);
+        let before = self.before.replace(me);
         let (mut refused, mut halt) = (None, None);
         let process = simulation.start(&self.name, self.host, |place| {
             halt = Some(place.halt());
@@ -185,7 +184,7 @@ pub(super) fn add_backup(
     parts.add_backup(settings)
 }
 
-fn environment(place: &mut Place, me: Owner, before: Predecessors) -> Environment {
+fn environment(place: &mut Place, me: Owner, before: Option<Owner>) -> Environment {
     // Virtual time does not advance while a process is being built.
     let now = place.now();
     Environment {
@@ -201,7 +200,12 @@ fn environment(place: &mut Place, me: Owner, before: Predecessors) -> Environmen
         me,
         network: crate::node::environment::Network::Simulated,
         // Only one process at a time uses a directory, and its locks are released when it exits.
-        lock: Box::new(move |_: &Path, _, _| Ok(LockedDirectory { lock: None, before })),
+        lock: Box::new(move |_: &Path, _, _| {
+            Ok(LockedDirectory {
+                lock: None,
+                before: before.into_iter().collect(),
+            })
+        }),
     }
 }
 
@@ -243,7 +247,7 @@ mod tests {
             machine.kill_after(&mut simulation, 0);
             simulation.run_for(1_000_000);
             if !is_known {
-                machine.before.clear();
+                machine.before = None;
             }
             match start(&mut machine, &mut simulation) {
                 Ok(()) => assert!(is_known, "another's directory was taken"),
