@@ -4,22 +4,13 @@
 use super::Scenario;
 use crate::{
     node::{Member, Members},
-    sim::{
-        configs,
-        error::SimError,
-        machine,
-        options::Options,
-        plan::{Plan, Power},
-        timer_workload::TimerWorkload,
-    },
+    sim::{configs, error::SimError, options::Options, plan::Plan, timer_workload::TimerWorkload},
 };
 
 /// Long enough for two members to finish their startup canvass and to elect a leader.
 const ELECTION_NS: u64 = 6_000_000_000;
 /// Long enough for a cluster of one member to begin a term and to store its identity.
 const TERM_NS: u64 = 300_000_000;
-/// Long enough for the heartbeat in a mark file to become stale.
-const STALE_MARK_NS: u64 = 11_000_000_000;
 
 /// A fault that the member cannot see in its own log.
 #[derive(Clone, Copy, Debug)]
@@ -89,11 +80,6 @@ impl Mistake {
         for _ in 0..term + 3 {
             Self::run_alone(scenario, follower)?;
         }
-        // Those runs had the service inside the node. A service in its own process holds another
-        // lock, so it takes over their mark file only once that is stale or a power cut has lost it.
-        if !scenario.services.is_empty() && scenario.plan.power != Power::OfOne {
-            scenario.pass_until(scenario.simulation.now_ns() + STALE_MARK_NS)?;
-        }
         scenario.observer.rules.keep_leader();
         scenario.start(follower)?;
         // The invariants apply only to members of this cluster, so stop observing this one.
@@ -124,9 +110,7 @@ impl Mistake {
         let members = Members::new(vec![alone]).expect("the endpoints have ports");
         let settings = configs::node(&members, member, scenario.plan.threading_mode);
         let service = Box::new(TimerWorkload::around((scenario.options.service)()));
-        scenario.machines[member].start(&mut scenario.simulation, &settings, |parts| {
-            machine::add_member(parts, &settings, service)
-        })?;
+        scenario.start_processes(member, settings, service, 0)?;
         scenario.pass_until(scenario.simulation.now_ns() + TERM_NS)?;
         scenario.kill(member)
     }

@@ -65,7 +65,8 @@ use super::{
 };
 use crate::{
     demo::{Sizes, bids::Bids, workload::Workload},
-    node::Members,
+    node::{Members, NodeSettings},
+    service::ClusteredService,
 };
 
 /// The timeout of each wait in the scenario, in virtual time.
@@ -316,16 +317,29 @@ impl<'o> Scenario<'o> {
 
     fn start(&mut self, member: usize) -> Result<(), SimError> {
         let settings = nodes::settings(self, &self.members, member);
-        let mut service = Some(nodes::service(self));
-        let own_process = self.services.get_mut(member);
-        let own_process = own_process.and_then(|process| Some((process, service.take()?)));
         let operators = [Feature::Roster, Feature::OverlappingCommands];
         let operators = operators
             .iter()
             .filter(|it| self.features.has(**it))
             .count();
-        let machine = &mut self.machines[member];
-        machine.start(&mut self.simulation, &settings, |parts| {
+        self.start_processes(member, settings, nodes::service(self), operators)?;
+        let names = self.simulation.names(self.machines[member].host);
+        self.observer.on_start(member, &names);
+        Ok(())
+    }
+
+    /// Starts a node with the first `operators` operators, and its service's process if it has one.
+    fn start_processes(
+        &mut self,
+        member: usize,
+        settings: NodeSettings,
+        service: Box<dyn ClusteredService>,
+        operators: usize,
+    ) -> Result<(), SimError> {
+        let mut service = Some(service);
+        let own_process = self.services.get_mut(member);
+        let own_process = own_process.and_then(|process| Some((process, service.take()?)));
+        self.machines[member].start(&mut self.simulation, &settings, |parts| {
             machine::add_node(parts, &settings, service)?;
             for operator in &mut self.operators[..operators] {
                 operator.attach(parts, &settings)?;
@@ -338,8 +352,6 @@ impl<'o> Scenario<'o> {
         if let Some((process, service)) = own_process {
             process.restart(&mut self.simulation, settings, service)?;
         }
-        let names = self.simulation.names(machine.host);
-        self.observer.on_start(member, &names);
         Ok(())
     }
 
