@@ -117,11 +117,10 @@ impl CommitWatch {
             return None;
         }
         let timeout_ns = election.settings().startup_canvass_timeout_ns;
-        let others = election.other_voters().count();
-        let is_heard = |id: &i32| common.is_heard_since(*id, since_ns);
-        let heard = election.other_voters().filter(is_heard).count();
+        let lacks_a_minority = election.hears_quorum_since(since_ns)
+            && election.voters_heard_since(since_ns) < common.voter_count();
         let is_starting = common.is_in_first_canvass() && now_ns - common.since_ns < timeout_ns;
-        Some(if is_starting && 2 * heard >= others && heard < others {
+        Some(if is_starting && lacks_a_minority {
             Cause::StartupCanvass.with(timeout_ns / 1_000_000_000)
         } else {
             Cause::NoLeader.into()
@@ -138,10 +137,7 @@ impl CommitWatch {
         let mtu = (log.max_payload_length() + DATA_HEADER_LENGTH) as i64;
         let waiting_ns = self.waiting_since(is_pending || is_full, commit, node.now.mono_ns);
 
-        let voters = 1 + election.other_voters().count();
-        let is_heard = |id: &i32| common.is_heard_since(*id, since_ns);
-        let heard = 1 + election.other_voters().filter(is_heard).count();
-        if heard <= voters / 2 && common.since_ns <= since_ns {
+        if !election.hears_quorum_since(since_ns) && common.since_ns <= since_ns {
             return Some(Cause::MajoritySilent.into());
         }
         waiting_ns.filter(|ns| *ns <= since_ns)?;

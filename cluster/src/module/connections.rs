@@ -48,9 +48,8 @@ impl Component for Connections {
         }
         needs.notices.look(now_ns, is_there);
         // A member that hears no majority has nothing to do but to reach the absent ones.
-        let voters = || election.other_voters();
-        let heard = voters().filter(|it| is_there(*it)).count();
-        let is_isolated = !election.is_closed() && 2 * heard < voters().count();
+        let since_ns = now_ns.saturating_sub(election.settings().leader_heartbeat_timeout_ns);
+        let is_isolated = !election.is_closed() && !election.hears_quorum_since(since_ns);
         let is_urgent = |member| is_isolated || is_there(member);
         (needs.peers).connect(&node.aeron, now_ns, is_urgent, report, needs.notices);
         needs.peers.send_again(&node.catchup_endpoint)?;

@@ -117,6 +117,17 @@ impl Election {
         indices.filter_map(|index| Some(self.common.members.get(index)?.id))
     }
 
+    /// Returns how many voters have sent a message since `since_ns`. This node counts if it votes.
+    pub(super) fn voters_heard_since(&self, since_ns: i64) -> usize {
+        let is_silent = |id: &i32| !self.common.is_heard_since(*id, since_ns);
+        self.common.voter_count() - self.other_voters().filter(is_silent).count()
+    }
+
+    /// Returns whether a quorum of the voters has sent a message since `since_ns`.
+    pub(super) fn hears_quorum_since(&self, since_ns: i64) -> bool {
+        self.voters_heard_since(since_ns) >= self.common.quorum_size()
+    }
+
     /// Returns whether a member has sent a message within the leader heartbeat timeout.
     pub(super) fn is_heard(&self, member: i32, now_ns: i64) -> bool {
         let since_ns = now_ns.saturating_sub(self.settings.leader_heartbeat_timeout_ns);
