@@ -12,13 +12,12 @@ use taranis_transport::{client::Client, security::AccessControl};
 use crate::{
     client::{AeronCluster, ClusterContext, ClusterError},
     command_line::{CliOutput, OutputError},
-    demo::DemoError,
-    election::Common,
+    consensus::{election::Common, term_history::TermHistory},
     module::ConsensusModule,
     node::{Credentials, NodeBuilder, NodeError, NodeSettings, Running},
-    recording_log::RecordingLog,
     service::{ClusteredService, NotSent, ServiceContainer},
-    term_history::TermHistory,
+    storage::recording_log::RecordingLog,
+    testkit::demo::DemoError,
 };
 
 pub(crate) mod root {
@@ -26,7 +25,7 @@ pub(crate) mod root {
     #[doc(hidden)]
     #[deprecated(note = "use `term_history`")]
     pub mod term_ladder {
-        pub use crate::term_history::*;
+        pub use crate::consensus::term_history::*;
         #[doc(hidden)]
         #[deprecated(note = "use `TermHistory`")]
         pub type Ladder = TermHistory;
@@ -38,7 +37,7 @@ pub(crate) mod root {
     #[doc(hidden)]
     #[deprecated(note = "use `model_test`")]
     pub mod walk {
-        pub use crate::model_test::*;
+        pub use crate::testkit::model_test::*;
     }
 }
 
@@ -57,16 +56,16 @@ pub(crate) mod command_line {
 
 pub(crate) mod election {
     #[doc(hidden)]
-    pub use crate::election::UnsentMessage as Draft;
+    pub use crate::consensus::election::UnsentMessage as Draft;
     #[doc(hidden)]
     #[deprecated(note = "use `StepInputs`")]
-    pub type Facts<'a> = crate::election::StepInputs<'a>;
+    pub type Facts<'a> = crate::consensus::election::StepInputs<'a>;
 }
 
 pub(crate) mod evidence {
     #[doc(hidden)]
     #[deprecated(note = "use `FollowerProgress`")]
-    pub type Evidence = crate::evidence::FollowerProgress;
+    pub type Evidence = crate::consensus::evidence::FollowerProgress;
 }
 
 pub(crate) mod node {
@@ -90,13 +89,13 @@ pub(crate) mod sessions {
 pub(crate) mod sim {
     #[doc(hidden)]
     #[deprecated(note = "use `TimerWorkload`")]
-    pub type Errands = crate::sim::TimerWorkload;
+    pub type Errands = crate::testkit::sim::TimerWorkload;
     #[doc(hidden)]
     #[deprecated(note = "use `TimerWorkloadCounters`")]
-    pub type ErrandsCounters = crate::sim::TimerWorkloadCounters;
+    pub type ErrandsCounters = crate::testkit::sim::TimerWorkloadCounters;
     #[doc(hidden)]
     #[deprecated(note = "use `TimerWorkloadState`")]
-    pub type ErrandsShown = crate::sim::TimerWorkloadState;
+    pub type ErrandsShown = crate::testkit::sim::TimerWorkloadState;
 }
 
 pub(crate) mod operator {

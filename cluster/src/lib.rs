@@ -11,16 +11,23 @@
 //!     ╚◄═════════════════ egress ═════════════════╝
 //! ```
 //!
-//! In the diagram, "module" is the consensus module. These Rust modules assemble the components:
+//! In the diagram, "module" is the consensus module. The folders are layers, and each uses only
+//! those that stand before it in this table:
 //!
-//! | Module | Purpose |
+//! | Folder | Purpose |
 //! |---|---|
+//! | `command_line` | Formats the output of commands. |
+//! | `consensus` | The protocol's messages and state machines, without I/O. |
+//! | `storage` | The files in a node's cluster directory. |
+//! | `archive_ops` | Records, copies and deletes through the local archive. |
+//! | `client` | Opens sessions with a cluster. |
+//! | `service` | Feeds the committed log to a service. |
+//! | `module` | The consensus module, which runs the protocol on real streams and files. |
+//! | `backup` | Copies a running cluster. Members can be started from the copy. |
+//! | `operator`, `admin` | Inspects and commands a local member; does that for remote tools. |
 //! | `node` | Runs a driver, an archive, a consensus module and services as agents of one process, on their own threads or in the caller's loop. |
-//! | `backup` | Copies a running cluster, using its own driver and archive. Members can be started from the copy. |
-//! | `testing` | Tests an application's service on three simulated members. |
-//! | `demo` | Runs three nodes as processes, kills one, and verifies that nothing was lost. |
-//! | `sim` | Does the same on one thread in virtual time. A seed determines the run, so a failure can be reproduced. |
-//! | `model_test` | Tests the consensus core alone against a randomised model, which finds the cases where Aeron's rules lose data. |
+//! | `tools` | The remote tool, and the offline commands that read a node's settings. |
+//! | `testkit` | [`testing`], the simulator, the model test and the demo. |
 //!
 //! An application implements [`ClusteredService`](service::ClusteredService), so start there. The
 //! function [`node::run_member`] runs the service as a cluster member, and [`client`] connects to
@@ -61,7 +68,7 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! The crate `taranis` has complete example programs. `src/auction` is the service that is built
+//! The crate `taranis` has complete example programs. `src/testkit/auction` is the service that is built
 //! into the `taranis` command.
 #![forbid(unsafe_code)]
 
@@ -69,58 +76,49 @@
 // `missing_docs` skips hidden items.
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod admin;
-#[cfg_attr(not(clippy), doc(hidden))]
-pub mod auction;
+mod archive_ops;
 pub mod backup;
-mod buffer_pool;
 pub mod client;
-pub mod codecs;
 pub mod command_line;
 mod compat;
-mod cycle_time;
-#[cfg_attr(not(clippy), doc(hidden))]
-pub mod demo;
-pub mod diverged;
-mod dropped;
-#[cfg_attr(not(clippy), doc(hidden))]
-pub mod election;
-#[cfg_attr(not(clippy), doc(hidden))]
-pub mod evidence;
-mod exactly_once;
-mod file_writer;
-mod identity;
-mod login;
-pub mod mark;
-pub mod members;
-#[cfg_attr(not(clippy), doc(hidden))]
-pub mod model_test;
+mod consensus;
 pub mod module;
 pub mod node;
-mod node_state;
 pub mod operator;
-#[cfg_attr(not(clippy), doc(hidden))]
-pub mod proposed;
-#[cfg_attr(not(clippy), doc(hidden))]
-pub mod quorum;
-mod read_index;
-#[cfg_attr(not(clippy), doc(hidden))]
-pub mod recorded;
-#[cfg_attr(not(clippy), doc(hidden))]
-pub mod recording_log;
-mod roster;
-pub mod rules;
-mod secret_ids;
 pub mod service;
+mod storage;
+mod testkit;
+mod tools;
 #[cfg_attr(not(clippy), doc(hidden))]
-pub mod sim;
+pub use archive_ops::snapshot;
+pub use consensus::codecs;
+pub use consensus::diverged;
 #[cfg_attr(not(clippy), doc(hidden))]
-pub mod snapshot;
+pub use consensus::election;
 #[cfg_attr(not(clippy), doc(hidden))]
-pub mod term_history;
-#[cfg(test)]
-mod test_driver;
-pub mod testing;
-mod time_unit;
+pub use consensus::evidence;
+pub use consensus::members;
+#[cfg_attr(not(clippy), doc(hidden))]
+pub use consensus::proposed;
+#[cfg_attr(not(clippy), doc(hidden))]
+pub use consensus::quorum;
+#[cfg_attr(not(clippy), doc(hidden))]
+pub use consensus::recorded;
+pub use consensus::rules;
+#[cfg_attr(not(clippy), doc(hidden))]
+pub use consensus::term_history;
+pub use storage::mark;
+#[cfg_attr(not(clippy), doc(hidden))]
+pub use storage::recording_log;
+#[cfg_attr(not(clippy), doc(hidden))]
+pub use testkit::auction;
+#[cfg_attr(not(clippy), doc(hidden))]
+pub use testkit::demo;
+#[cfg_attr(not(clippy), doc(hidden))]
+pub use testkit::model_test;
+#[cfg_attr(not(clippy), doc(hidden))]
+pub use testkit::sim;
+pub use testkit::testing;
 
 pub use compat::root::*;
 
@@ -131,8 +129,8 @@ pub const NOTICE: &str = "taranis_cluster::notice";
 /// Items for the `taranis` command. They may change in any release.
 #[doc(hidden)]
 pub mod __private {
-    pub use crate::{
-        node::encryption::check_driver_against_variables,
+    pub use crate::node::{
+        encryption::check_driver_against_variables,
         secret_ids::{SECRET_SESSION_IDS, hide_session_ids},
     };
 }

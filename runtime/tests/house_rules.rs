@@ -180,7 +180,7 @@ fn sources_leave_nothing_undone() {
 /// The number of files over which the methods of one type may be spread.
 const FILES_PER_TYPE: usize = 3;
 /// The consensus state machine is exempt. Its files are the rules of one function.
-const ELECTION: &str = "cluster/src/election/";
+const ELECTION: &str = "cluster/src/consensus/election/";
 
 /// Returns the name of the type that a line declares.
 fn declared_type(line: &str) -> Option<&str> {
@@ -270,4 +270,117 @@ fn no_type_has_methods_in_more_than_three_files() {
         product.retain(|(file, _)| file.contains("/src/"));
         assert_eq!(spread_types(&product), [""; 0]);
     }
+}
+
+/// The folders of `cluster/src`. Each may use only those before it.
+const LAYERS: [&str; 13] = [
+    "command_line",
+    "consensus",
+    "storage",
+    "archive_ops",
+    "client",
+    "service",
+    "module",
+    "backup",
+    "operator",
+    "admin",
+    "node",
+    "tools",
+    "testkit",
+];
+
+/// Returns the first names of the paths at the start of `text`, which may be a list in braces.
+fn first_names(text: &str) -> Vec<&str> {
+    let name_at = |at: usize| {
+        let mut names = text[at..]
+            .trim_start()
+            .split(|c: char| !c.is_alphanumeric() && c != '_');
+        names.next().filter(|name| !name.is_empty())
+    };
+    if !text.starts_with('{') {
+        return name_at(0).into_iter().collect();
+    }
+    let (mut depth, mut names) = (0, Vec::new());
+    for (at, c) in text.char_indices() {
+        depth += i32::from(c == '{') - i32::from(c == '}');
+        match (depth, c) {
+            (0, _) => break,
+            (1, '{' | ',') => names.extend(name_at(at + 1)),
+            _ => {}
+        }
+    }
+    names
+}
+
+/// Returns what the file `name` in `cluster/src` uses of later layers. Its tests may use anything.
+/// So may a `pub use`, which only keeps a released path.
+fn uses_of_later_layers(name: &str, text: &str) -> Vec<String> {
+    let Some((layer, rest)) = name.split_once('/').filter(|it| it.0 != "bin") else {
+        return Vec::new();
+    };
+    let Some(level) = LAYERS.iter().position(|it| *it == layer) else {
+        return vec![format!("{layer} is not a layer")];
+    };
+    if rest.contains("tests") {
+        return Vec::new();
+    }
+    let product = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
+    let code: Vec<_> = product
+        .lines()
+        .map(|line| line.split("//").next().unwrap())
+        .collect();
+    let code = code
+        .join("\n")
+        .replace("pub use crate::", "")
+        .replace("pub use super::", "");
+    let depth = name.trim_end_matches("/mod.rs").split('/').count();
+    let roots = ["crate::".to_owned(), "super::".repeat(depth)];
+    let paths = roots
+        .iter()
+        .flat_map(|root| code.split(root.as_str()).skip(1));
+    let is_allowed = |used: &&str| *used == "NOTICE" || LAYERS[..=level].contains(used);
+    let later = paths.flat_map(first_names).filter(|used| !is_allowed(used));
+    later.map(|used| format!("{name} uses {used}")).collect()
+}
+
+#[test]
+fn a_layer_of_the_cluster_uses_only_those_before_it() {
+    let count = |name, text| uses_of_later_layers(name, text).len();
+    assert_eq!(
+        count("client/a.rs", "use crate::{storage::{a, b}, node::C};"),
+        1
+    );
+    assert_eq!(
+        count("client/mod.rs", "super::module::f(crate::election::A)"),
+        2
+    );
+    assert_eq!(
+        count("client/a.rs", "use super::node; pub use crate::tools::A;"),
+        0
+    );
+    assert_eq!(count("extra/mod.rs", ""), 1);
+    let found: Vec<_> = sources("cluster")
+        .iter()
+        .filter_map(|(name, text)| Some((name.strip_prefix("cluster/src/")?, text)))
+        .flat_map(|(name, text)| uses_of_later_layers(name, text))
+        .collect();
+    assert_eq!(found, [""; 0]);
+}
+
+/// The number of files that a folder may have beside its `mod.rs`, `lib.rs` or `main.rs`.
+const FILES_PER_FOLDER: usize = 20;
+
+#[test]
+fn no_folder_but_the_election_has_more_than_twenty_files() {
+    let mut counts = BTreeMap::<String, usize>::new();
+    for (name, _) in CRATES.into_iter().flat_map(sources) {
+        let (folder, file) = name.rsplit_once('/').unwrap();
+        let is_root = ["mod.rs", "lib.rs", "main.rs"].contains(&file);
+        if name.contains("/src/") && !is_root && !name.starts_with(ELECTION) {
+            *counts.entry(folder.to_owned()).or_default() += 1;
+        }
+    }
+    assert!(counts.len() > 50, "{counts:?}");
+    counts.retain(|_, count| *count > FILES_PER_FOLDER);
+    assert_eq!(counts, BTreeMap::new());
 }

@@ -9,7 +9,7 @@ use taranis_transport::client::ClientConductor;
 
 /// The client conductor and its deadline. It is scheduled like a separate agent, so it does not run
 /// in a duty cycle that only records data.
-pub(super) struct EmbeddedClient {
+pub(crate) struct EmbeddedClient {
     conductor: Box<ClientConductor>,
     /// The deadline that the client requested in its last duty cycle.
     due_ns: i64,

@@ -12,7 +12,7 @@ const REQUESTS_PER_TURN: usize = 10;
 
 /// The subscriptions of the remote and the local control channel.
 #[derive(Default)]
-pub(super) struct ControlStreams {
+pub(crate) struct ControlStreams {
     subscriptions: Vec<Subscription>,
 }
 

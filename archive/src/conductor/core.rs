@@ -14,19 +14,16 @@ use taranis_transport::client::{Aeron, Subscription};
 use super::{
     control_streams::ControlStreams,
     counters::{Counters, Totals},
-    events::Events,
     health::Health,
     list::Listings,
-    recorders::Recorders,
-    recordings::Recordings,
-    replays::Replays,
+    recordings::{Recordings, events::Events, recorders::Recorders},
+    replays::{Replays, tokens::Tokens},
     replications::Replications,
     segments::Segments,
     services::Services,
     sessions::Sessions,
     setup::ArchiveSetup,
     store::CatalogStore,
-    tokens::Tokens,
 };
 use crate::{
     catalog::{CatalogFile, file::CatalogWriteFailed},
@@ -36,7 +33,7 @@ use crate::{
 
 /// An error that stops the archive.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum FatalError {
+pub(crate) enum FatalError {
     #[error(transparent)]
     Catalog(#[from] CatalogWriteFailed),
     #[error(transparent)]
@@ -45,7 +42,7 @@ pub(super) enum FatalError {
 
 /// The owner of the conductor's components. It dispatches duty cycles here, requests in
 /// `requests.rs`, and queued catalog edits in `edits.rs`.
-pub(super) struct ConductorState {
+pub(crate) struct ConductorState {
     pub(super) services: Services,
     pub(super) control: ControlStreams,
     pub(super) recordings: Recordings,

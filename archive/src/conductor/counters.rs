@@ -30,14 +30,14 @@ const READS: [i32; 3] = [
 
 /// The conductor's counters.
 #[derive(Debug)]
-pub(super) struct Counters {
+pub(crate) struct Counters {
     cycles: Cycles,
     /// The counters for errors, control sessions, recordings and replays, in that order.
     gauges: [Gauge; 4],
 }
 
 /// The current values of the conductor's counters.
-pub(super) struct Totals {
+pub(crate) struct Totals {
     pub(super) errors: i64,
     pub(super) sessions: usize,
     pub(super) recordings: usize,

@@ -5,7 +5,7 @@ use taranis_runtime::{clock::Now, log_limiter::LogLimiter, mem::error_log::WARNI
 use crate::mark::ArchiveMark;
 
 /// Keeps the heartbeat going, and logs and counts errors.
-pub(super) struct Health {
+pub(crate) struct Health {
     mark: ArchiveMark,
     errors: i64,
     limiter: LogLimiter,

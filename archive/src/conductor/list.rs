@@ -7,10 +7,10 @@ use taranis_runtime::sbe::Message as _;
 use taranis_transport::uri::ChannelUri;
 
 use super::{
+    recordings::subscriptions::Subscriptions,
     refusal::Refusal,
     sessions::Sessions,
     store::{CatalogStore, Edit},
-    subscriptions::Subscriptions,
 };
 use crate::{
     catalog::Catalog,
@@ -27,7 +27,7 @@ const ENTRIES_PER_TURN: usize = 64;
 
 /// The listings in progress, by control session id. A session may have only one.
 #[derive(Debug, Default)]
-pub(super) struct Listings {
+pub(crate) struct Listings {
     listings: BTreeMap<i64, Listing>,
 }
 

@@ -19,37 +19,27 @@
 //! diagram, `rec-pos` is the recording position counter, and `Progress` is the file in which
 //! positions are saved for crash recovery.
 
-mod attachment;
 mod client;
 mod control_streams;
 mod core;
 mod counters;
 mod edits;
-mod events;
 mod health;
 mod list;
-mod migration;
 mod owner;
-mod recorders;
 mod recordings;
 mod refusal;
 mod remote_channels;
-mod removal;
-mod replay_params;
 mod replays;
 mod replications;
 mod requests;
-mod sealing;
 mod segments;
 mod services;
 mod sessions;
 mod setup;
 mod start;
 mod store;
-mod subscriptions;
 mod threading;
-mod tokens;
-mod truncation;
 
 pub use owner::expect_owner;
 pub use setup::{ArchiveSettings, ArchiveSetup, SetupError};

@@ -6,7 +6,7 @@ use crate::{catalog::RefusedEdit, error::ErrorCode, replication::Failure};
 
 /// The error code and message with which a request is rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Refusal {
+pub(crate) struct Refusal {
     pub(super) code: ErrorCode,
     pub(super) words: String,
 }

@@ -4,15 +4,14 @@
 use taranis_transport::uri::{ChannelUri, keys};
 
 use super::{
-    recordings::Recordings,
+    recordings::{Recordings, subscriptions::RecordedStream},
     refusal::Refusal,
+    replays::tokens::Tokens,
     segments::Segments,
     services::Services,
     sessions::Sessions,
     setup::ArchiveSettings,
     store::{CatalogStore, Edit},
-    subscriptions::RecordedStream,
-    tokens::Tokens,
 };
 use crate::{
     catalog::{Catalog, Recording, Replacement, Room},
@@ -31,7 +30,7 @@ const NULL: i64 = -1;
 
 /// The replications into this archive.
 #[derive(Default)]
-pub(super) struct Replications {
+pub(crate) struct Replications {
     replications: Vec<Replication>,
 }
 

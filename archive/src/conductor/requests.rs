@@ -6,15 +6,14 @@ use taranis_transport::client::ImageInfo;
 use super::{
     core::ConductorState,
     list::{last_matching, list_one},
+    recordings::subscriptions::RecordedStream,
     refusal::Refusal,
     remote_channels::with_own_protection,
-    replay_params::ReplayParams,
+    replays::{params::ReplayParams, tokens::replay_by_token},
     replications::{of_plain, of_tagged},
     segments::FileUsers,
     services::Services,
     sessions::NewSession,
-    subscriptions::RecordedStream,
-    tokens::replay_by_token,
 };
 use crate::{
     codecs::{

@@ -8,7 +8,7 @@ use crate::context::Context;
 
 /// The settings, and the components that nearly every request needs: it reads or edits the catalog,
 /// sends a response, and may report an error. None of them depends on another component.
-pub(super) struct Services {
+pub(crate) struct Services {
     pub(super) context: Context,
     pub(super) settings: ArchiveSettings,
     pub(super) archive_id: i64,

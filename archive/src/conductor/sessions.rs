@@ -42,7 +42,7 @@ const TIMERS_PER_TURN: usize = 32;
 const CHECKS_PER_SCAN: u32 = 64;
 
 /// The control sessions, and the schedule on which they run.
-pub(super) struct Sessions {
+pub(crate) struct Sessions {
     sessions: IdMap<Scheduled>,
     /// The due time and the id of each session.
     schedule: BTreeSet<(i64, i64)>,
@@ -64,7 +64,7 @@ struct Scheduled {
 }
 
 /// A client's connect request, and the id for its session.
-pub(super) struct NewSession<'a> {
+pub(crate) struct NewSession<'a> {
     pub(super) id: i64,
     pub(super) request: &'a AuthConnectRequest<'a>,
     /// The image on which the request arrived.

@@ -24,7 +24,7 @@ use taranis_transport::{
     uri::{ChannelUri, UdpNames, keys},
 };
 
-use super::{ArchiveThreadingMode, tokens};
+use super::{ArchiveThreadingMode, replays::tokens};
 use crate::{
     catalog::{
         self, Catalog, CatalogError, mapped_note,

@@ -12,7 +12,7 @@ use taranis_transport::client::{
     Subscription,
 };
 
-use super::{core::ConductorState, events::Events, setup::ArchiveSetup};
+use super::{core::ConductorState, recordings::events::Events, setup::ArchiveSetup};
 use crate::{
     catalog::{CatalogFile, layout::FILE_NAME},
     publication::PendingPublication,
@@ -24,7 +24,7 @@ const POLL_INTERVAL_NS: i64 = 10_000_000;
 
 /// The reason why an archive could not start.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum StartFailed {
+pub(crate) enum StartFailed {
     #[error(transparent)]
     Client(#[from] ClientError),
     #[error("{what}: {problem}")]
@@ -32,7 +32,7 @@ pub(super) enum StartFailed {
 }
 
 /// An archive that is starting.
-pub(super) struct Starting {
+pub(crate) struct Starting {
     setup: Option<ArchiveSetup>,
     step: Step,
 }
@@ -56,7 +56,7 @@ enum Step {
 }
 
 /// The Aeron client and the conductor state of an archive that has started.
-pub(super) type StartupResult = (Box<ClientConductor>, Box<ConductorState>);
+pub(crate) type StartupResult = (Box<ClientConductor>, Box<ConductorState>);
 
 struct Subscribe {
     client: Box<ClientConductor>,

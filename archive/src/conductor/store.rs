@@ -18,7 +18,7 @@ use crate::{
 
 /// A catalog edit that waits for disk space.
 #[derive(Debug)]
-pub(super) enum Edit {
+pub(crate) enum Edit {
     /// Adds a new recording for an image.
     Record {
         subscription_id: i64,
@@ -41,7 +41,7 @@ pub(super) enum Edit {
 }
 
 /// The in-memory catalog and its file. Each change of the catalog queues its writes to the file.
-pub(super) struct CatalogStore {
+pub(crate) struct CatalogStore {
     catalog: Catalog,
     file: CatalogFile,
     edits: VecDeque<Edit>,

@@ -7,7 +7,7 @@
 use taranis_runtime::sbe::{self, Group};
 
 use crate::{
-    codecs::{CLUSTER, roster::ChangeVerdict},
+    consensus::codecs::{CLUSTER, roster::ChangeVerdict},
     operator::AdminCommand,
 };
 
@@ -152,7 +152,7 @@ sbe::enums! {
 
 /// What a [`Command`] asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Action {
+pub(crate) enum Action {
     Order(AdminCommand),
     /// A leadership transfer to this member, or to any.
     Transfer(Option<i32>),
@@ -163,27 +163,27 @@ const TRANSFER: i32 = 100;
 
 impl Action {
     /// Returns the action of a command, or `None` if this release does not know it.
-    pub(super) fn of(command: &Command) -> Option<Self> {
+    pub(crate) fn of(command: &Command) -> Option<Self> {
         let orders = AdminCommand::ALL.into_iter().map(Self::Order);
         let mut all = orders.chain([Self::Transfer(command.to)]);
         all.find(|action| action.code() == command.code)
     }
 
-    pub(super) const fn code(self) -> i32 {
+    pub(crate) const fn code(self) -> i32 {
         match self {
             Self::Order(order) => order.toggle() as i32,
             Self::Transfer(_) => TRANSFER,
         }
     }
 
-    pub(super) const fn successor(self) -> Option<i32> {
+    pub(crate) const fn successor(self) -> Option<i32> {
         match self {
             Self::Order(_) => None,
             Self::Transfer(to) => to,
         }
     }
 
-    pub(super) const fn name(self) -> &'static str {
+    pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Order(order) => order.name(),
             Self::Transfer(_) => "TRANSFER",

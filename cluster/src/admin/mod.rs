@@ -12,12 +12,11 @@
 //! with [`Remote`], on which the `--endpoints` flag of `taranis cluster` is built.
 
 mod member;
-mod messages;
-mod remote;
+pub(crate) mod messages;
 mod settings;
 
+pub use crate::tools::remote::{ClusterStatus, Remote, RemoteContext, parse_endpoint};
 pub(crate) use member::{Access, AdminAgent};
-pub use remote::{ClusterStatus, Remote, RemoteContext, parse_endpoint};
 pub(crate) use settings::AdminSettings;
 
 /// The environment variable from which `taranis cluster` takes `NAME:PASSWORD`.
@@ -26,9 +25,9 @@ pub const CREDENTIALS_VARIABLE: &str = "TARANIS_ADMIN_CREDENTIALS";
 /// The term length of both streams, which is the smallest that Aeron allows.
 const TERM_LENGTH: i32 = 65_536;
 /// One millisecond in nanoseconds.
-const MS: i64 = 1_000_000;
+pub(crate) const MS: i64 = 1_000_000;
 
 /// Returns the channel on which either side sends to `endpoint`.
-fn channel_to(endpoint: &str) -> String {
+pub(crate) fn channel_to(endpoint: &str) -> String {
     format!("aeron:udp?endpoint={endpoint}|term-length={TERM_LENGTH}|mtu=1408|linger=0|alias=admin")
 }

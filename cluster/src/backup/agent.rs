@@ -17,11 +17,12 @@ use super::{
     start::{Contexts, Starting},
 };
 use crate::{
-    identity::IdentityFiles,
-    login::{ArchiveLogin, Credentials},
-    mark::ClusterMark,
-    module::{ModuleContext, garbage::Garbage},
-    recording_log::RecordingLog,
+    archive_ops::{
+        garbage::Garbage,
+        login::{ArchiveLogin, Credentials},
+    },
+    module::ModuleContext,
+    storage::{identity_files::IdentityFiles, mark::ClusterMark, recording_log::RecordingLog},
 };
 
 /// The polling interval while the agent starts or closes.

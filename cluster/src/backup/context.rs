@@ -6,7 +6,7 @@ use taranis_runtime::{
 };
 use taranis_transport::security::Secret;
 
-use crate::members::is_endpoint;
+use crate::consensus::members::is_endpoint;
 
 settings! {
     /// The settings of a backup node. Names and defaults match Aeron's where Aeron has the setting.

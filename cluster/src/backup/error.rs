@@ -5,7 +5,9 @@ use std::path::PathBuf;
 use taranis_archive::client::ArchiveError;
 use taranis_transport::{client::ClientError, uri::UriError};
 
-use crate::{file_writer::WriteFailed, module::ModuleError};
+use crate::{
+    archive_ops::error::ArchiveOpError, module::ModuleError, storage::file_writer::WriteFailed,
+};
 
 /// A failure of a backup node.
 #[derive(Debug, thiserror::Error)]
@@ -138,6 +140,12 @@ pub enum BackupError {
         /// How long the step has stalled, in milliseconds.
         waited_ms: i64,
     },
+}
+
+impl From<ArchiveOpError> for BackupError {
+    fn from(error: ArchiveOpError) -> Self {
+        Self::Module(error.into())
+    }
 }
 
 impl BackupError {

@@ -6,8 +6,11 @@ use taranis_runtime::io::{BlockingOps, Completion, FileOps};
 
 use super::error::BackupError;
 use crate::{
-    file_writer::WriteFailed,
-    identity::{BACKUP, Claim, Identity, IdentityFiles},
+    consensus::identity::{Claim, Identity},
+    storage::{
+        file_writer::WriteFailed,
+        identity_files::{BACKUP, IdentityFiles},
+    },
 };
 
 /// The identity of the cluster that is copied.

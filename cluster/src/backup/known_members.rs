@@ -7,8 +7,8 @@ use std::{io, path::Path};
 use taranis_runtime::io::{BlockingOps, Completion, Disk, FileOps};
 
 use crate::{
-    file_writer::{FileWriter, Step, WriteFailed},
-    members::is_endpoint,
+    consensus::members::is_endpoint,
+    storage::file_writer::{FileWriter, Step, WriteFailed},
 };
 
 const FILE_NAME: &str = "backup-members.txt";

@@ -18,14 +18,14 @@ use taranis_transport::{
 
 use super::{counters::BackupState, error::BackupError, response::Source, start::Contexts};
 use crate::{
-    module::{
-        archive_link::{ArchiveLink, END_BACKOFF, RecordingInfo, Request},
-        first_of_term,
+    archive_ops::{
+        link::{ArchiveLink, END_BACKOFF, RecordingInfo, Request},
         orders::{Kind, Order},
         recording::LogRecording,
     },
-    recording_log::layout,
-    term_history::TermEvent,
+    consensus::term_history::TermEvent,
+    module::{ModuleError, first_of_term},
+    storage::recording_log::layout,
 };
 
 /// The maximum number of fragments read per duty cycle, chosen to keep pace with the recorder.
@@ -319,7 +319,7 @@ impl Live {
 
     fn poll_source(&self, theirs: &mut ArchiveLink) -> Result<(), BackupError> {
         let member_id = self.source.member.id;
-        let heard = theirs.poll(&mut Vec::new());
+        let heard = theirs.poll(&mut Vec::<ModuleError>::new());
         theirs.take_signals();
         match heard {
             Ok(_) => Ok(()),

@@ -3,9 +3,9 @@
 use std::str::FromStr as _;
 
 use crate::{
-    members::{Member, Members},
-    module::{BackupInfo, Offer},
-    recording_log::layout::NO_SERVICE,
+    archive_ops::offer::{BackupInfo, Offer},
+    consensus::members::{Member, Members},
+    storage::recording_log::layout::NO_SERVICE,
 };
 
 /// A member to copy from.
@@ -43,7 +43,8 @@ pub(super) fn read(told: BackupInfo) -> Result<(Source, Option<Offer>), String> 
     if told.snapshots.is_empty() {
         return Ok((source, None));
     }
-    let is_service = |one: &&crate::codecs::backup::Snapshot| one.service_id != NO_SERVICE;
+    let is_service =
+        |one: &&crate::consensus::codecs::backup::Snapshot| one.service_id != NO_SERVICE;
     let services = told.snapshots.iter().filter(is_service).count();
     let offer = told.into_offer(services, 0);
     let offer = offer.map_err(|what| format!("its snapshot is invalid: {what}"))?;

@@ -17,16 +17,16 @@ use super::{
     start::Contexts,
 };
 use crate::{
-    election::Ticket,
-    module::{
-        ModuleError, Offer,
-        archive_link::ArchiveLink,
+    archive_ops::{
         copying::Copy,
         garbage::Garbage,
+        link::ArchiveLink,
+        offer::Offer,
         retention::{Purged, Retention},
     },
-    recording_log::{Part, RecordingLog, SnapshotSet, Stamp},
-    term_history::Change,
+    consensus::{election::Ticket, term_history::Change},
+    module::ModuleError,
+    storage::recording_log::{Part, RecordingLog, SnapshotSet, Stamp},
 };
 
 /// The polling interval while an operation is pending. `SLOW_TICK_NS` applies while the node only
@@ -137,7 +137,7 @@ impl Backup {
             return Err(ModuleError::AeronClosed.into());
         }
         self.write(cycle)?;
-        let mut faults = Vec::new();
+        let mut faults = Vec::<ModuleError>::new();
         let mut work = self.archive.poll(&mut faults)?;
         self.faults.extend(faults.into_iter().map(Into::into));
         self.signals = self.archive.take_signals();
@@ -523,7 +523,8 @@ impl Backup {
             self.counters.on_snapshot();
             tracing::info!(log_position, "added a snapshot to the backup");
             let kept = (self.contexts.backup.snapshots_kept, 0);
-            (self.retention).begin(&self.log, kept, (&self.contexts.module, self.now));
+            let age = self.contexts.module.minimum_age(self.now);
+            self.retention.begin(&self.log, kept, age);
         }
     }
 

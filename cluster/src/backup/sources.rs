@@ -10,17 +10,18 @@ use super::{
     error::BackupError, identity::BackupIdentity, known_members::KnownMembers, start::Contexts,
 };
 use crate::{
+    archive_ops::{login::Credentials, offer::BackupInfo},
     client::PROTOCOL_VERSION,
-    codecs::{
-        ConsensusMessage, EgressMessage, EventCode,
-        backup::BackupQuery,
-        egress::{Challenge, SessionEvent},
-        ingress::ChallengeResponse,
+    consensus::{
+        codecs::{
+            ConsensusMessage, EgressMessage, EventCode,
+            backup::BackupQuery,
+            egress::{Challenge, SessionEvent},
+            ingress::ChallengeResponse,
+        },
+        identity::Trailer,
+        members::Members,
     },
-    identity::Trailer,
-    login::Credentials,
-    members::Members,
-    module::BackupInfo,
 };
 
 /// The maximum number of fragments read per poll.

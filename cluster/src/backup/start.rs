@@ -18,16 +18,18 @@ use super::{
     sources::Sources,
 };
 use crate::{
-    login::{ArchiveLogin, Credentials},
-    members::Member,
-    module::{
-        ModuleContext, ModuleError,
-        archive_link::ArchiveLink,
-        channels::{archive_of, with_endpoint_if_none},
+    archive_ops::{
         garbage::Garbage,
+        link::ArchiveLink,
+        login::{ArchiveLogin, Credentials},
         replication::{ArchiveRoutes, Origin},
     },
-    recording_log::RecordingLog,
+    consensus::members::Member,
+    module::{
+        ModuleContext, ModuleError,
+        channels::{archive_of, with_endpoint_if_none},
+    },
+    storage::recording_log::RecordingLog,
 };
 
 /// The backup node's settings, the cluster's settings and the archive login.

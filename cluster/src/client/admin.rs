@@ -5,7 +5,9 @@ use taranis_runtime::{clock::Now, sbe::Message as _};
 use taranis_transport::client::Refused;
 
 use super::session::ClusterSession;
-use crate::codecs::{AdminRequestType, AdminResponseCode, egress, ingress::AdminRequest};
+use crate::consensus::codecs::{
+    AdminRequestType, AdminResponseCode, egress, ingress::AdminRequest,
+};
 
 /// The maximum number of queued responses. When the queue is full, the oldest is dropped.
 const RESPONSES_MAX: usize = 64;

@@ -1,6 +1,6 @@
 //! The messages and events that a session receives from the cluster.
 
-use crate::codecs::EventCode;
+use crate::consensus::codecs::EventCode;
 
 /// A message or event that a session has received from the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

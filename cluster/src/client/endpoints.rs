@@ -5,7 +5,7 @@ use std::{cell::RefCell, collections::BTreeMap, fmt, net::SocketAddr, str::FromS
 use taranis_transport::uri::{ChannelUri, keys};
 
 use super::error::ClusterError;
-use crate::members::is_endpoint;
+use crate::consensus::members::is_endpoint;
 
 /// The ingress endpoints of a cluster's members, by member id.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

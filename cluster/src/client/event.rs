@@ -3,7 +3,7 @@
 use std::fmt;
 
 use super::egress::Egress;
-use crate::codecs::EventCode;
+use crate::consensus::codecs::EventCode;
 
 /// A message or event for a client. Unlike [`Egress`], it says what may have been lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -99,7 +99,7 @@ impl fmt::Display for Reconnection {
 
 /// Passes the egress of one poll to a handler of [`ClientEvent`]s. A leader change, which is always
 /// the last event of its poll, is held back until the session knows what it may have lost.
-pub(super) struct EventRelay<H> {
+pub(crate) struct EventRelay<H> {
     handler: H,
     new_leader: Option<(i64, i32)>,
 }

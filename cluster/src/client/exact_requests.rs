@@ -9,7 +9,7 @@ use super::{
     requester::{Matcher, Requester, Stage},
     session::State,
 };
-use crate::{codecs::callers::AnswerKind, exactly_once::Fate};
+use crate::consensus::{codecs::callers::AnswerKind, exactly_once::Fate};
 
 impl Requester {
     /// Makes sure that no request that begins from now on is applied twice, whatever happens to the

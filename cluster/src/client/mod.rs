@@ -24,16 +24,12 @@
 mod admin;
 mod cluster;
 mod connect;
-#[cfg(test)]
-mod connect_tests;
-mod contacts;
 mod context;
 mod egress;
 mod endpoints;
 mod error;
 mod event;
 mod exact_requests;
-mod numbering;
 mod pending_ingress;
 mod poll_outcome;
 mod queries;
@@ -41,12 +37,7 @@ mod reconnecting;
 mod reconnector;
 mod reopening;
 mod requester;
-mod resumption;
 mod session;
-#[cfg(test)]
-mod session_tests;
-mod spares;
-mod transfer;
 mod unreported;
 
 pub use admin::AdminResponse;

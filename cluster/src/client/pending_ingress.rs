@@ -7,7 +7,7 @@ use super::{context::ClusterContext, endpoints::Endpoints, error::ClusterError};
 
 /// An ingress publication to one member. Adding it is retried after temporary errors.
 #[derive(Debug)]
-pub(super) struct PendingIngress {
+pub(crate) struct PendingIngress {
     pub(super) member_id: i32,
     state: State,
 }

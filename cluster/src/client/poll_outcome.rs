@@ -5,10 +5,11 @@ use taranis_runtime::sbe::Malformed;
 use taranis_transport::log::{Action, Fragment};
 
 use super::{
-    admin::AdminResponse, egress::Egress, numbering::Numbering, resumption::Resumption,
-    session::SessionInfo,
+    admin::AdminResponse,
+    egress::Egress,
+    session::{SessionInfo, numbering::Numbering, resumption::Resumption},
 };
-use crate::codecs::{
+use crate::consensus::codecs::{
     EventCode,
     egress::NewLeaderEvent,
     pending_answers::AnswersPending,
@@ -18,7 +19,7 @@ use crate::codecs::{
 
 /// The results of one egress poll, other than the messages passed to the application.
 #[derive(Default)]
-pub(super) struct PollOutcome {
+pub(crate) struct PollOutcome {
     pub(super) change: Option<Change>,
     pub(super) malformed: Option<Malformed>,
     /// Whether to leave a `NewLeaderEvent` unread if it is not on the current leader's image. The
@@ -28,7 +29,7 @@ pub(super) struct PollOutcome {
     pub(super) has_deferred: bool,
 }
 
-pub(super) enum Change {
+pub(crate) enum Change {
     NewLeader(NewLeader),
     HandingOver(HandingOver),
     Invitation(Invitation),
@@ -37,7 +38,7 @@ pub(super) enum Change {
     Closed,
 }
 
-pub(super) struct NewLeader {
+pub(crate) struct NewLeader {
     pub(super) leadership_term_id: i64,
     pub(super) leader_member_id: i32,
     pub(super) image_id: i32,

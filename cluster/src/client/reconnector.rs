@@ -15,7 +15,7 @@ use super::{
     requester::{Matcher, Requester},
     session::ClusterSession,
 };
-use crate::{codecs::EventCode, login::Credentials};
+use crate::{archive_ops::login::Credentials, consensus::codecs::EventCode};
 
 /// The pause between a failed attempt to connect and the next one.
 pub(super) const PAUSE_NS: i64 = 250_000_000;

@@ -16,7 +16,7 @@ use super::{
 /// safe although a credentials supplier is neither.
 #[derive(Debug, Default)]
 #[expect(clippy::disallowed_types, reason = "the mutex is never locked")]
-pub(super) struct Unshared<T>(std::sync::Mutex<T>);
+pub(crate) struct Unshared<T>(std::sync::Mutex<T>);
 
 impl<T> Unshared<T> {
     pub(super) fn get(&mut self) -> &mut T {
@@ -33,7 +33,7 @@ const _: () = {
 
 /// The attempts to replace a closed session, and the report on them.
 #[derive(Debug, Default)]
-pub(super) struct Reopening {
+pub(crate) struct Reopening {
     connect: Unshared<Option<Box<Connect>>>,
     pause_until_ns: Option<i64>,
     /// The report on a lost session, until the leader has said what was lost with it.

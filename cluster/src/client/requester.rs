@@ -10,10 +10,12 @@ use taranis_runtime::clock::Now;
 use taranis_transport::client::Refused;
 
 use super::{
-    egress::Egress, error::ClusterError, reopening::Reopening, session::ClusterSession,
-    transfer::FINAL_NOTICE_TIMEOUT_NS,
+    egress::Egress,
+    error::ClusterError,
+    reopening::Reopening,
+    session::{ClusterSession, transfer::FINAL_NOTICE_TIMEOUT_NS},
 };
-use crate::{codecs::EventCode, dropped};
+use crate::consensus::{codecs::EventCode, dropped};
 
 /// A non-blocking form of [`AeronCluster::request`](super::AeronCluster::request), for use in the
 /// application's own loop. It handles one request at a time.
@@ -60,11 +62,11 @@ pub struct Requester {
 
 /// A predicate that identifies the response to a request. If `None`, responses are matched by
 /// order.
-pub(super) type Matcher<'m> = Option<&'m mut dyn FnMut(&[u8]) -> bool>;
+pub(crate) type Matcher<'m> = Option<&'m mut dyn FnMut(&[u8]) -> bool>;
 
 /// The state that matches egress messages to the current request.
 #[derive(Debug, Default)]
-pub(super) struct ResponseTracker {
+pub(crate) struct ResponseTracker {
     pub(super) stage: Stage,
     /// The leadership term in which the last request was sent.
     pub(super) term: i64,
@@ -76,7 +78,7 @@ pub(super) struct ResponseTracker {
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) enum Stage {
+pub(crate) enum Stage {
     #[default]
     Idle,
     ToSend,

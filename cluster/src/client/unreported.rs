@@ -9,7 +9,7 @@ const RECONNECTIONS_MAX: usize = 64;
 
 /// The reconnections and leader changes that the application has not learnt of yet.
 #[derive(Debug, Default)]
-pub(super) struct Unreported {
+pub(crate) struct Unreported {
     reconnections: VecDeque<Reconnection>,
     /// The leader changes since the last reconnection, merged into one.
     leader_change: Option<LeaderChange>,

@@ -4,7 +4,7 @@
 //! invalid input names the input and the allowed values, and suggests a correction if one is known.
 //! Start with [`CliOutput`], which formats a command's messages and chooses its exit status.
 
-mod columns;
+pub(crate) mod columns;
 mod figures;
 mod flags;
 mod output;

@@ -12,17 +12,19 @@ use taranis_runtime::{
 };
 use taranis_transport::{client::Aeron, security::AccessControl};
 
-use crate::{exactly_once::CallerSettings, login::Credentials, mark::ClusterMark};
-
 use super::{
     category::WARNING_PREFIX,
     context::ModuleContext,
-    departure::{Departure, DepartureRunner},
     error::ModuleError,
     files::ModuleFiles,
+    leadership::departure::{Departure, DepartureRunner},
     member::Member,
-    start::Starting,
+    startup::stages::Starting,
     wake::SOON_NS,
+};
+use crate::{
+    archive_ops::login::Credentials, consensus::exactly_once::CallerSettings,
+    storage::mark::ClusterMark,
 };
 
 /// The halt reason of a node that has installed its leader's snapshot and must be restarted on the

@@ -4,7 +4,7 @@
 
 use std::fmt::Display;
 
-pub(super) use taranis_runtime::mem::error_log::WARNING_PREFIX;
+pub(crate) use taranis_runtime::mem::error_log::WARNING_PREFIX;
 
 use super::{ModuleError, sessions::SessionFault};
 

@@ -6,7 +6,7 @@ use taranis_transport::uri::{
 };
 
 use super::context::ModuleContext;
-use crate::members::Member;
+use crate::{archive_ops::link::LogShape, consensus::members::Member};
 
 /// The default control channel of a local archive.
 const ARCHIVE_CONTROL: &str = "aeron:ipc?term-length=64k";
@@ -14,8 +14,8 @@ const ARCHIVE_CONTROL: &str = "aeron:ipc?term-length=64k";
 /// The tags of a driver endpoint that several subscribers share: the channel tag, and the tag of
 /// the publication or subscription.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Tags {
-    pub(super) channel: i64,
+pub(crate) struct Tags {
+    pub(crate) channel: i64,
     pub(super) entity: i64,
 }
 
@@ -23,14 +23,6 @@ impl Tags {
     fn text(self) -> String {
         format!("{},{}", self.channel, self.entity)
     }
-}
-
-/// The parameters that a publication must match to extend a log recording.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct LogShape {
-    pub(super) initial_term_id: i32,
-    pub(super) term_length: i32,
-    pub(super) mtu_length: i32,
 }
 
 /// Returns whether the log uses multi-destination-cast, with one destination per follower.
@@ -117,7 +109,7 @@ pub(super) fn follower_subscription(
 }
 
 /// Builds the destination at which a follower receives the live log.
-pub(super) fn live_destination(log_channel: &str, own: &Member) -> Result<String, UriError> {
+pub(crate) fn live_destination(log_channel: &str, own: &Member) -> Result<String, UriError> {
     let channel = ChannelUri::parse(log_channel)?;
     if is_log_mdc(&channel) {
         Ok(channel.destination(&own.log)?.to_string())

@@ -8,25 +8,24 @@ use taranis_runtime::{clock::Now, cycle::Rng};
 
 use super::{
     control::Control,
-    counters::ModuleCounters,
     election_state::Election,
     error::ModuleError,
     events::{Event, Outbox},
     files::ModuleFiles,
+    monitoring::{counters::ModuleCounters, notices::Notices},
     node::Node,
-    notices::Notices,
     peers::Peers,
     sessions::Sessions,
 };
-use crate::{quorum::Committed, roster::Membership};
+use crate::consensus::{quorum::Committed, roster::Membership};
 
 /// What a member's components can borrow.
-pub(super) struct Resources {
+pub(crate) struct Resources {
     pub(super) node: Node,
     pub(super) peers: Peers,
     pub(super) sessions: Sessions,
-    pub(super) files: ModuleFiles,
-    pub(super) counters: ModuleCounters,
+    pub(crate) files: ModuleFiles,
+    pub(crate) counters: ModuleCounters,
     pub(super) control: Control,
     /// Components only read it. They give it inputs through `outbox`.
     pub(super) election: Election,
@@ -43,7 +42,7 @@ pub(super) struct Resources {
 macro_rules! needs {
     (struct $name:ident; $($field:ident: $type:ty,)+) => {
         /// The resources that this file's component borrows.
-        pub(in crate::module) struct $name<'a> {
+        pub(crate) struct $name<'a> {
             $($field: $type,)+
         }
 
@@ -57,11 +56,11 @@ macro_rules! needs {
         }
     };
 }
-pub(super) use needs;
+pub(crate) use needs;
 
 /// When a component must be polled if no input arrives. Times are on the member's clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Due {
+pub(crate) enum Due {
     /// Never. A poll would find no work, which the simulator verifies.
     Idle,
     /// On each slow tick, which an idle member has about 20 times per second.
@@ -87,7 +86,7 @@ impl Due {
 /// One concern of the consensus module. List it in [`components`](super::components).
 ///
 /// An error from any method stops the node. Report other errors with [`Node::report`].
-pub(super) trait Component: Sized {
+pub(crate) trait Component: Sized {
     /// The borrows that [`needs!`] declares.
     type Needs<'a>: From<&'a mut Resources>;
 

@@ -16,17 +16,17 @@ use super::{
 
 /// The progress of one duty cycle through the components.
 #[derive(Debug, Default)]
-pub(super) struct Pass {
+pub(crate) struct Pass {
     pub(super) is_slow_tick: bool,
     /// Whether the simulator verifies that the member has no work. Idle components are then polled.
     pub(super) is_audit: bool,
-    pub(super) work: usize,
+    pub(crate) work: usize,
     /// The number of components that have had their turn.
     done: usize,
 }
 
 impl Pass {
-    pub(super) fn new(is_slow_tick: bool, is_audit: bool) -> Self {
+    pub(crate) fn new(is_slow_tick: bool, is_audit: bool) -> Self {
         Self {
             is_slow_tick,
             is_audit,
@@ -57,12 +57,12 @@ impl Pass {
 macro_rules! components {
     ($($name:ident: $type:ty,)+) => {
         /// All components of a member.
-        pub(super) struct Components {
+        pub(crate) struct Components {
             $($name: $type,)+
         }
 
         impl Components {
-            pub(super) fn new(all: &mut Resources) -> Self {
+            pub(crate) fn new(all: &mut Resources) -> Self {
                 Self {
                     $($name: <$type as Component>::new(&mut (&mut *all).into()),)+
                 }
@@ -81,7 +81,7 @@ macro_rules! components {
 
             /// Polls the components that have work. Returns `false` as soon as one has filled the
             /// outbox. The caller then empties it, and calls this again with the same `pass`.
-            pub(super) fn poll(
+            pub(crate) fn poll(
                 &mut self,
                 all: &mut Resources,
                 pass: &mut Pass,
@@ -119,42 +119,42 @@ macro_rules! components {
 // Components are polled and informed in this order.
 components! {
     tasks: super::tasks::RunningTasks,
-    history_check: super::term_history_check::HistoryCheck,
+    history_check: super::startup::term_history_check::HistoryCheck,
     catchups: super::tasks::Catchups,
     // A transfer decides whether the leader may still append in this duty cycle.
-    transfers: super::transfer::Transfers,
-    succession: super::succession::Succession,
-    log_reader: super::log_reader::LogReader,
+    transfers: super::leadership::transfer::Transfers,
+    succession: super::leadership::succession::Succession,
+    log_reader: super::log::reader::LogReader,
     // A snapshot must contain the closes that services have asked for before its position.
-    service_closings: super::service_closings::ServiceClosings,
+    service_closings: super::services::closings::ServiceClosings,
     // These three roll the module's state back in turn, so the oldest change is undone last.
     snapshots: super::snapshot::Snapshots,
-    termination: super::termination::Terminator,
-    commands: super::toggles::Commands,
-    clients: super::clients::Clients,
+    termination: super::commands::termination::Terminator,
+    commands: super::commands::toggles::Commands,
+    clients: super::sessions::upkeep::Clients,
     callers: super::sessions::CallerBinding,
     // These two can fill the log's window, so they follow all others that append.
-    service_appends: super::service_appends::ServiceAppends,
-    ingress: super::ingress::ClientIngress,
+    service_appends: super::services::appends::ServiceAppends,
+    ingress: super::sessions::ingress::subscriptions::ClientIngress,
     // It follows the ingress, so that a query needs only one duty cycle.
     reads: super::reads::Reads,
-    service_watch: super::service_watch::ServiceWatch,
-    change_requests: super::change_requests::ChangeRequests,
-    roster: super::roster::RosterKeeper,
-    connections: super::connections::Connections,
-    lag: super::lag::LagWatch,
-    commit_watch: super::commit_watch::CommitWatch,
-    duplicates: super::duplicates::DuplicateWatch,
-    held_log: super::held_log::HeldLog,
-    introductions: super::introductions::Introductions,
-    digests: super::digests::DigestExchange,
-    tools: super::tools::ToolQueries,
-    backups: super::backups::BackupQueries,
-    validation: super::node_control::Validation,
-    standby: super::standby::StandbySnapshots,
-    orphans: super::orphans::OrphanSearch,
-    retention: super::retention::LogRetention,
-    garbage: super::garbage::Collector,
+    service_watch: super::services::watch::ServiceWatch,
+    change_requests: super::membership::change_requests::ChangeRequests,
+    roster: super::membership::roster::RosterKeeper,
+    connections: super::peers::connections::Connections,
+    lag: super::log::lag::LagWatch,
+    commit_watch: super::monitoring::commit_watch::CommitWatch,
+    duplicates: super::peers::duplicates::DuplicateWatch,
+    held_log: super::leadership::held_log::HeldLog,
+    introductions: super::peers::introductions::Introductions,
+    digests: super::services::digests::DigestExchange,
+    tools: super::commands::member_queries::ToolQueries,
+    backups: super::peers::backups::BackupQueries,
+    validation: super::commands::node_control::Validation,
+    standby: super::snapshot::standby::StandbySnapshots,
+    orphans: super::snapshot::orphans::OrphanSearch,
+    retention: super::log::retention::LogRetention,
+    garbage: super::snapshot::garbage_collector::Collector,
     // It comes last, because the others must not act on the files that it has replaced.
-    snapshot_install: super::snapshot_install::SnapshotInstaller,
+    snapshot_install: super::snapshot::install::SnapshotInstaller,
 }

@@ -2,24 +2,25 @@
 
 use std::path::{Path, PathBuf};
 
+use super::error::ModuleError;
+use crate::{
+    archive_ops::{snapshot::Owner, snapshot_ages::MinimumAge},
+    consensus::{
+        codecs::{ClusterTimeUnit, mark::ClusterComponentType},
+        diverged::StopDiverged,
+        election,
+        members::Members,
+        rules::Rules,
+        time_unit::LogCompatibility,
+    },
+    storage::mark::{MarkSpec, NONE},
+};
 use taranis_runtime::{
+    clock::Now,
     config::{Bytes, Nanos, Settings as _},
     settings,
 };
 use taranis_transport::uri::ChannelUri;
-
-use super::error::ModuleError;
-use crate::{
-    codecs::ClusterTimeUnit,
-    codecs::mark::ClusterComponentType,
-    diverged::StopDiverged,
-    election,
-    mark::{MarkSpec, NONE},
-    members::Members,
-    rules::Rules,
-    snapshot::Owner,
-    time_unit::LogCompatibility,
-};
 
 /// The maximum number of services on a node, as in Aeron.
 pub(crate) const SERVICES_MAX: usize = 10;
@@ -295,6 +296,15 @@ impl ModuleContext {
         LogCompatibility {
             app_version: self.app_version,
             time_unit: self.time_unit,
+        }
+    }
+
+    /// Returns how old a snapshot must be `now`, so that a purge may rely on it.
+    pub(crate) fn minimum_age(&self, now: Now) -> MinimumAge {
+        MinimumAge {
+            now_ns: now.mono_ns,
+            delay_ns: self.purge_delay.0,
+            timestamp: self.settled_before(self.time_unit.of_nanos(now.epoch_ns)),
         }
     }
 

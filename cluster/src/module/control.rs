@@ -1,11 +1,11 @@
 //! The consensus module's state (08 §6.1, 09 §4), and what its components have in progress.
 
-use super::counters::{ModuleCounters, ModuleState};
+use super::monitoring::counters::{ModuleCounters, ModuleState};
 
 /// Something in progress that other components must take into account. Each is set by the one
 /// component that its description names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Activity {
+pub(crate) enum Activity {
     /// `RunningTasks`: an effect of the election is being carried out.
     Task,
     /// `RunningTasks`: the log is being replayed.
@@ -37,7 +37,7 @@ pub(super) enum Activity {
 
 /// The module's state, as shown in the counter of type 200, and the activities in progress.
 #[derive(Debug)]
-pub(super) struct Control {
+pub(crate) struct Control {
     state: ModuleState,
     /// One bit for each [`Activity`].
     activities: u32,
@@ -46,7 +46,7 @@ pub(super) struct Control {
 }
 
 impl Control {
-    pub(super) const fn new() -> Self {
+    pub(crate) const fn new() -> Self {
         Self {
             state: ModuleState::Active,
             activities: 0,
@@ -55,7 +55,7 @@ impl Control {
     }
 
     #[inline]
-    pub(super) const fn state(&self) -> ModuleState {
+    pub(crate) const fn state(&self) -> ModuleState {
         self.state
     }
 
@@ -64,14 +64,14 @@ impl Control {
         self.activities & (1 << activity as u32) != 0
     }
 
-    pub(super) const fn set(&mut self, activity: Activity, is_in_progress: bool) {
+    pub(crate) const fn set(&mut self, activity: Activity, is_in_progress: bool) {
         let bit = 1 << activity as u32;
         self.activities = self.activities & !bit | if is_in_progress { bit } else { 0 };
     }
 
     /// Returns whether a leader may append the requests of clients and services to the log.
     #[inline]
-    pub(super) fn is_active(&self) -> bool {
+    pub(crate) fn is_active(&self) -> bool {
         let stops = if self.has(Activity::Transfer) {
             Activity::Draining
         } else {

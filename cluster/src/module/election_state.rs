@@ -1,7 +1,7 @@
 //! The election's state as the consensus module holds it. Only [`Election::step`] changes it.
 
-use super::{component::Due, node::Node, tools::NOBODY, wake::Schedule};
-use crate::{
+use super::{commands::member_queries::NOBODY, component::Due, node::Node, wake::Schedule};
+use crate::consensus::{
     election::{
         Closed, Common, Deadlines, Effect, Effects, ExecutorInput, Following, Image, Input,
         Leading, Recovered, Settings, StartOptions, State, StepInputs, step_any,
@@ -10,7 +10,7 @@ use crate::{
 };
 
 /// The election state machine, and what decides when it needs a tick.
-pub(super) struct Election {
+pub(crate) struct Election {
     settings: Settings,
     common: Common,
     state: State,
@@ -35,7 +35,7 @@ struct Observed {
 }
 
 impl Election {
-    pub(super) fn start(
+    pub(crate) fn start(
         settings: Settings,
         recovered: Recovered,
         options: StartOptions,
@@ -63,7 +63,7 @@ impl Election {
         &self.common
     }
 
-    pub(super) const fn state(&self) -> &State {
+    pub(crate) const fn state(&self) -> &State {
         &self.state
     }
 
@@ -101,7 +101,7 @@ impl Election {
     }
 
     /// Returns the leader's id, or `NOBODY` during an election.
-    pub(super) fn leader(&self) -> i32 {
+    pub(crate) fn leader(&self) -> i32 {
         if self.leads() {
             return self.settings.member_id;
         }
@@ -147,7 +147,7 @@ impl Election {
     }
 
     /// Returns whether the time alone calls for a tick.
-    pub(super) fn is_due(&self, now_ns: i64) -> bool {
+    pub(crate) fn is_due(&self, now_ns: i64) -> bool {
         (self.deadlines).is_none_or(|it| now_ns >= it.exact_ns.min(it.lax_ns))
     }
 
@@ -176,7 +176,7 @@ impl Election {
     }
 
     /// Passes an input to the state machine, and returns the effects to perform.
-    pub(super) fn step(
+    pub(crate) fn step(
         &mut self,
         input: ExecutorInput<'_>,
         node: &mut Node,

@@ -10,7 +10,11 @@ use taranis_transport::{
     uri::UriError,
 };
 
-use crate::{election::Fatal, file_writer::WriteFailed, snapshot::SnapshotError};
+use crate::{
+    archive_ops::{error::ArchiveOpError, snapshot::SnapshotError},
+    consensus::election::Fatal,
+    storage::{error::StorageError, file_writer::WriteFailed},
+};
 
 const SERVICE_FAILED: &str = "failed to start clustered service";
 const SERVICE_STOPPED: &str = "has stopped with an error";
@@ -575,6 +579,43 @@ impl ModuleError {
                 | Self::PendingMessagesFull { .. }
                 | Self::ServiceDiffers { stops: true, .. }
         )
+    }
+}
+
+impl From<StorageError> for ModuleError {
+    fn from(error: StorageError) -> Self {
+        match error {
+            StorageError::File { path, cause } => Self::File { path, cause },
+            StorageError::ForeignArchive {
+                cluster_dir,
+                archive_dir,
+            } => Self::ForeignArchive {
+                cluster_dir,
+                archive_dir,
+            },
+        }
+    }
+}
+
+impl From<ArchiveOpError> for ModuleError {
+    fn from(error: ArchiveOpError) -> Self {
+        match error {
+            ArchiveOpError::Archive(error) => Self::Archive(error),
+            ArchiveOpError::Channel(error) => Self::Channel(error),
+            ArchiveOpError::ArchiveGone => Self::ArchiveGone,
+            ArchiveOpError::UnknownRecording { recording_id } => {
+                Self::UnknownRecording { recording_id }
+            }
+            ArchiveOpError::NotCopied {
+                leader,
+                recording_id,
+                what,
+            } => Self::NotCopied {
+                leader,
+                recording_id,
+                what,
+            },
+        }
     }
 }
 

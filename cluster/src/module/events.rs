@@ -3,22 +3,28 @@
 use std::collections::VecDeque;
 
 use super::{
-    backups::Proof, change_requests::Request, order_outcome::OrderOutcome, roster::RosterEvent,
-    sessions::NodeRequest, snapshot_install::BackupInfo, termination::TerminationMessage,
+    commands::{outcome::OrderOutcome, termination::TerminationMessage},
+    membership::{change_requests::Request, roster::RosterEvent},
+    peers::backups::Proof,
+    sessions::NodeRequest,
 };
 use crate::{
-    codecs::{
-        digest::ServiceDigest, log::ClusterActionRequest, roster::ChangeVerdict, transfer::GetReady,
+    archive_ops::offer::BackupInfo,
+    consensus::{
+        codecs::{
+            digest::ServiceDigest, log::ClusterActionRequest, roster::ChangeVerdict,
+            transfer::GetReady,
+        },
+        election::{Effect, ExecutorInput},
+        evidence::Rank,
+        read_index::ReadMessage,
     },
-    election::{Effect, ExecutorInput},
-    evidence::Rank,
-    read_index::ReadMessage,
-    snapshot::At,
+    storage::recording_log::At,
 };
 
 /// Something that components may react to. A client's message causes no event.
 #[derive(Debug)]
-pub(super) enum Event {
+pub(crate) enum Event {
     /// The election asks for something that a component carries out.
     Effect(Effect),
     /// An election has ended.
@@ -92,7 +98,7 @@ pub(super) enum Event {
 /// What components have produced for each other and for the election. The member delivers it before
 /// it polls the next component.
 #[derive(Debug, Default)]
-pub(super) struct Outbox {
+pub(crate) struct Outbox {
     events: VecDeque<Event>,
     inputs: VecDeque<ExecutorInput<'static>>,
 }
@@ -108,7 +114,7 @@ impl Outbox {
     }
 
     #[inline]
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.events.is_empty() && self.inputs.is_empty()
     }
 

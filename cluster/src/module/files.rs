@@ -9,15 +9,26 @@ use taranis_runtime::{
     io::{Disk, Durability},
 };
 
-use super::{error::ModuleError, garbage::Garbage, sessions::Entropy, snapshot_install::NoteFile};
+use super::{
+    error::ModuleError,
+    membership::settings::{MembershipSettings, Mode},
+    sessions::Entropy,
+    snapshot::install::NoteFile,
+};
 use crate::{
-    election::{NodeStateEntry, Outcome, Ticket},
-    identity::IdentityFiles,
-    node_state::{self, CleanStop, Format, NodeState, PageCache},
-    proposed::TermProposed,
-    recording_log::{RecordingLog, Stamp, layout},
-    roster::{self, Incarnation, MembershipSettings, Mode, RosterFile, Standing, Stored},
-    term_history::{Change, PlannedHistory},
+    archive_ops::garbage::Garbage,
+    consensus::{
+        election::{NodeStateEntry, Outcome, Ticket},
+        proposed::TermProposed,
+        roster::{Incarnation, Standing, Stored},
+        term_history::{Change, PlannedHistory},
+    },
+    storage::{
+        identity_files::IdentityFiles,
+        node_state::{self, CleanStop, Format, NodeState, PageCache},
+        recording_log::{RecordingLog, Stamp, layout},
+        roster_file::{self, RosterFile},
+    },
 };
 
 /// The open files of a consensus module.
@@ -26,12 +37,12 @@ use crate::{
 /// Only the consensus module's agent uses them.
 #[derive(Debug)]
 pub struct ModuleFiles {
-    pub(super) log: RecordingLog,
+    pub(crate) log: RecordingLog,
     state: NodeState,
     pub(super) snapshot_install: NoteFile,
     pub(super) garbage: Garbage,
     pub(super) entropy: Entropy,
-    pub(super) identity: IdentityFiles,
+    pub(crate) identity: IdentityFiles,
     /// `None` if the members are static.
     pub(super) roster: Option<RosterFile>,
     /// What the membership starts with, until the member takes it.
@@ -111,7 +122,10 @@ impl ModuleFiles {
         directory: &Path,
     ) -> Result<(), ModuleError> {
         let named = [
-            (roster::FILE_NAME, stored.roster().map(|it| it.identity)),
+            (
+                roster_file::FILE_NAME,
+                stored.roster().map(|it| it.identity),
+            ),
             ("cluster-identity.txt", self.identity.claim().confirmed()),
             ("membership.identity", settings.identity),
         ];
@@ -149,8 +163,10 @@ impl ModuleFiles {
         };
         disk.create_directory(directory)
             .map_err(|error| failed("")(error.into()))?;
-        if format == Format::Static && disk.read(&directory.join(roster::FILE_NAME)).is_ok() {
-            return Err(failed(roster::FILE_NAME)(node_state::NEEDS_ROSTER.into()));
+        if format == Format::Static && disk.read(&directory.join(roster_file::FILE_NAME)).is_ok() {
+            return Err(failed(roster_file::FILE_NAME)(
+                node_state::NEEDS_ROSTER.into(),
+            ));
         }
         let identity = IdentityFiles::open(disk, directory, archive_directory)?;
         let directories: Vec<&Path> = [directory].into_iter().chain(archive_directory).collect();
@@ -199,7 +215,7 @@ impl ModuleFiles {
     }
 
     /// Handles this agent's I/O completions, and advances the pending writes.
-    pub(super) fn work(&mut self, cycle: &mut Cycle<'_>) -> Result<(), ModuleError> {
+    pub(crate) fn work(&mut self, cycle: &mut Cycle<'_>) -> Result<(), ModuleError> {
         let Self {
             log,
             state,
@@ -233,7 +249,7 @@ impl ModuleFiles {
     }
 
     /// Returns whether no writes are pending.
-    pub(super) fn is_idle(&self) -> bool {
+    pub(crate) fn is_idle(&self) -> bool {
         self.log.is_idle()
             && self.state.is_idle()
             && self.snapshot_install.writer.is_idle()

@@ -10,38 +10,35 @@ use taranis_runtime::{
 };
 
 use super::{
-    alarm::Alarm,
-    cluster_clock::ClusterClock,
     component::{Due, Resources},
     components::{Components, Pass},
     control::{Activity, Control},
-    counters::ModuleCounters,
     election_state::Election,
     error::ModuleError,
     events::{Event, Outbox},
     files::ModuleFiles,
-    log,
-    log_positions::LogPositions,
+    log::{self, positions::LogPositions},
+    monitoring::{
+        alarm::Alarm, counters::ModuleCounters, notices::Notices, problem::Area,
+        statistics::Statistics,
+    },
     node::Node,
-    notices::Notices,
-    peer_messages::FromMember,
-    peers::Peers,
-    problem::Area,
+    peers::{Peers, messages::FromMember},
     running_clock::RunningClock,
     sessions::{LogPublisher, Sessions},
-    statistics::Statistics,
+    timers::cluster_clock::ClusterClock,
     votes::UnsentVotes,
     wake::{Pacing, Schedule, Urgency},
 };
-use crate::{
+use crate::consensus::{
     election::{self, CommitPacing, Effect, ExecutorInput, Input, Outcome, Packet, StartOptions},
     quorum::Committed,
     roster::Membership,
 };
 
 /// A running cluster member, which exists once recovery has finished.
-pub(super) struct Member {
-    pub(super) all: Resources,
+pub(crate) struct Member {
+    pub(crate) all: Resources,
     pub(super) components: Components,
     pub(super) pacing: Pacing,
     pub(super) votes: UnsentVotes,
@@ -63,12 +60,12 @@ pub(super) struct Member {
 }
 
 /// The resources and recovered state from which a member is created.
-pub(super) struct MemberParts {
+pub(crate) struct MemberParts {
     pub(super) node: Node,
     pub(super) peers: Peers,
-    pub(super) counters: ModuleCounters,
+    pub(crate) counters: ModuleCounters,
     pub(super) sessions: Sessions,
-    pub(super) files: ModuleFiles,
+    pub(crate) files: ModuleFiles,
     pub(super) settings: election::Settings,
     pub(super) recovered: election::Recovered,
     pub(super) membership: Option<Box<Membership>>,
@@ -78,7 +75,7 @@ pub(super) struct MemberParts {
 }
 
 impl Member {
-    pub(super) fn new(mut parts: MemberParts) -> Self {
+    pub(crate) fn new(mut parts: MemberParts) -> Self {
         let (now_ns, settings) = (parts.node.now.mono_ns, parts.settings);
         let options = StartOptions {
             seed_term: parts.files.log.seed_term(),
@@ -123,7 +120,7 @@ impl Member {
 
     /// Returns whether a duty cycle might find work. It takes a few loads.
     #[inline]
-    pub(super) fn has_work(&mut self, system: Now) -> bool {
+    pub(crate) fn has_work(&mut self, system: Now) -> bool {
         // A cycle in which the member is skipped is a cycle all the same.
         self.all.counters.on_turn(system.mono_ns);
         self.pacing.is_due(system) || self.has_input(system)
@@ -147,7 +144,7 @@ impl Member {
     ///
     /// # Errors
     /// Any error means that the node must stop.
-    pub(super) fn work(&mut self, cycle: &mut Cycle<'_>) -> Result<usize, ModuleError> {
+    pub(crate) fn work(&mut self, cycle: &mut Cycle<'_>) -> Result<usize, ModuleError> {
         let before = cfg!(debug_assertions).then(|| LogPositions::of(&self.all));
         let turned = self.turn(cycle);
         if let Some(before) = before {
@@ -290,7 +287,7 @@ impl Member {
             let refusal = node.archive.check(&node.recording.order);
             self.step(Input::RecordingStopped.into());
             if !self.all.election.is_closed() {
-                self.all.node.faults.extend(refusal.err());
+                self.all.node.faults.extend(refusal.err().map(Into::into));
                 self.all.node.report(ModuleError::RecordingStopped);
             }
         }
@@ -414,7 +411,7 @@ impl Member {
 
     /// Returns whether the member has completed its part of a shutdown, needs a restart, or has been
     /// removed.
-    pub(super) const fn has_ended(&self) -> bool {
+    pub(crate) const fn has_ended(&self) -> bool {
         self.all.control.has(Activity::Terminated) || self.needs_restart() || self.is_removed()
     }
 
@@ -465,7 +462,7 @@ impl Member {
     ///
     /// Returns the files, which still have to write the last commit position, unless they have
     /// failed.
-    pub(super) fn close(self, is_in_order: bool) -> ModuleFiles {
+    pub(crate) fn close(self, is_in_order: bool) -> ModuleFiles {
         let mut all = self.all;
         all.node.log.close();
         drop(self.components);

@@ -6,44 +6,46 @@ use taranis_runtime::clock::Now;
 use taranis_transport::{client::Aeron, uri::ChannelUri};
 
 use super::{
-    archive_link::ArchiveLink,
     channels,
     context::ModuleContext,
     error::ModuleError,
     log::{Log, Read},
-    recording::LogRecording,
-    replays::{Replays, positions},
-    services::Services,
+    services::{
+        Services,
+        replays::{Replays, positions},
+    },
     sessions::{Sessions, Time},
 };
 use crate::{
-    identity::Identity,
-    login::ArchiveLogin,
-    members::{Member, Members},
-    roster::{Entry, Roster},
+    archive_ops::{link::ArchiveLink, login::ArchiveLogin, recording::LogRecording},
+    consensus::{
+        identity::Identity,
+        members::{Member, Members},
+        roster::{Entry, Roster},
+    },
 };
 
 /// The parts of a node that its consensus module works with.
 #[derive(Debug)]
-pub(super) struct Node {
+pub(crate) struct Node {
     pub(super) aeron: Aeron,
-    pub(super) context: ModuleContext,
+    pub(crate) context: ModuleContext,
     /// The voters and learners, and this node even if it is neither.
-    pub(super) members: Members,
+    pub(crate) members: Members,
     /// The roster in force. Without one, all of `members` vote.
     pub(super) roster: Option<Roster>,
     /// The identity of the only cluster that this node's settings let it join.
     pub(super) joins_only: Option<Identity>,
-    pub(super) own: Member,
-    pub(super) archive: ArchiveLink,
+    pub(crate) own: Member,
+    pub(crate) archive: ArchiveLink,
     /// The login for the local archive. Other members' archives use the same control stream id and
     /// credentials.
-    pub(super) login: ArchiveLogin,
+    pub(crate) login: ArchiveLogin,
     /// The login for further sessions with the local archive, such as those that record snapshots.
     pub(super) local_login: ArchiveLogin,
-    pub(super) services: Services,
-    pub(super) recording: LogRecording,
-    pub(super) log: Log,
+    pub(crate) services: Services,
+    pub(crate) recording: LogRecording,
+    pub(crate) log: Log,
     /// The replays that services were told to join, kept until they have joined another log.
     pub(super) replays: Replays,
     /// Whether reading the log is paused while the state at this position is captured for a
@@ -54,19 +56,19 @@ pub(super) struct Node {
     /// The endpoint on which this member receives a catch-up replay.
     pub(super) catchup_endpoint: String,
     /// The recording signals received since the last duty cycle.
-    pub(super) signals: Vec<Signal>,
+    pub(crate) signals: Vec<Signal>,
     /// The errors to record at the end of this duty cycle.
     pub(super) faults: Vec<ModuleError>,
     /// The current time. Its monotonic part excludes the member's own pauses, so it falls behind
     /// the system's clock and must not be compared with another agent's time. Its epoch part is
-    /// the [cluster clock](super::cluster_clock), which may differ from the system's too.
+    /// the [cluster clock](super::timers::cluster_clock), which may differ from the system's too.
     pub(super) now: Now,
 }
 
 impl Node {
     /// Returns the cluster time in its configured unit: the clock's time, but never earlier than
     /// the log's latest timestamp.
-    pub(super) fn timestamp(&self) -> i64 {
+    pub(crate) fn timestamp(&self) -> i64 {
         let unit = self.context.time_unit;
         unit.of_nanos(self.now.epoch_ns).max(self.log.time)
     }
@@ -151,7 +153,7 @@ impl Node {
             .collect()
     }
 
-    pub(super) fn report(&mut self, error: impl Into<ModuleError>) {
+    pub(crate) fn report(&mut self, error: impl Into<ModuleError>) {
         self.faults.push(error.into());
     }
 }

@@ -9,7 +9,7 @@ use super::{
     sessions::{NotAppended, TermBeginning},
     tasks,
 };
-use crate::{
+use crate::consensus::{
     election::{Code, Effect, ExecutorInput, Input, Outcome, Reason, Report, Role, Ticket},
     quorum::Committed,
     term_history::Change,

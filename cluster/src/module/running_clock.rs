@@ -12,7 +12,7 @@ use taranis_runtime::{clock::Now, io::desk::TICK_NS};
 
 /// A monotonic clock that stands still while its member is paused.
 #[derive(Debug)]
-pub(super) struct RunningClock {
+pub(crate) struct RunningClock {
     longest_step_ns: i64,
     /// The system's monotonic time at the last reading.
     read_ns: i64,
@@ -22,7 +22,7 @@ pub(super) struct RunningClock {
 
 impl RunningClock {
     /// Starts at the system's monotonic time `now_ns`.
-    pub(super) fn new(now_ns: i64, heartbeat_interval_ns: i64) -> Self {
+    pub(crate) fn new(now_ns: i64, heartbeat_interval_ns: i64) -> Self {
         Self {
             // An idle member sleeps for half of this at most, which is not a pause.
             longest_step_ns: heartbeat_interval_ns.max(2 * TICK_NS),
@@ -33,7 +33,7 @@ impl RunningClock {
 
     /// Returns the member's time, and the nanoseconds of pause that were excluded since the last
     /// reading. The epoch time is passed through unchanged.
-    pub(super) fn read(&mut self, system: Now) -> (Now, i64) {
+    pub(crate) fn read(&mut self, system: Now) -> (Now, i64) {
         let step_ns = system.mono_ns - self.read_ns;
         let left_out_ns = (step_ns - self.longest_step_ns).max(0);
         self.read_ns = system.mono_ns;

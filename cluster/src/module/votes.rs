@@ -2,26 +2,26 @@
 //! (09 §19.4 P). They outlast election attempts, as their writes do.
 
 use super::{node::Node, peers::Peers};
-use crate::{
+use crate::consensus::{
     election::{Ticket, To, UnsentMessage},
     proposed::TermProposed,
 };
 
 /// The messages that wait for a disk write, each with the ticket of that write.
 #[derive(Debug, Default)]
-pub(super) struct UnsentVotes(Vec<(Ticket, To, UnsentMessage)>);
+pub(crate) struct UnsentVotes(Vec<(Ticket, To, UnsentMessage)>);
 
 impl UnsentVotes {
-    pub(super) const fn is_empty(&self) -> bool {
+    pub(crate) const fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    pub(super) fn add(&mut self, ticket: Ticket, to: To, message: UnsentMessage) {
+    pub(crate) fn add(&mut self, ticket: Ticket, to: To, message: UnsentMessage) {
         self.0.push((ticket, to, message));
     }
 
     /// Sends the messages that waited for a write, or drops them if the write has failed.
-    pub(super) fn send(
+    pub(crate) fn send(
         &mut self,
         ticket: Ticket,
         proof: Option<TermProposed>,

@@ -30,7 +30,7 @@ pub(super) const fn is_new(since_ns: i64, now_ns: i64) -> bool {
 
 /// How urgently the member polls for what it awaits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Urgency {
+pub(crate) struct Urgency {
     is_new: bool,
     is_urgent: bool,
 }
@@ -38,7 +38,7 @@ pub(super) struct Urgency {
 impl Urgency {
     /// `since_ns` is the time of the last election state change. Clients wait just after that, and
     /// during a leadership transfer.
-    pub(super) const fn of(since_ns: i64, now_ns: i64, is_transferring: bool) -> Self {
+    pub(crate) const fn of(since_ns: i64, now_ns: i64, is_transferring: bool) -> Self {
         Self {
             is_new: is_new(since_ns, now_ns),
             is_urgent: is_transferring || now_ns < since_ns.saturating_add(MOMENT_NS),
@@ -52,7 +52,7 @@ impl Urgency {
 
 /// The earliest deadlines of a member's parts, on the member's clock.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Schedule {
+pub(crate) struct Schedule {
     exact_ns: i64,
     lax_ns: i64,
     is_pending: bool,
@@ -66,7 +66,7 @@ impl Schedule {
     };
 
     #[inline]
-    pub(super) fn add(&mut self, due: Due) {
+    pub(crate) fn add(&mut self, due: Due) {
         match due {
             Due::Idle | Due::Periodic => {}
             Due::Pending => self.is_pending = true,
@@ -79,7 +79,7 @@ impl Schedule {
 
 /// The times of a member's duty cycles and slow ticks, on the system's clock.
 #[derive(Debug)]
-pub(super) struct Pacing {
+pub(crate) struct Pacing {
     /// The interval between the slow ticks of an idle member.
     idle_ns: i64,
     last_tick_ns: i64,
@@ -96,7 +96,7 @@ impl Pacing {
     /// An idle member must not sleep for so long that it takes that for a pause, or for a duty
     /// cycle above the threshold. It sleeps whole ticks of the runtime, so that it wakes together
     /// with the other agents of its thread.
-    pub(super) fn new(context: &ModuleContext) -> Self {
+    pub(crate) fn new(context: &ModuleContext) -> Self {
         let shortest_ns = (context.leader_heartbeat_interval.0).min(context.cycle_threshold.0);
         Self {
             idle_ns: (shortest_ns / 2).clamp(TICK_NS, IDLE_NS) / TICK_NS * TICK_NS,
@@ -108,7 +108,7 @@ impl Pacing {
     }
 
     #[inline]
-    pub(super) const fn is_due(&self, system: Now) -> bool {
+    pub(crate) const fn is_due(&self, system: Now) -> bool {
         system.mono_ns >= self.due_ns
     }
 

@@ -23,22 +23,26 @@ use taranis_transport::{
 };
 
 use super::{
-    channel_check,
+    checks::{
+        channels,
+        listeners::{self, Listener},
+    },
     environment::{Environment, Network},
     error::NodeError,
     event_log::{self, EventWriter},
-    listeners::{self, Listener},
     settings::NodeSettings,
 };
 use crate::{
+    archive_ops::{garbage::Garbage, login::Credentials},
     backup::ClusterBackup,
-    codecs::mark::ClusterComponentType,
-    identity::IdentityFiles,
-    login::Credentials,
-    mark::{ClusterMark, MarkSpec, NONE},
-    module::{ConsensusModule, Departure, ModuleError, ModuleFiles, garbage::Garbage},
-    recording_log::{RecordingLog, layout},
+    consensus::codecs::mark::ClusterComponentType,
+    module::{ConsensusModule, Departure, ModuleError, ModuleFiles},
     service::{ClusteredService, ServiceContainer, ServiceContext},
+    storage::{
+        identity_files::IdentityFiles,
+        mark::{ClusterMark, MarkSpec, NONE},
+        recording_log::{RecordingLog, layout},
+    },
 };
 
 /// Agents with their role names, by which a thread layout assigns them to threads. They are in
@@ -89,9 +93,9 @@ fn check_network<S: Settings>(
 ) -> Result<(), NodeError> {
     match environment.network {
         Network::Simulated => Ok(()),
-        Network::OfAnotherProcess => channel_check::check(section, settings, false),
+        Network::OfAnotherProcess => channels::check(section, settings, false),
         Network::Own => {
-            channel_check::check(section, settings, true)?;
+            channels::check(section, settings, true)?;
             listeners
                 .iter()
                 .try_for_each(|it| it.check(&settings.driver))
@@ -108,7 +112,7 @@ pub(crate) fn driver(
     let encryption = super::encryption::load(settings, environment)?;
     let mut driver = MediaDriver::of_process(
         environment.me.pid,
-        super::mtu::driver_settings(settings),
+        super::checks::mtu::driver_settings(settings),
         (&settings.aeron_dir(), &*environment.names),
         (environment.time.now(), environment.rng.fork()),
         on_terminate,
@@ -178,7 +182,9 @@ pub(crate) fn archive(
         },
         (error, _) => error.into(),
     })?;
-    if let Some(identity) = crate::identity::stored_in(&*environment.disk, &section.storage.dir) {
+    if let Some(identity) =
+        crate::storage::identity_files::stored_in(&*environment.disk, &section.storage.dir)
+    {
         setup = setup.owned_by(identity.as_archive_owner());
     }
     if settings.added.tuning.mapped_recording {
@@ -204,7 +210,7 @@ pub(crate) fn module(
         ("cluster", &settings.cluster),
         &listeners::of_module(settings),
     )?;
-    super::mtu::check_at_start(settings, environment);
+    super::checks::mtu::check_at_start(settings, environment);
     let context = settings.cluster.context.clone();
     let archive = archive_client(settings);
     let spec = context.mark(&settings.aeron_dir(), archive.control_stream_id);

@@ -24,19 +24,19 @@ use taranis_transport::{
 
 use super::{
     agents::{self, Agents, Connected, MODULE_ROLE, client_context, service_roles},
-    cluster_settings::ModuleChoice,
     directories::{LockedDirectory, Role, hold},
     encryption::check_driver,
     environment::Environment,
     error::NodeError,
     metrics::Component,
     security::Security,
-    settings::{NodeSettings, ProcessRole},
+    settings::{NodeSettings, ProcessRole, cluster::ModuleChoice},
 };
 use crate::{
-    identity::IdentityFiles,
-    login::Credentials,
+    archive_ops::login::Credentials,
+    module::ModuleError,
     service::{ClusteredService, ServiceContext},
+    storage::identity_files::IdentityFiles,
 };
 
 /// The value of `HaltReason::by` when a client requested the driver's termination.
@@ -73,8 +73,8 @@ pub struct NodeBuilder {
     pub(super) signals: Option<Signals>,
     /// The locks on the directories in use. They are held until the node has stopped.
     pub(super) locks: Vec<DirectoryLock>,
-    pub(super) claims: super::shared_driver::DriverClaims,
-    pub(super) clean_stop: Option<crate::node_state::CleanStop>,
+    pub(super) claims: super::checks::shared_driver::DriverClaims,
+    pub(super) clean_stop: Option<crate::storage::node_state::CleanStop>,
     pub(super) make_scheduler: Option<super::run::SchedulerFactory>,
     /// How long the kernel busy-polls the driver's sockets.
     pub(super) busy_poll: std::time::Duration,
@@ -162,7 +162,7 @@ impl NodeBuilder {
             marks: Vec::new(),
             signals: None,
             locks: Vec::new(),
-            claims: super::shared_driver::DriverClaims::default(),
+            claims: super::checks::shared_driver::DriverClaims::default(),
             clean_stop: None,
             make_scheduler: None,
             busy_poll: std::time::Duration::ZERO,
@@ -362,8 +362,10 @@ impl NodeBuilder {
         let guards =
             (self.security).take_cluster(settings, &mut self.environment, &mut self.agents)?;
         let archive_directory = self.archive_directory.as_deref();
-        self.clean_stop =
-            crate::node_state::CleanStop::of(&settings.cluster.context.dir, archive_directory);
+        self.clean_stop = crate::storage::node_state::CleanStop::of(
+            &settings.cluster.context.dir,
+            archive_directory,
+        );
         let files = agents::module_files(settings, &mut self.environment, archive_directory)?;
         let made = agents::module(
             settings,
@@ -399,7 +401,8 @@ impl NodeBuilder {
             &*self.environment.disk,
             &settings.cluster.context.dir,
             self.archive_directory.as_deref(),
-        )?;
+        )
+        .map_err(ModuleError::from)?;
         let made = agents::backup(
             settings,
             &mut self.environment,

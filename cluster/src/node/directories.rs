@@ -11,7 +11,7 @@ use taranis_runtime::{
 };
 
 use super::{environment::Environment, error::NodeError};
-use crate::recording_log;
+use crate::storage::recording_log;
 
 const LOCK_RELEASE_TIMEOUT_NS: i64 = 1_000_000_000;
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -27,7 +27,7 @@ pub(crate) struct LockedDirectory {
 
 /// The purpose of a directory.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Role {
+pub(crate) enum Role {
     Archive,
     Cluster,
 }

@@ -12,10 +12,10 @@ use taranis_transport::{
     tools::stat::StatError,
 };
 
-use super::{listeners, settings::NodeSettings};
+use super::{checks::listeners, settings::NodeSettings};
 use crate::{
-    backup::BackupError, command_line::OutputError, mark::ClusterMarkError, module::ModuleError,
-    operator::OperatorError, service::ContainerError,
+    backup::BackupError, command_line::OutputError, module::ModuleError, operator::OperatorError,
+    service::ContainerError, storage::mark::ClusterMarkError,
 };
 
 /// The reason why a process failed to start or stopped abnormally. The message has one line per

@@ -12,7 +12,7 @@ use taranis_runtime::{
 };
 use taranis_transport::driver::EventLogReader;
 
-use super::{error::NodeError, process::Process};
+use super::{error::NodeError, settings::process::Process};
 
 /// The writer's role name in thread layouts. The writer blocks on its output, so it has its own
 /// thread in every layout.
@@ -20,7 +20,7 @@ pub(super) const ROLE: &str = "event-log";
 const LINES_PER_CYCLE: usize = 256;
 
 /// The agent that writes the driver's events.
-pub(super) struct EventWriter {
+pub(crate) struct EventWriter {
     events: EventLogReader,
     output: Box<dyn Write + Send>,
     /// The path of the file, and the length at which the file is rotated.

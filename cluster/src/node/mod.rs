@@ -16,78 +16,61 @@
 //! be driven by the caller's loop. The components reach the outside world only through an
 //! environment, which is either the operating system or a simulated host (`sim`).
 
-mod added_sections;
 mod admin;
-mod aeron_forms;
 mod agents;
-mod archive_settings;
 mod builder;
 #[cfg(test)]
 mod builder_tests;
-mod channel_check;
-mod cluster_section;
-mod cluster_settings;
+mod checks;
 pub(crate) mod directories;
 pub(crate) mod encryption;
 pub(crate) mod environment;
 mod error;
 mod event_log;
-mod flag;
 mod invoked;
-mod listeners;
 mod metrics;
-mod mtu;
-mod origins;
-mod process;
-mod properties;
-mod renamed;
 mod resolvers;
 mod run;
 #[cfg(test)]
 mod run_tests;
+pub(crate) mod secret_ids;
 mod security;
-mod session_capacity;
-mod setters;
 mod settings;
-mod shared_driver;
 mod stat;
 mod supervisor;
-mod toml_text;
-mod tuning;
-mod variables;
 
 pub use crate::compat::node::*;
-pub use crate::members::{BadMembers, Member, Members};
-#[doc(hidden)]
-pub use added_sections::added_section_rows;
-pub use aeron_forms::IdleArgs;
-pub use archive_settings::{ArchiveAccess, ArchiveSection};
+pub use crate::consensus::members::{BadMembers, Member, Members};
 pub use builder::NodeBuilder;
-#[doc(hidden)]
-pub use cluster_section::cluster_section_rows;
-pub use cluster_settings::{ClusterSettings, MemberComponents, ModuleChoice, ServiceChoice};
 pub(crate) use encryption::{encrypt_for_members, of_driver as encryption_of_driver};
 pub use error::NodeError;
-pub use flag::Flag;
 pub use invoked::Invoked;
 #[doc(hidden)]
 pub use metrics::metrics_of;
-pub use process::{Io, Process, ThreadingMode};
-pub use properties::Properties;
-#[doc(hidden)]
-pub use renamed::with_current_names;
 pub use run::{Running, needs_restart};
+#[doc(hidden)]
+pub use settings::added_sections::added_section_rows;
+pub use settings::aeron_forms::IdleArgs;
+pub use settings::archive::{ArchiveAccess, ArchiveSection};
+pub use settings::cluster::{ClusterSettings, MemberComponents, ModuleChoice, ServiceChoice};
+#[doc(hidden)]
+pub use settings::cluster_section::cluster_section_rows;
+pub use settings::flag::Flag;
+pub use settings::process::{Io, Process, ThreadingMode};
+pub use settings::properties::Properties;
+#[doc(hidden)]
+pub use settings::renamed::with_current_names;
+#[expect(deprecated, reason = "existing callers must keep compiling")]
+pub use settings::variables::ignored_variables;
+pub use settings::variables::{UnusedVariable, unused_variables};
 pub use settings::{NodeSettings, ProcessRole};
 pub use stat::{StatView, show_counters};
 pub use supervisor::{Supervisor, run_member};
-#[expect(deprecated, reason = "existing callers must keep compiling")]
-pub use variables::ignored_variables;
-pub use variables::{UnusedVariable, unused_variables};
 
-pub use crate::login::Credentials;
+pub use crate::archive_ops::login::Credentials;
 
 /// Items for the `taranis` command. They are not part of the API.
 #[doc(hidden)]
 pub mod __private {
-    pub use super::{mtu::MtuCheck, process::HELPERS};
+    pub use super::{checks::mtu::MtuCheck, settings::process::HELPERS};
 }

@@ -3,7 +3,7 @@
 
 use taranis_runtime::{idle::IdleStrategy, io::BlockingOpCounter, layout::ThreadSpec};
 
-use super::process::AgentGroup;
+use super::settings::process::AgentGroup;
 
 const ROLE: &str = "spare-resolver";
 /// The idle strategy of a spare thread, which sets how often it checks for pending lookups.

@@ -31,9 +31,8 @@ use super::{
     builder::{BY_CLIENT, BY_PROGRAM, NodeBuilder},
     error::NodeError,
     invoked::{self, Invoked},
-    metrics,
-    process::{AgentGroup, Process},
-    resolvers,
+    metrics, resolvers,
+    settings::process::{AgentGroup, Process},
 };
 use crate::module::{Departure, NEEDS_RESTART, is_loss_of_service};
 
@@ -74,8 +73,8 @@ pub struct Running {
     /// The directory locks. Every thread holds a reference to them, because a stalled thread that
     /// was abandoned at shutdown may still write to the directories.
     locks: Arc<Vec<DirectoryLock>>,
-    _claims: super::shared_driver::DriverClaims,
-    clean_stop: Option<crate::node_state::CleanStop>,
+    _claims: super::checks::shared_driver::DriverClaims,
+    clean_stop: Option<crate::storage::node_state::CleanStop>,
     /// The driver's heartbeat handle, which is passed to the driver conductor's thread.
     driver_heartbeat: Option<DriverHeartbeat>,
     signals: Option<Signals>,
@@ -97,7 +96,7 @@ struct Layer {
 }
 
 /// Creates the scheduler of one thread.
-pub(super) type SchedulerFactory = Box<dyn Fn() -> Box<dyn Scheduler> + Send + Sync>;
+pub(crate) type SchedulerFactory = Box<dyn Fn() -> Box<dyn Scheduler> + Send + Sync>;
 
 impl NodeBuilder {
     /// Replaces the default [scheduler](taranis_runtime::scheduler). `make` is called once for each

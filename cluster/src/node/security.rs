@@ -16,7 +16,7 @@ use super::{
 
 /// What the application has set, and the authenticators for the users files of the settings.
 #[derive(Default)]
-pub(super) struct Security {
+pub(crate) struct Security {
     /// The access control for the next archive and the next consensus module to be added.
     pub(super) archive: AccessControl,
     pub(super) cluster: AccessControl,

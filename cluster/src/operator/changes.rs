@@ -1,10 +1,12 @@
 //! An operator's request to change the members, and its progress (09 §19.4 K 8).
 
 use crate::{
-    codecs::roster::{ChangeRequest, ChangeVerdict},
-    members::Member,
+    consensus::{
+        codecs::roster::{ChangeRequest, ChangeVerdict},
+        members::Member,
+        roster::{self, Change},
+    },
     operator::OperatorError,
-    roster::{self, Change},
 };
 
 /// The interval at which a request is repeated at first, when most changes take effect.

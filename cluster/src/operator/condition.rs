@@ -16,12 +16,14 @@ use super::{
 };
 use crate::{
     backup::BackupState,
-    election::Code,
+    consensus::election::Code,
     module::{
         MemberRole,
-        counters::FOLLOWER_LAG,
-        problem::{Area, Problem},
-        statistics::MEMBER_ROLE,
+        monitoring::{
+            counters::FOLLOWER_LAG,
+            problem::{Area, Problem},
+            statistics::MEMBER_ROLE,
+        },
     },
 };
 

@@ -23,9 +23,11 @@ use super::{
 };
 use crate::module::{
     MemberRole, ORDER_OUTCOME, OrderOutcome,
-    counters::FOLLOWER_LAG,
-    problem::Area,
-    statistics::{Key, MEMBER_ROLE, ROSTER_VERSION},
+    monitoring::{
+        counters::FOLLOWER_LAG,
+        problem::Area,
+        statistics::{Key, MEMBER_ROLE, ROSTER_VERSION},
+    },
 };
 
 /// The leader's value of the node role counter (type 201), and the value of the election state
@@ -40,7 +42,7 @@ const DRIVER_TIMEOUT_MS: i64 = 10_000;
 
 /// The counters of a consensus module, or of a backup.
 #[derive(Debug)]
-pub(super) struct View {
+pub(crate) struct View {
     pub(super) aeron_dir: PathBuf,
     counters: CountersReader,
     cluster_id: i32,
@@ -52,7 +54,7 @@ pub(super) struct View {
 
 /// The counter values of a service container.
 #[derive(Debug)]
-pub(super) struct Service {
+pub(crate) struct Service {
     pub(super) service_id: i32,
     /// The position up to which the service has read the log.
     pub(super) log_position: Option<i64>,
@@ -62,7 +64,7 @@ pub(super) struct Service {
 
 impl View {
     /// Opens the counters of a consensus module.
-    pub(super) fn open(aeron_dir: &Path, cluster_id: Option<i32>) -> Result<Self, OperatorError> {
+    pub(crate) fn open(aeron_dir: &Path, cluster_id: Option<i32>) -> Result<Self, OperatorError> {
         Self::open_by(type_id::CONSENSUS_MODULE_STATE, aeron_dir, cluster_id)
     }
 
@@ -181,7 +183,7 @@ impl View {
         self.state.is_alive()
     }
 
-    pub(super) fn state(&self) -> i64 {
+    pub(crate) fn state(&self) -> i64 {
         self.state.get()
     }
 
@@ -217,7 +219,7 @@ impl View {
         self.value(type_id::ELECTION_STATE)
     }
 
-    pub(super) fn term(&self) -> i64 {
+    pub(crate) fn term(&self) -> i64 {
         self.value(type_id::LEADERSHIP_TERM_ID)
     }
 
@@ -234,7 +236,7 @@ impl View {
     }
 
     /// Returns the running services, sorted by id.
-    pub(super) fn services(&self) -> Vec<Service> {
+    pub(crate) fn services(&self) -> Vec<Service> {
         let of = |type_id| {
             let all = self.counters.iter();
             all.filter(move |one| {

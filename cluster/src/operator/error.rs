@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use taranis_transport::{client::ClientError, cnc::AttachError};
 
-use crate::module::ModuleError;
+use crate::{module::ModuleError, storage::error::StorageError};
 
 /// The reason why an admin command was rejected or failed.
 #[derive(Debug, thiserror::Error)]
@@ -221,13 +221,19 @@ impl From<ModuleError> for OperatorError {
     }
 }
 
+impl From<StorageError> for OperatorError {
+    fn from(error: StorageError) -> Self {
+        ModuleError::from(error).into()
+    }
+}
+
 /// The possible reasons why a member does not answer a remote tool.
 const SILENCE: &str = "\nexpected the ingress endpoint of a running member that can send UDP to \
     this machine, and --key if it requires encryption; Java members and older releases do not \
     answer";
 
 /// Returns a function that wraps an error in `OperatorError::File` for the given path.
-pub(super) fn of_file<E>(path: &Path) -> impl FnOnce(E) -> OperatorError
+pub(crate) fn of_file<E>(path: &Path) -> impl FnOnce(E) -> OperatorError
 where
     E: Into<Box<dyn std::error::Error + Send + Sync>>,
 {

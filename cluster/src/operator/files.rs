@@ -12,7 +12,7 @@ use super::{
     error::{OperatorError, of_file},
     table::{Cell, Table},
 };
-use crate::recording_log::layout::{self, Entry, Kind};
+use crate::storage::recording_log::layout::{self, Entry, Kind};
 
 /// The name of a consensus module's mark file, without the extension.
 pub(super) const MODULE_MARK: &str = "cluster-mark";

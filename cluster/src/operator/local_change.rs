@@ -11,7 +11,7 @@ use super::{
     CLOSED, Control, Member, MemberChanges, Members, OperatorError, POLL_INTERVAL, PendingChange,
     members::MembersQueryClient,
 };
-use crate::{codecs::roster::ChangeAnswer, module::MemberRole};
+use crate::{consensus::codecs::roster::ChangeAnswer, module::MemberRole};
 
 /// The maximum length of a request, with which it fits a message between members.
 const LENGTH_MAX: usize = 8_000;

@@ -16,7 +16,7 @@ use super::{
     table::{Cell, Table},
 };
 use crate::{
-    codecs::{
+    consensus::codecs::{
         ServiceControl,
         service::{ClusterMembersExtendedResponse, ClusterMembersQuery},
     },
@@ -82,7 +82,7 @@ impl Control {
 }
 
 /// A connection to a member's control streams, for sending one query or request at a time.
-pub(super) struct MembersQueryClient {
+pub(crate) struct MembersQueryClient {
     aeron_dir: PathBuf,
     answers: Subscription,
     questions: Publication,

@@ -5,8 +5,8 @@ use crate::module::OrderOutcome;
 
 /// One reading of a member's counters.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct CounterReading {
-    pub(super) state: i64,
+pub(crate) struct CounterReading {
+    pub(crate) state: i64,
     pub(super) toggle: i64,
     pub(super) has_ended: bool,
     /// The outcome of the last admin command. Aeron's consensus modules and older Taranis modules

@@ -24,20 +24,24 @@ use super::{
     table::{Cell, Table},
 };
 use crate::{
-    election::NodeStateEntry,
-    node_state,
-    recording_log::{RecordingLog, SnapshotSet},
-    roster::{Roster, Stored},
+    consensus::{
+        election::NodeStateEntry,
+        roster::{Roster, Stored},
+    },
+    storage::{
+        node_state,
+        recording_log::{RecordingLog, SnapshotSet},
+    },
 };
 
 /// The catalog of a running or stopped archive, as read from its file.
-pub(super) struct ArchiveCatalog {
+pub(crate) struct ArchiveCatalog {
     path: PathBuf,
     catalog: Catalog,
 }
 
 impl ArchiveCatalog {
-    pub(super) fn read(archive_dir: &Path) -> Result<Self, OperatorError> {
+    pub(crate) fn read(archive_dir: &Path) -> Result<Self, OperatorError> {
         let path = archive_dir.join(layout::FILE_NAME);
         let file = fs::read(&path).map_err(of_file(&path))?;
         let catalog = Catalog::decode(&file, None).map_err(of_file(&path))?;
@@ -64,20 +68,20 @@ impl ArchiveCatalog {
 }
 
 /// What a node's files say about its next start.
-pub(super) struct Plan {
-    pub(super) can_start: bool,
-    pub(super) last_term: i64,
+pub(crate) struct Plan {
+    pub(crate) can_start: bool,
+    pub(crate) last_term: i64,
     last_term_base: i64,
     /// The end of the log according to its segment files, which is known after a crash too.
-    pub(super) log_end: i64,
-    pub(super) node_state: NodeStateEntry,
-    pub(super) stored: Option<Stored>,
+    pub(crate) log_end: i64,
+    pub(crate) node_state: NodeStateEntry,
+    pub(crate) stored: Option<Stored>,
     snapshot: Option<SnapshotSet>,
     log: Option<Recording>,
 }
 
 impl Plan {
-    pub(super) fn read(
+    pub(crate) fn read(
         cluster_dir: &Path,
         archive_dir: &Path,
         services: usize,
@@ -110,7 +114,7 @@ impl Plan {
         })
     }
 
-    pub(super) const fn has_data(&self) -> bool {
+    pub(crate) const fn has_data(&self) -> bool {
         self.log.is_some() || self.snapshot.is_some()
     }
 }

@@ -21,7 +21,7 @@ use super::{
     plan::ArchiveCatalog,
     table::{Cell, Table},
 };
-use crate::{
+use crate::storage::{
     mark::LIVENESS_MS,
     recording_log::{
         layout::{Entry, FILE_NAME, image},
@@ -174,7 +174,7 @@ impl StoppedNode {
 
 /// Locks a directory in which no Taranis or Aeron node runs. Returns `None` if the file system does
 /// not support locks.
-pub(super) fn lock_stopped(directory: &Path) -> Result<Option<DirectoryLock>, OperatorError> {
+pub(crate) fn lock_stopped(directory: &Path) -> Result<Option<DirectoryLock>, OperatorError> {
     let running = |pid| OperatorError::Running {
         cluster_dir: directory.to_owned(),
         pid,

@@ -1,9 +1,9 @@
 //! The figures that show how far a member or a backup has come.
 
 use crate::{
+    archive_ops::snapshot::{MODULE_STREAM, SERVICE_STREAM},
     command_line::bytes,
     module::ModuleContext,
-    snapshot::{MODULE_STREAM, SERVICE_STREAM},
 };
 
 /// The counter values of a member that remote tools show.

@@ -6,7 +6,7 @@
 //! sent.
 
 use super::capture::Output;
-use crate::codecs::ClusterTimeUnit;
+use crate::consensus::codecs::ClusterTimeUnit;
 
 /// The hash multiplier: an odd number whose bits are well mixed.
 const FACTOR: u128 = 0x9E37_79B9_7F4A_7C15;
@@ -16,7 +16,7 @@ const INTERVAL_NS: i64 = 1_000_000_000;
 
 /// A running digest of the service's output.
 #[derive(Debug, Default)]
-pub(super) struct OutputDigest {
+pub(crate) struct OutputDigest {
     /// Whether the consensus module compares digests. If not, none are computed.
     pub(super) is_enabled: bool,
     stretch: DigestInterval,
@@ -32,7 +32,7 @@ pub(super) struct OutputDigest {
 
 /// The digest of the output during one interval of the log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct DigestInterval {
+pub(crate) struct DigestInterval {
     /// The log position after the interval's first event, or `None` if the service did not see the
     /// whole interval.
     pub(super) from: Option<i64>,
@@ -42,7 +42,7 @@ pub(super) struct DigestInterval {
 
 /// The destination of a service's output.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Destination {
+pub(crate) enum Destination {
     Session(i64),
     Cluster,
     Timers,

@@ -12,7 +12,7 @@ use super::{
     node::Node,
     session::ClientSession,
 };
-use crate::codecs::{
+use crate::consensus::codecs::{
     ClusterTimeUnit,
     service::{CancelTimer, ScheduleTimer},
 };
@@ -27,7 +27,7 @@ pub struct Cluster<'a> {
 }
 
 /// Runs the thread's other agents while a callback idles.
-pub(super) trait PeerRunner {
+pub(crate) trait PeerRunner {
     fn run_peers(&mut self) -> Result<usize, Stopping>;
     fn now(&self) -> Now;
 }

@@ -4,11 +4,11 @@ use std::error::Error;
 
 use super::{
     cluster::Cluster,
-    query::{Query, QueryError},
+    queries::api::{Query, QueryError},
     session::ClientSession,
     snapshot::{Snapshot, SnapshotReader, SnapshotWriter},
 };
-use crate::codecs::{CloseReason, log::NewLeadershipTermEvent};
+use crate::consensus::codecs::{CloseReason, log::NewLeadershipTermEvent};
 
 /// The error type of a service's callbacks.
 ///

@@ -12,10 +12,10 @@ use taranis_transport::client::Aeron;
 
 use super::{
     clustered_service::ClusteredService,
-    commit::CommitPosition,
     context::ServiceContext,
     counters::ServiceCounters,
     error::ContainerError,
+    log::commit::CommitPosition,
     module::{Connecting, ControlAdapter, ModuleProxy},
     node::{CallbackFailure, Node},
     recovery::RecoveryState,
@@ -23,9 +23,11 @@ use super::{
     snapshot::Loading,
 };
 use crate::{
-    login::{ArchiveLogin, Credentials},
-    mark::ClusterMark,
-    snapshot::SnapshotReplay,
+    archive_ops::{
+        login::{ArchiveLogin, Credentials},
+        snapshot::SnapshotReplay,
+    },
+    storage::mark::ClusterMark,
 };
 
 const IPC: &str = "aeron:ipc";

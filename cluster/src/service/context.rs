@@ -9,8 +9,8 @@ use taranis_runtime::{
 
 use super::error::ContainerError;
 use crate::{
-    codecs::mark::ClusterComponentType,
-    mark::{MarkSpec, NONE},
+    consensus::codecs::mark::ClusterComponentType,
+    storage::mark::{MarkSpec, NONE},
 };
 
 const SERVICE_ID_MAX: i32 = 9;

@@ -6,13 +6,12 @@ use taranis_transport::{
     counters::type_id,
 };
 
-use super::context::ServiceContext;
-use crate::cycle_time::CycleTime;
+use super::{context::ServiceContext, cycle_time::CycleTime};
 
 /// The counters for errors, duty cycle times and snapshot durations. Updates are dropped for a
 /// counter that the driver has not yet allocated or has refused.
 #[derive(Debug)]
-pub(super) struct ServiceCounters {
+pub(crate) struct ServiceCounters {
     errors: Slot,
     max_cycle: Slot,
     exceeded: Slot,

@@ -11,21 +11,23 @@ use super::{
     repeats,
     session::ClientSession,
 };
-use crate::codecs::{
-    ClusterAction, LogEvent, SessionMessage,
-    digest::ServiceDigest,
-    log::{
-        ClusterActionRequest, NewLeadershipTermEvent, SessionCloseEvent, SessionOpenEvent,
-        TimerEvent,
+use crate::{
+    consensus::codecs::{
+        ClusterAction, LogEvent, SessionMessage,
+        digest::ServiceDigest,
+        log::{
+            ClusterActionRequest, NewLeadershipTermEvent, SessionCloseEvent, SessionOpenEvent,
+            TimerEvent,
+        },
     },
+    storage::recording_log::At,
 };
-use crate::snapshot::At;
 
 /// The flag of a cluster action that applies only to standby nodes.
 const ACTION_ON_STANDBY: i32 = 1;
 
 /// Delivers log events to the service.
-pub(super) struct Dispatch<'a> {
+pub(crate) struct Dispatch<'a> {
     pub(super) node: &'a mut Node,
     pub(super) service: &'a mut dyn ClusteredService,
     pub(super) peers: &'a mut dyn PeerRunner,
@@ -33,7 +35,7 @@ pub(super) struct Dispatch<'a> {
 
 /// Whether to keep polling the log after an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Flow {
+pub(crate) enum Flow {
     Continue,
     /// A snapshot request or an error must be handled before the next event.
     Pause,

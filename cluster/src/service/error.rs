@@ -7,7 +7,7 @@ use taranis_transport::{
 };
 
 use super::clustered_service::ServiceError;
-use crate::{codecs::CloseReason, snapshot::SnapshotError};
+use crate::{archive_ops::snapshot::SnapshotError, consensus::codecs::CloseReason};
 
 /// The reason why a service's message or request was not sent. Creating one does not allocate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

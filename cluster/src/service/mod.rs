@@ -15,8 +15,8 @@
 //! | File | Contents |
 //! |---|---|
 //! | `clustered_service`, `cluster`, `session` | The API for applications |
-//! | `container`, `running`, `burst` | The agent: its start-up stages, its duty cycle, and the limit on work per cycle |
-//! | `log`, `missed`, `commit`, `dispatch` | Joining a log, replaying a missed range, reading the commit position, and dispatching events |
+//! | `container`, `running` | The agent: its start-up stages and its duty cycle |
+//! | `log/`, `dispatch` | Joining a log, replaying a missed range, reading the commit position, and dispatching events |
 //! | `answers` | The digest of the service's output, which members compare |
 //! | `query`, `queries/` | Queries, which the service answers between the events of the log |
 //! | `repeats` | The answers that are repeated to exactly-once clients |
@@ -25,31 +25,29 @@
 //! | `module`, `recovery` | The consensus module's control streams and recovery counter |
 //! | `snapshot/` | Taking and loading snapshots of the service's state |
 //! | `node` | The state that the callbacks and the container share |
-//! | `counters` | The counters that tools read, in addition to the mark file ([`crate::mark`]) |
+//! | `counters` | The counters that tools read, in addition to the mark file ([`crate::storage::mark`]) |
 //!
 //! If a service does not support snapshots, the container acknowledges a snapshot request as
 //! failed, using Aeron's code for that. The cluster then continues without the snapshot.
 #![deny(clippy::indexing_slicing, clippy::arithmetic_side_effects)]
 
 mod answers;
-mod burst;
+pub(crate) mod buffer_pool;
 mod capture;
 mod cluster;
 mod clustered_service;
-mod commit;
 mod container;
 mod context;
 mod counters;
+pub(crate) mod cycle_time;
 mod dispatch;
 mod error;
 mod failure;
 mod log;
-mod missed;
 mod module;
 mod node;
 mod panics;
 mod queries;
-mod query;
 mod recovery;
 mod rejection;
 mod repeats;
@@ -65,7 +63,7 @@ pub use context::ServiceContext;
 pub use error::{ContainerError, NotSent};
 pub(crate) use failure::ServiceFailure;
 pub(crate) use module::joined_log;
-pub use query::{Query, QueryError};
+pub use queries::api::{Query, QueryError};
 pub use rejection::Rejection;
 pub use session::{ClientSession, MOCKED_OFFER};
 pub use snapshot::{Snapshot, SnapshotReader, SnapshotWriter};

@@ -12,7 +12,7 @@ use super::{
     clustered_service::Role, context::ServiceContext, error::ContainerError,
     failure::ServiceFailure, queries::Queries, session::encoded,
 };
-use crate::codecs::{
+use crate::consensus::codecs::{
     ServiceControl, SessionMessageHeader,
     digest::ServiceDigest,
     query::Query,
@@ -28,7 +28,7 @@ const CAUSE_MAX: usize = 1_000;
 
 /// The control streams while they are being added.
 #[derive(Debug)]
-pub(super) struct Connecting {
+pub(crate) struct Connecting {
     control: Adding<Subscription>,
     module: Adding<Publication>,
 }
@@ -73,7 +73,7 @@ impl Connecting {
 
 /// Sends messages to the consensus module.
 #[derive(Debug)]
-pub(super) struct ModuleProxy {
+pub(crate) struct ModuleProxy {
     publication: Publication,
     service_id: i32,
     next_ack_id: i64,
@@ -159,7 +159,7 @@ impl ModuleProxy {
     }
 
     /// Sends a timer request followed by the service's log position
-    /// ([`asked_at`](crate::codecs::service::asked_at)). The consensus module needs that position
+    /// ([`asked_at`](crate::consensus::codecs::service::asked_at)). The consensus module needs that position
     /// to tell whether the timer has already fired.
     pub(super) fn send_at_position(
         &self,
@@ -202,7 +202,7 @@ impl Drop for ModuleProxy {
 
 /// A command from the consensus module to a service.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum ControlCommand {
+pub(crate) enum ControlCommand {
     Join(Join),
     Terminate {
         log_position: i64,
@@ -215,7 +215,7 @@ pub(super) enum ControlCommand {
 
 /// A request to join a log.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Join {
+pub(crate) struct Join {
     /// The log's recording, from which missed ranges can be replayed. A consensus module that
     /// provides it does not wait for the service to join.
     pub(super) recording_id: Option<i64>,
@@ -231,7 +231,7 @@ pub(super) struct Join {
 
 /// Receives commands from the consensus module.
 #[derive(Debug)]
-pub(super) struct ControlAdapter(Subscription);
+pub(crate) struct ControlAdapter(Subscription);
 
 impl ControlAdapter {
     pub(super) fn has_work(&mut self) -> bool {

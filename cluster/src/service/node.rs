@@ -15,14 +15,18 @@ use super::{
     recovery::RecoveryState,
     session::{MOCKED_OFFER, Sessions, encoded},
 };
-use crate::codecs::{ClusterTimeUnit, SessionMessageHeader, callers::AnswerKind};
-use crate::exactly_once::KeptAnswers;
-use crate::mark::ClusterMark;
-use crate::snapshot::{At, SERVICE_STREAM};
-use crate::time_unit::LogCompatibility;
+use crate::{
+    archive_ops::snapshot::SERVICE_STREAM,
+    consensus::{
+        codecs::{ClusterTimeUnit, SessionMessageHeader, callers::AnswerKind},
+        exactly_once::KeptAnswers,
+        time_unit::LogCompatibility,
+    },
+    storage::{mark::ClusterMark, recording_log::At},
+};
 
 /// The state that the container shares with the service's callbacks.
-pub(super) struct Node {
+pub(crate) struct Node {
     pub(super) aeron: Aeron,
     pub(super) cluster_id: i32,
     pub(super) service_id: i32,
@@ -62,7 +66,7 @@ pub(super) struct Node {
 
 /// The reason why a callback did not complete.
 #[derive(Debug)]
-pub(super) enum CallbackFailure {
+pub(crate) enum CallbackFailure {
     /// The node is stopping.
     Stopped,
     /// The service failed.

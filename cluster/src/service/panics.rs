@@ -16,7 +16,7 @@ const DIGEST_AT: usize = 8;
 
 /// The panics of earlier processes, and the place to note the next one.
 #[derive(Debug)]
-pub(super) struct Panics {
+pub(crate) struct Panics {
     /// The region of the mark file that records panics, or `None` without a mark file.
     note: Option<Region>,
     snapshot_timestamp: i64,
@@ -24,7 +24,7 @@ pub(super) struct Panics {
 }
 
 /// A guard that writes a word of the panic note if it is dropped during a panic.
-pub(super) struct Guard {
+pub(crate) struct Guard {
     note: Option<Region>,
     at: usize,
     value: i64,

@@ -18,7 +18,7 @@ const SNAPSHOTS_OFFSET: usize = 32;
 /// The point in the log from which a service starts. The recovery counter is created after the
 /// commit counter, and exists only while the consensus module recovers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct RecoveryState {
+pub(crate) struct RecoveryState {
     /// The leadership term id of the snapshot to load, or −1 if there is none.
     pub(super) leadership_term_id: i64,
     pub(super) log_position: i64,

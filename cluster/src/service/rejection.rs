@@ -12,7 +12,7 @@ use super::{
     node::{CallbackFailure, Node},
     session::ClientSession,
 };
-use crate::codecs::callers::AnswerKind;
+use crate::consensus::codecs::callers::AnswerKind;
 
 /// How long a client has to accept the error before its session is closed.
 const TIMEOUT: Duration = Duration::from_secs(1);

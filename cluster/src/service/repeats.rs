@@ -15,7 +15,7 @@ use super::{
     node::{CallbackFailure, Node},
     session::ClientSession,
 };
-use crate::codecs::callers::{CallerBound, CallerEntry, CallerSnapshot, Repeated};
+use crate::consensus::codecs::callers::{CallerBound, CallerEntry, CallerSnapshot, Repeated};
 
 /// How long a client has to accept a repeated answer before its session is closed.
 const TIMEOUT: Duration = Duration::from_secs(1);

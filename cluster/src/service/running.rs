@@ -5,24 +5,22 @@ use taranis_runtime::cycle::Cycle;
 use taranis_transport::log::{Action, ImageAssembler};
 
 use super::{
-    burst::Burst,
     clustered_service::{ClusteredService, Role},
-    commit::CommitPosition,
     dispatch::{Dispatch, Flow},
     error::ContainerError,
-    log::{JoinedLog, Joining},
+    log::{JoinedLog, Joining, burst::Burst, commit::CommitPosition},
     module::{ControlAdapter, ControlCommand, Join, joined_log},
     node::{CallbackFailure, Node},
     queries::Queries,
     snapshot::Snapshots,
 };
-use crate::{login::ArchiveLogin, quorum::Committed};
+use crate::{archive_ops::login::ArchiveLogin, consensus::quorum::Committed};
 
 /// The number of attempts to send the ack of a termination.
 const LAST_ACK_ATTEMPTS: usize = 5;
 
 /// A container whose service has started.
-pub(super) struct Running {
+pub(crate) struct Running {
     pub(super) node: Node,
     control: ControlAdapter,
     commit: CommitPosition,
@@ -56,7 +54,7 @@ struct Termination {
 
 /// The reason why a container ends.
 #[derive(Debug)]
-pub(super) enum End {
+pub(crate) enum End {
     /// A callback was told that the node is stopping.
     Stopped,
     /// The service terminated normally.

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     client::PROTOCOL_VERSION,
-    codecs::{
+    consensus::codecs::{
         EventCode, SessionMessageHeader, egress::SessionEvent, log::SessionOpenEvent, snapshot,
     },
 };
@@ -252,13 +252,13 @@ impl ClientSession {
 
 /// The open sessions, by id.
 #[derive(Debug, Default)]
-pub(super) struct Sessions {
+pub(crate) struct Sessions {
     by_id: BTreeMap<i64, Session>,
 }
 
 /// An open session.
 #[derive(Debug)]
-pub(super) struct Session {
+pub(crate) struct Session {
     pub(super) response_stream_id: i32,
     pub(super) response_channel: Box<str>,
     pub(super) encoded_principal: Box<[u8]>,

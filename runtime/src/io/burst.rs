@@ -7,7 +7,7 @@ pub(super) const RECEIVES_PER_SOCKET: usize = 16;
 /// The number of receives to attempt on a socket in one duty cycle. It starts at one, because a
 /// receive that finds no datagram has a cost too.
 #[derive(Default)]
-pub(super) struct Burst {
+pub(crate) struct Burst {
     turn: usize,
     asked: usize,
     filled: usize,

@@ -14,7 +14,7 @@ use super::{
 
 /// How long the kernel polls. The default leaves the system's settings in effect.
 #[derive(Clone, Debug, Default)]
-pub(super) struct BusyPoll(Option<(u32, Arc<Once>)>);
+pub(crate) struct BusyPoll(Option<(u32, Arc<Once>)>);
 
 impl BusyPoll {
     pub(super) fn new(duration: Duration) -> Self {

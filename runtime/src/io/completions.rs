@@ -6,7 +6,7 @@ use std::{fmt, net::SocketAddr, ops::Range, vec::Drain};
 use super::{
     blocking::Entry,
     files::FileToken,
-    interfaces::InterfaceAddress,
+    probes::interfaces::InterfaceAddress,
     socket::{IoFailure, Socket, SocketToken},
     ticket::Ticket,
 };

@@ -37,7 +37,7 @@ pub struct FsyncWorker {
 /// A pending file call. It is performed on drop if necessary, so no call is lost when the worker or
 /// a thread stops.
 #[derive(Debug)]
-pub(in crate::io) struct Request {
+pub(crate) struct Request {
     ticket: Ticket,
     /// The call, or `None` once it has been performed.
     call: Option<FileCall>,
@@ -150,7 +150,7 @@ impl Drop for Request {
 
 /// A backend's link to the fsync worker.
 #[derive(Debug)]
-pub(super) struct FlushLink {
+pub(crate) struct FlushLink {
     /// The worker's request queue and wake target, or `None` if calls are made inline.
     worker: Option<(Sender<Request>, WakeTarget)>,
     /// The requests that have not been sent to the worker yet.

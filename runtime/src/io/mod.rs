@@ -22,22 +22,19 @@ mod busy_poll;
 pub mod choose;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod completions;
-mod extents;
 mod file_call;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod files;
 mod flushes;
-pub(crate) mod interfaces;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod net;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod open_files;
-mod page_cache;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod plain;
+mod probes;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod queues;
-mod route;
 mod secrets;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod setup;
@@ -57,10 +54,10 @@ pub use choose::{BackendChoice, Backends};
 pub use completions::{Completion, CompletionQueue, Datagram, Outcome, Run};
 pub use files::{Durability, File, FileAccess, FileOps, FileToken};
 pub use flushes::FsyncWorker;
-pub use interfaces::InterfaceAddress;
-#[doc(hidden)]
-pub use interfaces::list as list_interfaces;
 pub use net::NetOut;
+pub use probes::interfaces::InterfaceAddress;
+#[doc(hidden)]
+pub use probes::interfaces::list as list_interfaces;
 pub use queues::{IoQueues, Wake};
 pub use secrets::{OsSecrets, SecretSource};
 pub use setup::{Disk, MemoryDisk, OsDisk};
@@ -71,5 +68,5 @@ pub use uring::RingRefused;
 /// Items for Taranis's other crates. They are not part of the API.
 #[doc(hidden)]
 pub mod __private {
-    pub use super::route::{interface_mtu, route_mtu};
+    pub use super::probes::route::{interface_mtu, route_mtu};
 }

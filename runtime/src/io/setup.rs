@@ -16,7 +16,7 @@ use std::{
 
 use super::{
     blocking::{Entry, read_directory, rename, sync_directory_of, unlink},
-    extents::{next_hole, next_unwritten},
+    probes::extents::{next_hole, next_unwritten},
 };
 use crate::mem::space::allocate;
 
@@ -231,7 +231,7 @@ impl Disk for OsDisk {
     }
 
     fn page_cache_id(&self, directory: &Path) -> io::Result<u128> {
-        super::page_cache::id(self.boot_id(), directory)
+        super::probes::page_cache::id(self.boot_id(), directory)
     }
 
     fn modified_ns(&self, path: &Path) -> Option<u128> {

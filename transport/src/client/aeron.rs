@@ -13,11 +13,10 @@ use super::{
     context::Context,
     counter::{Counter, CounterListener},
     error::ClientError,
-    exclusive::ExclusivePublication,
     image::ImageHandlers,
     link::{CounterSpec, Link, Operation, Stream, checked_channel},
     pending::Pending,
-    publication::Publication,
+    publication::{Publication, exclusive::ExclusivePublication},
     subscription::Subscription,
 };
 use crate::{

@@ -7,7 +7,7 @@
 use taranis_runtime::{mem::Word64, wakers::Wakers};
 
 #[derive(Debug)]
-pub(super) struct ConductorWaker {
+pub(crate) struct ConductorWaker {
     wakers: Wakers,
     /// The tail position of the driver's broadcast. `woken_at` is its value when new events last
     /// caused a wake-up.

@@ -12,10 +12,9 @@ use super::{
     context::Context,
     counter::Counter,
     error::ClientError,
-    exclusive::ExclusivePublication,
     image::ImageHandlers,
     pending::Pending,
-    publication::Publication,
+    publication::{Publication, exclusive::ExclusivePublication},
     shared::SharedClient,
     subscription::Subscription,
 };

@@ -6,10 +6,9 @@
 
 use super::{
     error::ClientError,
-    exclusive::ExclusivePublication,
     link::{DestinationChange, Link, Operation, checked_channel},
     pending::Pending,
-    publication::Publication,
+    publication::{Publication, exclusive::ExclusivePublication},
     subscription::Subscription,
 };
 

@@ -253,7 +253,7 @@ struct Shared {
 
 /// The details of an image, as announced by the driver.
 #[derive(Clone, Debug)]
-pub(super) struct ImageFacts {
+pub(crate) struct ImageFacts {
     pub(super) correlation_id: i64,
     pub(super) session_id: i32,
     pub(super) stream_id: i32,

@@ -24,7 +24,7 @@ const CLOSED: i32 = 2;
 
 /// The state shared between one handle and the conductor.
 #[derive(Clone, Debug)]
-pub(super) struct HandleState {
+pub(crate) struct HandleState {
     latch: Latch,
     held: Word32,
     removal_id: Word64,
@@ -32,7 +32,7 @@ pub(super) struct HandleState {
 
 /// The details of a handle's release.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Removal {
+pub(crate) struct Removal {
     /// The correlation id of the removal command. It is allocated at release, which orders the
     /// removal among other requests.
     pub(super) removal_id: i64,
@@ -89,7 +89,7 @@ impl HandleState {
 
 /// The state shared between all handles of a client and its conductor.
 #[derive(Clone, Debug)]
-pub(super) struct Signals {
+pub(crate) struct Signals {
     released: Word64,
     outstanding: Word64,
     phase: Word32,
@@ -154,7 +154,7 @@ impl Signals {
 
 /// A guard that counts one command as awaiting the driver's response until it is dropped.
 #[derive(Debug)]
-pub(super) struct OutstandingGuard(Word64);
+pub(crate) struct OutstandingGuard(Word64);
 
 impl OutstandingGuard {
     /// Increments the count of outstanding commands and returns the guard.

@@ -13,11 +13,10 @@ use super::{
     alarm::ConductorWaker,
     counter::{Counter, CounterListener},
     error::ClientError,
-    exclusive::ExclusivePublication,
     image::ImageHandlers,
     lifeline::{HandleState, OutstandingGuard, Signals},
     pending::{Pending, Reply},
-    publication::Publication,
+    publication::{Publication, exclusive::ExclusivePublication},
     subscription::Subscription,
 };
 use crate::{
@@ -29,7 +28,7 @@ use crate::{
 const REQUESTS_MAX: usize = 256;
 
 /// The state that all handles of a client share.
-pub(super) struct Link {
+pub(crate) struct Link {
     pub(super) client_id: i64,
     pub(super) cnc: Cnc,
     pub(super) counters: CountersReader,
@@ -125,7 +124,7 @@ impl fmt::Debug for Link {
 /// A request to the conductor. Once its command is sent, the conductor keeps it to match the
 /// response.
 #[derive(Debug)]
-pub(super) struct Request {
+pub(crate) struct Request {
     pub(super) correlation_id: i64,
     pub(super) ask: Operation,
     pub(super) _outstanding: OutstandingGuard,
@@ -133,13 +132,13 @@ pub(super) struct Request {
 
 /// A channel and a stream id.
 #[derive(Clone, Debug)]
-pub(super) struct Stream {
+pub(crate) struct Stream {
     pub(super) channel: Arc<str>,
     pub(super) stream_id: i32,
 }
 
 /// The operation that a request asks for, with its arguments and its reply channel.
-pub(super) enum Operation {
+pub(crate) enum Operation {
     AddPublication {
         stream: Stream,
         reply: Reply<Publication>,
@@ -198,7 +197,7 @@ pub(super) enum Operation {
 
 /// The type id, key and label of a new counter.
 #[derive(Debug)]
-pub(super) struct CounterSpec {
+pub(crate) struct CounterSpec {
     pub(super) type_id: i32,
     pub(super) key: Vec<u8>,
     pub(super) label: String,
@@ -206,7 +205,7 @@ pub(super) struct CounterSpec {
 
 /// A change of the destinations of a publication or subscription.
 #[derive(Clone, Debug)]
-pub(super) enum DestinationChange {
+pub(crate) enum DestinationChange {
     AddToPublication(String),
     RemoveFromPublication(String),
     RemoveFromPublicationById(i64),

@@ -88,7 +88,7 @@ impl<T> Pending<T> {
 
 /// The conductor's end of a [`Pending`], through which it sends the response.
 #[derive(Debug)]
-pub(super) struct Reply<T>(Sender<Result<T, ClientError>>);
+pub(crate) struct Reply<T>(Sender<Result<T, ClientError>>);
 
 impl<T> Reply<T> {
     /// Sends the response. If the `Pending` is gone, the response is dropped, which releases any

@@ -64,7 +64,7 @@ struct Tracker {
 
 /// The subscription's end of the queue through which the conductor delivers images.
 #[derive(Debug)]
-pub(super) struct ImageFeed {
+pub(crate) struct ImageFeed {
     /// The newly available images.
     pub(super) arrivals: Receiver<Image>,
     /// A count that the conductor increments, with release ordering, whenever an image is added or

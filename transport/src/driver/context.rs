@@ -10,7 +10,7 @@ use taranis_runtime::{
 };
 
 use super::{
-    conductor::ports::PortRange,
+    conductor::endpoints::ports::PortRange,
     flow::GroupFlowControl,
     name_settings::{NameResolver, Threshold},
     receiver::congestion::CongestionSupplier,

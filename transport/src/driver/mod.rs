@@ -41,7 +41,7 @@ mod tap;
 mod timestamps;
 
 use crate::cnc::notifications;
-pub use conductor::{DriverConductor, TerminationValidator, ports::PortRange};
+pub use conductor::{DriverConductor, TerminationValidator, endpoints::ports::PortRange};
 pub use context::{DriverSettings, TerminationRule};
 #[cfg_attr(not(clippy), doc(hidden))]
 pub use error_file::save as save_errors;

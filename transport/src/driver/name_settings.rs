@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use taranis_runtime::config::{ConfigError, Nanos, Setting, parse_duration};
 
-use super::{conductor::name_table::Row, context::DriverSettings};
+use super::{conductor::names::table::Row, context::DriverSettings};
 
 /// The maximum number of bootstrap neighbours.
 const BOOTSTRAP_MAX: usize = 20;

@@ -6,20 +6,17 @@ use std::collections::BTreeSet;
 use taranis_runtime::mem::{Region, Word64};
 
 use super::{
-    append_notice::AppendNotice,
+    append::{
+        concurrent::ConcurrentAppender, exclusive::Appender, notice::AppendNotice, tail::Tails,
+    },
     clean::Cleaner,
-    concurrent::ConcurrentAppender,
-    exclusive::Appender,
-    gap::GapScanner,
-    insert::Inserter,
     latch::Latch,
     layout::{CLEANING_MODE, CONSTANTS, METADATA_LENGTH, log_length},
     metadata::{Constants, Kind, LogError},
+    network::{gap::GapScanner, insert::Inserter, scan::Scanner},
     read::Reader,
-    scan::Scanner,
     shape::{Partition, RawTail, Shape},
     status::{Status, StatusWriter},
-    tail::Tails,
     term::Terms,
     unblock::Unblocker,
 };

@@ -33,7 +33,7 @@ const LONG_STRETCH: usize = 4096;
 
 /// When zeroed space will next be written, which decides whether it should stay in the cache.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum NextUse {
+pub(crate) enum NextUse {
     /// The same thread writes it immediately.
     Next,
     /// Only after the log has rotated back to this term's partition.

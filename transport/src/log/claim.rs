@@ -2,7 +2,7 @@
 //! fail (`Refused`) (02 §4.2, §4.7).
 
 use super::{
-    append_waker::AppendWaker,
+    append::waker::AppendWaker,
     frame::{self, HEADER_LENGTH, TYPE_PAD},
     term::Term,
 };

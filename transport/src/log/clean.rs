@@ -123,7 +123,7 @@ impl Cleaner {
 /// Tracks how far the space ahead of an exclusive publisher is zeroed. The header after the last
 /// frame is always zero, so that readers stop there.
 #[derive(Debug)]
-pub(super) struct CleanAhead {
+pub(crate) struct CleanAhead {
     /// The position up to which the space is zero, or `i64::MAX` if the driver cleans.
     zero_to: i64,
 }

@@ -123,7 +123,7 @@ pub struct PendingFrame<'a> {
 /// and writers in this process use these widths, so concurrent accesses to a word never differ in
 /// size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct HeaderWords {
+pub(crate) struct HeaderWords {
     /// Bytes 4 to 7: version, flags, type.
     pub(super) kind: u32,
     /// Bytes 8 to 15: term offset, session id.
@@ -188,7 +188,7 @@ pub(super) fn reserved_value(header: &[u8]) -> i64 {
 /// The session id and stream id, which are the same in every frame header of a log. Each is kept at
 /// its place in a word of [`HeaderWords`], so that an append need not shift it there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Source {
+pub(crate) struct Source {
     session: u64,
     stream: u64,
 }

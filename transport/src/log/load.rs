@@ -7,14 +7,14 @@
 use taranis_runtime::mem::Span;
 
 use super::{
+    append::exclusive::Appender,
     bulk::NextUse,
     claim::Refused,
-    exclusive::Appender,
-    filler::FILLER,
     frame::{
         FRAME_ALIGNMENT, HEADER_LENGTH, HeaderWords, TYPE_DATA, TYPE_PAD, aligned, frame_length,
         halves, reserved_value, type_of,
     },
+    network::filler::FILLER,
     term::Term,
 };
 

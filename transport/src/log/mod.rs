@@ -19,12 +19,10 @@
 //! |---|---|
 //! | `layout`, `metadata`, `status` | field offsets and writers; the validated constant fields; the fields that change |
 //! | `frame`, `term`, `bulk` | the frame header; all raw access to the terms' bytes |
-//! | `tail` | a publication's tail counters, and term rotation |
-//! | `claim`, `append`, `concurrent`, `exclusive`, `batch`, `filler` | producing |
-//! | `append_waker`, `append_notice` | telling an idle driver about an append |
+//! | `claim`, `append/` | producing: the appenders, the tail counters, and telling an idle driver |
 //! | `load` | reading frames from a file into a term |
 //! | `read`, `block`, `assemble` | consuming |
-//! | `scan`, `gap`, `insert`, `unblock`, `clean` | the driver's operations |
+//! | `network/`, `unblock`, `clean` | the driver's operations |
 //!
 //! # Soundness
 //!
@@ -83,55 +81,51 @@
     reason = "this is the only module of the crate that creates slices of shared memory"
 )]
 
-mod append;
-pub(crate) mod append_notice;
-pub(crate) mod append_waker;
+pub(crate) mod append;
 pub mod assemble;
-mod batch;
 pub mod block;
 pub mod buffer;
 mod bulk;
 pub mod claim;
 pub mod clean;
-pub mod concurrent;
-pub mod exclusive;
-mod filler;
 pub mod frame;
-pub mod gap;
-pub mod insert;
 pub mod latch;
 pub mod layout;
 pub mod load;
 pub mod metadata;
-mod origin;
+mod network;
 pub(crate) mod prefault;
 pub mod read;
-pub mod scan;
 pub mod shape;
 pub mod status;
 mod strides;
-pub mod tail;
 mod term;
 pub mod testing;
 pub mod unblock;
+pub use append::concurrent;
+pub use append::exclusive;
+pub use append::tail;
+pub use network::gap;
+pub use network::insert;
+pub use network::scan;
 
 pub use append::ReservedValueSupplier;
+pub use append::concurrent::ConcurrentAppender;
+pub use append::exclusive::Appender;
+pub use append::tail::Tails;
 pub use assemble::{Assembler, ImageAssembler};
 pub use block::Block;
 pub use buffer::LogBuffer;
 pub use claim::{Claim, Refused};
 pub use clean::Cleaner;
-pub use concurrent::ConcurrentAppender;
-pub use exclusive::Appender;
 pub use frame::{Fragment, Header, PendingFrame};
-pub use gap::{Gap, GapScanner, Rebuilt};
-pub use insert::{Inserted, Inserter};
 pub use latch::Latch;
 pub use metadata::{Constants, Kind, LogError};
-pub use origin::Origin;
+pub use network::gap::{Gap, GapScanner, Rebuilt};
+pub use network::insert::{Inserted, Inserter};
+pub use network::origin::Origin;
+pub use network::scan::{Available, Scanner};
 pub use read::{Action, Frames, Reader};
-pub use scan::{Available, Scanner};
 pub use shape::{Partition, Place, Shape};
 pub use status::{Status, StatusWriter};
-pub use tail::Tails;
 pub use unblock::Unblocker;

@@ -3,7 +3,7 @@
 
 use taranis_runtime::mem::{OutOfRegion, Region, Word32, Word64};
 
-use super::{append_notice::AppendNotice, layout};
+use super::{append::notice::AppendNotice, layout};
 
 /// A read-only view of the stream status that the driver publishes in the log's metadata. It may be
 /// used from any thread.

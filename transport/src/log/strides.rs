@@ -21,7 +21,7 @@ pub(super) fn stride(is_ipc: bool, term_length: i32) -> i32 {
 /// Wakes the driver once per stride, so that it raises limits and sends status messages before a
 /// window is exhausted.
 #[derive(Clone, Debug)]
-pub(super) struct Strides {
+pub(crate) struct Strides {
     /// The log2 of the stride. Positions in the same stride are equal when shifted right by this.
     shift: u32,
     remote_waker: Option<Arc<RemoteWaker>>,

@@ -39,7 +39,7 @@ const RESERVED_AT: usize = 24;
 /// `base` is 8-byte aligned and points to at least three terms of `shape.term_length()` bytes,
 /// which `region` keeps alive.
 #[derive(Clone, Debug)]
-pub(super) struct Terms {
+pub(crate) struct Terms {
     base: NonNull<u8>,
     shape: Shape,
     region: Region,
@@ -99,7 +99,7 @@ unsafe impl Sync for Terms {}
 /// 64 KiB). Every offset is masked to a multiple of 32 within the term, so a frame's 32-byte header
 /// is in bounds for any input.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Term<'a> {
+pub(crate) struct Term<'a> {
     base: NonNull<u8>,
     pub(super) length: i32,
     terms: PhantomData<&'a Terms>,

@@ -2,9 +2,9 @@
 //! left unfinished (02 §5.4, 03 §2.9).
 
 use super::{
+    append::tail::Tails,
     frame::{FRAME_ALIGNMENT, HeaderWords, Source, TYPE_PAD},
     shape::Place,
-    tail::Tails,
     term::Terms,
 };
 

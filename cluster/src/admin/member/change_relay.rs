@@ -9,7 +9,7 @@ use super::{local::Local, membership::Demand};
 use crate::{
     NOTICE,
     admin::messages::{ChangeCommand, ChangeOutcome},
-    codecs::roster::{ChangeRequest, ChangeVerdict},
+    consensus::codecs::roster::{ChangeRequest, ChangeVerdict},
 };
 
 /// The latest request of a session.

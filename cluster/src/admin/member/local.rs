@@ -12,7 +12,7 @@ use crate::{
         MS,
         messages::{Peer, Report},
     },
-    codecs::service::{ClusterMembersExtendedResponse, MemberEntry},
+    consensus::codecs::service::{ClusterMembersExtendedResponse, MemberEntry},
     module::{MemberRole, ModuleContext},
     operator::{Control, Member, Members, Streams},
 };

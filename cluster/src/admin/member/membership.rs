@@ -12,7 +12,7 @@ use taranis_transport::{
 
 use crate::{
     admin::MS,
-    codecs::{
+    consensus::codecs::{
         roster::{ChangeAnswer, ChangeRequest, ChangeVerdict},
         service::{ClusterMembersExtendedResponse, ClusterMembersQuery},
     },

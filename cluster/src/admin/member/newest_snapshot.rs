@@ -8,7 +8,7 @@ use taranis_runtime::{
     mem::{Region, Span},
 };
 
-use crate::{admin::MS, recording_log::layout};
+use crate::{admin::MS, storage::recording_log::layout};
 
 /// The length of the longest file that is read. It holds about 65,000 terms and snapshots.
 const LENGTH_MAX: u64 = 4 << 20;

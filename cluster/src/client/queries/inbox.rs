@@ -7,7 +7,7 @@ use taranis_runtime::sbe::Decode as _;
 use super::options::QueryAnswer;
 use crate::{
     client::ClusterError,
-    codecs::query::{Answer, AnswerCode, Entries},
+    consensus::codecs::query::{Answer, AnswerCode, Entries},
 };
 
 /// Further answers are dropped while this many bytes have not been taken.
@@ -96,7 +96,7 @@ mod tests {
     use taranis_runtime::sbe::Message as _;
 
     use super::*;
-    use crate::codecs::query::push_answer;
+    use crate::consensus::codecs::query::push_answer;
 
     fn message(cluster_session_id: i64, first_id: i64, cut: usize) -> Vec<u8> {
         let mut entries = Vec::new();

@@ -6,7 +6,7 @@ use taranis_transport::client::{ExclusivePublication, Refused};
 use super::options::{Level, QueryOptions};
 use crate::{
     client::{ClusterError, ClusterSession, Endpoints, State, pending_ingress::PendingIngress},
-    codecs::{
+    consensus::codecs::{
         SessionMessageHeader,
         query::{QUERY_OVERHEAD, Query, push_query},
     },

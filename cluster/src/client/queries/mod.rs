@@ -20,7 +20,7 @@ use super::{
     error::ClusterError,
     session::{ClusterSession, State},
 };
-use crate::codecs::{ingress::AdminRequest, query::PROBE};
+use crate::consensus::codecs::{ingress::AdminRequest, query::PROBE};
 
 /// The correlation id of the probe to the leader of term 0. See [`PROBE`].
 const FIRST_PROBE_ID: i64 = i64::MIN / 2;
@@ -29,7 +29,7 @@ const PROBE_IDS: i64 = 1 << 40;
 
 /// A session's queries. It holds nothing but the first id until a query is offered.
 #[derive(Debug)]
-pub(super) struct QueryState {
+pub(crate) struct QueryState {
     first_id: i64,
     active: Option<Box<Active>>,
 }

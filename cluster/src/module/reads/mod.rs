@@ -24,7 +24,7 @@ use super::{
     peers::Peers,
     sessions::Sessions,
 };
-use crate::read_index::{ReadProtocol, View};
+use crate::consensus::read_index::{ReadProtocol, View};
 
 /// The time after which an open question or round is presumed lost.
 const RETRY_NS: i64 = 20_000_000;
@@ -48,7 +48,7 @@ impl<'a> ReadsNeeds<'a> {
 
 /// The component that takes queries to the services. It has no state until the first read.
 #[derive(Debug)]
-pub(super) struct Reads(Option<Box<Pipeline>>);
+pub(crate) struct Reads(Option<Box<Pipeline>>);
 
 impl Reads {
     fn pipeline(&mut self, needs: &mut ReadsNeeds<'_>) -> &mut Pipeline {

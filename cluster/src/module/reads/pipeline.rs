@@ -7,17 +7,19 @@ use taranis_transport::log::Refused;
 
 use super::{ReadsNeeds, refusal};
 use crate::{
-    codecs::{
-        consensus::CommitPosition,
-        query::{QUERY_HEAD, Query},
+    consensus::{
+        codecs::{
+            consensus::CommitPosition,
+            query::{QUERY_HEAD, Query},
+        },
+        election::To,
+        read_index::{Output, ReadMessage, ReadProtocol},
     },
-    election::To,
     module::{
         component::Due,
         error::ModuleError,
         sessions::{Batch, Intake, refuse_queries, review_early_queries},
     },
-    read_index::{Output, ReadMessage, ReadProtocol},
 };
 
 /// The time after which a query that has not reached its service is dropped.

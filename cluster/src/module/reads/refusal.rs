@@ -3,9 +3,11 @@
 use taranis_runtime::config::Setting as _;
 
 use crate::{
-    codecs::query::{AnswerCode, Entries, QUERY_HEAD, QUERY_OVERHEAD},
+    consensus::{
+        codecs::query::{AnswerCode, Entries, QUERY_HEAD, QUERY_OVERHEAD},
+        rules::Rules,
+    },
     module::{election_state::Election, node::Node, sessions::Batch},
-    rules::Rules,
 };
 
 /// Returns the code and the text with which this member refuses a batch, if it does.

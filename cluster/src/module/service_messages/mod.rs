@@ -10,7 +10,9 @@ mod buffer;
 mod tests;
 
 use super::error::ModuleError;
-use crate::codecs::{SessionMessage, SessionMessageHeader, snapshot::PendingMessageTracker};
+use crate::consensus::codecs::{
+    SessionMessage, SessionMessageHeader, snapshot::PendingMessageTracker,
+};
 
 use buffer::Buffer;
 

@@ -3,8 +3,8 @@
 
 use taranis_runtime::sbe::Message;
 
-use super::{admission::Authentication, open::OpenSessions};
-use crate::codecs::{
+use super::{open::OpenSessions, pending::admission::Authentication};
+use crate::consensus::codecs::{
     AdminRequestType, AdminResponseCode, egress::AdminResponse, ingress::AdminRequest, query::PROBE,
 };
 
@@ -17,7 +17,7 @@ pub(crate) struct SnapshotRequest {
 
 /// The authorised requests that the consensus module has yet to handle.
 #[derive(Debug, Default)]
-pub(super) struct AdminRequests(Vec<SnapshotRequest>);
+pub(crate) struct AdminRequests(Vec<SnapshotRequest>);
 
 impl AdminRequests {
     /// Queues a request from a session's own client, or rejects it.

@@ -6,7 +6,7 @@ use super::{
     messenger::Messenger,
     pending::is_over,
 };
-use crate::codecs::EventCode;
+use crate::consensus::codecs::EventCode;
 
 /// The maximum number of pending redirects and rejections per ingress image.
 const ANSWERS_OF_CLIENT: usize = 16;
@@ -15,7 +15,7 @@ const ANSWERS_MAX: usize = 256;
 
 /// A redirect or rejection that is waiting for its response publication to connect.
 #[derive(Debug)]
-pub(super) struct Answer {
+pub(crate) struct Answer {
     /// The id that the session would have had, or -1 on a follower.
     pub(super) id: i64,
     pub(super) correlation_id: i64,
@@ -30,7 +30,7 @@ pub(super) struct Answer {
 
 /// The pending redirects and rejections.
 #[derive(Debug, Default)]
-pub(super) struct Answers {
+pub(crate) struct Answers {
     pending: Vec<Answer>,
     /// Whether the last request was dropped because too many responses were pending.
     is_flooded: bool,

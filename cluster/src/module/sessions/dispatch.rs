@@ -5,16 +5,15 @@ use taranis_runtime::cycle::Rng;
 
 use super::{
     admin::SnapshotRequest,
-    ids::Entropy,
+    backups::node_request::NodeRequest,
     log_publisher::LogPublisher,
-    node_request::NodeRequest,
-    pending::Admission,
+    pending::{Admission, ids::Entropy},
     table::{Sessions, Time},
     transfer::Handover,
 };
 use crate::{
-    codecs::{ClusterTimeUnit, ingress::ChallengeResponse},
-    recording_log::layout::Entry,
+    consensus::codecs::{ClusterTimeUnit, ingress::ChallengeResponse},
+    storage::recording_log::layout::Entry,
 };
 
 impl Sessions {
@@ -58,23 +57,23 @@ impl Sessions {
     }
 
     /// Returns whether the last `check` left work that did not fit into its slices.
-    pub(in crate::module) const fn is_check_behind(&self) -> bool {
+    pub(super) const fn is_check_behind(&self) -> bool {
         self.connecting.is_behind() || self.upkeep.is_behind()
     }
 
     /// Returns whether an open or close event waits for room in the log.
     #[inline]
-    pub(in crate::module) fn awaits_log(&self) -> bool {
+    pub(super) fn awaits_log(&self) -> bool {
         self.connecting.awaits_log() || self.upkeep.has_closing()
     }
 
     /// Returns whether `check` has work other than timeouts.
-    pub(in crate::module) fn awaits_check(&self) -> bool {
+    pub(super) fn awaits_check(&self) -> bool {
         self.pending() > 0 || self.upkeep.has_pending()
     }
 
     /// Returns whether a redirect, a rejection or a final `HandingOver` message is unsent.
-    pub(in crate::module) const fn has_unsent_answers(&self) -> bool {
+    pub(super) const fn has_unsent_answers(&self) -> bool {
         !self.answers.is_empty() || self.handover.has_notices()
     }
 
@@ -167,7 +166,7 @@ impl Sessions {
     }
 
     /// See [`Handover::get_ready`].
-    pub(in crate::module) fn get_ready(&mut self, registration_id: Option<i64>) {
+    pub(super) fn get_ready(&mut self, registration_id: Option<i64>) {
         (self.handover).get_ready(&mut self.open, &self.messenger, registration_id);
     }
 
@@ -177,7 +176,7 @@ impl Sessions {
     }
 
     /// See [`Handover::stand_down`].
-    pub(in crate::module) fn stand_down(&mut self) {
+    pub(super) fn stand_down(&mut self) {
         self.handover.stand_down(&mut self.open, &self.messenger);
     }
 }

@@ -12,7 +12,7 @@ const ATTEMPTS: usize = 3;
 /// A client's response publication and session counter. Both are added asynchronously, so a caller
 /// with something to send polls once per duty cycle.
 #[derive(Debug, Default)]
-pub(super) struct Egress {
+pub(crate) struct Egress {
     state: PublicationState,
     /// The session counter (type id 241), which shows operators the connected clients. A session
     /// works without it if it cannot be added.
@@ -30,14 +30,14 @@ enum PublicationState {
 
 /// The channel and stream on which a client receives responses.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Response {
+pub(crate) struct Response {
     pub(super) channel: Box<str>,
     pub(super) stream_id: i32,
 }
 
 /// The connection state of a response publication.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Progress {
+pub(crate) enum Progress {
     /// The publication has not been added yet.
     Awaited,
     /// The publication was added during this poll.

@@ -8,7 +8,7 @@ use taranis_transport::{
 };
 
 use super::log_publisher::NotAppended;
-use crate::codecs::EventCode;
+use crate::consensus::codecs::EventCode;
 
 /// A session error to be logged and counted. Each variant describes its effect on the session.
 #[derive(Debug, thiserror::Error)]

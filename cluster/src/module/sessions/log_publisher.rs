@@ -4,7 +4,7 @@
 use taranis_runtime::sbe::Message;
 use taranis_transport::client::{ExclusivePublication, Refused};
 
-use crate::codecs::{
+use crate::consensus::codecs::{
     CloseReason, ClusterAction, ClusterTimeUnit, SessionMessageHeader,
     log::{
         ClusterActionRequest, NewLeadershipTermEvent, SessionCloseEvent, SessionOpenEvent,

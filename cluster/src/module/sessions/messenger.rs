@@ -9,13 +9,13 @@ use super::{
     egress::{Egress, Progress, Response},
     fault::SessionFault,
     log_publisher::NotAppended,
-    member_streams::MemberStreams,
+    pending::member_streams::MemberStreams,
     queries,
     settings::SessionSettings,
 };
 use crate::{
     client::PROTOCOL_VERSION,
-    codecs::{EventCode, egress::SessionEvent, ingress::SessionConnectRequest},
+    consensus::codecs::{EventCode, egress::SessionEvent, ingress::SessionConnectRequest},
 };
 
 /// The maximum number of errors queued for reporting. Further errors are dropped.
@@ -23,7 +23,7 @@ const FAULTS_MAX: usize = 64;
 
 /// This member as its clients see it, and the errors that it has yet to report.
 #[derive(Debug)]
-pub(super) struct Messenger {
+pub(crate) struct Messenger {
     settings: SessionSettings,
     pub(super) member_streams: MemberStreams,
     aeron: Aeron,

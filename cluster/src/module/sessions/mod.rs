@@ -13,34 +13,26 @@
 //!
 //! | File | Part |
 //! |---|---|
-//! | `open`, `uncommitted` | The sessions whose open event is in the log |
-//! | `image_index` | The sessions and connect requests of each ingress image |
-//! | `check` | The leader's timeouts, closes and unsent events |
-//! | `pending`, `admission`, `ids` | Connect requests, their authentication and their session ids |
+//! | `open/` | The sessions whose open event is in the log, and the leader's timeouts and closes |
+//! | `ingress/` | The ingress subscriptions, and the sessions and connect requests of each ingress image |
+//! | `pending/` | Connect requests, their authentication and their session ids |
 //! | `answers` | Redirects and rejections |
 //! | `admin`, `backups` | Admin requests of clients; requests of backup and standby nodes |
 //! | `queries` | The queries that have arrived, and their refusal |
 //! | `callers/` | The clients that use exactly-once requests |
 //! | `transfer` | The messages to clients during a leadership transfer |
-//! | `member_streams` | The streams that a response channel must not name |
 //! | `messenger` | What all parts need to send an event or to report an error |
 
 mod admin;
-mod admission;
 mod answers;
 mod backups;
 mod callers;
-mod check;
 mod dispatch;
 mod egress;
 mod fault;
-mod ids;
-mod image_index;
-mod ingress;
+pub(super) mod ingress;
 mod log_publisher;
-mod member_streams;
 mod messenger;
-mod node_request;
 mod open;
 mod pending;
 mod queries;
@@ -50,19 +42,19 @@ mod session;
 mod settings;
 mod table;
 mod transfer;
-mod uncommitted;
 
 #[cfg(test)]
 mod tests;
+pub(super) mod upkeep;
 
 pub use crate::compat::sessions::*;
-pub(super) use callers::CallerBinding;
+pub(crate) use backups::node_request::{NodeRequest, RequestKind};
+pub(crate) use callers::CallerBinding;
 pub use fault::SessionFault;
-pub(super) use ids::Entropy;
 pub use ingress::Ingress;
 pub use log_publisher::{LogPublisher, NotAppended, TermBeginning};
-pub(super) use node_request::{NodeRequest, RequestKind};
-pub(super) use queries::{Batch, Intake, refuse_queries, review_early_queries};
+pub(crate) use pending::ids::Entropy;
+pub(crate) use queries::{Batch, Intake, refuse_queries, review_early_queries};
 pub use session::{ClusterSession, SessionState};
 pub use settings::SessionSettings;
 pub use table::{SessionRole, Sessions, Time};

@@ -15,11 +15,11 @@ use super::{
     table::{Sessions, Time},
 };
 use crate::{
-    buffer_pool::BufferPool,
-    codecs::{
+    consensus::codecs::{
         EventCode,
         query::{Answer, AnswerCode, Entries, Query, push_answer, push_query},
     },
+    service::buffer_pool::BufferPool,
 };
 
 /// The alias of an egress channel whose session sends only queries, as ordinary messages.
@@ -35,16 +35,16 @@ const REFUSALS_LENGTH: usize = 1_024;
 
 /// The queries of one ingress message.
 #[derive(Debug)]
-pub(in crate::module) struct Batch {
+pub(crate) struct Batch {
     /// The message without its entries.
     pub(in crate::module) head: Query<'static>,
-    pub(in crate::module) entries: Vec<u8>,
+    pub(crate) entries: Vec<u8>,
     pub(in crate::module) arrived_ns: i64,
 }
 
 /// The batches that the ingress has accepted.
 #[derive(Debug, Default)]
-pub(in crate::module) struct Intake {
+pub(crate) struct Intake {
     arrived: VecDeque<Batch>,
     /// The batches whose session this follower does not know yet, and their senders.
     early: VecDeque<(Batch, Origin)>,
@@ -58,7 +58,7 @@ impl Intake {
     }
 
     /// Takes the oldest batch. It counts against the limit until it is given back.
-    pub(in crate::module) fn take(&mut self) -> Option<Batch> {
+    pub(crate) fn take(&mut self) -> Option<Batch> {
         self.arrived.pop_front()
     }
 
@@ -170,7 +170,7 @@ pub(super) fn on_query(
 
 /// Accepts the batches whose sessions a follower has learned of, and drops those that have waited
 /// in vain.
-pub(in crate::module) fn review_early_queries(sessions: &mut Sessions, now_ns: i64) {
+pub(crate) fn review_early_queries(sessions: &mut Sessions, now_ns: i64) {
     let intake = &mut sessions.queries;
     while let Some((mut batch, origin)) = intake.early.pop_front() {
         if let Some(session) = sessions.open.get(batch.head.cluster_session_id) {
@@ -191,7 +191,7 @@ pub(in crate::module) fn review_early_queries(sessions: &mut Sessions, now_ns: i
 /// Tells a client why a batch is refused. A follower first has to connect to the client, so only a
 /// repetition of the query gets the response.
 #[cold]
-pub(in crate::module) fn refuse_queries(
+pub(crate) fn refuse_queries(
     sessions: &mut Sessions,
     batch: &Batch,
     code: AnswerCode,

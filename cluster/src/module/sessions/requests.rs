@@ -16,11 +16,17 @@ use super::{
     session::IngressPosition,
     table::{SessionRole, Sessions, Time},
 };
-use crate::codecs::{
-    CloseReason, EventCode, SessionMessage, SessionMessageHeader, ingress::SessionConnectRequest,
-    resumption, streams::FromClient,
+use crate::{
+    client::PROTOCOL_VERSION,
+    consensus::{
+        codecs::{
+            CloseReason, EventCode, SessionMessage, SessionMessageHeader,
+            ingress::SessionConnectRequest, resumption, streams::FromClient,
+        },
+        dropped,
+        exactly_once::Change,
+    },
 };
-use crate::{client::PROTOCOL_VERSION, dropped, exactly_once::Change};
 
 impl Sessions {
     /// Polls client messages, up to `ingress_fragment_limit` fragments, and returns the work count.

@@ -6,7 +6,7 @@
 //! first publication that names it after the client has been told of the new leader.
 
 use super::session::ClusterSession;
-use crate::codecs::resumption::ResumeToken;
+use crate::consensus::codecs::resumption::ResumeToken;
 
 impl ClusterSession {
     /// Returns whether the first publication to use this session's id becomes its owner.

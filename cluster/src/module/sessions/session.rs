@@ -3,7 +3,7 @@
 use taranis_transport::{client::Aeron, log::Header};
 
 use super::egress::{Egress, Response};
-use crate::codecs::{CloseReason, log::SessionOpenEvent};
+use crate::consensus::codecs::{CloseReason, log::SessionOpenEvent};
 
 /// A client session whose open event is in the log. On the leader, that event may be uncommitted.
 #[derive(Debug)]
@@ -38,7 +38,7 @@ pub struct ClusterSession {
 /// The position in a client's ingress stream after the last message that this leader accepted, or 0
 /// if it has accepted none.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct IngressPosition {
+pub(crate) struct IngressPosition {
     pub(super) session_id: i32,
     pub(super) position: i64,
 }
@@ -64,7 +64,7 @@ pub enum SessionState {
 
 /// The events that have yet to be sent to the client of an open session.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct UnsentEvents {
+pub(crate) struct UnsentEvents {
     /// The `OK` event, which confirms that the session is open.
     pub(super) open: bool,
     /// The `NewLeaderEvent`, which is sent after the `OK` event.

@@ -5,33 +5,34 @@ use taranis_transport::{client::Aeron, security::AccessControl};
 
 use super::{
     admin::AdminRequests,
-    admission::Authentication,
     answers::Answers,
     backups::NodeRequests,
     callers::Callers,
-    check::Upkeep,
     fault::SessionFault,
-    ids::SessionIds,
     log_publisher::LogPublisher,
-    member_streams::MemberStreams,
     messenger::Messenger,
-    open::OpenSessions,
-    pending::ConnectRequests,
+    open::{OpenSessions, check::Upkeep},
+    pending::{
+        ConnectRequests, admission::Authentication, ids::SessionIds, member_streams::MemberStreams,
+    },
     queries::Intake,
     session::{ClusterSession, IngressPosition, SessionState},
     settings::SessionSettings,
     transfer::Handover,
 };
 use crate::{
-    codecs::{
-        CloseReason, SessionMessageHeader,
-        log::{SessionCloseEvent, SessionOpenEvent},
-        resumption, snapshot,
+    consensus::{
+        codecs::{
+            CloseReason, SessionMessageHeader,
+            log::{SessionCloseEvent, SessionOpenEvent},
+            resumption, snapshot,
+        },
+        exactly_once::Change,
+        members::Members,
+        quorum::Committed,
     },
-    exactly_once::Change,
-    quorum::Committed,
+    module::ModuleContext,
 };
-use crate::{members::Members, module::ModuleContext};
 
 /// The current time, read once per duty cycle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

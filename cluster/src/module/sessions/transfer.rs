@@ -11,7 +11,7 @@ use super::{
     pending::is_over,
     session::ClusterSession,
 };
-use crate::codecs::{
+use crate::consensus::codecs::{
     pending_answers::AnswersPending,
     transfer::{HandingOver, Invitation},
 };
@@ -40,7 +40,7 @@ struct LeaderPreparation {
 
 /// The state of the clients' part in a leadership transfer, on the old leader and on its successor.
 #[derive(Debug, Default)]
-pub(super) struct Handover {
+pub(crate) struct Handover {
     notices: Vec<HandoverNotice>,
     /// Set while this member expects to become leader.
     ahead: Option<LeaderPreparation>,

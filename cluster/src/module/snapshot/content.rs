@@ -6,13 +6,16 @@ use std::{fmt, iter::Peekable};
 use taranis_runtime::sbe::Message as _;
 
 use crate::{
-    codecs::{
-        SnapshotMark, SnapshotRecord,
-        snapshot::{ConsensusModule, Timer},
+    archive_ops::snapshot::MODULE_TYPE,
+    consensus::{
+        codecs::{
+            SnapshotMark, SnapshotRecord,
+            snapshot::{ConsensusModule, Timer},
+        },
+        time_unit::LogCompatibility,
     },
-    module::{error::ModuleError, service_requests::ServiceRequests, sessions::Sessions},
-    snapshot::{At, MODULE_TYPE},
-    time_unit::LogCompatibility,
+    module::{error::ModuleError, services::requests::ServiceRequests, sessions::Sessions},
+    storage::recording_log::At,
 };
 
 /// The client session state at a snapshot's position, captured while services may still be catching
@@ -108,7 +111,7 @@ impl Content {
 ///
 /// # Errors
 /// Fails if the pending service messages are not consecutive.
-pub(in crate::module) fn load(
+pub(crate) fn load(
     pieces: &[Vec<u8>],
     at: At,
     sessions: &mut Sessions,

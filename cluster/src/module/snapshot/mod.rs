@@ -8,12 +8,17 @@
 //! ```
 
 mod content;
+pub(super) mod garbage_collector;
+pub(super) mod install;
+pub(super) mod orphans;
+pub(super) mod requests;
 mod restoring;
 mod service_recordings;
 mod snapshots;
+pub(super) mod standby;
 mod taking;
 
-pub(super) use content::load;
-pub(super) use restoring::{LoadedSnapshot, SnapshotLoader};
-pub(super) use service_recordings::ServiceRecordings;
-pub(super) use snapshots::Snapshots;
+pub(crate) use content::load;
+pub(crate) use restoring::{LoadedSnapshot, SnapshotLoader};
+pub(crate) use service_recordings::ServiceRecordings;
+pub(crate) use snapshots::Snapshots;

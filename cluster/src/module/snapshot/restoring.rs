@@ -7,18 +7,22 @@ use taranis_runtime::clock::Now;
 use taranis_transport::client::Aeron;
 
 use crate::{
-    codecs::{SnapshotMark, SnapshotRecord},
-    login::ArchiveLogin,
+    archive_ops::{
+        login::ArchiveLogin,
+        snapshot::{Expected, MODULE_TYPE, Next, SnapshotError, SnapshotReplay},
+    },
+    consensus::{
+        codecs::{SnapshotMark, SnapshotRecord},
+        time_unit::LogCompatibility,
+    },
     module::{error::ModuleError, files::ModuleFiles},
-    recording_log::{Part, SnapshotSet, layout::NO_SERVICE},
-    snapshot::{Expected, MODULE_TYPE, Next, SnapshotError, SnapshotReplay},
-    time_unit::LogCompatibility,
+    storage::recording_log::{Part, SnapshotSet, layout::NO_SERVICE},
 };
 
 /// The snapshot to start from, with the consensus module's records.
 #[derive(Debug)]
-pub(in crate::module) struct LoadedSnapshot {
-    pub(in crate::module) set: SnapshotSet,
+pub(crate) struct LoadedSnapshot {
+    pub(crate) set: SnapshotSet,
     pub(in crate::module) pieces: Vec<Vec<u8>>,
 }
 
@@ -26,7 +30,7 @@ pub(in crate::module) struct LoadedSnapshot {
 /// parts, because a power failure can lose a snapshot's data while its recording log entries and
 /// file lengths survive.
 #[derive(Debug)]
-pub(in crate::module) struct SnapshotLoader {
+pub(crate) struct SnapshotLoader {
     sets: VecDeque<SnapshotSet>,
     archive: ArchiveLogin,
     convention: LogCompatibility,
@@ -41,7 +45,7 @@ pub(in crate::module) struct SnapshotLoader {
 impl SnapshotLoader {
     /// Creates a loader. `sets` are the snapshots in the recording log that are not beyond the end
     /// of the log, newest first.
-    pub(in crate::module) fn new(
+    pub(crate) fn new(
         sets: Vec<SnapshotSet>,
         archive: ArchiveLogin,
         convention: LogCompatibility,
@@ -58,7 +62,7 @@ impl SnapshotLoader {
 
     /// Advances the search. Returns `Some(None)` if there is no snapshot to start from. A corrupt
     /// snapshot is skipped and marked invalid.
-    pub(in crate::module) fn poll(
+    pub(crate) fn poll(
         &mut self,
         (aeron, now): (&Aeron, Now),
         files: &mut ModuleFiles,

@@ -11,8 +11,8 @@ use taranis_runtime::mem::counters::CountersReader;
 use taranis_transport::counters::{StreamKey, type_id};
 
 use crate::{
-    module::{garbage::Garbage, node::Node},
-    snapshot::SERVICE_STREAM,
+    archive_ops::{garbage::Garbage, snapshot::SERVICE_STREAM},
+    module::node::Node,
 };
 
 /// The time between two searches through the counters.
@@ -20,7 +20,7 @@ const LOOK_INTERVAL_NS: i64 = 1_000_000;
 
 /// The recordings that services have made since the end of the last snapshot.
 #[derive(Debug, Default)]
-pub(in crate::module) struct ServiceRecordings {
+pub(crate) struct ServiceRecordings {
     recording_ids: Vec<i64>,
     was_taking: bool,
     look_ns: i64,
@@ -28,19 +28,14 @@ pub(in crate::module) struct ServiceRecordings {
 
 impl ServiceRecordings {
     /// Returns whether `poll` has work although no snapshot is in progress.
-    pub(in crate::module) fn has_work(&self, node: &Node) -> bool {
+    pub(crate) fn has_work(&self, node: &Node) -> bool {
         self.was_taking || node.services.acks.has_recordings_of_aerons()
     }
 
     /// Adds new recordings to `garbage`, the list of recordings that may have to be deleted, and
     /// schedules their deletion when the snapshot ends. Those of a complete snapshot stay, because
     /// the recording log names them.
-    pub(in crate::module) fn poll(
-        &mut self,
-        node: &mut Node,
-        garbage: &mut Garbage,
-        is_taking: bool,
-    ) {
+    pub(crate) fn poll(&mut self, node: &mut Node, garbage: &mut Garbage, is_taking: bool) {
         let mut found = node.services.acks.take_recordings_of_aerons();
         if is_taking && node.now.mono_ns >= self.look_ns {
             self.look_ns = node.now.mono_ns.saturating_add(LOOK_INTERVAL_NS);

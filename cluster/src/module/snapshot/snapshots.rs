@@ -2,19 +2,21 @@
 //! (09 §10.2).
 
 use super::taking::{PendingSnapshot, SnapshotProgress};
-use crate::module::{
-    component::{Component, Due, needs},
-    control::{Activity, Control},
-    counters::{ModuleCounters, ModuleState},
-    election_state::Election,
-    error::ModuleError,
-    events::{Event, Outbox},
-    files::ModuleFiles,
-    node::Node,
-    order_outcome::OrderOutcome,
-    sessions::Sessions,
+use crate::{
+    module::{
+        commands::outcome::OrderOutcome,
+        component::{Component, Due, needs},
+        control::{Activity, Control},
+        election_state::Election,
+        error::ModuleError,
+        events::{Event, Outbox},
+        files::ModuleFiles,
+        monitoring::counters::{ModuleCounters, ModuleState},
+        node::Node,
+        sessions::Sessions,
+    },
+    storage::recording_log::At,
 };
-use crate::snapshot::At;
 
 needs! {
     struct SnapshotsNeeds;
@@ -29,7 +31,7 @@ needs! {
 
 /// The snapshot in progress, and the one that waits for it to finish.
 #[derive(Debug, Default)]
-pub(in crate::module) struct Snapshots {
+pub(crate) struct Snapshots {
     taking: Option<Box<PendingSnapshot>>,
     next: Option<At>,
 }

@@ -5,16 +5,13 @@ use taranis_runtime::retry_backoff::RetryBackoff;
 
 use super::content::{Content, Pieces};
 use crate::{
-    codecs::service::ServiceAck,
-    module::{
-        archive_link::{END_BACKOFF, Request},
-        error::ModuleError,
-        files::ModuleFiles,
-        node::Node,
-        sessions::Sessions,
+    archive_ops::{
+        link::{END_BACKOFF, Request},
+        snapshot::{MODULE_STREAM, SnapshotRecording},
     },
-    recording_log::{Part, SnapshotSet, layout::NO_SERVICE},
-    snapshot::{At, MODULE_STREAM, SnapshotRecording},
+    consensus::codecs::service::ServiceAck,
+    module::{error::ModuleError, files::ModuleFiles, node::Node, sessions::Sessions},
+    storage::recording_log::{At, Part, SnapshotSet, layout::NO_SERVICE},
 };
 
 /// The maximum number of records written in one duty cycle.
@@ -27,7 +24,7 @@ const REPLAY_NS: i64 = 10_000_000_000;
 
 /// A snapshot that is being taken.
 #[derive(Debug)]
-pub(in crate::module) struct PendingSnapshot {
+pub(crate) struct PendingSnapshot {
     at: At,
     began_ns: i64,
     step: Step,
@@ -50,7 +47,7 @@ enum Step {
 
 /// The progress of a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::module) enum SnapshotProgress {
+pub(crate) enum SnapshotProgress {
     /// The snapshot is in progress. `holds` says whether the module's state must stay unchanged.
     InProgress { holds: bool },
     /// The snapshot is complete and valid.
@@ -58,7 +55,7 @@ pub(in crate::module) enum SnapshotProgress {
 }
 
 impl PendingSnapshot {
-    pub(in crate::module) const fn new(at: At, now_ns: i64) -> Self {
+    pub(crate) const fn new(at: At, now_ns: i64) -> Self {
         Self {
             at,
             began_ns: now_ns,
@@ -67,12 +64,12 @@ impl PendingSnapshot {
     }
 
     /// Returns the snapshot's log position.
-    pub(in crate::module) const fn log_position(&self) -> i64 {
+    pub(crate) const fn log_position(&self) -> i64 {
         self.at.log_position
     }
 
     /// Whether services still have to ack the snapshot.
-    pub(in crate::module) const fn awaits_acks(&self) -> bool {
+    pub(super) const fn awaits_acks(&self) -> bool {
         matches!(self.step, Step::Reach | Step::Late(_) | Step::Services(_))
     }
 
@@ -97,7 +94,7 @@ impl PendingSnapshot {
     /// # Errors
     /// The snapshot has failed. The node must stop too if [`ModuleError::ends_node`] is true for
     /// the error, as it is for an ack out of sequence.
-    pub(in crate::module) fn poll(
+    pub(crate) fn poll(
         &mut self,
         node: &mut Node,
         sessions: &Sessions,

@@ -6,14 +6,16 @@ use std::collections::BTreeMap;
 use taranis_archive::client::Replay;
 use taranis_runtime::retry_backoff::RetryBackoff;
 
-use crate::election::Effect;
-use crate::module::{
-    channels,
-    component::{Component, Due, needs},
-    error::ModuleError,
-    events::Event,
-    node::Node,
-    orders::{Kind, Order},
+use crate::{
+    archive_ops::orders::{Kind, Order},
+    consensus::election::Effect,
+    module::{
+        channels,
+        component::{Component, Due, needs},
+        error::ModuleError,
+        events::Event,
+        node::Node,
+    },
 };
 
 /// The backoff after the archive has refused or lost a replay.
@@ -26,7 +28,7 @@ needs! {
 
 /// The leader's catch-up replays, at most one per follower.
 #[derive(Debug, Default)]
-pub(in crate::module) struct Catchups {
+pub(crate) struct Catchups {
     replays: Vec<Catchup>,
     /// The endpoints of the followers that have requested a catch-up, by member id.
     endpoints: BTreeMap<i32, String>,

@@ -6,13 +6,13 @@ use taranis_transport::uri::ChannelUri;
 
 use super::{Polled, Progress, join_services::JoinServices, record::Record};
 use crate::{
-    election::{Outcome, Role},
+    consensus::election::{Outcome, Role},
     module::{channels, error::ModuleError, node::Node, sessions::LogPublisher},
 };
 
 /// A task that starts recording the leader's log publication, and then has the services join it.
 #[derive(Debug)]
-pub(in crate::module) struct JoinAsLeader {
+pub(crate) struct JoinAsLeader {
     leadership_term_id: i64,
     position: i64,
     step: Step,
@@ -26,7 +26,7 @@ enum Step {
 }
 
 impl JoinAsLeader {
-    pub(in crate::module) const fn new(leadership_term_id: i64, position: i64) -> Self {
+    pub(crate) const fn new(leadership_term_id: i64, position: i64) -> Self {
         Self {
             leadership_term_id,
             position,

@@ -6,14 +6,14 @@ use taranis_transport::client::Image;
 
 use super::{Polled, Progress, join_services::JoinServices, record::Record};
 use crate::{
-    election::{Outcome, Role},
+    consensus::election::{Outcome, Role},
     module::{error::ModuleError, log::Reading, node::Node},
 };
 
 /// A task that joins the image of the leader's log. The image is not read until the archive and the
 /// services have joined too, because they start at the position of its slowest subscriber.
 #[derive(Debug)]
-pub(in crate::module) struct JoinLog {
+pub(crate) struct JoinLog {
     position: i64,
     is_startup: bool,
     image: Option<Image>,
@@ -28,7 +28,7 @@ enum Step {
 }
 
 impl JoinLog {
-    pub(in crate::module) const fn new(position: i64, is_startup: bool) -> Self {
+    pub(crate) const fn new(position: i64, is_startup: bool) -> Self {
         Self {
             position,
             is_startup,

@@ -1,9 +1,9 @@
 //! Tells the services to join a log, and waits for their acknowledgements (09 §14.3).
 
 use crate::{
-    codecs::service::JoinLog,
-    election::Role,
-    module::{error::ModuleError, node::Node, orders::Order},
+    archive_ops::orders::Order,
+    consensus::{codecs::service::JoinLog, election::Role},
+    module::{error::ModuleError, node::Node},
 };
 
 /// How long the node waits for its services before it goes on without those that can read the

@@ -19,24 +19,24 @@ mod subscribe;
 mod truncate;
 
 use super::{error::ModuleError, node::Node};
-use crate::election::Outcome;
+use crate::consensus::election::Outcome;
 
-pub(super) use catchups::Catchups;
-pub(super) use join_as_leader::JoinAsLeader;
-pub(super) use join_log::JoinLog;
-pub(super) use open_log::OpenLog;
-pub(super) use prepare::Prepare;
-pub(super) use replay::Replay;
-pub(super) use replicate::Replicate;
-pub(super) use running::RunningTasks;
-pub(super) use scan::Scan;
+pub(crate) use catchups::Catchups;
+pub(crate) use join_as_leader::JoinAsLeader;
+pub(crate) use join_log::JoinLog;
+pub(crate) use open_log::OpenLog;
+pub(crate) use prepare::Prepare;
+pub(crate) use replay::Replay;
+pub(crate) use replicate::Replicate;
+pub(crate) use running::RunningTasks;
+pub(crate) use scan::Scan;
 pub(crate) use scan::first_of_term;
-pub(super) use subscribe::{SubscribeLog, catchup_destination};
-pub(super) use truncate::TruncateLog;
+pub(crate) use subscribe::{SubscribeLog, catchup_destination};
+pub(crate) use truncate::TruncateLog;
 
 /// The result of polling a task.
 #[derive(Debug)]
-pub(super) enum Progress {
+pub(crate) enum Progress {
     /// The task is still running.
     Pending,
     /// The task has an intermediate outcome and is still running.
@@ -47,7 +47,7 @@ pub(super) enum Progress {
 
 /// An action in progress that the election has asked for.
 #[derive(Debug)]
-pub(super) enum Task {
+pub(crate) enum Task {
     Prepare(Prepare),
     Truncate(TruncateLog),
     Open(OpenLog),
@@ -61,7 +61,7 @@ pub(super) enum Task {
 impl Task {
     /// Advances the task. An error is reported and ends the task with `Outcome::Failed`, and the
     /// election decides what follows.
-    pub(super) fn poll(&mut self, node: &mut Node) -> Progress {
+    pub(crate) fn poll(&mut self, node: &mut Node) -> Progress {
         let progress = match self {
             Self::Prepare(task) => task.poll(node),
             Self::Truncate(task) => task.poll(node),

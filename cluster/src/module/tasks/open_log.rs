@@ -4,12 +4,12 @@ use taranis_transport::client::{ExclusivePublication, Pending};
 
 use super::{Polled, Progress};
 use crate::{
-    election::Outcome,
+    archive_ops::link::{LogShape, Request},
+    consensus::election::Outcome,
     module::{
-        archive_link::Request,
-        channels::{self, LogShape, Tags},
-        destinations::Destinations,
+        channels::{self, Tags},
         error::ModuleError,
+        log::destinations::Destinations,
         node::Node,
     },
 };
@@ -18,7 +18,7 @@ use crate::{
 /// destinations later, because name resolution can be slow and voters are waiting to hear from the
 /// leader.
 #[derive(Debug)]
-pub(in crate::module) struct OpenLog {
+pub(crate) struct OpenLog {
     position: i64,
     step: Step,
 }
@@ -30,7 +30,7 @@ enum Step {
 }
 
 impl OpenLog {
-    pub(in crate::module) fn new(position: i64) -> Self {
+    pub(crate) fn new(position: i64) -> Self {
         Self {
             position,
             step: Step::Describe(Request::default()),

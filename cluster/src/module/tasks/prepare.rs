@@ -9,12 +9,12 @@ use taranis_transport::{
 
 use super::{Polled, Progress};
 use crate::{
-    election::Outcome,
-    module::{
-        archive_link::Request,
-        node::Node,
+    archive_ops::{
+        link::Request,
         orders::{Kind, Order},
     },
+    consensus::election::Outcome,
+    module::node::Node,
 };
 
 /// How long to wait for the sockets of the previous log subscription to close.
@@ -25,7 +25,7 @@ const BACKOFF: RetryBackoff = RetryBackoff::forgiving(100_000, 100_000_000);
 
 /// A task that closes the log's streams, and waits until their recording and sockets are gone.
 #[derive(Debug)]
-pub(in crate::module) struct Prepare {
+pub(crate) struct Prepare {
     step: Step,
     /// The backoff between stop position queries while the archive finishes writing.
     backoff: RetryBackoff,
@@ -49,7 +49,7 @@ enum Step {
 }
 
 impl Prepare {
-    pub(in crate::module) fn new(node: &mut Node) -> Self {
+    pub(crate) fn new(node: &mut Node) -> Self {
         let until_ns = node.now.mono_ns.saturating_add(SOCKETS_NS);
         let sockets = node
             .log

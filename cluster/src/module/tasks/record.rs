@@ -3,10 +3,9 @@
 
 use taranis_archive::codecs::SourceLocation;
 
-use crate::module::{
-    error::ModuleError,
-    node::Node,
-    orders::{Kind, Order},
+use crate::{
+    archive_ops::orders::{Kind, Order},
+    module::{error::ModuleError, node::Node},
 };
 
 /// How long the archive may take to start recording. This is Aeron's archive message timeout.

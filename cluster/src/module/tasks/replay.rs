@@ -4,19 +4,14 @@ use taranis_transport::client::{ImageHandlers, Pending, Subscription};
 
 use super::{Polled, Progress, join_services::JoinServices};
 use crate::{
-    election::{Outcome, Role},
-    module::{
-        channels,
-        error::ModuleError,
-        log::Reading,
-        node::Node,
-        orders::{Kind, Order},
-    },
+    archive_ops::orders::{Kind, Order},
+    consensus::election::{Outcome, Role},
+    module::{channels, error::ModuleError, log::Reading, node::Node},
 };
 
 /// A task that replays a range of the log. The member's duty cycle reads the replayed image.
 #[derive(Debug)]
-pub(in crate::module) struct Replay {
+pub(crate) struct Replay {
     from: i64,
     to: i64,
     session_id: i32,
@@ -36,7 +31,7 @@ enum Step {
 }
 
 impl Replay {
-    pub(in crate::module) fn new(from: i64, to: i64) -> Self {
+    pub(crate) fn new(from: i64, to: i64) -> Self {
         Self {
             from,
             to,
@@ -156,7 +151,9 @@ pub(super) fn start(
         stream_id: node.context.replay_stream_id,
         limit_counter_id: None,
     };
-    node.archive.start(order, |session| session.replay(&replay))
+    Ok(node
+        .archive
+        .start(order, |session| session.replay(&replay))?)
 }
 
 /// Subscribes to a replay's stream.

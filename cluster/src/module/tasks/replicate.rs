@@ -4,18 +4,17 @@ use taranis_archive::codecs::RecordingSignal;
 
 use super::{Polled, Progress};
 use crate::{
-    election::Outcome,
-    module::{
-        error::ModuleError,
-        node::Node,
+    archive_ops::{
         orders::{Kind, Order},
         replication::Origin,
     },
+    consensus::election::Outcome,
+    module::{error::ModuleError, node::Node},
 };
 
 /// A task in which the local archive replicates the leader's log recording up to a position.
 #[derive(Debug)]
-pub(in crate::module) struct Replicate {
+pub(crate) struct Replicate {
     leader: i32,
     recording_id: i64,
     to: i64,
@@ -26,7 +25,7 @@ pub(in crate::module) struct Replicate {
 }
 
 impl Replicate {
-    pub(in crate::module) fn new(leader: i32, recording_id: i64, to: i64) -> Self {
+    pub(crate) fn new(leader: i32, recording_id: i64, to: i64) -> Self {
         Self {
             leader,
             recording_id,
@@ -81,6 +80,6 @@ impl Replicate {
             return Ok(None);
         };
         let (wanted, own) = ((self.recording_id, self.to), node.recording.id());
-        origin.ask(&mut self.order, wanted, own, &mut node.archive)
+        Ok(origin.ask(&mut self.order, wanted, own, &mut node.archive)?)
     }
 }

@@ -4,17 +4,19 @@ use super::{
     JoinAsLeader, JoinLog, OpenLog, Prepare, Progress, Replay, Replicate, SubscribeLog, Task,
     TruncateLog,
 };
-use crate::module::{
-    component::{Component, Due, needs},
-    control::{Activity, Control},
-    counters::ModuleCounters,
-    error::ModuleError,
-    events::{Event, Outbox},
-    node::Node,
-};
 use crate::{
-    election::{Effect, Input, Ticket},
-    quorum::Committed,
+    consensus::{
+        election::{Effect, Input, Ticket},
+        quorum::Committed,
+    },
+    module::{
+        component::{Component, Due, needs},
+        control::{Activity, Control},
+        error::ModuleError,
+        events::{Event, Outbox},
+        monitoring::counters::ModuleCounters,
+        node::Node,
+    },
 };
 
 needs! {
@@ -28,7 +30,7 @@ needs! {
 
 /// The tasks in progress, each with the ticket under which the election awaits its outcome.
 #[derive(Debug, Default)]
-pub(in crate::module) struct RunningTasks(Vec<(Ticket, Task)>);
+pub(crate) struct RunningTasks(Vec<(Ticket, Task)>);
 
 impl Component for RunningTasks {
     type Needs<'a> = RunningTasksNeeds<'a>;

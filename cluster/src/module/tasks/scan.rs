@@ -8,13 +8,9 @@ use taranis_transport::{
 
 use super::replay::{session_of, start, subscribe};
 use crate::{
-    codecs::LogEvent,
-    module::{
-        error::ModuleError,
-        node::Node,
-        orders::{Kind, Order},
-    },
-    term_history::TermEvent,
+    archive_ops::orders::{Kind, Order},
+    consensus::{codecs::LogEvent, term_history::TermEvent},
+    module::{error::ModuleError, node::Node},
 };
 
 /// The length of a `NewLeadershipTermEvent` frame in the log, in bytes.
@@ -24,7 +20,7 @@ const FRAGMENT_LIMIT: usize = 256;
 
 /// A task that scans a range of the log for the first event of each leadership term.
 #[derive(Debug)]
-pub(in crate::module) struct Scan {
+pub(crate) struct Scan {
     from: i64,
     to: i64,
     session_id: i32,
@@ -58,15 +54,12 @@ impl Scan {
     }
 
     /// Creates a scan of the single frame at `position`, in a log that ends at `append`.
-    pub(in crate::module) fn at(position: i64, append: i64) -> Self {
+    pub(crate) fn at(position: i64, append: i64) -> Self {
         Self::between(position, append.min(position.saturating_add(EVENT_LENGTH)))
     }
 
     /// Advances the scan. Returns the events found, in log order, once the whole range is read.
-    pub(in crate::module) fn poll(
-        &mut self,
-        node: &mut Node,
-    ) -> Result<Option<Vec<TermEvent>>, ModuleError> {
+    pub(crate) fn poll(&mut self, node: &mut Node) -> Result<Option<Vec<TermEvent>>, ModuleError> {
         if !matches!(self.step, Step::Start) {
             node.archive.check(&self.order)?;
         }

@@ -4,7 +4,7 @@ use taranis_transport::client::{ImageHandlers, Pending, Subscription};
 
 use super::{Polled, Progress};
 use crate::{
-    election::{Outcome, Source},
+    consensus::election::{Outcome, Source},
     module::{
         channels::{self, Tags},
         error::ModuleError,
@@ -15,7 +15,7 @@ use crate::{
 /// A task that subscribes to the session of the leader's log, on either the live or the catch-up
 /// destination.
 #[derive(Debug)]
-pub(in crate::module) struct SubscribeLog {
+pub(crate) struct SubscribeLog {
     source: Source,
     session_id: i32,
     step: Step,
@@ -32,7 +32,7 @@ enum Step {
 }
 
 impl SubscribeLog {
-    pub(in crate::module) const fn new(source: Source, session_id: i32) -> Self {
+    pub(crate) const fn new(source: Source, session_id: i32) -> Self {
         Self {
             source,
             session_id,
@@ -93,7 +93,7 @@ impl SubscribeLog {
 
 /// Returns the destination on which this member receives a catch-up replay. Port 0 in the
 /// configured endpoint picks a free port.
-pub(in crate::module) fn catchup_destination(node: &Node) -> Result<String, ModuleError> {
+pub(crate) fn catchup_destination(node: &Node) -> Result<String, ModuleError> {
     let log_channel = &node.context.log_channel;
     Ok(channels::log_destination(log_channel, &node.own.catchup)?)
 }

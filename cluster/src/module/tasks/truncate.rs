@@ -1,22 +1,19 @@
 //! The task that truncates the log recording (09 §11.6, §19.4 R).
 
 use super::{Polled, Progress, join_services::LATE_NS};
-use crate::{
-    election::Outcome,
-    module::{archive_link::Request, node::Node},
-};
+use crate::{archive_ops::link::Request, consensus::election::Outcome, module::node::Node};
 
 /// A task that truncates the log recording. It does so even at the current end, because a crash may
 /// have interrupted an earlier truncation.
 #[derive(Debug)]
-pub(in crate::module) struct TruncateLog {
+pub(crate) struct TruncateLog {
     to: i64,
     began_ns: Option<i64>,
     request: Request,
 }
 
 impl TruncateLog {
-    pub(in crate::module) fn new(to: i64) -> Self {
+    pub(crate) fn new(to: i64) -> Self {
         Self {
             to,
             began_ns: None,

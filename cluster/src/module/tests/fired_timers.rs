@@ -7,8 +7,8 @@ use taranis_transport::client::{ExclusivePublication, ImageHandlers, Publication
 
 use super::world::World;
 use crate::{
-    codecs::service::{ScheduleTimer, ServiceAck},
-    test_driver::CYCLES_MAX,
+    consensus::codecs::service::{ScheduleTimer, ServiceAck},
+    testkit::test_driver::CYCLES_MAX,
 };
 
 const TIMER: ScheduleTimer = ScheduleTimer {

@@ -10,9 +10,8 @@ use taranis_runtime::{
 
 use super::{scripted_archive::SEGMENT_LENGTH, world::World};
 use crate::{
-    module::retention::Retention,
-    recording_log::{Part, RecordingLog, SnapshotSet},
-    snapshot::At,
+    archive_ops::retention::Retention,
+    storage::recording_log::{At, Part, RecordingLog, SnapshotSet},
 };
 
 const SEGMENT: i64 = SEGMENT_LENGTH as i64;
@@ -66,7 +65,7 @@ impl Purger {
     fn begin(&mut self) {
         let node = &mut self.world.node;
         node.context.purge_delay.0 = 0;
-        (self.retention).begin(&self.log, (1, 0), (&node.context, node.now));
+        (self.retention).begin(&self.log, (1, 0), node.context.minimum_age(node.now));
     }
 
     /// Runs `TURNS` duty cycles, and returns each new start position of the log that the member

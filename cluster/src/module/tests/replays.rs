@@ -5,14 +5,13 @@ use taranis_transport::client::{ExclusivePublication, Image, ImageHandlers, Subs
 
 use super::world::World;
 use crate::{
-    codecs::SessionMessageHeader,
-    election::Outcome,
+    consensus::{codecs::SessionMessageHeader, election::Outcome},
     module::{
         channels,
         sessions::{SessionSettings, Sessions},
         tasks::{Prepare, Replay, Task, TruncateLog},
     },
-    test_driver::CYCLES_MAX,
+    testkit::test_driver::CYCLES_MAX,
 };
 
 const END: i64 = 1_024;

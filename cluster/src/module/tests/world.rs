@@ -6,20 +6,17 @@ use taranis_transport::client::{Aeron, ExclusivePublication, ImageHandlers, Subs
 
 use super::scripted_archive::{ARCHIVE_ID, ScriptedArchive};
 use crate::{
-    codecs::service::ServiceAck,
-    members::Members,
+    archive_ops::{link::ArchiveLink, recording::LogRecording},
+    consensus::{codecs::service::ServiceAck, members::Members},
     module::{
-        archive_link::ArchiveLink,
         context::ModuleContext,
         log::Log,
         node::Node,
-        recording::LogRecording,
-        replays::Replays,
-        services,
+        services::{self, replays::Replays},
         tasks::{Progress, Task},
     },
     service::joined_log,
-    test_driver::{CYCLES_MAX, TestDriver},
+    testkit::test_driver::{CYCLES_MAX, TestDriver},
 };
 
 const MEMBERS: &str = "0,a:1,a:2,a:3,a:4,a:5|1,b:1,b:2,b:3,b:4,b:5|2,c:1,c:2,c:3,c:4,c:5";
@@ -79,8 +76,8 @@ impl World {
             joins_only: None,
             context,
             archive: ArchiveLink::new(session),
-            login: crate::login::ArchiveLogin::default(),
-            local_login: crate::login::ArchiveLogin::default(),
+            login: crate::archive_ops::login::ArchiveLogin::default(),
+            local_login: crate::archive_ops::login::ArchiveLogin::default(),
             services,
             recording: LogRecording::stopped(ARCHIVE_ID, Some(0), stop_position),
             log: Log::default(),
@@ -146,7 +143,7 @@ impl World {
     }
 
     /// Runs duty cycles until the task is done.
-    pub(super) fn finish(&mut self, task: &mut Task) -> crate::election::Outcome {
+    pub(super) fn finish(&mut self, task: &mut Task) -> crate::consensus::election::Outcome {
         for _ in 0..CYCLES_MAX {
             if let Some(Progress::Done(outcome)) = self.turn(&mut [task]).pop() {
                 return outcome;

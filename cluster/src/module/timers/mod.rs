@@ -7,6 +7,7 @@
 //! event that the module has already seen. Each request is therefore checked against the timer
 //! events that the services have not read yet.
 
+pub(super) mod cluster_clock;
 mod queue;
 #[cfg(test)]
 mod tests;

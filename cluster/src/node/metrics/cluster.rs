@@ -10,14 +10,17 @@ use taranis_transport::{
 };
 
 use crate::{
-    election::{Code, Role},
+    consensus::election::{Code, Role},
     module::{
         MemberRole,
-        counters::DIFFERENCES,
-        problem::{CAUSES, Problem},
-        statistics::{
-            BOUNDS_NS, HEARTBEAT, IMPAIRED, Key, LATENCY_BUCKET, LATENCY_SUM, MEMBER_LAG,
-            MEMBER_ROLE, MEMBER_SILENCE, ROSTER_VERSION, SNAPSHOT_POSITION, SNAPSHOT_TIME, UNKNOWN,
+        monitoring::{
+            counters::DIFFERENCES,
+            problem::{CAUSES, Problem},
+            statistics::{
+                BOUNDS_NS, HEARTBEAT, IMPAIRED, Key, LATENCY_BUCKET, LATENCY_SUM, MEMBER_LAG,
+                MEMBER_ROLE, MEMBER_SILENCE, ROSTER_VERSION, SNAPSHOT_POSITION, SNAPSHOT_TIME,
+                UNKNOWN,
+            },
         },
     },
 };

@@ -31,15 +31,18 @@ use taranis_transport::tools::{
 };
 
 use self::http::{BAD_REQUEST, NOT_FOUND, OK, Response, Server, UNAVAILABLE};
-use super::{error::NodeError, process::Process, settings::NodeSettings};
-use crate::secret_ids::hide_session_ids;
+use super::{
+    error::NodeError,
+    secret_ids::hide_session_ids,
+    settings::{NodeSettings, process::Process},
+};
 
 /// The interval between polls of the sockets.
 const PAUSE_NS: u64 = 20_000_000;
 
 /// A component that a process runs on its driver, with the directory of its files.
 #[derive(Clone, Debug)]
-pub(super) struct Component {
+pub(crate) struct Component {
     /// The name that `Condition::part` has for this component.
     part: &'static str,
     /// The section of the settings that names the directory.

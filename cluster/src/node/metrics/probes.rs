@@ -6,7 +6,7 @@ use super::{Component, cluster::is_statistic};
 use crate::{
     module::{
         MemberRole,
-        statistics::{HEARTBEAT, IMPAIRED, Key, MEMBER_ROLE},
+        monitoring::statistics::{HEARTBEAT, IMPAIRED, Key, MEMBER_ROLE},
     },
     operator::{Condition, cluster_of, own_role},
 };

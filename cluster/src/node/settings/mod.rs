@@ -1,5 +1,22 @@
 //! Settings of a process, from files, environment and flags.
 
+pub(super) mod added_sections;
+pub(super) mod aeron_forms;
+pub(super) mod archive;
+pub(super) mod cluster;
+pub(super) mod cluster_section;
+pub(super) mod flag;
+mod origins;
+pub(super) mod process;
+pub(super) mod properties;
+pub(super) mod renamed;
+mod setters;
+#[cfg(test)]
+mod tests;
+mod toml_text;
+mod tuning;
+pub(super) mod variables;
+
 use std::{
     fs, io,
     path::{Path, PathBuf},
@@ -14,25 +31,22 @@ use taranis_runtime::{
 };
 use taranis_transport::{client::Context, driver::DriverSettings};
 
-use super::{
-    added_sections::AddedSections,
-    aeron_forms::with_normalised_values,
-    archive_settings::ArchiveSection,
-    cluster_section::ClusterSection,
-    cluster_settings::ClusterSettings,
-    error::NodeError,
-    flag::{Flag, take},
-    origins::Origins,
-    process::{Process, ThreadingMode},
-    properties::is_properties_file,
-    renamed::{BothNames, RenamedSection, duplicate_keys, preferring_current_variables},
-    toml_text,
-    variables::unused_variables,
-};
+use super::error::NodeError;
 use crate::{
-    backup::BackupContext, client::ClusterContext, exactly_once::CallerSettings,
+    backup::BackupContext, client::ClusterContext, consensus::exactly_once::CallerSettings,
     module::ModuleContext,
 };
+use added_sections::AddedSections;
+use aeron_forms::with_normalised_values;
+use archive::ArchiveSection;
+use cluster::ClusterSettings;
+use cluster_section::ClusterSection;
+use flag::{Flag, take};
+use origins::Origins;
+use process::{Process, ThreadingMode};
+use properties::is_properties_file;
+use renamed::{BothNames, RenamedSection, duplicate_keys, preferring_current_variables};
+use variables::unused_variables;
 
 const PROCESS: &str = "process";
 const DRIVER: &str = "driver";
@@ -161,7 +175,7 @@ impl NodeSettings {
         for path in files {
             faults.extend(settings.take_file(path));
         }
-        faults.extend(settings.take_env(super::variables::by_any_name(lookup)));
+        faults.extend(settings.take_env(variables::by_any_name(lookup)));
         faults.extend(
             flags
                 .iter()
@@ -421,6 +435,3 @@ pub(super) fn warn_of_unused_variables() -> Result<(), NodeError> {
     }
     Ok(())
 }
-
-#[cfg(test)]
-mod tests;

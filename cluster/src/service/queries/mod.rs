@@ -9,6 +9,7 @@
     reason = "the terms are buffer lengths, local counts and times of the local clock"
 )]
 
+pub(super) mod api;
 mod outlet;
 mod responder;
 
@@ -17,8 +18,10 @@ use std::{collections::VecDeque, mem};
 pub(super) use outlet::Outlet;
 
 use self::responder::{Progress, Responder, Turn};
-use super::{burst::Burst, clustered_service::ClusteredService, node::Node};
-use crate::{buffer_pool::BufferPool, codecs::query};
+use super::{
+    buffer_pool::BufferPool, clustered_service::ClusteredService, log::burst::Burst, node::Node,
+};
+use crate::consensus::codecs::query;
 
 /// The number of batches that may wait. A further one displaces the oldest.
 const BATCHES_MAX: usize = 2_048;
@@ -41,7 +44,7 @@ struct Batch {
 
 /// The queries that wait for one service.
 #[derive(Debug)]
-pub(super) struct Queries {
+pub(crate) struct Queries {
     service_id: i32,
     waiting: VecDeque<Batch>,
     pool: BufferPool,

@@ -11,7 +11,7 @@ const RECONNECT_NS: i64 = 5_000_000_000;
 ///
 /// It is exclusive. If this member is elected, its egress to the client must be a new stream.
 #[derive(Debug, Default)]
-pub(in crate::service) struct Outlet {
+pub(crate) struct Outlet {
     state: State,
     /// When the publication was requested, or last had a subscriber.
     since_ns: i64,

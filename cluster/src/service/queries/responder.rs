@@ -6,7 +6,7 @@ use taranis_transport::client::{Aeron, ExclusivePublication, Publication, Refuse
 use super::Batch;
 use crate::{
     client::PROTOCOL_VERSION,
-    codecs::{
+    consensus::codecs::{
         EventCode, SessionMessageHeader,
         egress::SessionEvent,
         query::{ANSWER_OVERHEAD, Answer, AnswerCode, Entries, push_answer},

@@ -5,18 +5,18 @@ use taranis_runtime::cycle::Cycle;
 
 use super::SnapshotReader;
 use crate::{
-    codecs::{SnapshotMark, SnapshotRecord, log::SessionOpenEvent},
+    archive_ops::snapshot::{Expected, Next, SERVICE_TYPE, SnapshotError, SnapshotReplay},
+    consensus::codecs::{SnapshotMark, SnapshotRecord, log::SessionOpenEvent},
     service::{
         clustered_service::ClusteredService,
         node::{CallbackFailure, Node},
         repeats,
         running::Running,
     },
-    snapshot::{Expected, Next, SERVICE_TYPE, SnapshotError, SnapshotReplay},
 };
 
 /// The start-up stage in which a container loads a snapshot.
-pub(in crate::service) struct Loading {
+pub(crate) struct Loading {
     pub(in crate::service) running: Running,
     replay: SnapshotReplay,
     has_begun: bool,

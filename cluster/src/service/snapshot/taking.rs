@@ -7,14 +7,17 @@ use taranis_runtime::{cycle::Cycle, sbe::Message as _};
 
 use super::{Failed, Snapshot, SnapshotWriter, pace::Pace};
 use crate::{
-    codecs::{SnapshotMark, snapshot::SnapshotMarker},
-    login::ArchiveLogin,
+    archive_ops::{
+        login::ArchiveLogin,
+        snapshot::{Owner, SERVICE_TYPE, SnapshotRecording},
+    },
+    consensus::codecs::{SnapshotMark, snapshot::SnapshotMarker},
     service::{
         clustered_service::{ClusteredService, ServiceError},
         error::ContainerError,
         node::{CallbackFailure, Node},
     },
-    snapshot::{At, Owner, SERVICE_TYPE, SnapshotRecording},
+    storage::recording_log::At,
 };
 
 /// The maximum number of pieces written in one duty cycle.
@@ -23,7 +26,7 @@ const PIECES_MAX: usize = 64;
 const PANICKED: &str = "the service panicked in this snapshot or a later one before its restart";
 
 /// Takes the service's snapshots, one at a time.
-pub(in crate::service) struct Snapshots {
+pub(crate) struct Snapshots {
     archive: ArchiveLogin,
     taking: Option<Box<ActiveSnapshot>>,
 }

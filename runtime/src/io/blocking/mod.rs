@@ -10,7 +10,7 @@
 mod filling;
 mod link;
 mod lookups;
-mod perform;
+pub(super) mod perform;
 mod worker;
 
 use std::{net::SocketAddr, path::PathBuf};

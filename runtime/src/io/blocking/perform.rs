@@ -16,8 +16,8 @@ use crate::{
     io::{
         completions::Outcome,
         files::{Durability, FileAccess, FileSource, FileToken},
-        interfaces,
         plain::bind::bind,
+        probes::interfaces,
         setup::{Disk, OsDisk, fill_holes, is_zero_from},
         socket::IoFailure,
     },

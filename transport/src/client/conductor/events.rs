@@ -15,13 +15,15 @@ use crate::{
     client::{
         counter::{Counter, CounterEvent},
         error::ClientError,
-        exclusive::ExclusivePublication,
         image::{Image, ImageFacts, ImageHandlers, ImageInfo},
         lifeline::HandleState,
         link::{Operation, Stream},
         pending::Reply,
-        publication::Publication,
-        publication_facts::{IPC, PublicationIds, PublicationInfo},
+        publication::{
+            Publication,
+            exclusive::ExclusivePublication,
+            facts::{IPC, PublicationIds, PublicationInfo},
+        },
         subscription::Subscription,
     },
     command::{AvailableImage, ErrorCode, Event, PublicationReady},

@@ -6,7 +6,7 @@ use taranis_runtime::{
 };
 
 use super::*;
-use crate::log::append_notice::AppendNotice;
+use crate::log::append::notice::AppendNotice;
 
 const SWEEP_NS: i64 = 32;
 const STREAMS: i64 = 1_000;

@@ -3,7 +3,7 @@
 
 use taranis_runtime::mem::Word64;
 
-use crate::log::append_notice::AppendNotice;
+use crate::log::append::notice::AppendNotice;
 
 /// The longest stride, in bytes. A position crosses a stride when it passes a multiple of its length.
 const STRIDE_MAX: i64 = 4_096;

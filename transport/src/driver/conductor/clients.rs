@@ -6,11 +6,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use taranis_runtime::{idmap::IdMap, wakers::WakerRegistry};
 
 use super::{
+    commands::{
+        reply::Refusal,
+        work::{CommandIds, Progress},
+    },
     context::Context,
     counters::{AllocatedCounter, Ids, NO_OWNER},
-    reply::Refusal,
     rounds::Rounds,
-    work::{CommandIds, Progress},
 };
 use crate::{
     command::{ErrorCode, Event},
@@ -19,7 +21,7 @@ use crate::{
 
 /// The driver's clients.
 #[derive(Debug, Default)]
-pub(super) struct Clients {
+pub(crate) struct Clients {
     table: IdMap<Client>,
     rounds: Rounds,
     /// The clients that did not send wake-ups when they were last checked.
@@ -47,7 +49,7 @@ struct Registrations<T> {
 
 /// A publication, identified by its original registration id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum PublicationRef {
+pub(crate) enum PublicationRef {
     Ipc(i64),
     Network(i64),
 }

@@ -3,7 +3,7 @@
 use taranis_runtime::io::{Completion, Outcome, Ticket};
 
 #[derive(Debug, Default)]
-pub(super) struct Completions(Vec<Completion>);
+pub(crate) struct Completions(Vec<Completion>);
 
 impl Completions {
     pub(super) fn extend(&mut self, arrived: impl IntoIterator<Item = Completion>) {

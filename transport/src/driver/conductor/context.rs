@@ -5,13 +5,11 @@ use std::fmt::Display;
 use taranis_runtime::{clock::Now, cycle::Rng};
 
 use super::{
+    commands::reply::{Refusal, Reply},
     counters::DriverCounters,
-    ports::Ports,
-    prefaults::Prefaults,
-    protection::Policy,
-    reply::{Refusal, Reply},
+    endpoints::{ports::Ports, protection::Policy},
     storage::LogStore,
-    visits::Visits,
+    streams::{prefaults::Prefaults, visits::Visits},
 };
 use crate::{
     command::ErrorCode,

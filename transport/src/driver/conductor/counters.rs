@@ -8,7 +8,7 @@ use taranis_runtime::mem::{
     counters::{AtomicCounter, BadCounters, CountersManager},
 };
 
-use super::reply::Refusal;
+use super::commands::reply::Refusal;
 use crate::{
     cnc::Cnc,
     command::ErrorCode,

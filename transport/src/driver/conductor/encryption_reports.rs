@@ -4,9 +4,9 @@
 use crossbeam_channel::{Receiver, Sender, unbounded};
 
 use super::{
+    commands::reply::Refusal,
     context::Context,
     counters::{AllocatedCounter, Ids, NO_OWNER},
-    reply::Refusal,
 };
 use crate::{
     counters::{COUNTER_TYPES, type_id},

@@ -6,56 +6,20 @@
 //! [`context`] holds the services that they share. [`DriverConductor::do_work`] is the complete
 //! duty cycle.
 
-mod add_image;
-mod add_publication;
-mod add_subscription;
 mod clients;
 pub(crate) mod commands;
 mod completions;
 pub(crate) mod context;
 pub(crate) mod counters;
-mod destinations;
 pub(crate) mod dispatch;
 mod encryption_reports;
-mod endpoints;
-pub(crate) mod gossip;
-mod gossip_cache;
-mod image_requests;
-mod images;
-mod interfaces;
-mod ipc;
-mod links;
-pub(crate) mod look_ups;
-pub(crate) mod name_table;
+pub(super) mod endpoints;
 pub(crate) mod names;
-mod network;
-mod order;
-mod peer_address;
-mod pending_publications;
-pub(crate) mod ports;
-pub(crate) mod prefaults;
-pub(crate) mod protection;
-mod publication_counters;
-mod publication_log;
-mod publication_setup;
-mod receive_endpoints;
-mod references;
-pub(crate) mod reply;
 mod reservations;
-mod resolve;
-mod responses;
 mod rounds;
-mod send_endpoints;
-mod sockets;
-mod sources;
 pub(crate) mod storage;
-mod stream_table;
-mod subscribers;
-mod subscriptions;
-mod traffic_class;
-pub(crate) mod visits;
+pub(super) mod streams;
 mod wake_slots;
-mod work;
 
 use taranis_runtime::{
     agent::{Agent, Fault, WorkStatus},
@@ -67,8 +31,12 @@ use taranis_runtime::{
 };
 
 use self::{
-    commands::Commands, completions::Completions, context::Context, dispatch::Components,
-    encryption_reports::EncryptionReports, protection::Policy, reply::Refusal,
+    commands::{Commands, reply::Refusal},
+    completions::Completions,
+    context::Context,
+    dispatch::Components,
+    encryption_reports::EncryptionReports,
+    endpoints::protection::Policy,
     wake_slots::WakeSlots,
 };
 use super::{

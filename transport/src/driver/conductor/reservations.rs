@@ -4,12 +4,12 @@ use std::path::{Path, PathBuf};
 
 /// The log buffers that passed the storage check and may not be allocated completely yet.
 #[derive(Debug, Default)]
-pub(super) struct Reservations {
+pub(crate) struct Reservations {
     logs: Vec<Reservation>,
 }
 
 #[derive(Debug)]
-pub(super) struct Reservation {
+pub(crate) struct Reservation {
     pub(super) id: i64,
     pub(super) path: PathBuf,
     pub(super) len: usize,

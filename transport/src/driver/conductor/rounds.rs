@@ -8,7 +8,7 @@ const SLICE: usize = 16;
 
 /// The ids to check once per interval, from the highest to the lowest.
 #[derive(Debug, Default)]
-pub(super) struct Rounds {
+pub(crate) struct Rounds {
     ids: BTreeSet<i64>,
     /// The start of the next round, or `None` before the first one.
     next_ns: Option<i64>,
@@ -19,7 +19,7 @@ pub(super) struct Rounds {
 /// The ids to check in one duty cycle. They are not on the heap, because an application may invoke
 /// the conductor on a thread that must not allocate.
 #[derive(Default)]
-pub(super) struct Slice {
+pub(crate) struct Slice {
     ids: [i64; SLICE],
     len: usize,
 }

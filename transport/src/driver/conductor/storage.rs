@@ -9,11 +9,13 @@ use taranis_runtime::{
 };
 
 use super::{
+    commands::{
+        reply::{Refusal, Reply},
+        work::unexpected,
+    },
     counters::DriverCounters,
-    prefaults::Prefaults,
-    reply::{Refusal, Reply},
     reservations::{Reservation, Reservations},
-    work::unexpected,
+    streams::prefaults::Prefaults,
 };
 use crate::{
     command::ErrorCode,

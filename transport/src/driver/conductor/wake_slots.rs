@@ -9,7 +9,7 @@
 use taranis_runtime::wakers::WakerRegistry;
 
 #[derive(Debug, Default)]
-pub(super) struct WakeSlots {
+pub(crate) struct WakeSlots {
     /// The clients that had a slot and were unknown at the last check.
     suspects: Vec<i64>,
 }

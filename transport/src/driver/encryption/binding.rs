@@ -5,7 +5,7 @@ use super::wire::Index;
 /// The number that stands for a peer's name for as long as the driver runs. All keys of one name
 /// have the same id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct PeerId(pub(super) usize);
+pub(crate) struct PeerId(pub(super) usize);
 
 /// The sender of a sealed frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -2,8 +2,8 @@
 
 use super::{
     SECOND,
+    keys::ratchet::Ratchet,
     link::{Opener, Sealer, Suite},
-    ratchet::Ratchet,
     wire::{Index, Kind, Secret},
 };
 
@@ -18,7 +18,7 @@ const RENEW_TYPE: u16 = 0x7f03;
 
 /// A frame that only the link between a multicast sender and a receiver carries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum GroupFrame<'a> {
+pub(crate) enum GroupFrame<'a> {
     /// A secret, and the counter of the next datagram that it seals.
     Key {
         generation: u32,
@@ -112,7 +112,7 @@ impl GroupKey {
 }
 
 /// The secrets of a multicast send socket.
-pub(super) struct GroupKeys {
+pub(crate) struct GroupKeys {
     /// The part of the index that stays the same for the life of the socket.
     owner: Index,
     suite: Suite,
@@ -175,7 +175,7 @@ impl GroupKeys {
 
 /// What one end of a multicast link knows about the sender's secrets.
 #[derive(Default)]
-pub(super) struct Membership {
+pub(crate) struct Membership {
     /// At the sender, the newest generation that the receiver has acknowledged.
     pub(super) acknowledged: Option<u32>,
     /// At the receiver, the secrets with their generations, oldest first.

@@ -14,7 +14,7 @@ use super::{
 
 /// The cipher and the limits of all links of a driver.
 #[derive(Clone, Debug)]
-pub(super) struct Suite {
+pub(crate) struct Suite {
     pub(super) cipher: Cipher,
     /// The base 2 logarithm of the number of datagrams that one key seals.
     pub(super) key_bits: u32,
@@ -37,7 +37,7 @@ impl Suite {
 
 /// The reason for which a sealed datagram is dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Rejection {
+pub(crate) enum Rejection {
     Replayed,
     Forged,
 }
@@ -46,7 +46,7 @@ pub(super) enum Rejection {
 const KEYS_MAX: u32 = 256;
 
 /// The sending end of one direction of a link, or of a group.
-pub(super) struct Sealer {
+pub(crate) struct Sealer {
     suite: Suite,
     kind: Kind,
     /// The index by which the recipients find the secret.
@@ -111,7 +111,7 @@ impl Sealer {
 
 /// The result of opening the first datagrams of a run.
 #[derive(Default)]
-pub(super) struct Opening {
+pub(crate) struct Opening {
     /// The number of bytes of the run that were used up.
     pub(super) taken: usize,
     /// The number of datagrams that were opened, and the total length of their frames.
@@ -122,7 +122,7 @@ pub(super) struct Opening {
 }
 
 /// The receiving end of one direction of a link, or of a group.
-pub(super) struct Opener {
+pub(crate) struct Opener {
     suite: Suite,
     secret: Secret,
     /// The keys of the newest authenticated epoch and of its two neighbours, by epoch modulo 3.

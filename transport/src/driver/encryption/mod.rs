@@ -19,16 +19,12 @@
 pub(crate) mod announcement;
 mod audit;
 mod binding;
-mod cookies;
-mod fair_queue;
 #[cfg(all(any(test, fuzzing), feature = "encryption"))]
 #[doc(hidden)]
 pub mod fuzz;
 mod group_keys;
 mod groups;
 mod handshakes;
-mod initiations;
-mod key_files;
 mod keys;
 mod link;
 mod links;
@@ -36,19 +32,14 @@ mod outlet;
 mod pool;
 #[cfg_attr(not(feature = "encryption"), path = "no_primitives.rs")]
 mod primitives;
-mod quotas;
-mod ratchet;
 mod receiving;
 mod replay;
 mod reports;
-mod responses;
 mod settings;
 mod setup;
 mod sockets;
 mod table;
-mod trust;
 mod wire;
-mod worker;
 
 #[doc(hidden)]
 pub use self::audit::NonceAudit;
@@ -61,10 +52,10 @@ pub(crate) use self::{
     wire::{MTU_MAX, RUN_BYTES_MAX},
 };
 pub use self::{
+    handshakes::worker::KeyWorker,
     keys::{KeyError, PrivateKey},
     settings::{Cipher, EncryptionMode, EncryptionSettings, Peers},
     setup::Encryption,
-    worker::KeyWorker,
 };
 
 /// One of this driver's sockets and the address of a peer, which a link joins. On a multicast

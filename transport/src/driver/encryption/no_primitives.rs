@@ -22,7 +22,7 @@ pub(super) fn authenticate(_: &Secret, _: &[&[u8]]) -> [u8; 4] {
     unreachable!("encryption does not start without a key")
 }
 
-pub(super) struct Noise(Infallible);
+pub(crate) struct Noise(Infallible);
 
 impl Noise {
     pub(super) fn start(_: bool, _: &[u8; KEY], _: Zeroizing<[u8; KEY]>) -> Option<Self> {
@@ -42,7 +42,7 @@ impl Noise {
     }
 }
 
-pub(super) struct EpochKey(Infallible);
+pub(crate) struct EpochKey(Infallible);
 
 impl EpochKey {
     pub(super) fn derive(_: Cipher, _: &Secret, _: u32) -> Self {

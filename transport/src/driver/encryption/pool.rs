@@ -15,7 +15,7 @@ const POOL_BYTES: usize = 1 << 20;
 const SENDS_RESERVED: usize = 4_096;
 
 /// The sealed sends in flight, and their memory.
-pub(super) struct Pool {
+pub(crate) struct Pool {
     arena: Arena,
     /// For each send, the sealed length of each datagram but the last.
     segments: IdMap<usize>,

@@ -50,7 +50,7 @@ pub(super) fn authenticate(secret: &Secret, parts: &[&[u8]]) -> [u8; 4] {
 }
 
 /// One side of a handshake. A message that fails to authenticate leaves it unchanged.
-pub(super) struct Noise(Box<HandshakeState>);
+pub(crate) struct Noise(Box<HandshakeState>);
 
 impl Noise {
     /// Starts a handshake with a static private key and a random ephemeral one.
@@ -137,7 +137,7 @@ impl CryptoResolver for Ephemeral {
 }
 
 /// The AES-256-GCM key and the IV of one epoch of one direction of a link.
-pub(super) struct EpochKey {
+pub(crate) struct EpochKey {
     aes: Aes,
     iv: Nonce,
 }

@@ -7,8 +7,7 @@ use super::{
     binding::Peer,
     group_keys::GroupFrame,
     groups,
-    handshakes::{Handshakes, Shared},
-    initiations::Demand,
+    handshakes::{Handshakes, Shared, initiations::Demand},
     link::{Opening, Rejection},
     outlet::Opened,
     reports::Problem,
@@ -18,10 +17,10 @@ use super::{
 use crate::frame::Frame;
 
 /// The number of bytes of a run that are used up, and the frames in them.
-pub(super) type Received<'r> = (usize, Option<Opened<'r>>);
+pub(crate) type Received<'r> = (usize, Option<Opened<'r>>);
 
 /// What an arriving datagram can affect.
-pub(super) struct Receiving<'a> {
+pub(crate) struct Receiving<'a> {
     pub(super) shared: &'a mut Shared,
     pub(super) handshakes: &'a mut Handshakes,
     pub(super) net: &'a mut NetOut,

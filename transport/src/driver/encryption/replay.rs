@@ -6,7 +6,7 @@ const WINDOW: u32 = 8_192;
 const WORDS: u32 = WINDOW / 64 + 1;
 
 /// A ring of bits, one for each recent counter.
-pub(super) struct ReplayWindow {
+pub(crate) struct ReplayWindow {
     seen: [u64; WORDS as usize],
     highest: u32,
 }

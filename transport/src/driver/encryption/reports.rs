@@ -66,7 +66,7 @@ impl LinkCounts {
 
 /// A kind of problem with a peer.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Problem {
+pub(crate) enum Problem {
     Plain,
     Untrusted,
     NotAdmitted,
@@ -75,7 +75,7 @@ pub(super) enum Problem {
 }
 
 /// An agent's counters and its queue of messages.
-pub(super) struct Reporter {
+pub(crate) struct Reporter {
     pub(super) counters: Counters,
     queue: Sender<Report>,
     /// The hosts that have been reported, for each kind of problem.

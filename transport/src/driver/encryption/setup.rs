@@ -12,17 +12,15 @@ use taranis_runtime::{
 use super::{
     SECOND,
     audit::NonceAudit,
-    handshakes::Handshakes,
-    key_files::KeyFiles,
+    handshakes::{Handshakes, worker::KeyWorker},
+    keys::{files::KeyFiles, ratchet::Ratchet},
     link::Suite,
     links::Links,
     pool::Pool,
-    ratchet::Ratchet,
     reports::{Counters, Report, Reporter},
     settings::{EncryptionMode, EncryptionSettings},
     sockets::Protection,
     wire::Side,
-    worker::KeyWorker,
 };
 use crate::driver::{StartError, event_log::EventLog};
 

@@ -58,7 +58,7 @@ impl Addresses {
 
 /// A socket's part in a multicast group.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Group {
+pub(crate) struct Group {
     /// The address to which the socket sends, whichever member it means.
     pub(super) address: SocketAddr,
     /// The random tag by which the other members know the socket.
@@ -67,7 +67,7 @@ pub(super) struct Group {
 }
 
 /// A socket whose datagrams are sealed.
-pub(super) struct SealedSocket {
+pub(crate) struct SealedSocket {
     pub(super) protection: Protection,
     pub(super) local: SocketAddr,
     /// The address to which the socket is connected, if it is.
@@ -77,7 +77,7 @@ pub(super) struct SealedSocket {
 }
 
 /// The sealed sockets of an agent. Its other sockets are plain.
-pub(super) struct Sockets {
+pub(crate) struct Sockets {
     /// The protection of a channel that has neither `ats` nor `peers`.
     defaults: Protection,
     all: BTreeMap<Socket, SealedSocket>,

@@ -29,7 +29,7 @@ const ROUTES_MAX: usize = 16_384;
 const ROUTES_GUARANTEED: usize = 256;
 
 /// A link, and what its handshake has established.
-pub(super) struct Established {
+pub(crate) struct Established {
     pub(super) sealer: Sealer,
     pub(super) opener: Opener,
     pub(super) route: Route,
@@ -91,14 +91,14 @@ impl Established {
 
 /// What a route needs, as found by [`Table::check`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Need {
+pub(crate) enum Need {
     KeepAlive(Index),
     Renewal,
 }
 
 /// The links of one agent.
 #[derive(Default)]
-pub(super) struct Table {
+pub(crate) struct Table {
     links: IdMap<Box<Established>>,
     routes: BTreeMap<Route, Linked>,
 }

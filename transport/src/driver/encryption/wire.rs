@@ -19,13 +19,13 @@ pub(super) const GREETING: usize = 2 * KEY + TAG + 4 + TAG;
 /// The length of handshake message 3 without the header.
 pub(super) const PROOF: usize = KEY + 2 * TAG;
 
-pub(super) type Nonce = [u8; 12];
+pub(crate) type Nonce = [u8; 12];
 /// The secret from which the keys of one direction of a link, or of a group, are derived.
-pub(super) type Secret = zeroize::Zeroizing<[u8; 32]>;
+pub(crate) type Secret = zeroize::Zeroizing<[u8; 32]>;
 
 /// The 24-bit number by which the receiver of a datagram finds its link or handshake.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Index(pub(super) [u8; 3]);
+pub(crate) struct Index(pub(super) [u8; 3]);
 
 impl Index {
     /// The index in the header of message 1, unless that is sent to a group.
@@ -51,7 +51,7 @@ impl Index {
 
 /// The kind of a datagram. It stands where Aeron's frames have their version, which is 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(crate) enum Kind {
     Data = 0x81,
     GroupData = 0x82,
     First = 0x83,
@@ -63,7 +63,7 @@ pub(super) enum Kind {
 
 /// The agent that owns a socket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Side {
+pub(crate) enum Side {
     Sender = 1,
     Receiver = 2,
     /// The conductor, which owns the socket for name gossip.
@@ -83,7 +83,7 @@ impl Side {
 
 /// A received datagram whose length suits its kind. Nothing in it is authenticated yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Message<'a> {
+pub(crate) enum Message<'a> {
     /// A datagram that has Aeron's version, and is therefore not sealed.
     Plain,
     Data(Sealed<'a>),
@@ -97,7 +97,7 @@ pub(super) enum Message<'a> {
 
 /// The parts of message 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Hello<'a> {
+pub(crate) struct Hello<'a> {
     pub(super) initiator: Index,
     pub(super) side: Side,
     /// In a multicast group, the tags of the sender that is meant and of the receiver that asks.
@@ -110,7 +110,7 @@ pub(super) struct Hello<'a> {
 
 /// The parts of a sealed datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Sealed<'a> {
+pub(crate) struct Sealed<'a> {
     pub(super) kind: Kind,
     pub(super) index: Index,
     pub(super) counter: u32,

@@ -4,11 +4,14 @@ use taranis_runtime::{clock::Now, sbe::Message};
 
 use super::{departures::Departures, replies::Replies};
 use crate::{
-    codecs::{
-        CloseReason, ClusterAction, SessionMessageHeader,
-        callers::{Bind, BindCode, Bound, CallerGone, CallerId},
+    consensus::{
+        codecs::{
+            CloseReason, ClusterAction, SessionMessageHeader,
+            callers::{Bind, BindCode, Bound, CallerGone, CallerId},
+        },
+        exactly_once::Change,
+        rules::Rules,
     },
-    exactly_once::Change,
     module::{
         component::{Component, Due, needs},
         control::Control,
@@ -16,9 +19,8 @@ use crate::{
         error::ModuleError,
         events::Event,
         node::Node,
-        sessions::{LogPublisher, SessionState, Sessions, Time, check::SLICE},
+        sessions::{LogPublisher, SessionState, Sessions, Time, open::check::SLICE},
     },
-    rules::Rules,
 };
 
 needs! {
@@ -31,7 +33,7 @@ needs! {
 
 /// The component that binds sessions to callers, and forgets callers.
 #[derive(Debug, Default)]
-pub(in crate::module) struct CallerBinding {
+pub(crate) struct CallerBinding {
     replies: Replies,
     departures: Departures,
     /// The log position after this leader's last entry about callers, until another entry follows.

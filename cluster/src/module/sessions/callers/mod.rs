@@ -14,16 +14,16 @@ use taranis_runtime::{
     sbe::{Malformed, Message as _},
 };
 
-pub(in crate::module) use binding::CallerBinding;
+pub(crate) use binding::CallerBinding;
 
-use crate::{
+use crate::consensus::{
     codecs::callers::{Bind, CallerEntry, CallerSnapshot},
     exactly_once::{CallerSettings, Change, Table},
 };
 
 /// The table of callers, and the requests of clients that the leader has yet to act on.
 #[derive(Debug, Default)]
-pub(in crate::module) struct Callers {
+pub(crate) struct Callers {
     pub(in crate::module) table: Table,
     pub(in crate::module) settings: CallerSettings,
     /// The latest `Bind` of each session, oldest first.
@@ -57,7 +57,7 @@ impl Callers {
     }
 
     /// Returns the encoded snapshot records.
-    pub(in crate::module) fn snapshot(&self) -> impl Iterator<Item = Vec<u8>> {
+    pub(crate) fn snapshot(&self) -> impl Iterator<Item = Vec<u8>> {
         self.table.snapshot().map(|record| record.to_vec())
     }
 

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use taranis_runtime::idmap::IdMap;
 
 use crate::{
-    codecs::callers::{AnswerKind, Bind, Bound, Repeated},
+    consensus::codecs::callers::{AnswerKind, Bind, Bound, Repeated},
     module::sessions::open::OpenSessions,
 };
 

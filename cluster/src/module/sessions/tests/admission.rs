@@ -5,7 +5,7 @@ use taranis_transport::security::{
 };
 
 use super::world::{TERM, World, connect_request};
-use crate::codecs::{
+use crate::consensus::codecs::{
     AdminRequestType,
     ingress::{AdminRequest, ChallengeResponse, SessionConnectRequest},
 };

@@ -2,7 +2,7 @@
 
 use super::world::{TERM, World};
 use crate::{
-    codecs::{
+    consensus::codecs::{
         CloseReason, SessionMessageHeader,
         log::{SessionCloseEvent, SessionOpenEvent},
     },

@@ -5,7 +5,7 @@ use taranis_runtime::clock::Now;
 use super::world::{IPC, TERM, World, beginning, connect_request};
 use crate::{
     client::{ClusterContext, Connect, Egress},
-    codecs::{
+    consensus::codecs::{
         AdminRequestType, CloseReason, ClusterAction,
         ingress::{AdminRequest, SessionConnectRequest},
     },
@@ -141,12 +141,13 @@ fn a_log_that_takes_nothing_stops_ingress_and_nothing_is_lost_or_doubled() {
         while sent < 500 {
             let mut payload = [0; 1_000];
             payload[..4].copy_from_slice(&sent.to_le_bytes());
-            let mut bytes =
-                taranis_runtime::sbe::Message::to_vec(&crate::codecs::SessionMessageHeader {
+            let mut bytes = taranis_runtime::sbe::Message::to_vec(
+                &crate::consensus::codecs::SessionMessageHeader {
                     leadership_term_id: TERM,
                     cluster_session_id: id,
                     timestamp: 0,
-                });
+                },
+            );
             bytes.extend_from_slice(&payload);
             if world.client.as_mut().unwrap().offer(&bytes).is_err() {
                 break;

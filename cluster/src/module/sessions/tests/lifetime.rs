@@ -2,13 +2,12 @@
 
 use super::world::{IPC, TERM, World};
 use crate::{
-    codecs::{CloseReason, ingress::SessionCloseRequest, log::SessionOpenEvent},
+    consensus::codecs::{CloseReason, ingress::SessionCloseRequest, log::SessionOpenEvent},
     module::sessions::{
         SessionRole, SessionState,
-        admission::AuthState,
-        check::SLICE,
         egress::{Egress, Response},
-        pending::ConnectRequest,
+        open::check::SLICE,
+        pending::{ConnectRequest, admission::AuthState},
     },
 };
 

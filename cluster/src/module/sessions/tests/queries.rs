@@ -1,7 +1,7 @@
 //! Tests of which queries the ingress accepts.
 
 use super::world::{IPC, World};
-use crate::codecs::query::Query;
+use crate::consensus::codecs::query::Query;
 
 fn ask(world: &mut World, cluster_session_id: i64, first_id: i64) {
     world.send_message(&Query {

@@ -4,7 +4,7 @@ use super::{
     admission::{answer, ask, guarded},
     world::{IPC, TERM, World},
 };
-use crate::codecs::{
+use crate::consensus::codecs::{
     AdminRequestType,
     ingress::{AdminRequest, ChallengeResponse, SessionCloseRequest},
     resumption::{self, ResumeToken},

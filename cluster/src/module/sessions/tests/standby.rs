@@ -7,7 +7,7 @@ use super::{
     world::{IPC, SECOND, World},
 };
 use crate::{
-    codecs::backup::{HeartbeatRequest, StandbySnapshot, StandbySnapshotEntry},
+    consensus::codecs::backup::{HeartbeatRequest, StandbySnapshot, StandbySnapshotEntry},
     module::sessions::NodeRequest,
 };
 

@@ -8,15 +8,17 @@ use taranis_transport::{
 };
 
 use crate::{
-    codecs::{
-        EgressMessage, LogEvent, SessionMessageHeader,
-        ingress::{SessionConnectRequest, SessionKeepAlive},
+    consensus::{
+        codecs::{
+            EgressMessage, LogEvent, SessionMessageHeader,
+            ingress::{SessionConnectRequest, SessionKeepAlive},
+        },
+        quorum::Committed,
     },
     module::sessions::{
         Ingress, LogPublisher, SessionRole, SessionSettings, Sessions, TermBeginning, Time,
     },
-    quorum::Committed,
-    test_driver::{CYCLES_MAX, TestDriver},
+    testkit::test_driver::{CYCLES_MAX, TestDriver},
 };
 
 pub(super) const TERM: i64 = 5;
@@ -267,7 +269,7 @@ pub(super) fn beginning() -> TermBeginning {
         timestamp: 6_000,
         term_base_log_position: 0,
         leader_member_id: 1,
-        time_unit: crate::codecs::ClusterTimeUnit::Millis,
+        time_unit: crate::consensus::codecs::ClusterTimeUnit::Millis,
         app_version: 1,
     }
 }

@@ -5,8 +5,7 @@ use taranis_runtime::{config::Setting as _, mem::Region};
 use crate::{
     driver::encryption::{
         Peers, PrivateKey,
-        keys::{PRIVATE_MARK, encoded},
-        trust::Trust,
+        keys::{PRIVATE_MARK, encoded, trust::Trust},
         wire::KEY,
     },
     log::{

@@ -31,7 +31,7 @@ use crate::{
         limits::{HEARTBEAT_INTERVAL_NS, SETUP_INTERVAL_NS},
     },
     log::{
-        Available, LogBuffer, LogError, Scanner, Shape, Status, Tails, append_notice::AppendNotice,
+        Available, LogBuffer, LogError, Scanner, Shape, Status, Tails, append::notice::AppendNotice,
     },
 };
 

@@ -1,0 +1,414 @@
+//! Starts, extends and stops recordings (07 §4). It gives each new image of a recording
+//! subscription a catalog entry and a recorder.
+
+pub(super) mod events;
+pub(super) mod recorders;
+pub(super) mod sealing;
+pub(super) mod subscriptions;
+
+use taranis_runtime::{cycle::Cycle, mem::RegionMapper};
+use taranis_transport::client::Image;
+
+use super::{
+    refusal::Refusal,
+    segments::{Segments, removal::PreparedExtension},
+    services::Services,
+    store::Edit,
+};
+use crate::{
+    catalog::{Extension, Mark, NewRecording, Recording, Room},
+    codecs::RecordingSignal,
+    control::ClientRequest,
+    error::ErrorCode,
+    segment::Geometry,
+};
+use recorders::{Recorders, RecordingStart};
+use subscriptions::{RecordedStream, RecordingOrder, Subscriptions};
+
+/// The recording subscriptions and the active recordings.
+pub(crate) struct Recordings {
+    subscriptions: Subscriptions,
+    recorders: Recorders,
+    /// The source of the free disk space.
+    names: RegionMapper,
+}
+
+impl Recordings {
+    pub(super) fn new(recorders: Recorders, names: RegionMapper) -> Self {
+        Self {
+            subscriptions: Subscriptions::default(),
+            recorders,
+            names,
+        }
+    }
+
+    pub(super) fn subscriptions(&self) -> &Subscriptions {
+        &self.subscriptions
+    }
+
+    pub(super) fn recorders(&self) -> &Recorders {
+        &self.recorders
+    }
+
+    pub(super) fn recorders_mut(&mut self) -> &mut Recorders {
+        &mut self.recorders
+    }
+
+    /// Returns whether a subscription or a recording is starting.
+    pub(super) fn is_busy(&self) -> bool {
+        self.subscriptions.is_busy() || self.recorders.is_busy()
+    }
+
+    /// Returns whether anything other than new data of a recording has happened.
+    pub(super) fn has_changes(&self) -> bool {
+        self.subscriptions.has_changes() || self.recorders.has_changes()
+    }
+
+    pub(super) fn start(
+        &mut self,
+        asked: ClientRequest,
+        stream: &RecordedStream<'_>,
+        services: &Services,
+    ) -> Result<(), Refusal> {
+        let max = services.settings.max_concurrent_recordings;
+        if self.recorders.len() >= max {
+            let reason = format!("max concurrent recordings reached {max}");
+            return Err(Refusal::new(ErrorCode::MaxRecordings, reason));
+        }
+        self.must_have_storage(services)?;
+        let added = self.subscriptions.add(asked, stream, None, &services.aeron);
+        added.map(drop)
+    }
+
+    /// Starts extending a recording, and returns the id of the recording subscription.
+    pub(super) fn extend(
+        &mut self,
+        asked: ClientRequest,
+        id: i64,
+        stream: &RecordedStream<'_>,
+        services: &Services,
+        segments: &Segments,
+    ) -> Result<i64, Refusal> {
+        let max = services.settings.max_concurrent_recordings;
+        if self.recorders.len() >= max {
+            let reason = format!("max concurrent recordings reached at {max}");
+            return Err(Refusal::new(ErrorCode::MaxRecordings, reason));
+        }
+        let recording = services.store.recording(id)?;
+        if recording.stream_id != stream.stream_id {
+            let reason = format!(
+                "cannot extend recording {id} with streamId={} for existing streamId={}",
+                stream.stream_id, recording.stream_id
+            );
+            return Err(Refusal::new(ErrorCode::UnknownRecording, reason));
+        }
+        self.must_be_extensible(id, segments)?;
+        self.must_have_storage(services)?;
+        self.subscriptions
+            .add(asked, stream, Some(id), &services.aeron)
+    }
+
+    /// Fails if free disk space is at or below the threshold. Succeeds if it cannot be determined.
+    fn must_have_storage(&self, services: &Services) -> Result<(), Refusal> {
+        let threshold = services.settings.low_storage_space_threshold.0;
+        if threshold > 0
+            && let Ok(usable) = self.names.free_bytes(&services.context.dir)
+            && usable <= threshold
+        {
+            // This is Aeron's message, in which the comparison is the wrong way round.
+            let reason = format!("low storage threshold={threshold} <= usableSpace={usable}");
+            return Err(Refusal::new(ErrorCode::StorageSpace, reason));
+        }
+        Ok(())
+    }
+
+    /// Fails if the recording is active or about to be extended, or if a truncation or a migration
+    /// is moving its stop position.
+    fn must_be_extensible(&self, id: i64, segments: &Segments) -> Result<(), Refusal> {
+        if self.recorders.is_active(id) || segments.is_being_extended(id, &self.subscriptions) {
+            let reason = format!("cannot extend active recording {id}");
+            return Err(Refusal::new(ErrorCode::ActiveRecording, reason));
+        }
+        if segments.is_being_cut(id) {
+            let reason =
+                format!("cannot extend recording {id} due to an outstanding delete operation");
+            return Err(Refusal::generic(reason));
+        }
+        Ok(())
+    }
+
+    pub(super) fn stop_by_channel(&mut self, channel: &str, stream_id: i32) -> Result<(), Refusal> {
+        self.stop_by_subscription(self.subscriptions.find(channel, stream_id)?)
+    }
+
+    pub(super) fn stop_by_subscription(&mut self, id: i64) -> Result<(), Refusal> {
+        if !self.subscriptions.is_open(id) {
+            let reason = format!("no recording subscription found for subscriptionId={id}");
+            return Err(Refusal::new(ErrorCode::UnknownSubscription, reason));
+        }
+        self.stop_subscription(id);
+        Ok(())
+    }
+
+    /// Stops a recording, and also any requested extension that has not started. The client that
+    /// requested the extension may have died, and no other client knows its subscription id.
+    /// Returns whether a subscription was stopped.
+    pub(super) fn stop_by_identity(&mut self, id: i64) -> bool {
+        let recorded = self.recorders.stop(id);
+        self.subscriptions.stop_where(|subscription_id, order| {
+            recorded == Some(subscription_id) || order.extends == Some(id)
+        })
+    }
+
+    pub(super) fn stop_subscription(&mut self, id: i64) {
+        self.subscriptions.stop_where(|other, _| other == id);
+        self.recorders.stop_where(|other| other == id);
+    }
+
+    /// Stops all recordings. Data that was already read from the images is still written.
+    pub(super) fn stop_all(&mut self) {
+        self.subscriptions.stop_where(|_, _| true);
+        self.recorders.stop_where(|_| true);
+    }
+
+    /// Answers the requests whose subscriptions the driver has added or rejected, and handles new
+    /// images.
+    pub(super) fn turn_subscriptions(
+        &mut self,
+        services: &mut Services,
+        segments: &mut Segments,
+    ) -> usize {
+        let (work, images) = self.subscriptions.turn(&mut services.sessions);
+        for (subscription_id, image) in images {
+            let order = self.subscriptions.order(subscription_id);
+            let Some(id) = order.and_then(|order| order.extends) else {
+                services.store.queue_edit(Edit::Record {
+                    subscription_id,
+                    image: Box::new(image),
+                });
+                continue;
+            };
+            match self.check_extension(id, &image, services, segments) {
+                Ok(it) => segments.prepare_extension(it, subscription_id, image, &services.store),
+                Err(refusal) => self.refuse_image(subscription_id, image, &refusal, services),
+            }
+        }
+        work
+    }
+
+    pub(super) fn turn_recorders(
+        &mut self,
+        services: &mut Services,
+        cycle: &mut Cycle<'_>,
+    ) -> usize {
+        self.recorders.turn(services, &self.subscriptions, cycle)
+    }
+
+    /// Finishes the recordings whose sessions have ended, and drops the stopped subscriptions that
+    /// have no recording left.
+    pub(super) fn end_finished(
+        &mut self,
+        services: &mut Services,
+        segments: &mut Segments,
+    ) -> usize {
+        let mut work = 0;
+        while let Some(ended) = self.recorders.end_next(services) {
+            segments.seal_later(ended.recording_id, services);
+            self.release_image(ended.subscription_id, ended.image);
+            work += 1;
+        }
+        let recorders = &self.recorders;
+        work + self
+            .subscriptions
+            .drop_stopped(|id| recorders.records_from(id))
+    }
+
+    /// Returns the disk space that the catalog entry of an image needs, or `None` if its
+    /// subscription has gone.
+    pub(super) fn room_for(
+        &self,
+        subscription_id: i64,
+        image: &Image,
+        services: &Services,
+    ) -> Result<Option<Room>, Refusal> {
+        let Some(order) = self.subscriptions.order(subscription_id) else {
+            return Ok(None);
+        };
+        let new = new_recording(order, image, services)?;
+        Ok(Some(services.store.catalog().room_to_add(&new)?))
+    }
+
+    /// Starts a new recording of an image, once the catalog has space for its entry.
+    pub(super) fn record_new(
+        &mut self,
+        subscription_id: i64,
+        image: Image,
+        services: &mut Services,
+    ) {
+        let Some(order) = self.subscriptions.open_order(subscription_id) else {
+            return;
+        };
+        let added = new_recording(order, &image, services)
+            .and_then(|new| services.store.add(|catalog| catalog.added(new)));
+        let signal = RecordingSignal::Start;
+        self.begin(subscription_id, image, added, signal, services);
+    }
+
+    /// Extends a recording with an image, once stale data after the stop position has been removed.
+    pub(super) fn continue_extension(
+        &mut self,
+        prepared: PreparedExtension,
+        services: &mut Services,
+        segments: &Segments,
+    ) {
+        let (id, subscription_id) = (prepared.recording_id, prepared.subscription_id);
+        let image = prepared.image;
+        if let Some(refusal) = prepared.failure {
+            return self.refuse_image(subscription_id, image, &refusal, services);
+        }
+        let Some(order) = self.subscriptions.open_order(subscription_id) else {
+            return;
+        };
+        let by = Extension {
+            control_session_id: order.asked.session_id,
+            correlation_id: order.asked.correlation_id,
+            session_id: image.info().session_id(),
+        };
+        let checked = self.check_extension(id, &image, services, segments);
+        let extended = checked
+            .map(drop)
+            .and_then(|()| services.store.edit(|catalog| catalog.extended(id, by)));
+        let (entry, signal) = (extended.map(|mark| (id, mark)), RecordingSignal::Extend);
+        self.begin(subscription_id, image, entry, signal, services);
+    }
+
+    /// Starts recording an image. `entry` holds the recording id and the catalog write that stores
+    /// its entry.
+    fn begin(
+        &mut self,
+        subscription_id: i64,
+        image: Image,
+        entry: Result<(i64, Mark), Refusal>,
+        signal: RecordingSignal,
+        services: &mut Services,
+    ) {
+        let Some(order) = self.subscriptions.order(subscription_id) else {
+            return;
+        };
+        match entry.and_then(|(id, known)| Ok((services.store.recording(id)?, known))) {
+            Ok((recording, known)) => {
+                let start = RecordingStart {
+                    recording,
+                    known,
+                    signal,
+                    subscription_id,
+                    asked: order.asked,
+                };
+                self.recorders.begin(&start, image, services);
+            }
+            Err(refusal) => self.refuse_image(subscription_id, image, &refusal, services),
+        }
+    }
+
+    /// Leaves an image unrecorded, and sends the error to the client that started the subscription.
+    pub(super) fn refuse_image(
+        &mut self,
+        subscription_id: i64,
+        image: Image,
+        refusal: &Refusal,
+        services: &mut Services,
+    ) {
+        let Some(order) = self.subscriptions.order(subscription_id) else {
+            return;
+        };
+        if refusal.code == ErrorCode::StorageSpace {
+            services.health.count_error(&refusal.words);
+        } else {
+            services.health.count_warning(&refusal.words);
+        }
+        services.sessions.refuse(order.asked, refusal);
+        self.release_image(subscription_id, image);
+    }
+
+    /// Gives an image that is not recorded back to its subscription, and stops the subscription if
+    /// its client has asked for that.
+    fn release_image(&mut self, subscription_id: i64, image: Image) {
+        self.subscriptions.leave_unrecorded(subscription_id, image);
+        let order = self.subscriptions.order(subscription_id);
+        if order.is_some_and(|order| order.auto_stop) {
+            self.stop_subscription(subscription_id);
+        }
+    }
+
+    /// Checks that the image continues the recording exactly where it stopped (07 §4.5).
+    fn check_extension<'a>(
+        &self,
+        id: i64,
+        image: &Image,
+        services: &'a Services,
+        segments: &Segments,
+    ) -> Result<&'a Recording, Refusal> {
+        let recording = services.store.recording(id)?;
+        self.must_be_extensible(id, segments)?;
+        let (info, shape) = (image.info(), recording.geometry.shape());
+        let stop = recording.stop.map_or(-1, |stop| stop.position);
+        let differs = [
+            (
+                "image.joinPosition",
+                info.join_position(),
+                "rec.stopPosition",
+                stop,
+            ),
+            (
+                "image.initialTermId",
+                info.shape().initial_term_id().into(),
+                "rec.initialTermId",
+                shape.initial_term_id().into(),
+            ),
+            (
+                "image.termBufferLength",
+                info.shape().term_length().into(),
+                "rec.termBufferLength",
+                shape.term_length().into(),
+            ),
+            (
+                "image.mtuLength",
+                info.mtu_length().into(),
+                "rec.mtuLength",
+                recording.mtu_length.into(),
+            ),
+        ];
+        if let Some((what, ours, of, theirs)) = differs
+            .into_iter()
+            .find(|(_, ours, _, theirs)| ours != theirs)
+        {
+            return Err(Refusal::new(
+                ErrorCode::InvalidExtension,
+                format!("cannot extend recording {id} {what}={ours} != {of}={theirs}"),
+            ));
+        }
+        Ok(recording)
+    }
+}
+
+fn new_recording(
+    order: &RecordingOrder,
+    image: &Image,
+    services: &Services,
+) -> Result<NewRecording, Refusal> {
+    let info = image.info();
+    let configured = i32::try_from(services.context.segment_file_length.0).unwrap_or(i32::MAX);
+    let geometry =
+        Geometry::of_new_recording(*info.shape(), configured).map_err(Refusal::generic)?;
+    Ok(NewRecording {
+        start_timestamp_ms: services.now.epoch_ms(),
+        start_position: info.join_position(),
+        geometry,
+        mtu_length: info.mtu_length(),
+        session_id: info.session_id(),
+        stream_id: info.stream_id(),
+        stripped_channel: order.stripped.clone(),
+        original_channel: order.original.clone(),
+        source_identity: info.source_identity().to_owned(),
+    })
+}

@@ -1,0 +1,430 @@
+//! The conductor's side of the active recordings. It passes each image to the recorder, and stores
+//! the stop position when the recording ends (07 §4).
+
+use taranis_runtime::{
+    cycle::Cycle,
+    io::{Completion, FileOps},
+};
+use taranis_transport::{
+    client::{Counter, Image, ImageInfo, Pending},
+    counters::type_id,
+};
+
+use super::{events::Events, subscriptions::Subscriptions};
+use crate::{
+    catalog::{Mark, Recording, Stop, recover::run_tag},
+    client::Signal,
+    codecs::{
+        RecordingSignal,
+        response::{RecordingProgress, RecordingStarted, RecordingStopped},
+    },
+    conductor::{refusal::Refusal, services::Services, store::CatalogStore},
+    control::ClientRequest,
+    recorder::{
+        Progress, ProgressSlot, RecPosKey, RecordingAtomics, RecordingSession, Writer,
+        WriterSettings, write::OPENING,
+    },
+    replication::ImageProgress,
+    worker::Link,
+};
+
+/// The active recordings, and the recorder that writes them.
+pub(crate) struct Recorders {
+    active: Vec<Recorder>,
+    link: Link<RecordingSession>,
+    progress: Progress,
+    /// The slots in which stopped recordings saved their positions for crash recovery. Each is kept
+    /// until the catalog write of the stop position, given by the `Mark`, has completed.
+    slots_to_free: Vec<(Mark, ProgressSlot)>,
+    events: Option<Events>,
+    /// Whether small writes go through a mapping of the segment file.
+    is_mapped: bool,
+}
+
+/// A recording that is about to start or to be extended.
+pub(crate) struct RecordingStart<'a> {
+    pub(crate) recording: &'a Recording,
+    /// The catalog write that stores the recording's entry.
+    pub(crate) known: Mark,
+    /// The signal that tells the client of the start.
+    pub(crate) signal: RecordingSignal,
+    pub(crate) subscription_id: i64,
+    pub(crate) asked: ClientRequest,
+}
+
+/// A recording that has ended, and the image that it no longer reads.
+pub(crate) struct EndedRecording {
+    pub(crate) recording_id: i64,
+    pub(crate) subscription_id: i64,
+    pub(crate) image: Image,
+}
+
+/// The conductor's state for one image that is being recorded.
+#[derive(Debug)]
+struct Recorder {
+    recording_id: i64,
+    words: RecordingAtomics,
+    subscription_id: i64,
+    asked: ClientRequest,
+    image: ImageInfo,
+    counter: CounterState,
+    /// The image and its file writer, until they are handed to the recorder.
+    session: Option<Box<RecordingSession>>,
+    /// The catalog write that adds this recording to the file. No position is acknowledged until
+    /// that write has completed.
+    known: Mark,
+    signal: RecordingSignal,
+    join_position: i64,
+    /// The position in the last published recording event.
+    published_position: i64,
+}
+
+#[derive(Debug)]
+enum CounterState {
+    Adding(Pending<Counter>),
+    Added,
+    /// The recording position counter could not be added, so the recording ends without a start
+    /// signal.
+    Refused(Refusal),
+}
+
+impl Recorder {
+    /// Publishes a progress event if the position has advanced, and returns whether it did. If the
+    /// offer fails, a later call publishes the position at that time.
+    fn publish_progress(&mut self, events: &mut Events) -> bool {
+        let progress = RecordingProgress {
+            recording_id: self.recording_id,
+            start_position: self.join_position,
+            position: self.words.position(),
+        };
+        let is_published = progress.position > self.published_position && events.publish(&progress);
+        if is_published {
+            self.published_position = progress.position;
+        }
+        is_published
+    }
+
+    fn publish_start(&self, channel: &str, events: &mut Events) {
+        let info = &self.image;
+        events.publish(&RecordingStarted {
+            recording_id: self.recording_id,
+            start_position: self.join_position,
+            session_id: info.session_id(),
+            stream_id: info.stream_id(),
+            channel,
+            source_identity: info.source_identity(),
+        });
+    }
+
+    /// Takes the recording session if the driver refused its position counter. Such a session is
+    /// never handed to the recorder.
+    fn take_refused(&mut self) -> Option<Box<RecordingSession>> {
+        let is_refused = matches!(self.counter, CounterState::Refused(_));
+        self.session.take_if(|_| is_refused)
+    }
+
+    /// Returns the error that ended the recording, or `None` if it ended normally.
+    fn refusal(&self, writer: &Writer) -> Option<Refusal> {
+        if let CounterState::Refused(refusal) = &self.counter {
+            return Some(refusal.clone());
+        }
+        let failed = writer.failed()?;
+        Some(Refusal::new(failed.code(), failed.to_string()))
+    }
+
+    /// Builds a recording signal for the client.
+    fn signalling(&self, signal: RecordingSignal, position: i64) -> Signal {
+        Signal {
+            correlation_id: self.asked.correlation_id,
+            recording_id: self.recording_id,
+            subscription_id: self.subscription_id,
+            position,
+            signal,
+        }
+    }
+}
+
+impl Recorders {
+    pub(crate) fn new(
+        link: Link<RecordingSession>,
+        progress: Progress,
+        events: Option<Events>,
+        is_mapped: bool,
+    ) -> Self {
+        Self {
+            active: Vec::new(),
+            link,
+            progress,
+            slots_to_free: Vec::new(),
+            events,
+            is_mapped,
+        }
+    }
+
+    pub(crate) fn link(&self) -> &Link<RecordingSession> {
+        &self.link
+    }
+
+    pub(crate) fn link_mut(&mut self) -> &mut Link<RecordingSession> {
+        &mut self.link
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.active.len()
+    }
+
+    fn find(&self, recording_id: i64) -> Option<&Recorder> {
+        let mut active = self.active.iter();
+        active.find(|one| one.recording_id == recording_id)
+    }
+
+    pub(crate) fn is_active(&self, recording_id: i64) -> bool {
+        self.find(recording_id).is_some()
+    }
+
+    /// Returns the values that the recorder shares for an active recording.
+    pub(crate) fn atomics(&self, recording_id: i64) -> Option<&RecordingAtomics> {
+        self.find(recording_id).map(|one| &one.words)
+    }
+
+    /// Returns the recorded position of an active recording.
+    pub(crate) fn position(&self, recording_id: i64) -> Option<i64> {
+        self.atomics(recording_id).map(RecordingAtomics::position)
+    }
+
+    /// Returns the recorded position of an active recording, or else its stop position.
+    pub(crate) fn max_position(&self, recording: &Recording) -> Option<i64> {
+        let stop = recording.stop.map(|stop| stop.position);
+        self.position(recording.id).or(stop)
+    }
+
+    pub(super) fn records_from(&self, subscription_id: i64) -> bool {
+        let mut active = self.active.iter();
+        active.any(|one| one.subscription_id == subscription_id)
+    }
+
+    /// Returns the state of the image that is recorded from a subscription.
+    pub(crate) fn image_progress(&self, subscription_id: i64) -> Option<ImageProgress> {
+        let mut active = self.active.iter();
+        let Recorder { image, words, .. } =
+            active.find(|one| one.subscription_id == subscription_id)?;
+        Some(ImageProgress {
+            session_id: image.session_id(),
+            is_over: image.is_closed() || image.is_end_of_stream(),
+            is_closed: image.is_closed(),
+            // Read the position after checking whether the image has ended. In the other order, the
+            // recorder could reach the end in between, leaving a stale final position.
+            position: words.position(),
+            term_length: image.shape().term_length(),
+            transports: image.active_transport_count(),
+        })
+    }
+
+    /// Stops an active recording, and returns its subscription id. Data that was already read from
+    /// the image is still written.
+    pub(crate) fn stop(&self, recording_id: i64) -> Option<i64> {
+        let recorder = self.find(recording_id)?;
+        recorder.words.stop();
+        Some(recorder.subscription_id)
+    }
+
+    /// Stops the recordings whose subscription id matches.
+    pub(crate) fn stop_where(&self, is_it: impl Fn(i64) -> bool) {
+        for recorder in self.active.iter().filter(|one| is_it(one.subscription_id)) {
+            recorder.words.stop();
+        }
+    }
+
+    /// Creates the writer and the position counter of a recording. It is handed to the recorder
+    /// once its catalog entry and that counter exist.
+    pub(crate) fn begin(&mut self, start: &RecordingStart<'_>, image: Image, services: &Services) {
+        let (recording, context) = (start.recording, &services.context);
+        let key = RecPosKey {
+            recording_id: recording.id,
+            session_id: recording.session_id,
+            source_identity: recording.source_identity.clone(),
+            archive_id: services.archive_id,
+        };
+        let label = key.label(recording.stream_id, &recording.stripped_channel);
+        let join_position = image.position();
+        let settings = WriterSettings::of(context);
+        let writer = match start.signal {
+            RecordingSignal::Extend => Writer::extending(settings, recording, join_position),
+            _ => Writer::new(settings, recording),
+        };
+        let mut writer = writer.with_unsynced_segments(context.unsynced_segments);
+        if context.prefers_direct(&recording.original_channel) {
+            writer.prefer_direct();
+        }
+        let aeron = &services.aeron;
+        let counter = aeron.async_add_counter(type_id::RECORDING_POSITION, &key.encode(), &label);
+        let slot = self
+            .progress
+            .claim(recording.id, run_tag(recording), join_position);
+        let mut session = RecordingSession::new(recording.id, writer, image, slot);
+        if self.is_mapped {
+            session.map_segments(context.dir.clone());
+        }
+        self.active.push(Recorder {
+            recording_id: recording.id,
+            words: session.words.clone(),
+            subscription_id: start.subscription_id,
+            asked: start.asked,
+            image: session.image.info().clone(),
+            counter: match counter {
+                Ok(pending) => CounterState::Adding(pending),
+                Err(error) => CounterState::Refused(error.into()),
+            },
+            session: Some(Box::new(session)),
+            signal: start.signal,
+            known: start.known,
+            join_position,
+            published_position: join_position,
+        });
+    }
+
+    /// Returns whether the recorder has work in the conductor's duty cycle.
+    pub(crate) fn has_data(&self, now_ns: i64) -> bool {
+        self.link.has_inline_work(now_ns)
+    }
+
+    /// Returns whether the recorder has something for the conductor, or an event is to be
+    /// published.
+    pub(crate) fn has_changes(&self) -> bool {
+        self.link.has_changes() || self.has_unpublished_progress()
+    }
+
+    /// Returns whether a recording is starting, or an event has to be offered again.
+    pub(crate) fn is_busy(&self) -> bool {
+        self.active.iter().any(|one| one.session.is_some()) || self.has_unpublished_progress()
+    }
+
+    fn has_unpublished_progress(&self) -> bool {
+        let mut active = self.active.iter();
+        self.events.as_ref().is_some_and(Events::is_connected)
+            && active.any(|one| one.words.position() > one.published_position)
+    }
+
+    /// Handles the result of an I/O operation if the recorder submitted it, and otherwise returns
+    /// it to the caller.
+    pub(crate) fn ended(
+        &mut self,
+        completion: Completion,
+        files: &mut FileOps,
+    ) -> Option<Completion> {
+        self.link.ended(completion, files)
+    }
+
+    /// Runs only the recorder, if that is part of the conductor's duty cycle.
+    pub(crate) fn turn_recorder(&mut self, cycle: &mut Cycle<'_>) -> usize {
+        self.link.turn_inline(cycle)
+    }
+
+    /// Starts the recordings that are ready, runs the recorder, and publishes its progress.
+    pub(crate) fn turn(
+        &mut self,
+        services: &mut Services,
+        subscriptions: &Subscriptions,
+        cycle: &mut Cycle<'_>,
+    ) -> usize {
+        let mut work = self.start_ready(services, subscriptions) + self.link.turn(cycle);
+        if let Some(events) = &mut self.events {
+            for recorder in &mut self.active {
+                work += usize::from(recorder.publish_progress(events));
+            }
+        }
+        work
+    }
+
+    /// Starts each recording whose catalog entry and position counter are ready, and signals its
+    /// client.
+    fn start_ready(&mut self, services: &mut Services, subscriptions: &Subscriptions) -> usize {
+        let mut work = 0;
+        for recorder in &mut self.active {
+            let CounterState::Adding(pending) = &mut recorder.counter else {
+                continue;
+            };
+            if !services.store.is_written(recorder.known) {
+                continue;
+            }
+            match pending.poll() {
+                Ok(Some(counter)) => {
+                    counter.set(recorder.join_position);
+                    recorder.counter = CounterState::Added;
+                    if let Some(mut session) = recorder.session.take() {
+                        session.counter = Some(counter);
+                        self.link.hand_over(session);
+                    }
+                    let signal = recorder.signalling(recorder.signal, recorder.join_position);
+                    services.sessions.signal(recorder.asked.session_id, signal);
+                    if let Some(events) = &mut self.events
+                        && let Some(order) = subscriptions.order(recorder.subscription_id)
+                    {
+                        recorder.publish_start(&order.original, events);
+                    }
+                    work += 1;
+                }
+                Ok(None) => {}
+                Err(error) => recorder.counter = CounterState::Refused(error.into()),
+            }
+        }
+        work
+    }
+
+    /// Finishes a recording whose session has ended, if there is one. It stores the stop position
+    /// in the catalog, and then signals the client (07 §4.3).
+    pub(super) fn end_next(&mut self, services: &mut Services) -> Option<EndedRecording> {
+        let refused = self.active.iter_mut().find_map(Recorder::take_refused);
+        let session = refused.or_else(|| self.link.take_back())?;
+        let id = session.recording_id;
+        let at = self.active.iter().position(|one| one.recording_id == id)?;
+        let recorder = self.active.remove(at);
+        let position = session.writer.recorded().position();
+        let stop = Stop {
+            position,
+            timestamp_ms: services.now.epoch_ms(),
+        };
+        let stopped = services.store.edit(|catalog| catalog.stopped(id, stop));
+        let known = stopped.unwrap_or_else(|refusal| {
+            let text = format!("recording {id}: {}", refusal.words);
+            services.health.report_error(&text);
+            recorder.known
+        });
+        // After a failed write or sync, the recording must never be sealed (marked as completely on
+        // disk). A failure to open a segment file is exempt, because it loses no recorded data.
+        let failed = session.writer.failed();
+        if failed.is_some_and(|it| it.doing != OPENING) {
+            services.store.forbid_seal(id);
+        }
+        if let Some(refusal) = recorder.refusal(&session.writer) {
+            services.health.count_error(&refusal.words);
+            services.sessions.refuse(recorder.asked, &refusal);
+        }
+        if matches!(recorder.counter, CounterState::Added) {
+            if let Some(events) = &mut self.events {
+                events.publish(&RecordingStopped {
+                    recording_id: id,
+                    start_position: recorder.join_position,
+                    stop_position: position,
+                });
+            }
+            let signal = recorder.signalling(RecordingSignal::Stop, position);
+            services.sessions.signal(recorder.asked.session_id, signal);
+        }
+        let RecordingSession { slot, image, .. } = *session;
+        self.slots_to_free.extend(slot.map(|slot| (known, slot)));
+        Some(EndedRecording {
+            recording_id: id,
+            subscription_id: recorder.subscription_id,
+            image,
+        })
+    }
+
+    /// Frees the slots in which recordings saved their positions for crash recovery, once the
+    /// catalog file has their stop positions. Returns their number.
+    pub(crate) fn free_slots(&mut self, store: &CatalogStore) -> usize {
+        let is_written = |(known, _): &mut (Mark, ProgressSlot)| store.is_written(*known);
+        let freed = self.slots_to_free.extract_if(.., is_written);
+        freed.inspect(|(_, slot)| self.progress.free(slot)).count()
+    }
+}

@@ -1,0 +1,243 @@
+//! The recording subscriptions, whose images are recorded (07 §4).
+
+use taranis_runtime::idmap::IdMap;
+use taranis_transport::{
+    client::{Aeron, Image, ImageHandlers, Pending, Subscription},
+    uri::ChannelUri,
+};
+
+use crate::{
+    codecs::SourceLocation,
+    conductor::{refusal::Refusal, sessions::Sessions},
+    control::{ClientRequest, channel},
+    error::ErrorCode,
+};
+
+/// The stream in a request to start or extend a recording.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RecordedStream<'a> {
+    pub(crate) channel: &'a str,
+    pub(crate) stream_id: i32,
+    pub(crate) location: SourceLocation,
+    /// Whether the subscription stops when its first recording ends.
+    pub(crate) auto_stop: bool,
+}
+
+/// The request for which a subscription was added.
+#[derive(Debug)]
+pub(crate) struct RecordingOrder {
+    pub(crate) asked: ClientRequest,
+    /// The channel as given in the request.
+    pub(crate) original: String,
+    pub(crate) stripped: String,
+    /// The id of the recording to extend.
+    pub(super) extends: Option<i64>,
+    pub(crate) auto_stop: bool,
+}
+
+/// The recording subscriptions, by registration id.
+#[derive(Default)]
+pub(crate) struct Subscriptions {
+    entries: IdMap<Entry>,
+}
+
+struct Entry {
+    order: RecordingOrder,
+    key: String,
+    state: State,
+    /// Whether the subscription has stopped recording new images.
+    is_stopped: bool,
+    /// The images that were rejected or are no longer recorded.
+    unrecorded: Vec<Image>,
+}
+
+enum State {
+    Adding(Pending<Subscription>),
+    Added(Box<Subscription>),
+    Failed,
+}
+
+impl Entry {
+    fn added(&self) -> Option<&Subscription> {
+        match &self.state {
+            State::Adding(_) | State::Failed => None,
+            State::Added(subscription) => Some(subscription),
+        }
+    }
+
+    fn is_adding(&self) -> bool {
+        matches!(self.state, State::Adding(_))
+    }
+
+    fn has_changes(&self) -> bool {
+        let mut unrecorded = self.unrecorded.iter();
+        !self.is_stopped && self.added().is_some_and(Subscription::has_image_changes)
+            || unrecorded.any(|image| image.has_data() || image.is_closed())
+    }
+
+    /// Drains the unrecorded images, so that they do not back-pressure their publishers.
+    fn drain_unrecorded(&mut self) -> usize {
+        let count = self.unrecorded.len();
+        self.unrecorded.retain(|image| !image.is_closed());
+        let closed = count - self.unrecorded.len();
+        let images = self.unrecorded.iter_mut();
+        let passed = images.map(|image| image.block_poll(usize::MAX, |_| {}));
+        closed + passed.filter(|length| *length > 0).count()
+    }
+
+    /// Answers the request once the driver has added or rejected the subscription. Returns the work
+    /// count.
+    fn poll_added(&mut self, id: i64, sessions: &mut Sessions) -> usize {
+        let State::Adding(pending) = &mut self.state else {
+            return 0;
+        };
+        match pending.poll() {
+            Ok(None) => return 0,
+            Ok(Some(subscription)) => {
+                self.state = State::Added(Box::new(subscription));
+                sessions.ok(self.order.asked, id);
+            }
+            Err(error) => {
+                self.state = State::Failed;
+                self.is_stopped = true;
+                sessions.refuse(self.order.asked, &error.into());
+            }
+        }
+        1
+    }
+
+    fn take_image(&mut self) -> Option<Image> {
+        match &mut self.state {
+            State::Added(subscription) if !self.is_stopped => {
+                let image_id = subscription.images().first()?.info().correlation_id();
+                subscription.take_image(image_id)
+            }
+            State::Adding(_) | State::Added(_) | State::Failed => None,
+        }
+    }
+}
+
+impl Subscriptions {
+    /// Asks the driver for a subscription, and returns its id. The request is answered once the
+    /// driver has responded.
+    pub(crate) fn add(
+        &mut self,
+        asked: ClientRequest,
+        stream: &RecordedStream<'_>,
+        extends: Option<i64>,
+        aeron: &Aeron,
+    ) -> Result<i64, Refusal> {
+        let (text, stream_id) = (stream.channel, stream.stream_id);
+        let uri = ChannelUri::parse(text)?;
+        let key = channel::recording_key(&uri, stream_id);
+        if self.find_key(&key).is_some() {
+            let reason = format!("recording exists for streamId={stream_id} channel={text}");
+            return Err(Refusal::new(ErrorCode::ActiveSubscription, reason));
+        }
+        let recorded = channel::recorded(&uri, stream.location == SourceLocation::Local)?;
+        let handlers = ImageHandlers::default();
+        let pending = aeron.async_add_subscription(&recorded.to_string(), stream_id, handlers)?;
+        let id = pending.registration_id();
+        let entry = Entry {
+            order: RecordingOrder {
+                asked,
+                original: text.to_owned(),
+                stripped: channel::stripped(&uri)?.to_string(),
+                extends,
+                auto_stop: stream.auto_stop,
+            },
+            key,
+            state: State::Adding(pending),
+            is_stopped: false,
+            unrecorded: Vec::new(),
+        };
+        self.entries.insert(id, entry);
+        Ok(id)
+    }
+
+    /// Returns the id of the open subscription of a stream.
+    pub(crate) fn find(&self, text: &str, stream_id: i32) -> Result<i64, Refusal> {
+        let key = channel::recording_key(&ChannelUri::parse(text)?, stream_id);
+        self.find_key(&key).ok_or_else(|| {
+            let reason = format!("no recording found for streamId={stream_id} channel={text}");
+            Refusal::new(ErrorCode::UnknownSubscription, reason)
+        })
+    }
+
+    fn find_key(&self, key: &str) -> Option<i64> {
+        let mut entries = self.entries.iter();
+        entries.find_map(|(id, one)| (one.key == key && !one.is_stopped).then_some(id))
+    }
+
+    pub(crate) fn order(&self, id: i64) -> Option<&RecordingOrder> {
+        self.entries.get(id).map(|one| &one.order)
+    }
+
+    /// Returns the request of a subscription that [is open](Self::is_open).
+    pub(super) fn open_order(&self, id: i64) -> Option<&RecordingOrder> {
+        self.order(id).filter(|_| self.is_open(id))
+    }
+
+    /// Returns whether a subscription exists and still records new images.
+    pub(crate) fn is_open(&self, id: i64) -> bool {
+        self.entries.get(id).is_some_and(|one| !one.is_stopped)
+    }
+
+    /// Returns a subscription, once the driver has added it.
+    pub(crate) fn added(&self, id: i64) -> Option<&Subscription> {
+        self.entries.get(id)?.added()
+    }
+
+    /// Returns the open subscriptions that the driver has added, in the order of their creation.
+    pub(crate) fn open(&self) -> impl Iterator<Item = &Subscription> {
+        let open = self.entries.values().filter(|one| !one.is_stopped);
+        open.filter_map(Entry::added)
+    }
+
+    /// Stops the matching subscriptions, and returns whether one of them was open.
+    pub(crate) fn stop_where(&mut self, is_it: impl Fn(i64, &RecordingOrder) -> bool) -> bool {
+        let mut was_open = false;
+        self.entries.for_each_mut(|id, one| {
+            if is_it(id, &one.order) {
+                was_open |= !std::mem::replace(&mut one.is_stopped, true);
+            }
+        });
+        was_open
+    }
+
+    /// Keeps an image that is not recorded. The driver counts it as subscribed until it ends, so it
+    /// must be drained.
+    pub(super) fn leave_unrecorded(&mut self, id: i64, image: Image) {
+        if let Some(entry) = self.entries.get_mut(id) {
+            entry.unrecorded.push(image);
+        }
+    }
+
+    pub(crate) fn is_busy(&self) -> bool {
+        self.entries.values().any(Entry::is_adding)
+    }
+
+    /// Returns whether an image has arrived, or an unrecorded one needs attention.
+    pub(crate) fn has_changes(&self) -> bool {
+        self.entries.values().any(Entry::has_changes)
+    }
+
+    /// Runs one duty cycle. Returns the work count, and the new images with their subscription ids.
+    pub(crate) fn turn(&mut self, sessions: &mut Sessions) -> (usize, Vec<(i64, Image)>) {
+        let (mut work, mut images) = (0, Vec::new());
+        self.entries.for_each_mut(|id, one| {
+            work += one.drain_unrecorded() + one.poll_added(id, sessions);
+            images.extend(std::iter::from_fn(|| Some((id, one.take_image()?))));
+        });
+        (work + images.len(), images)
+    }
+
+    /// Drops the stopped subscriptions that are not in use, and returns their number. One that is
+    /// still being added is kept until its request has been answered.
+    pub(super) fn drop_stopped(&mut self, is_in_use: impl Fn(i64) -> bool) -> usize {
+        let count = self.entries.len();
+        self.entries
+            .retain(|id, one| !one.is_stopped || one.is_adding() || is_in_use(id));
+        count - self.entries.len()
+    }
+}

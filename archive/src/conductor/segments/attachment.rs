@@ -1,0 +1,282 @@
+//! Reattaches detached segments to the start of a recording (07 §5.5).
+
+use taranis_runtime::{
+    cycle::Cycle,
+    io::{BlockingOp, Completion, File, FileAccess, FileOps, FileToken, Outcome, Ticket},
+    mem::Region,
+};
+use taranis_transport::log::frame::FRAME_ALIGNMENT;
+
+use crate::{
+    catalog::Recording,
+    conductor::{refusal::Refusal, services::Services},
+    control::ClientRequest,
+    frame::{FrameHeader, HEADER},
+    io_failure::failure_of,
+    segment::{SegmentFiles, SegmentName},
+};
+
+/// The number of bytes read at once while searching a segment for its first frame.
+const PIECE: usize = 64 << 10;
+
+/// The attach-segments requests in progress.
+#[derive(Debug, Default)]
+pub(crate) struct Attachments {
+    attachments: Vec<Attachment>,
+}
+
+/// An attach-segments request in progress. It examines the segments before the recording's start
+/// one by one, going backwards, and moves the start to include each.
+#[derive(Debug)]
+struct Attachment {
+    asked: ClientRequest,
+    recording: Recording,
+    files: SegmentFiles,
+    buffer: Region,
+    /// The stream position at which the segment being examined begins.
+    base: i64,
+    /// The file offset of the chunk being examined.
+    offset: usize,
+    attached: i64,
+    state: State,
+}
+
+#[derive(Debug)]
+enum State {
+    List(Option<Ticket>),
+    /// The preceding segment is to be examined next.
+    Next,
+    Open(Option<Ticket>),
+    Read(File, Option<Ticket>),
+    /// A chunk has been read into the buffer.
+    Piece(File),
+    Failed(String),
+}
+
+/// The result of searching one chunk of a segment for a frame.
+enum FrameSearch {
+    /// The chunk contains no frame.
+    Nothing,
+    /// The first frame is at this file offset, and belongs to the recording.
+    Frame(usize),
+}
+
+impl Attachments {
+    pub(crate) fn add(&mut self, asked: ClientRequest, recording: Recording) {
+        self.attachments.push(Attachment::new(asked, recording));
+    }
+
+    pub(super) fn involve(&self, id: i64) -> bool {
+        self.attachments.iter().any(|one| one.recording.id == id)
+    }
+
+    pub(super) fn are_busy(&self) -> bool {
+        !self.attachments.is_empty()
+    }
+
+    /// Handles the result of an I/O operation if a request submitted it, and otherwise returns it
+    /// to the caller.
+    pub(crate) fn ended(
+        &mut self,
+        completion: Completion,
+        files: &mut FileOps,
+    ) -> Option<Completion> {
+        let mut attachments = self.attachments.iter_mut();
+        attachments.try_fold(completion, |left, one| one.ended(left, files))
+    }
+
+    pub(crate) fn turn(&mut self, services: &mut Services, cycle: &mut Cycle<'_>) -> usize {
+        let count = self.attachments.len();
+        self.attachments
+            .retain_mut(|one| !one.turn(services, cycle));
+        count - self.attachments.len()
+    }
+}
+
+impl Attachment {
+    fn new(asked: ClientRequest, recording: Recording) -> Self {
+        Self {
+            asked,
+            files: SegmentFiles::default(),
+            buffer: Region::heap(PIECE),
+            base: recording.start_position,
+            offset: 0,
+            attached: 0,
+            state: State::List(None),
+            recording,
+        }
+    }
+
+    /// Handles the result of an I/O operation if this request submitted it, and otherwise returns
+    /// it to the caller.
+    fn ended(&mut self, completion: Completion, files: &mut FileOps) -> Option<Completion> {
+        let ours = Some(completion.ticket);
+        self.state = match (&self.state, completion.outcome) {
+            (State::List(ticket), Outcome::Entries(entries)) if *ticket == ours => {
+                match SegmentFiles::among(&entries) {
+                    Ok(files) => {
+                        self.files = files;
+                        State::Next
+                    }
+                    Err(error) => State::Failed(error.to_string()),
+                }
+            }
+            (State::Open(ticket), Outcome::File(token)) if *ticket == ours => adopt(token, files),
+            (State::Read(file, ticket), Outcome::Moved(PIECE)) if *ticket == ours => {
+                State::Piece(*file)
+            }
+            (State::Read(file, ticket), other) if *ticket == ours => {
+                files.release(*file);
+                State::Failed(format!("read failed: {}", failure_of(&other)))
+            }
+            (State::List(ticket) | State::Open(ticket), other) if *ticket == ours => {
+                State::Failed(failure_of(&other).to_string())
+            }
+            (_, outcome) => {
+                return Some(Completion {
+                    outcome,
+                    ..completion
+                });
+            }
+        };
+        None
+    }
+
+    /// Finds the first frame in the buffered chunk, and checks that it belongs to the recording.
+    fn find_first_frame(&self) -> Result<FrameSearch, String> {
+        for at in (0..PIECE).step_by(FRAME_ALIGNMENT as usize) {
+            let mut bytes = [0; HEADER];
+            let read = self.buffer.read(at, &mut bytes);
+            read.map_err(|error| error.to_string())?;
+            let Some(header) = FrameHeader::read(&bytes).filter(|header| header.length > 0) else {
+                continue;
+            };
+            let place = self.recording.geometry.shape().place(self.base);
+            let pairs = [
+                ("term id", header.term_id, place.term_id),
+                ("stream id", header.stream_id, self.recording.stream_id),
+            ];
+            for (what, actual, expected) in pairs {
+                if actual != expected {
+                    return Err(format!(
+                        "{what} does not match: actual={actual} expected={expected}"
+                    ));
+                }
+            }
+            return Ok(FrameSearch::Frame(self.offset + at));
+        }
+        Ok(FrameSearch::Nothing)
+    }
+
+    /// Moves on to the preceding segment. Returns true if there is none.
+    fn next_segment(&mut self) -> bool {
+        let length = i64::from(self.recording.geometry.segment_length());
+        let below = self.base - length;
+        let mut found = self.files.of(self.recording.id);
+        let Some((_, found)) = found.find(|(base, _)| *base == below) else {
+            return true;
+        };
+        self.state = if found == length.unsigned_abs() {
+            self.base = below;
+            self.offset = 0;
+            State::Open(None)
+        } else {
+            State::Failed(format!(
+                "fileLength={found} not equal to segmentLength={length}"
+            ))
+        };
+        false
+    }
+
+    /// Advances the request, and returns whether it has finished.
+    fn turn(&mut self, services: &mut Services, cycle: &mut Cycle<'_>) -> bool {
+        match &mut self.state {
+            State::List(ticket @ None) => {
+                let path = services.context.dir.clone();
+                *ticket = cycle.chores.ask(BlockingOp::ReadDirectory { path }).ok();
+            }
+            State::Next => {
+                if self.next_segment() {
+                    self.answer(services);
+                    return true;
+                }
+            }
+            State::Open(ticket @ None) => {
+                let name = SegmentName {
+                    recording_id: self.recording.id,
+                    base: self.base,
+                };
+                let blocking_op = name.open_in(&services.context.dir, FileAccess::Buffered);
+                *ticket = cycle.chores.ask(blocking_op).ok();
+            }
+            State::Read(file, ticket @ None) => {
+                let span = self.buffer.span(0, PIECE);
+                let span = span.expect("the buffer has a piece's length");
+                *ticket = cycle.files.read(*file, span, self.offset as u64).ok();
+            }
+            State::Piece(file) => {
+                let file = *file;
+                return self.examine_chunk(services, file, cycle.files);
+            }
+            State::Failed(words) => {
+                let refusal = Refusal::generic(words);
+                services.sessions.refuse(self.asked, &refusal);
+                return true;
+            }
+            State::List(Some(_)) | State::Open(Some(_)) | State::Read(_, Some(_)) => {}
+        }
+        false
+    }
+
+    fn examine_chunk(&mut self, services: &mut Services, file: File, files: &mut FileOps) -> bool {
+        let seen = self.find_first_frame();
+        let term_length = self.recording.geometry.shape().term_length();
+        if let Ok(FrameSearch::Nothing) = seen {
+            self.offset += PIECE;
+            if self.offset < term_length.unsigned_abs() as usize {
+                self.state = State::Read(file, None);
+                return false;
+            }
+        }
+        files.release(file);
+        let (id, base) = (self.recording.id, self.base);
+        let offset = match seen {
+            Ok(FrameSearch::Frame(offset)) => offset,
+            Ok(FrameSearch::Nothing) => {
+                self.state = State::Failed(format!(
+                    "fragment not found in first term of segment {id}-{base}.rec"
+                ));
+                return false;
+            }
+            Err(words) => {
+                self.state = State::Failed(words);
+                return false;
+            }
+        };
+        self.attached += 1;
+        if let Err(refusal) = services.store.move_start(id, base + offset as i64) {
+            services.sessions.refuse(self.asked, &refusal);
+            return true;
+        }
+        if offset > 0 {
+            self.answer(services);
+            return true;
+        }
+        self.state = State::Next;
+        false
+    }
+
+    fn answer(&self, services: &mut Services) {
+        let mark = services.store.mark();
+        services
+            .sessions
+            .ok_once_written(mark, self.asked, self.attached);
+    }
+}
+
+fn adopt(token: FileToken, files: &mut FileOps) -> State {
+    match files.adopt(token) {
+        Ok(file) => State::Read(file, None),
+        Err(full) => State::Failed(full.to_string()),
+    }
+}

@@ -1,0 +1,401 @@
+//! Handlers for the requests that change a recording's segment files (07 §5), and the rule that
+//! only one such operation may run on a recording at a time.
+//!
+//! The operations themselves are in `truncation.rs`, `removal.rs`, `attachment.rs`, `migration.rs`
+//! and `sealing.rs`.
+
+mod attachment;
+mod migration;
+pub(super) mod removal;
+mod truncation;
+
+use std::path::Path;
+
+use taranis_runtime::{
+    cycle::Cycle,
+    io::{Completion, FileOps},
+};
+use taranis_transport::client::Image;
+
+use super::{
+    recordings::{recorders::Recorders, sealing::Sealer, subscriptions::Subscriptions},
+    refusal::Refusal,
+    replays::Replays,
+    services::Services,
+    store::CatalogStore,
+};
+use crate::{
+    catalog::{Compaction, Recording},
+    control::ClientRequest,
+    error::ErrorCode,
+};
+use attachment::Attachments;
+use migration::{Migrations, still_active};
+use removal::{PreparedExtension, RemovalScope, RemovalWaiter, Removals};
+use truncation::Truncations;
+
+/// The components that read or write segment files, and may therefore prevent a change.
+#[derive(Clone, Copy)]
+pub(crate) struct FileUsers<'a> {
+    pub(super) recorders: &'a Recorders,
+    pub(super) replays: &'a Replays,
+}
+
+/// The operations on segment files that are in progress.
+pub(crate) struct Segments {
+    truncations: Truncations,
+    removals: Removals,
+    attachments: Attachments,
+    migrations: Migrations,
+    sealer: Sealer,
+}
+
+impl Segments {
+    pub(super) fn new(directory: &Path) -> Self {
+        Self {
+            truncations: Truncations::default(),
+            removals: Removals::new(directory.to_owned()),
+            attachments: Attachments::default(),
+            migrations: Migrations::default(),
+            sealer: Sealer::new(directory.to_owned()),
+        }
+    }
+
+    /// Returns whether a truncation or migration is moving the recording's stop position and has
+    /// not been answered yet. Nothing may rely on that position meanwhile.
+    pub(super) fn is_being_cut(&self, id: i64) -> bool {
+        self.truncations.involve(id)
+            || self.migrations.move_stop_of(id)
+            || self.removals.are_cutting(id)
+    }
+
+    /// Returns whether an image is waiting to extend the recording, and its subscription is open.
+    pub(super) fn is_being_extended(&self, id: i64, subscriptions: &Subscriptions) -> bool {
+        let mut waiting = self.removals.extending_subscriptions(id);
+        waiting.any(|subscription_id| subscriptions.is_open(subscription_id))
+    }
+
+    pub(super) fn is_migrating(&self, id: i64) -> bool {
+        self.migrations.involve(id)
+    }
+
+    /// Fails if another operation is changing the recording's files. Only one may run at a time.
+    fn check_no_file_operation(&self, id: i64) -> Result<(), Refusal> {
+        if self.is_migrating(id) {
+            Err(in_progress("migrate", id))
+        } else if self.removals.are_purging(id) || self.is_being_cut(id) {
+            Err(in_progress("delete", id))
+        } else if self.attachments.involve(id) {
+            Err(in_progress("attach", id))
+        } else {
+            Ok(())
+        }
+    }
+
+    pub(super) fn truncate(
+        &mut self,
+        asked: ClientRequest,
+        id: i64,
+        position: i64,
+        services: &mut Services,
+        users: FileUsers<'_>,
+    ) -> Result<(), Refusal> {
+        let recording = services.store.recording(id)?.clone();
+        let Some(stop) = recording.stop.filter(|_| !users.recorders.is_active(id)) else {
+            return Err(Refusal::new(
+                ErrorCode::ActiveRecording,
+                "cannot truncate active recording",
+            ));
+        };
+        let start = recording.start_position;
+        if position < start || position > stop.position || position % 32 != 0 {
+            let reason = format!(
+                "invalid position {position}: start={start} stop={} alignment=32",
+                stop.position
+            );
+            return Err(Refusal::new(ErrorCode::InvalidPosition, reason));
+        }
+        self.check_no_file_operation(id)?;
+        if [recording.segment_base(position), start, stop.position].contains(&position) {
+            let store = &mut services.store;
+            return self.cut(asked, &recording, position, store, users.replays);
+        }
+        self.truncations
+            .add(asked, recording, position, &services.context.dir);
+        Ok(())
+    }
+
+    /// Moves the stop position and removes the data after it. This runs even if the position is
+    /// unchanged, to remove data left by a crash.
+    fn cut(
+        &mut self,
+        asked: ClientRequest,
+        recording: &Recording,
+        position: i64,
+        store: &mut CatalogStore,
+        replays: &Replays,
+    ) -> Result<(), Refusal> {
+        let id = recording.id;
+        let known = store.edit(|catalog| catalog.stop_moved(id, position))?;
+        replays.abort_of(id);
+        let scope = if position == recording.start_position {
+            RemovalScope::EVERYTHING
+        } else {
+            RemovalScope::behind(recording, position)
+        };
+        self.removals
+            .add(id, scope, known, RemovalWaiter::Cut(asked));
+        Ok(())
+    }
+
+    pub(super) fn purge(
+        &mut self,
+        asked: ClientRequest,
+        id: i64,
+        store: &mut CatalogStore,
+        users: FileUsers<'_>,
+    ) -> Result<(), Refusal> {
+        let recording = store.recording(id)?;
+        if users.replays.read(id) {
+            let reason = format!("cannot purge recording with active replay {id}");
+            return Err(Refusal::new(ErrorCode::ActiveRecording, reason));
+        }
+        if recording.stop.is_none() || users.recorders.is_active(id) {
+            let reason = format!("cannot purge active recording {id}");
+            return Err(Refusal::new(ErrorCode::ActiveRecording, reason));
+        }
+        self.check_no_file_operation(id)?;
+        let known = store.edit(|catalog| catalog.purged(id))?;
+        let then = RemovalWaiter::Purged(asked);
+        self.removals.add(id, RemovalScope::EVERYTHING, known, then);
+        Ok(())
+    }
+
+    /// Moves a recording's start to `new_start`, and returns the detached segments.
+    pub(super) fn detach(
+        &self,
+        id: i64,
+        new_start: i64,
+        store: &mut CatalogStore,
+        users: FileUsers<'_>,
+    ) -> Result<RemovalScope, Refusal> {
+        let recording = store.recording(id)?;
+        check_detach(recording, new_start, users)?;
+        self.check_no_file_operation(id)?;
+        let first = recording.segment_base(recording.start_position);
+        store.move_start(id, new_start)?;
+        Ok(RemovalScope::segments(first..new_start))
+    }
+
+    pub(super) fn purge_segments(
+        &mut self,
+        asked: ClientRequest,
+        id: i64,
+        new_start: i64,
+        store: &mut CatalogStore,
+        users: FileUsers<'_>,
+    ) -> Result<(), Refusal> {
+        let scope = self.detach(id, new_start, store, users)?;
+        let then = RemovalWaiter::Purged(asked);
+        self.removals.add(id, scope, store.mark(), then);
+        Ok(())
+    }
+
+    pub(super) fn delete_detached(
+        &mut self,
+        asked: ClientRequest,
+        id: i64,
+        store: &CatalogStore,
+    ) -> Result<(), Refusal> {
+        let recording = store.recording(id)?;
+        let start = recording.segment_base(recording.start_position);
+        self.check_no_file_operation(id)?;
+        let scope = RemovalScope::segments(i64::MIN..start);
+        let then = RemovalWaiter::Purged(asked);
+        self.removals.add(id, scope, store.mark(), then);
+        Ok(())
+    }
+
+    pub(super) fn attach(
+        &mut self,
+        asked: ClientRequest,
+        id: i64,
+        store: &CatalogStore,
+    ) -> Result<(), Refusal> {
+        let recording = store.recording(id)?;
+        self.check_no_file_operation(id)?;
+        if self.removals.involve(id) {
+            return Err(in_progress("delete", id));
+        }
+        self.attachments.add(asked, recording.clone());
+        Ok(())
+    }
+
+    pub(super) fn migrate(
+        &mut self,
+        asked: ClientRequest,
+        src_id: i64,
+        dst_id: i64,
+        store: &mut CatalogStore,
+        subscriptions: &Subscriptions,
+    ) -> Result<(), Refusal> {
+        let (src, dst) = (store.recording(src_id)?, store.recording(dst_id)?);
+        if self.is_being_extended(src_id, subscriptions) {
+            return Err(still_active(src_id));
+        }
+        let migration = Migrations::plan(asked, src, dst)?;
+        if migration.is_append() && self.is_being_extended(dst_id, subscriptions) {
+            return Err(still_active(dst_id));
+        }
+        self.check_no_file_operation(src_id)?;
+        self.check_no_file_operation(dst_id)?;
+        self.migrations.add(migration, store)
+    }
+
+    /// Removes any data after the stop position before an extension starts. An interrupted
+    /// truncation may have left such data. Recovery would mistake it for part of the extension, and
+    /// the old segment files would collide with the new ones.
+    pub(super) fn prepare_extension(
+        &mut self,
+        recording: &Recording,
+        subscription_id: i64,
+        image: Image,
+        store: &CatalogStore,
+    ) {
+        let scope = RemovalScope::behind(recording, image.info().join_position());
+        let then = RemovalWaiter::Extend {
+            subscription_id,
+            image: Box::new(image),
+        };
+        self.removals.add(recording.id, scope, store.mark(), then);
+    }
+
+    /// Takes an extension whose stale data has been removed. Call this after each duty cycle.
+    pub(super) fn take_prepared_extension(&mut self) -> Option<PreparedExtension> {
+        self.removals.take_prepared_extension()
+    }
+
+    /// Queues a stopped recording for background work that syncs its files, frees their unused
+    /// blocks, and seals its catalog entry (marks it as completely on disk).
+    pub(super) fn seal_later(&mut self, id: i64, services: &Services) {
+        self.sealer.add(id, &services.store, services.now.mono_ns);
+    }
+
+    /// Handles a sync that failed after its recording had ended. It is unknown which recording that
+    /// was, so none of the recently stopped ones may be sealed.
+    pub(super) fn forbid_pending_seals(&self, store: &mut CatalogStore) {
+        self.sealer.pending().for_each(|id| store.forbid_seal(id));
+    }
+
+    /// Plans the removal of the catalog entries of purged recordings whose files are gone.
+    pub(super) fn compaction(&self, services: &Services) -> Option<Compaction> {
+        let capacity = services.context.catalog_capacity.0;
+        let has_files = |id| self.removals.leave_files_of(id);
+        Compaction::plan(services.store.catalog(), capacity, has_files)
+    }
+
+    pub(super) fn is_busy(&self) -> bool {
+        self.is_changing_files() || self.attachments.are_busy() || self.sealer.is_busy()
+    }
+
+    fn is_changing_files(&self) -> bool {
+        self.truncations.are_busy() || self.removals.are_busy() || self.migrations.are_busy()
+    }
+
+    pub(super) fn deadline_ns(&self) -> i64 {
+        self.sealer.deadline_ns()
+    }
+
+    /// Hurries the remaining work, because the archive is shutting down.
+    pub(super) fn close(&mut self) {
+        self.sealer.close();
+    }
+
+    /// Returns whether all work that must precede a shutdown is done.
+    pub(super) fn is_finished(&self) -> bool {
+        !self.is_changing_files() && self.sealer.is_idle()
+    }
+
+    /// Handles the result of an I/O operation if one of the operations submitted it, and otherwise
+    /// returns it to the caller.
+    pub(super) fn ended(
+        &mut self,
+        completion: Completion,
+        files: &mut FileOps,
+    ) -> Option<Completion> {
+        let left = self.truncations.ended(completion, files)?;
+        let left = self.removals.ended(left)?;
+        let left = self.migrations.ended(left)?;
+        let left = self.attachments.ended(left, files)?;
+        self.sealer.ended(left, files)
+    }
+
+    pub(super) fn turn(
+        &mut self,
+        services: &mut Services,
+        replays: &Replays,
+        cycle: &mut Cycle<'_>,
+    ) -> usize {
+        let mut work = 0;
+        while let Some((checked, verdict)) = self.truncations.poll(cycle) {
+            let (asked, store) = (checked.asked, &mut services.store);
+            let cut = |()| self.cut(asked, &checked.recording, checked.position, store, replays);
+            if let Err(refusal) = verdict.and_then(cut) {
+                services.sessions.refuse(asked, &refusal);
+            }
+            work += 1;
+        }
+        let Self {
+            removals,
+            migrations,
+            sealer,
+            ..
+        } = self;
+        work += removals.turn(services, sealer, cycle.chores);
+        work += self.attachments.turn(services, cycle);
+        work += migrations.turn(services, removals, sealer, replays, cycle);
+        let is_changing = |id| removals.involve(id) || migrations.involve(id);
+        work + sealer.turn(
+            &mut services.store,
+            &mut services.health,
+            is_changing,
+            cycle,
+        )
+    }
+}
+
+fn in_progress(what: &str, id: i64) -> Refusal {
+    Refusal::generic(format!(
+        "another {what} operation in progress for recording id: {id}"
+    ))
+}
+
+/// Checks that the recording's start may move to `new_start`. The checks run in the same order as
+/// in Aeron (07 §5.4).
+fn check_detach(
+    recording: &Recording,
+    new_start: i64,
+    users: FileUsers<'_>,
+) -> Result<(), Refusal> {
+    let generic = |words: String| Err(Refusal::generic(words));
+    if new_start != recording.segment_base(new_start) {
+        return generic(format!(
+            "invalid segment start: newStartPosition={new_start}"
+        ));
+    }
+    let first = recording.segment_base(recording.start_position);
+    let lower = recording.geometry.next_base(first);
+    if new_start < lower {
+        return generic(format!(
+            "invalid detach: newStartPosition={new_start} lowerBound={lower}"
+        ));
+    }
+    let end = users.recorders.max_position(recording);
+    let upper = recording.segment_base(end.unwrap_or(recording.start_position));
+    if new_start > upper {
+        return generic(format!(
+            "invalid detach: in use, newStartPosition={new_start} upperBound={upper}"
+        ));
+    }
+    users.replays.must_have_passed(recording, new_start)
+}

@@ -1,0 +1,100 @@
+//! The file `garbage.dat`, which lists the recordings that a node must delete after a restart
+//! unless its recording log names them.
+//!
+//! The file is always replaced as a whole. It is absent or empty when there are none.
+//!
+//! ```text
+//!   Every field is a little-endian i64.
+//!   header:         version, two recording ids that identify the recording log (`Witnesses`)
+//!   per recording:  recording id, start timestamp, initial term id
+//! ```
+
+use crate::storage::recording_log::RecordingLog;
+
+pub(super) const FILE_NAME: &str = "garbage.dat";
+const VERSION: i64 = 1;
+const NONE: i64 = -1;
+
+/// The start timestamp and the initial term id of a recording. They distinguish it from a recording
+/// with the same id in another archive.
+pub(crate) type Fingerprint = [i64; 2];
+
+/// Recording ids that tie `garbage.dat` to the recording log for which it was written. If an
+/// operator has since reseeded or removed that recording log, the listed recordings may be the only
+/// copy of the data, so the file is ignored.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Witnesses {
+    /// A recording that the recording log named when the file was written, or `None` if it named
+    /// none.
+    pub(super) current: Option<i64>,
+    /// A recording named by the new recording log that was about to replace the current one.
+    pub(super) successor: Option<i64>,
+}
+
+pub(super) fn encode(witnesses: Witnesses, recordings: &[(i64, Fingerprint)]) -> Vec<u8> {
+    if recordings.is_empty() {
+        return Vec::new();
+    }
+    let Witnesses { current, successor } = witnesses;
+    let mut words = vec![VERSION, current.unwrap_or(NONE), successor.unwrap_or(NONE)];
+    for &(id, [started, term_id]) in recordings {
+        words.extend([id, started, term_id]);
+    }
+    words.into_iter().flat_map(i64::to_le_bytes).collect()
+}
+
+/// Returns the listed recordings. Returns none if the file's format is unknown, or if the file was
+/// written for another recording log.
+pub(super) fn decode(file: &[u8], log: &RecordingLog) -> Vec<(i64, Fingerprint)> {
+    let words = file.as_chunks().0.iter().copied();
+    let words: Vec<i64> = words.map(i64::from_le_bytes).collect();
+    let Some((&[VERSION, current, successor], rest)) = words.split_first_chunk() else {
+        return Vec::new();
+    };
+    if current != NONE && !log.names(current) && (successor == NONE || !log.names(successor)) {
+        return Vec::new();
+    }
+    let recording = |&[id, started, term_id]: &[i64; 3]| (id, [started, term_id]);
+    rest.as_chunks().0.iter().map(recording).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use taranis_runtime::io::{Disk as _, Durability, MemoryDisk};
+
+    use super::*;
+    use crate::storage::recording_log::{At, Part, SnapshotSet, layout::NO_SERVICE};
+
+    #[test]
+    fn the_file_counts_only_beside_its_own_recording_log() {
+        let (mut disk, directory) = (MemoryDisk::default(), Path::new("/cluster"));
+        disk.create_directory(directory).unwrap();
+        let mut log = RecordingLog::open(&mut disk, directory, Durability::Taken).unwrap();
+        log.write_snapshot(&SnapshotSet {
+            at: At {
+                leadership_term_id: 0,
+                log_position: 96,
+                timestamp: 0,
+            },
+            parts: vec![Part {
+                service_id: NO_SERVICE,
+                recording_id: 7,
+                end: None,
+            }],
+        });
+        let listed = [(3, [1_000, -5])];
+        let file = |current, successor| encode(Witnesses { current, successor }, &listed);
+        for (current, successor) in [(None, None), (Some(7), Some(9)), (Some(2), Some(7))] {
+            assert_eq!(decode(&file(current, successor), &log), listed);
+        }
+        for successor in [None, Some(9)] {
+            assert_eq!(decode(&file(Some(2), successor), &log), []);
+        }
+        let whole = file(Some(7), None);
+        for length in 0..whole.len() {
+            assert_eq!(decode(&whole[..length], &log), []);
+        }
+    }
+}

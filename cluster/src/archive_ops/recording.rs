@@ -1,0 +1,85 @@
+//! The local recording of the log. This is the only code in the consensus module that reads the
+//! counter of its recorded position.
+
+use taranis_archive::recorder::RecPos;
+use taranis_runtime::mem::counters::CountersReader;
+
+use super::orders::{Kind, Order};
+use crate::consensus::recorded::Recorded;
+
+/// The log recording of this member.
+#[derive(Debug)]
+pub(crate) struct LogRecording {
+    archive_id: i64,
+    id: Option<i64>,
+    counter: Option<RecPos>,
+    /// The archive operation that records the log, on a leader or a follower.
+    pub(crate) order: Order,
+    last: Recorded,
+}
+
+impl LogRecording {
+    /// Creates the state of an inactive recording. `id` is `None` if nothing has been recorded.
+    pub(crate) const fn stopped(archive_id: i64, id: Option<i64>, stop_position: i64) -> Self {
+        Self {
+            archive_id,
+            id,
+            counter: None,
+            order: Order::new(Kind::Recording),
+            last: Recorded::completed(stop_position),
+        }
+    }
+
+    pub(crate) const fn id(&self) -> Option<i64> {
+        self.id
+    }
+
+    /// Returns the recorded position from the counter, or the last known position if the counter is
+    /// gone.
+    pub(crate) fn recorded(&mut self) -> Recorded {
+        if let Some(counter) = &self.counter {
+            match counter.recorded() {
+                Some(recorded) => self.last = self.last.max(recorded.into()),
+                None => self.counter = None,
+            }
+        }
+        self.last
+    }
+
+    /// Whether the recording was still active at the last call of `recorded`.
+    pub(crate) const fn is_active(&self) -> bool {
+        self.counter.is_some()
+    }
+
+    /// Looks for the position counter of a session's recording, and returns the recording id once
+    /// it exists.
+    pub(crate) fn attach(&mut self, counters: &CountersReader, session_id: i32) -> Option<i64> {
+        let (id, counter) = RecPos::find_by_session(counters, self.archive_id, session_id)?;
+        self.id = Some(id);
+        self.counter = Some(counter);
+        self.recorded();
+        Some(id)
+    }
+
+    /// Like `attach`, but by recording id, for when the session id is unknown.
+    pub(crate) fn attach_to(&mut self, counters: &CountersReader, recording_id: i64) {
+        self.id = Some(recording_id);
+        if self.counter.is_none() {
+            self.counter = RecPos::find(counters, self.archive_id, recording_id);
+        }
+        self.recorded();
+    }
+
+    /// Sets the position at which the archive says the recording has stopped or was truncated. It
+    /// may be lower than before.
+    pub(crate) fn stopped_at(&mut self, position: i64) {
+        self.counter = None;
+        self.last = Recorded::completed(position);
+    }
+
+    /// Whether the recording's position counter still exists.
+    pub(crate) fn has_counter(&self, counters: &CountersReader) -> bool {
+        self.id
+            .is_some_and(|id| RecPos::find(counters, self.archive_id, id).is_some())
+    }
+}

@@ -1,0 +1,241 @@
+//! Reads a snapshot's messages back from the archive through a replay.
+
+use taranis_archive::{
+    client::{Connect, Descriptor, Incoming, Session},
+    codecs::ControlResponseCode,
+};
+use taranis_runtime::{clock::Now, retry_backoff::RetryBackoff};
+use taranis_transport::{
+    client::Aeron,
+    log::{Action, ImageAssembler},
+};
+
+use super::{
+    error::SnapshotError,
+    record::wait,
+    replaying::{Replayed, Replaying, unless_busy},
+};
+use crate::archive_ops::login::ArchiveLogin;
+
+/// The backoff between queries for the stop position of a recording that is about to stop.
+const END_BACKOFF: RetryBackoff = RetryBackoff::forgiving(1_000_000, 100_000_000);
+
+/// A reader of a snapshot's messages ("pieces"), in order. Call `poll` until it returns `true`, and
+/// then `next` for each piece.
+#[derive(Debug)]
+pub(crate) struct SnapshotReplay {
+    recording_id: i64,
+    /// The recording's stop position when the snapshot was taken, if it is known.
+    end: Option<i64>,
+    step: Step,
+    backoff: RetryBackoff,
+    last_progress_ns: i64,
+    /// The last piece that was read.
+    piece: Vec<u8>,
+}
+
+#[derive(Debug)]
+enum Step {
+    Connect(Box<Connect>),
+    Describe(Box<Session>, Option<i64>),
+    Replaying(Extent, Box<Replaying>),
+    Open(Box<Open>),
+    /// A placeholder during a state transition.
+    Vacant,
+}
+
+/// The start and stop positions of a recording.
+#[derive(Clone, Copy, Debug)]
+struct Extent {
+    start: i64,
+    end: i64,
+}
+
+#[derive(Debug)]
+struct Open {
+    replayed: Replayed,
+    assembler: ImageAssembler,
+    end: i64,
+}
+
+/// The result of an attempt to read the next piece.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Next {
+    /// A piece was read, and [`SnapshotReplay::piece`] returns it.
+    Piece,
+    /// No piece is available yet.
+    Nothing,
+    /// All pieces have been read.
+    End,
+}
+
+impl SnapshotReplay {
+    /// Starts to connect to the archive in order to replay a recording.
+    pub(crate) fn begin(
+        aeron: &Aeron,
+        archive: &ArchiveLogin,
+        (recording_id, end): (i64, Option<i64>),
+        now: Now,
+    ) -> Result<Self, SnapshotError> {
+        Ok(Self {
+            recording_id,
+            end,
+            step: Step::Connect(Box::new(archive.connect(aeron, now)?)),
+            backoff: END_BACKOFF,
+            last_progress_ns: now.mono_ns,
+            piece: Vec::new(),
+        })
+    }
+
+    /// Returns the id of the recording that is replayed.
+    pub(crate) const fn recording_id(&self) -> i64 {
+        self.recording_id
+    }
+
+    /// Advances the set-up, and returns whether pieces can be read.
+    pub(crate) fn poll(&mut self, aeron: &Aeron, now: Now) -> Result<bool, SnapshotError> {
+        let step = std::mem::replace(&mut self.step, Step::Vacant);
+        self.step = self.advance(step, aeron, now)?;
+        if matches!(self.step, Step::Open(_)) {
+            self.last_progress_ns = now.mono_ns;
+            return Ok(true);
+        }
+        wait(self.last_progress_ns, now, "the snapshot replay to start")?;
+        Ok(false)
+    }
+
+    fn advance(&mut self, step: Step, aeron: &Aeron, now: Now) -> Result<Step, SnapshotError> {
+        Ok(match step {
+            Step::Connect(mut connect) => match connect.poll(aeron, now)? {
+                Some(session) => Step::Describe(Box::new(session), None),
+                None => Step::Connect(connect),
+            },
+            Step::Describe(session, None) if !self.backoff.is_due(now.mono_ns) => {
+                Step::Describe(session, None)
+            }
+            Step::Describe(mut session, None) => {
+                let asked = unless_busy(session.list_recording(self.recording_id))?;
+                Step::Describe(session, asked)
+            }
+            Step::Describe(mut session, Some(correlation_id)) => {
+                match self.described(&mut session, correlation_id)? {
+                    None => Step::Describe(session, Some(correlation_id)),
+                    // The recording has not stopped yet, so ask for its stop position again after
+                    // the backoff.
+                    Some(extent) if extent.end < 0 => {
+                        self.backoff.failed(now.mono_ns);
+                        Step::Describe(session, None)
+                    }
+                    Some(Extent { end, .. }) if self.end.is_some_and(|whole| whole != end) => {
+                        return Err(SnapshotError::Torn {
+                            recording_id: self.recording_id,
+                            end,
+                            expected: self.end.unwrap_or_default(),
+                        });
+                    }
+                    Some(extent) => {
+                        let stretch = (self.recording_id, extent.start..extent.end);
+                        Step::Replaying(extent, Box::new(Replaying::new(session, stretch)))
+                    }
+                }
+            }
+            Step::Replaying(extent, mut replaying) => match replaying.poll(aeron)? {
+                Some(replayed) => Step::Open(Box::new(Open {
+                    replayed,
+                    assembler: ImageAssembler::default(),
+                    end: extent.end,
+                })),
+                None => Step::Replaying(extent, replaying),
+            },
+            step @ (Step::Open(_) | Step::Vacant) => step,
+        })
+    }
+
+    fn described(
+        &self,
+        session: &mut Session,
+        correlation_id: i64,
+    ) -> Result<Option<Extent>, SnapshotError> {
+        let recording_id = self.recording_id;
+        let mut answer = None;
+        session.poll(|incoming| match incoming {
+            Incoming::Descriptor(Descriptor {
+                correlation_id: of,
+                start_position,
+                stop_position,
+                ..
+            }) if of == correlation_id => {
+                answer = Some(Ok(Extent {
+                    start: start_position,
+                    end: stop_position,
+                }));
+            }
+            Incoming::Response(response) if response.correlation_id == correlation_id => {
+                answer = Some(Err(response));
+            }
+            _ => {}
+        })?;
+        match answer {
+            None => Ok(None),
+            Some(Ok(extent)) => Ok(Some(extent)),
+            Some(Err(response)) if response.code == ControlResponseCode::RecordingUnknown => {
+                Err(SnapshotError::Unknown { recording_id })
+            }
+            Some(Err(response)) => {
+                response.into_result()?;
+                Ok(None)
+            }
+        }
+    }
+
+    /// Reads the next piece, if one is available.
+    pub(crate) fn next(&mut self, now: Now) -> Result<Next, SnapshotError> {
+        let Step::Open(open) = &mut self.step else {
+            return Ok(Next::Nothing);
+        };
+        let Open {
+            replayed: Replayed { image, .. },
+            assembler,
+            end,
+        } = &mut **open;
+        let piece = &mut self.piece;
+        loop {
+            let mut is_there = false;
+            let polled = image.controlled_poll_fragments(1, |fragment| {
+                assembler.on_controlled_fragment(fragment, |whole| {
+                    piece.clear();
+                    piece.extend_from_slice(whole.payload);
+                    is_there = true;
+                    Action::Break
+                })
+            });
+            if polled > 0 {
+                self.last_progress_ns = now.mono_ns;
+            }
+            if is_there {
+                return Ok(Next::Piece);
+            }
+            if polled > 0 {
+                continue;
+            }
+            if image.position() >= *end {
+                return Ok(Next::End);
+            }
+            if image.is_closed() {
+                let recording_id = self.recording_id;
+                return Err(SnapshotError::Ended { recording_id });
+            }
+            wait(
+                self.last_progress_ns,
+                now,
+                "the rest of the snapshot replay",
+            )?;
+            return Ok(Next::Nothing);
+        }
+    }
+
+    /// Returns the last piece that was read.
+    pub(crate) fn piece(&self) -> &[u8] {
+        &self.piece
+    }
+}

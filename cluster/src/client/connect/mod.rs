@@ -1,0 +1,380 @@
+//! The non-blocking state machine that opens a session with a cluster (08 §4.2, §4.3).
+//!
+//! A connect request can go unanswered: a member that begins an election discards the requests that
+//! it has not read, and followers redirect clients to a dead leader until they notice its death.
+//! The request is therefore repeated, always with the same correlation id. By that id a leader
+//! recognises a repetition, and the session recognises spare sessions (`spares`).
+
+mod contacts;
+pub(super) mod spares;
+#[cfg(test)]
+mod tests;
+
+use taranis_runtime::{clock::Now, sbe::Message};
+use taranis_transport::{
+    client::{Aeron, ClientError, ImageHandlers, Pending, RetriedRequest, Subscription},
+    log::Action,
+    security::CredentialsSupplier,
+    uri::{ChannelUri, Media, keys},
+};
+
+use super::{
+    context::ClusterContext,
+    endpoints::Endpoints,
+    error::ClusterError,
+    session::{ClusterSession, SessionInfo},
+};
+use crate::consensus::codecs::{
+    EgressMessage, EventCode,
+    ingress::{ChallengeResponse, SessionConnectRequest},
+    resumption,
+};
+use contacts::Contacts;
+use spares::Spares;
+
+/// The version of the client protocol, 0.3.0 (08 §1.3).
+pub(crate) const PROTOCOL_VERSION: i32 = 3 << 8;
+/// The detail with which Aeron and Taranis refuse a session because they have too many.
+pub(super) const SESSION_LIMIT: &str = "concurrent session limit";
+/// The maximum number of fragments read in one poll.
+const FRAGMENT_LIMIT: usize = 10;
+/// The leader heartbeat timeout to assume if the cluster does not report one.
+const HEARTBEAT_TIMEOUT_NS: i64 = 10_000_000_000;
+/// The longest wait before the first repetition. Each later wait is twice as long.
+const FIRST_PATIENCE_NS: i64 = 1_000_000_000;
+const LONGEST_PATIENCE_NS: i64 = 4_000_000_000;
+
+/// A non-blocking attempt to open a session. Poll it once per duty cycle until it returns the
+/// session.
+///
+/// An unanswered request is repeated after a second, or after a quarter of the `message_timeout` if
+/// that is shorter, and then at intervals that grow to 4 s. A Taranis leader recognises a
+/// repetition. If another leader opens a second session for it, the client closes that session.
+#[derive(Debug)]
+pub struct Connect {
+    context: ClusterContext,
+    endpoints: Endpoints,
+    pub(super) credentials: Option<Box<dyn CredentialsSupplier>>,
+    deadline_ns: i64,
+    step: Step,
+    contacts: Contacts,
+    correlation_id: Option<i64>,
+    /// The number of requests that have no final response yet.
+    unanswered: usize,
+    patience_ns: i64,
+    repeat_ns: Option<i64>,
+    /// Whether the session limit was reported while an earlier request may have held a place.
+    has_met_limit: bool,
+}
+
+#[derive(Debug)]
+enum Step {
+    Egress(RetriedRequest<Subscription>),
+    Asking(Box<Subscription>),
+    /// A placeholder during a poll, and the state after success or an error.
+    Vacant,
+}
+
+/// The cluster's response to the connect request.
+enum Answer {
+    SessionInfo(SessionInfo),
+    Redirect {
+        leader_member_id: i32,
+        endpoints: String,
+    },
+    Challenge {
+        cluster_session_id: i64,
+        challenge: Vec<u8>,
+    },
+    Refused(String),
+    /// The leader has discarded the request, because an election has begun.
+    Discarded,
+}
+
+impl Connect {
+    /// Starts to connect. The context's `message_timeout` counts from `now`.
+    ///
+    /// # Errors
+    /// Fails if a channel or the endpoints cannot be parsed, or are required but not set.
+    pub fn new(context: ClusterContext, now: Now) -> Result<Self, ClusterError> {
+        Self::with_learned(context, &Endpoints::default(), now)
+    }
+
+    /// Like `new`, but also tries the endpoints that an earlier session has learned. If a member's
+    /// learned and configured endpoints differ, either may be stale, so both are tried.
+    pub(super) fn with_learned(
+        context: ClusterContext,
+        learned: &Endpoints,
+        now: Now,
+    ) -> Result<Self, ClusterError> {
+        let configured = Endpoints::parse(&context.ingress_endpoints)?;
+        let context = context.concluded(&configured)?;
+        let endpoints = learned.extended(&configured);
+        let timeout_ns = context.message_timeout.0;
+        let contacts = Contacts::new(&endpoints, configured.contradicted_by(learned));
+        Ok(Self {
+            context,
+            endpoints,
+            credentials: None,
+            deadline_ns: now.mono_ns.saturating_add(timeout_ns),
+            step: Step::Egress(RetriedRequest::unsent()),
+            contacts,
+            correlation_id: None,
+            unanswered: 0,
+            patience_ns: FIRST_PATIENCE_NS.min(timeout_ns / 4),
+            repeat_ns: None,
+            has_met_limit: false,
+        })
+    }
+
+    /// Authenticates with the credentials from `supplier`, which also answers challenges. Without a
+    /// supplier, the context's credentials are sent and a challenge is an error.
+    #[must_use]
+    pub fn with_credentials(mut self, supplier: Box<dyn CredentialsSupplier>) -> Self {
+        self.credentials = Some(supplier);
+        self
+    }
+
+    /// Advances the attempt, and returns the session once it is open. Do not call this again after
+    /// it has returned a session or an error.
+    ///
+    /// # Errors
+    /// - [`ClusterError::Timeout`] if the message timeout has passed.
+    /// - [`ClusterError::Refused`] if the cluster refuses the session.
+    /// - [`ClusterError::Challenged`] if the cluster sends a challenge and there is no credentials
+    ///   supplier.
+    /// - [`ClusterError::Client`] if the Aeron client is closed, or the media driver refuses the
+    ///   publications to all members.
+    pub fn poll(
+        &mut self,
+        aeron: &Aeron,
+        now: Now,
+    ) -> Result<Option<ClusterSession>, ClusterError> {
+        if aeron.is_closed() {
+            return Err(ClientError::Closed.into());
+        }
+        self.step = match std::mem::replace(&mut self.step, Step::Vacant) {
+            Step::Egress(mut request) => match request.poll(|| self.add_egress(aeron))? {
+                Some(egress) => Step::Asking(Box::new(egress)),
+                None => Step::Egress(request),
+            },
+            Step::Asking(mut egress) => {
+                if let Some(opened) = self.ask(aeron, &mut egress, now)?
+                    && let Some(ingress) = self.contacts.take(opened.leader_member_id)
+                {
+                    let settings = (self.context.clone(), self.endpoints.clone());
+                    let both = (ingress, *egress);
+                    let mut session = ClusterSession::new(aeron.clone(), settings, both, opened);
+                    let repeated = self.correlation_id.filter(|_| self.unanswered > 1);
+                    session.spares = repeated.map(Spares::of_request);
+                    *session.credentials.get() = self.credentials.take();
+                    return Ok(Some(session));
+                }
+                Step::Asking(egress)
+            }
+            Step::Vacant => {
+                return Err(ClusterError::Closed {
+                    why: "the connection attempt has ended",
+                });
+            }
+        };
+        if now.mono_ns > self.deadline_ns {
+            return Err(self.timeout());
+        }
+        Ok(None)
+    }
+
+    fn add_egress(&self, aeron: &Aeron) -> Result<Pending<Subscription>, ClusterError> {
+        let mut uri = ChannelUri::parse(&self.context.egress_channel)?;
+        if uri.media() == Media::Udp {
+            uri.put(keys::REJOIN, "false")?;
+        }
+        let stream_id = self.context.egress_stream_id;
+        Ok(aeron.async_add_subscription(&uri.to_string(), stream_id, ImageHandlers::default())?)
+    }
+
+    /// Handles a response, or sends the request where it is due. Returns the session's ids once the
+    /// cluster has opened it.
+    fn ask(
+        &mut self,
+        aeron: &Aeron,
+        egress: &mut Subscription,
+        now: Now,
+    ) -> Result<Option<SessionInfo>, ClusterError> {
+        if let Some(correlation_id) = self.correlation_id
+            && self.contacts.has_asked()
+            && let Some(answer) = poll_answer(egress, correlation_id)?
+        {
+            return self.on_answer(answer, correlation_id, now);
+        }
+        if self.repeat_ns.is_some_and(|at_ns| now.mono_ns >= at_ns) {
+            self.patience_ns = LONGEST_PATIENCE_NS.min(self.patience_ns.saturating_mul(2));
+            self.wait_from(now);
+            self.contacts.ask_again(&self.endpoints);
+        }
+        self.contacts
+            .advance(aeron, (&self.context, &self.endpoints))?;
+        if self.contacts.needs_request()
+            && let Some(response_channel) = egress.try_resolve_channel_endpoint_port()
+        {
+            let request = self.request(aeron, &response_channel);
+            self.contacts.queue_request(request);
+            self.unanswered += 1;
+            self.wait_from(now);
+        }
+        self.contacts.send().map_err(ClusterError::NotTaken)?;
+        Ok(None)
+    }
+
+    fn wait_from(&mut self, now: Now) {
+        self.repeat_ns = Some(now.mono_ns.saturating_add(self.patience_ns));
+    }
+
+    fn request(&mut self, aeron: &Aeron, response_channel: &str) -> Vec<u8> {
+        let next_id = || resumption::marked(aeron.next_correlation_id());
+        let client_info = format!(
+            "name={} version={}",
+            self.context.client_name,
+            env!("CARGO_PKG_VERSION")
+        );
+        let credentials = match &mut self.credentials {
+            Some(supplier) => supplier.encoded_credentials(),
+            None => self.context.credentials.as_bytes().to_vec(),
+        };
+        SessionConnectRequest {
+            correlation_id: *self.correlation_id.get_or_insert_with(next_id),
+            response_stream_id: self.context.egress_stream_id,
+            version: PROTOCOL_VERSION,
+            response_channel,
+            encoded_credentials: &credentials,
+            client_info: &client_info,
+        }
+        .to_vec()
+    }
+
+    fn on_answer(
+        &mut self,
+        answer: Answer,
+        correlation_id: i64,
+        now: Now,
+    ) -> Result<Option<SessionInfo>, ClusterError> {
+        match answer {
+            Answer::SessionInfo(opened) => return Ok(Some(opened)),
+            Answer::Redirect {
+                leader_member_id,
+                endpoints,
+            } => {
+                self.endpoints = Endpoints::parse(&endpoints)?;
+                self.settle_request();
+                self.contacts.seek(leader_member_id);
+                self.wait_from(now);
+            }
+            Answer::Challenge {
+                cluster_session_id,
+                challenge,
+            } => {
+                let supplier = self.credentials.as_mut().ok_or(ClusterError::Challenged)?;
+                let response = ChallengeResponse {
+                    correlation_id,
+                    cluster_session_id,
+                    encoded_credentials: &supplier.on_challenge(&challenge),
+                };
+                self.contacts.queue_for_all(&response.to_vec());
+                self.wait_from(now);
+            }
+            // The last place may have gone to an earlier request, whose session is about to open.
+            Answer::Refused(detail) if detail == SESSION_LIMIT && self.unanswered > 1 => {
+                self.has_met_limit = true;
+                self.settle_request();
+            }
+            Answer::Refused(detail) => return Err(ClusterError::Refused { detail }),
+            Answer::Discarded => {
+                self.settle_request();
+                self.contacts.seek_any(&self.endpoints);
+            }
+        }
+        Ok(None)
+    }
+
+    /// Counts a response that opens no session. The publications are kept for as long as any
+    /// request may still open one, because a session belongs to the publication of its request.
+    fn settle_request(&mut self) {
+        self.unanswered = self.unanswered.saturating_sub(1);
+        if self.unanswered == 0 {
+            self.contacts.close_asked();
+        }
+    }
+
+    fn timeout(&self) -> ClusterError {
+        if self.has_met_limit {
+            let detail = SESSION_LIMIT.to_owned();
+            return ClusterError::Refused { detail };
+        }
+        let waiting_for = match self.step {
+            Step::Egress(_) => "adding the egress subscription",
+            _ if self.contacts.has_asked() => "waiting for the session event",
+            _ if self.contacts.has_refusal() => {
+                "waiting for a member to listen; the media driver refused the publication to \
+                 another, and this client's log says why"
+            }
+            _ => "waiting for a member to listen",
+        };
+        ClusterError::Timeout {
+            waiting_for,
+            timeout_ms: self.context.message_timeout.0 / 1_000_000,
+        }
+    }
+}
+
+/// Reads the egress up to the first response to the request.
+fn poll_answer(
+    egress: &mut Subscription,
+    correlation_id: i64,
+) -> Result<Option<Answer>, ClusterError> {
+    let mut answer = Ok(None);
+    egress.controlled_poll(FRAGMENT_LIMIT, |message| {
+        // `Break` ends only one image's poll, and another member may have responded too.
+        if !matches!(answer, Ok(None)) {
+            return Action::Abort;
+        }
+        let found = match EgressMessage::decode(message.payload) {
+            Ok(EgressMessage::SessionEvent(event)) if event.correlation_id == correlation_id => {
+                match event.code {
+                    EventCode::Ok => Answer::SessionInfo(SessionInfo {
+                        cluster_session_id: event.cluster_session_id,
+                        leadership_term_id: event.leadership_term_id,
+                        leader_member_id: event.leader_member_id,
+                        heartbeat_timeout_ns: event
+                            .leader_heartbeat_timeout_ns
+                            .unwrap_or(HEARTBEAT_TIMEOUT_NS),
+                        image_id: message.header.session_id,
+                    }),
+                    EventCode::Redirect => Answer::Redirect {
+                        leader_member_id: event.leader_member_id,
+                        endpoints: event.detail.to_owned(),
+                    },
+                    EventCode::Error | EventCode::AuthenticationRejected => {
+                        Answer::Refused(event.detail.to_owned())
+                    }
+                    EventCode::Closed => Answer::Discarded,
+                }
+            }
+            Ok(EgressMessage::Challenge(challenge))
+                if challenge.correlation_id == correlation_id =>
+            {
+                Answer::Challenge {
+                    cluster_session_id: challenge.cluster_session_id,
+                    challenge: challenge.encoded_challenge.to_vec(),
+                }
+            }
+            Ok(_) => return Action::Continue,
+            Err(malformed) => {
+                answer = Err(malformed.into());
+                return Action::Break;
+            }
+        };
+        answer = Ok(Some(found));
+        Action::Break
+    });
+    answer
+}

@@ -1,0 +1,600 @@
+//! An open cluster session, which sends messages, receives responses and reconnects to each new
+//! leader (08 §4.4, §4.5).
+
+pub(super) mod numbering;
+pub(super) mod resumption;
+#[cfg(test)]
+mod tests;
+pub(super) mod transfer;
+
+use std::collections::VecDeque;
+
+use taranis_runtime::{clock::Now, sbe::Message};
+use taranis_transport::{
+    client::{Aeron, ExclusivePublication, Refused, Subscription},
+    log::Action,
+    security::CredentialsSupplier,
+};
+
+use super::{
+    admin::AdminResponse,
+    connect::spares::Spares,
+    context::ClusterContext,
+    egress::Egress,
+    endpoints::Endpoints,
+    error::ClusterError,
+    event::{ClientEvent, EventRelay},
+    pending_ingress::PendingIngress,
+    poll_outcome::{Change, NewLeader, PollOutcome},
+    queries::{Queries, QueryState},
+    reopening::Unshared,
+};
+use crate::consensus::codecs::{
+    SessionMessageHeader,
+    ingress::{SessionCloseRequest, SessionKeepAlive},
+    pending_answers::AnswersPending,
+    transfer::{HandingOver, Invitation},
+};
+use numbering::Numbering;
+use resumption::Resumption;
+use transfer::{NOT_CARRIED, Transfer};
+
+/// The maximum number of fragments read in one poll.
+const FRAGMENT_LIMIT: usize = 10;
+/// The close reason of a session whose Aeron client is closed. No leader could reach it again.
+const CLIENT_CLOSED: &str = "its Aeron client is closed: this client's own media driver has \
+    stopped, restarted or timed it out, or the application has closed it";
+
+/// An open, non-blocking session with a cluster.
+///
+/// Create one with `Connect`, send messages with `offer`, and call `poll` regularly to receive
+/// responses and to follow leader changes. Call `keep_alive` while there is nothing to send.
+///
+/// # Threading
+/// A session belongs to one agent or application thread. None of its methods block.
+#[derive(Debug)]
+pub struct ClusterSession {
+    pub(super) aeron: Aeron,
+    context: ClusterContext,
+    pub(super) endpoints: Endpoints,
+    pub(super) queries: QueryState,
+    egress: Subscription,
+    ingress: Option<ExclusivePublication>,
+    opened: SessionInfo,
+    new_leader_timeout_ns: i64,
+    link: Link,
+    transfer: Transfer,
+    resumption: Resumption,
+    may_have_lost: bool,
+    /// The number of messages and admin requests sent, not counting the requests of `Requester`.
+    pub(super) offered: u64,
+    /// Set if the connect request was repeated, and may open further sessions.
+    pub(super) spares: Option<Spares>,
+    /// The last `AnswersPending` notice received, until `Requester` takes it. In this notice, a
+    /// leader that steps down reports which requests are committed and must not be resent.
+    pub(super) answers_pending: Option<AnswersPending>,
+    pub(super) admin_responses: VecDeque<AdminResponse>,
+    /// Set if this is the session of an exactly-once client.
+    pub(super) numbering: Option<Box<Numbering>>,
+    /// The supplier that opened this session, with which such a client opens the next one.
+    pub(super) credentials: Unshared<Option<Box<dyn CredentialsSupplier>>>,
+}
+
+/// The session's ids and timeout as the cluster reported them, updated at each leader change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct SessionInfo {
+    pub(super) cluster_session_id: i64,
+    pub(super) leadership_term_id: i64,
+    pub(super) leader_member_id: i32,
+    pub(super) heartbeat_timeout_ns: i64,
+    /// The Aeron session id of the current leader's egress image.
+    pub(super) image_id: i32,
+}
+
+/// The connection state of a session.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum State {
+    /// The session is connected to the leader.
+    Connected,
+    /// The session has lost its leader, and is waiting for a new one.
+    AwaitNewLeader,
+    /// A new leader is known, and the session is connecting to it.
+    AwaitNewLeaderConnection,
+    /// The session is closed and cannot be used again.
+    Closed {
+        /// The reason.
+        why: &'static str,
+    },
+}
+
+#[derive(Debug)]
+enum Link {
+    Connected,
+    AwaitNewLeader {
+        deadline_ns: i64,
+    },
+    AwaitConnection {
+        deadline_ns: i64,
+        pending_ingress: PendingIngress,
+    },
+    Closed {
+        why: &'static str,
+    },
+}
+
+impl ClusterSession {
+    pub(super) fn new(
+        aeron: Aeron,
+        (context, endpoints): (ClusterContext, Endpoints),
+        (ingress, egress): (ExclusivePublication, Subscription),
+        opened: SessionInfo,
+    ) -> Self {
+        let two_heartbeats_ns = opened.heartbeat_timeout_ns.saturating_mul(2);
+        let given = context.new_leader_timeout.map(|timeout| timeout.0);
+        let new_leader_timeout_ns = given.unwrap_or(two_heartbeats_ns);
+        let queries = QueryState::new(&ingress);
+        let (ingress, link) = (Some(ingress), Link::Connected);
+        Self {
+            aeron,
+            context,
+            endpoints,
+            queries,
+            egress,
+            ingress,
+            opened,
+            new_leader_timeout_ns,
+            link,
+            transfer: Transfer::default(),
+            resumption: Resumption::default(),
+            may_have_lost: false,
+            offered: 0,
+            spares: None,
+            answers_pending: None,
+            admin_responses: VecDeque::new(),
+            numbering: None,
+            credentials: Unshared::default(),
+        }
+    }
+
+    /// Returns the connection state.
+    pub fn state(&self) -> State {
+        match self.link {
+            Link::Connected => State::Connected,
+            Link::AwaitNewLeader { .. } => State::AwaitNewLeader,
+            Link::AwaitConnection { .. } => State::AwaitNewLeaderConnection,
+            Link::Closed { why } => State::Closed { why },
+        }
+    }
+
+    /// Returns the id that the cluster has assigned to this session.
+    pub fn cluster_session_id(&self) -> i64 {
+        self.opened.cluster_session_id
+    }
+
+    /// Returns the leadership term id of the last known leader.
+    pub fn leadership_term_id(&self) -> i64 {
+        self.opened.leadership_term_id
+    }
+
+    /// Returns the member id of the last known leader.
+    pub fn leader_member_id(&self) -> i32 {
+        self.opened.leader_member_id
+    }
+
+    /// Returns the cluster's leader heartbeat timeout in nanoseconds.
+    pub fn heartbeat_timeout_ns(&self) -> i64 {
+        self.opened.heartbeat_timeout_ns
+    }
+
+    /// Returns whether messages offered before the last [`Egress::NewLeader`] may have been lost.
+    ///
+    /// This is true after every leader change, except for a leadership transfer in which
+    /// [`ClusterContext::carry_over`] preserved all messages. One poll reports at most one leader
+    /// change. Inside a handler, use [`Self::poll_events`] and [`ClientEvent::may_have_lost`].
+    ///
+    /// With [`Requester::exactly_once`](super::Requester::exactly_once), it is true only if a
+    /// message was lost, or if the cluster has forgotten the client.
+    pub fn may_have_lost(&self) -> bool {
+        (self.numbering.as_ref()).map_or(self.may_have_lost, |it| it.may_have_lost())
+    }
+
+    /// Returns the maximum length in bytes of a message for `offer`, or 0 while the session has no
+    /// ingress publication.
+    pub fn max_message_length(&self) -> usize {
+        let longest = self
+            .ingress
+            .as_ref()
+            .map_or(0, ExclusivePublication::max_message_length);
+        let of_log = self.numbering.as_ref().and_then(|it| it.max_length());
+        (longest.saturating_sub(SessionMessageHeader::LENGTH)).min(of_log.unwrap_or(usize::MAX))
+    }
+
+    /// Sends a message to the leader without waiting or allocating, and returns the new position of
+    /// the ingress publication.
+    ///
+    /// Success does not mean that the message is committed. Only a response from the service shows
+    /// that.
+    ///
+    /// # Errors
+    /// Returns [`Refused`]. The refusal is temporary during back pressure or a leader change, and
+    /// permanent if the message is too long or the session is closed.
+    pub fn offer(&mut self, message: &[u8], now: Now) -> Result<i64, Refused> {
+        self.carry_over(now)?;
+        let position = self.send_message(message, 0, now)?;
+        self.offered += 1;
+        Ok(position)
+    }
+
+    /// Like `offer`, but the session never resends this message after a leadership transfer
+    /// (`carry_over`), because the caller resends it to each new leader.
+    pub(super) fn offer_uncarried(&mut self, message: &[u8], now: Now) -> Result<i64, Refused> {
+        self.carry_over(now)?;
+        let timestamp = if self.context.carry_over || self.numbering.is_some() {
+            NOT_CARRIED
+        } else {
+            0
+        };
+        self.send_message(message, timestamp, now)
+    }
+
+    /// Resends (carries over) the messages that the previous leader did not accept during a
+    /// leadership transfer.
+    #[inline]
+    fn carry_over(&mut self, now: Now) -> Result<(), Refused> {
+        while let Some(message) = self.transfer.untaken.pop_front() {
+            if let Err(refused) = self.send_message(&message, 0, now) {
+                self.transfer.untaken.push_front(message);
+                return Err(refused);
+            }
+        }
+        Ok(())
+    }
+
+    #[inline]
+    fn send_message(&mut self, message: &[u8], timestamp: i64, now: Now) -> Result<i64, Refused> {
+        let is_request = timestamp == NOT_CARRIED;
+        let numbering = self.numbering.as_ref().filter(|_| self.ingress.is_some());
+        let timestamp =
+            numbering.map_or(Ok(timestamp), |it| it.stamp(message.len(), is_request))?;
+        let header = SessionMessageHeader {
+            leadership_term_id: self.opened.leadership_term_id,
+            cluster_session_id: self.opened.cluster_session_id,
+            timestamp,
+        };
+        let mut bytes = [0; SessionMessageHeader::LENGTH];
+        header
+            .encode(&mut bytes)
+            .expect("a session header has 32 bytes");
+        let position = self.send(&[&bytes, message], now)?;
+        (self.numbering.iter_mut()).for_each(|it| it.on_sent(is_request));
+        Ok(position)
+    }
+
+    /// Sends a keep-alive. If the application offers nothing, it must call this within the
+    /// cluster's session timeout (10 s by default), including after a leader change.
+    ///
+    /// # Errors
+    /// Fails like [`Self::offer`]: temporarily during back pressure or a leader change, and
+    /// permanently if the session is closed.
+    pub fn keep_alive(&mut self, now: Now) -> Result<i64, Refused> {
+        let message = SessionKeepAlive {
+            leadership_term_id: self.opened.leadership_term_id,
+            cluster_session_id: self.opened.cluster_session_id,
+        };
+        let mut bytes = [0; 32];
+        let length = message
+            .encode(&mut bytes)
+            .expect("a keep-alive has 24 bytes");
+        self.send(&[&bytes[..length]], now)
+    }
+
+    /// Passes this session's egress messages and events to `handler`, and reconnects after a leader
+    /// change. Returns the number of fragments read.
+    ///
+    /// # Errors
+    /// Returns [`ClusterError::Closed`], with the reason, once the session is closed. It also fails
+    /// if the cluster sends a malformed message, or if the publication to a new leader cannot be
+    /// added.
+    pub fn poll(
+        &mut self,
+        now: Now,
+        mut handler: impl FnMut(Egress<'_>),
+    ) -> Result<usize, ClusterError> {
+        self.poll_with_terms(now, |_, egress| handler(egress))
+    }
+
+    /// Like [`Self::poll`], but the event of a leader change says whether messages may have been
+    /// lost, so that the handler can decide what to resend.
+    ///
+    /// # Errors
+    /// Fails like [`Self::poll`].
+    pub fn poll_events(
+        &mut self,
+        now: Now,
+        handler: impl FnMut(ClientEvent<'_>),
+    ) -> Result<usize, ClusterError> {
+        let mut relay = EventRelay::to(handler);
+        let polled = self.poll(now, |egress| relay.on_egress(egress));
+        relay.finish(self.may_have_lost());
+        polled
+    }
+
+    /// Returns the interface for queries, which read a service's state without writing to the log.
+    pub fn queries(&mut self) -> Queries<'_> {
+        Queries(self)
+    }
+
+    pub(super) fn configured_endpoints(&self) -> Endpoints {
+        // The list was checked when the session was opened.
+        Endpoints::parse(&self.context.ingress_endpoints).unwrap_or_default()
+    }
+
+    pub(super) fn context(&self) -> &ClusterContext {
+        &self.context
+    }
+
+    /// Like [`Self::poll`], but also passes the leadership term id of each message to `handler`.
+    pub(super) fn poll_with_terms(
+        &mut self,
+        now: Now,
+        mut handler: impl FnMut(i64, Egress<'_>),
+    ) -> Result<usize, ClusterError> {
+        if self.aeron.is_closed() && !matches!(self.link, Link::Closed { .. }) {
+            self.end(CLIENT_CLOSED);
+        }
+        if let Link::Closed { why } = self.link {
+            return Err(ClusterError::Closed { why });
+        }
+        (self.numbering.as_mut()).map_or(Ok(()), |it| it.check())?;
+        // A new leader's messages arrive on a new image, so wake up for client events too.
+        self.aeron.wake_for_events();
+        let (mut polled, mut poll_outcome) = self.read(self.context.carry_over, &mut handler);
+        if poll_outcome.has_deferred
+            && poll_outcome.change.is_none()
+            && self.is_previous_leader_drained(now)
+        {
+            let (more, later) = self.read(false, &mut handler);
+            polled += more;
+            poll_outcome.change = later.change;
+            poll_outcome.malformed = poll_outcome.malformed.or(later.malformed);
+        }
+        match poll_outcome.change {
+            Some(Change::NewLeader(new_leader)) => self.on_new_leader(new_leader, now)?,
+            Some(Change::HandingOver(word)) => self.on_handing_over(&word, now),
+            Some(Change::Invitation(invitation)) => self.on_invitation(invitation, now),
+            Some(Change::AnswersPending(pending)) => self.answers_pending = Some(pending),
+            Some(Change::Admin(response)) => self.keep_admin_response(response),
+            Some(Change::Closed) => self.end("closed by the cluster"),
+            None if self.egress_is_gone() => self.lose_leader(now),
+            None => {}
+        }
+        self.advance(now)?;
+        numbering::advance(self, now, &mut handler);
+        self.follow_transfer(polled, now);
+        QueryState::flush(self, now);
+        if let (Some(spares), Some(ingress)) = (&mut self.spares, &mut self.ingress) {
+            spares.send(ingress);
+        }
+        match poll_outcome.malformed {
+            Some(error) => Err(error.into()),
+            None => Ok(polled),
+        }
+    }
+
+    #[inline]
+    fn read(
+        &mut self,
+        defers_new_leader: bool,
+        handler: &mut impl FnMut(i64, Egress<'_>),
+    ) -> (usize, PollOutcome) {
+        let mut poll_outcome = PollOutcome {
+            defers_new_leader,
+            ..PollOutcome::default()
+        };
+        let known = &self.opened;
+        let polled = (self.egress).controlled_poll(FRAGMENT_LIMIT, |message| {
+            if let Some(spares) = &mut self.spares
+                && spares.on_message(message.payload, known.cluster_session_id)
+            {
+                return Action::Continue;
+            }
+            if (self.queries).on_egress(message.payload, known.cluster_session_id) {
+                return Action::Continue;
+            }
+            let numbering = self.numbering.as_deref_mut();
+            poll_outcome.on_message(&message, known, &mut self.resumption, numbering, handler)
+        });
+        (polled, poll_outcome)
+    }
+
+    /// Returns whether the old leader can no longer be expected to report how many of this
+    /// session's messages it accepted. The images of different leaders are read in any order.
+    fn is_previous_leader_drained(&mut self, now: Now) -> bool {
+        let is_awaited = self.transfer.still_awaits_final_notice(now.mono_ns);
+        let image = self.egress.image_by_session_id(self.opened.image_id);
+        image
+            .is_none_or(|image| image.is_closed() || !is_awaited && image.frames().next().is_none())
+    }
+
+    fn heartbeat_from(&self, now: Now) -> i64 {
+        now.mono_ns.saturating_add(self.opened.heartbeat_timeout_ns)
+    }
+
+    /// Handles an invitation to connect early to the member that expects to become leader. The
+    /// invitation also shows that a leadership transfer has begun, in case the old leader's own
+    /// announcement was back pressured.
+    fn on_invitation(&mut self, invitation: Invitation, now: Now) {
+        let until_ns = self.heartbeat_from(now);
+        if self.ingress.is_some() || self.transfer.has_former() {
+            self.transfer.awaited_until_ns = Some(until_ns);
+        }
+        self.transfer.on_invitation(invitation, until_ns);
+    }
+
+    /// Handles either of the leader's two notices in a leadership transfer. The first announces the
+    /// transfer. The final one gives the ingress position up to which the leader accepted messages.
+    /// It would drop any later message, so no more are sent to it.
+    fn on_handing_over(&mut self, word: &HandingOver, now: Now) {
+        let Some(position) = word.ingress_position else {
+            self.transfer.awaited_until_ns = Some(self.heartbeat_from(now));
+            return;
+        };
+        self.transfer.awaited_until_ns = None;
+        self.lose_leader(now);
+        self.transfer
+            .recover_unaccepted(word.ingress_session_id, position);
+    }
+
+    /// Advances a leadership transfer: adds the publication to the expected leader, releases
+    /// expired state, and resends carried-over messages.
+    #[inline]
+    fn follow_transfer(&mut self, polled: usize, now: Now) {
+        let transfer = &mut self.transfer;
+        if let Some(invited) = &mut transfer.invited {
+            // Adding the publication early is optional, so an error only drops the invitation. If
+            // that member becomes leader, the publication is added again and any error is reported.
+            let made = invited
+                .pending_ingress
+                .advance(&self.aeron, (&self.context, &self.endpoints));
+            if made.is_err() || now.mono_ns > invited.until_ns {
+                transfer.invited = None;
+            }
+        }
+        if polled == 0 && transfer.awaited_until_ns < Some(now.mono_ns) {
+            transfer.release_previous_ingress();
+        }
+        // Refused messages stay queued for the next poll.
+        let _ = self.carry_over(now);
+    }
+
+    /// Closes the session. The close request is sent on a best-effort basis; without it, the
+    /// cluster closes the session after its session timeout.
+    pub fn close(mut self, now: Now) {
+        let _ = self.carry_over(now);
+        let message = SessionCloseRequest {
+            leadership_term_id: self.opened.leadership_term_id,
+            cluster_session_id: self.opened.cluster_session_id,
+        };
+        let mut bytes = [0; 32];
+        if let Ok(length) = message.encode(&mut bytes) {
+            for _ in 0..3 {
+                if self.send(&[&bytes[..length]], now).is_ok() {
+                    break;
+                }
+            }
+        }
+    }
+
+    pub(super) fn send(&mut self, parts: &[&[u8]], now: Now) -> Result<i64, Refused> {
+        let Some(ingress) = &mut self.ingress else {
+            return Err(if matches!(self.link, Link::Closed { .. }) {
+                Refused::Closed
+            } else {
+                Refused::NotConnected
+            });
+        };
+        let presented = self.resumption.present(ingress);
+        let offered = presented.and_then(|()| ingress.offer_parts(parts));
+        match offered {
+            Ok(_) => {
+                if matches!(self.link, Link::AwaitConnection { .. }) {
+                    self.link = Link::Connected;
+                }
+            }
+            Err(Refused::NotConnected | Refused::Closed)
+                if matches!(self.link, Link::Connected) =>
+            {
+                self.lose_leader(now);
+            }
+            Err(Refused::MaxPositionExceeded) => self.end("the ingress publication is exhausted"),
+            Err(_) => {}
+        }
+        offered
+    }
+
+    fn egress_is_gone(&mut self) -> bool {
+        if matches!(self.link, Link::AwaitNewLeader { .. }) {
+            return false;
+        }
+        let image_id = self.opened.image_id;
+        self.egress
+            .image_by_session_id(image_id)
+            .is_none_or(|image| image.is_closed())
+    }
+
+    fn leave_ingress(&mut self) {
+        if let Some(ingress) = self.ingress.take() {
+            self.transfer
+                .on_left(self.context.carry_over.then_some(ingress));
+        }
+    }
+
+    fn lose_leader(&mut self, now: Now) {
+        self.leave_ingress();
+        let deadline_ns = now.mono_ns.saturating_add(self.new_leader_timeout_ns);
+        self.link = Link::AwaitNewLeader { deadline_ns };
+    }
+
+    fn on_new_leader(&mut self, new_leader: NewLeader, now: Now) -> Result<(), ClusterError> {
+        self.opened.leadership_term_id = new_leader.leadership_term_id;
+        self.opened.leader_member_id = new_leader.leader_member_id;
+        self.opened.image_id = new_leader.image_id;
+        self.resumption.on_new_leader(new_leader.leadership_term_id);
+        self.leave_ingress();
+        self.may_have_lost = !self.transfer.conclude() || !self.context.carry_over;
+        if let Some(numbering) = &mut self.numbering {
+            let carried = (!self.may_have_lost).then_some(self.transfer.untaken.len());
+            numbering.on_new_leader(&self.opened, carried);
+        }
+        if !self.endpoints.is_empty() {
+            let endpoints = Endpoints::parse(&new_leader.ingress_endpoints)?;
+            if endpoints != self.endpoints {
+                self.transfer.invited = None;
+            }
+            self.endpoints = endpoints;
+        }
+        let pending_ingress =
+            (self.transfer).ingress_to(new_leader.leader_member_id, new_leader.leadership_term_id);
+        let deadline_ns = now.mono_ns.saturating_add(self.context.message_timeout.0);
+        self.link = Link::AwaitConnection {
+            deadline_ns,
+            pending_ingress,
+        };
+        Ok(())
+    }
+
+    /// Connects to a new leader, and closes the session if a deadline has passed.
+    fn advance(&mut self, now: Now) -> Result<(), ClusterError> {
+        match &mut self.link {
+            Link::Connected => {}
+            Link::AwaitNewLeader { deadline_ns } => {
+                if now.mono_ns > *deadline_ns {
+                    self.end("no new leader within the timeout");
+                }
+            }
+            Link::AwaitConnection {
+                deadline_ns,
+                pending_ingress,
+            } => {
+                if now.mono_ns > *deadline_ns {
+                    self.end("no connection to the new leader within the timeout");
+                    return Ok(());
+                }
+                pending_ingress.advance(&self.aeron, (&self.context, &self.endpoints))?;
+                self.ingress = self.ingress.take().or_else(|| pending_ingress.take());
+                // The first message on the new publication identifies the session to the leader.
+                if self.ingress.as_ref().is_some_and(|it| it.is_connected()) {
+                    let _ = self.keep_alive(now);
+                }
+            }
+            Link::Closed { .. } => {}
+        }
+        Ok(())
+    }
+
+    fn end(&mut self, why: &'static str) {
+        self.ingress = None;
+        self.transfer = Transfer::default();
+        self.link = Link::Closed { why };
+    }
+}

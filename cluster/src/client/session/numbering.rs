@@ -1,0 +1,234 @@
+//! A session's part in exactly-once requests: it binds the session to its caller, numbers its
+//! messages, and collects what the cluster says about earlier ones (09 §19.4 O).
+
+use taranis_runtime::{
+    clock::Now,
+    sbe::{Malformed, Message as _},
+};
+use taranis_transport::client::Refused;
+
+use super::{ClusterSession, SessionInfo};
+use crate::{
+    client::{egress::Egress, error::ClusterError},
+    consensus::{
+        codecs::callers::{AnswerKind, BindCode, Bound, ToCaller},
+        exactly_once::{Caller, Fate, RolledBack},
+    },
+};
+
+/// The interval at which an unanswered or refused `Bind` is sent again. A leader that joins a
+/// multicast ingress late misses the first one.
+const REPEAT_NS: i64 = 1_000_000_000;
+
+const SILENT: &str = "the leader does not respond to the request for them; it runs Aeron or an \
+    older release of Taranis, or the cluster is suspended";
+const FULL: &str = "the cluster has as many such clients as its cluster.max_callers allows";
+const NOT_STRICT: &str = "they need cluster.rules = \"strict\" on the members";
+
+/// The state of an exactly-once client, which passes from each of its sessions to the next.
+#[derive(Debug, Default)]
+pub(crate) struct Numbering {
+    pub(crate) caller: Caller,
+    /// The length of the longest message that the log accepts.
+    max_length: usize,
+    /// When the current leader was first asked to bind, unless it has responded since.
+    asked_ns: Option<i64>,
+    ask_again_ns: Option<i64>,
+    /// The term and the id of a new leader, until the application is told of it.
+    new_leader: Option<(i64, i32)>,
+    /// Whether an offer was lost in the latest change of leader or session.
+    has_lost: bool,
+    /// Whether a poll has ended since the session was bound, and so has reported that.
+    is_reported: bool,
+    /// The number of carried-over messages that have yet to be sent.
+    carried: usize,
+    trouble: Option<Trouble>,
+    /// What has become of the pending request, until the `Requester` takes it.
+    pub(crate) fate: Option<Fate>,
+    /// The repeated answers to the pending request, until the `Requester` takes them.
+    pub(crate) repeated: Vec<(AnswerKind, Vec<u8>)>,
+}
+
+/// An error that the next poll returns.
+#[derive(Clone, Copy, Debug)]
+enum Trouble {
+    Unavailable(&'static str),
+    RolledBack(RolledBack),
+}
+
+impl Numbering {
+    /// Returns the value for the timestamp in the next message's header: its number, which is
+    /// negated for a request, because the session must not carry a request over.
+    #[inline]
+    pub(super) fn stamp(&self, length: usize, is_request: bool) -> Result<i64, Refused> {
+        let (number, max) = (self.caller.next_number(), self.max_length);
+        let number = number.ok_or(Refused::BackPressured)?;
+        if length > max {
+            return Err(Refused::MessageTooLong { length, max });
+        }
+        Ok(if is_request {
+            number.wrapping_neg()
+        } else {
+            number
+        })
+    }
+
+    #[inline]
+    pub(super) const fn on_sent(&mut self, is_request: bool) {
+        if is_request {
+            self.caller.on_request();
+        } else {
+            self.caller.on_offer();
+            self.carried = self.carried.saturating_sub(1);
+        }
+    }
+
+    /// Returns the length of the longest message that the log accepts, if that is known.
+    pub(super) fn max_length(&self) -> Option<usize> {
+        self.caller.is_bound().then_some(self.max_length)
+    }
+
+    /// Returns whether an offer was lost in the latest change of leader or session. Until the
+    /// leader has said so, it returns whether one may have been.
+    pub(crate) const fn may_have_lost(&self) -> bool {
+        self.has_lost || !self.caller.is_bound() && self.caller.has_unconfirmed_offers()
+    }
+
+    /// Notes a new leader. `carried` is the number of offers that the session will send again, if
+    /// the old leader has committed all others.
+    pub(super) fn on_new_leader(&mut self, session: &SessionInfo, carried: Option<usize>) {
+        if carried.is_some() && self.caller.is_bound() {
+            self.caller.on_offers_carried();
+        }
+        self.unbind(carried);
+        self.new_leader = Some((session.leadership_term_id, session.leader_member_id));
+    }
+
+    /// Notes that the session has ended, with the messages that it was carrying over.
+    pub(crate) fn on_session_lost(&mut self) {
+        self.unbind(None);
+        self.new_leader = None;
+    }
+
+    fn unbind(&mut self, carried: Option<usize>) {
+        // A change that follows another before it was reported is reported with it.
+        self.has_lost &= !std::mem::take(&mut self.is_reported);
+        self.has_lost |= carried.is_none() && self.carried > 0;
+        self.carried = carried.unwrap_or(0);
+        self.caller.unbind();
+        (self.asked_ns, self.ask_again_ns) = (None, None);
+    }
+
+    /// Takes a message from the egress that the session itself does not know.
+    #[cold]
+    pub(crate) fn on_message(&mut self, message: &[u8], session: i64) -> Result<(), Malformed> {
+        match ToCaller::decode(message)? {
+            ToCaller::Bound(bound) if bound.cluster_session_id == session => self.on_bound(&bound),
+            ToCaller::Repeated(it)
+                if it.cluster_session_id == session && self.caller.wants(it.attempt) =>
+            {
+                self.repeated.push((it.kind, it.answer.to_vec()));
+            }
+            ToCaller::Bound(_) | ToCaller::Repeated(_) | ToCaller::Unknown(_) => {}
+        }
+        Ok(())
+    }
+
+    fn on_bound(&mut self, bound: &Bound) {
+        let Some(settlement) = self.caller.on_bound(bound) else {
+            return;
+        };
+        self.asked_ns = None;
+        self.max_length = usize::try_from(bound.max_message_length).unwrap_or(0);
+        self.has_lost |= settlement.has_lost_offers;
+        self.fate = self.fate.or(settlement.request);
+        self.trouble = match bound.code {
+            BindCode::Ok => settlement.rolled_back.map(Trouble::RolledBack),
+            BindCode::Expired | BindCode::OtherPrincipal => {
+                self.ask_again_ns = None;
+                None
+            }
+            BindCode::TooManyCallers => Some(Trouble::Unavailable(FULL)),
+            BindCode::NotStrict => Some(Trouble::Unavailable(NOT_STRICT)),
+        };
+    }
+
+    /// Returns the error that an earlier poll has found, once.
+    #[inline]
+    pub(super) fn check(&mut self) -> Result<(), ClusterError> {
+        match self.trouble.take() {
+            None => Ok(()),
+            Some(Trouble::Unavailable(why)) => Err(self.unavailable(why)),
+            Some(Trouble::RolledBack(RolledBack { count, confirmed })) => {
+                Err(ClusterError::RolledBack { count, confirmed })
+            }
+        }
+    }
+
+    /// Returns the error for a request that has timed out, if more is known than that.
+    pub(crate) fn explain_timeout(&self) -> Option<ClusterError> {
+        if self.caller.is_request_applied() {
+            return Some(ClusterError::AppliedUnanswered);
+        }
+        let is_unsent = self.asked_ns.is_some() && !self.caller.has_request();
+        is_unsent.then(|| self.unavailable(SILENT))
+    }
+
+    const fn unavailable(&self, why: &'static str) -> ClusterError {
+        ClusterError::ExactlyOnceUnavailable {
+            why,
+            may_be_applied: self.caller.has_request(),
+        }
+    }
+}
+
+/// Ends a poll of a session. While the session is unbound, this asks the leader to bind it. After
+/// that, it reports a new leader to `handler`, because only then is it known what was lost.
+#[inline]
+pub(crate) fn advance(
+    session: &mut ClusterSession,
+    now: Now,
+    handler: &mut impl FnMut(i64, Egress<'_>),
+) {
+    let Some(numbering) = &mut session.numbering else {
+        return;
+    };
+    if !numbering.caller.is_bound() {
+        return ask(session, now);
+    }
+    numbering.is_reported = true;
+    if let Some((leadership_term_id, leader_member_id)) = numbering.new_leader.take() {
+        let event = Egress::NewLeader {
+            leadership_term_id,
+            leader_member_id,
+        };
+        handler(leadership_term_id, event);
+    }
+}
+
+#[cold]
+fn ask(session: &mut ClusterSession, now: Now) {
+    let (term, id) = (session.leadership_term_id(), session.cluster_session_id());
+    let is_due = |it: &&Numbering| it.ask_again_ns <= Some(now.mono_ns);
+    let Some(numbering) = session.numbering.as_deref().filter(is_due) else {
+        return;
+    };
+    let mut bytes = [0; 56];
+    let encoded = numbering.caller.bind(term, id).encode(&mut bytes);
+    encoded.expect("a request to bind has 56 bytes");
+    if session.send(&[&bytes], now).is_err() {
+        return;
+    }
+    // A leader that has died is replaced within this time, so one that is silent for longer lives.
+    let election_ns = session.heartbeat_timeout_ns().saturating_mul(2);
+    let patience_ns = election_ns.max(session.context().message_timeout.0);
+    let Some(numbering) = &mut session.numbering else {
+        return;
+    };
+    numbering.ask_again_ns = Some(now.mono_ns.saturating_add(REPEAT_NS));
+    let asked_ns = numbering.asked_ns.get_or_insert(now.mono_ns);
+    if now.mono_ns.saturating_sub(*asked_ns) >= patience_ns {
+        *asked_ns = now.mono_ns;
+        numbering.trouble = Some(Trouble::Unavailable(SILENT));
+    }
+}

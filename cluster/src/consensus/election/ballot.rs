@@ -1,0 +1,281 @@
+//! Vote requests, votes, and the two ballot states of candidate and voter (spec 09 §11.3, §19.4 P,
+//! M and D).
+
+use super::{
+    edges::Code,
+    effect::To,
+    message::{Message, Proven, RequestVote, UnsentMessage, Vote},
+    reason::Reason,
+    state::{CandidateBallot, Closed, LeaderLogReplication, Nominate, State},
+    transfer,
+    turn::StepContext,
+};
+use crate::consensus::evidence::{Kind, Rank};
+
+pub(crate) fn request_vote(
+    state: State,
+    turn: &mut StepContext<'_>,
+    member: usize,
+    request: &RequestVote,
+) -> State {
+    let code = state.code();
+    let keep = turn.rules().ours() && request.candidate_term_id > turn.common.candidate_term;
+    match code {
+        Code::Init => {
+            if keep {
+                turn.common.deferred_vote_request = Some(*request);
+            }
+            return state;
+        }
+        Code::Closed => return request_in_term(state, turn, request, keep),
+        Code::Canvass if !turn.common.writes.is_empty() => {
+            turn.common.deferred_vote_request = Some(*request);
+            return state;
+        }
+        Code::Canvass
+        | Code::Nominate
+        | Code::CandidateBallot
+        | Code::FollowerBallot
+        | Code::LeaderLogReplication
+        | Code::LeaderReplay
+        | Code::LeaderInit
+        | Code::LeaderReady
+        | Code::FollowerLogReplication
+        | Code::FollowerReplay
+        | Code::FollowerCatchupInit
+        | Code::FollowerCatchupAwait
+        | Code::FollowerCatchup
+        | Code::FollowerLogInit
+        | Code::FollowerLogAwait
+        | Code::FollowerReady => {}
+    }
+    let candidate = Rank {
+        term: request.log_leadership_term_id,
+        position: request.log_position,
+    };
+    let is_higher = request.candidate_term_id > turn.common.candidate_term;
+    if turn.common.impaired.is_some()
+        && !(is_higher && may_vote(code) && turn.may_elect(member, candidate))
+    {
+        // This node is impaired: it may have lost votes or log data. It therefore abstains. It does
+        // not refuse, because under Aeron's rules a refusal is a veto.
+        turn.common.raise_promise(request.candidate_term_id);
+        return state;
+    }
+    if !is_higher {
+        let refusal = Proven::refusal(vote_for(turn, request, false));
+        turn.send_to(member, Message::Vote(refusal));
+        return state;
+    }
+    if turn.rank() > candidate {
+        turn.common.candidate_term = request.candidate_term_id;
+        persist_vote(turn, request, false);
+        if let Some(leading) = state.leading().cloned() {
+            turn.answer(&leading, member, candidate.term);
+        }
+        return state;
+    }
+    if !may_vote(code) {
+        return state;
+    }
+    turn.common.raise_promise(request.candidate_term_id);
+    turn.common.voted_term = Some(request.candidate_term_id);
+    persist_vote(turn, request, true);
+    turn.enter(code, State::FollowerBallot, Reason::Voted)
+}
+
+const fn may_vote(code: Code) -> bool {
+    matches!(
+        code,
+        Code::Canvass | Code::Nominate | Code::CandidateBallot | Code::FollowerBallot
+    )
+}
+
+/// Handles a vote request in `CLOSED`, when no election is running. A request for a greater term
+/// ends the current term (09 §5.4), and is answered on entering `CANVASS` (§19.4 P 6).
+fn request_in_term(
+    state: State,
+    turn: &mut StepContext<'_>,
+    request: &RequestVote,
+    keep: bool,
+) -> State {
+    let ends = match turn.rules() {
+        crate::consensus::rules::Rules::Aeron => {
+            request.candidate_term_id > turn.common.leadership_term_id
+        }
+        crate::consensus::rules::Rules::Mixed | crate::consensus::rules::Rules::Strict => keep,
+    };
+    if !ends || matches!(state, State::Closed(Closed::Stopped(_))) {
+        return state;
+    }
+    if keep {
+        turn.common.deferred_vote_request = Some(*request);
+    }
+    turn.enter_init(Code::Closed, Reason::VoteRequest)
+}
+
+fn vote_for(turn: &StepContext<'_>, request: &RequestVote, vote: bool) -> Vote {
+    let rank = turn.rank();
+    Vote {
+        candidate_term_id: request.candidate_term_id,
+        log_leadership_term_id: rank.term,
+        log_position: rank.position,
+        candidate_member_id: request.candidate_member_id,
+        follower_member_id: turn.own_id(),
+        vote,
+    }
+}
+
+fn persist_vote(turn: &mut StepContext<'_>, request: &RequestVote, granted: bool) {
+    let vote = vote_for(turn, request, granted);
+    turn.persist(Some((
+        To::Member(request.candidate_member_id),
+        UnsentMessage::Vote(vote),
+    )));
+}
+
+pub(crate) fn vote(state: State, turn: &mut StepContext<'_>, member: usize, vote: &Vote) -> State {
+    if let Some(leading) = state.leading() {
+        let called = turn.common.called;
+        let was_called = called.is_some_and(|called| called.term == leading.term);
+        if was_called && vote.vote && vote.candidate_term_id == leading.term {
+            // In a leadership transfer, this vote arrived after the election was won, so the voter
+            // has missed the first `NewLeadershipTerm`. Send one now rather than at the next
+            // interval.
+            let log_term = vote.log_leadership_term_id;
+            if state.code() == Code::Closed {
+                turn.answer_established(leading, member, log_term);
+            } else {
+                turn.answer(leading, member, log_term);
+            }
+        }
+        return state;
+    }
+    let State::CandidateBallot(ballot) = state else {
+        return transfer::on_vote(state, turn, member, vote);
+    };
+    if vote.candidate_term_id == ballot.term && vote.candidate_member_id == turn.own_id() {
+        let given = Some((ballot.term, true));
+        // A leader that transferred leadership has already voted, and so refuses the later vote
+        // request. That refusal must not replace its vote.
+        if turn.common.members[member].vote != given || !turn.rules().ours() {
+            turn.common.members[member].vote = Some((vote.candidate_term_id, vote.vote));
+        }
+        let rank = Rank {
+            term: vote.log_leadership_term_id,
+            position: vote.log_position,
+        };
+        turn.report_of(member, Kind::Vote, rank, vote.candidate_term_id);
+    }
+    State::CandidateBallot(ballot)
+}
+
+pub(crate) fn candidate_tick(ballot: CandidateBallot, turn: &mut StepContext<'_>) -> State {
+    let cast = |granted| {
+        let voters = turn.common.other_voters().chain([turn.common.own]);
+        voters
+            .filter(|&at| turn.common.members[at].vote == Some((ballot.term, granted)))
+            .count()
+    };
+    let (granted, refused) = (cast(true), cast(false));
+    if refused > 0 {
+        turn.common.refused_term = Some(ballot.term);
+    }
+    let closed = turn.common.gracefully_closed_leader;
+    let missing = turn.common.other_voters().any(|member| {
+        Some(member) != closed && turn.common.members[member].vote != Some((ballot.term, true))
+    });
+    let has_quorum = granted >= turn.needed();
+    if !missing && has_quorum {
+        return elected(ballot, turn, Reason::UnanimousLeader);
+    }
+    if turn.majority_wins() {
+        if has_quorum {
+            return elected(ballot, turn, Reason::QuorumLeader);
+        }
+        if refused > turn.common.voter_count() - turn.needed() {
+            return turn.enter_canvass(Code::CandidateBallot, Reason::Refused);
+        }
+        if refused < turn.needed() && breaks_tie(&ballot, turn) {
+            return renominate(turn);
+        }
+    }
+    if turn.since_state_change() < turn.facts.settings.election_timeout_ns {
+        return State::CandidateBallot(ballot);
+    }
+    if has_quorum && refused == 0 && !turn.may_have_lost_voters(ballot.term) {
+        return elected(ballot, turn, Reason::QuorumLeader);
+    }
+    if granted == 1 && refused == 0 {
+        turn.suspend_candidacy();
+    }
+    turn.depose_java();
+    turn.enter_canvass(
+        Code::CandidateBallot,
+        if refused > 0 {
+            Reason::Refused
+        } else {
+            Reason::BallotTimeout
+        },
+    )
+}
+
+/// Returns whether this candidate should break a split vote by standing again at once. It should if
+/// every member but the former leader has voted, and the candidate's log ranks above those of all
+/// members that refused it. The other candidates stay in their ballots, where they can still vote.
+fn breaks_tie(ballot: &CandidateBallot, turn: &StepContext<'_>) -> bool {
+    let common = &*turn.common;
+    let since_ns = turn.now() - turn.facts.settings.leader_heartbeat_timeout_ns;
+    let vote_of = |at: usize| {
+        let vote = common.members[at].vote;
+        vote.and_then(|(term, granted)| (term == ballot.term).then_some(granted))
+    };
+    let is_lost_leader = |at: usize| {
+        let member = &common.members[at];
+        let is_silent = member.leads.is_some() && member.heard_ns <= Some(since_ns);
+        is_silent || [common.gracefully_closed_leader, common.abdicated].contains(&Some(at))
+    };
+    let is_no_obstacle = |at: usize| match vote_of(at) {
+        Some(granted) => granted || !turn.is_outranked_by(at),
+        None => is_lost_leader(at),
+    };
+    common.impaired.is_none()
+        && common.other_voters().any(|at| vote_of(at) == Some(false))
+        && common.other_voters().all(is_no_obstacle)
+}
+
+/// Starts a new candidacy after a split vote, which no candidate can win. The ballot has shown
+/// where the others' logs end, so this needs neither the ballot's timeout nor another canvass.
+fn renominate(turn: &mut StepContext<'_>) -> State {
+    turn.enter_canvass(Code::CandidateBallot, Reason::Refused);
+    let nominate = Nominate {
+        deadline_ns: turn.now(),
+        proposing: None,
+        called: None,
+    };
+    turn.enter(
+        Code::Canvass,
+        State::Nominate(nominate),
+        Reason::QuorumCanvass,
+    )
+}
+
+fn elected(ballot: CandidateBallot, turn: &mut StepContext<'_>, reason: Reason) -> State {
+    let leading = turn.lead(ballot.term);
+    turn.enter(
+        Code::CandidateBallot,
+        State::LeaderLogReplication(LeaderLogReplication {
+            leading,
+            writing: None,
+        }),
+        reason,
+    )
+}
+
+pub(crate) fn follower_tick(turn: &mut StepContext<'_>) -> State {
+    if turn.since_state_change() < turn.facts.settings.election_timeout_ns {
+        return State::FollowerBallot;
+    }
+    turn.depose_java();
+    turn.enter_canvass(Code::FollowerBallot, Reason::BallotTimeout)
+}

@@ -1,0 +1,229 @@
+//! The `CANVASS` and `NOMINATE` states (spec 09 §11.3). A member learns where the other members'
+//! logs end, and then becomes a candidate or waits for one.
+
+use super::{
+    ballot,
+    edges::Code,
+    effect::{Ticket, To},
+    message::{RequestVote, UnsentMessage},
+    precedence::nomination_delay,
+    reason::Reason,
+    state::{CandidateBallot, Canvass, Nominate, State},
+    step::Outcome,
+    turn::StepContext,
+};
+use crate::consensus::rules::{PROTOCOL_JAVA, PROTOCOL_TARANIS, Rules};
+
+pub(crate) fn tick(mut canvass: Canvass, turn: &mut StepContext<'_>) -> State {
+    if !turn.common.writes.is_empty() {
+        // Do not report the last term and position while a pending write may change them.
+        return State::Canvass(canvass);
+    }
+    if let Some(called) = turn.take_transfer_vote() {
+        let nominate = Nominate {
+            deadline_ns: turn.now(),
+            proposing: None,
+            called: Some(called),
+        };
+        return turn.enter(Code::Canvass, State::Nominate(nominate), Reason::Called);
+    }
+    if let Some(request) = turn.common.deferred_vote_request.take()
+        && let Some(member) = turn.common.index_of(request.candidate_member_id)
+    {
+        return ballot::request_vote(State::Canvass(canvass), turn, member, &request);
+    }
+    send_positions(turn);
+    turn.report_blank();
+    let reason = may_nominate(&canvass, turn);
+    if canvass.sees_only_deposed_leaders(turn) {
+        canvass.deposed_since_ns = None;
+        turn.depose_java();
+    }
+    match reason {
+        Some(reason) => {
+            let deadline_ns = turn.now() + nomination_delay(turn);
+            turn.enter(
+                Code::Canvass,
+                State::Nominate(Nominate {
+                    deadline_ns,
+                    proposing: None,
+                    called: None,
+                }),
+                reason,
+            )
+        }
+        None => State::Canvass(canvass),
+    }
+}
+
+fn send_positions(turn: &mut StepContext<'_>) {
+    let is_member = turn.common.is_member();
+    if !is_member || !turn.interval_passed(turn.facts.settings.election_status_interval_ns) {
+        return;
+    }
+    let message = turn.canvass_position();
+    if turn.common.impaired.is_none() {
+        turn.send(To::All, message);
+        return;
+    }
+    for member in turn.common.others() {
+        if turn.may_canvass(member) {
+            turn.send_to(member, message);
+        }
+    }
+}
+
+/// Answers a member's first canvass at once. That member may have started after this one last sent
+/// its position, and would otherwise wait a whole interval.
+pub(crate) fn answer(turn: &mut StepContext<'_>, member: usize) {
+    let common = &*turn.common;
+    let has_sent = common.sent_ns.is_some() && common.writes.is_empty();
+    let is_first = has_sent && common.evidence[member].is_none();
+    if is_first && turn.rules().ours() && turn.common.impaired.is_none() {
+        turn.send_to(member, turn.canvass_position());
+    }
+}
+
+fn may_nominate(canvass: &Canvass, turn: &StepContext<'_>) -> Option<Reason> {
+    let settings = turn.facts.settings;
+    if settings
+        .appointed_leader
+        .is_some_and(|id| id != settings.member_id)
+        || !turn.common.votes(turn.common.own)
+        || !turn.may_elect(turn.common.own, turn.rank())
+        || !turn.may_try()
+        || turn.common.yields_until_ns > Some(turn.now())
+    {
+        return None;
+    }
+    let own = turn.rank();
+    // This member suspends its candidacy after it has transferred leadership or its messages went
+    // unanswered. Ignore canvasses from before the end of that pause: their senders may have
+    // elected a leader since.
+    let since_ns = turn.common.yields_until_ns.filter(|_| turn.majority_wins());
+    let not_better = |member: usize| {
+        (turn.common.evidence_at_stamp(member))
+            .is_some_and(|evidence| evidence.rank() <= own && Some(evidence.at_ns) >= since_ns)
+    };
+    let count = 1 + turn
+        .common
+        .other_voters()
+        .filter(|&member| not_better(member))
+        .count();
+    let is_gone = |member: usize| {
+        turn.common.gracefully_closed_leader == Some(member) || turn.common.members[member].is_wiped
+    };
+    let unanimous =
+        (turn.common.other_voters()).all(|member| not_better(member) || is_gone(member));
+    if unanimous && count >= turn.needed() {
+        return Some(Reason::UnanimousCanvass);
+    }
+    let deadline_ns = if turn.common.is_in_first_canvass() {
+        turn.common.since_ns + settings.startup_canvass_timeout_ns
+    } else {
+        turn.common
+            .leader_update_ns
+            .map_or(i64::MIN, |at| at + settings.leader_heartbeat_timeout_ns)
+    };
+    if turn.now() >= deadline_ns && count >= turn.needed() {
+        return Some(Reason::QuorumCanvass);
+    }
+    (canvass.sees_only_deposed_leaders(turn)).then_some(Reason::OnlyDeposedLeaders)
+}
+
+impl Canvass {
+    /// Returns whether, for a whole heartbeat timeout, the only leaders that this member has heard
+    /// from had terms below the one that it has promised to honour (09 §19.4 P 5).
+    fn sees_only_deposed_leaders(&self, turn: &StepContext<'_>) -> bool {
+        let timeout_ns = turn.facts.settings.leader_heartbeat_timeout_ns;
+        let is_over = |since_ns: i64| turn.now() - since_ns >= timeout_ns;
+        turn.rules().ours() && self.deposed_since_ns.is_some_and(is_over)
+    }
+}
+
+pub(crate) fn nominate_tick(mut nominate: Nominate, turn: &mut StepContext<'_>) -> State {
+    if nominate.proposing.is_some() {
+        return State::Nominate(nominate);
+    }
+    if turn.now() < nominate.deadline_ns {
+        send_positions(turn);
+        return State::Nominate(nominate);
+    }
+    let ours = turn.rules().ours();
+    let common = &mut *turn.common;
+    // Each canvass carries the highest term that its sender has promised to honour. A candidacy at
+    // or below such a term would be refused.
+    let heard = common
+        .evidence
+        .iter()
+        .flatten()
+        .map(|evidence| evidence.promise)
+        .filter(|_| ours)
+        .max();
+    let highest = common
+        .candidate_term
+        .max(common.promise)
+        .max(heard.unwrap_or(-1));
+    let spent = common.candidate_term.max(common.promise);
+    // In a leadership transfer, use the term that the former leader voted in, if still possible.
+    nominate.called = (nominate.called).filter(|call| call.term > spent && call.term >= highest);
+    let wanted = nominate.called.map(|call| call.term);
+    let Some(next) = wanted.or_else(|| highest.checked_add(1)) else {
+        // The term number would overflow, which only a damaged file can cause.
+        return turn.enter_init(Code::Nominate, Reason::Failed);
+    };
+    common.candidate_term = next;
+    common.promise = next;
+    let request = request(turn);
+    let ticket = turn.persist(Some((To::All, UnsentMessage::RequestVote(request))));
+    nominate.proposing = Some((ticket, request.candidate_term_id));
+    State::Nominate(nominate)
+}
+
+fn request(turn: &StepContext<'_>) -> RequestVote {
+    let rank = turn.rank();
+    RequestVote {
+        log_leadership_term_id: rank.term,
+        log_position: rank.position,
+        candidate_term_id: turn.common.candidate_term,
+        candidate_member_id: turn.own_id(),
+        protocol_version: match turn.rules() {
+            Rules::Aeron => PROTOCOL_JAVA,
+            Rules::Mixed | Rules::Strict => PROTOCOL_TARANIS,
+        },
+    }
+}
+
+pub(crate) fn nominate_done(
+    nominate: Nominate,
+    turn: &mut StepContext<'_>,
+    ticket: Ticket,
+    outcome: &Outcome,
+) -> State {
+    let Some((_, term)) = nominate.proposing.filter(|&(own, _)| own == ticket) else {
+        return State::Nominate(nominate);
+    };
+    match outcome {
+        Outcome::Proposed(_) => {
+            let own = turn.common.own;
+            turn.common.members[own].vote = Some((term, true));
+            if let Some(called) = nominate.called {
+                turn.common.members[called.by].vote = Some((term, true));
+                turn.common.called = Some(called);
+            }
+            turn.enter(
+                Code::Nominate,
+                State::CandidateBallot(CandidateBallot { term }),
+                Reason::Standing,
+            )
+        }
+        Outcome::Done
+        | Outcome::Failed
+        | Outcome::Written(_)
+        | Outcome::LadderWritten(_)
+        | Outcome::LadderChecked(_)
+        | Outcome::Published { .. }
+        | Outcome::Joined { .. }
+        | Outcome::Replicated => turn.enter_init(Code::Nominate, Reason::Failed),
+    }
+}

@@ -1,0 +1,325 @@
+//! The election rules for an *impaired* member, which may have lost votes or log data (spec
+//! 09 §19.4 D).
+//!
+//! Such a member may have forgotten votes that it cast and log data that it acknowledged. It must
+//! not act as if it had never voted or acknowledged anything.
+
+use super::{
+    common::Recovered,
+    effect::{Effect, NodeStateEntry, Report, Ticket, Truncation},
+    facts::Settings,
+    message::{Message, NewLeadershipTerm, Proven, Vote},
+    step::Outcome,
+    turn::StepContext,
+};
+use crate::consensus::{evidence::Rank, rules::PROTOCOL_TARANIS};
+
+/// The recovery progress of a node that may have lost votes or log data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Impaired {
+    start_ns: i64,
+    /// Whether some `TERM` entries lie beyond the log data that exists or will be kept. They are
+    /// invalidated after `node-state.dat` records that this node is impaired.
+    pub(crate) term_history_above_log: bool,
+    /// The position from which the log may be damaged.
+    doubtful_from: Option<i64>,
+    /// The leader and term that this node may follow without waiting further for silent members.
+    given_up: Option<(usize, i64)>,
+    /// The term and position that this node must reach to recover. The position is the first commit
+    /// position from that term's leader, because under load a slow disk would never reach the
+    /// latest one.
+    goal: Option<(i64, i64)>,
+    /// The rank below which a candidate lacks committed data that another node has, or may have.
+    pub(super) least_rank: Option<Rank>,
+    clearing_flag: Option<Ticket>,
+    is_reported: bool,
+}
+
+impl Impaired {
+    /// Checks the recovered files for signs of lost state. Returns `None` if the node is intact.
+    pub(crate) fn diagnose(
+        settings: &Settings,
+        recovered: &Recovered,
+        now_ns: i64,
+    ) -> Option<Self> {
+        if !settings.rules.ours() || settings.bootstrap {
+            return None;
+        }
+        let entry = recovered
+            .node_state
+            .map_or(NodeStateEntry::ABSENT, |(_, entry)| entry);
+        let append = recovered.append.position();
+        let has_cut = entry.truncation.is_some();
+        let above = recovered
+            .ladder
+            .entries()
+            .iter()
+            .any(|entry| entry.base > append)
+            && !has_cut;
+        let forgot_files = recovered.node_state.is_none()
+            || recovered.ladder.last().is_none()
+            || recovered.recording_id.is_none();
+        let lost_bytes = above || (entry.commit.max(recovered.snapshot) > append && !has_cut);
+        let is_impaired = entry.impaired || forgot_files || lost_bytes;
+        is_impaired.then_some(Self {
+            start_ns: now_ns,
+            term_history_above_log: above,
+            doubtful_from: recovered.doubtful_from,
+            given_up: None,
+            goal: None,
+            least_rank: None,
+            clearing_flag: None,
+            is_reported: false,
+        })
+    }
+}
+
+impl StepContext<'_> {
+    /// Returns this node's recovery progress if it may have forgotten a promise. A node with a
+    /// roster cannot have: it syncs its votes, and its stamp holds the term of its last leader
+    /// (09 §19.4 K 1).
+    fn with_lost_promise(&self) -> Option<Impaired> {
+        (self.common.impaired).filter(|_| self.common.stamp().is_none())
+    }
+
+    /// Returns whether this node may follow `leader` yet. A node that has lost state first waits to
+    /// learn the other members' terms (09 §19.4 D 1).
+    pub(crate) fn may_follow(&self, leader: usize, term: i64) -> bool {
+        let Some(impaired) = self.with_lost_promise() else {
+            return true;
+        };
+        self.common.voted_term == Some(term)
+            || self.all_reported_terms()
+            || impaired.given_up == Some((leader, term))
+    }
+
+    /// Returns whether this node may send a canvass to `member`. A node that has lost state sends a
+    /// leader nothing until all members have reported a term, or its wait for the silent ones has
+    /// timed out (09 §19.4 D 1).
+    pub(crate) fn may_canvass(&mut self, member: usize) -> bool {
+        let Some(impaired) = self.with_lost_promise() else {
+            return true;
+        };
+        let Some(term) = self.common.members[member].leads else {
+            return true;
+        };
+        // If the leader's term is below one that this node has promised to honour, the canvass only
+        // deposes that leader, so it is safe to send.
+        if term < self.common.promise
+            || self.all_reported_terms()
+            || impaired.given_up == Some((member, term))
+        {
+            return true;
+        }
+        let from = self.common.members[member]
+            .sent_ns
+            .unwrap_or(impaired.start_ns)
+            .max(impaired.start_ns);
+        let waited = self.now() >= from + self.facts.settings.silence_ns();
+        if waited {
+            self.common.impaired = Some(Impaired {
+                given_up: Some((member, term)),
+                ..impaired
+            });
+        }
+        waited
+    }
+
+    /// Returns whether this node may vote for `candidate`, which may be itself. A node that has
+    /// lost state may do so only if all other voters have reported since it entered `CANVASS`, and
+    /// no log is better than the candidate's last term and position, `rank` (09 §19.4 D 2). The
+    /// candidate must also have the committed data of the learners (K 13).
+    pub(crate) fn may_elect(&self, candidate: usize, rank: Rank) -> bool {
+        let Some(impaired) = &self.common.impaired else {
+            return true;
+        };
+        let common = &*self.common;
+        let mut others = common.other_voters().filter(|&member| member != candidate);
+        let is_best = others.all(|member| {
+            let evidence = common.evidence_at_stamp(member);
+            common.members[member].is_wiped || evidence.is_some_and(|it| it.rank() <= rank)
+        });
+        is_best && self.rank() <= rank && impaired.least_rank <= Some(rank)
+    }
+
+    /// Returns the truncation that drops the possibly damaged end of the log, if this leader can
+    /// supply all of it again. The whole end is dropped because a torn write cannot be detected.
+    /// Data that the services have already applied is kept, so that they receive nothing twice.
+    pub(crate) fn cut_doubtful(&mut self, message: &NewLeadershipTerm) -> Option<Truncation> {
+        let (own, applied) = (self.rank(), self.facts.applied);
+        let impaired = self.common.impaired.as_mut()?;
+        let to = impaired.doubtful_from?.max(applied);
+        if message.log_position < own.position {
+            return None;
+        }
+        impaired.doubtful_from = None;
+        if to >= own.position {
+            return None;
+        }
+        // Invalidate the `TERM` entries after the truncation point. If their positions were only
+        // lowered to that point, they would wrongly show those terms as beginning there.
+        impaired.term_history_above_log = true;
+        let term = own.term;
+        Some(Truncation { to, term })
+    }
+
+    /// Reports which member a node without state is waiting for, once the startup canvass timeout
+    /// has passed.
+    pub(crate) fn report_blank(&mut self) {
+        let Some(impaired) = &self.common.impaired else {
+            return;
+        };
+        let due_ns = impaired.start_ns + self.facts.settings.startup_canvass_timeout_ns;
+        let since_ns = self.now() - self.facts.settings.leader_heartbeat_timeout_ns;
+        let mut members = self.common.members.iter();
+        let is_led = members.any(|it| it.leads.is_some() && it.heard_ns > Some(since_ns));
+        let votes = self.common.votes(self.common.own);
+        if impaired.is_reported || is_led || !votes || self.now() < due_ns {
+            return;
+        }
+        let is_missing = |member: &usize| self.common.evidence[*member].is_none();
+        let Some(missing) = self.common.other_voters().find(is_missing) else {
+            return;
+        };
+        let missing = self.common.members[missing].id;
+        self.out.push(Effect::Report(Report::Blank { missing }));
+        self.common.impaired = Some(Impaired {
+            is_reported: true,
+            ..*impaired
+        });
+    }
+
+    /// Starts recording in `node-state.dat` that this node is no longer impaired, once `term` is on
+    /// disk and the log has reached a commit position from that term's leader (09 §19.4 D 4). The
+    /// position, `told`, counts only if it is above the term's base, which shows that a quorum had
+    /// adopted the term.
+    pub(crate) fn clear_impaired_if_recovered(&mut self, term: i64, told: i64) {
+        let Some(impaired) = self.common.impaired else {
+            return;
+        };
+        let Some(proof) = self.common.term_history.proof(term) else {
+            return;
+        };
+        if impaired.clearing_flag.is_some() || told <= proof.base() {
+            return;
+        }
+        let goal = impaired.goal.filter(|(of, _)| *of == term);
+        let goal = goal.unwrap_or((term, told));
+        if self.append().position() < goal.1 {
+            self.common.impaired = Some(Impaired {
+                goal: Some(goal),
+                ..impaired
+            });
+            return;
+        }
+        let ticket = self.common.next_ticket();
+        self.common.entry.impaired = false;
+        self.common.impaired = Some(Impaired {
+            clearing_flag: Some(ticket),
+            ..impaired
+        });
+        self.out.push(Effect::WriteNodeState {
+            ticket,
+            entry: self.common.entry,
+        });
+    }
+
+    /// Replies to a canvass with this follower's promised term, the lowest in which it still takes
+    /// part (09 §19.4 D 1).
+    ///
+    /// In a stable cluster followers send each other nothing, but a member that has lost its state
+    /// waits to learn every member's term. The reply is a refused vote, which has no other effect
+    /// on a member in an election.
+    pub(crate) fn send_promise(&mut self, member: usize, leader: usize) {
+        let is_ours = self.common.members[member].protocol_version == PROTOCOL_TARANIS;
+        if !self.rules().ours() || !is_ours || member == leader {
+            return;
+        }
+        let rank = self.rank();
+        let vote = Vote {
+            candidate_term_id: self.common.promise,
+            log_leadership_term_id: rank.term,
+            log_position: rank.position,
+            candidate_member_id: self.common.members[leader].id,
+            follower_member_id: self.own_id(),
+            vote: false,
+        };
+        self.send_to(member, Message::Vote(Proven::refusal(vote)));
+    }
+
+    /// A blank node in a member's place has no term to report (09 §19.4 K 12).
+    fn all_reported_terms(&self) -> bool {
+        let mut others = self.common.others().map(|at| &self.common.members[at]);
+        others.all(|member| member.told || member.is_wiped)
+    }
+
+    /// Records that `member` has reported `term`. A node that has lost state raises its own
+    /// promised term to the highest one reported.
+    pub(crate) fn note_term(&mut self, member: usize, term: i64) {
+        self.note_term_reported(member);
+        if self.with_lost_promise().is_some() {
+            self.common.raise_promise(term);
+        }
+    }
+
+    pub(crate) fn note_term_reported(&mut self, member: usize) {
+        self.common.members[member].told = true;
+    }
+
+    pub(crate) fn note_leader(&mut self, member: usize, term: i64) {
+        self.note_term(member, term);
+        self.common.members[member].leads = Some(term);
+    }
+}
+
+/// Handles the completion of the write to `node-state.dat` that marks this node as no longer
+/// impaired. On success the node has recovered. A failed write is retried.
+pub(crate) fn written(turn: &mut StepContext<'_>, ticket: Ticket, outcome: &Outcome) {
+    let Some(impaired) = turn
+        .common
+        .impaired
+        .filter(|impaired| impaired.clearing_flag == Some(ticket))
+    else {
+        return;
+    };
+    let is_written = matches!(outcome, Outcome::Written(_));
+    turn.common.impaired = (!is_written).then_some(Impaired {
+        clearing_flag: None,
+        ..impaired
+    });
+    turn.common.entry.impaired = !is_written;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::consensus::election::Common;
+    use crate::consensus::proposed::TermProposed;
+    use crate::consensus::recorded::Recorded;
+    use crate::consensus::term_history::{Change, TermHistory, TermHistoryWritten};
+
+    /// If all members have lost the same data, other entries will take its positions.
+    #[test]
+    fn positions_whose_data_is_lost_do_not_count_as_committed() {
+        let mut ladder = TermHistory::default();
+        let first = Change::Term { term: 0, base: 0 };
+        ladder.complete(TermHistoryWritten::completed(first));
+        let entry = NodeStateEntry {
+            commit: 4096,
+            ..NodeStateEntry::ABSENT
+        };
+        let recovered = Recovered {
+            node_state: Some((TermProposed::completed(0), entry)),
+            ladder,
+            recording_id: Some(0),
+            log_start: 0,
+            append: Recorded::completed(1024),
+            snapshot: 2048,
+            snapshot_term: 0,
+            doubtful_from: None,
+        };
+        let (common, _) = Common::start(&Settings::new(0, vec![0, 1, 2]), recovered, 0);
+        assert!(common.is_impaired());
+        assert_eq!((common.floor(), common.protected()), (1024, 1024));
+    }
+}

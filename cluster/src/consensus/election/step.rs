@@ -1,0 +1,449 @@
+//! The election's transition function. It takes a state and one input, and produces the next state
+//! and the effects to perform.
+
+use super::{
+    ballot, canvass,
+    common::Common,
+    copy,
+    edges::Code,
+    effect::{Effect, Effects, NodeStateEntry, Report, Ticket},
+    established,
+    facts::StepInputs,
+    follow, init,
+    invariants::checked,
+    lead,
+    message::{
+        AppendPosition, CanvassPosition, CatchupPosition, CommitPosition, NewLeadershipTerm,
+        RequestVote, StopCatchup, Vote,
+    },
+    precedence,
+    reason::Reason,
+    rejoin,
+    state::{Closed, State},
+    transfer,
+    turn::StepContext,
+};
+use crate::consensus::{
+    evidence::{Kind, Rank},
+    proposed::TermProposed,
+    term_history::{GAP_MAX, TermEvent, TermHistory, TermHistoryWritten},
+};
+
+/// An input to an election step. Messages come from other members. The executor (the consensus
+/// module, which performs the effects) has already decoded them and checked any application
+/// version.
+#[derive(Clone, Debug)]
+pub enum Input<'a> {
+    /// A duty cycle.
+    Tick,
+    /// The `CanvassPosition` message (template 50).
+    CanvassPosition(&'a CanvassPosition),
+    /// The `RequestVote` message (template 51).
+    RequestVote(&'a RequestVote),
+    /// The `Vote` message (template 52).
+    Vote(&'a Vote),
+    /// The `NewLeadershipTerm` message (template 53).
+    NewLeadershipTerm(&'a NewLeadershipTerm),
+    /// The `AppendPosition` message (template 54).
+    AppendPosition(&'a AppendPosition),
+    /// The `CommitPosition` message (template 55).
+    CommitPosition(&'a CommitPosition),
+    /// The `CatchupPosition` message (template 56).
+    CatchupPosition(&'a CatchupPosition),
+    /// The `StopCatchup` message (template 57).
+    StopCatchup(&'a StopCatchup),
+    /// The consensus module has consumed a `NewLeadershipTermEvent`, from a replay, a catch-up or
+    /// the live log.
+    TermEvent(TermEvent),
+    /// The local archive has stopped recording the log, although the log stream continues.
+    RecordingStopped,
+    /// The local archive has purged the log before this position.
+    Purged(i64),
+    /// A request for this leader to transfer leadership. The executor appends nothing meanwhile,
+    /// and repeats the input until the leader has stepped down or the transfer is cancelled.
+    HandOver {
+        /// The successor's member id, or `None` for any member that has the whole log.
+        to: Option<i32>,
+        /// The end position of the leader's log.
+        log_position: i64,
+    },
+    /// The completion of an effect.
+    Done(Ticket, Outcome),
+}
+
+/// The result of an effect.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// The effect succeeded and has no result value.
+    Done,
+    /// The effect failed.
+    Failed,
+    /// The candidate term is on disk.
+    Proposed(TermProposed),
+    /// The entry that Taranis adds to Aeron's `node-state.dat` is on disk. It holds the commit
+    /// position, any pending log truncation, and whether the member may have lost state.
+    Written(NodeStateEntry),
+    /// The change to the recording log's `TERM` entries is on disk.
+    LadderWritten(TermHistoryWritten),
+    /// The term history (the `TERM` entries) has been checked against the log. This is the version
+    /// now on disk.
+    LadderChecked(TermHistory),
+    /// The log publication exists.
+    Published {
+        /// The publication's session id.
+        log_session_id: i32,
+    },
+    /// The local archive is recording the log.
+    Joined {
+        /// The id of the log recording.
+        recording_id: i64,
+    },
+    /// The replication has ended and its recording stopped.
+    Replicated,
+}
+
+impl Input<'_> {
+    /// Returns the greatest term in a message, or `None` if the input is not a message.
+    fn term(&self) -> Option<i64> {
+        Some(match self {
+            Self::CanvassPosition(message) => message
+                .log_leadership_term_id
+                .max(message.leadership_term_id),
+            Self::RequestVote(message) => message
+                .log_leadership_term_id
+                .max(message.candidate_term_id),
+            Self::Vote(message) => message
+                .log_leadership_term_id
+                .max(message.candidate_term_id),
+            Self::NewLeadershipTerm(message) => message
+                .log_leadership_term_id
+                .max(message.next_leadership_term_id)
+                .max(message.leadership_term_id),
+            Self::AppendPosition(message) => message.leadership_term_id,
+            Self::CommitPosition(message) => message.leadership_term_id,
+            Self::CatchupPosition(message) => message.leadership_term_id,
+            Self::StopCatchup(message) => message.leadership_term_id,
+            Self::Tick
+            | Self::TermEvent(_)
+            | Self::RecordingStopped
+            | Self::Purged(_)
+            | Self::HandOver { .. }
+            | Self::Done(..) => return None,
+        })
+    }
+}
+
+impl StepContext<'_> {
+    /// Returns whether `term` is implausibly far above the terms that this node knows. Reports such
+    /// a term to the operator, unless an equal or greater one was reported before.
+    fn is_out_of_reach(&mut self, term: i64) -> bool {
+        let common = &mut *self.common;
+        let known = (common.promise)
+            .max(common.candidate_term)
+            .max(common.leadership_term_id);
+        if term <= known.saturating_add(GAP_MAX) {
+            return false;
+        }
+        if common.unreached_reported < Some(term) {
+            common.unreached_reported = Some(term);
+            self.out
+                .push(Effect::Report(Report::OutOfReach { term, known }));
+        }
+        true
+    }
+}
+
+/// Processes one input, adds its effects to `out`, and returns the next state.
+///
+/// This does no I/O and reads no clock. It allocates only when the term history grows.
+pub fn step(
+    state: State,
+    common: &mut Common,
+    facts: &StepInputs<'_>,
+    input: Input<'_>,
+    out: &mut Effects,
+) -> State {
+    checked(common, facts, |common| {
+        transition(state, common, facts, input, out)
+    })
+}
+
+/// Like [`step`], without the check of the invariants.
+pub(super) fn transition(
+    state: State,
+    common: &mut Common,
+    facts: &StepInputs<'_>,
+    input: Input<'_>,
+    out: &mut Effects,
+) -> State {
+    let mut turn = StepContext { common, facts, out };
+    let turn = &mut turn;
+    if input.term().is_some_and(|term| turn.is_out_of_reach(term)) {
+        return state;
+    }
+    match input {
+        Input::Tick => tick(state, turn),
+        Input::CanvassPosition(message) => heard(
+            state,
+            turn,
+            message.follower_member_id,
+            |state, turn, member| {
+                turn.note_protocol(member, message.protocol_version);
+                turn.note_abdication(member, message);
+                turn.common.members[member].misdirected_since_ns = None;
+                turn.note_term(
+                    member,
+                    message
+                        .log_leadership_term_id
+                        .max(message.leadership_term_id),
+                );
+                canvass_position(state, turn, member, message)
+            },
+        ),
+        Input::RequestVote(message) => heard(
+            state,
+            turn,
+            message.candidate_member_id,
+            |state, turn, member| {
+                turn.note_protocol(member, message.protocol_version);
+                turn.common.members[member].leads = None;
+                turn.common.abdicated.take_if(|leader| *leader == member);
+                turn.note_term_reported(member);
+                if !turn.common.shares_ballot_with(member) {
+                    return state;
+                }
+                ballot::request_vote(state, turn, member, message)
+            },
+        ),
+        Input::Vote(message) => heard(
+            state,
+            turn,
+            message.follower_member_id,
+            |state, turn, member| {
+                turn.note_term(member, message.candidate_term_id);
+                ballot::vote(state, turn, member, message)
+            },
+        ),
+        Input::NewLeadershipTerm(message) => heard(
+            state,
+            turn,
+            message.leader_member_id,
+            |state, turn, member| {
+                turn.note_leader(member, message.leadership_term_id);
+                follow::new_leadership_term(state, turn, member, message)
+            },
+        ),
+        Input::AppendPosition(message) => heard(
+            state,
+            turn,
+            message.follower_member_id,
+            |state, turn, member| {
+                turn.note_term(member, message.leadership_term_id);
+                append_position(state, turn, member, message)
+            },
+        ),
+        Input::CommitPosition(message) => heard(
+            state,
+            turn,
+            message.leader_member_id,
+            |state, turn, member| {
+                turn.note_leader(member, message.leadership_term_id);
+                follow::commit_position(state, turn, member, message)
+            },
+        ),
+        Input::CatchupPosition(message) => heard(
+            state,
+            turn,
+            message.follower_member_id,
+            |state, turn, member| {
+                turn.note_term(member, message.leadership_term_id);
+                lead::catchup_position(&state, turn, member, message);
+                state
+            },
+        ),
+        Input::StopCatchup(message) => rejoin::stop_catchup(state, turn, message),
+        Input::TermEvent(event) => follow::term_event(state, turn, event),
+        Input::RecordingStopped => recording_stopped(state, turn),
+        Input::Purged(log_start) => {
+            turn.common.log_start = turn.common.log_start.max(log_start);
+            state
+        }
+        Input::HandOver { to, log_position } => transfer::hand_over(state, turn, to, log_position),
+        Input::Done(ticket, outcome) => done(state, turn, ticket, outcome),
+    }
+}
+
+/// Starts a new election, because a member that is not recording can neither count towards a quorum
+/// nor commit (09 §3.4).
+fn recording_stopped(state: State, turn: &mut StepContext<'_>) -> State {
+    if matches!(
+        state,
+        State::Closed(Closed::Leader(_) | Closed::Follower(_))
+    ) {
+        return turn.enter_init(Code::Closed, Reason::RecordingStopped);
+    }
+    state
+}
+
+/// Notes the time of a message from member `id` and passes it to `handle`. Drops it if the sender
+/// is unknown or is this member, or if the node has stopped (09 §11.2).
+fn heard<'a>(
+    state: State,
+    turn: &mut StepContext<'a>,
+    id: i32,
+    handle: impl FnOnce(State, &mut StepContext<'a>, usize) -> State,
+) -> State {
+    let Some(member) = turn
+        .common
+        .index_of(id)
+        .filter(|&member| member != turn.common.own)
+    else {
+        return state;
+    };
+    if matches!(state, State::Closed(Closed::Stopped(_))) {
+        return state;
+    }
+    turn.common.members[member].heard_ns = Some(turn.now());
+    turn.common.members[member].is_wiped = false;
+    handle(state, turn, member)
+}
+
+fn tick(state: State, turn: &mut StepContext<'_>) -> State {
+    let mut state = state;
+    let code = state.code();
+    // A node that has lost state adopts higher terms as it learns of them. It must then stop
+    // reporting to a leader of a lower term (09 §19.4 P 1).
+    if let Some(following) = state.following_mut()
+        && turn.rules().ours()
+        && following.term < turn.common.promise
+    {
+        return turn.enter_init(code, Reason::Deposed);
+    }
+    match state {
+        State::Init(state) => init::tick(state, turn),
+        State::Canvass(state) => canvass::tick(state, turn),
+        State::Nominate(state) => canvass::nominate_tick(state, turn),
+        State::CandidateBallot(state) => ballot::candidate_tick(state, turn),
+        State::FollowerBallot => ballot::follower_tick(turn),
+        State::LeaderLogReplication(state) => lead::replication_tick(state, turn),
+        State::LeaderReplay(state) => lead::replay_tick(state, turn),
+        State::LeaderInit(state) => lead::init_tick(state, turn),
+        State::LeaderReady(state) => lead::ready_tick(state, turn),
+        State::FollowerLogReplication(state) => copy::tick(state, turn),
+        State::FollowerReplay(state) => rejoin::replay_tick(state, turn),
+        State::FollowerCatchupInit(state) => rejoin::catchup_init_tick(state, turn),
+        State::FollowerCatchupAwait(state) => {
+            rejoin::await_tick(Code::FollowerCatchupAwait, state, turn)
+        }
+        State::FollowerCatchup(state) => rejoin::catchup_tick(state, turn),
+        State::FollowerLogInit(state) => rejoin::log_init_tick(state, turn),
+        State::FollowerLogAwait(state) => rejoin::await_tick(Code::FollowerLogAwait, state, turn),
+        State::FollowerReady(following) => established::ready_tick(following, turn),
+        State::Closed(Closed::Leader(leading)) => established::leader_tick(leading, turn),
+        State::Closed(Closed::Follower(following)) => established::follower_tick(following, turn),
+        state @ State::Closed(Closed::Stopped(_)) => state,
+    }
+}
+
+fn canvass_position(
+    mut state: State,
+    turn: &mut StepContext<'_>,
+    member: usize,
+    message: &CanvassPosition,
+) -> State {
+    if turn.common.gracefully_closed_leader == Some(member) {
+        turn.common.gracefully_closed_leader = None;
+    }
+    if state.leading().is_some() {
+        return lead::canvass_position(state, turn, member, message);
+    }
+    if let Some(following) = state.following_mut() {
+        turn.send_promise(member, following.leader);
+    }
+    if matches!(state.code(), Code::Init | Code::Closed) {
+        return state;
+    }
+    if matches!(state.code(), Code::Canvass | Code::Nominate) {
+        canvass::answer(turn, member);
+    }
+    let rank = Rank {
+        term: message.log_leadership_term_id,
+        position: message.log_position,
+    };
+    let is_first = turn.common.evidence[member].is_none();
+    turn.report_of(member, Kind::Canvass, rank, message.leadership_term_id);
+    if is_first && let State::Nominate(nominate) = &mut state {
+        precedence::reconsider(nominate, turn);
+    }
+    state
+}
+
+fn append_position(
+    state: State,
+    turn: &mut StepContext<'_>,
+    member: usize,
+    message: &AppendPosition,
+) -> State {
+    if state.leading().is_some() {
+        return lead::append_position(state, turn, member, message);
+    }
+    if state.code() != Code::Init {
+        turn.release_java(member, message.leadership_term_id);
+    }
+    if matches!(state.code(), Code::Init | Code::Closed) {
+        return state;
+    }
+    if message.leadership_term_id <= turn.common.leadership_term_id {
+        let rank = Rank {
+            term: message.leadership_term_id,
+            position: message.log_position,
+        };
+        turn.report_of(member, Kind::Append, rank, message.leadership_term_id);
+    }
+    state
+}
+
+fn done(state: State, turn: &mut StepContext<'_>, ticket: Ticket, outcome: Outcome) -> State {
+    // Record the result of a write even if the state that requested it has been left.
+    turn.common.writes.retain(|&write| write != ticket);
+    match outcome {
+        Outcome::Proposed(proposed) => {
+            turn.common.proposed = turn.common.proposed.max(Some(proposed))
+        }
+        Outcome::Written(entry) => turn.common.entry_on_disk = Some(entry),
+        Outcome::LadderWritten(written) => _ = turn.common.term_history.complete(written),
+        Outcome::Joined { recording_id } => turn.common.recording_id = Some(recording_id),
+        Outcome::Done
+        | Outcome::Failed
+        | Outcome::LadderChecked(_)
+        | Outcome::Published { .. }
+        | Outcome::Replicated => {}
+    }
+    super::impaired::written(turn, ticket, &outcome);
+    match state {
+        State::Init(state) => init::done(state, turn, ticket, outcome),
+        State::Nominate(state) => canvass::nominate_done(state, turn, ticket, &outcome),
+        State::LeaderLogReplication(state) => lead::replication_done(state, turn, ticket, &outcome),
+        State::LeaderReplay(state) => lead::replay_done(state, turn, ticket, &outcome),
+        State::LeaderInit(state) => lead::init_done(state, turn, ticket, &outcome),
+        State::LeaderReady(state) => lead::ready_done(state, turn, ticket, &outcome),
+        State::FollowerLogReplication(state) => copy::done(state, turn, ticket, outcome),
+        State::FollowerReplay(state) => rejoin::replay_done(state, turn, ticket, &outcome),
+        State::FollowerCatchupInit(state) => {
+            rejoin::catchup_init_done(state, turn, ticket, &outcome)
+        }
+        State::FollowerCatchupAwait(state) => {
+            rejoin::await_done(Code::FollowerCatchupAwait, state, turn, ticket, &outcome)
+        }
+        State::FollowerLogInit(state) => rejoin::log_init_done(state, turn, ticket, &outcome),
+        State::FollowerLogAwait(state) => {
+            rejoin::await_done(Code::FollowerLogAwait, state, turn, ticket, &outcome)
+        }
+        state @ (State::Canvass(_)
+        | State::CandidateBallot(_)
+        | State::FollowerBallot
+        | State::FollowerCatchup(_)
+        | State::FollowerReady(_)
+        | State::Closed(_)) => state,
+    }
+}

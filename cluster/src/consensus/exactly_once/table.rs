@@ -1,0 +1,337 @@
+//! A consensus module's table of callers: binding, counting, undoing and forgetting (09 §19.4 O 2,
+//! O 3, O 6).
+
+use std::{collections::VecDeque, ops::Range};
+
+use super::directory::{Directory, Entry};
+use crate::consensus::codecs::callers::{Bind, BindCode, CallerBound, CallerId, CallerRecord};
+
+/// The callers, each with its principal.
+type Callers = Directory<Box<[u8]>>;
+
+/// What an entry of the log does to the table.
+#[derive(Clone, Debug)]
+pub(crate) enum Change {
+    /// A message of this session.
+    Message(i64),
+    Bound(Box<Binding>),
+    Gone(CallerId),
+}
+
+/// A caller and the session that it is bound to.
+#[derive(Clone, Debug)]
+pub(crate) struct Binding {
+    session: i64,
+    caller: CallerId,
+    count: i64,
+    principal: Box<[u8]>,
+}
+
+/// A leader's consent to a `Bind`.
+#[derive(Debug)]
+pub(crate) struct Grant {
+    /// The caller's former session. Its close event must be appended before the binding.
+    pub(crate) former_session: Option<i64>,
+    binding: Binding,
+}
+
+/// The callers that a member knows.
+///
+/// A follower applies the log with [`Self::apply`]. A leader, which does not read its log, reports
+/// what it appends and what is committed.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Table {
+    /// The callers as of the position that this member has applied.
+    applied: Callers,
+    /// The callers as of the end of this leader's log, once it has appended a change.
+    appended: Option<Callers>,
+    /// The changes between the two, each with its place in the log.
+    uncommitted: VecDeque<(Range<i64>, Change)>,
+    /// The change in whose entry the commit position lay when this member stopped leading, and the
+    /// position after that entry. The member resumes reading there, and never sees the whole entry.
+    torn: Option<(i64, Change)>,
+}
+
+/// Watches the fragments of one poll of the log for the end of a torn entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum TornEntry {
+    /// There is none, or a later leader has overwritten it.
+    None,
+    /// It ends at this position.
+    Awaited(i64),
+    /// Its last fragment has been read, so it is committed.
+    Complete,
+}
+
+impl TornEntry {
+    /// Notes a fragment that ends at `position`, and returns whether it completes the entry. The
+    /// poll must then end, and be reported with [`Table::on_polled`].
+    #[inline]
+    pub(crate) fn ends_with(&mut self, is_first_fragment: bool, position: i64) -> bool {
+        let Self::Awaited(end) = *self else {
+            return false;
+        };
+        if is_first_fragment {
+            *self = Self::None;
+        } else if position == end {
+            *self = Self::Complete;
+        }
+        *self == Self::Complete
+    }
+}
+
+impl Change {
+    pub(crate) fn bound(entry: &CallerBound<'_>) -> Self {
+        Self::Bound(Box::new(Binding {
+            session: entry.cluster_session_id,
+            caller: entry.caller,
+            count: entry.count,
+            principal: entry.encoded_principal.into(),
+        }))
+    }
+
+    #[inline]
+    fn apply_to(&self, callers: &mut Callers) {
+        match self {
+            Self::Message(session) => {
+                if let Some(caller) = callers.of_session_mut(*session) {
+                    caller.count = caller.count.wrapping_add(1);
+                }
+            }
+            Self::Bound(binding) => binding.apply_to(callers),
+            Self::Gone(id) => drop(callers.remove(*id)),
+        }
+    }
+}
+
+impl Binding {
+    /// The binding holds all there is to know, so a member that lacked the caller learns it here.
+    #[cold]
+    fn apply_to(&self, callers: &mut Callers) {
+        let entry = Entry {
+            id: self.caller,
+            count: self.count,
+            data: self.principal.clone(),
+        };
+        callers.bind(self.session, entry);
+    }
+}
+
+impl Grant {
+    /// Returns the log entry that carries out `bind`.
+    pub(crate) fn entry(&self, bind: &Bind) -> CallerBound<'_> {
+        CallerBound {
+            cluster_session_id: self.binding.session,
+            caller: self.binding.caller,
+            count: self.binding.count,
+            attempt: bind.attempt,
+            wanted: bind.wanted,
+            encoded_principal: &self.binding.principal,
+        }
+    }
+}
+
+impl Table {
+    #[inline]
+    fn latest(&self) -> &Callers {
+        self.appended.as_ref().unwrap_or(&self.applied)
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.latest().len() == 0
+    }
+
+    /// Returns the latest session of each caller.
+    pub(crate) fn sessions(&self) -> impl Iterator<Item = i64> {
+        self.latest().iter().map(|(session, _)| session)
+    }
+
+    /// Returns the caller whose latest session this is.
+    pub(crate) fn caller_of(&self, session: i64) -> Option<CallerId> {
+        self.latest().of_session(session).map(|caller| caller.id)
+    }
+
+    /// Returns the number that a session's next message must have, if the session is bound.
+    #[inline]
+    pub(crate) fn next_number(&self, session: i64) -> Option<i64> {
+        let caller = self.latest().of_session(session)?;
+        Some(caller.count.wrapping_add(1))
+    }
+
+    /// Decides on the `Bind` of a session that has this principal. `draw` makes a new caller's id.
+    ///
+    /// # Errors
+    /// Returns the code with which to refuse it.
+    pub(crate) fn judge(
+        &self,
+        bind: &Bind,
+        principal: &[u8],
+        max_callers: usize,
+        draw: impl FnOnce() -> CallerId,
+    ) -> Result<Grant, BindCode> {
+        let (callers, session) = (self.latest(), bind.cluster_session_id);
+        let known = match bind.caller {
+            Some(id) => Some(callers.of_id(id).ok_or(BindCode::Expired)?),
+            // The client may have missed the response to an earlier request.
+            None => callers.of_session(session).map(|caller| (session, caller)),
+        };
+        let (caller, count, principal) = match known {
+            None if callers.len() >= max_callers => return Err(BindCode::TooManyCallers),
+            None => (draw(), 0, principal),
+            // A session that was loaded from a snapshot has lost its principal.
+            Some((latest, it)) if latest == session => (it.id, it.count, &*it.data),
+            Some((_, it)) if it.data.is_empty() || *it.data == *principal => {
+                (it.id, it.count, principal)
+            }
+            Some(_) => return Err(BindCode::OtherPrincipal),
+        };
+        Ok(Grant {
+            former_session: known.map(|(latest, _)| latest).filter(|it| *it != session),
+            binding: Binding {
+                session,
+                caller,
+                count,
+                principal: principal.into(),
+            },
+        })
+    }
+
+    /// Applies an entry that was read from the log.
+    #[inline]
+    pub(crate) fn apply(&mut self, change: &Change) {
+        change.apply_to(&mut self.applied);
+    }
+
+    /// Notes an entry that this leader has appended at `place`.
+    #[inline]
+    pub(crate) fn on_appended(&mut self, place: Range<i64>, change: Change) {
+        change.apply_to(self.appended.get_or_insert_with(|| self.applied.clone()));
+        self.uncommitted.push_back((place, change));
+    }
+
+    /// Applies this leader's entries up to the commit position.
+    #[inline]
+    pub(crate) fn commit(&mut self, position: i64) {
+        while let Some((place, change)) = self.uncommitted.front()
+            && place.end <= position
+        {
+            change.apply_to(&mut self.applied);
+            self.uncommitted.pop_front();
+        }
+    }
+
+    /// Undoes what this member has appended after `position`, from which it will read the log.
+    pub(crate) fn roll_back(&mut self, position: i64) {
+        self.commit(position);
+        self.appended = None;
+        if let Some((place, change)) = self.uncommitted.drain(..).next() {
+            self.torn = (place.start < position).then_some((place.end, change));
+        }
+    }
+
+    /// Notes that this member leads. It has read its whole log, so a torn entry stays incomplete.
+    pub(crate) fn lead(&mut self) {
+        self.torn = None;
+    }
+
+    /// Returns the watcher for the next poll of the log.
+    #[inline]
+    pub(crate) fn torn_entry(&self) -> TornEntry {
+        let end = self.torn.as_ref().map(|(end, _)| *end);
+        end.map_or(TornEntry::None, TornEntry::Awaited)
+    }
+
+    /// Takes back the watcher after a poll of the log.
+    #[inline]
+    pub(crate) fn on_polled(&mut self, watcher: TornEntry) {
+        if let Some((_, change)) = self
+            .torn
+            .take_if(|(end, _)| watcher != TornEntry::Awaited(*end))
+            && watcher == TornEntry::Complete
+        {
+            self.apply(&change);
+        }
+    }
+
+    /// Returns the snapshot records, as of the position that this member has applied.
+    pub(crate) fn snapshot(&self) -> impl Iterator<Item = CallerRecord<'_>> {
+        self.applied.iter().map(|(session, caller)| CallerRecord {
+            cluster_session_id: session,
+            caller: caller.id,
+            count: caller.count,
+            encoded_principal: &caller.data,
+        })
+    }
+
+    pub(crate) fn load(&mut self, record: &CallerRecord<'_>) {
+        let entry = Entry {
+            id: record.caller,
+            count: record.count,
+            data: record.encoded_principal.into(),
+        };
+        self.applied.bind(record.cluster_session_id, entry);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ID: CallerId = CallerId(7, 7);
+
+    fn bind(session: i64, caller: Option<CallerId>) -> Bind {
+        Bind {
+            leadership_term_id: 0,
+            cluster_session_id: session,
+            attempt: 1,
+            caller,
+            wanted: 0,
+        }
+    }
+
+    /// Returns a table in which Ann's caller has session 1 and one message.
+    fn table() -> Table {
+        let (mut table, first) = (Table::default(), bind(1, None));
+        let grant = table.judge(&first, b"ann", 1, || ID).unwrap();
+        table.apply(&Change::bound(&grant.entry(&first)));
+        table.apply(&Change::Message(1));
+        table
+    }
+
+    #[test]
+    fn a_caller_moves_only_to_a_session_of_its_principal() {
+        let (table, again) = (table(), bind(2, Some(ID)));
+        let refused = table.judge(&again, b"bob", 1, || ID).unwrap_err();
+        assert_eq!(refused, BindCode::OtherPrincipal);
+        let grant = table.judge(&again, b"ann", 1, || ID).unwrap();
+        assert_eq!((grant.former_session, grant.binding.count), (Some(1), 1));
+    }
+
+    #[test]
+    fn a_session_from_a_snapshot_keeps_its_callers_principal() {
+        let grant = table().judge(&bind(1, Some(ID)), b"", 1, || ID).unwrap();
+        assert_eq!(grant.former_session, None);
+        assert_eq!(*grant.binding.principal, *b"ann");
+    }
+
+    #[test]
+    fn counting_and_committing_allocate_nothing() {
+        let mut table = table();
+        let mut count = |positions: Range<i64>| {
+            for end in positions {
+                table.on_appended(end - 1..end, Change::Message(1));
+                table.commit(end - 8);
+            }
+        };
+        count(1..100);
+        let allocations = taranis_runtime::testing::allocations(|| count(100..1_000));
+        assert_eq!((allocations.here, table.next_number(1)), (0, Some(1_001)));
+    }
+
+    #[test]
+    fn a_full_table_refuses_only_new_callers() {
+        let judge = |session| table().judge(&bind(session, None), b"ann", 1, || CallerId(8, 8));
+        assert_eq!(judge(2).unwrap_err(), BindCode::TooManyCallers);
+        assert_eq!(judge(1).unwrap().binding.caller, ID);
+    }
+}

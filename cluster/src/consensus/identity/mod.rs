@@ -1,0 +1,73 @@
+//! The identity of a cluster: a random number that distinguishes its members, archives and backups
+//! from those of any other cluster (09 §19.4 I).
+//!
+//! | File | Contents |
+//! |---|---|
+//! | `agreement` | The protocol by which members agree on one identity, as a pure state machine |
+//! | `trailer` | The trailer that carries the identity at the end of each message between members |
+
+mod agreement;
+mod trailer;
+
+use std::{fmt, num::NonZeroU64};
+
+pub(crate) use agreement::Agreement;
+pub(crate) use trailer::Trailer;
+
+/// The identity of a cluster. On the wire, zero stands for none.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Identity(NonZeroU64);
+
+impl Identity {
+    pub(crate) fn new(value: u64) -> Option<Self> {
+        NonZeroU64::new(value).map(Self)
+    }
+
+    /// Makes an identity from any random number.
+    pub(crate) fn drawn(random: u64) -> Self {
+        Self(NonZeroU64::new(random).unwrap_or(NonZeroU64::MIN))
+    }
+
+    pub(crate) const fn get(self) -> u64 {
+        self.0.get()
+    }
+
+    /// Returns the owner name under which archives know this cluster.
+    pub(crate) fn as_archive_owner(self) -> String {
+        format!("cluster-{self}")
+    }
+}
+
+impl fmt::Display for Identity {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:016x}", self.0)
+    }
+}
+
+/// A member's on-disk state in the agreement on the cluster identity.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Claim {
+    /// The member knows no identity.
+    #[default]
+    None,
+    /// The member has accepted this proposal, which does not exclude any member yet.
+    Proposed(Identity),
+    /// This is permanently the identity of the member's cluster.
+    Confirmed(Identity),
+}
+
+impl Claim {
+    pub(crate) const fn proposed(self) -> Option<Identity> {
+        match self {
+            Self::Proposed(identity) => Some(identity),
+            Self::None | Self::Confirmed(_) => None,
+        }
+    }
+
+    pub(crate) const fn confirmed(self) -> Option<Identity> {
+        match self {
+            Self::Confirmed(identity) => Some(identity),
+            Self::None | Self::Proposed(_) => None,
+        }
+    }
+}

@@ -1,0 +1,135 @@
+//! The 40 bytes that end each message between members. SBE decoders, including Java's, ignore them.
+//! The diagram gives each field's byte offset.
+//!
+//! ```text
+//!   0 identity   8 incarnation   16 roster term   24 roster version
+//!   28 member id   32 flags   36 magic
+//! ```
+//!
+//! A member whose membership is static writes the incarnation, the roster's stamp and the flags as
+//! zero. The flags are 1 if the sender is impaired, 2 if it follows the live log, and 4 if it is
+//! blank.
+
+use taranis_runtime::sbe::MessageHeader;
+
+use super::Identity;
+use crate::consensus::roster::{Incarnation, Sender, Stamp};
+
+const LENGTH: usize = 40;
+const INCARNATION_AT: usize = 8;
+const TERM_AT: usize = 16;
+const VERSION_AT: usize = 24;
+const MEMBER_ID_AT: usize = 28;
+const FLAGS_AT: usize = 32;
+const IMPAIRED: u8 = 1;
+const LIVE: u8 = 2;
+const BLANK: u8 = 4;
+const MAGIC_AT: usize = 36;
+/// Marks the end of a trailer. No consensus message otherwise ends in these bytes: they are not
+/// UTF-8, and as an integer, or the high half of one, they are far below -1.
+const MAGIC: [u8; 4] = [0x54, 0x52, 0xc0, 0xf5];
+
+/// The trailer of a consensus message, which identifies the sender and its cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Trailer {
+    /// The sender's confirmed identity.
+    pub(crate) identity: Option<Identity>,
+    pub(crate) member_id: i32,
+    /// `None` if the sender's membership is static.
+    pub(crate) sender: Option<Sender>,
+}
+
+impl Trailer {
+    pub(crate) fn to_bytes(self) -> [u8; LENGTH] {
+        let mut bytes = [0; LENGTH];
+        bytes[..8].copy_from_slice(&self.identity.map_or(0, Identity::get).to_le_bytes());
+        bytes[MEMBER_ID_AT..MEMBER_ID_AT + 4].copy_from_slice(&self.member_id.to_le_bytes());
+        bytes[MAGIC_AT..].copy_from_slice(&MAGIC);
+        if let Some(sender) = self.sender {
+            let (term, version) = sender.stamp.map_or((0, 0), |it| (it.term, it.version));
+            bytes[INCARNATION_AT..TERM_AT].copy_from_slice(&sender.incarnation.get().to_le_bytes());
+            bytes[TERM_AT..VERSION_AT].copy_from_slice(&term.to_le_bytes());
+            bytes[VERSION_AT..MEMBER_ID_AT].copy_from_slice(&version.to_le_bytes());
+            bytes[FLAGS_AT] = (u8::from(sender.is_impaired) * IMPAIRED)
+                | (u8::from(sender.is_live) * LIVE)
+                | (u8::from(sender.is_blank) * BLANK);
+        }
+        bytes
+    }
+
+    /// Writes `message` followed by this trailer into `buffer`, and returns the bytes.
+    pub(crate) fn behind<'a>(self, message: &[u8], buffer: &'a mut Vec<u8>) -> &'a [u8] {
+        buffer.clear();
+        buffer.extend_from_slice(message);
+        buffer.extend_from_slice(&self.to_bytes());
+        buffer
+    }
+
+    /// Reads the trailer of a message. Java members and older releases send none.
+    pub(crate) fn of(message: &[u8]) -> Option<Self> {
+        let bytes: &[u8; LENGTH] = message.get(MessageHeader::LENGTH..)?.last_chunk()?;
+        if !bytes.ends_with(&MAGIC) {
+            return None;
+        }
+        let incarnation = u64::from_le_bytes(*bytes[INCARNATION_AT..].first_chunk()?);
+        let stamp = Stamp {
+            term: i64::from_le_bytes(*bytes[TERM_AT..].first_chunk()?),
+            version: u32::from_le_bytes(*bytes[VERSION_AT..].first_chunk()?),
+        };
+        Some(Self {
+            sender: Incarnation::new(incarnation).map(|incarnation| Sender {
+                incarnation,
+                stamp: (stamp.version > 0).then_some(stamp),
+                is_impaired: bytes[FLAGS_AT] & IMPAIRED != 0,
+                is_live: bytes[FLAGS_AT] & LIVE != 0,
+                is_blank: bytes[FLAGS_AT] & BLANK != 0,
+            }),
+            identity: Identity::new(u64::from_le_bytes(*bytes.first_chunk()?)),
+            member_id: i32::from_le_bytes(*bytes[MEMBER_ID_AT..].first_chunk()?),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use taranis_runtime::sbe::{Decode as _, Message as _};
+
+    use super::*;
+    use crate::consensus::codecs::consensus::CatchupPosition;
+
+    #[test]
+    fn a_trailer_is_found_only_where_it_was_appended_and_hides_nothing_from_a_decoder() {
+        let message = CatchupPosition {
+            leadership_term_id: 3,
+            log_position: 960,
+            follower_member_id: 2,
+            catchup_endpoint: "a-host-with-a-long-name.example.org:20004",
+        };
+        let mut bytes = message.to_vec();
+        for length in 0..=bytes.len() {
+            assert_eq!(Trailer::of(&bytes[..length]), None);
+        }
+        let sender = |stamp: Option<Stamp>, is_live: bool| Sender {
+            incarnation: Incarnation::drawn(u64::MAX - 1),
+            stamp,
+            is_impaired: !is_live,
+            is_live,
+            is_blank: stamp.is_none(),
+        };
+        for (identity, sender) in [
+            (None, None),
+            (Identity::new(u64::MAX), None),
+            (None, Some(sender(None, false))),
+            (Identity::new(7), Some(sender(Some(Stamp::FOUNDING), true))),
+        ] {
+            let trailer = Trailer {
+                identity,
+                sender,
+                member_id: 2,
+            };
+            bytes.extend(trailer.to_bytes());
+            assert_eq!(Trailer::of(&bytes), Some(trailer));
+            assert_eq!(CatchupPosition::decode(&bytes), Ok(message));
+        }
+    }
+}

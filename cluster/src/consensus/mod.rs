@@ -1,0 +1,28 @@
+//! The protocol: its messages, and its rules as state machines without clock, socket or file.
+//!
+//! Start with `rules`, and then read `election` and `term_history`. `identity` and `roster` decide
+//! whose messages reach the election. `read_index` and `exactly_once` serve clients. `recorded`,
+//! `proposed` and `quorum` hold the proof types on which safety depends.
+
+pub mod codecs;
+pub mod diverged;
+pub(crate) mod dropped;
+#[cfg_attr(not(clippy), doc(hidden))]
+pub mod election;
+#[cfg_attr(not(clippy), doc(hidden))]
+pub mod evidence;
+pub(crate) mod exactly_once;
+pub(crate) mod identity;
+pub mod members;
+#[cfg_attr(not(clippy), doc(hidden))]
+pub mod proposed;
+#[cfg_attr(not(clippy), doc(hidden))]
+pub mod quorum;
+pub(crate) mod read_index;
+#[cfg_attr(not(clippy), doc(hidden))]
+pub mod recorded;
+pub(crate) mod roster;
+pub mod rules;
+#[cfg_attr(not(clippy), doc(hidden))]
+pub mod term_history;
+pub(crate) mod time_unit;

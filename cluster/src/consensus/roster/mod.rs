@@ -1,0 +1,230 @@
+//! Membership changes: the roster, which lists a cluster's voters and learners (09 §19.4 K).
+//!
+//! The roster is not in the log. Each member stores its own copy, and adopts any newer one. The
+//! leader changes one voter at a time, so that the majorities of neighbouring rosters overlap.
+//!
+//! ```text
+//!   operator ── Change ──► leader ── stores ──► roster.dat ──► election (voters, learners)
+//!                            │ Roster ▲ Hello
+//!                            ▼        │
+//!                         other nodes ── store ──► roster.dat ──► election
+//! ```
+//!
+//! Start with [`Membership`]. Like the election, it does no I/O and reads no clock, so the
+//! consensus module and the randomised model test run the same code.
+//!
+//! | File | Contents |
+//! |---|---|
+//! | `membership` | The state machine of one node: what it accepts, adopts and stores |
+//! | `founding` | When the roster from `taranis cluster init` comes into force |
+//! | `gossip` | Whom a node sends its roster or a `Hello` to |
+//! | `hellos` | The processes that know no leader, and whether one has taken a member's place |
+//! | `first` | The first roster of static members |
+//! | `live_log` | The learners that an only voter sends no live log to |
+//! | `leader`, `plan` | When a leader may replace the roster, and by which one |
+//! | `change` | An operator's requests, and the reasons to refuse them |
+//! | `history` | Which members were changed when, so that no request takes effect twice |
+//! | `view` | What the state machine knows about the election and the other members |
+//! | `text`, `stored` | The roster's format, and what a node stores |
+//! | `options` | The settings that the state machine needs |
+
+mod change;
+mod first;
+mod founding;
+mod gossip;
+mod hellos;
+mod history;
+mod leader;
+mod live_log;
+mod membership;
+mod options;
+mod plan;
+mod stored;
+#[cfg(test)]
+mod tests;
+pub(crate) mod text;
+mod view;
+
+use std::{fmt, num::NonZeroU64};
+
+pub(crate) use change::{Answer, Change};
+pub(crate) use gossip::Contact;
+pub(crate) use history::{History, UNKNOWN_VERSION, first_version_in};
+pub(crate) use membership::{Action, Membership, Options};
+pub(crate) use stored::{Standing, Stored};
+pub(crate) use text::member_of;
+pub(crate) use view::{Report, View};
+
+use super::{identity::Identity, members::Member, quorum::threshold};
+
+/// The maximum number of members in a roster.
+pub(crate) const MEMBERS_MAX: usize = 16;
+
+/// The age of a roster. Stamps are compared by term, and then by version.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Stamp {
+    /// The term of the leader that wrote the roster.
+    pub(crate) term: i64,
+    /// The number of the change, from 1.
+    pub(crate) version: u32,
+}
+
+impl Stamp {
+    /// The stamp of a roster that an operator has written, and that no leader has used yet.
+    pub(crate) const FOUNDING: Self = Self {
+        term: -1,
+        version: 1,
+    };
+}
+
+/// A random number that a node draws whenever it has lost its votes or its roster. A member is
+/// known by its id and its incarnation, so a node with an empty disk cannot act as its former self.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Incarnation(NonZeroU64);
+
+impl Incarnation {
+    pub(crate) fn new(value: u64) -> Option<Self> {
+        NonZeroU64::new(value).map(Self)
+    }
+
+    /// Makes an incarnation from any random number.
+    pub(crate) fn drawn(random: u64) -> Self {
+        Self::new(random).unwrap_or(Self(NonZeroU64::MIN))
+    }
+
+    pub(crate) const fn get(self) -> u64 {
+        self.0.get()
+    }
+}
+
+impl fmt::Display for Incarnation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:016x}", self.0)
+    }
+}
+
+/// What a node says about itself in the trailer of each message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "the flags of the trailer, each of which is one bit"
+)]
+pub(crate) struct Sender {
+    pub(crate) incarnation: Incarnation,
+    /// The stamp of its roster, if it has one.
+    pub(crate) stamp: Option<Stamp>,
+    /// Whether it may have lost log data, and has not caught up since.
+    pub(crate) is_impaired: bool,
+    /// Whether it follows the leader's live log.
+    pub(crate) is_live: bool,
+    /// Whether it has no roster, and is no static member either.
+    pub(crate) is_blank: bool,
+}
+
+/// The role that an operator wants a member to have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Wanted {
+    Voter,
+    Learner,
+    Gone,
+}
+
+/// One member in a roster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Entry {
+    pub(crate) member: Member,
+    /// `None` until the leader has received the member's first `Hello`.
+    pub(crate) incarnation: Option<Incarnation>,
+    pub(crate) is_voter: bool,
+    pub(crate) wanted: Wanted,
+}
+
+impl Entry {
+    /// Returns the entry of a member that has not been in contact yet.
+    pub(crate) const fn added(member: Member, wanted: Wanted) -> Self {
+        Self {
+            member,
+            incarnation: None,
+            is_voter: false,
+            wanted,
+        }
+    }
+
+    pub(crate) const fn voter(member: Member, incarnation: Incarnation) -> Self {
+        Self {
+            member,
+            incarnation: Some(incarnation),
+            is_voter: true,
+            wanted: Wanted::Voter,
+        }
+    }
+
+    pub(crate) const fn id(&self) -> i32 {
+        self.member.id
+    }
+
+    /// Returns whether this learner is to become a voter.
+    pub(crate) fn awaits_promotion(&self) -> bool {
+        !self.is_voter && self.wanted == Wanted::Voter
+    }
+
+    /// Returns whether this voter is to become a learner, or to go.
+    pub(crate) fn awaits_demotion(&self) -> bool {
+        self.is_voter && self.wanted != Wanted::Voter
+    }
+
+    /// Returns whether this learner stays one. It then reads a replay instead of the live log, so
+    /// that it takes no part in the log's flow control.
+    pub(crate) fn is_standby(&self) -> bool {
+        !self.is_voter && self.wanted != Wanted::Voter
+    }
+}
+
+/// The members of a cluster. At least one of them is a voter, and their ids are unique.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Roster {
+    pub(crate) identity: Identity,
+    pub(crate) stamp: Stamp,
+    pub(crate) entries: Vec<Entry>,
+}
+
+impl Roster {
+    /// Returns the first roster of a new cluster. `founder` is its only voter, and the `others`
+    /// become voters once they have caught up.
+    pub(crate) fn founded<'a>(
+        founder: Member,
+        incarnation: Incarnation,
+        others: impl Iterator<Item = &'a Member>,
+    ) -> Self {
+        let others = others.map(|member| Entry::added(member.clone(), Wanted::Voter));
+        let founder = Entry::voter(founder, incarnation);
+        Self {
+            identity: Identity::drawn(incarnation.get()),
+            stamp: Stamp::FOUNDING,
+            entries: [founder].into_iter().chain(others).collect(),
+        }
+    }
+
+    pub(crate) fn entry(&self, id: i32) -> Option<&Entry> {
+        self.entries.iter().find(|entry| entry.id() == id)
+    }
+
+    fn entry_mut(&mut self, id: i32) -> Option<&mut Entry> {
+        self.entries.iter_mut().find(|entry| entry.id() == id)
+    }
+
+    /// Returns whether this incarnation of member `id` is in the roster.
+    pub(crate) fn names(&self, id: i32, incarnation: Incarnation) -> bool {
+        (self.entry(id)).is_some_and(|entry| entry.incarnation == Some(incarnation))
+    }
+
+    /// Returns the ids of the voters.
+    pub(crate) fn voters(&self) -> impl Iterator<Item = i32> {
+        self.entries.iter().filter(|it| it.is_voter).map(Entry::id)
+    }
+
+    /// Returns whether `holds` is true for a majority of the voters.
+    pub(crate) fn has_majority(&self, holds: impl Fn(i32) -> bool) -> bool {
+        self.voters().filter(|id| holds(*id)).count() >= threshold(self.voters().count())
+    }
+}

@@ -1,0 +1,125 @@
+//! Answers the cluster membership queries that Aeron's tools send to a consensus module (09 §9.5).
+
+use crate::{
+    consensus::{
+        codecs::service::{
+            ClusterMembersExtendedResponse, ClusterMembersQuery, ClusterMembersResponse,
+            MemberEntry,
+        },
+        members,
+        recorded::Recorded,
+    },
+    module::{
+        component::{Component, Due, needs},
+        election_state::Election,
+        error::ModuleError,
+        node::Node,
+    },
+};
+
+/// Aeron's `NULL_VALUE`, for no leader (`NOBODY`) or no message received (`NEVER`).
+pub(crate) const NOBODY: i32 = -1;
+const NEVER: i64 = -1;
+
+needs! {
+    struct ToolQueriesNeeds;
+    node: &'a mut Node,
+    election: &'a Election,
+}
+
+/// The component that answers membership queries with the members and their positions.
+#[derive(Debug)]
+pub(crate) struct ToolQueries;
+
+impl Component for ToolQueries {
+    type Needs<'a> = ToolQueriesNeeds<'a>;
+
+    fn new(_: &mut ToolQueriesNeeds<'_>) -> Self {
+        Self
+    }
+
+    fn due(&self, needs: &ToolQueriesNeeds<'_>) -> Due {
+        Due::busy_if(needs.node.services.has_queries())
+    }
+
+    /// If the offer fails, the tool asks again.
+    fn poll(&mut self, needs: &mut ToolQueriesNeeds<'_>) -> Result<usize, ModuleError> {
+        let mut work = 0;
+        while let Some(query) = needs.node.services.next_query() {
+            let members = needs.node.members.clone();
+            let told = if query.extended {
+                let recorded = needs.node.recording.recorded();
+                let entry = |member| needs.entry(member, recorded);
+                let votes = |entry: &MemberEntry<'_>| needs.node.is_voter(entry.member_id);
+                let (voters, learners): (Vec<_>, Vec<_>) =
+                    members.iter().map(entry).partition(votes);
+                let answer = needs.extended(&query, &voters, &learners);
+                needs.node.services.send_message(&answer)
+            } else {
+                let answer = ClusterMembersResponse {
+                    correlation_id: query.correlation_id,
+                    leader_member_id: needs.election.leader(),
+                    active_members: &members.to_string(),
+                    passive_followers: "",
+                };
+                needs.node.services.send_message(&answer)
+            };
+            needs.node.faults.extend(told.err());
+            work += 1;
+        }
+        Ok(work)
+    }
+
+    /// Queries are answered during elections too.
+    fn on_election(&mut self, _: i64, _: &mut ToolQueriesNeeds<'_>) {}
+}
+
+impl ToolQueriesNeeds<'_> {
+    fn extended<'a>(
+        &self,
+        query: &ClusterMembersQuery,
+        voters: &'a [MemberEntry<'a>],
+        learners: &'a [MemberEntry<'a>],
+    ) -> ClusterMembersExtendedResponse<'a> {
+        ClusterMembersExtendedResponse {
+            correlation_id: query.correlation_id,
+            current_time_ns: self.node.now.epoch_ns,
+            leader_member_id: self.election.leader(),
+            member_id: self.node.own.id,
+            active_members: voters.into(),
+            passive_members: learners.into(),
+        }
+    }
+
+    fn entry<'a>(&self, member: &'a members::Member, recorded: Recorded) -> MemberEntry<'a> {
+        let now = self.node.now;
+        let (leadership_term_id, log_position, heard_ns) = if member.id == self.node.own.id {
+            let rank = self.election.common().rank(recorded);
+            (rank.term, rank.position, Some(now.mono_ns))
+        } else if let Some(following) = self.election.following()
+            && member.id == self.election.leader()
+        {
+            // A leader sends its followers no log position, only its commit position.
+            let position = following.told.unwrap_or(following.base);
+            (following.term, position, Some(following.heard_ns))
+        } else {
+            let heard = self.election.common().evidence_of(member.id);
+            heard.map_or((NEVER, NEVER, None), |it| {
+                (it.term, it.position, Some(it.at_ns))
+            })
+        };
+        // Convert to epoch time, because tools compare it with the response's timestamp.
+        let at = |heard_ns| now.epoch_ns - (now.mono_ns - heard_ns);
+        MemberEntry {
+            leadership_term_id,
+            log_position,
+            time_of_last_append_ns: heard_ns.map_or(NEVER, at),
+            member_id: member.id,
+            ingress_endpoint: &member.ingress,
+            consensus_endpoint: &member.consensus,
+            log_endpoint: &member.log,
+            catchup_endpoint: &member.catchup,
+            archive_endpoint: &member.archive,
+        }
+    }
+}

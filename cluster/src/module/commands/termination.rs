@@ -1,0 +1,260 @@
+//! Stops all members at the same log position, either after a snapshot (`SHUTDOWN`) or without one
+//! (`ABORT`) (09 §10.3, §10.4).
+//!
+//! ```text
+//!   leader     sends TerminationPosition(P)
+//!   followers  read the log up to P, as do their services ──► send TerminationAck
+//!   leader     has all acks, or times out ──► stops, which ends its log stream ──► followers stop
+//! ```
+//!
+//! If the leader fails before this completes, the cluster keeps running, because the next leader
+//! does not know about the termination.
+
+use super::{member_queries::NOBODY, outcome::OrderOutcome};
+use crate::{
+    consensus::{
+        codecs::{
+            consensus::{TerminationAck, TerminationPosition},
+            service::RequestServiceAck,
+        },
+        election::To,
+    },
+    module::{
+        component::{Component, Due, needs},
+        control::{Activity, Control},
+        election_state::Election,
+        error::ModuleError,
+        events::Event,
+        monitoring::counters::{ModuleCounters, ModuleState},
+        node::Node,
+        peers::Peers,
+    },
+};
+
+/// The interval at which a termination message is repeated.
+const AGAIN_NS: i64 = 100_000_000;
+
+/// A termination message between members.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum TerminationMessage {
+    Wanted(TerminationPosition),
+    Reached(TerminationAck),
+}
+
+needs! {
+    struct TerminatorNeeds;
+    node: &'a mut Node,
+    peers: &'a mut Peers,
+    control: &'a mut Control,
+    counters: &'a ModuleCounters,
+    election: &'a Election,
+}
+
+/// The component that takes this member through a shutdown of the cluster.
+#[derive(Debug, Default)]
+pub(crate) struct Terminator(Option<Termination>);
+
+/// A termination in progress.
+#[derive(Debug)]
+struct Termination {
+    leadership_term_id: i64,
+    log_position: i64,
+    /// The members whose ack the leader has not received.
+    missing: Vec<i32>,
+    step: Step,
+    told_ns: Option<i64>,
+    /// Whether this member was the leader that accepted the `SHUTDOWN` or `ABORT` command.
+    is_own: bool,
+    /// Whether the shutdown's snapshot has failed.
+    lacks_snapshot: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Step {
+    /// Waiting for this member to reach the termination position.
+    Come,
+    /// Waiting for the local services to ack the position.
+    Services,
+    /// Waiting for the other members, since this monotonic time. The leader waits for the
+    /// followers' acks, and a follower for the end of the leader's log stream.
+    Others(i64),
+}
+
+impl Termination {
+    const fn new((leadership_term_id, log_position): (i64, i64), missing: Vec<i32>) -> Self {
+        Self {
+            leadership_term_id,
+            log_position,
+            missing,
+            step: Step::Come,
+            told_ns: None,
+            is_own: false,
+            lacks_snapshot: false,
+        }
+    }
+
+    /// Returns the outcome of the shutdown or abort command, which depends on how many acks are
+    /// still missing. `members` is the number of voters.
+    fn outcome(&self, members: usize) -> OrderOutcome {
+        match self.missing.len() {
+            missing if 2 * missing >= members => OrderOutcome::EndedWithMinority,
+            _ if self.lacks_snapshot => OrderOutcome::EndedWithoutSnapshot,
+            0 => OrderOutcome::EndedWithAll,
+            _ => OrderOutcome::EndedWithMajority,
+        }
+    }
+
+    /// Advances the termination, and returns whether this member must stop now.
+    fn advance(&mut self, needs: &mut TerminatorNeeds<'_>) -> Result<bool, ModuleError> {
+        let (node, leads) = (&mut *needs.node, needs.election.leads());
+        let (now_ns, place) = (node.now.mono_ns, self.log_position);
+        let is_due =
+            (self.told_ns).is_none_or(|told_ns| now_ns >= told_ns.saturating_add(AGAIN_NS));
+        if leads && is_due {
+            let wanted = TerminationPosition {
+                leadership_term_id: self.leadership_term_id,
+                log_position: place,
+            };
+            for id in &self.missing {
+                needs.peers.send_message(To::Member(*id), &wanted)?;
+            }
+            self.told_ns = Some(now_ns);
+        }
+        match self.step {
+            Step::Come => {
+                let is_there = node.applied >= place && !node.holds_log;
+                let ask = RequestServiceAck {
+                    log_position: place,
+                };
+                if is_there
+                    && !needs.control.has(Activity::Snapshot)
+                    && node.services.send_message(&ask)?
+                {
+                    self.step = Step::Services;
+                    needs
+                        .control
+                        .enter(ModuleState::Terminating, needs.counters);
+                }
+            }
+            Step::Services => {
+                if node.services.take_acks(place, None)? {
+                    self.step = Step::Others(now_ns);
+                }
+            }
+            Step::Others(since_ns) => {
+                let is_over = now_ns >= since_ns.saturating_add(node.context.termination_timeout.0);
+                if leads {
+                    return Ok(is_over || self.missing.is_empty());
+                }
+                let leader = needs.election.leader();
+                if is_due {
+                    self.told_ns = Some(now_ns);
+                    let ack = TerminationAck {
+                        leadership_term_id: self.leadership_term_id,
+                        log_position: place,
+                        member_id: node.own.id,
+                    };
+                    needs.peers.send_message(To::Member(leader), &ack)?;
+                }
+                return Ok(is_over || node.log.is_ending() || leader == NOBODY);
+            }
+        }
+        Ok(false)
+    }
+}
+
+impl Component for Terminator {
+    type Needs<'a> = TerminatorNeeds<'a>;
+
+    fn new(_: &mut TerminatorNeeds<'_>) -> Self {
+        Self::default()
+    }
+
+    fn due(&self, _: &TerminatorNeeds<'_>) -> Due {
+        Due::busy_if(self.0.is_some())
+    }
+
+    fn poll(&mut self, needs: &mut TerminatorNeeds<'_>) -> Result<usize, ModuleError> {
+        let Some(termination) = &mut self.0 else {
+            return Ok(0);
+        };
+        let before = termination.step;
+        let ends = termination.advance(needs)?;
+        if ends && termination.is_own {
+            termination.missing.retain(|id| needs.node.is_voter(*id));
+            let outcome = termination.outcome(needs.node.voters().count());
+            needs.counters.set_order_outcome(outcome);
+        }
+        needs.control.set(Activity::Terminated, ends);
+        Ok(usize::from(ends || termination.step != before))
+    }
+
+    /// The termination is given up, unless this member only waits for the others.
+    fn on_election(&mut self, _: i64, needs: &mut TerminatorNeeds<'_>) {
+        let given_up = self.0.take_if(|it| !matches!(it.step, Step::Others(_)));
+        if let Some(termination) = given_up.filter(|it| it.step == Step::Services) {
+            (needs.node.services).give_up_snapshot(termination.log_position);
+        }
+        needs.control.set(Activity::Termination, self.0.is_some());
+        if needs.control.state() == ModuleState::Terminating && self.0.is_none() {
+            needs.control.enter(ModuleState::Active, needs.counters);
+        }
+    }
+
+    fn on_event(
+        &mut self,
+        event: &Event,
+        needs: &mut TerminatorNeeds<'_>,
+    ) -> Result<(), ModuleError> {
+        match (event, &mut self.0) {
+            (Event::Terminate, _) => self.begin(needs.node, needs.election),
+            (Event::Termination(message), _) => self.on_message(*message, needs),
+            (Event::OrderedSnapshotEnded(outcome), Some(termination)) => {
+                termination.lacks_snapshot = *outcome == OrderOutcome::Failed;
+            }
+            _ => {}
+        }
+        needs.control.set(Activity::Termination, self.0.is_some());
+        Ok(())
+    }
+}
+
+impl Terminator {
+    /// Starts terminating all members at the end of what this leader has appended.
+    fn begin(&mut self, node: &Node, election: &Election) {
+        let Some(log) = &node.log.publisher else {
+            return;
+        };
+        let place = (log.leadership_term_id(), log.position());
+        let missing = node.members.others(node.own.id).map(|member| member.id);
+        let missing =
+            missing.filter(|id| node.is_voter(*id) || election.is_heard(*id, node.now.mono_ns));
+        self.0 = Some(Termination {
+            is_own: true,
+            ..Termination::new(place, missing.collect())
+        });
+    }
+
+    /// Handles a termination message from another member.
+    fn on_message(&mut self, message: TerminationMessage, needs: &TerminatorNeeds<'_>) {
+        match (message, &mut self.0) {
+            (TerminationMessage::Wanted(wanted), None) => {
+                let term = needs.election.following().map(|following| following.term);
+                let is_ahead = wanted.log_position >= needs.node.applied;
+                if term == Some(wanted.leadership_term_id) && is_ahead {
+                    let place = (wanted.leadership_term_id, wanted.log_position);
+                    self.0 = Some(Termination::new(place, Vec::new()));
+                }
+            }
+            // The leader has repeated its request, so any ack sent so far has not reached it. Allow
+            // the ack to be sent again at once.
+            (TerminationMessage::Wanted(_), Some(termination)) => termination.told_ns = None,
+            (TerminationMessage::Reached(ack), Some(termination)) => {
+                if ack.leadership_term_id == termination.leadership_term_id {
+                    termination.missing.retain(|id| *id != ack.member_id);
+                }
+            }
+            (TerminationMessage::Reached(_), None) => {}
+        }
+    }
+}

@@ -1,0 +1,308 @@
+//! Admin commands for the whole cluster. Aeron's `ClusterTool` and `taranis cluster` set the
+//! control toggle, and the leader acts on it (08 §6.1, 09 §4.2).
+
+use std::collections::VecDeque;
+
+use taranis_runtime::clock::Now;
+
+use super::outcome::{OrderOutcome, PendingCommand};
+use crate::{
+    consensus::codecs::{ClusterAction, log::ClusterActionRequest},
+    module::{
+        component::{Component, Due, needs},
+        control::{Activity, Control},
+        election_state::Election,
+        error::ModuleError,
+        events::{Event, Outbox},
+        monitoring::counters::{ModuleCounters, ModuleState},
+        node::Node,
+        sessions::{LogPublisher, NotAppended},
+    },
+    storage::recording_log::At,
+};
+
+/// The flag that marks an action as meant only for standby nodes.
+const ON_STANDBY: i32 = 1;
+
+/// The values of the control toggle (counter type 202).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Toggle {
+    /// This member is not the leader.
+    Inactive = 0,
+    /// No command is pending.
+    Neutral = 1,
+    Suspend = 2,
+    Resume = 3,
+    Snapshot = 4,
+    Shutdown = 5,
+    Abort = 6,
+    StandbySnapshot = 7,
+}
+
+impl Toggle {
+    pub(crate) fn of(value: i64) -> Option<Self> {
+        let all = [
+            Self::Inactive,
+            Self::Neutral,
+            Self::Suspend,
+            Self::Resume,
+            Self::Snapshot,
+            Self::Shutdown,
+            Self::Abort,
+            Self::StandbySnapshot,
+        ];
+        all.into_iter().find(|toggle| *toggle as i64 == value)
+    }
+}
+
+needs! {
+    struct CommandsNeeds;
+    node: &'a mut Node,
+    control: &'a mut Control,
+    outbox: &'a mut Outbox,
+    counters: &'a ModuleCounters,
+    election: &'a Election,
+}
+
+/// The component that appends a leader's cluster actions, such as a snapshot, and performs them on
+/// every member at the same log position.
+#[derive(Debug)]
+pub(crate) struct Commands {
+    /// The admin command that this leader has in progress.
+    ordered: Option<PendingCommand>,
+    /// For each action that this leader has appended and that may be uncommitted: the log position
+    /// after the action, and the module's state before it.
+    before: VecDeque<(i64, ModuleState)>,
+    /// The log position and monotonic time of the last snapshot, or of the member's start.
+    last_snapshot: (i64, i64),
+}
+
+impl Component for Commands {
+    type Needs<'a> = CommandsNeeds<'a>;
+
+    fn new(needs: &mut CommandsNeeds<'_>) -> Self {
+        Self {
+            ordered: None,
+            before: VecDeque::new(),
+            last_snapshot: (needs.node.applied, needs.node.now.mono_ns),
+        }
+    }
+
+    /// `has_input` sees that a scheduled snapshot is due at the next slow tick at the latest.
+    fn due(&self, _: &CommandsNeeds<'_>) -> Due {
+        Due::Idle
+    }
+
+    #[inline]
+    fn has_input(&mut self, needs: &mut CommandsNeeds<'_>, now: Now) -> bool {
+        self.is_committed(needs.node) || self.command(needs, now.mono_ns).is_some()
+    }
+
+    /// An action that cannot be appended to the log now is retried in the next duty cycle.
+    fn poll(&mut self, needs: &mut CommandsNeeds<'_>) -> Result<usize, ModuleError> {
+        let is_committed = self.is_committed(needs.node);
+        if is_committed {
+            self.ordered = None;
+            needs.counters.set_order_outcome(OrderOutcome::Done);
+        }
+        let command = self.command(needs, needs.node.now.mono_ns);
+        match command.map(|command| self.carry_out(command, needs)) {
+            Some(Ok(())) => Ok(1),
+            Some(Err(refused)) if !refused.is_temporary() => Err(ModuleError::LogEnded),
+            Some(Err(_)) | None => Ok(is_committed.into()),
+        }
+    }
+
+    /// Rolls back the actions that may be lost.
+    fn on_election(&mut self, log_position: i64, needs: &mut CommandsNeeds<'_>) {
+        self.ordered = None;
+        let kept = log_position.max(needs.node.applied);
+        if let Some((_, state)) = self.before.drain(..).find(|(at, _)| *at > kept) {
+            needs.control.enter(state, needs.counters);
+        }
+        needs.counters.set_toggle(Toggle::Inactive);
+    }
+
+    fn on_event(
+        &mut self,
+        event: &Event,
+        needs: &mut CommandsNeeds<'_>,
+    ) -> Result<(), ModuleError> {
+        match *event {
+            Event::Elected { leader, .. } => {
+                needs.control.on_elected(needs.counters);
+                if leader == needs.node.own.id {
+                    needs.counters.set_toggle(Toggle::Neutral);
+                }
+            }
+            Event::Action(action) => on_action(&action, needs),
+            Event::TakeSnapshot(at) => {
+                self.last_snapshot = (at.log_position, needs.node.now.mono_ns)
+            }
+            // A snapshot that began before a command does not fulfil that command.
+            Event::SnapshotEnded {
+                log_position,
+                outcome,
+            } if self.ordered == Some(PendingCommand::Snapshot(log_position)) => {
+                self.ordered = None;
+                needs.counters.set_order_outcome(outcome);
+                needs
+                    .counters
+                    .swap_toggle(Toggle::Snapshot, Toggle::Neutral);
+                needs.outbox.publish(Event::OrderedSnapshotEnded(outcome));
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+impl Commands {
+    /// Returns whether the action of the command in progress is committed.
+    #[inline]
+    fn is_committed(&self, node: &Node) -> bool {
+        matches!(self.ordered, Some(PendingCommand::Action(at)) if at <= node.applied)
+    }
+
+    /// Returns the toggle's value if this member can act on it now. `Neutral` stands for a
+    /// scheduled snapshot.
+    #[inline]
+    fn command(&self, needs: &CommandsNeeds<'_>, now_ns: i64) -> Option<Toggle> {
+        if !needs.election.leads() || needs.control.has(Activity::Transfer) {
+            return None;
+        }
+        let toggle = Toggle::of(needs.counters.toggle())?;
+        let is_taking = needs.control.has(Activity::Snapshot);
+        let is_possible = match (needs.control.state(), toggle) {
+            (ModuleState::Active, Toggle::Neutral) => {
+                !is_taking && self.is_snapshot_due(needs.node, now_ns)
+            }
+            (ModuleState::Active, Toggle::Snapshot | Toggle::Shutdown) => !is_taking,
+            (ModuleState::Active, other) => other != Toggle::Inactive,
+            (state, other) => (state, other) == (ModuleState::Suspended, Toggle::Resume),
+        };
+        is_possible.then_some(toggle)
+    }
+
+    /// Returns whether `snapshot_interval` or `snapshot_log_length` calls for a snapshot now.
+    #[inline]
+    fn is_snapshot_due(&self, node: &Node, now_ns: i64) -> bool {
+        let (position, since_ns) = self.last_snapshot;
+        let (interval_ns, length) = (
+            node.context.snapshot_interval.0,
+            node.context.snapshot_log_length.0,
+        );
+        let grown = || {
+            let end = node
+                .log
+                .publisher
+                .as_ref()
+                .map_or(0, LogPublisher::position);
+            u64::try_from(end.saturating_sub(position)).unwrap_or(0)
+        };
+        let is_time = interval_ns > 0 && now_ns.saturating_sub(since_ns) >= interval_ns;
+        is_time && grown() > 0 || length > 0 && grown() >= length
+    }
+
+    fn carry_out(
+        &mut self,
+        command: Toggle,
+        needs: &mut CommandsNeeds<'_>,
+    ) -> Result<(), NotAppended> {
+        match command {
+            Toggle::Inactive => {}
+            Toggle::Suspend => {
+                self.append_order(ClusterAction::Suspend, 0, needs)?;
+                needs.control.enter(ModuleState::Suspended, needs.counters);
+            }
+            // If there is nothing to resume, the toggle is reset all the same. Aeron would leave it
+            // set, and accept no other command until the next election.
+            Toggle::Resume => {
+                if needs.control.state() == ModuleState::Suspended {
+                    self.append_order(ClusterAction::Resume, 0, needs)?;
+                    needs.control.enter(ModuleState::Active, needs.counters);
+                }
+                needs.counters.set_toggle(Toggle::Neutral);
+            }
+            Toggle::Neutral => {
+                let at = self.append_action(ClusterAction::Snapshot, 0, needs)?;
+                needs.outbox.publish(Event::TakeSnapshot(at));
+            }
+            Toggle::Snapshot | Toggle::Shutdown => {
+                let at = self.append_order(ClusterAction::Snapshot, 0, needs)?;
+                if command == Toggle::Shutdown {
+                    needs.outbox.publish(Event::Terminate);
+                }
+                needs.outbox.publish(Event::TakeSnapshot(at));
+            }
+            Toggle::Abort => {
+                needs.outbox.publish(Event::Terminate);
+                needs
+                    .control
+                    .enter(ModuleState::Terminating, needs.counters);
+            }
+            Toggle::StandbySnapshot => {
+                self.append_order(ClusterAction::Snapshot, ON_STANDBY, needs)?;
+                needs.counters.set_toggle(Toggle::Neutral);
+            }
+        }
+        Ok(())
+    }
+
+    /// Appends the cluster action for an operator's command, and sets the counter that shows the
+    /// command's outcome to `Pending`.
+    fn append_order(
+        &mut self,
+        action: ClusterAction,
+        flags: i32,
+        needs: &mut CommandsNeeds<'_>,
+    ) -> Result<At, NotAppended> {
+        let at = self.append_action(action, flags, needs)?;
+        needs.counters.set_order_outcome(OrderOutcome::Pending);
+        self.ordered = Some(match action {
+            ClusterAction::Snapshot if flags & ON_STANDBY == 0 => {
+                PendingCommand::Snapshot(at.log_position)
+            }
+            _ => PendingCommand::Action(at.log_position),
+        });
+        Ok(at)
+    }
+
+    /// Appends a cluster action, and returns the term, position and time at which all members
+    /// perform it.
+    fn append_action(
+        &mut self,
+        action: ClusterAction,
+        flags: i32,
+        needs: &mut CommandsNeeds<'_>,
+    ) -> Result<At, NotAppended> {
+        let (timestamp, committed) = (needs.node.timestamp(), needs.node.applied);
+        let Some(log) = &mut needs.node.log.publisher else {
+            return Err(NotAppended::NotBegun {
+                leadership_term_id: -1,
+            });
+        };
+        let log_position = log.append_cluster_action(timestamp, action, flags)?;
+        self.before.retain(|(at, _)| *at > committed);
+        self.before.push_back((log_position, needs.control.state()));
+        Ok(At {
+            leadership_term_id: log.leadership_term_id(),
+            log_position,
+            timestamp,
+        })
+    }
+}
+
+/// Performs a cluster action that was read from the log.
+fn on_action(action: &ClusterActionRequest, needs: &mut CommandsNeeds<'_>) {
+    match action.action {
+        ClusterAction::Suspend => needs.control.enter(ModuleState::Suspended, needs.counters),
+        ClusterAction::Resume => needs.control.enter(ModuleState::Active, needs.counters),
+        ClusterAction::Snapshot if action.flags & ON_STANDBY != 0 => {}
+        ClusterAction::Snapshot => needs.outbox.publish(Event::TakeSnapshot(At {
+            leadership_term_id: action.leadership_term_id,
+            log_position: action.log_position,
+            timestamp: action.timestamp,
+        })),
+    }
+}

@@ -1,0 +1,214 @@
+//! Purges a member's log and old snapshots, and reports what prevents that (09 §19.4 S).
+//!
+//! A leader delays a purge for members that are behind ([`super::purge_hold`]). A member that still
+//! needs purged data installs a snapshot.
+
+use super::purge_hold::{Follower, PurgeHolds, Verdict};
+use crate::{
+    archive_ops::retention::{Purged, Retention},
+    consensus::election::Input,
+    module::{
+        commands::outcome::OrderOutcome,
+        component::{Component, Due, needs},
+        election_state::Election,
+        error::ModuleError,
+        events::{Event, Outbox},
+        files::ModuleFiles,
+        monitoring::{
+            alarm::{Alarm, STALL_NS},
+            counters::ModuleCounters,
+            problem::{Area, Cause},
+        },
+        node::Node,
+        peers::Peers,
+    },
+};
+
+needs! {
+    struct LogRetentionNeeds;
+    node: &'a mut Node,
+    files: &'a mut ModuleFiles,
+    outbox: &'a mut Outbox,
+    peers: &'a Peers,
+    counters: &'a ModuleCounters,
+    election: &'a Election,
+}
+
+/// The component that purges a member's log and old snapshots.
+#[derive(Debug)]
+pub(crate) struct LogRetention {
+    retention: Retention,
+    holds: PurgeHolds,
+    /// A member that, at the last poll, still needed what is due to be deleted.
+    held_for: Option<i32>,
+    /// The time since which a round has been in progress, or since its last purge.
+    since_ns: Option<i64>,
+    /// What has failed since the last round that succeeded.
+    failure: Option<Cause>,
+    alarm: Alarm,
+}
+
+impl Component for LogRetention {
+    type Needs<'a> = LogRetentionNeeds<'a>;
+
+    fn new(_: &mut LogRetentionNeeds<'_>) -> Self {
+        Self {
+            retention: Retention::new(),
+            holds: PurgeHolds::default(),
+            held_for: None,
+            since_ns: None,
+            failure: None,
+            alarm: Alarm::new(Area::Purges),
+        }
+    }
+
+    fn due(&self, _: &LogRetentionNeeds<'_>) -> Due {
+        let is_idle = self.retention.is_idle();
+        match self.retention.retry_ns() {
+            _ if is_idle && self.failure.is_none() && !self.alarm.is_raised() => Due::Idle,
+            _ if is_idle || self.held_for.is_some() => Due::Periodic,
+            // The backoff grows to a minute, and the alarm must not wait for that.
+            Some(retry_ns) => {
+                let since_ns = self.since_ns.filter(|_| !self.alarm.is_raised());
+                let alarm_ns = since_ns.map_or(i64::MAX, |ns| ns + STALL_NS);
+                Due::By(retry_ns.min(alarm_ns))
+            }
+            None => Due::Busy,
+        }
+    }
+
+    fn poll(&mut self, needs: &mut LogRetentionNeeds<'_>) -> Result<usize, ModuleError> {
+        self.held_for = self.awaited_member(needs);
+        let work = match self.held_for {
+            Some(_) => 0,
+            None => self.purge(needs),
+        };
+        self.report(needs);
+        Ok(work)
+    }
+
+    /// Only a leader delays purges. The round itself goes on, because the archive may already be
+    /// purging.
+    fn on_election(&mut self, _: i64, _: &mut LogRetentionNeeds<'_>) {
+        self.holds.clear();
+        self.held_for = None;
+    }
+
+    fn on_event(
+        &mut self,
+        event: &Event,
+        needs: &mut LogRetentionNeeds<'_>,
+    ) -> Result<(), ModuleError> {
+        match *event {
+            Event::SnapshotStored => {
+                self.failure.take_if(|it| *it == Cause::SnapshotFailed);
+                self.begin(needs);
+            }
+            Event::SnapshotEnded {
+                outcome: OrderOutcome::Failed,
+                ..
+            } if needs.node.context.snapshots_kept > 0 => {
+                self.failure = Some(Cause::SnapshotFailed)
+            }
+            // The node may have been restarted with a lower retention.
+            Event::Elected { .. } => self.begin(needs),
+            // A pending purge may rely on that snapshot, so cancel the purge and plan it again.
+            Event::SnapshotLost => {
+                self.retention.cancel();
+                self.begin(needs);
+            }
+            Event::SnapshotRequested { member, newest } if needs.election.leads() => {
+                self.holds.on_snapshot_request(member, newest);
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+impl LogRetention {
+    /// Starts a round of purging.
+    fn begin(&mut self, needs: &LogRetentionNeeds<'_>) {
+        let context = &needs.node.context;
+        let kept = (context.snapshots_kept, context.service_count);
+        let age = context.minimum_age(needs.node.now);
+        self.retention.begin(&needs.files.log, kept, age);
+        self.held_for = None;
+    }
+
+    /// Advances the round, and returns the work count.
+    fn purge(&mut self, needs: &mut LogRetentionNeeds<'_>) -> usize {
+        let (node, retention) = (&mut *needs.node, &mut self.retention);
+        let before = retention.stage();
+        let was_busy = retention.is_busy();
+        let log = (&mut needs.files.log, node.recording.id());
+        match retention.poll(&mut node.archive, log, node.now.mono_ns) {
+            Ok(None) if was_busy && retention.is_idle() => self.failure = None,
+            Ok(None) => {}
+            Ok(Some(Purged { log_start, files })) => {
+                let member = node.context.member_id;
+                tracing::info!(member, log_position = log_start, files, "purged its log");
+                self.holds.on_purge();
+                (self.since_ns, self.failure) = (None, None);
+            }
+            Err(error) => {
+                node.report(error);
+                self.failure = Some(Cause::PurgeFailed);
+            }
+        }
+        // Tell the election where the log now starts according to the archive. This also covers a
+        // purge by an operator.
+        if retention.log_start() > needs.election.common().log_start {
+            needs.outbox.submit(Input::Purged(retention.log_start()));
+        }
+        usize::from(retention.stage() != before)
+    }
+
+    /// Publishes why nothing is purged, if a round has failed or does not end.
+    fn report(&mut self, needs: &LogRetentionNeeds<'_>) {
+        let now_ns = needs.node.now.mono_ns;
+        let is_in_progress = !self.retention.is_idle();
+        self.since_ns = is_in_progress.then_some(self.since_ns.unwrap_or(now_ns));
+        let is_stalled = self.since_ns.is_some_and(|ns| now_ns - ns >= STALL_NS);
+        let problem = match self.held_for {
+            _ if !is_stalled => self.failure.map(Into::into),
+            Some(member) => Some(Cause::MemberBehind.with(member)),
+            None => Some(Cause::ArchiveBusy.into()),
+        };
+        self.alarm.show(problem, needs.counters, needs.node);
+    }
+
+    /// Returns a member that still needs what is due to be deleted. Only a leader knows that.
+    fn awaited_member(&mut self, needs: &LogRetentionNeeds<'_>) -> Option<i32> {
+        let (node, election) = (&*needs.node, needs.election);
+        let position = self.retention.due().filter(|_| election.leads())?;
+        let (member, now_ns) = (node.own.id, node.now.mono_ns);
+        let times = (now_ns, node.context.purge_patience.0);
+        let mut awaited = None;
+        for behind in node.members.others(member).map(|other| other.id) {
+            let follower = Follower {
+                id: behind,
+                // A member sends nothing while it loads a snapshot or waits for its catch-up, but
+                // its driver keeps the connection alive.
+                is_alive: election.is_heard(behind, now_ns) || needs.peers.is_connected(behind),
+                reported: election.common().evidence_of(behind).map(|it| it.rank()),
+            };
+            let verdict = self.holds.holds(follower, position, times);
+            if matches!(verdict, Verdict::Begins | Verdict::Continues) {
+                awaited.get_or_insert(behind);
+            }
+            match verdict {
+                Verdict::Begins => {
+                    tracing::info!(member, behind, "keeps its log for a member that is behind");
+                }
+                Verdict::Expires => tracing::warn!(
+                    member,
+                    behind,
+                    "purges although a member is behind, because cluster.purge_wait_timeout has passed"
+                ),
+                Verdict::Free | Verdict::Continues => {}
+            }
+        }
+        awaited
+    }
+}

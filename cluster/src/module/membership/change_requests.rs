@@ -1,0 +1,186 @@
+//! Answers operators' requests to change the members (09 §19.4 K 8). A follower passes a request on
+//! to its leader, and the answer back. No member remembers a request, because the tool repeats it.
+
+use super::roster::observe;
+use crate::{
+    NOTICE,
+    consensus::{
+        codecs::roster::{ChangeAnswer, ChangeRequest, ChangeVerdict},
+        election::To,
+        roster::{Answer, Change, History, Membership, View},
+    },
+    module::{
+        component::{Component, Due, needs},
+        control::Control,
+        election_state::Election,
+        error::ModuleError,
+        events::Event,
+        node::Node,
+        peers::Peers,
+    },
+};
+
+/// The maximum length of an answer's text, which may quote a request of any length.
+const TEXT_MAX: usize = 800;
+
+/// A [`ChangeRequest`] that owns its text.
+#[derive(Clone, Debug)]
+pub(crate) struct Request {
+    correlation_id: i64,
+    via_member_id: Option<i32>,
+    is_accepted: bool,
+    first_version: Option<i64>,
+    changes: String,
+}
+
+impl Request {
+    pub(crate) fn of(request: &ChangeRequest<'_>) -> Self {
+        Self {
+            correlation_id: request.correlation_id,
+            via_member_id: request.via_member_id,
+            is_accepted: request.is_accepted,
+            first_version: request.first_version,
+            changes: request.changes.to_owned(),
+        }
+    }
+}
+
+needs! {
+    struct ChangeRequestsNeeds;
+    membership: &'a mut Option<Box<Membership>>,
+    node: &'a mut Node,
+    peers: &'a mut Peers,
+    control: &'a Control,
+    election: &'a Election,
+}
+
+/// The component that answers requests from the control stream, and from followers.
+#[derive(Debug, Default)]
+pub(crate) struct ChangeRequests {
+    view: View,
+    history: History,
+}
+
+impl Component for ChangeRequests {
+    type Needs<'a> = ChangeRequestsNeeds<'a>;
+
+    fn new(_: &mut ChangeRequestsNeeds<'_>) -> Self {
+        Self::default()
+    }
+
+    fn due(&self, needs: &ChangeRequestsNeeds<'_>) -> Due {
+        Due::busy_if(needs.node.services.change_request.is_some())
+    }
+
+    fn poll(&mut self, needs: &mut ChangeRequestsNeeds<'_>) -> Result<usize, ModuleError> {
+        let Some(request) = needs.node.services.change_request.take() else {
+            return Ok(0);
+        };
+        let follows = needs.election.following().is_some() && needs.membership.is_some();
+        let sent = if follows {
+            let passed = ChangeRequest {
+                correlation_id: request.correlation_id,
+                via_member_id: Some(needs.node.own.id),
+                is_accepted: request.is_accepted,
+                first_version: request.first_version,
+                changes: &request.changes,
+            };
+            let leader = To::Member(needs.election.leader());
+            needs.peers.send_message(leader, &passed)
+        } else {
+            self.answer(&request, None, needs)
+        };
+        needs.node.faults.extend(sent.err());
+        Ok(1)
+    }
+
+    /// Requests are answered during elections too.
+    fn on_election(&mut self, _: i64, _: &mut ChangeRequestsNeeds<'_>) {}
+
+    fn on_event(
+        &mut self,
+        event: &Event,
+        needs: &mut ChangeRequestsNeeds<'_>,
+    ) -> Result<(), ModuleError> {
+        let sent = match event {
+            Event::ChangeRequest(request) if request.via_member_id.is_some() => {
+                self.answer(request, request.via_member_id, needs)
+            }
+            Event::ChangeAnswer {
+                correlation_id,
+                verdict,
+                text,
+            } => send_answer((*correlation_id, *verdict, text), None, needs),
+            _ => return Ok(()),
+        };
+        needs.node.faults.extend(sent.err());
+        Ok(())
+    }
+}
+
+impl ChangeRequests {
+    /// Answers a request, to the follower `via` or else on the control stream.
+    fn answer(
+        &mut self,
+        request: &Request,
+        via: Option<i32>,
+        needs: &mut ChangeRequestsNeeds<'_>,
+    ) -> Result<(), ModuleError> {
+        let answer = match (&mut *needs.membership, Change::parse_all(&request.changes)) {
+            (None, _) => Answer::Refused(
+                "the members are static. Restart each with `membership.mode = \"roster\"`, which \
+                 needs a cluster without Java members"
+                    .to_owned(),
+            ),
+            (Some(_), Err(why)) => Answer::Refused(why),
+            (Some(membership), Ok(changes)) => {
+                observe(
+                    &mut self.view,
+                    needs.election,
+                    needs.control,
+                    needs.node.now.mono_ns,
+                );
+                let leads = needs.election.state().leading().is_some();
+                let answer = (membership.stored().roster().filter(|_| leads))
+                    .and_then(|it| self.history.intercept(&changes, request.first_version, it))
+                    .unwrap_or_else(|| {
+                        membership.on_request((&changes, request.is_accepted), &self.view)
+                    });
+                if matches!(answer, Answer::Accepted(_)) && !request.is_accepted {
+                    let changes: Vec<_> = changes.iter().map(Change::to_string).collect();
+                    let (id, changes) = (needs.node.own.id, changes.join("; "));
+                    let changes = changes.escape_debug();
+                    tracing::info!(target: NOTICE, "member {id} accepts the change: {changes}");
+                }
+                answer
+            }
+        };
+        let (verdict, text) = match answer {
+            Answer::Done(text) => (ChangeVerdict::Done, text),
+            Answer::Accepted(text) => (ChangeVerdict::Accepted, text),
+            Answer::Later(text) => (ChangeVerdict::Later, text),
+            Answer::Refused(text) => (ChangeVerdict::Refused, text),
+        };
+        send_answer(
+            (request.correlation_id, verdict, text.as_bytes()),
+            via,
+            needs,
+        )
+    }
+}
+
+fn send_answer(
+    (correlation_id, verdict, text): (i64, ChangeVerdict, &[u8]),
+    via: Option<i32>,
+    needs: &mut ChangeRequestsNeeds<'_>,
+) -> Result<(), ModuleError> {
+    let answer = ChangeAnswer {
+        correlation_id,
+        verdict,
+        text: text.get(..TEXT_MAX).unwrap_or(text),
+    };
+    match via {
+        Some(member) => needs.peers.send_message(To::Member(member), &answer),
+        None => needs.node.services.send_message(&answer).map(drop),
+    }
+}

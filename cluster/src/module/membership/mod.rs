@@ -1,0 +1,6 @@
+//! Membership changes: the roster, and operators' requests (09 §19.4 K).
+
+pub(super) mod change_requests;
+pub(super) mod member_role;
+pub(super) mod roster;
+pub(crate) mod settings;

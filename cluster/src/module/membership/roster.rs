@@ -1,0 +1,270 @@
+//! Runs a node's [`Membership`]: stores its roster, exchanges it with other nodes, and keeps the
+//! streams in line with it (09 §19.4 K). With static members, this component is never polled.
+
+use taranis_runtime::log_limiter::LogLimiter;
+
+use crate::{
+    NOTICE,
+    consensus::{
+        codecs::roster::{Hello, RosterMessage},
+        election::{ExecutorInput, RosterInput, To},
+        evidence::Rank,
+        identity::Identity,
+        members::{Member, Members},
+        roster::{Action, Membership, Roster, Sender, View},
+    },
+    module::{
+        component::{Component, Due, needs},
+        control::{Activity, Control},
+        election_state::Election,
+        error::ModuleError,
+        events::{Event, Outbox},
+        files::ModuleFiles,
+        monitoring::notices::Notices,
+        node::Node,
+        peers::Peers,
+        sessions::Sessions,
+    },
+};
+
+/// A message about the membership from another node.
+#[derive(Clone, Debug)]
+pub(crate) enum RosterEvent {
+    /// With the sender's cluster, and the end of the committed data in its log.
+    Hello(Member, Sender, Option<Identity>, Option<Rank>),
+    Roster {
+        roster: Roster,
+        is_settled: bool,
+    },
+}
+
+impl RosterEvent {
+    pub(crate) fn hello(
+        member: Member,
+        (sender, identity): (Sender, Option<Identity>),
+        hello: &Hello<'_>,
+    ) -> Self {
+        let committed = hello.committed_term.zip(hello.committed_position);
+        Self::Hello(
+            member,
+            sender,
+            identity,
+            committed.map(|(term, position)| Rank { term, position }),
+        )
+    }
+}
+
+needs! {
+    struct RosterKeeperNeeds;
+    membership: &'a mut Option<Box<Membership>>,
+    node: &'a mut Node,
+    peers: &'a mut Peers,
+    sessions: &'a mut Sessions,
+    files: &'a mut ModuleFiles,
+    notices: &'a mut Notices,
+    control: &'a mut Control,
+    outbox: &'a mut Outbox,
+    election: &'a Election,
+}
+
+/// The component that carries out the membership's actions.
+#[derive(Debug, Default)]
+pub(crate) struct RosterKeeper {
+    view: View,
+    /// The text form of the roster in force.
+    text: String,
+    notices: LogLimiter,
+}
+
+/// Updates `view` from the election.
+pub(crate) fn observe(view: &mut View, election: &Election, control: &Control, now_ns: i64) {
+    let stops = [Activity::Transfer, Activity::Leaving, Activity::Termination];
+    let is_leaving = stops.into_iter().any(|activity| control.has(activity));
+    let parts = (election.common(), election.state(), election.settings());
+    view.update(parts, election.append(), is_leaving, now_ns);
+}
+
+impl Component for RosterKeeper {
+    type Needs<'a> = RosterKeeperNeeds<'a>;
+
+    fn new(needs: &mut RosterKeeperNeeds<'_>) -> Self {
+        let mut keeper = Self::default();
+        keeper.perform_all(needs);
+        keeper
+    }
+
+    fn due(&self, needs: &RosterKeeperNeeds<'_>) -> Due {
+        let Some(membership) = needs.membership.as_deref() else {
+            return Due::Idle;
+        };
+        let leads = needs.election.state().leading().map(|it| it.term);
+        if membership.is_busy(leads, needs.node.now.mono_ns) {
+            Due::Busy
+        } else {
+            Due::Periodic
+        }
+    }
+
+    fn poll(&mut self, needs: &mut RosterKeeperNeeds<'_>) -> Result<usize, ModuleError> {
+        let (Some(membership), Some(file)) = (&mut *needs.membership, &mut needs.files.roster)
+        else {
+            return Ok(0);
+        };
+        let now_ns = needs.node.now.mono_ns;
+        membership.set_identity(needs.peers.identity.confirmed().or(needs.node.joins_only));
+        match file.next_done() {
+            // The election learns of the new roster before the next poll.
+            Some(stored) => membership.on_stored(stored, now_ns),
+            None => {
+                observe(&mut self.view, needs.election, needs.control, now_ns);
+                membership.poll(&self.view);
+            }
+        }
+        Ok(self.perform_all(needs))
+    }
+
+    /// The membership sees the election in its next poll.
+    fn on_election(&mut self, _: i64, _: &mut RosterKeeperNeeds<'_>) {}
+
+    fn on_event(
+        &mut self,
+        event: &Event,
+        needs: &mut RosterKeeperNeeds<'_>,
+    ) -> Result<(), ModuleError> {
+        let (Some(membership), Event::Roster(event)) = (&mut *needs.membership, event) else {
+            return Ok(());
+        };
+        let now_ns = needs.node.now.mono_ns;
+        membership.set_identity(needs.peers.identity.confirmed().or(needs.node.joins_only));
+        match event {
+            RosterEvent::Hello(member, sender, identity, committed) => {
+                identity.inspect(|it| membership.on_cluster(*it, now_ns));
+                observe(&mut self.view, needs.election, needs.control, now_ns);
+                membership.on_hello(member, *sender, *committed, &self.view);
+            }
+            RosterEvent::Roster { roster, is_settled } => {
+                membership.on_roster(roster.clone(), *is_settled, now_ns);
+            }
+        }
+        self.perform_all(needs);
+        Ok(())
+    }
+}
+
+impl RosterKeeper {
+    /// Carries out the pending actions, and returns the work count.
+    fn perform_all(&mut self, needs: &mut RosterKeeperNeeds<'_>) -> usize {
+        let mut work = 0;
+        while let Some(action) = needs.membership.as_mut().and_then(|it| it.next_action()) {
+            // `Peers` counts the messages that leave.
+            let is_message = matches!(action, Action::SendHello { .. } | Action::SendRoster { .. });
+            work += usize::from(!is_message);
+            if let Err(error) = self.perform(action, needs) {
+                needs.node.report(error);
+            }
+        }
+        work
+    }
+
+    fn perform(
+        &mut self,
+        action: Action,
+        needs: &mut RosterKeeperNeeds<'_>,
+    ) -> Result<(), ModuleError> {
+        let own = &needs.node.own;
+        match action {
+            Action::Store(stored) => {
+                if let Some(file) = &mut needs.files.roster {
+                    file.store(stored);
+                }
+            }
+            Action::Input(input) => {
+                let roster = match &input {
+                    RosterInput::InForce(stored) => stored.roster().cloned(),
+                    RosterInput::NextVoters(_)
+                    | RosterInput::Wiped(_)
+                    | RosterInput::LeastRank(_) => None,
+                };
+                needs.outbox.submit(ExecutorInput::Roster(Box::new(input)));
+                if let Some(roster) = roster {
+                    self.on_roster(roster, needs)?;
+                }
+            }
+            Action::Connect => {
+                let contacts = needs.membership.iter().flat_map(|it| it.contacts());
+                needs
+                    .peers
+                    .set_contacts(&needs.node.context, own, contacts)?;
+            }
+            Action::UpdateLogDestinations => update_log_destinations(needs)?,
+            Action::SendHello { to, committed } => {
+                let hello = Hello {
+                    committed_term: committed.map(|it| it.term),
+                    committed_position: committed.map(|it| it.position),
+                    member: &own.show(),
+                };
+                needs.peers.send_message(To::Member(to), &hello)?;
+            }
+            // Encoding allocates, and a leader offers its roster to a silent member for ever.
+            Action::SendRoster { to, .. } if !needs.peers.is_connected(to) => {}
+            Action::SendRoster { to, is_settled } => {
+                let roster = &self.text;
+                let message = RosterMessage { is_settled, roster };
+                needs.peers.send_message(To::Member(to), &message)?;
+            }
+            Action::HandOver { to } => needs.outbox.publish(Event::Demoted { successor: to }),
+            Action::Notice(text) => {
+                if let Some(again) = self.notices.admit(&text, needs.node.now.mono_ns) {
+                    let text: String = text.chars().filter(|it| !it.is_control()).collect();
+                    tracing::warn!("member {}: {text}{again}", own.id);
+                }
+            }
+            Action::Leave => needs.control.set(Activity::Removed, true),
+        }
+        Ok(())
+    }
+
+    /// Informs the rest of the node of a new roster.
+    fn on_roster(
+        &mut self,
+        roster: Roster,
+        needs: &mut RosterKeeperNeeds<'_>,
+    ) -> Result<(), ModuleError> {
+        let node = &mut *needs.node;
+        self.text = roster.to_string();
+        needs.peers.identity.on_roster(roster.identity);
+        if node
+            .roster
+            .as_ref()
+            .is_none_or(|old| old.entries != roster.entries)
+        {
+            let (id, summary) = (node.own.id, roster.summary());
+            tracing::info!(target: NOTICE, "member {id} has the roster with {summary}");
+        }
+        let contacts = needs.membership.iter().flat_map(|it| it.contacts());
+        let others = contacts.filter(|it| it.is_member).map(|it| &it.member);
+        let mut all: Vec<_> = others.chain([&node.own]).cloned().collect();
+        all.sort_by_key(|member| member.id);
+        if let Some(members) = Members::new(all) {
+            needs.notices.set_members(&members.ids());
+            needs
+                .sessions
+                .set_ingress_endpoints(members.ingress_endpoints());
+            needs.sessions.protect_streams_of(&members);
+            node.members = members;
+        }
+        node.roster = Some(roster);
+        update_log_destinations(needs)
+    }
+}
+
+/// Sets the destinations of this node's log publication, if it has one.
+fn update_log_destinations(needs: &mut RosterKeeperNeeds<'_>) -> Result<(), ModuleError> {
+    let node = &mut *needs.node;
+    if node.log.publication.is_some() || node.log.publisher.is_some() {
+        let mut channels = node.log_destinations()?;
+        channels.retain(|(id, _)| needs.membership.iter().all(|it| it.receives_log(*id)));
+        node.log.followers.update(channels);
+    }
+    Ok(())
+}

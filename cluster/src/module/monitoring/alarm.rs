@@ -1,0 +1,73 @@
+//! Publishes a member's problem in one area, in its counter and in the log.
+
+use super::{
+    counters::ModuleCounters,
+    problem::{Area, Problem},
+};
+use crate::{NOTICE, module::node::Node};
+
+/// How long something must make no progress before it is a problem.
+pub(crate) const STALL_NS: i64 = 3_000_000_000;
+/// The interval at which a lasting problem is logged again.
+const AGAIN_NS: i64 = 30_000_000_000;
+
+/// The published problem of one area.
+#[derive(Debug)]
+pub(crate) struct Alarm {
+    area: Area,
+    shown: Option<Problem>,
+    /// The problem that the log has reported and not withdrawn.
+    logged: Option<Problem>,
+    logged_ns: i64,
+}
+
+impl Alarm {
+    pub(crate) const fn new(area: Area) -> Self {
+        Self {
+            area,
+            shown: None,
+            logged: None,
+            logged_ns: i64::MIN,
+        }
+    }
+
+    pub(crate) const fn is_raised(&self) -> bool {
+        self.shown.is_some()
+    }
+
+    /// Publishes the present problem without logging it. Returns whether it has changed.
+    pub(crate) fn publish(&mut self, problem: Option<Problem>, counters: &ModuleCounters) -> bool {
+        let has_changed = std::mem::replace(&mut self.shown, problem) != problem;
+        if has_changed {
+            counters.set_problem(self.area, problem);
+        }
+        has_changed
+    }
+
+    /// Publishes the present problem, or that there is none. Returns whether it has logged one. A
+    /// problem that comes and goes is logged once per `STALL_NS` at most.
+    pub(crate) fn show(
+        &mut self,
+        problem: Option<Problem>,
+        counters: &ModuleCounters,
+        node: &Node,
+    ) -> bool {
+        self.publish(problem, counters);
+        let (member, now_ns) = (node.own.id, node.now.mono_ns);
+        let Some(problem) = problem else {
+            if self.logged.take().is_some() {
+                let area = self.area.name();
+                tracing::info!(target: NOTICE, "member {member} withdraws its warning about {area}");
+            }
+            return false;
+        };
+        let is_known = self.logged.is_some_and(|it| it.cause() == problem.cause());
+        let interval_ns = if is_known { AGAIN_NS } else { STALL_NS };
+        let is_due = now_ns >= self.logged_ns.saturating_add(interval_ns);
+        if is_due {
+            (self.logged, self.logged_ns) = (Some(problem), now_ns);
+            tracing::warn!(member, "{problem}");
+        }
+        is_due
+    }
+}

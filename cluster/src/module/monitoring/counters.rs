@@ -1,0 +1,395 @@
+//! The counters in which the consensus module publishes its state (08 §6).
+
+use taranis_transport::{
+    client::{Adding, Aeron, ClientError, Counter},
+    counters::type_id,
+};
+
+use super::problem::{Area, Problem};
+use crate::{
+    consensus::{
+        election::{Code, Role},
+        quorum::Committed,
+    },
+    module::{
+        commands::{
+            node_control::NodeToggle,
+            outcome::{ORDER_OUTCOME, OrderOutcome, VALIDATION_OUTCOME},
+            toggles::Toggle,
+        },
+        context::ModuleContext,
+        error::ModuleError,
+    },
+    service::cycle_time::CycleTime,
+};
+
+/// The values of the consensus module state counter (type 200).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ModuleState {
+    Init = 0,
+    Active = 1,
+    Suspended = 2,
+    Snapshot = 3,
+    Terminating = 5,
+    Closed = 6,
+}
+
+/// The value of a control toggle while it accepts no admin commands.
+const TOGGLE_INACTIVE: i64 = 0;
+/// The type id of the counter of cases in which a service's output or state differed between
+/// members. Aeron has no such counter.
+pub(crate) const DIFFERENCES: i32 = 2_101;
+/// The type id of the counter of committed bytes that a follower lacks, which is 0 while it keeps
+/// up. Aeron has no such counter.
+pub(crate) const FOLLOWER_LAG: i32 = 2_110;
+
+/// The module's counters, in the order of [`LABELS`].
+#[derive(Debug)]
+pub(crate) struct ModuleCounters {
+    counters: Vec<Counter>,
+    commit: i64,
+    longest_snapshot_ns: i64,
+    snapshot_threshold_ns: i64,
+    /// How long the member has been paused since the current snapshot began. The member's own clock
+    /// does not count that time.
+    snapshot_paused_ns: i64,
+    cycle_time: CycleTime,
+}
+
+#[derive(Clone, Copy)]
+enum CounterIndex {
+    State,
+    Role,
+    Toggle,
+    Commit,
+    Election,
+    Errors,
+    TimedOut,
+    Elections,
+    Term,
+    NodeToggle,
+    MaxCycle,
+    Exceeded,
+    Snapshots,
+    MaxSnapshot,
+    SnapshotsExceeded,
+    Differences,
+    OrderOutcome,
+    ValidationOutcome,
+    Lag,
+    CommitProblem,
+    PurgeProblem,
+    TimerProblem,
+    MemberProblem,
+    StandbySnapshots,
+}
+
+/// Each counter's type id, label, whether the label ends with the version, and initial value.
+const LABELS: [(i32, &str, bool, i64); 23] = [
+    (
+        type_id::CONSENSUS_MODULE_STATE,
+        "Consensus Module state",
+        false,
+        ModuleState::Init as i64,
+    ),
+    (type_id::CLUSTER_NODE_ROLE, "Cluster node role", false, 0),
+    (
+        type_id::CLUSTER_CONTROL_TOGGLE,
+        "Cluster control toggle",
+        false,
+        TOGGLE_INACTIVE,
+    ),
+    (type_id::COMMIT_POSITION, "Cluster commit-pos:", false, 0),
+    (
+        type_id::ELECTION_STATE,
+        "Cluster election state",
+        false,
+        Code::Init as i64,
+    ),
+    (type_id::CONSENSUS_MODULE_ERRORS, "Cluster Errors", true, 0),
+    (
+        type_id::CLUSTER_CLIENT_TIMEOUTS,
+        "Cluster timed out client count",
+        false,
+        0,
+    ),
+    (type_id::ELECTION_COUNT, "Cluster election count", false, 0),
+    (
+        type_id::LEADERSHIP_TERM_ID,
+        "Cluster leadership term id",
+        false,
+        0,
+    ),
+    (
+        type_id::NODE_CONTROL_TOGGLE,
+        "Node control toggle",
+        false,
+        TOGGLE_INACTIVE,
+    ),
+    (
+        type_id::CLUSTER_MAX_CYCLE_TIME,
+        "Cluster max cycle time in ns",
+        false,
+        0,
+    ),
+    (
+        type_id::CLUSTER_CYCLE_TIME_EXCEEDED,
+        "Cluster work cycle time exceeded count:",
+        false,
+        0,
+    ),
+    (type_id::SNAPSHOT_COUNT, "Cluster snapshot count", false, 0),
+    (
+        type_id::SNAPSHOT_MAX_DURATION,
+        "Total max snapshot duration in ns",
+        false,
+        0,
+    ),
+    (
+        type_id::SNAPSHOT_DURATION_EXCEEDED,
+        "Total max snapshot duration exceeded count:",
+        false,
+        0,
+    ),
+    (DIFFERENCES, "Cluster services that differ", false, 0),
+    (ORDER_OUTCOME, "Cluster order outcome", false, 0),
+    (VALIDATION_OUTCOME, "Node validation outcome", false, 0),
+    (FOLLOWER_LAG, "Cluster follower lag in bytes", false, 0),
+    (Area::Commits.type_id(), "Cluster commit problem", false, 0),
+    (Area::Purges.type_id(), "Cluster purge problem", false, 0),
+    (Area::Timers.type_id(), "Cluster timer problem", false, 0),
+    (Area::Members.type_id(), "Cluster member problem", false, 0),
+];
+
+/// The type id, label, version flag and initial value of the counter that is added after those of
+/// `LABELS` if standby snapshots are accepted.
+const STANDBY_SNAPSHOTS: (i32, &str, bool, i64) =
+    (232, "Cluster standby snapshots received", false, 0);
+
+/// The module's counters while the driver is adding them.
+#[derive(Debug)]
+pub(crate) struct Connecting(Vec<Adding<Counter>>);
+
+impl Connecting {
+    pub(crate) fn new(aeron: &Aeron, context: &ModuleContext) -> Result<Self, ModuleError> {
+        let cluster_id = context.cluster_id;
+        let is_there = aeron.counters().iter().any(|counter| {
+            counter.type_id() == type_id::CONSENSUS_MODULE_STATE
+                && counter.key().first_chunk() == Some(&cluster_id.to_le_bytes())
+        });
+        if is_there {
+            return Err(ModuleError::Existing { cluster_id });
+        }
+        let version = concat!(" version=", env!("CARGO_PKG_VERSION"), " commit=taranis");
+        let add = |(type_id, name, has_version, _): (i32, &str, bool, i64)| {
+            let version = if has_version { version } else { "" };
+            let threshold = match type_id {
+                type_id::CLUSTER_CYCLE_TIME_EXCEEDED => Some(context.cycle_threshold),
+                type_id::SNAPSHOT_DURATION_EXCEEDED => Some(context.total_snapshot_threshold),
+                _ => None,
+            };
+            let threshold = threshold
+                .map(|it| format!(" threshold={it}"))
+                .unwrap_or_default();
+            let label = format!("{name}{threshold} - clusterId={cluster_id}{version}");
+            aeron.async_add_counter(type_id, &cluster_id.to_le_bytes(), &label)
+        };
+        let adding: Result<Vec<_>, ClientError> = LABELS
+            .into_iter()
+            .chain(
+                context
+                    .accept_standby_snapshots
+                    .then_some(STANDBY_SNAPSHOTS),
+            )
+            .map(|row| add(row).map(Adding::Pending))
+            .collect();
+        Ok(Self(adding?))
+    }
+
+    pub(crate) fn poll(
+        self,
+        context: &ModuleContext,
+    ) -> Result<Result<ModuleCounters, Self>, ModuleError> {
+        let polled: Result<Vec<_>, ClientError> = self.0.into_iter().map(Adding::poll).collect();
+        let polled = polled?;
+        if polled
+            .iter()
+            .any(|adding| matches!(adding, Adding::Pending(_)))
+        {
+            return Ok(Err(Self(polled)));
+        }
+        let counters: Vec<Counter> = polled
+            .into_iter()
+            .filter_map(|adding| match adding {
+                Adding::Added(counter) => Some(counter),
+                Adding::Pending(_) => None,
+            })
+            .collect();
+        for (counter, (.., first)) in counters.iter().zip(LABELS) {
+            counter.set(first);
+        }
+        Ok(Ok(ModuleCounters {
+            counters,
+            commit: 0,
+            longest_snapshot_ns: 0,
+            snapshot_paused_ns: 0,
+            cycle_time: CycleTime::new(context.cycle_threshold.0),
+            snapshot_threshold_ns: context.total_snapshot_threshold.0,
+        }))
+    }
+}
+
+impl ModuleCounters {
+    pub(crate) fn set_state(&self, state: ModuleState) {
+        self.set(CounterIndex::State, state as i64);
+    }
+
+    /// Returns the value of the cluster control toggle, which carries admin commands.
+    pub(crate) fn toggle(&self) -> i64 {
+        let counter = self.counters.get(CounterIndex::Toggle as usize);
+        counter.map_or(TOGGLE_INACTIVE, Counter::get)
+    }
+
+    /// Sets the cluster control toggle if its value is `expected`. Returns whether it was set.
+    pub(crate) fn swap_toggle(&self, expected: Toggle, toggle: Toggle) -> bool {
+        let counter = self.counters.get(CounterIndex::Toggle as usize);
+        counter.is_some_and(|counter| counter.compare_and_set(expected as i64, toggle as i64))
+    }
+
+    pub(crate) fn set_toggle(&self, toggle: Toggle) {
+        self.set(CounterIndex::Toggle, toggle as i64);
+    }
+
+    /// Returns the value of the node control toggle, which carries admin commands for this node.
+    pub(crate) fn node_toggle(&self) -> i64 {
+        let counter = self.counters.get(CounterIndex::NodeToggle as usize);
+        counter.map_or(TOGGLE_INACTIVE, Counter::get)
+    }
+
+    pub(crate) fn set_node_toggle(&self, toggle: NodeToggle) {
+        self.set(CounterIndex::NodeToggle, toggle as i64);
+    }
+
+    pub(crate) fn set_order_outcome(&self, outcome: OrderOutcome) {
+        self.set(CounterIndex::OrderOutcome, outcome as i64);
+    }
+
+    pub(crate) fn set_validation_outcome(&self, outcome: OrderOutcome) {
+        self.set(CounterIndex::ValidationOutcome, outcome as i64);
+    }
+
+    pub(crate) fn on_standby_snapshot(&self) {
+        self.add(CounterIndex::StandbySnapshots);
+    }
+
+    pub(crate) fn set_role(&self, role: Role) {
+        self.set(CounterIndex::Role, role.code().into());
+    }
+
+    pub(crate) fn set_election(&self, code: Code) {
+        self.set(CounterIndex::Election, code as i64);
+    }
+
+    pub(crate) fn on_election(&self) {
+        self.add(CounterIndex::Elections);
+    }
+
+    pub(crate) fn set_term(&self, leadership_term_id: i64) {
+        self.set(CounterIndex::Term, leadership_term_id);
+    }
+
+    pub(crate) fn on_error(&self) {
+        self.add(CounterIndex::Errors);
+    }
+
+    /// Counts a detected divergence between services.
+    pub(crate) fn on_difference(&self) {
+        self.add(CounterIndex::Differences);
+    }
+
+    pub(crate) fn set_lag(&self, bytes: i64) {
+        self.set(CounterIndex::Lag, bytes);
+    }
+
+    pub(super) fn set_problem(&self, area: Area, problem: Option<Problem>) {
+        let which = match area {
+            Area::Commits => CounterIndex::CommitProblem,
+            Area::Purges => CounterIndex::PurgeProblem,
+            Area::Timers => CounterIndex::TimerProblem,
+            Area::Members => CounterIndex::MemberProblem,
+        };
+        self.set(which, problem.map_or(0, Problem::value));
+    }
+
+    pub(crate) fn set_timed_out(&self, clients: i64) {
+        self.set(CounterIndex::TimedOut, clients);
+    }
+
+    /// Notes that the member was paused for `paused_ns`, which its own clock does not count. That
+    /// time is added to a snapshot's duration, because many slow snapshots are due to a service
+    /// that blocks the member's thread.
+    pub(crate) const fn on_pause(&mut self, paused_ns: i64, is_taking_snapshot: bool) {
+        self.snapshot_paused_ns = if is_taking_snapshot {
+            self.snapshot_paused_ns + paused_ns
+        } else {
+            0
+        };
+    }
+
+    /// Counts a completed snapshot that took `took_ns` on the member's clock.
+    pub(crate) fn on_snapshot(&mut self, took_ns: i64) {
+        let took_ns = took_ns + std::mem::take(&mut self.snapshot_paused_ns);
+        if took_ns > self.longest_snapshot_ns {
+            self.longest_snapshot_ns = took_ns;
+            self.set(CounterIndex::MaxSnapshot, took_ns);
+        }
+        if took_ns > self.snapshot_threshold_ns {
+            self.add(CounterIndex::SnapshotsExceeded);
+        }
+        self.add(CounterIndex::Snapshots);
+    }
+
+    /// Returns the value of the commit position counter.
+    pub(crate) const fn commit(&self) -> i64 {
+        self.commit
+    }
+
+    /// Advances the commit position counter, which limits what services read. It never decreases.
+    pub(crate) fn propose_commit(&mut self, committed: Committed) {
+        let position = committed.position();
+        if position > self.commit {
+            self.commit = position;
+            self.set(CounterIndex::Commit, position);
+        }
+    }
+
+    /// Records the cycle time, measured from the previous duty cycle or check for work to this one.
+    pub(crate) fn on_turn(&mut self, now_ns: i64) {
+        let cycled = self.cycle_time.turn(now_ns);
+        if let Some(longest_ns) = cycled.longest_ns {
+            self.set(CounterIndex::MaxCycle, longest_ns);
+        }
+        if cycled.exceeds {
+            self.add(CounterIndex::Exceeded);
+        }
+    }
+
+    /// Marks the module as closed, and deactivates both toggles.
+    pub(crate) fn close(&self) {
+        self.set_state(ModuleState::Closed);
+        self.set(CounterIndex::Toggle, TOGGLE_INACTIVE);
+        self.set(CounterIndex::NodeToggle, TOGGLE_INACTIVE);
+    }
+
+    fn set(&self, which: CounterIndex, value: i64) {
+        if let Some(counter) = self.counters.get(which as usize) {
+            counter.set(value);
+        }
+    }
+
+    fn add(&self, which: CounterIndex) {
+        if let Some(counter) = self.counters.get(which as usize) {
+            counter.increment();
+        }
+    }
+}

@@ -1,0 +1,429 @@
+//! The counters that a consensus module publishes only for monitoring: its heartbeat, whether it is
+//! impaired, its latest snapshot, the other members' progress, the commit latency, and the roster.
+//! Aeron has none of them.
+//!
+//! Nothing here runs per message. The commit latency is sampled once per duty cycle at most, and
+//! the counters are written in the slow tick.
+
+use std::collections::VecDeque;
+
+use taranis_runtime::clock::Now;
+use taranis_transport::client::{Adding, ClientError, Counter};
+
+use crate::{
+    consensus::{codecs::ClusterTimeUnit, election::Common, quorum::Committed, roster::Stored},
+    module::{MemberRole, node::Node},
+    storage::recording_log::{RecordingLog, SnapshotEntry},
+};
+
+/// The epoch time of the last slow tick, in milliseconds, or 0 before the first. The key's
+/// parameter is the age in milliseconds from which the module counts as stalled.
+pub(crate) const HEARTBEAT: i32 = 2_130;
+/// 1 while the member is impaired, and 0 otherwise.
+pub(crate) const IMPAIRED: i32 = 2_131;
+/// The cluster time of the latest snapshot, in epoch milliseconds, or 0 if there is none.
+pub(crate) const SNAPSHOT_TIME: i32 = 2_132;
+/// The log position of the latest snapshot, or 0 if there is none.
+pub(crate) const SNAPSHOT_POSITION: i32 = 2_133;
+/// On the leader, the committed bytes that the member in the key's parameter has not reported.
+pub(crate) const MEMBER_LAG: i32 = 2_134;
+/// On the leader, the milliseconds since a message from the member in the key's parameter.
+pub(crate) const MEMBER_SILENCE: i32 = 2_135;
+/// The sum of all sampled commit latencies, in nanoseconds.
+pub(crate) const LATENCY_SUM: i32 = 2_136;
+/// The number of samples in one bucket. The key's parameter is its upper bound in nanoseconds.
+pub(crate) const LATENCY_BUCKET: i32 = 2_137;
+/// The [`MemberRole`] of the member in the key's parameter. A static member has no such counter.
+pub(crate) const MEMBER_ROLE: i32 = 2_138;
+/// The version of the roster, or 0 if there is none yet. A static member has no such counter.
+pub(crate) const ROSTER_VERSION: i32 = 2_139;
+
+/// The value of a member's lag or silence if this node does not know it.
+pub(crate) const UNKNOWN: i64 = -1;
+/// The upper bounds of the commit latency's buckets, in nanoseconds.
+pub(crate) const BOUNDS_NS: [i64; 16] = [
+    25_000,
+    50_000,
+    100_000,
+    250_000,
+    500_000,
+    1_000_000,
+    2_500_000,
+    5_000_000,
+    10_000_000,
+    25_000_000,
+    50_000_000,
+    100_000_000,
+    250_000_000,
+    1_000_000_000,
+    10_000_000_000,
+    i64::MAX,
+];
+
+const MS: i64 = 1_000_000;
+/// The minimum interval between two samples of the commit latency.
+const SAMPLE_INTERVAL_NS: i64 = MS;
+/// The maximum number of samples that wait for their commit.
+const SAMPLES_MAX: usize = 1_024;
+/// The interval between searches of the recording log for the latest snapshot.
+const SEARCH_INTERVAL_NS: i64 = 1_000 * MS;
+/// The minimum heartbeat age of a stalled module. An idle module ticks several times meanwhile.
+const STALL_MIN_MS: i64 = 1_000;
+
+/// The key of every counter in this file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Key {
+    pub(crate) cluster_id: i32,
+    /// The member that publishes the counter.
+    pub(crate) member_id: i32,
+    /// A value whose meaning depends on the counter's type.
+    pub(crate) parameter: i64,
+}
+
+impl Key {
+    fn encode(self) -> Vec<u8> {
+        let ids = [self.cluster_id, self.member_id].map(i32::to_le_bytes);
+        [ids.as_flattened(), &self.parameter.to_le_bytes()].concat()
+    }
+
+    pub(crate) fn decode(key: &[u8]) -> Option<Self> {
+        let (cluster_id, rest) = key.split_first_chunk()?;
+        let (member_id, rest) = rest.split_first_chunk()?;
+        Some(Self {
+            cluster_id: i32::from_le_bytes(*cluster_id),
+            member_id: i32::from_le_bytes(*member_id),
+            parameter: i64::from_le_bytes(*rest.first_chunk()?),
+        })
+    }
+}
+
+/// The quantity that a counter shows.
+#[derive(Clone, Copy, Debug)]
+enum Quantity {
+    Impaired,
+    SnapshotTime,
+    SnapshotPosition,
+    Lag(i32),
+    Silence(i32),
+    LatencySum,
+    LatencyBucket(usize),
+    Heartbeat,
+    Role(i32),
+    RosterVersion,
+}
+
+impl Quantity {
+    /// Returns the counter's type id, the parameter of its key, and the start of its label.
+    fn describe(self, stall_ms: i64) -> (i32, i64, String) {
+        let plain = |type_id, label: &str| (type_id, 0, label.to_owned());
+        match self {
+            Self::Impaired => plain(IMPAIRED, "member is impaired"),
+            Self::SnapshotTime => plain(SNAPSHOT_TIME, "latest snapshot time in ms"),
+            Self::SnapshotPosition => plain(SNAPSHOT_POSITION, "latest snapshot position"),
+            Self::Lag(id) => (MEMBER_LAG, id.into(), format!("member {id} lag in bytes")),
+            Self::Silence(id) => {
+                let label = format!("member {id} silence in ms");
+                (MEMBER_SILENCE, id.into(), label)
+            }
+            Self::LatencySum => plain(LATENCY_SUM, "commit latency sum in ns"),
+            Self::LatencyBucket(at) => {
+                let bound_ns = BOUNDS_NS.get(at).copied().unwrap_or(i64::MAX);
+                let label = match bound_ns {
+                    i64::MAX => "commit latency samples above all bounds".to_owned(),
+                    _ => format!("commit latency samples up to {} us", bound_ns / 1_000),
+                };
+                (LATENCY_BUCKET, bound_ns, label)
+            }
+            Self::Heartbeat => (HEARTBEAT, stall_ms, "module heartbeat in ms".to_owned()),
+            Self::Role(id) => (MEMBER_ROLE, id.into(), format!("member {id} roster role")),
+            Self::RosterVersion => plain(ROSTER_VERSION, "roster version"),
+        }
+    }
+}
+
+/// Measures a member, and publishes the results. The member works on without a counter that the
+/// driver refuses.
+#[derive(Debug)]
+pub(crate) struct Statistics {
+    counters: Vec<(Quantity, Adding<Counter>)>,
+    /// The ids of the members whose counters have been requested.
+    others: Vec<i32>,
+    own_id: i32,
+    uses_roster: bool,
+    latency: CommitLatency,
+    time_unit: ClusterTimeUnit,
+    /// The latest snapshot, and its time in epoch milliseconds.
+    snapshot: Option<(SnapshotEntry, i64)>,
+    next_search_ns: i64,
+    start_ns: i64,
+    /// Whether this member led in the last duty cycle.
+    leads: bool,
+}
+
+impl Statistics {
+    /// Requests the counters from the driver.
+    pub(crate) fn new(node: &Node, uses_roster: bool, now_ns: i64) -> Self {
+        let of_roster = [Quantity::Role(node.own.id), Quantity::RosterVersion];
+        let of_roster = of_roster.into_iter().filter(|_| uses_roster);
+        // Readiness depends on the role and the next two, so they come before those that only
+        // metrics use.
+        let quantities = [
+            Quantity::Impaired,
+            Quantity::Heartbeat,
+            Quantity::SnapshotTime,
+            Quantity::SnapshotPosition,
+            Quantity::LatencySum,
+        ]
+        .into_iter()
+        .chain((0..BOUNDS_NS.len()).map(Quantity::LatencyBucket));
+        let mut statistics = Self {
+            counters: (of_roster.chain(quantities).filter_map(|it| add(it, node))).collect(),
+            others: Vec::new(),
+            own_id: node.own.id,
+            uses_roster,
+            latency: CommitLatency::new(),
+            time_unit: node.context.time_unit,
+            snapshot: None,
+            next_search_ns: now_ns,
+            start_ns: now_ns,
+            leads: false,
+        };
+        statistics.set_members(node);
+        statistics
+    }
+
+    /// Adds and removes the counters of the other members, if those have changed.
+    pub(crate) fn set_members(&mut self, node: &Node) {
+        let others = || node.members.others(node.own.id).map(|member| member.id);
+        if others().eq(self.others.iter().copied()) {
+            return;
+        }
+        self.counters.retain(|(quantity, _)| match quantity {
+            Quantity::Lag(id) | Quantity::Silence(id) | Quantity::Role(id) => {
+                node.members.get(*id).is_some()
+            }
+            _ => true,
+        });
+        let added = others().filter(|id| !self.others.contains(id));
+        let quantities = added.flat_map(|id| {
+            let role = self.uses_roster.then_some(Quantity::Role(id));
+            [Quantity::Lag(id), Quantity::Silence(id)]
+                .into_iter()
+                .chain(role)
+        });
+        (self.counters).extend(quantities.filter_map(|it| add(it, node)));
+        self.others = others().collect();
+    }
+
+    /// Samples the commit latency at the end of a duty cycle. `appended` is the position of the log
+    /// publication, or `None` unless this member is the elected leader. `now` is the system's
+    /// time, which includes the member's own pauses.
+    #[inline]
+    pub(crate) fn on_duty_cycle(&mut self, appended: Option<i64>, committed: Committed, now: Now) {
+        let Some(appended) = appended else {
+            self.leads = false;
+            return;
+        };
+        if !self.leads {
+            self.leads = true;
+            self.latency.restart(appended);
+        }
+        self.latency
+            .update(appended, committed.position(), now.mono_ns);
+    }
+
+    /// Writes the counters. `now` has the member's own monotonic time, in which `common` has its
+    /// timestamps, and the system's epoch time.
+    pub(crate) fn publish(
+        &mut self,
+        now: Now,
+        common: &Common,
+        log: &RecordingLog,
+        stored: Option<&Stored>,
+    ) {
+        if now.mono_ns >= self.next_search_ns {
+            self.next_search_ns = now.mono_ns.saturating_add(SEARCH_INTERVAL_NS);
+            self.find_snapshot(log);
+        }
+        let mut counters = std::mem::take(&mut self.counters);
+        counters.retain_mut(|(quantity, adding)| {
+            let polled = adding.poll_mut().inspect_err(warn);
+            if let Ok(Some(counter)) = &polled {
+                let value = self.value(*quantity, now, common, stored);
+                if counter.get() != value {
+                    counter.set(value);
+                }
+            }
+            polled.is_ok()
+        });
+        self.counters = counters;
+    }
+
+    /// Shows that this member has been removed. A tool that has asked for that through this member
+    /// gets no other answer.
+    #[cold]
+    pub(crate) fn show_removal(&mut self) {
+        for (quantity, adding) in &mut self.counters {
+            if matches!(quantity, Quantity::Role(id) if *id == self.own_id)
+                && let Ok(Some(counter)) = adding.poll_mut()
+            {
+                counter.set(MemberRole::Removed as i64);
+            }
+        }
+    }
+
+    fn find_snapshot(&mut self, log: &RecordingLog) {
+        let latest = log.snapshot();
+        // Listing the snapshots allocates, so do it only when there is a new one.
+        if latest != self.snapshot.map(|(entry, _)| entry) {
+            let timestamp = log.snapshots(0).first().map(|set| set.at.timestamp);
+            self.snapshot = latest.zip(timestamp.map(|it| self.time_unit.to_millis(it)));
+        }
+    }
+
+    fn value(&self, quantity: Quantity, now: Now, common: &Common, stored: Option<&Stored>) -> i64 {
+        match quantity {
+            Quantity::Impaired => common.is_impaired().into(),
+            Quantity::Heartbeat => now.epoch_ms(),
+            Quantity::SnapshotTime => self.snapshot.map_or(0, |(_, time_ms)| time_ms),
+            Quantity::SnapshotPosition => self.snapshot.map_or(0, |(it, _)| it.log_position),
+            // Followers do not hear from each other.
+            Quantity::Lag(_) | Quantity::Silence(_) if !self.leads => UNKNOWN,
+            Quantity::Lag(id) => common.evidence_of(id).map_or(UNKNOWN, |report| {
+                common.commit().saturating_sub(report.position).max(0)
+            }),
+            Quantity::Silence(id) => {
+                let member = common.members.iter().find(|member| member.id == id);
+                let heard_ns = member.and_then(|member| member.heard_ns);
+                (now.mono_ns - heard_ns.unwrap_or(self.start_ns)).max(0) / MS
+            }
+            Quantity::Role(id) => stored.map_or(0, |it| MemberRole::of(id, it, self.own_id) as i64),
+            Quantity::RosterVersion => {
+                (stored.and_then(Stored::roster)).map_or(0, |roster| roster.stamp.version.into())
+            }
+            Quantity::LatencySum => self.latency.sum_ns,
+            Quantity::LatencyBucket(at) => self.latency.counts.get(at).copied().unwrap_or(0),
+        }
+    }
+}
+
+/// Requests a counter from the driver.
+fn add(quantity: Quantity, node: &Node) -> Option<(Quantity, Adding<Counter>)> {
+    let (cluster_id, member_id) = (node.context.cluster_id, node.context.member_id);
+    let stall_ms = STALL_MIN_MS.max(node.context.leader_heartbeat_timeout.0 / MS);
+    let (type_id, parameter, name) = quantity.describe(stall_ms);
+    let key = Key {
+        cluster_id,
+        member_id,
+        parameter,
+    };
+    let label = format!("Cluster {name} - clusterId={cluster_id}");
+    let pending = node.aeron.async_add_counter(type_id, &key.encode(), &label);
+    Some((quantity, Adding::Pending(pending.inspect_err(warn).ok()?)))
+}
+
+fn warn(error: &ClientError) {
+    tracing::warn!("a counter for monitoring is missing: {error}");
+}
+
+/// A histogram of the time from the duty cycle that appends to the log to the one that commits.
+///
+/// Sampling goes on while earlier samples wait. With only one sample at a time, a long stall would
+/// count no more than one fast commit.
+#[derive(Debug)]
+struct CommitLatency {
+    /// The sampled positions that are not committed yet, and when each was appended.
+    waiting: VecDeque<(i64, i64)>,
+    appended: i64,
+    next_sample_ns: i64,
+    counts: [i64; BOUNDS_NS.len()],
+    sum_ns: i64,
+}
+
+impl CommitLatency {
+    fn new() -> Self {
+        Self {
+            waiting: VecDeque::with_capacity(SAMPLES_MAX),
+            appended: 0,
+            next_sample_ns: i64::MIN,
+            counts: [0; BOUNDS_NS.len()],
+            sum_ns: 0,
+        }
+    }
+
+    /// Drops the samples of an earlier leadership term, whose entries may have been replaced.
+    fn restart(&mut self, appended: i64) {
+        self.waiting.clear();
+        self.appended = appended;
+    }
+
+    #[inline]
+    fn update(&mut self, appended: i64, committed: i64, now_ns: i64) {
+        if appended > self.appended {
+            self.appended = appended;
+            if now_ns >= self.next_sample_ns && self.waiting.len() < SAMPLES_MAX {
+                self.next_sample_ns = now_ns.saturating_add(SAMPLE_INTERVAL_NS);
+                self.waiting.push_back((appended, now_ns));
+            }
+        }
+        while let Some(&(position, since_ns)) = self.waiting.front()
+            && position <= committed
+        {
+            self.waiting.pop_front();
+            self.record(now_ns - since_ns);
+        }
+    }
+
+    fn record(&mut self, latency_ns: i64) {
+        let bucket = BOUNDS_NS.partition_point(|bound_ns| *bound_ns < latency_ns);
+        if let Some(count) = self.counts.get_mut(bucket) {
+            *count += 1;
+        }
+        self.sum_ns = self.sum_ns.saturating_add(latency_ns);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn filled(latency: &CommitLatency) -> Vec<(i64, i64)> {
+        let buckets = BOUNDS_NS.into_iter().zip(latency.counts);
+        buckets.filter(|(_, count)| *count > 0).collect()
+    }
+
+    #[test]
+    fn a_sample_lasts_from_its_append_to_the_commit_of_its_last_byte() {
+        let mut latency = CommitLatency::new();
+        latency.update(0, 0, 0);
+        latency.update(96, 0, 5 * MS);
+        // This append is too soon after the first to be sampled.
+        latency.update(192, 95, 5 * MS + 50_000);
+        latency.update(192, 96, 5 * MS + 100_000);
+        latency.update(192, 192, 9 * MS);
+        assert_eq!(filled(&latency), [(100_000, 1)]);
+        assert_eq!(latency.sum_ns, 100_000);
+    }
+
+    #[test]
+    fn a_stall_counts_once_for_each_millisecond_and_allocates_nothing() {
+        let mut latency = CommitLatency::new();
+        let capacity = latency.waiting.capacity();
+        for ms in 1..=2_000 {
+            latency.update(ms * 96, 0, ms * MS);
+        }
+        assert_eq!(latency.waiting.capacity(), capacity);
+        latency.update(2_000 * 96, 2_000 * 96, 2_000 * MS);
+        assert_eq!(filled(&latency), [(1_000 * MS, 25), (10_000 * MS, 999)]);
+    }
+
+    #[test]
+    fn samples_of_an_earlier_term_are_dropped() {
+        let mut latency = CommitLatency::new();
+        latency.update(960, 0, 0);
+        latency.restart(96);
+        latency.update(1_920, 0, 60_000 * MS);
+        latency.update(1_920, 1_920, 60_001 * MS);
+        assert_eq!(filled(&latency), [(MS, 1)]);
+    }
+}

@@ -1,0 +1,243 @@
+//! Builds the response to a backup query, which describes this member's snapshot and log (08 §1.8,
+//! 09 §6.6, §16.5).
+//!
+//! The queries come from backup nodes, and from members that need log data which has been purged.
+
+use taranis_runtime::sbe::{Group, Message as _};
+use taranis_transport::{
+    counters::type_id,
+    uri::{ChannelUri, keys},
+};
+
+use super::Peers;
+use crate::{
+    consensus::{
+        codecs::{
+            backup::{BackupResponse, Snapshot},
+            ingress::ChallengeResponse,
+        },
+        election::To,
+        evidence::Rank,
+        term_history::TermHistory,
+    },
+    module::{
+        component::{Component, Due, needs},
+        control::Control,
+        election_state::Election,
+        error::ModuleError,
+        events::{Event, Outbox},
+        files::ModuleFiles,
+        node::Node,
+        sessions::{NodeRequest, RequestKind, Sessions},
+    },
+    storage::recording_log::{RecordingLog, SnapshotSet},
+};
+
+needs! {
+    struct BackupQueriesNeeds;
+    sessions: &'a mut Sessions,
+    peers: &'a mut Peers,
+    outbox: &'a mut Outbox,
+    node: &'a Node,
+    files: &'a ModuleFiles,
+    control: &'a Control,
+    election: &'a Election,
+}
+
+/// The component that answers the requests of members, backup nodes and standby nodes.
+#[derive(Debug)]
+pub(crate) struct BackupQueries;
+
+/// A response to an authentication challenge.
+#[derive(Clone, Debug)]
+pub(crate) struct Proof {
+    correlation_id: i64,
+    session_id: i64,
+    encoded_credentials: Vec<u8>,
+}
+
+/// A view of the member's state from which a backup response is built.
+struct BackupView<'a> {
+    node: &'a Node,
+    log: &'a RecordingLog,
+    term_history: &'a TermHistory,
+    leader: i32,
+}
+
+impl Component for BackupQueries {
+    type Needs<'a> = BackupQueriesNeeds<'a>;
+
+    fn new(_: &mut BackupQueriesNeeds<'_>) -> Self {
+        Self
+    }
+
+    fn due(&self, needs: &BackupQueriesNeeds<'_>) -> Due {
+        if needs.sessions.has_node_requests() {
+            Due::Pending
+        } else {
+            Due::Idle
+        }
+    }
+
+    /// Advances the requests of backup and standby nodes. They are answered only outside elections,
+    /// and once the log has a term.
+    fn poll(&mut self, needs: &mut BackupQueriesNeeds<'_>) -> Result<usize, ModuleError> {
+        let here = needs.view();
+        let is_settled = needs.election.is_closed() && needs.control.is_active();
+        if !is_settled || here.term_history.last().is_none() {
+            return Ok(0);
+        }
+        let (trailer, time) = (needs.peers.identity.trailer(), needs.node.time());
+        Ok(needs
+            .sessions
+            .answer_backups(time, |correlation_id, up_to| {
+                let mut answer = here.answer(correlation_id, up_to);
+                answer.extend(trailer.to_bytes());
+                answer
+            }))
+    }
+
+    /// Pending requests wait until the election has ended.
+    fn on_election(&mut self, _: i64, _: &mut BackupQueriesNeeds<'_>) {}
+
+    /// Members are answered on their existing consensus streams. Any other requester is a backup or
+    /// standby node.
+    fn on_event(
+        &mut self,
+        event: &Event,
+        needs: &mut BackupQueriesNeeds<'_>,
+    ) -> Result<(), ModuleError> {
+        match event {
+            Event::NodeRequest(request) => {
+                match (member_at(needs.node, request), &request.request_kind) {
+                    (Some(member), RequestKind::Backup { up_to }) => {
+                        answer_member(member, request.correlation_id, *up_to, needs)?;
+                    }
+                    _ => (needs.sessions).on_node_request(request.clone(), needs.node.time()),
+                }
+            }
+            Event::Proof(proof) => {
+                (needs.sessions).on_challenge_response(&proof.message(), needs.node.time());
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+impl<'a> BackupQueriesNeeds<'a> {
+    fn view(&self) -> BackupView<'a> {
+        BackupView {
+            node: self.node,
+            log: &self.files.log,
+            term_history: self.election.common().term_history(),
+            leader: self.election.leader(),
+        }
+    }
+}
+
+fn member_at(node: &Node, request: &NodeRequest) -> Option<i32> {
+    let channel = ChannelUri::parse(&request.response_channel).ok()?;
+    let endpoint = channel.get(keys::ENDPOINT)?;
+    let mut others = node.members.others(node.own.id);
+    let asking = others.find(|other| other.consensus == endpoint);
+    asking.map(|other| other.id)
+}
+
+fn answer_member(
+    member: i32,
+    correlation_id: i64,
+    up_to: i64,
+    needs: &mut BackupQueriesNeeds<'_>,
+) -> Result<(), ModuleError> {
+    // If an operator started this log from a snapshot and the log's start is unpurged, offer that
+    // snapshot, because the start of the log is useless without it.
+    let is_seed = needs.files.log.is_seeded() && needs.election.common().log_start == 0;
+    if let Some(newest) = needs.files.log.snapshot() {
+        let newest = Rank {
+            term: newest.leadership_term_id,
+            position: newest.log_position,
+        };
+        needs
+            .outbox
+            .publish(Event::SnapshotRequested { member, newest });
+    }
+    let answer = needs
+        .view()
+        .answer(correlation_id, if is_seed { 0 } else { up_to });
+    needs.peers.send_bytes(To::Member(member), &answer)
+}
+
+impl Proof {
+    pub(crate) fn of(response: &ChallengeResponse<'_>) -> Self {
+        Self {
+            correlation_id: response.correlation_id,
+            session_id: response.cluster_session_id,
+            encoded_credentials: response.encoded_credentials.to_vec(),
+        }
+    }
+
+    fn message(&self) -> ChallengeResponse<'_> {
+        ChallengeResponse {
+            correlation_id: self.correlation_id,
+            cluster_session_id: self.session_id,
+            encoded_credentials: &self.encoded_credentials,
+        }
+    }
+}
+
+impl BackupView<'_> {
+    /// Encodes the response. It lists the newest snapshot at or before `up_to`, or the oldest
+    /// snapshot if all are later.
+    fn answer(&self, correlation_id: i64, up_to: i64) -> Vec<u8> {
+        let sets = self.log.snapshots(self.node.context.service_count);
+        let wanted = sets.iter().find(|set| set.at.log_position <= up_to);
+        let snapshots = wanted.or_else(|| sets.last()).map(|set| self.entries(set));
+        let last = self.term_history.last();
+        let (last_term, last_base) = last.map_or((-1, -1), |last| (last.term, last.base));
+        let mut counters = self.node.aeron.counters().iter();
+        let commit = counters.find(|counter| {
+            counter.type_id() == type_id::COMMIT_POSITION
+                && counter.key().first_chunk() == Some(&self.node.context.cluster_id.to_le_bytes())
+        });
+        BackupResponse {
+            correlation_id,
+            log_recording_id: self.node.recording.id().unwrap_or(-1),
+            log_leadership_term_id: last_term,
+            log_term_base_log_position: last_base,
+            last_leadership_term_id: last_term,
+            last_term_base_log_position: last_base,
+            commit_position_counter_id: commit.map_or(-1, |counter| counter.id()),
+            leader_member_id: self.leader,
+            member_id: Some(self.node.own.id),
+            snapshots: Group::from(&snapshots.unwrap_or_default()[..]),
+            cluster_members: &self.node.members.to_string(),
+        }
+        .to_vec()
+    }
+
+    /// Lists a snapshot's parts in Aeron's order: services by descending id, then the consensus
+    /// module.
+    fn entries(&self, set: &SnapshotSet) -> Vec<Snapshot> {
+        let at = set.at;
+        let term = self.term_history.entry(at.leadership_term_id);
+        // A seed snapshot, from which an operator has started a new log, is at position 0 and
+        // precedes the first term.
+        let base = term.map_or(if at.log_position == 0 { 0 } else { -1 }, |term| term.base);
+        let (module, services) = match set.parts.split_last() {
+            Some((module, services)) => (Some(module), services),
+            None => (None, [].as_slice()),
+        };
+        let parts = services.iter().rev().chain(module);
+        parts
+            .map(|part| Snapshot {
+                recording_id: part.recording_id,
+                leadership_term_id: at.leadership_term_id,
+                term_base_log_position: base,
+                log_position: at.log_position,
+                timestamp: at.timestamp,
+                service_id: part.service_id,
+            })
+            .collect()
+    }
+}

@@ -1,0 +1,63 @@
+//! Keeps up the streams to the other members: the consensus publications, and the destinations of
+//! the log (09 §5.4, §13.1).
+
+use super::Peers;
+use crate::module::{
+    component::{Component, Due, needs},
+    election_state::Election,
+    error::ModuleError,
+    monitoring::notices::Notices,
+    node::Node,
+    wake,
+};
+
+needs! {
+    struct ConnectionsNeeds;
+    node: &'a mut Node,
+    peers: &'a mut Peers,
+    notices: &'a mut Notices,
+    election: &'a Election,
+}
+
+/// The component that adds missing streams, repeats unsent messages, and logs missing members.
+#[derive(Debug)]
+pub(crate) struct Connections;
+
+impl Component for Connections {
+    type Needs<'a> = ConnectionsNeeds<'a>;
+
+    fn new(_: &mut ConnectionsNeeds<'_>) -> Self {
+        Self
+    }
+
+    fn due(&self, needs: &ConnectionsNeeds<'_>) -> Due {
+        let is_there = |member| needs.election.is_heard(member, needs.node.now.mono_ns);
+        if needs.peers.is_connecting(is_there) || needs.node.log.is_connecting(is_there) {
+            Due::Pending
+        } else {
+            Due::Periodic
+        }
+    }
+
+    fn poll(&mut self, needs: &mut ConnectionsNeeds<'_>) -> Result<usize, ModuleError> {
+        let (election, node) = (needs.election, &mut *needs.node);
+        let (now_ns, report) = (node.now.mono_ns, &mut node.faults);
+        let is_there = |member| election.is_heard(member, now_ns);
+        if wake::is_new(election.common().since_ns, now_ns) {
+            needs.peers.probe_tails(now_ns);
+        }
+        needs.notices.look(now_ns, is_there);
+        // A member that hears no majority has nothing to do but to reach the absent ones.
+        let since_ns = now_ns.saturating_sub(election.settings().leader_heartbeat_timeout_ns);
+        let is_isolated = !election.is_closed() && !election.hears_quorum_since(since_ns);
+        let is_urgent = |member| is_isolated || is_there(member);
+        (needs.peers).connect(&node.aeron, now_ns, is_urgent, report, needs.notices);
+        needs.peers.send_again(&node.catchup_endpoint)?;
+        node.log.settle_changes(report);
+        node.log.reach_followers(now_ns, is_there, report);
+        Ok(0)
+    }
+
+    /// The consensus streams outlast elections, and the `Prepare` task closes those of the log.
+    fn on_election(&mut self, _: i64, _: &mut ConnectionsNeeds<'_>) {}
+}

@@ -1,0 +1,118 @@
+//! Detects two nodes that run with the same member id.
+//!
+//! A node sends its messages to this member on one publication. A restart replaces that with
+//! another, so only two publications that both stay active reveal a second node. If members have
+//! hostnames, the two must also come from different hosts, because a stale name can send a node's
+//! publication for another member here too.
+
+use super::Peers;
+use crate::{
+    consensus::members::address_in,
+    module::{
+        component::{Component, Due, needs},
+        error::ModuleError,
+        monitoring::{
+            alarm::{Alarm, STALL_NS},
+            counters::ModuleCounters,
+            problem::{Area, Cause},
+        },
+        node::Node,
+    },
+};
+
+/// The most publications that are remembered. The member ids come from the network.
+const SENDERS_MAX: usize = 64;
+
+/// The publications on which members' messages have recently arrived.
+#[derive(Debug)]
+pub(crate) struct Senders(Vec<Sender>);
+
+#[derive(Clone, Copy, Debug)]
+struct Sender {
+    member_id: i32,
+    session_id: i32,
+    first_ns: i64,
+    last_ns: i64,
+}
+
+impl Senders {
+    pub(crate) fn new() -> Self {
+        Self(Vec::with_capacity(SENDERS_MAX))
+    }
+
+    /// Notes a message with this member id on the publication with this session id.
+    #[inline]
+    pub(super) fn hear(&mut self, member_id: i32, session_id: i32, now_ns: i64) {
+        let is_it = |it: &&mut Sender| (it.member_id, it.session_id) == (member_id, session_id);
+        if let Some(known) = self.0.iter_mut().find(is_it) {
+            known.last_ns = now_ns;
+        } else if self.0.len() < SENDERS_MAX {
+            self.0.push(Sender {
+                member_id,
+                session_id,
+                first_ns: now_ns,
+                last_ns: now_ns,
+            });
+        }
+    }
+
+    /// Forgets the silent publications, and returns the pairs of one member that have both been
+    /// active for `STALL_NS`.
+    fn duplicates(&mut self, now_ns: i64) -> Vec<[Sender; 2]> {
+        self.0.retain(|it| now_ns - it.last_ns < STALL_NS);
+        let pairs = self.0.iter().enumerate().flat_map(|(at, later)| {
+            let overlaps = |it: &&Sender| {
+                it.member_id == later.member_id
+                    && it.last_ns.min(later.last_ns) - later.first_ns >= STALL_NS
+            };
+            (self.0.iter().take(at).filter(overlaps)).map(|earlier| [*earlier, *later])
+        });
+        pairs.collect()
+    }
+}
+
+needs! {
+    struct DuplicateWatchNeeds;
+    peers: &'a mut Peers,
+    node: &'a Node,
+    counters: &'a ModuleCounters,
+}
+
+/// The component that reports two nodes with the same member id.
+#[derive(Debug)]
+pub(crate) struct DuplicateWatch(Alarm);
+
+impl Component for DuplicateWatch {
+    type Needs<'a> = DuplicateWatchNeeds<'a>;
+
+    fn new(_: &mut DuplicateWatchNeeds<'_>) -> Self {
+        Self(Alarm::new(Area::Members))
+    }
+
+    fn due(&self, _: &DuplicateWatchNeeds<'_>) -> Due {
+        Due::Periodic
+    }
+
+    fn poll(&mut self, needs: &mut DuplicateWatchNeeds<'_>) -> Result<usize, ModuleError> {
+        let pairs = needs.peers.senders.duplicates(needs.node.now.mono_ns);
+        let found = pairs.into_iter().find_map(|both| {
+            let [one, other] = both.map(|it| needs.peers.source_of(it.session_id));
+            let (one, other) = (one?, other?);
+            let has_names =
+                (needs.node.members.iter()).any(|it| address_in(&it.consensus).is_none());
+            let is_one_node = has_names && address_in(&one) == address_in(&other);
+            (!is_one_node).then_some((both[0].member_id, one, other))
+        });
+        let problem = (found.as_ref()).map(|(id, ..)| Cause::DuplicateMember.with(*id));
+        if self.0.show(problem, needs.counters, needs.node)
+            && let Some((id, one, other)) = found
+        {
+            let member = needs.node.own.id;
+            tracing::warn!(member, "member {id} sends from both {one} and {other}");
+        }
+        Ok(0)
+    }
+
+    /// The consensus streams outlast elections.
+    fn on_election(&mut self, _: i64, _: &mut DuplicateWatchNeeds<'_>) {}
+}

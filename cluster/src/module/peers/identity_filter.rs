@@ -1,0 +1,281 @@
+//! Filters out messages from other clusters, and collects what the other members claim about this
+//! cluster's identity (09 §19.4 I).
+
+use std::path::PathBuf;
+
+use taranis_runtime::sbe::Message as _;
+
+use crate::{
+    NOTICE,
+    consensus::{
+        codecs::identity::Introduction,
+        identity::{Agreement, Claim, Identity, Trailer},
+        members::Members,
+        roster::Sender,
+    },
+    module::{context::ModuleContext, error::ModuleError},
+    storage::identity_files::IdentityFiles,
+};
+
+/// The interval, while nothing changes, between introductions: the messages in which a member
+/// states its cluster identity and member list.
+pub(super) const INTERVAL_NS: i64 = 1_000_000_000;
+/// How long the cluster identity that a member has claimed is remembered after that member falls
+/// silent.
+const CLAIM_TIMEOUT_NS: i64 = 5 * INTERVAL_NS;
+/// The time after which a lasting conflict is reported again.
+const REPORT_AGAIN_NS: i64 = 60_000_000_000;
+/// The maximum number of conflicts reported within `REPORT_AGAIN_NS`.
+const REPORTS_MAX: usize = 32;
+
+/// This member's side of the protocol by which the members agree on the cluster identity.
+#[derive(Debug)]
+pub(crate) struct IdentityFilter {
+    own_id: i32,
+    member_ids: String,
+    cluster_dir: PathBuf,
+    agreement: Agreement,
+    /// The cluster identity that this member has proposed or confirmed, if any, as stored on disk.
+    claim: Claim,
+    /// The identity in this member's roster. It holds even before `claim` has been stored.
+    of_roster: Option<Identity>,
+    /// The cluster identity in the last message that passed `admit` and carried one.
+    admitted: Option<Identity>,
+    /// Whether the other members need an introduction at once.
+    is_awaited: bool,
+    /// The time of the last call of `advance`, which runs with the member's periodic housekeeping.
+    now_ns: i64,
+    /// This member's part of the trailer, unless its membership is static.
+    pub(crate) sender: Option<Sender>,
+    reported: Vec<(i32, Conflict)>,
+    report_again_ns: i64,
+}
+
+/// The way in which a sender's identity or member list conflicts with this member's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Conflict {
+    Identity(Identity),
+    MemberIds,
+}
+
+impl IdentityFilter {
+    pub(crate) fn new(context: &ModuleContext, members: &Members) -> Self {
+        let mut ids = members.ids();
+        ids.sort_unstable();
+        let texts: Vec<String> = ids.iter().map(i32::to_string).collect();
+        Self {
+            own_id: context.member_id,
+            member_ids: texts.join(","),
+            cluster_dir: context.dir.clone(),
+            agreement: Agreement::new(context.member_id, &ids, CLAIM_TIMEOUT_NS),
+            claim: Claim::None,
+            of_roster: None,
+            admitted: None,
+            is_awaited: true,
+            now_ns: 0,
+            sender: None,
+            reported: Vec::new(),
+            report_again_ns: i64::MIN,
+        }
+    }
+
+    /// Loads the cluster identity that this member has proposed or confirmed, if any, and marks the
+    /// directories as this member's. Call this before any message is sent or received.
+    pub(crate) fn begin(&mut self, files: &mut IdentityFiles, now_ns: i64) {
+        self.now_ns = now_ns;
+        self.claim = files.claim();
+        files.store(self.claim, self.own_id);
+    }
+
+    /// Returns the trailer, with cluster identity and member id, that this member's messages carry.
+    pub(crate) const fn trailer(&self) -> Trailer {
+        Trailer {
+            identity: self.claim.confirmed(),
+            member_id: self.own_id,
+            sender: self.sender,
+        }
+    }
+
+    /// Returns the identity that this member has confirmed on disk.
+    pub(crate) const fn confirmed(&self) -> Option<Identity> {
+        self.claim.confirmed()
+    }
+
+    /// Returns the identity of this member's cluster, even if it is not stored yet.
+    pub(crate) fn identity(&self) -> Option<Identity> {
+        self.claim.confirmed().or(self.of_roster).or(self.admitted)
+    }
+
+    /// Notes the identity of a roster that has come into force.
+    pub(crate) const fn on_roster(&mut self, identity: Identity) {
+        self.of_roster = Some(identity);
+    }
+
+    /// Checks the cluster identity of a member's message, and returns whether it may be processed.
+    /// `introduction` is the decoded message if it is one.
+    pub(crate) fn admit(
+        &mut self,
+        trailer: Option<Trailer>,
+        introduction: Option<&Introduction<'_>>,
+        report: &mut Vec<ModuleError>,
+    ) -> bool {
+        let Some(Trailer {
+            identity,
+            member_id,
+            ..
+        }) = trailer
+        else {
+            return true;
+        };
+        let own = self.of_roster.map_or(self.claim, Claim::Confirmed);
+        if own.confirmed().is_none() && self.sender.is_some_and(|it| it.is_blank) {
+            // A blank node acts only on a roster that names its incarnation (K 9). It must not
+            // remember the clusters that it has heard, or it would ignore all of them (I 6).
+            return true;
+        }
+        if let Some(theirs) = identity {
+            (self.agreement).hear(member_id, Claim::Confirmed(theirs), self.now_ns);
+        }
+        if let Some(introduction) = introduction {
+            self.on_introduction(member_id, identity, introduction, report);
+        }
+        let Some(theirs) = identity else {
+            return true;
+        };
+        let Some(other) = self.agreement.conflict(own, theirs) else {
+            self.admitted = Some(theirs);
+            return true;
+        };
+        if self.is_new(member_id, Conflict::Identity(theirs)) {
+            let (theirs, other) = (theirs.get(), other.get());
+            report.push(match own {
+                Claim::Confirmed(_) => ModuleError::OtherCluster {
+                    member_id,
+                    theirs,
+                    ours: other,
+                    cluster_dir: self.cluster_dir.clone(),
+                },
+                Claim::None | Claim::Proposed(_) => ModuleError::TwoClusters {
+                    member_id,
+                    theirs,
+                    other,
+                },
+            });
+        }
+        false
+    }
+
+    fn on_introduction(
+        &mut self,
+        member_id: i32,
+        identity: Option<Identity>,
+        introduction: &Introduction<'_>,
+        report: &mut Vec<ModuleError>,
+    ) {
+        let claim = match (
+            identity,
+            Identity::new(introduction.proposal.cast_unsigned()),
+        ) {
+            (Some(identity), _) => Claim::Confirmed(identity),
+            (None, Some(proposal)) => Claim::Proposed(proposal),
+            (None, None) => Claim::None,
+        };
+        let is_listed = self.agreement.hear(member_id, claim, self.now_ns);
+        if is_listed && claim == Claim::None && member_id == self.agreement.founder() {
+            // The sender is the member that proposes the identity, and it waits for a fresh
+            // introduction from every member. Send one at once.
+            self.is_awaited = true;
+        }
+        let is_alike = is_listed && introduction.member_ids == self.member_ids;
+        if !is_alike && self.is_new(member_id, Conflict::MemberIds) {
+            let theirs = introduction.member_ids.chars().take(200);
+            report.push(ModuleError::MembersDiffer {
+                member_id,
+                theirs: theirs.flat_map(char::escape_default).collect(),
+                own_id: self.own_id,
+                ours: self.member_ids.clone(),
+            });
+        }
+    }
+
+    /// Returns whether this conflict has not been reported recently, and if so marks it as
+    /// reported.
+    fn is_new(&mut self, member_id: i32, conflict: Conflict) -> bool {
+        if self.now_ns >= self.report_again_ns {
+            self.report_again_ns = self.now_ns.saturating_add(REPORT_AGAIN_NS);
+            self.reported.clear();
+        }
+        let key = (member_id, conflict);
+        let is_new = self.reported.len() < REPORTS_MAX && !self.reported.contains(&key);
+        if is_new {
+            self.reported.push(key);
+        }
+        is_new
+    }
+
+    /// Returns whether the other members need an introduction at once.
+    pub(crate) const fn is_awaited(&self) -> bool {
+        self.is_awaited
+    }
+
+    /// Returns whether this member has neither proposed nor confirmed an identity.
+    pub(super) fn is_blank(&self) -> bool {
+        self.claim == Claim::None
+    }
+
+    /// Advances the agreement on the cluster identity. Returns whether this member's claim is on
+    /// disk, so that it may be sent.
+    pub(crate) fn advance(
+        &mut self,
+        files: &mut IdentityFiles,
+        is_settled: bool,
+        now_ns: i64,
+        random: impl FnOnce() -> u64,
+    ) -> bool {
+        if !self.take_stored(files, now_ns) {
+            return false;
+        }
+        let next = self.agreement.next(self.claim, is_settled, now_ns, random);
+        next.inspect(|claim| files.store(*claim, self.own_id))
+            .is_none()
+    }
+
+    /// Confirms the identity of this member's roster, if it has one. It needs no agreement.
+    pub(super) fn follow_roster(
+        &mut self,
+        files: &mut IdentityFiles,
+        identity: Option<Identity>,
+        now_ns: i64,
+    ) {
+        if self.take_stored(files, now_ns) && identity.is_some() && self.confirmed() != identity {
+            files.store(identity.map_or(Claim::None, Claim::Confirmed), self.own_id);
+        }
+        self.is_awaited = false;
+    }
+
+    /// Takes the claim that is on disk. Returns `false` while a write is pending.
+    fn take_stored(&mut self, files: &IdentityFiles, now_ns: i64) -> bool {
+        self.now_ns = now_ns;
+        if !files.is_idle() {
+            return false;
+        }
+        if files.claim() != self.claim {
+            (self.claim, self.is_awaited) = (files.claim(), true);
+            if let Claim::Confirmed(identity) = self.claim {
+                let own_id = self.own_id;
+                tracing::info!(target: NOTICE, "member {own_id} belongs to cluster {identity}");
+            }
+        }
+        true
+    }
+
+    /// Returns this member's introduction, which the caller sends to all others.
+    pub(super) fn introduce(&mut self) -> Vec<u8> {
+        self.is_awaited = false;
+        let introduction = Introduction {
+            proposal: self.claim.proposed().map_or(0, Identity::get).cast_signed(),
+            member_ids: &self.member_ids,
+        };
+        introduction.to_vec()
+    }
+}

@@ -1,0 +1,95 @@
+//! Runs the protocol by which the members agree on this cluster's identity (09 §19.4 I).
+
+use taranis_runtime::cycle::Rng;
+
+use super::{Peers, identity_filter::INTERVAL_NS};
+use crate::{
+    consensus::{
+        election::To,
+        roster::{Membership, Standing},
+    },
+    module::{
+        component::{Component, Due, needs},
+        election_state::Election,
+        error::ModuleError,
+        files::ModuleFiles,
+        node::Node,
+    },
+};
+
+needs! {
+    struct IntroductionsNeeds;
+    peers: &'a mut Peers,
+    files: &'a mut ModuleFiles,
+    rng: &'a mut Rng,
+    node: &'a Node,
+    membership: &'a Option<Box<Membership>>,
+    election: &'a Election,
+}
+
+/// The component that stores this member's claim, and sends it to the others in introductions.
+#[derive(Debug)]
+pub(crate) struct Introductions {
+    was_settled: bool,
+    /// Whether the last poll found a claim that was not on disk yet.
+    is_storing: bool,
+    /// The time at which the next introduction is due.
+    due_ns: i64,
+}
+
+impl Component for Introductions {
+    type Needs<'a> = IntroductionsNeeds<'a>;
+
+    fn new(needs: &mut IntroductionsNeeds<'_>) -> Self {
+        needs
+            .peers
+            .identity
+            .begin(&mut needs.files.identity, needs.node.now.mono_ns);
+        Self {
+            was_settled: false,
+            is_storing: false,
+            due_ns: i64::MIN,
+        }
+    }
+
+    fn due(&self, needs: &IntroductionsNeeds<'_>) -> Due {
+        if self.is_storing || needs.peers.identity.is_awaited() {
+            Due::Pending
+        } else {
+            Due::Periodic
+        }
+    }
+
+    fn poll(&mut self, needs: &mut IntroductionsNeeds<'_>) -> Result<usize, ModuleError> {
+        let (election, now, filter) = (needs.election, needs.node.now, &mut needs.peers.identity);
+        let stored = needs.membership.as_deref().map(Membership::stored);
+        if let Some(stored) = stored.filter(|it| it.standing != Standing::Static) {
+            let identity = stored.roster().map(|roster| roster.identity);
+            filter.follow_roster(&mut needs.files.identity, identity, now.mono_ns);
+            self.is_storing = !needs.files.identity.is_idle();
+            return Ok(0);
+        }
+        let has_role = election.leads() || election.following().is_some();
+        let is_settled = has_role && !election.common().is_impaired();
+        // Mixing in the clock keeps identities distinct even if two processes have the same seed.
+        let random = || needs.rng.u64(..) ^ now.epoch_ns.cast_unsigned();
+        self.is_storing =
+            !filter.advance(&mut needs.files.identity, is_settled, now.mono_ns, random);
+        if self.is_storing {
+            return Ok(0);
+        }
+        let has_just_settled = !std::mem::replace(&mut self.was_settled, is_settled) && is_settled;
+        if now.mono_ns >= self.due_ns
+            || filter.is_awaited()
+            || has_just_settled && filter.is_blank()
+        {
+            self.due_ns = now.mono_ns.saturating_add(INTERVAL_NS);
+            let introduction = filter.introduce();
+            needs.peers.send_bytes(To::All, &introduction)?;
+        }
+        Ok(0)
+    }
+
+    /// The protocol uses neither leaders nor terms.
+    fn on_election(&mut self, _: i64, _: &mut IntroductionsNeeds<'_>) {}
+}

@@ -1,0 +1,236 @@
+//! Converts between the messages of the consensus stream and the module's own types.
+
+use taranis_runtime::sbe::Message as _;
+
+use super::backups::Proof;
+use crate::{
+    archive_ops::offer::BackupInfo,
+    consensus::{
+        codecs::{consensus, roster::RosterMessage, streams::PeerMessage},
+        election::{self, Packet},
+        identity::Trailer,
+        read_index::ReadMessage,
+        roster::{self, Stamp},
+    },
+    module::{
+        commands::termination::TerminationMessage,
+        events::Event,
+        membership::{change_requests::Request, roster::RosterEvent},
+    },
+};
+
+/// An election message received from another member.
+#[derive(Clone, Debug)]
+pub(crate) struct FromMember {
+    pub(crate) packet: Packet,
+    /// The endpoint on which a member that requests a catch-up listens.
+    pub(crate) catchup_endpoint: Option<String>,
+    /// The stamp of the sender's roster.
+    pub(crate) stamp: Option<Stamp>,
+}
+
+/// Encodes the message and returns its length, or `None` if the endpoint is too long to fit. In
+/// that case the member asks again after its timeout.
+pub(crate) fn encode(message: &election::Message, endpoint: &str, out: &mut [u8]) -> Option<usize> {
+    use election::Message as M;
+    match message {
+        M::CanvassPosition(m) => consensus::CanvassPosition {
+            log_leadership_term_id: m.log_leadership_term_id,
+            log_position: m.log_position,
+            leadership_term_id: m.leadership_term_id,
+            follower_member_id: m.follower_member_id,
+            protocol_version: m.protocol_version,
+        }
+        .encode(out),
+        M::RequestVote(m) => consensus::RequestVote::from(m).encode(out),
+        M::Vote(m) => consensus::Vote::from(m).encode(out),
+        M::NewLeadershipTerm(m) => encode_term(m).encode(out),
+        M::AppendPosition(m) => consensus::AppendPosition::from(m).encode(out),
+        M::CommitPosition(m) => consensus::CommitPosition {
+            leadership_term_id: m.leadership_term_id,
+            log_position: m.log_position,
+            leader_member_id: m.leader_member_id,
+        }
+        .encode(out),
+        M::CatchupPosition(m) => consensus::CatchupPosition {
+            leadership_term_id: m.leadership_term_id,
+            log_position: m.log_position,
+            follower_member_id: m.follower_member_id,
+            catchup_endpoint: endpoint,
+        }
+        .encode(out),
+        M::StopCatchup(m) => consensus::StopCatchup {
+            leadership_term_id: m.leadership_term_id,
+            follower_member_id: m.follower_member_id,
+        }
+        .encode(out),
+    }
+    .ok()
+}
+
+const fn encode_term(m: &election::NewLeadershipTerm) -> consensus::NewLeadershipTerm {
+    consensus::NewLeadershipTerm {
+        log_leadership_term_id: m.log_leadership_term_id,
+        next_leadership_term_id: m.next_leadership_term_id,
+        next_term_base_log_position: m.next_term_base_log_position,
+        next_log_position: m.next_log_position,
+        leadership_term_id: m.leadership_term_id,
+        term_base_log_position: m.term_base_log_position,
+        log_position: m.log_position,
+        leader_recording_id: m.leader_recording_id,
+        timestamp: m.timestamp,
+        leader_member_id: m.leader_member_id,
+        log_session_id: m.log_session_id,
+        app_version: m.app_version,
+        is_startup: m.is_startup,
+        commit_position: m.commit_position,
+    }
+}
+
+/// Whether this is a message that backup and standby nodes send. Such a message has no cluster
+/// identity trailer, but may end with credentials that look like one.
+pub(super) const fn is_query(message: &PeerMessage<'_>) -> bool {
+    matches!(
+        message,
+        PeerMessage::BackupQuery(_)
+            | PeerMessage::HeartbeatRequest(_)
+            | PeerMessage::StandbySnapshot(_)
+            | PeerMessage::ChallengeResponse(_)
+    )
+}
+
+/// Parses a `Hello` or a `Roster`, which any node may send. Returns `None` for other messages.
+pub(super) fn roster_event(
+    message: &PeerMessage<'_>,
+    trailer: Option<Trailer>,
+) -> Option<Result<RosterEvent, String>> {
+    match message {
+        PeerMessage::Hello(hello) => {
+            let (sender, identity) = (trailer?.sender?, trailer?.identity);
+            let event = |it| RosterEvent::hello(it, (sender, identity), hello);
+            Some(roster::member_of(hello.member).map(event))
+        }
+        &PeerMessage::RosterMessage(RosterMessage { is_settled, roster }) => {
+            Some((roster.parse()).map(|roster| RosterEvent::Roster { roster, is_settled }))
+        }
+        _ => None,
+    }
+}
+
+/// Converts a message for the components.
+pub(super) fn event_of(message: PeerMessage<'_>) -> Option<Event> {
+    use {PeerMessage as M, TerminationMessage as T};
+    Some(match message {
+        M::TerminationPosition(wanted) => Event::Termination(T::Wanted(wanted)),
+        M::TerminationAck(ack) => Event::Termination(T::Reached(ack)),
+        M::BackupQuery(query) => Event::NodeRequest(query.into()),
+        M::HeartbeatRequest(request) => Event::NodeRequest(request.into()),
+        M::StandbySnapshot(taken) => Event::NodeRequest(taken.into()),
+        M::ChallengeResponse(response) => Event::Proof(Proof::of(&response)),
+        M::BackupResponse(response) => Event::BackupInfo(BackupInfo::of(&response)),
+        M::ServiceDigest(digest) => Event::Digest(digest),
+        M::ReadIndex(it) => Event::Read(ReadMessage::ReadIndex(it)),
+        M::Confirm(it) => Event::Read(ReadMessage::Confirm(it)),
+        M::Echo(it) => Event::Read(ReadMessage::Echo(it)),
+        M::Grant(it) => Event::Read(ReadMessage::Grant(it)),
+        M::GetReady(word) => Event::GetReady(word),
+        M::ChangeRequest(request) => Event::ChangeRequest(Request::of(&request)),
+        M::ChangeAnswer(answer) => Event::ChangeAnswer {
+            correlation_id: answer.correlation_id,
+            verdict: answer.verdict,
+            text: answer.text.to_vec(),
+        },
+        M::CanvassPosition(_)
+        | M::RequestVote(_)
+        | M::Vote(_)
+        | M::NewLeadershipTerm(_)
+        | M::AppendPosition(_)
+        | M::CommitPosition(_)
+        | M::CatchupPosition(_)
+        | M::StopCatchup(_)
+        | M::Introduction(_)
+        | M::Hello(_)
+        | M::RosterMessage(_)
+        | M::Unknown(_) => return None,
+    })
+}
+
+/// Converts a message for the election. Returns `None` for other messages, such as those of backup
+/// and standby nodes.
+pub(super) fn from_member(message: &PeerMessage<'_>, stamp: Option<Stamp>) -> Option<FromMember> {
+    use election as e;
+    let mut catchup_endpoint = None;
+    let packet = match message {
+        PeerMessage::CanvassPosition(m) => Packet::CanvassPosition(e::CanvassPosition {
+            log_leadership_term_id: m.log_leadership_term_id,
+            log_position: m.log_position,
+            leadership_term_id: m.leadership_term_id,
+            follower_member_id: m.follower_member_id,
+            protocol_version: m.protocol_version,
+        }),
+        PeerMessage::RequestVote(m) => Packet::RequestVote(e::RequestVote {
+            log_leadership_term_id: m.log_leadership_term_id,
+            log_position: m.log_position,
+            candidate_term_id: m.candidate_term_id.get(),
+            candidate_member_id: m.candidate_member_id,
+            protocol_version: m.protocol_version,
+        }),
+        PeerMessage::Vote(m) => Packet::Vote(e::Vote {
+            candidate_term_id: m.candidate_term_id.get(),
+            log_leadership_term_id: m.log_leadership_term_id,
+            log_position: m.log_position,
+            candidate_member_id: m.candidate_member_id,
+            follower_member_id: m.follower_member_id,
+            vote: m.vote,
+        }),
+        PeerMessage::NewLeadershipTerm(m) => Packet::NewLeadershipTerm(decode_term(m)),
+        PeerMessage::AppendPosition(m) => Packet::AppendPosition(e::AppendPosition {
+            leadership_term_id: m.leadership_term_id.get(),
+            log_position: m.log_position.get(),
+            follower_member_id: m.follower_member_id,
+            flags: if m.flags == u8::MAX { 0 } else { m.flags },
+        }),
+        PeerMessage::CommitPosition(m) => Packet::CommitPosition(e::CommitPosition {
+            leadership_term_id: m.leadership_term_id,
+            log_position: m.log_position,
+            leader_member_id: m.leader_member_id,
+        }),
+        PeerMessage::CatchupPosition(m) => {
+            catchup_endpoint = Some(m.catchup_endpoint.to_owned());
+            Packet::CatchupPosition(e::CatchupPosition {
+                leadership_term_id: m.leadership_term_id,
+                log_position: m.log_position,
+                follower_member_id: m.follower_member_id,
+            })
+        }
+        PeerMessage::StopCatchup(m) => Packet::StopCatchup(e::StopCatchup {
+            leadership_term_id: m.leadership_term_id,
+            follower_member_id: m.follower_member_id,
+        }),
+        _ => return None,
+    };
+    Some(FromMember {
+        packet,
+        catchup_endpoint,
+        stamp,
+    })
+}
+
+const fn decode_term(m: &consensus::NewLeadershipTerm) -> election::NewLeadershipTerm {
+    election::NewLeadershipTerm {
+        log_leadership_term_id: m.log_leadership_term_id,
+        next_leadership_term_id: m.next_leadership_term_id,
+        next_term_base_log_position: m.next_term_base_log_position,
+        next_log_position: m.next_log_position,
+        leadership_term_id: m.leadership_term_id,
+        term_base_log_position: m.term_base_log_position,
+        log_position: m.log_position,
+        leader_recording_id: m.leader_recording_id,
+        timestamp: m.timestamp,
+        leader_member_id: m.leader_member_id,
+        log_session_id: m.log_session_id,
+        app_version: m.app_version,
+        is_startup: m.is_startup,
+        commit_position: m.commit_position,
+    }
+}

@@ -1,0 +1,58 @@
+//! The backoff for retrying a publication or destination for another member after the driver has
+//! rejected it.
+
+/// The minimum time between two attempts.
+const LEAST_NS: i64 = 1_000_000_000;
+/// For an absent member, the pause is this multiple of the time that the failed attempt took.
+const LONG_PAUSE: i64 = 9;
+
+/// The time of the next attempt.
+///
+/// A slow name lookup blocks Aeron's drivers, and ours if it runs on a single thread, so it must not
+/// run most of the time. If the member is sending messages, its name probably resolves again, so
+/// the pause is shorter.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Retry {
+    of_absent_ns: i64,
+    of_present_ns: i64,
+}
+
+impl Retry {
+    /// The value before the first attempt, which is due immediately.
+    pub(crate) const AT_ONCE: Self = Self {
+        of_absent_ns: i64::MIN,
+        of_present_ns: i64::MIN,
+    };
+
+    /// Schedules the retry of a request that was made at `asked_ns` and rejected at `refused_ns`.
+    pub(crate) fn after(asked_ns: i64, refused_ns: i64) -> Self {
+        let took_ns = refused_ns.saturating_sub(asked_ns);
+        let at = |pause_ns: i64| refused_ns.saturating_add(pause_ns.max(LEAST_NS));
+        Self {
+            of_absent_ns: at(took_ns.saturating_mul(LONG_PAUSE)),
+            of_present_ns: at(took_ns),
+        }
+    }
+
+    /// Whether the retry is due. `is_there` says whether the member has recently sent a message.
+    pub(crate) fn is_due(self, now_ns: i64, is_there: bool) -> bool {
+        now_ns >= self.of_absent_ns || is_there && now_ns >= self.of_present_ns
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECOND: i64 = 1_000_000_000;
+
+    #[test]
+    fn a_name_that_takes_long_is_looked_up_less_often_until_its_member_is_heard() {
+        assert!(Retry::AT_ONCE.is_due(0, false));
+        let quick = Retry::after(0, 1);
+        assert!(!quick.is_due(SECOND, true) && quick.is_due(SECOND + 1, false));
+        let slow = Retry::after(0, 10 * SECOND);
+        assert!(!slow.is_due(99 * SECOND, false) && slow.is_due(100 * SECOND, false));
+        assert!(!slow.is_due(19 * SECOND, true) && slow.is_due(20 * SECOND, true));
+    }
+}

@@ -1,0 +1,137 @@
+//! Measures how long the member has waited for its services, so that a long wait is reported
+//! (09 §10.1).
+
+use crate::module::context::ModuleContext;
+
+/// The longest wait before late services are reported, and the interval between further reports.
+const TIMEOUT_NS: i64 = 10_000_000_000;
+/// The first report comes after this many leader heartbeat timeouts, if that is sooner than
+/// `TIMEOUT_NS`. The report thus precedes the error with which a node stops for a stuck service in
+/// Aeron's container, which takes at least three such timeouts.
+const TIMEOUTS: i64 = 2;
+
+/// A step that the services must complete before their node continues.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Step {
+    Start,
+    Join,
+    /// Reach the log position of a snapshot.
+    Reach,
+    Snapshot,
+    End,
+}
+
+impl Step {
+    pub(crate) const fn text(self) -> &'static str {
+        match self {
+            Self::Start => "start",
+            Self::Join => "join the log",
+            Self::Reach => "reach the snapshot",
+            Self::Snapshot => "write the snapshot",
+            Self::End => "reach the end",
+        }
+    }
+}
+
+/// Tracks the step that the member is waiting for. The waiting task must call `on_wait` in every
+/// duty cycle. A wait thus ends by itself if an election abandons the task.
+#[derive(Debug, Default)]
+pub(crate) struct ServiceWait {
+    /// The step and log position passed to `on_wait` since the last check.
+    current: Option<(Step, i64)>,
+    since: Option<WaitTimer>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct WaitTimer {
+    place: (Step, i64),
+    began_ns: i64,
+    next_ns: i64,
+}
+
+/// Returns how long services may keep a node waiting before they are reported.
+pub(super) fn patience_ns(context: &ModuleContext) -> i64 {
+    let timeouts_ns = context.leader_heartbeat_timeout.0.saturating_mul(TIMEOUTS);
+    timeouts_ns.min(TIMEOUT_NS)
+}
+
+impl ServiceWait {
+    /// Notes that some services have not completed `step` at `log_position`.
+    pub(super) const fn on_wait(&mut self, step: Step, log_position: i64) {
+        self.current = Some((step, log_position));
+    }
+
+    /// Returns the step, its log position and the milliseconds waited, if a report is due.
+    pub(crate) fn check(&mut self, now_ns: i64, patience_ns: i64) -> Option<(Step, i64, i64)> {
+        let place = self.current.take();
+        let Some(place) = place else {
+            self.since = None;
+            return None;
+        };
+        let since = match &mut self.since {
+            Some(since) if since.place == place => since,
+            since => since.insert(WaitTimer {
+                place,
+                began_ns: now_ns,
+                next_ns: now_ns.saturating_add(patience_ns),
+            }),
+        };
+        if now_ns < since.next_ns {
+            return None;
+        }
+        since.next_ns = now_ns.saturating_add(TIMEOUT_NS);
+        let waited_ms = now_ns.saturating_sub(since.began_ns) / 1_000_000;
+        let (step, log_position) = place;
+        Some((step, log_position, waited_ms))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECOND_NS: i64 = 1_000_000_000;
+
+    /// A service that fails to start or dies must not leave the module waiting silently.
+    #[test]
+    fn who_waits_for_long_says_so_again_and_again_and_who_does_not_any_more_is_quiet() {
+        let mut awaited = ServiceWait::default();
+        let mut told = Vec::new();
+        for second in 0..40 {
+            // An election interrupts the wait for a moment.
+            if second != 25 {
+                awaited.on_wait(Step::Join, 96);
+            }
+            let check = awaited.check(second * SECOND_NS, 2 * SECOND_NS);
+            told.extend(check.map(|(.., waited_ms)| (second, waited_ms)));
+        }
+        assert_eq!(
+            told,
+            [
+                (2, 2_000),
+                (12, 12_000),
+                (22, 22_000),
+                (28, 2_000),
+                (38, 12_000)
+            ]
+        );
+    }
+
+    #[test]
+    fn what_is_done_at_one_place_is_waited_for_anew_at_the_next() {
+        let mut awaited = ServiceWait::default();
+        for log_position in 0..40 {
+            awaited.on_wait(Step::Reach, log_position);
+            let check = awaited.check(log_position * SECOND_NS, 2 * SECOND_NS);
+            assert_eq!(check, None);
+        }
+    }
+
+    #[test]
+    fn services_are_named_before_their_node_gives_them_up() {
+        let mut context = ModuleContext::default();
+        assert_eq!(patience_ns(&context), TIMEOUT_NS);
+        context.leader_heartbeat_timeout.0 = SECOND_NS;
+        assert_eq!(patience_ns(&context), 2 * SECOND_NS);
+    }
+}

@@ -1,0 +1,50 @@
+//! Closes the sessions that services have asked to close (09 §6.4). Every member marks them as
+//! closing, and a leader appends the close events.
+
+use crate::module::{
+    component::{Component, Due, needs},
+    control::Control,
+    election_state::Election,
+    error::ModuleError,
+    node::Node,
+    sessions::Sessions,
+};
+
+needs! {
+    struct ServiceClosingsNeeds;
+    node: &'a mut Node,
+    sessions: &'a mut Sessions,
+    control: &'a Control,
+    election: &'a Election,
+}
+
+/// The component that passes the services' close requests to the session table.
+#[derive(Debug)]
+pub(crate) struct ServiceClosings;
+
+impl Component for ServiceClosings {
+    type Needs<'a> = ServiceClosingsNeeds<'a>;
+
+    fn new(_: &mut ServiceClosingsNeeds<'_>) -> Self {
+        Self
+    }
+
+    fn due(&self, needs: &ServiceClosingsNeeds<'_>) -> Due {
+        Due::busy_if(needs.node.services.has_closings())
+    }
+
+    fn poll(&mut self, needs: &mut ServiceClosingsNeeds<'_>) -> Result<usize, ModuleError> {
+        let may_append = needs.election.leads() && needs.control.is_active();
+        let time = needs.node.time();
+        let node = &mut *needs.node;
+        let mut work = 0;
+        while let Some(id) = node.services.next_closing() {
+            (needs.sessions).on_service_close(id, node.log.session_role(may_append), time);
+            work += 1;
+        }
+        Ok(work)
+    }
+
+    /// A service's request holds in every term.
+    fn on_election(&mut self, _: i64, _: &mut ServiceClosingsNeeds<'_>) {}
+}

@@ -1,0 +1,580 @@
+//! Communication with this node's services over the control streams (08 §1.5–§1.7, 09 §10.1).
+
+pub(super) mod acks;
+pub(super) mod appends;
+mod awaited;
+pub(super) mod closings;
+pub(super) mod digests;
+pub(super) mod replays;
+pub(super) mod requests;
+mod unjoined;
+pub(super) mod watch;
+
+use std::collections::{BTreeMap, VecDeque};
+
+use taranis_runtime::{
+    mem::counters::CountersReader,
+    sbe::{self, Decode as _, Message},
+};
+use taranis_transport::{
+    client::{Adding, Aeron, ImageHandlers, Publication, Subscription},
+    log::Action,
+};
+
+use super::{
+    context::{ModuleContext, SERVICES_MAX},
+    error::ModuleError,
+    membership::change_requests::Request,
+    snapshot::requests::SnapshotRequests,
+};
+use crate::{
+    consensus::codecs::{
+        CLUSTER, SessionMessage,
+        digest::ServiceDigest,
+        roster::ChangeRequest,
+        service::{
+            CancelTimer, CloseSession, ClusterMembersQuery, JoinLog, ScheduleTimer, ServiceAck,
+            ServiceTerminationPosition,
+        },
+        snapshot::SnapshotMarker,
+    },
+    service::ServiceFailure,
+};
+use acks::Acks;
+use awaited::{ServiceWait, Step, patience_ns};
+use replays::{positions, read_by};
+use requests::ServiceRequests;
+use unjoined::Unjoined;
+
+/// The maximum number of fragments read in one poll.
+const FRAGMENT_LIMIT: usize = 25;
+/// The interval between checks of how far services have read the log.
+const LOOK_NS: i64 = 500_000_000;
+/// The maximum number of queued membership queries from tools.
+const QUERIES_MAX: usize = 16;
+/// The maximum number of queued digests: the hashes by which members compare their services' output
+/// and state. Each service produces one per second of log time, and the queue is drained in each
+/// duty cycle of a running member.
+const DIGESTS_MAX: usize = 1_024;
+/// The maximum number of polls of the control stream when looking for the failure report of a
+/// service that is gone.
+const LAST_POLLS: usize = 10_000;
+/// The number of attempts to offer one message.
+const OFFERS: usize = 5;
+/// The maximum message length, which allows for a [`JoinLog`] with the longest channel.
+const MESSAGE_MAX: usize = 8192;
+
+sbe::dispatch! {
+    schema CLUSTER;
+    /// A message from a service or a tool on the control stream. Only Taranis sends the last four.
+    pub enum FromService<'a> {
+        SessionMessage<'a>,
+        CloseSession,
+        ScheduleTimer,
+        CancelTimer,
+        ServiceAck,
+        ClusterMembersQuery,
+        ChangeRequest<'a>,
+        ServiceDigest,
+        ServiceFailure<'a>,
+        SnapshotMarker,
+    }
+}
+
+/// The consensus module's connection to its services, and what it knows about them.
+#[derive(Debug)]
+pub(crate) struct Services {
+    publication: Publication,
+    subscription: Subscription,
+    pub(super) acks: Acks,
+    unjoined: Unjoined,
+    awaited: ServiceWait,
+    pub(crate) asked: ServiceRequests,
+    /// The services' timers and messages as of a snapshot's position, while that snapshot waits for
+    /// a late service.
+    kept: Option<Box<SnapshotRequests>>,
+    /// The services' log position at the last check. It is acted on only once all requests that
+    /// they had sent by then have been received.
+    read: Option<i64>,
+    next_look_ns: i64,
+    /// The sessions that services have asked to close.
+    closings: VecDeque<i64>,
+    /// The unanswered membership queries from tools.
+    queries: VecDeque<ClusterMembersQuery>,
+    /// The latest unanswered request to change the members. A tool repeats one that is dropped.
+    pub(super) change_request: Option<Request>,
+    /// The services' digests, to be sent to the other members.
+    digests: VecDeque<ServiceDigest>,
+    /// Why services have stopped, by service id.
+    failures: BTreeMap<i32, String>,
+    buffer: Vec<u8>,
+}
+
+/// The control streams while they are being added.
+#[derive(Debug)]
+pub(crate) struct Connecting {
+    publication: Adding<Publication>,
+    subscription: Adding<Subscription>,
+    count: usize,
+}
+
+impl Connecting {
+    pub(crate) fn new(aeron: &Aeron, context: &ModuleContext) -> Result<Self, ModuleError> {
+        let channel = &context.control_channel;
+        let publication = aeron.async_add_publication(channel, context.service_stream_id)?;
+        let subscription = aeron.async_add_subscription(
+            channel,
+            context.consensus_module_stream_id,
+            ImageHandlers::default(),
+        )?;
+        Ok(Self {
+            publication: Adding::Pending(publication),
+            subscription: Adding::Pending(subscription),
+            count: context.service_count,
+        })
+    }
+
+    pub(crate) fn poll(self) -> Result<Result<Services, Self>, ModuleError> {
+        let count = self.count;
+        Ok(
+            match (self.publication.poll()?, self.subscription.poll()?) {
+                (Adding::Added(publication), Adding::Added(subscription)) => Ok(Services {
+                    publication,
+                    subscription,
+                    acks: Acks::of(count),
+                    unjoined: Unjoined::default(),
+                    awaited: ServiceWait::default(),
+                    asked: ServiceRequests::of(count),
+                    kept: None,
+                    read: None,
+                    next_look_ns: 0,
+                    closings: VecDeque::new(),
+                    queries: VecDeque::new(),
+                    change_request: None,
+                    digests: VecDeque::new(),
+                    failures: BTreeMap::new(),
+                    buffer: vec![0; MESSAGE_MAX],
+                }),
+                (publication, subscription) => Err(Self {
+                    publication,
+                    subscription,
+                    count,
+                }),
+            },
+        )
+    }
+}
+
+impl Services {
+    /// Returns whether `poll` might find work.
+    #[inline]
+    pub(crate) fn has_work(&mut self) -> bool {
+        self.read.is_some() || self.subscription.has_work()
+    }
+
+    pub(super) fn has_closings(&self) -> bool {
+        !self.closings.is_empty()
+    }
+
+    pub(super) fn has_digests(&self) -> bool {
+        !self.digests.is_empty()
+    }
+
+    pub(super) fn has_queries(&self) -> bool {
+        !self.queries.is_empty()
+    }
+
+    /// Receives and handles messages from services, and returns the work count.
+    pub(crate) fn poll(&mut self, report: &mut Vec<ModuleError>) -> usize {
+        let Self {
+            subscription,
+            acks,
+            asked,
+            kept,
+            closings,
+            queries,
+            change_request,
+            digests,
+            failures,
+            ..
+        } = self;
+        let polled = subscription.controlled_poll(FRAGMENT_LIMIT, |message| {
+            match FromService::decode(message.payload) {
+                Ok(FromService::ServiceAck(ack)) => {
+                    if let Some(trailer) = message.payload.get(ack.encoded_len()..)
+                        && let Ok(failure) = ServiceFailure::decode(trailer)
+                    {
+                        keep_failure(failures, &failure);
+                    }
+                    if let Err(error) = acks.queue(ack) {
+                        report.push(error);
+                    }
+                    return Action::Break;
+                }
+                Ok(FromService::CloseSession(close)) => {
+                    closings.push_back(close.cluster_session_id);
+                }
+                // A query that does not fit is dropped, and the tool asks again.
+                Ok(FromService::ClusterMembersQuery(query)) if queries.len() < QUERIES_MAX => {
+                    queries.push_back(query);
+                }
+                Ok(FromService::ChangeRequest(it)) => *change_request = Some(Request::of(&it)),
+                Ok(FromService::ScheduleTimer(timer)) => {
+                    if let Some(kept) = kept {
+                        kept.on_schedule(&timer, message.payload);
+                    }
+                    report.extend(asked.on_schedule(&timer, message.payload).err());
+                }
+                Ok(FromService::CancelTimer(timer)) => {
+                    if let Some(kept) = kept {
+                        kept.on_cancel(&timer, message.payload);
+                    }
+                    asked.timers.cancel(timer.correlation_id);
+                }
+                Ok(FromService::SessionMessage(message)) => {
+                    if let Some(kept) = kept {
+                        kept.on_message(&message, acks);
+                    }
+                    report.extend(asked.on_message(&message).err());
+                }
+                Ok(FromService::ServiceDigest(said)) if digests.len() < DIGESTS_MAX => {
+                    digests.push_back(said);
+                }
+                Ok(FromService::ServiceFailure(failure)) => keep_failure(failures, &failure),
+                Ok(FromService::SnapshotMarker(marker)) => acks.on_begun(&marker),
+                Ok(
+                    FromService::ClusterMembersQuery(_)
+                    | FromService::ServiceDigest(_)
+                    | FromService::Unknown(_),
+                ) => {}
+                Err(malformed) => report.push(ModuleError::Malformed {
+                    stream: "control stream",
+                    malformed,
+                }),
+            }
+            Action::Continue
+        });
+        if polled == 0
+            && let Some(read) = self.read
+            && self.is_drained()
+        {
+            self.read = None;
+            self.asked.on_read(read, report);
+            return 1;
+        }
+        polled
+    }
+
+    /// Whether the control stream is drained. An empty poll does not prove that: it also occurs at
+    /// the end of a term buffer and at another service's uncommitted claim.
+    fn is_drained(&mut self) -> bool {
+        let mut images = self.subscription.images().iter();
+        images.all(|image| image.publisher_position() <= Some(image.position()))
+    }
+
+    /// Checks how far services have read the log, if a timer event or a service message is waiting
+    /// for them to read further.
+    pub(super) fn look(&mut self, now_ns: i64, (aeron, context): (&Aeron, &ModuleContext)) {
+        if now_ns < self.next_look_ns || !self.asked.awaits_readers() {
+            return;
+        }
+        self.next_look_ns = now_ns.saturating_add(LOOK_NS);
+        let streams = [context.log_stream_id, context.replay_stream_id];
+        let position_of = |client_id| read_by(aeron.counters(), client_id, &streams);
+        let read: Option<Vec<i64>> = (self.acks.clients())
+            .map(|client_id| client_id.and_then(position_of))
+            .collect();
+        self.read = read.and_then(|read| read.into_iter().min());
+    }
+
+    /// Takes the next session that a service has asked to close.
+    pub(super) fn next_closing(&mut self) -> Option<i64> {
+        self.closings.pop_front()
+    }
+
+    /// Takes the next digest from a local service.
+    pub(super) fn next_digest(&mut self) -> Option<ServiceDigest> {
+        self.digests.pop_front()
+    }
+
+    /// Takes the next membership query from a tool.
+    pub(super) fn next_query(&mut self) -> Option<ClusterMembersQuery> {
+        self.queries.pop_front()
+    }
+
+    /// Tells services to join a log, and which recording holds it. Returns whether the offer
+    /// succeeded.
+    pub(crate) fn join(
+        &mut self,
+        join: &JoinLog<'_>,
+        recording_id: Option<i64>,
+    ) -> Result<bool, ModuleError> {
+        let recording = recording_id.map(i64::to_le_bytes);
+        let behind = recording.as_ref().map_or(&[][..], |id| id);
+        let is_sent = self.send_with_trailer(join, behind)?;
+        if is_sent {
+            self.acks.on_join(join.log_position, join.log_channel);
+            self.unjoined.on_told();
+        }
+        Ok(is_sent)
+    }
+
+    /// Tells services to terminate at a position. This is best effort: a container also notices
+    /// when its consensus module has stopped.
+    pub(super) fn terminate(&mut self, log_position: i64) {
+        let ending = ServiceTerminationPosition {
+            log_position,
+            ack_required: false,
+        };
+        let _ = self.send_message(&ending);
+    }
+
+    /// Returns whether all services have acked a position with the next ack id, and consumes the
+    /// acks if so. `joined` is the channel of the log that they were told to join.
+    pub(super) fn take_acks(
+        &mut self,
+        log_position: i64,
+        joined: Option<&str>,
+    ) -> Result<bool, ModuleError> {
+        let step = match joined {
+            Some(_) => Step::Join,
+            None if self.acks.have_started() => Step::End,
+            None => Step::Start,
+        };
+        let taken = self.acks.take(log_position, joined);
+        let have_acked = taken.map_err(|error| self.with_first_cause(error))?;
+        if !have_acked {
+            self.awaited.on_wait(step, log_position);
+        } else if joined.is_some() {
+            self.unjoined.on_joined();
+        }
+        Ok(have_acked)
+    }
+
+    /// Proceeds without the services that have not joined a log. They read what they missed from
+    /// the archive later. Returns their ids, or `None` if that is not possible. A leader
+    /// (`needs_one`) needs at least one service.
+    pub(super) fn skip_late_services(&mut self, needs_one: bool) -> Option<Vec<i32>> {
+        if needs_one && self.acks.silent().count() == self.acks.count() {
+            return None;
+        }
+        let late = self.acks.take_except_late()?;
+        self.unjoined.on_joined();
+        Some(late)
+    }
+
+    /// Whether all services are Taranis services, which can read from the archive any part of the
+    /// log that they miss when a replay ends.
+    pub(super) fn read_from_archive(&self) -> bool {
+        self.acks.are_ours()
+    }
+
+    /// Returns the id and position of the service that is furthest behind, among those with a known
+    /// position.
+    pub(super) fn slowest(&self, position_of: impl Fn(i64) -> Option<i64>) -> Option<(i32, i64)> {
+        let services = (0..).zip(self.acks.clients());
+        let read = services.filter_map(|(id, client_id)| Some((id, position_of(client_id?)?)));
+        read.min_by_key(|(_, position)| *position)
+    }
+
+    /// Whether all services have reached a snapshot's position and either captured their state
+    /// there or acked it.
+    pub(super) fn have_reached(&mut self, log_position: i64) -> bool {
+        let have_reached = self.acks.unreached(log_position).next().is_none();
+        if !have_reached {
+            self.awaited.on_wait(Step::Reach, log_position);
+        }
+        have_reached
+    }
+
+    /// Preserves the services' timers and messages at a snapshot's position, so that the log can
+    /// continue although a service is late. Returns `false` unless all services are Taranis
+    /// services.
+    pub(super) fn keep(&mut self, log_position: i64) -> bool {
+        let is_kept = self.acks.are_ours();
+        if is_kept {
+            self.kept = Some(Box::new(SnapshotRequests::new(log_position, &self.asked)));
+        }
+        is_kept
+    }
+
+    /// Takes the timers and messages preserved by `keep`, if any, once all services have reached
+    /// the snapshot's position.
+    pub(super) fn take_kept(&mut self) -> Option<ServiceRequests> {
+        self.kept.take().map(|kept| kept.complete())
+    }
+
+    /// Takes each service's ack of a snapshot, once all have arrived.
+    pub(super) fn take_snapshot_acks(
+        &mut self,
+        log_position: i64,
+    ) -> Result<Option<Vec<ServiceAck>>, ModuleError> {
+        let acks = self.acks.take_snapshot(log_position)?;
+        if acks.is_none() {
+            self.awaited.on_wait(Step::Snapshot, log_position);
+        }
+        Ok(acks)
+    }
+
+    /// Stops waiting for the services' acks of a snapshot.
+    pub(super) fn give_up_snapshot(&mut self, log_position: i64) {
+        self.kept = None;
+        self.acks.give_up_snapshot(log_position);
+    }
+
+    /// Whether an ack of this position would refer to this stream, and not to an earlier log that
+    /// began at the same position.
+    pub(super) fn have_come_to(
+        &self,
+        stream: (i32, i32),
+        log_position: i64,
+        counters: &CountersReader,
+    ) -> bool {
+        self.acks.is_unambiguous(log_position, |client_id| {
+            positions(counters).any(|(of, reader, _)| (of, reader) == (stream, client_id))
+        })
+    }
+
+    /// Fails if services in Aeron's container are stuck waiting for an abandoned log: they were
+    /// asked to join a newer one, and have made no progress for `patience_ns`.
+    pub(super) fn check_joining(
+        &mut self,
+        now_ns: i64,
+        patience_ns: i64,
+        (aeron, context): (&Aeron, &ModuleContext),
+    ) -> Result<(), ModuleError> {
+        if !self.unjoined.has_superseded() {
+            return Ok(());
+        }
+        let aerons: Vec<i64> = self.acks.clients_of_aerons().collect();
+        if aerons.is_empty() {
+            return Ok(());
+        }
+        let streams = [context.log_stream_id, context.replay_stream_id];
+        let read = positions(aeron.counters())
+            .filter(|((_, stream_id), reader, _)| {
+                streams.contains(stream_id) && aerons.contains(reader)
+            })
+            .fold(0_i64, |sum, (.., position)| sum.wrapping_add(position));
+        match self.unjoined.check(now_ns, patience_ns, read) {
+            None => Ok(()),
+            Some(waited_ms) => Err(ModuleError::ServiceWaits {
+                services: self.acks.unjoined().collect(),
+                waited_ms,
+            }),
+        }
+    }
+
+    /// Returns how many subscribers the latest announced log must have for all services to have
+    /// reached it. Services that have read it to its end have already unsubscribed.
+    pub(super) fn remaining_readers(&self, readers: &[i64]) -> usize {
+        self.acks
+            .remaining_readers(|client_id| readers.contains(&client_id))
+    }
+
+    /// Fails if a service that had started is gone.
+    pub(super) fn check_alive(&mut self, aeron: &Aeron) -> Result<(), ModuleError> {
+        self.acks.check_alive(aeron.counters()).map_err(|gone| {
+            // The node stops now, so other errors on the stream no longer matter.
+            for _ in 0..LAST_POLLS {
+                if self.poll(&mut Vec::new()) == 0 && self.is_drained() {
+                    break;
+                }
+            }
+            self.with_first_cause(gone)
+        })
+    }
+
+    /// If `error` says only that a service is gone or has failed, replaces it with the cause that
+    /// the service reported, if there is one.
+    fn with_first_cause(&mut self, error: ModuleError) -> ModuleError {
+        let (service_id, has_started) = match error {
+            ModuleError::ServiceGone { service_id } => (service_id, true),
+            ModuleError::ServiceFailed { service_id } => (service_id, false),
+            _ => return error,
+        };
+        match self.failures.remove(&service_id) {
+            Some(cause) => ModuleError::ServiceStopped {
+                service_id,
+                has_started,
+                cause,
+            },
+            None => error,
+        }
+    }
+
+    /// Periodically returns an error that names the services that this node has waited for too
+    /// long.
+    pub(super) fn check_awaited(
+        &mut self,
+        now_ns: i64,
+        context: &ModuleContext,
+    ) -> Option<ModuleError> {
+        let patience_ns = patience_ns(context);
+        let (step, log_position, waited_ms) = self.awaited.check(now_ns, patience_ns)?;
+        let services: Vec<i32> = match step {
+            Step::Reach => self.acks.unreached(log_position).collect(),
+            Step::Start | Step::Join | Step::Snapshot | Step::End => self.acks.silent().collect(),
+        };
+        (!services.is_empty()).then(|| ModuleError::ServicesAwaited {
+            services,
+            what: step.text(),
+            log_position,
+            waited_ms,
+        })
+    }
+
+    /// Returns the services that have not reached a snapshot's position or, if all have, those that
+    /// have not acked it.
+    pub(super) fn missing_from_snapshot(&self, log_position: i64) -> Vec<i32> {
+        let unreached: Vec<i32> = self.acks.unreached(log_position).collect();
+        if unreached.is_empty() {
+            self.acks.silent().collect()
+        } else {
+            unreached
+        }
+    }
+
+    /// Returns the control stream to the services.
+    pub(super) const fn publication(&self) -> &Publication {
+        &self.publication
+    }
+
+    /// Sends a message to services and tools, and returns whether the offer succeeded.
+    pub(super) fn send_message(&mut self, message: &impl Message) -> Result<bool, ModuleError> {
+        self.send_with_trailer(message, &[])
+    }
+
+    /// Sends a message followed by the trailer `behind`, which only Taranis services read.
+    fn send_with_trailer(
+        &mut self,
+        message: &impl Message,
+        behind: &[u8],
+    ) -> Result<bool, ModuleError> {
+        let Ok(length) = message.encode(&mut self.buffer) else {
+            return Ok(true);
+        };
+        let bytes = self.buffer.get(..length).unwrap_or_default();
+        for _ in 0..OFFERS {
+            match self.publication.offer_parts(&[bytes, behind]) {
+                Ok(_) => return Ok(true),
+                Err(refused) if refused.is_temporary() => {}
+                Err(cause) => {
+                    return Err(ModuleError::Stream {
+                        stream: "control stream",
+                        cause,
+                    });
+                }
+            }
+        }
+        Ok(false)
+    }
+}
+
+/// Stores a service's failure report, unless that service already has one.
+fn keep_failure(failures: &mut BTreeMap<i32, String>, failure: &ServiceFailure<'_>) {
+    if failures.len() < SERVICES_MAX {
+        let cause = String::from_utf8_lossy(failure.cause).into_owned();
+        failures.entry(failure.service_id).or_insert(cause);
+    }
+}

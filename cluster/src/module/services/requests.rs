@@ -1,0 +1,245 @@
+//! The log entries that services request: timers, and messages to their own cluster (09 §8, §9).
+//!
+//! Every member holds the pending requests (`ServiceRequests`), and the leader appends those that
+//! are due.
+
+use taranis_transport::client::Refused;
+
+use crate::{
+    consensus::codecs::{
+        SessionMessage, SessionMessageHeader,
+        log::TimerEvent,
+        service::{ScheduleTimer, asked_at},
+    },
+    module::{
+        error::ModuleError,
+        service_messages::{PENDING_MAX, ServiceMessages, service_of},
+        sessions::{LogPublisher, NotAppended},
+        timers::Timers,
+    },
+};
+
+/// The maximum number of timers, and of messages per service, appended in one duty cycle.
+const APPENDS_MAX: usize = 100;
+/// The deadline that Aeron's timers use to mean "no deadline".
+const NEVER: i64 = i64::MAX;
+
+/// The pending timers and service messages. Every member holds them, and the leader appends those
+/// that are due.
+#[derive(Clone, Debug)]
+pub(crate) struct ServiceRequests {
+    pub(crate) timers: Timers,
+    /// The pending messages, indexed by service id.
+    pub(crate) messages: Vec<ServiceMessages>,
+}
+
+impl ServiceRequests {
+    /// Creates an empty set for the given number of services.
+    pub(crate) fn of(services: usize) -> Self {
+        let ids = (0..).take(services);
+        Self {
+            timers: Timers::default(),
+            messages: ids
+                .map(|id| ServiceMessages::new(id, PENDING_MAX))
+                .collect(),
+        }
+    }
+
+    /// Handles a service's request to schedule a timer. `message` is the whole encoded request.
+    pub(crate) fn on_schedule(
+        &mut self,
+        timer: &ScheduleTimer,
+        message: &[u8],
+    ) -> Result<(), ModuleError> {
+        if timer.deadline == NEVER {
+            return Err(ModuleError::ServiceAsks {
+                what: "a timer with the deadline 9223372036854775807",
+            });
+        }
+        let at = asked_at(message);
+        self.timers
+            .schedule(timer.correlation_id, timer.deadline, at);
+        Ok(())
+    }
+
+    /// Handles a message from a service to its cluster. The low 32 bits of the session id hold the
+    /// service id (08 §1.7).
+    pub(crate) fn on_message(&mut self, message: &SessionMessage<'_>) -> Result<(), ModuleError> {
+        let SessionMessageHeader {
+            leadership_term_id,
+            cluster_session_id,
+            ..
+        } = message.header;
+        let service_id = cluster_session_id as i32;
+        let last = self.messages.len().saturating_sub(1);
+        let messages = usize::try_from(service_id)
+            .ok()
+            .and_then(|id| self.messages.get_mut(id))
+            .ok_or(ModuleError::UnknownService { service_id, last })?;
+        messages.on_message(leadership_term_id, message.payload)
+    }
+
+    /// Handles a session message read from the log. Messages from clients are ignored.
+    pub(crate) fn on_log_message(&mut self, header: &SessionMessageHeader, position: i64) {
+        let id = header.cluster_session_id;
+        if let Some(service) = service_of(id)
+            && let Some(messages) = self.messages.get_mut(service)
+        {
+            messages.on_log_message(id, position);
+        }
+    }
+
+    /// Handles a timer event read from the log.
+    pub(crate) fn on_timer_event(&mut self, event: &TimerEvent, position: i64) {
+        self.timers
+            .on_event(event.correlation_id, event.timestamp, position);
+    }
+
+    /// Appends due timers and then service messages on the leader, and returns how many. Entries
+    /// that meet back pressure wait for the next duty cycle.
+    ///
+    /// # Errors
+    /// The log publication has ended, so the leadership must end too.
+    pub(crate) fn append(
+        &mut self,
+        log: &mut LogPublisher,
+        timestamp: i64,
+        report: &mut Vec<ModuleError>,
+    ) -> Result<usize, NotAppended> {
+        let mut appended = 0;
+        while appended < APPENDS_MAX
+            && let Some(id) = self.timers.next_due(timestamp)
+        {
+            match log.append_timer(id, timestamp) {
+                Ok(position) => self.timers.on_event(id, timestamp, position),
+                Err(not_yet) if not_yet.is_temporary() => return Ok(appended),
+                Err(ended) => return Err(ended),
+            }
+            appended += 1;
+        }
+        for messages in &mut self.messages {
+            for _ in 0..APPENDS_MAX {
+                let Some((id, payload)) = messages.next_to_append() else {
+                    break;
+                };
+                let position = match log.append_message(id, timestamp, payload) {
+                    Ok(position) => position,
+                    Err(not_yet) if not_yet.is_temporary() => return Ok(appended),
+                    // Skip it: retrying would fail forever and block the messages behind it.
+                    Err(NotAppended::Refused(refused @ Refused::MessageTooLong { .. })) => {
+                        let service_id = messages.service_id();
+                        report.push(ModuleError::ServiceMessage {
+                            service_id,
+                            refused,
+                        });
+                        log.position()
+                    }
+                    Err(ended) => return Err(ended),
+                };
+                messages.on_appended(position);
+                appended += 1;
+            }
+        }
+        Ok(appended)
+    }
+
+    /// Returns whether a service message has yet to be appended.
+    pub(super) fn has_messages_to_append(&self) -> bool {
+        self.messages.iter().any(|it| it.next_to_append().is_some())
+    }
+
+    /// Releases the messages that this leader has appended up to the commit position.
+    pub(crate) fn sweep(&mut self, committed: i64) {
+        for messages in &mut self.messages {
+            messages.sweep(committed);
+        }
+    }
+
+    /// Rolls back the appends above `log_position` when an election begins, since they may be lost.
+    pub(crate) fn take_back(&mut self, log_position: i64) {
+        self.timers.take_back(log_position);
+        for messages in &mut self.messages {
+            messages.take_back(log_position);
+        }
+    }
+
+    /// Returns whether a timer event or a service message is waiting for the local services to read
+    /// more of the log.
+    pub(super) fn awaits_readers(&self) -> bool {
+        let mut messages = self.messages.iter();
+        self.timers.unread_events() > 0 || messages.any(ServiceMessages::lacks_some)
+    }
+
+    /// Notes that all requests that services made up to `log_position` have been received.
+    pub(super) fn on_read(&mut self, log_position: i64, report: &mut Vec<ModuleError>) {
+        self.timers.forget(log_position);
+        let checked = self.messages.iter_mut();
+        report.extend(checked.filter_map(|messages| messages.check_missed(log_position).err()));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use taranis_runtime::sbe::Message as _;
+
+    use super::*;
+
+    fn schedule(deadline: i64, behind: &[u8]) -> (Result<(), ModuleError>, ServiceRequests) {
+        let timer = ScheduleTimer {
+            correlation_id: 7,
+            deadline,
+        };
+        let mut asked = ServiceRequests::of(1);
+        // A timer with this id fired at positions 640 and 704, before this member's service
+        // scheduled it.
+        asked.timers.on_event(7, 1_000, 640);
+        asked.timers.on_event(7, 1_000, 704);
+        let message = [&timer.to_vec(), behind].concat();
+        (asked.on_schedule(&timer, &message), asked)
+    }
+
+    #[test]
+    fn a_service_of_ours_says_where_it_was_and_aerons_does_not_08_1_5() {
+        for (behind, has_fired) in [
+            (&704_i64.to_le_bytes()[..], false),
+            (&640_i64.to_le_bytes(), true),
+            (&[], true),
+            // The bytes after the request have an unknown format, such as a later version might
+            // send.
+            (&[0; 16], true),
+        ] {
+            let (scheduled, asked) = schedule(500, behind);
+            scheduled.unwrap();
+            assert_eq!(asked.timers.is_empty(), has_fired, "{behind:?}");
+        }
+    }
+
+    #[test]
+    fn deadlines_of_the_past_are_due_and_the_one_that_stands_for_none_is_refused() {
+        let (scheduled, asked) = schedule(i64::MIN, &704_i64.to_le_bytes());
+        scheduled.unwrap();
+        assert_eq!(asked.timers.next_due(i64::MIN), Some(7));
+        let (scheduled, asked) = schedule(i64::MAX, &[]);
+        let refused = scheduled.unwrap_err();
+        assert!(refused.to_string().contains(&i64::MAX.to_string()));
+        assert!(asked.timers.is_empty());
+    }
+
+    /// A message with an unknown service id is rejected. Aeron's Java module throws an index error
+    /// for it (08 §1.7).
+    #[test]
+    fn a_message_of_a_service_that_there_is_not_is_refused() {
+        for (session_id, is_there) in [(0, true), (1, false), (-1, false), (9 << 32, true)] {
+            let message = SessionMessage {
+                header: SessionMessageHeader {
+                    leadership_term_id: 0,
+                    cluster_session_id: session_id,
+                    timestamp: 0,
+                },
+                payload: b"x",
+            };
+            let taken = ServiceRequests::of(1).on_message(&message);
+            assert_eq!(taken.is_ok(), is_there, "{session_id}: {taken:?}");
+        }
+    }
+}

@@ -1,0 +1,59 @@
+//! Checks periodically that the node's services are alive and make progress (09 §10.1).
+
+use crate::module::{
+    component::{Component, Due, needs},
+    control::{Activity, Control},
+    error::ModuleError,
+    node::Node,
+};
+
+/// How many leader heartbeat timeouts a service in Aeron's container may spend neither joining nor
+/// reading a log, after a log that it was asked to join has closed. The service then counts as
+/// stuck.
+const SERVICE_TIMEOUT: i64 = 3;
+
+needs! {
+    struct ServiceWatchNeeds;
+    node: &'a mut Node,
+    control: &'a Control,
+}
+
+/// The component that stops the node if a service is gone or stuck.
+#[derive(Debug)]
+pub(crate) struct ServiceWatch;
+
+impl Component for ServiceWatch {
+    type Needs<'a> = ServiceWatchNeeds<'a>;
+
+    fn new(_: &mut ServiceWatchNeeds<'_>) -> Self {
+        Self
+    }
+
+    fn due(&self, _: &ServiceWatchNeeds<'_>) -> Due {
+        Due::Periodic
+    }
+
+    fn poll(&mut self, needs: &mut ServiceWatchNeeds<'_>) -> Result<usize, ModuleError> {
+        // A node that is shutting down closes its services first, so their absence is no error.
+        if needs.control.has(Activity::Leaving) || needs.control.has(Activity::Terminated) {
+            return Ok(0);
+        }
+        let Node {
+            aeron,
+            context,
+            services,
+            faults,
+            now,
+            ..
+        } = &mut *needs.node;
+        let timeout_ns = SERVICE_TIMEOUT * context.leader_heartbeat_timeout.0;
+        services.check_alive(aeron)?;
+        faults.extend(services.check_awaited(now.mono_ns, context));
+        services.look(now.mono_ns, (&*aeron, &*context));
+        services.check_joining(now.mono_ns, timeout_ns, (&*aeron, &*context))?;
+        Ok(0)
+    }
+
+    /// Services are watched through elections too.
+    fn on_election(&mut self, _: i64, _: &mut ServiceWatchNeeds<'_>) {}
+}

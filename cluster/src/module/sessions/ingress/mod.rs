@@ -1,0 +1,132 @@
+//! Polls the ingress images for client messages, and gives each image a fair share (09 §6.1).
+
+pub(super) mod image_index;
+pub(crate) mod subscriptions;
+
+use taranis_transport::{
+    client::{ClientError, ImageChange, ImageInfo, ImageSet, Pending, Subscription},
+    log::{Action, Fragment},
+};
+
+/// The maximum number of fragments read from one image before moving on to the next.
+const SHARE: usize = 64;
+
+/// The ingress subscription, an optional second subscription, and their images.
+///
+/// Images are polled round-robin for whole messages, starting with a different image each time.
+#[derive(Debug)]
+pub struct Ingress {
+    subscription: Subscription,
+    beside: SecondSubscription,
+    images: ImageSet,
+}
+
+/// The state of the optional second ingress subscription.
+#[derive(Debug)]
+enum SecondSubscription {
+    None,
+    Adding(Pending<Subscription>),
+    There(Box<Subscription>),
+    Refused,
+}
+
+impl SecondSubscription {
+    fn get(&mut self) -> Option<&mut Subscription> {
+        match self {
+            Self::There(subscription) => Some(subscription),
+            Self::None | Self::Adding(_) | Self::Refused => None,
+        }
+    }
+}
+
+impl Ingress {
+    /// Wraps an ingress subscription. Create a new `Ingress` for every leadership term.
+    pub fn new(mut subscription: Subscription) -> Self {
+        subscription.track_images();
+        Self {
+            images: ImageSet::new(&subscription),
+            subscription,
+            beside: SecondSubscription::None,
+        }
+    }
+
+    /// Returns the main subscription, for example to read its addresses.
+    pub fn subscription(&self) -> &Subscription {
+        &self.subscription
+    }
+
+    /// Adds a second subscription, which `add` requests. Call it repeatedly until that is ready.
+    ///
+    /// # Errors
+    /// Fails if the driver refuses the subscription, which is then not requested again.
+    pub(super) fn add_second_subscription(
+        &mut self,
+        add: impl FnOnce() -> Result<Pending<Subscription>, ClientError>,
+    ) -> Result<(), ClientError> {
+        self.beside = match std::mem::replace(&mut self.beside, SecondSubscription::Refused) {
+            SecondSubscription::None => SecondSubscription::Adding(add()?),
+            SecondSubscription::Adding(mut pending) => match pending.poll()? {
+                Some(mut subscription) => {
+                    subscription.track_images();
+                    SecondSubscription::There(Box::new(subscription))
+                }
+                None => SecondSubscription::Adding(pending),
+            },
+            beside @ (SecondSubscription::There(_) | SecondSubscription::Refused) => beside,
+        };
+        Ok(())
+    }
+
+    /// Returns whether the second subscription has been neither added nor refused.
+    pub(super) const fn lacks_second_subscription(&self) -> bool {
+        matches!(
+            self.beside,
+            SecondSubscription::None | SecondSubscription::Adding(_)
+        )
+    }
+
+    /// Returns whether a message has arrived, or an image has come or gone.
+    #[inline]
+    pub(crate) fn has_work(&mut self) -> bool {
+        self.images.has_data() || self.has_image_changes()
+    }
+
+    /// Returns whether an image has come or gone.
+    pub(super) fn has_image_changes(&mut self) -> bool {
+        let second = self.beside.get();
+        self.subscription.has_image_changes() || second.is_some_and(|it| it.has_image_changes())
+    }
+
+    /// Adopts new images, and passes the correlation id of each unavailable image to `gone` before
+    /// any later image is read.
+    pub(super) fn track(&mut self, mut gone: impl FnMut(i64)) {
+        for subscription in [Some(&mut self.subscription), self.beside.get()]
+            .into_iter()
+            .flatten()
+        {
+            while let Some(change) = subscription.next_image_change() {
+                match change {
+                    ImageChange::Available(info) => {
+                        if let Some(image) = subscription.take_image(info.correlation_id()) {
+                            self.images.insert(image);
+                        }
+                    }
+                    ImageChange::Unavailable(info) => {
+                        self.images.remove(info.correlation_id());
+                        gone(info.correlation_id());
+                    }
+                }
+            }
+        }
+    }
+
+    /// Passes whole messages to `handler`, reading at most `limit` fragments, and returns the
+    /// number read. Images are polled round-robin, so a flooding client cannot starve the others.
+    pub(super) fn poll(
+        &mut self,
+        limit: usize,
+        handler: impl FnMut(&ImageInfo, Fragment<'_>) -> Action,
+    ) -> usize {
+        self.images.poll(limit, SHARE, handler)
+    }
+}

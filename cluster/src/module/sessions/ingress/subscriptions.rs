@@ -1,0 +1,198 @@
+//! Opens, polls and closes the ingress subscriptions, on which a member receives messages from
+//! clients (09 §6.1).
+
+use taranis_runtime::{clock::Now, retry_backoff::RetryBackoff};
+use taranis_transport::client::{ImageHandlers, Pending, Subscription};
+
+use crate::module::{
+    channels,
+    commands::toggles::Toggle,
+    component::{Component, Due, needs},
+    control::{Activity, Control},
+    election_state::Election,
+    error::ModuleError,
+    events::Event,
+    monitoring::{counters::ModuleCounters, notices::Notices},
+    node::Node,
+    sessions::{Ingress, Sessions},
+};
+
+const IPC: &str = "aeron:ipc";
+/// The backoff before a refused ingress subscription is retried.
+const BACKOFF: RetryBackoff = RetryBackoff::new(100_000_000, 5_000_000_000);
+
+needs! {
+    struct ClientIngressNeeds;
+    node: &'a mut Node,
+    sessions: &'a mut Sessions,
+    notices: &'a mut Notices,
+    control: &'a Control,
+    counters: &'a ModuleCounters,
+    election: &'a Election,
+}
+
+/// The component that receives the clients' messages.
+#[derive(Debug)]
+pub(crate) struct ClientIngress {
+    stream: Stream,
+    backoff: RetryBackoff,
+}
+
+/// The state of the ingress subscription, which is open between elections.
+#[derive(Debug)]
+enum Stream {
+    None,
+    Adding(Pending<Subscription>),
+    There(Box<Ingress>),
+    /// The driver refused the subscription, perhaps because another process still holds the
+    /// address.
+    Refused,
+}
+
+impl ClientIngressNeeds<'_> {
+    /// A follower polls the ingress too, to redirect clients to the leader.
+    #[inline]
+    fn may_poll(&self) -> bool {
+        self.election.is_closed() && (self.control.is_active() || !self.election.leads())
+    }
+
+    /// An elected leader also listens on IPC, if that is enabled.
+    fn wants_ipc(&self, ingress: &Ingress) -> bool {
+        self.node.context.ingress_ipc_allowed
+            && ingress.lacks_second_subscription()
+            && self.election.leads()
+    }
+}
+
+impl Component for ClientIngress {
+    type Needs<'a> = ClientIngressNeeds<'a>;
+
+    fn new(_: &mut ClientIngressNeeds<'_>) -> Self {
+        Self {
+            stream: Stream::None,
+            backoff: BACKOFF,
+        }
+    }
+
+    fn due(&self, needs: &ClientIngressNeeds<'_>) -> Due {
+        match &self.stream {
+            Stream::None => Due::Idle,
+            Stream::Adding(_) => Due::Busy,
+            Stream::There(ingress) => Due::busy_if(needs.wants_ipc(ingress)),
+            Stream::Refused => Due::By(self.backoff.again_ns()),
+        }
+    }
+
+    #[inline]
+    fn has_input(&mut self, needs: &mut ClientIngressNeeds<'_>, _: Now) -> bool {
+        match &mut self.stream {
+            Stream::There(ingress) => needs.may_poll() && ingress.has_work(),
+            Stream::None | Stream::Adding(_) | Stream::Refused => false,
+        }
+    }
+
+    fn poll(&mut self, needs: &mut ClientIngressNeeds<'_>) -> Result<usize, ModuleError> {
+        let work = self.subscribe(needs);
+        let Stream::There(ingress) = &mut self.stream else {
+            return Ok(work);
+        };
+        if needs.wants_ipc(ingress) {
+            // If the driver refuses it, the error is reported once, with no retry in this term.
+            let (aeron, stream_id) = (&needs.node.aeron, needs.node.context.ingress_stream_id);
+            let added = ingress.add_second_subscription(|| {
+                aeron.async_add_subscription(IPC, stream_id, ImageHandlers::default())
+            });
+            needs.node.faults.extend(added.err().map(Into::into));
+        }
+        if !needs.may_poll() {
+            return Ok(work);
+        }
+        let changes = usize::from(ingress.has_image_changes());
+        let (sessions, time) = (&mut *needs.sessions, needs.node.time());
+        let role = needs.node.log.session_role(needs.election.leads());
+        let polled = sessions.poll_ingress(ingress, role, time);
+        // An authorised client requests a snapshot as an operator would.
+        for request in sessions.take_snapshot_requests() {
+            let is_taken = (needs.counters).swap_toggle(Toggle::Neutral, Toggle::Snapshot);
+            sessions.answer_snapshot_request(request, is_taken);
+        }
+        Ok(work + changes + polled)
+    }
+
+    /// The successor in a leadership transfer keeps its ingress, because it has already invited the
+    /// clients to connect to it.
+    fn on_election(&mut self, _: i64, needs: &mut ClientIngressNeeds<'_>) {
+        if !needs.control.has(Activity::Succession) {
+            self.stream = Stream::None;
+        }
+    }
+
+    fn on_event(
+        &mut self,
+        event: &Event,
+        needs: &mut ClientIngressNeeds<'_>,
+    ) -> Result<(), ModuleError> {
+        match event {
+            Event::Elected { .. } => self.open(needs),
+            Event::SuccessionBegan => needs.sessions.get_ready(match &self.stream {
+                Stream::There(ingress) => Some(ingress.subscription().registration_id()),
+                Stream::None | Stream::Adding(_) | Stream::Refused => None,
+            }),
+            Event::SuccessionExpired => {
+                if !needs.election.is_closed() {
+                    self.stream = Stream::None;
+                }
+                needs.sessions.stand_down();
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+impl ClientIngress {
+    /// Advances the subscription until it is added, and returns the work count.
+    fn subscribe(&mut self, needs: &mut ClientIngressNeeds<'_>) -> usize {
+        match &mut self.stream {
+            Stream::Adding(pending) => match pending.poll() {
+                Ok(Some(added)) => self.stream = Stream::There(Box::new(Ingress::new(added))),
+                Ok(None) => return 0,
+                Err(error) => self.refuse(error.into(), needs),
+            },
+            Stream::Refused if self.backoff.is_due(needs.node.now.mono_ns) => self.open(needs),
+            Stream::Refused | Stream::There(_) | Stream::None => return 0,
+        }
+        1
+    }
+
+    /// Subscribes to the ingress channel. With multicast ingress only the leader subscribes,
+    /// because followers would redirect every client that the leader accepts.
+    fn open(&mut self, needs: &mut ClientIngressNeeds<'_>) {
+        let (node, context) = (&*needs.node, &needs.node.context);
+        if matches!(self.stream, Stream::There(_)) {
+            return;
+        }
+        if !needs.election.leads() && channels::is_multicast(&context.ingress_channel) {
+            self.stream = Stream::None;
+            return;
+        }
+        let asked = channels::ingress_subscription(&context.ingress_channel, &node.own)
+            .map_err(ModuleError::from)
+            .and_then(|channel| {
+                let (stream_id, handlers) = (context.ingress_stream_id, ImageHandlers::default());
+                Ok((node.aeron).async_add_subscription(&channel, stream_id, handlers)?)
+            });
+        match asked {
+            Ok(pending) => self.stream = Stream::Adding(pending),
+            Err(error) => self.refuse(error, needs),
+        }
+    }
+
+    fn refuse(&mut self, error: ModuleError, needs: &mut ClientIngressNeeds<'_>) {
+        let now_ns = needs.node.now.mono_ns;
+        needs.node.report(error);
+        needs.notices.on_retry(now_ns, "listening for clients");
+        self.stream = Stream::Refused;
+        self.backoff.failed(now_ns);
+    }
+}

@@ -1,0 +1,121 @@
+//! Drives the session table's housekeeping, and carries it through elections (09 §6.3, §12).
+
+use taranis_runtime::clock::Now;
+
+use super::Sessions;
+use crate::module::{
+    component::{Component, Due, needs},
+    control::{Activity, Control},
+    election_state::Election,
+    error::ModuleError,
+    events::Event,
+    monitoring::counters::ModuleCounters,
+    node::Node,
+};
+
+needs! {
+    struct ClientsNeeds;
+    node: &'a mut Node,
+    sessions: &'a mut Sessions,
+    control: &'a Control,
+    counters: &'a ModuleCounters,
+    election: &'a Election,
+}
+
+/// The component that opens sessions, times them out, and sends their clients' events.
+#[derive(Debug)]
+pub(crate) struct Clients {
+    /// The time since which this leader has not polled the ingress, for example for a snapshot.
+    paused_ns: Option<i64>,
+}
+
+impl ClientsNeeds<'_> {
+    fn may_append(&self) -> bool {
+        self.election.leads() && self.control.is_active()
+    }
+
+    fn is_paused(&self) -> bool {
+        self.election.leads() && !self.control.is_active()
+    }
+}
+
+impl Component for Clients {
+    type Needs<'a> = ClientsNeeds<'a>;
+
+    fn new(_: &mut ClientsNeeds<'_>) -> Self {
+        Self { paused_ns: None }
+    }
+
+    fn due(&self, needs: &ClientsNeeds<'_>) -> Due {
+        let (sessions, may_append) = (&*needs.sessions, needs.may_append());
+        let has_changed = needs.is_paused() != self.paused_ns.is_some();
+        if has_changed || may_append && sessions.is_check_behind() {
+            Due::Busy
+        } else if sessions.has_unsent_answers() || may_append && sessions.awaits_check() {
+            Due::Pending
+        } else if may_append && !sessions.is_empty() {
+            Due::Periodic
+        } else {
+            Due::Idle
+        }
+    }
+
+    /// An open or close event that the log has refused is retried as soon as there is room. The
+    /// ingress would take that room before the next slow tick.
+    #[inline]
+    fn has_input(&mut self, needs: &mut ClientsNeeds<'_>, _: Now) -> bool {
+        if !(needs.sessions.awaits_log() && needs.may_append()) {
+            return false;
+        }
+        let log = needs.node.log.publisher.as_mut();
+        let window = log.and_then(|log| log.publication().available_window());
+        window.is_some_and(|window| window > 0)
+    }
+
+    fn poll(&mut self, needs: &mut ClientsNeeds<'_>) -> Result<usize, ModuleError> {
+        let (may_append, time) = (needs.may_append(), needs.node.time());
+        // A pause extends the timeouts. If it restarted them, frequent pauses would keep dead
+        // sessions open.
+        if needs.is_paused() {
+            self.paused_ns.get_or_insert(time.mono_ns);
+        } else if let Some(since_ns) = self.paused_ns.take() {
+            needs.sessions.extend_timeouts(since_ns, time.mono_ns);
+        }
+        let sessions = &mut *needs.sessions;
+        let mut work = sessions.retry_handover_notices(time) + sessions.send_answers(time);
+        if may_append && let Some(log) = &mut needs.node.log.publisher {
+            work += sessions.check(log, time) + usize::from(sessions.is_check_behind());
+            needs.counters.set_timed_out(sessions.timed_out_clients());
+        }
+        Ok(work)
+    }
+
+    /// A succession that is no longer expected ends first, or the rollback would keep the egress.
+    fn on_election(&mut self, log_position: i64, needs: &mut ClientsNeeds<'_>) {
+        self.paused_ns = None;
+        if !needs.control.has(Activity::Succession) {
+            needs.sessions.stand_down();
+        }
+        needs.sessions.prepare_for_election(log_position);
+    }
+
+    fn on_event(&mut self, event: &Event, needs: &mut ClientsNeeds<'_>) -> Result<(), ModuleError> {
+        match *event {
+            Event::Elected {
+                leader,
+                leadership_term_id,
+            } if leader == needs.node.own.id => {
+                needs.sessions.lead(leadership_term_id, needs.node.time());
+            }
+            Event::Elected {
+                leader,
+                leadership_term_id,
+            } => {
+                needs.sessions.follow(leadership_term_id, leader);
+                needs.sessions.stand_down();
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,62 @@
+//! The component that deletes the recordings on a member's list of garbage.
+
+use crate::module::{
+    component::{Component, Due, needs},
+    control::{Activity, Control},
+    error::ModuleError,
+    files::ModuleFiles,
+    node::Node,
+};
+
+needs! {
+    struct CollectorNeeds;
+    node: &'a mut Node,
+    files: &'a mut ModuleFiles,
+    control: &'a Control,
+}
+
+/// The time of the last poll.
+#[derive(Debug, Default)]
+pub(crate) struct Collector(i64);
+
+impl CollectorNeeds<'_> {
+    /// A snapshot in progress may come to name a discarded recording of a service.
+    const fn may_delete(&self) -> bool {
+        !self.control.has(Activity::Snapshot) || self.control.has(Activity::FilesReplaced)
+    }
+}
+
+impl Component for Collector {
+    type Needs<'a> = CollectorNeeds<'a>;
+
+    const OUTLIVES_FILES: bool = true;
+
+    fn new(_: &mut CollectorNeeds<'_>) -> Self {
+        Self::default()
+    }
+
+    /// Recordings that are in use, or whose deletion is backing off, wait for the slow ticks.
+    fn due(&self, needs: &CollectorNeeds<'_>) -> Due {
+        let garbage = &needs.files.garbage;
+        if garbage.is_busy() || needs.may_delete() && garbage.has_due(self.0) {
+            Due::Busy
+        } else if garbage.is_empty() {
+            Due::Idle
+        } else {
+            Due::Periodic
+        }
+    }
+
+    /// A recording that the archive refuses to delete is left in place.
+    fn poll(&mut self, needs: &mut CollectorNeeds<'_>) -> Result<usize, ModuleError> {
+        let may_delete = needs.may_delete();
+        let (node, files) = (&mut *needs.node, &mut *needs.files);
+        self.0 = node.now.mono_ns;
+        let polled = (files.garbage).poll(&mut node.archive, (&files.log, may_delete), self.0);
+        node.faults.extend(polled.err().map(Into::into));
+        Ok(0)
+    }
+
+    /// Garbage does not depend on who leads.
+    fn on_election(&mut self, _: i64, _: &mut CollectorNeeds<'_>) {}
+}

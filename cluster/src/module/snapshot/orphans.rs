@@ -1,0 +1,165 @@
+//! Finds the recordings of snapshots that were interrupted, so that the member can delete them.
+//!
+//! A kill, an election or a failed service can end a snapshot before the recording log names its
+//! recordings. The archive may also hold recordings of other clusters and of applications, so a
+//! recording is an orphan only if all of these conditions hold:
+//!
+//! - Its channel names this member as its [`Owner`](crate::archive_ops::snapshot::Owner).
+//! - It is newer than the log's recording. Older ones belong to a log that an operator has replaced
+//!   or whose recording log was lost, and they are the operator's to delete.
+//! - It has stopped, and the recording log does not name it while no snapshot is in progress.
+//!
+//! [`ServiceRecordings`] identifies the recordings that this search cannot find.
+
+use std::mem;
+
+use super::ServiceRecordings;
+use crate::{
+    archive_ops::{
+        link::Request,
+        snapshot::{MODULE_STREAM, SERVICE_STREAM},
+    },
+    module::{
+        component::{Component, Due, needs},
+        control::{Activity, Control},
+        error::ModuleError,
+        files::ModuleFiles,
+        node::Node,
+    },
+};
+
+needs! {
+    struct OrphanSearchNeeds;
+    node: &'a mut Node,
+    files: &'a mut ModuleFiles,
+    control: &'a mut Control,
+}
+
+/// A search through the archive, which is due at the start and after every snapshot. It asks the
+/// archive only for recordings that it has not seen yet.
+#[derive(Debug)]
+pub(crate) struct OrphanSearch {
+    owner: String,
+    /// Each snapshot stream id, and the recording id below which all its recordings are known to
+    /// have stopped.
+    streams: Vec<(i32, i64)>,
+    /// The index of the stream being searched, and the recording id at which the search continues.
+    cursor: (usize, i64),
+    /// Whether the search has passed an active recording on this stream, which the next search must
+    /// revisit.
+    has_passed_active: bool,
+    /// The recordings that the recording log named when they were seen. They are checked again
+    /// after each search, because an election can remove a snapshot's entries.
+    named: Vec<i64>,
+    request: Request,
+    services: ServiceRecordings,
+}
+
+impl Component for OrphanSearch {
+    type Needs<'a> = OrphanSearchNeeds<'a>;
+
+    fn new(needs: &mut OrphanSearchNeeds<'_>) -> Self {
+        needs.control.set(Activity::OrphanSearch, true);
+        let context = &needs.node.context;
+        let defaults = vec![SERVICE_STREAM, MODULE_STREAM];
+        let stream_ids = context.snapshot_stream_id.map_or(defaults, |id| vec![id]);
+        Self {
+            owner: context.snapshot_owner().to_string(),
+            streams: stream_ids.into_iter().map(|id| (id, 0)).collect(),
+            cursor: (0, 0),
+            has_passed_active: false,
+            named: Vec::new(),
+            request: Request::Unsent,
+            services: ServiceRecordings::default(),
+        }
+    }
+
+    fn due(&self, needs: &OrphanSearchNeeds<'_>) -> Due {
+        let is_taking = needs.control.has(Activity::Snapshot);
+        Due::busy_if(self.is_busy() || is_taking || self.services.has_work(needs.node))
+    }
+
+    fn poll(&mut self, needs: &mut OrphanSearchNeeds<'_>) -> Result<usize, ModuleError> {
+        let is_taking = needs.control.has(Activity::Snapshot);
+        let work = !is_taking && self.services.has_work(needs.node);
+        let searched = self.search(needs.node, needs.files, is_taking);
+        needs.node.faults.extend(searched.err());
+        needs.control.set(Activity::OrphanSearch, self.is_busy());
+        Ok(work.into())
+    }
+
+    /// The search goes on, and finds what an abandoned snapshot has left.
+    fn on_election(&mut self, _: i64, _: &mut OrphanSearchNeeds<'_>) {}
+}
+
+impl OrphanSearch {
+    fn is_busy(&self) -> bool {
+        self.cursor.0 < self.streams.len()
+    }
+
+    /// Continues the search, and schedules the orphans that it finds for deletion. `is_taking` is
+    /// whether a snapshot is in progress.
+    fn search(
+        &mut self,
+        node: &mut Node,
+        files: &mut ModuleFiles,
+        is_taking: bool,
+    ) -> Result<(), ModuleError> {
+        self.services.poll(node, &mut files.garbage, is_taking);
+        if is_taking {
+            // Restart the search, because a response in flight may describe a recording of the
+            // snapshot in progress.
+            self.begin_stream(0);
+            return Ok(());
+        }
+        if !self.is_busy() {
+            return Ok(());
+        }
+        let found = self.next_stopped(node);
+        let mut candidates = Vec::from_iter(found.as_ref().ok().copied().flatten());
+        if !self.is_busy() {
+            candidates.extend(mem::take(&mut self.named));
+        }
+        for recording_id in candidates {
+            if !files.log.names(recording_id) {
+                files.garbage.discard([recording_id]);
+            } else if !self.named.contains(&recording_id) {
+                self.named.push(recording_id);
+            }
+        }
+        found.map(drop)
+    }
+
+    fn begin_stream(&mut self, index: usize) {
+        (self.cursor, self.request) = ((index, 0), Request::Unsent);
+        self.has_passed_active = false;
+    }
+
+    /// Returns this member's next recording that has stopped and is newer than the log recording.
+    fn next_stopped(&mut self, node: &mut Node) -> Result<Option<i64>, ModuleError> {
+        let (index, next) = self.cursor;
+        let Some((stream_id, seen_below)) = self.streams.get_mut(index) else {
+            return Ok(None);
+        };
+        let after = |log: i64| next.max(*seen_below).max(log.saturating_add(1));
+        let from = node.recording.id().map_or(i64::MAX, after);
+        let wanted = (&*self.owner, *stream_id);
+        let recording = match node.archive.find_from(&mut self.request, from, wanted) {
+            Ok(None) => return Ok(None),
+            Ok(Some(Some(recording))) => recording,
+            // An error ends the search of this stream, too.
+            ended => {
+                self.begin_stream(index + 1);
+                return Ok(ended.map(|_| None)?);
+            }
+        };
+        let next = recording.recording_id.saturating_add(1);
+        (self.cursor, self.request) = ((index, next), Request::Unsent);
+        let has_stopped = recording.stop_position >= 0;
+        self.has_passed_active |= !has_stopped;
+        if !self.has_passed_active {
+            *seen_below = next;
+        }
+        Ok(has_stopped.then_some(recording.recording_id))
+    }
+}

@@ -1,0 +1,238 @@
+//! Snapshots taken by standby nodes. A member notes one in its recording log when a standby node
+//! announces it, and copies it on an operator's command (09 §17.4, §17.5).
+
+use std::{collections::VecDeque, mem};
+
+use taranis_runtime::clock::Now;
+
+use crate::{
+    archive_ops::{copying::Copy, garbage::Garbage, replication::Origin},
+    module::{
+        commands::node_control::NodeToggle,
+        component::{Component, Due, needs},
+        control::Control,
+        election_state::Election,
+        error::ModuleError,
+        events::{Event, Outbox},
+        files::ModuleFiles,
+        monitoring::counters::ModuleCounters,
+        node::Node,
+        sessions::Sessions,
+    },
+    storage::recording_log::{At, Part, SnapshotSet},
+};
+
+needs! {
+    struct StandbySnapshotsNeeds;
+    node: &'a mut Node,
+    files: &'a mut ModuleFiles,
+    sessions: &'a mut Sessions,
+    counters: &'a mut ModuleCounters,
+    outbox: &'a mut Outbox,
+    control: &'a Control,
+    election: &'a Election,
+}
+
+/// The component that notes the snapshots of standby nodes, and copies one on command.
+#[derive(Debug, Default)]
+pub(crate) struct StandbySnapshots(Option<Box<StandbyFetch>>);
+
+/// A standby snapshot that is being copied to the local archive.
+#[derive(Debug)]
+struct StandbyFetch {
+    /// The candidate snapshots, each with its archive's endpoint. The first is being copied, and
+    /// the next is tried if that fails.
+    sources: VecDeque<(String, SnapshotSet)>,
+    /// The local copies of the first candidate's parts.
+    parts: Vec<Part>,
+    copy: Option<Copy>,
+    /// Whether a snapshot has been copied completely and its recording log entries are being
+    /// written.
+    is_named: bool,
+}
+
+impl StandbyFetch {
+    /// Moves on to the next source, and returns the recordings of the abandoned copy.
+    fn give_up(&mut self) -> Vec<i64> {
+        self.sources.pop_front();
+        let last = self.copy.take().and_then(|copy| copy.recording_id());
+        let whole = self.parts.drain(..).map(|part| part.recording_id);
+        whole.chain(last).collect()
+    }
+
+    /// Advances the copy, and returns the snapshot once all its parts are local.
+    fn poll(
+        &mut self,
+        node: &mut Node,
+        garbage: &mut Garbage,
+    ) -> Result<Option<SnapshotSet>, ModuleError> {
+        let Some((endpoint, set)) = self.sources.front() else {
+            return Ok(None);
+        };
+        let Some(part) = set.parts.get(self.parts.len()) else {
+            return Ok(Some(SnapshotSet {
+                at: set.at,
+                parts: mem::take(&mut self.parts),
+            }));
+        };
+        let Some(copy) = &mut self.copy else {
+            let origin = Origin::of_standby(endpoint, node)?;
+            self.copy = Some(Copy::for_member(node, origin, (part.recording_id, None)));
+            return Ok(None);
+        };
+        let archive = (&mut node.archive, &mut node.signals);
+        let polled = copy.poll(archive, node.aeron.counters(), node.now.mono_ns);
+        garbage.hold(copy.recording_id());
+        if let Some(copied) = polled? {
+            self.parts.push(Part {
+                recording_id: copied.id,
+                end: Some(copied.end),
+                ..*part
+            });
+            self.copy = None;
+        }
+        Ok(None)
+    }
+}
+
+impl Component for StandbySnapshots {
+    type Needs<'a> = StandbySnapshotsNeeds<'a>;
+
+    fn new(_: &mut StandbySnapshotsNeeds<'_>) -> Self {
+        Self::default()
+    }
+
+    fn due(&self, needs: &StandbySnapshotsNeeds<'_>) -> Due {
+        match self.0 {
+            Some(_) => Due::Busy,
+            None if needs.sessions.has_standby_snapshots() => Due::Periodic,
+            None => Due::Idle,
+        }
+    }
+
+    #[inline]
+    fn has_input(&mut self, needs: &mut StandbySnapshotsNeeds<'_>, _: Now) -> bool {
+        needs.is_ordered()
+    }
+
+    fn poll(&mut self, needs: &mut StandbySnapshotsNeeds<'_>) -> Result<usize, ModuleError> {
+        if let Some(fetching) = &mut self.0 {
+            if !needs.fetch(fetching) {
+                return Ok(0);
+            }
+            self.0 = None;
+            needs.counters.set_node_toggle(NodeToggle::Neutral);
+            return Ok(1);
+        }
+        if !needs.election.is_closed() || !needs.control.is_active() {
+            return Ok(0);
+        }
+        let noted = needs.note_standby_snapshots();
+        self.0 = needs
+            .is_ordered()
+            .then(|| Box::new(needs.begin_standby_fetch()));
+        Ok(noted + usize::from(self.0.is_some()))
+    }
+
+    /// The copy is abandoned, because the election waits until the archive has stopped copying. The
+    /// command stays in the toggle and restarts afterwards.
+    fn on_election(&mut self, _: i64, needs: &mut StandbySnapshotsNeeds<'_>) {
+        if let Some(mut fetching) = self.0.take() {
+            needs.files.garbage.discard(fetching.give_up());
+        }
+    }
+}
+
+impl StandbySnapshotsNeeds<'_> {
+    #[inline]
+    fn is_ordered(&self) -> bool {
+        NodeToggle::ReplicateStandbySnapshot.is_ordered(self.counters, self.election, self.control)
+    }
+
+    /// Writes the snapshots that standby nodes have announced to the recording log, once this
+    /// member has reached their log positions. Returns how many.
+    fn note_standby_snapshots(&mut self) -> usize {
+        let mut noted = 0;
+        let delay_ns = self
+            .node
+            .context
+            .standby_snapshot_notification_processing_delay
+            .0;
+        let (applied, now_ns) = (self.node.applied, self.node.now.mono_ns);
+        while let Some(parts) = self
+            .sessions
+            .next_standby_snapshot(applied, now_ns, delay_ns)
+        {
+            self.files.log.write_standby_snapshot(&parts);
+            self.counters.on_standby_snapshot();
+            noted += 1;
+        }
+        noted
+    }
+
+    fn begin_standby_fetch(&self) -> StandbyFetch {
+        let mut sources = self
+            .files
+            .log
+            .standby_snapshots(self.node.context.service_count);
+        sources.retain(|(_, set)| self.has_applied(set.at));
+        StandbyFetch {
+            sources: sources.into(),
+            parts: Vec::new(),
+            copy: None,
+            is_named: false,
+        }
+    }
+
+    /// Whether the term and position `at` lie in the part of the log that this member has applied.
+    /// If the member stored a snapshot from outside that part, it would consider itself damaged at
+    /// its next start.
+    fn has_applied(&self, at: At) -> bool {
+        let term = self
+            .election
+            .common()
+            .term_history()
+            .entry(at.leadership_term_id);
+        let applied = self.node.applied;
+        term.is_some_and(|term| {
+            let end = term.end.map_or(applied, |end| end.min(applied));
+            at.log_position > term.base && at.log_position <= end
+        })
+    }
+
+    /// Does one duty cycle's work on the copy, and returns whether it is finished.
+    fn fetch(&mut self, fetching: &mut StandbyFetch) -> bool {
+        if fetching.is_named {
+            let counts = self.files.log.has_written_snapshots();
+            if counts {
+                self.counters.on_snapshot(0);
+                self.outbox.publish(Event::SnapshotStored);
+            }
+            return counts;
+        }
+        let polled = fetching.poll(self.node, &mut self.files.garbage);
+        let Some((endpoint, _)) = fetching.sources.front() else {
+            return true;
+        };
+        match polled {
+            Ok(None) => {}
+            Ok(Some(set)) => {
+                let (member, log_position) = (self.node.own.id, set.at.log_position);
+                tracing::info!(member, log_position, endpoint, "copied a standby snapshot");
+                self.files.log.write_snapshot(&set);
+                fetching.is_named = true;
+            }
+            Err(error) => {
+                let why = match error {
+                    ModuleError::NotCopied { what, .. } => format!("the copy {what}"),
+                    other => other.to_string(),
+                };
+                let endpoint = endpoint.clone();
+                self.node
+                    .report(ModuleError::StandbySnapshotNotCopied { endpoint, why });
+                self.files.garbage.discard(fetching.give_up());
+            }
+        }
+        false
+    }
+}

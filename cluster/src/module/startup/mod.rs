@@ -1,0 +1,6 @@
+//! The steps from a node's files and archive to a running member. Start with `stages`.
+
+mod lost_log;
+mod slot;
+pub(super) mod stages;
+pub(super) mod term_history_check;

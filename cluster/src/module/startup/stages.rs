@@ -1,0 +1,608 @@
+//! The startup of the consensus module. It opens its streams, connects to the archive, recovers its
+//! state and waits for its services (09 §2).
+
+use std::{collections::VecDeque, mem, path::PathBuf};
+
+use taranis_archive::{
+    client::{ArchiveContext, Connect},
+    error::ErrorCode,
+};
+use taranis_runtime::{
+    clock::Now,
+    config::Nanos,
+    cycle::{Cycle, Rng},
+    retry_backoff::RetryBackoff,
+};
+use taranis_transport::{
+    client::{Aeron, Counter, Pending},
+    counters::type_id,
+    security::AccessControl,
+    uri::{ChannelUri, keys},
+};
+
+use super::{lost_log::LogReset, slot::Slot};
+use crate::{
+    archive_ops::{
+        link::{ArchiveLink, END_BACKOFF, RecordingInfo, Request},
+        login::ArchiveLogin,
+        recording::LogRecording,
+    },
+    consensus::{
+        election::{NodeStateEntry, Recovered},
+        exactly_once::CallerSettings,
+        members::{self, Members},
+        proposed::TermProposed,
+        quorum::Committed,
+        recorded::Recorded,
+        roster::{Membership, Options},
+    },
+    module::{
+        channels::archive_control,
+        context::ModuleContext,
+        error::ModuleError,
+        files::ModuleFiles,
+        log::Log,
+        member::{Member, MemberParts},
+        monitoring::counters::{self, ModuleCounters},
+        node::Node,
+        peers::{self, Peers},
+        services::{self, Services, replays::Replays},
+        sessions::{SessionSettings, Sessions},
+        snapshot::{self, LoadedSnapshot, SnapshotLoader},
+    },
+    storage::recording_log::{SnapshotSet, layout},
+};
+
+/// The term length assumed for a log channel that does not specify one.
+const TERM_LENGTH: i32 = 64 << 20;
+/// The maximum distance in bytes from the end of the live log at which a follower joins it.
+const LIVE_JOIN_MAX: i64 = 32 << 20;
+const IPC: &str = "aeron:ipc";
+/// The archive's response timeout while a snapshot is being loaded.
+const SNAPSHOT_TIMEOUT: Nanos = Nanos(10_000_000_000);
+/// The response stream id of a consensus module's archive session is this plus 100 times the
+/// cluster id.
+const RESPONSE_STREAM: i32 = 120;
+
+/// A consensus module that is starting.
+pub(crate) struct Starting {
+    aeron: Aeron,
+    context: ModuleContext,
+    pub(crate) archive: ArchiveLogin,
+    members: Members,
+    files: Option<ModuleFiles>,
+    stage: Stage,
+    /// The errors that have not been logged yet.
+    faults: VecDeque<String>,
+    /// The archive's directory, used only in error messages.
+    pub(crate) archive_dir: PathBuf,
+    /// The authentication and authorisation of client sessions.
+    pub(crate) guards: AccessControl,
+    pub(crate) callers: CallerSettings,
+}
+
+enum Stage {
+    New,
+    Connecting(Box<Connecting>),
+    Recovering(Box<Recovering>),
+    Taken,
+}
+
+struct Connecting {
+    counters: Slot<counters::Connecting, ModuleCounters>,
+    peers: Slot<peers::Connecting, Peers>,
+    services: Slot<services::Connecting, Services>,
+    archive: Slot<Connect, ArchiveLink>,
+}
+
+/// The stage in which the log is located, a snapshot is loaded and the services start.
+struct Recovering {
+    counters: ModuleCounters,
+    peers: Peers,
+    services: Services,
+    archive: ArchiveLink,
+    step: Step,
+    /// The backoff between queries for the log's stop position.
+    backoff: RetryBackoff,
+    recovery: Option<Pending<Counter>>,
+    recovery_counter: Option<Counter>,
+    log: Option<RecordingInfo>,
+    /// The node state that was written during this startup, if the archive turned out to have lost
+    /// the log.
+    node_state: Option<(TermProposed, NodeStateEntry)>,
+    restored: Option<LoadedSnapshot>,
+}
+
+enum Step {
+    /// Stops a log recording that a killed module left active or pending in a running archive.
+    Stop(Request),
+    Describe(Request),
+    /// Forgets the log, because the archive does not have its recording.
+    LogReset(LogReset),
+    /// The recording log names no recording, so this checks whether the archive has one anyway.
+    Find(Request),
+    /// Loads the newest snapshot that is not beyond the end of the log.
+    Restore(Box<SnapshotLoader>),
+    Services,
+}
+
+impl Starting {
+    pub(crate) fn new(
+        aeron: Aeron,
+        (context, archive): (ModuleContext, ArchiveContext),
+        members: Members,
+        files: ModuleFiles,
+    ) -> Self {
+        Self {
+            aeron,
+            context,
+            archive: ArchiveLogin::new(archive),
+            members,
+            files: Some(files),
+            stage: Stage::New,
+            faults: VecDeque::new(),
+            archive_dir: PathBuf::from("its own directory"),
+            guards: AccessControl::default(),
+            callers: CallerSettings::default(),
+        }
+    }
+
+    /// Advances the startup, and returns the member once startup is complete.
+    pub(crate) fn work(
+        &mut self,
+        cycle: &mut Cycle<'_>,
+    ) -> Result<Option<Box<Member>>, ModuleError> {
+        let now = cycle.now;
+        if let Some(files) = &mut self.files {
+            files.work(cycle)?;
+        }
+        if self.aeron.is_closed() {
+            return Err(ModuleError::AeronClosed);
+        }
+        self.stage = match mem::replace(&mut self.stage, Stage::Taken) {
+            Stage::New => Stage::Connecting(Box::new(self.connect(now)?)),
+            Stage::Connecting(connecting) => self.await_streams(connecting, now)?,
+            Stage::Recovering(mut recovering) => {
+                if self.recover(&mut recovering, now)? {
+                    return self
+                        .become_member(*recovering, now, cycle.rng.fork())
+                        .map(Some);
+                }
+                Stage::Recovering(recovering)
+            }
+            Stage::Taken => Stage::Taken,
+        };
+        Ok(None)
+    }
+
+    /// Takes the oldest error that has not been logged yet.
+    pub(crate) fn next_fault(&mut self) -> Option<String> {
+        self.faults.pop_front()
+    }
+
+    fn connect(&self, now: Now) -> Result<Connecting, ModuleError> {
+        let (aeron, context) = (&self.aeron, &self.context);
+        let archive = self.archive_context()?;
+        Ok(Connecting {
+            counters: Slot::Coming(counters::Connecting::new(aeron, context)?),
+            peers: Slot::Coming(peers::Connecting::new(aeron, context, &self.members)?),
+            services: Slot::Coming(services::Connecting::new(aeron, context)?),
+            archive: Slot::Coming(archive.connect(aeron, now)?),
+        })
+    }
+
+    fn archive_context(&self) -> Result<ArchiveLogin, ModuleError> {
+        let (context, archive) = (&self.context, &self.archive.context);
+        for channel in [&archive.control_channel, &archive.control_response_channel] {
+            if !channel.is_empty() && !channel.starts_with(IPC) {
+                let fault = format!(
+                    "archive control channel=`{channel}` is invalid; expected an IPC channel"
+                );
+                return Err(ModuleError::Contradiction(fault));
+            }
+        }
+        Ok(self.archive.with(ArchiveContext {
+            control_channel: archive_control(context, &archive.control_channel, "req")?,
+            control_response_channel: archive_control(
+                context,
+                &archive.control_response_channel,
+                "resp",
+            )?,
+            control_response_stream_id: context
+                .cluster_id
+                .saturating_mul(100)
+                .saturating_add(RESPONSE_STREAM),
+            message_timeout: Nanos(i64::MAX),
+            client_name: context.name(),
+            ..archive.clone()
+        }))
+    }
+
+    fn await_streams(
+        &self,
+        mut connecting: Box<Connecting>,
+        now: Now,
+    ) -> Result<Stage, ModuleError> {
+        connecting.counters.poll(|it| it.poll(&self.context))?;
+        connecting.peers.poll(peers::Connecting::poll)?;
+        connecting.services.poll(services::Connecting::poll)?;
+        connecting.archive.poll(|mut connect| {
+            Ok(match connect.poll(&self.aeron, now)? {
+                Some(session) => Ok(ArchiveLink::new(session)),
+                None => Err(connect),
+            })
+        })?;
+        let all = *connecting;
+        Ok(match (all.counters, all.peers, all.services, all.archive) {
+            (
+                Slot::There(counters),
+                Slot::There(peers),
+                Slot::There(services),
+                Slot::There(archive),
+            ) => Stage::Recovering(Box::new(Recovering {
+                counters,
+                peers,
+                services,
+                archive,
+                step: Step::Stop(Request::default()),
+                backoff: END_BACKOFF,
+                recovery: None,
+                recovery_counter: None,
+                log: None,
+                node_state: None,
+                restored: None,
+            })),
+            (counters, peers, services, archive) => Stage::Connecting(Box::new(Connecting {
+                counters,
+                peers,
+                services,
+                archive,
+            })),
+        })
+    }
+
+    /// Advances recovery, and returns whether the log and the services are ready.
+    fn recover(&mut self, recovering: &mut Recovering, now: Now) -> Result<bool, ModuleError> {
+        let mut faults: Vec<ModuleError> = Vec::new();
+        recovering.archive.poll(&mut faults)?;
+        recovering.services.poll(&mut faults);
+        faults.extend(
+            recovering
+                .services
+                .check_awaited(now.mono_ns, &self.context),
+        );
+        let found = self.find_log(recovering, now, &mut faults);
+        if let Some(fatal) = faults.iter().position(ModuleError::ends_node) {
+            return Err(faults.swap_remove(fatal));
+        }
+        for fault in faults {
+            recovering.counters.on_error();
+            self.faults.push_back(fault.to_string());
+        }
+        found?;
+        match recovering.step {
+            Step::Services => self.await_services(recovering),
+            Step::Stop(_)
+            | Step::Describe(_)
+            | Step::LogReset(_)
+            | Step::Find(_)
+            | Step::Restore(_) => Ok(false),
+        }
+    }
+
+    /// Takes one step towards finding the end of the log, or finding that there is no log.
+    fn find_log(
+        &mut self,
+        recovering: &mut Recovering,
+        now: Now,
+        faults: &mut Vec<ModuleError>,
+    ) -> Result<(), ModuleError> {
+        let snapshots = self.archive_context();
+        let Some(files) = &mut self.files else {
+            return Err(ModuleError::AeronClosed);
+        };
+        let recording_id = files.log.recording_id();
+        let snapshots = snapshots?;
+        let archive = &mut recovering.archive;
+        match (&mut recovering.step, recording_id) {
+            (Step::Stop(_) | Step::Describe(_), None) => {
+                recovering.step = Step::Find(Request::default());
+            }
+            (Step::Stop(request), Some(id)) => {
+                match archive.ask(request, |session| session.stop_recording_by_identity(id)) {
+                    Ok(Some(_)) => recovering.step = Step::Describe(Request::default()),
+                    Ok(None) => {}
+                    Err(error)
+                        if error.is_refusal(ErrorCode::UnknownRecording)
+                            && self.context.rules.ours() =>
+                    {
+                        faults.push(ModuleError::ArchiveLost {
+                            recording_log: self.context.dir.join(layout::FILE_NAME),
+                            archive: self.archive_dir.clone(),
+                            recording_id: id,
+                        });
+                        let forget = LogReset::begin(files, now.epoch_ms());
+                        recovering.step = Step::LogReset(forget);
+                    }
+                    Err(error) => return Err(error.into()),
+                }
+            }
+            (Step::Describe(_), Some(_)) if !recovering.backoff.is_due(now.mono_ns) => {}
+            (Step::Describe(request), Some(recording_id)) => {
+                match archive.describe(request, recording_id)? {
+                    Some(None) => return Err(ModuleError::UnknownRecording { recording_id }),
+                    // The recording has not stopped yet.
+                    Some(Some(log)) if log.stop_position < 0 => {
+                        *request = Request::default();
+                        recovering.backoff.failed(now.mono_ns);
+                    }
+                    Some(Some(log)) => {
+                        recovering.log = Some(log);
+                        recovering.step =
+                            restore(files, &self.context, snapshots, Some(log), faults);
+                    }
+                    None => {}
+                }
+            }
+            (Step::LogReset(forget), _) => {
+                if let Some(written) = forget.poll(files) {
+                    recovering.node_state = Some(written);
+                    recovering.step = restore(files, &self.context, snapshots, None, faults);
+                }
+            }
+            (Step::Find(request), _) => {
+                if let Some(found) = archive.find(request, self.context.log_stream_id)? {
+                    // If an operator has started a new log from a snapshot, the old log's recording
+                    // is expected to be unlisted, so it is not reported.
+                    let found = found.filter(|_| !files.log.is_seeded());
+                    let found = found.filter(|log| !files.snapshot_install.names(log.recording_id));
+                    faults.extend(found.map(|log| ModuleError::FilesLost {
+                        recording_log: self.context.dir.join(layout::FILE_NAME),
+                        archive: self.archive_dir.clone(),
+                        recording_id: log.recording_id,
+                    }));
+                    recovering.step = restore(files, &self.context, snapshots, None, faults);
+                }
+            }
+            (Step::Restore(restoring), _) => {
+                let by = (&self.aeron, now);
+                if let Some(restored) = restoring.poll(by, files, faults)? {
+                    check_beginning(files, recovering.log, restored.as_ref())?;
+                    // Set the commit position counter now, because services appear ready as soon as
+                    // they have loaded the snapshot.
+                    if let (Some(restored), Some(log)) = (&restored, recovering.log) {
+                        let (archive_id, end) = (archive.archive_id(), log.stop_position);
+                        let mut log = LogRecording::stopped(archive_id, recording_id, end);
+                        let from = restored.set.at.log_position;
+                        let committed = Committed::told(from, log.recorded());
+                        recovering.counters.propose_commit(committed);
+                    }
+                    recovering.restored = restored;
+                    recovering.step = Step::Services;
+                }
+            }
+            (Step::Services, _) => {}
+        }
+        Ok(())
+    }
+
+    /// Adds the recovery counter, and returns whether all services have acked that they are ready.
+    fn await_services(&self, recovering: &mut Recovering) -> Result<bool, ModuleError> {
+        if recovering.recovery_counter.is_none() {
+            match &mut recovering.recovery {
+                Some(pending) => recovering.recovery_counter = pending.poll()?,
+                None => {
+                    let set = recovering.restored.as_ref().map(|restored| &restored.set);
+                    recovering.recovery = Some(self.add_recovery_counter(set)?);
+                }
+            }
+            return Ok(false);
+        }
+        // A service that started quickly may die before the last one has started.
+        recovering.services.check_alive(&self.aeron)?;
+        let restored = recovering.restored.as_ref();
+        let from = restored.map_or(0, |restored| restored.set.at.log_position);
+        recovering.services.take_acks(from, None)
+    }
+
+    /// Adds the counter that tells services where to start (08 §6.2).
+    fn add_recovery_counter(
+        &self,
+        set: Option<&SnapshotSet>,
+    ) -> Result<Pending<Counter>, ModuleError> {
+        let cluster_id = self.context.cluster_id;
+        let (term, position, timestamp) = set.map_or((-1, 0, 0), |set| {
+            let at = set.at;
+            (at.leadership_term_id, at.log_position, at.timestamp)
+        });
+        let services: Vec<i64> = set.into_iter().flat_map(SnapshotSet::of_services).collect();
+        let count = i32::try_from(services.len()).unwrap_or(i32::MAX);
+        let mut key = [term, position, timestamp].map(i64::to_le_bytes).concat();
+        key.extend(cluster_id.to_le_bytes());
+        key.extend(count.to_le_bytes());
+        key.extend(services.iter().flat_map(|id| id.to_le_bytes()));
+        let label = format!(
+            "Cluster recovery: leadershipTermId={term} logPosition={position} clusterId={cluster_id}"
+        );
+        Ok(self
+            .aeron
+            .async_add_counter(type_id::RECOVERY_STATE, &key, &label)?)
+    }
+
+    fn become_member(
+        &mut self,
+        mut recovering: Recovering,
+        now: Now,
+        rng: Rng,
+    ) -> Result<Box<Member>, ModuleError> {
+        let own: &members::Member =
+            (self.members.get(self.context.member_id)).ok_or(ModuleError::AeronClosed)?;
+        let mut files = self.files.take().ok_or(ModuleError::AeronClosed)?;
+        let recording_id = recovering.log.and_then(|_| files.log.recording_id());
+        let (log_start, append) = recovering
+            .log
+            .map_or((0, 0), |log| (log.start_position, log.stop_position));
+        let archive_id = recovering.archive.archive_id();
+        let mut recording = LogRecording::stopped(archive_id, recording_id, append);
+        let append: Recorded = recording.recorded();
+        // Use the newest snapshot even if it is beyond the end of the log, because that shows the
+        // election that this node has lost log data.
+        let snapshot = files.log.snapshot();
+        let recovered = Recovered {
+            node_state: recovering
+                .node_state
+                .or_else(|| files.node_state_at_start()),
+            ladder: files.log.term_history().clone(),
+            recording_id,
+            log_start,
+            append,
+            snapshot: snapshot.map_or(0, |newest| newest.log_position),
+            snapshot_term: snapshot.map_or(-1, |newest| newest.leadership_term_id),
+            doubtful_from: (recovering.log)
+                .filter(|_| files.may_have_lost_data())
+                .map(|log| log.forced()),
+        };
+        let mut sessions = Sessions::new(self.session_settings(), self.aeron.clone());
+        sessions.protect_streams(&self.context, &self.archive.context, &self.members);
+        sessions.set_time_unit(self.context.time_unit);
+        sessions.guard(mem::take(&mut self.guards));
+        sessions.callers.settings = self.callers.clone();
+        if self.context.accept_standby_snapshots {
+            sessions.accept_standby_snapshots();
+        }
+        let (mut applied, mut log) = (0, Log::default());
+        if let Some(LoadedSnapshot { set, pieces }) = recovering.restored {
+            snapshot::load(
+                &pieces,
+                set.at,
+                &mut sessions,
+                &mut recovering.services.asked,
+            )?;
+            (applied, log.time) = (set.at.log_position, set.at.timestamp);
+            let member = self.context.member_id;
+            tracing::info!(member, log_position = applied, "starts from a snapshot");
+        }
+        let settings = self
+            .context
+            .election(&self.members, self.live_join_window()?);
+        let start = files.membership.take();
+        let joins_only = start.as_ref().and_then(|(_, settings)| settings.identity);
+        let can_grow = ChannelUri::parse(&self.context.log_channel)?.is_udp();
+        let membership = start.map(|(stored, wanted)| {
+            let mut options = Options::new(own.clone(), self.members.clone(), &settings);
+            (options.reach, options.can_grow) = (wanted.reach, can_grow);
+            Box::new(Membership::new(options, stored, now.mono_ns))
+        });
+        let node = Node {
+            aeron: self.aeron.clone(),
+            context: self.context.clone(),
+            own: own.clone(),
+            members: self.members.clone(),
+            roster: None,
+            joins_only,
+            login: self.archive.clone(),
+            local_login: self.archive_context()?,
+            archive: recovering.archive,
+            services: recovering.services,
+            recording,
+            log,
+            replays: Replays::default(),
+            holds_log: false,
+            applied,
+            catchup_endpoint: String::new(),
+            signals: Vec::new(),
+            faults: Vec::new(),
+            now,
+        };
+        Ok(Box::new(Member::new(MemberParts {
+            node,
+            peers: recovering.peers,
+            counters: recovering.counters,
+            sessions,
+            files,
+            settings,
+            recovered,
+            membership,
+            rng,
+            faults: mem::take(&mut self.faults),
+        })))
+    }
+
+    fn session_settings(&self) -> SessionSettings {
+        let context = &self.context;
+        SessionSettings {
+            cluster_id: context.cluster_id,
+            member_id: context.member_id,
+            ingress_endpoints: self.members.ingress_endpoints(),
+            egress_channel: context.egress_channel.clone(),
+            ingress_ipc_allowed: context.ingress_ipc_allowed,
+            max_concurrent_sessions: context.max_sessions,
+            session_timeout_ns: context.session_timeout.0,
+            leader_heartbeat_timeout_ns: context.leader_heartbeat_timeout.0,
+            ingress_fragment_limit: context.ingress_fragment_limit,
+        }
+    }
+
+    fn live_join_window(&self) -> Result<i64, ModuleError> {
+        let channel = ChannelUri::parse(&self.context.log_channel)?;
+        let term_length = channel.length(keys::TERM_LENGTH)?.unwrap_or(TERM_LENGTH);
+        Ok((i64::from(term_length) / 4).min(LIVE_JOIN_MAX))
+    }
+}
+
+/// Starts loading the newest usable snapshot. A snapshot beyond the log's end is skipped, because
+/// the log data that leads up to it has been lost.
+fn restore(
+    files: &ModuleFiles,
+    context: &ModuleContext,
+    mut archive: ArchiveLogin,
+    log: Option<RecordingInfo>,
+    faults: &mut Vec<ModuleError>,
+) -> Step {
+    let end = log.map_or(0, |log| log.stop_position);
+    let service_count = context.service_count;
+    let term_history = files.log.term_history();
+    // After a power failure, the recording log may list snapshots of a term whose own entry was
+    // lost. Skip those snapshots if the log can be replayed from position 0.
+    let has_gaps = files.may_have_lost_data() && log.is_some_and(|log| log.start_position == 0);
+    let of = |services| {
+        let mut sets = files.log.snapshots(services);
+        sets.retain(|set| {
+            let is_known = term_history.entry(set.at.leadership_term_id).is_some();
+            set.at.log_position <= end && (is_known || !has_gaps)
+        });
+        sets
+    };
+    let (sets, newest) = (of(service_count), of(0).into_iter().next());
+    let newest = newest.map(|newest| newest.at.log_position);
+    if let Some(log_position) = newest
+        && sets.first().map(|set| set.at.log_position) != newest
+    {
+        faults.push(ModuleError::SnapshotLacksService {
+            log_position,
+            service_count,
+        });
+    }
+    archive.context.message_timeout = SNAPSHOT_TIMEOUT;
+    Step::Restore(Box::new(SnapshotLoader::new(
+        sets,
+        archive,
+        context.convention(),
+    )))
+}
+
+/// Fails unless the log continues from the position at which the node starts. A node that cannot
+/// read any snapshot does not discard its log automatically, because the same cause may affect all
+/// members.
+fn check_beginning(
+    files: &ModuleFiles,
+    log: Option<RecordingInfo>,
+    restored: Option<&LoadedSnapshot>,
+) -> Result<(), ModuleError> {
+    let position = log.map_or(0, |log| log.start_position);
+    if files.log.is_enough(restored.map(|it| &it.set), position) {
+        return Ok(());
+    }
+    let term = files.log.term_history().last_term();
+    Err(ModuleError::SnapshotNeeded { term, position })
+}

@@ -1,0 +1,151 @@
+//! Checks the term history (each leadership term's start and end position in `recording.log`)
+//! against the log itself, and has it repaired if they disagree (09 §19.4 R).
+
+use crate::{
+    consensus::{
+        election::{Common, Effect, Input, Outcome, Ticket},
+        term_history::{TermEntry, TermEvent, TermHistory},
+    },
+    module::{
+        component::{Component, Due, needs},
+        election_state::Election,
+        error::ModuleError,
+        events::{Event, Outbox},
+        files::ModuleFiles,
+        node::Node,
+        tasks::Scan,
+    },
+};
+
+needs! {
+    struct HistoryCheckNeeds;
+    node: &'a mut Node,
+    files: &'a mut ModuleFiles,
+    outbox: &'a mut Outbox,
+    election: &'a Election,
+}
+
+/// Looks up the first event of each term in the log when the election asks for that, and repairs
+/// the term history where it disagrees.
+#[derive(Debug, Default)]
+pub(crate) struct HistoryCheck(Option<Check>);
+
+/// A comparison of the term history with the log that is in progress.
+#[derive(Debug)]
+struct Check {
+    ticket: Ticket,
+    /// The term base positions still to check. They are taken from the end of the list.
+    bases: Vec<i64>,
+    found: Vec<TermEvent>,
+    scan: Option<Scan>,
+    /// The position from which the whole log is scanned, once the term history is found to disagree
+    /// with it.
+    from: Option<i64>,
+}
+
+impl Component for HistoryCheck {
+    type Needs<'a> = HistoryCheckNeeds<'a>;
+
+    fn new(_: &mut HistoryCheckNeeds<'_>) -> Self {
+        Self::default()
+    }
+
+    fn due(&self, _: &HistoryCheckNeeds<'_>) -> Due {
+        Due::busy_if(self.0.is_some())
+    }
+
+    fn poll(&mut self, needs: &mut HistoryCheckNeeds<'_>) -> Result<usize, ModuleError> {
+        let Some(check) = &mut self.0 else {
+            return Ok(0);
+        };
+        let (node, common) = (&mut *needs.node, needs.election.common());
+        let append = node.recording.recorded().position();
+        let ticket = check.ticket;
+        let found = match check.poll(node, append) {
+            Ok(false) => return Ok(0),
+            Ok(true) => std::mem::take(&mut check.found),
+            Err(error) => {
+                node.report(error);
+                self.0 = None;
+                needs.outbox.submit(Input::Done(ticket, Outcome::Failed));
+                return Ok(1);
+            }
+        };
+        let mut term_history: TermHistory = common.term_history().clone();
+        let term_history = if let Some(from) = check.from {
+            term_history.rebuilt(from, append, &found)
+        } else if let Err(from) = term_history.check(common.log_start, append, |position| {
+            found.iter().find(|event| event.base == position).copied()
+        }) {
+            check.scan = Some(Scan::between(from, append));
+            check.from = Some(from);
+            return Ok(1);
+        } else {
+            term_history.planned()
+        };
+        self.0 = None;
+        let recording_id = node.recording.id().unwrap_or(-1);
+        (needs.files).replace_term_history(ticket, term_history, recording_id, node.timestamp());
+        Ok(1)
+    }
+
+    fn on_election(&mut self, _: i64, _: &mut HistoryCheckNeeds<'_>) {
+        self.0 = None;
+    }
+
+    fn on_event(
+        &mut self,
+        event: &Event,
+        needs: &mut HistoryCheckNeeds<'_>,
+    ) -> Result<(), ModuleError> {
+        if let Event::Effect(Effect::CheckLadder { ticket }) = event {
+            let append = needs.node.recording.recorded().position();
+            self.0 = Some(Check::new(*ticket, needs.election.common(), append));
+        }
+        Ok(())
+    }
+}
+
+impl Check {
+    /// Starts checking that each `TERM` entry of the recording log has its term event in the log.
+    /// Term events already found are not looked up again, because a member that copies many terms
+    /// checks after each one.
+    fn new(ticket: Ticket, common: &Common, append: i64) -> Self {
+        let entries = common.term_history().entries().iter();
+        let (seen, unseen): (Vec<&TermEntry>, Vec<_>) = entries
+            .filter(|entry| entry.base >= common.log_start && entry.base < append)
+            .partition(|entry| entry.event_in_log);
+        let mut bases: Vec<i64> = unseen.iter().map(|entry| entry.base).collect();
+        bases.dedup();
+        bases.reverse();
+        let found = seen.iter().map(|entry| TermEvent {
+            term: entry.term,
+            base: entry.base,
+        });
+        Self {
+            ticket,
+            bases,
+            found: found.collect(),
+            scan: None,
+            from: None,
+        }
+    }
+
+    /// Advances the scan, and returns whether all term events have been looked up.
+    fn poll(&mut self, node: &mut Node, append: i64) -> Result<bool, ModuleError> {
+        if let Some(scan) = &mut self.scan {
+            let Some(found) = scan.poll(node)? else {
+                return Ok(false);
+            };
+            self.found.extend(found);
+            self.scan = None;
+        }
+        match self.bases.pop() {
+            Some(base) => {
+                self.scan = Some(Scan::at(base, append));
+                Ok(false)
+            }
+            None => Ok(true),
+        }
+    }
+}

@@ -1,0 +1,238 @@
+//! The endpoints on which a node's components listen, each with the setting that it comes from.
+
+use std::{
+    fs,
+    io::{self, ErrorKind},
+    net::{SocketAddr, ToSocketAddrs as _},
+    thread,
+    time::Duration,
+};
+
+use taranis_runtime::clock::Now;
+use taranis_transport::{
+    driver::{DriverSettings, NameResolver},
+    uri::{ChannelUri, Host, HostPort, keys},
+};
+
+use crate::{
+    consensus::members::Member,
+    node::{error::NodeError, settings::NodeSettings},
+};
+
+/// How long a port may stay in use. The kernel closes a killed process's sockets with a delay.
+const PORT_RELEASE_TIMEOUT_NS: i64 = 1_000_000_000;
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// An endpoint that the driver binds for a component.
+pub(crate) struct Listener {
+    endpoint: String,
+    /// The setting and its value, as an error message names them.
+    pub(crate) setting: String,
+}
+
+/// Returns the endpoints of the archive.
+pub(crate) fn of_archive(settings: &NodeSettings) -> Vec<Listener> {
+    let server = &settings.archive.server;
+    let own = own_member(settings);
+    let mut all = Vec::new();
+    if server.control_channel_enabled {
+        let control = in_channel(
+            "archive.control_channel",
+            &server.control_channel,
+            keys::ENDPOINT,
+        );
+        all.extend(control.map(|control| match own {
+            Some(own) if own.archive == control.endpoint => {
+                in_members(own, "archive", &own.archive)
+            }
+            _ => control,
+        }));
+    }
+    all.extend(
+        [
+            in_channel(
+                "archive.replication_channel",
+                &server.replication_channel,
+                keys::ENDPOINT,
+            ),
+            in_channel(
+                "archive.control_response_channel",
+                &server.control_response_channel,
+                keys::ENDPOINT,
+            ),
+        ]
+        .into_iter()
+        .flatten(),
+    );
+    if server.recording_events_enabled {
+        let channel = &server.recording_events_channel;
+        all.extend(in_channel(
+            "archive.recording_events_channel",
+            channel,
+            keys::CONTROL,
+        ));
+    }
+    all
+}
+
+/// Returns the endpoints of the consensus module.
+pub(crate) fn of_module(settings: &NodeSettings) -> Vec<Listener> {
+    let context = &settings.cluster.context;
+    let Some(own) = own_member(settings) else {
+        return Vec::new();
+    };
+    // A channel's own endpoint takes the place of the one in the list of members.
+    let either = |setting, channel: &str, name, endpoint| {
+        ChannelUri::parse(channel).ok().filter(ChannelUri::is_udp)?;
+        in_channel(setting, channel, keys::ENDPOINT)
+            .or_else(|| Some(in_members(own, name, endpoint)))
+    };
+    let mut all = vec![
+        either(
+            "cluster.ingress_channel",
+            &context.ingress_channel,
+            "ingress",
+            &own.ingress,
+        ),
+        either(
+            "cluster.consensus_channel",
+            &context.consensus_channel,
+            "consensus",
+            &own.consensus,
+        ),
+    ];
+    // A member without others never follows, so it receives no log.
+    if context
+        .members
+        .as_ref()
+        .is_some_and(|members| members.len() > 1)
+    {
+        all.extend([
+            either("cluster.log_channel", &context.log_channel, "log", &own.log),
+            Some(in_members(own, "catchup", &own.catchup)),
+            in_channel(
+                "cluster.replication_channel",
+                &context.replication_channel,
+                keys::ENDPOINT,
+            ),
+        ]);
+    }
+    all.into_iter().flatten().collect()
+}
+
+/// Returns the endpoints of the cluster backup.
+pub(crate) fn of_backup(settings: &NodeSettings) -> Vec<Listener> {
+    let endpoints = [
+        ("endpoint", &settings.backup.endpoint),
+        ("catchup_endpoint", &settings.backup.catchup_endpoint),
+    ];
+    let set = endpoints.into_iter().filter(|(_, at)| !at.is_empty());
+    set.map(|(key, at)| Listener {
+        endpoint: at.clone(),
+        setting: format!("backup.{key}=`{at}`"),
+    })
+    .collect()
+}
+
+fn own_member(settings: &NodeSettings) -> Option<&Member> {
+    let context = &settings.cluster.context;
+    context.members.as_ref()?.get(context.member_id)
+}
+
+fn in_members(member: &Member, name: &str, endpoint: &str) -> Listener {
+    let id = member.id;
+    Listener {
+        endpoint: endpoint.to_owned(),
+        setting: format!("cluster.members, {name} endpoint `{endpoint}` of member {id}"),
+    }
+}
+
+fn in_channel(setting: &str, channel: &str, key: &str) -> Option<Listener> {
+    let uri = ChannelUri::parse(channel).ok().filter(ChannelUri::is_udp)?;
+    Some(Listener {
+        endpoint: uri.get(key)?.to_owned(),
+        setting: format!("{setting}=`{channel}`"),
+    })
+}
+
+impl Listener {
+    /// Returns whether a driver's error message is about this endpoint.
+    pub(crate) fn is_named_in(&self, message: &str) -> bool {
+        let mut words = message.split(|c: char| "=|,".contains(c) || c.is_whitespace());
+        words.any(|word| word.trim_end_matches(':') == self.endpoint)
+    }
+
+    /// Checks that a driver in this process will be able to bind the endpoint. A member whose log
+    /// or ingress port is taken would otherwise start, and fail only after an election.
+    pub(crate) fn check(&self, driver: &DriverSettings) -> Result<(), NodeError> {
+        let checked = address_of(&self.endpoint, driver).and_then(|address| match address {
+            Some(address) if !address.ip().is_multicast() => check_address(address),
+            _ => Ok(()),
+        });
+        checked.map_err(|cause| NodeError::System {
+            what: self.setting.clone(),
+            cause,
+        })
+    }
+}
+
+/// Returns the address that the driver will use for an endpoint, or `None` if only the
+/// driver can find it.
+pub(super) fn address_of(
+    endpoint: &str,
+    driver: &DriverSettings,
+) -> io::Result<Option<SocketAddr>> {
+    let parsed = HostPort::parse(keys::ENDPOINT, endpoint);
+    let endpoint = parsed.map_err(|error| io::Error::new(ErrorKind::InvalidInput, error))?;
+    let asks_the_system = driver.name_resolver_supplier == NameResolver::Default
+        && driver.resolver_interface.is_none();
+    let (Host::Name(name), true) = (&endpoint.host, asks_the_system) else {
+        return Ok(endpoint.literal());
+    };
+    let found = (name.as_str(), endpoint.port).to_socket_addrs();
+    let found = found.map_err(|cause| advised(&cause, "expected a name of this machine"))?;
+    // The driver prefers IPv4 too.
+    Ok(found.min_by_key(SocketAddr::is_ipv6))
+}
+
+fn check_address(address: SocketAddr) -> io::Result<()> {
+    let mut any_port = address;
+    any_port.set_port(0);
+    let not_local = format!("{} is not an address of this machine", address.ip());
+    bind(any_port).map_err(|cause| advised(&cause, &not_local))?;
+    let deadline_ns = Now::read().mono_ns + PORT_RELEASE_TIMEOUT_NS;
+    while let Some(cause) = conflict(address) {
+        if Now::read().mono_ns >= deadline_ns {
+            let advice = "stop the process that has this UDP port, or choose another port";
+            return Err(advised(&cause, advice));
+        }
+        thread::park_timeout(POLL_INTERVAL);
+    }
+    Ok(())
+}
+
+/// Returns the error of binding `address`, if another socket has it.
+///
+/// A port that the kernel does not list is not bound. The probe's socket could keep the port from
+/// the driver, because a child that another thread is spawning holds a copy until it calls `exec`.
+fn conflict(address: SocketAddr) -> Option<io::Error> {
+    let port = format!(":{:04X} ", address.port());
+    let lists = |table| fs::read_to_string(table).is_ok_and(|sockets| sockets.contains(&port));
+    let tables = ["/proc/thread-self/net/udp", "/proc/thread-self/net/udp6"];
+    if address.port() == 0 || !tables.into_iter().any(lists) {
+        return None;
+    }
+    bind(address).err()
+}
+
+#[expect(
+    clippy::disallowed_types,
+    reason = "the check runs before there is any agent"
+)]
+fn bind(address: SocketAddr) -> io::Result<()> {
+    std::net::UdpSocket::bind(address).map(drop)
+}
+
+fn advised(cause: &io::Error, advice: &str) -> io::Error {
+    io::Error::new(cause.kind(), format!("{cause}; {advice}"))
+}

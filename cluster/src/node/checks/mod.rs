@@ -1,0 +1,7 @@
+//! The checks that refuse to start a node whose settings cannot work on its machine.
+
+pub(super) mod channels;
+pub(super) mod listeners;
+pub(super) mod mtu;
+pub(super) mod session_capacity;
+pub(super) mod shared_driver;

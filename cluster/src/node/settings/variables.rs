@@ -1,0 +1,249 @@
+//! Detection of environment variables that look like Aeron or Taranis settings but match no
+//! setting, and lookup of variables that have two names.
+
+use std::fmt;
+
+use taranis_runtime::config::{ConfigError, Row, Settings, nearest};
+use taranis_transport::driver::DriverSettings;
+
+use super::{
+    added_sections::added_section_rows, archive::ArchiveSection, cluster_section::ClusterSection,
+    process::Process, renamed::RenamedSection,
+};
+use crate::{backup::BackupContext, node::error::NodeError};
+
+/// The suffixes of variables that configure Java authentication or authorisation classes. They are
+/// errors, so that no operator relies on a protection that is not in effect.
+const PROTECTION: [&str; 2] = ["_AUTHENTICATOR_SUPPLIER", "_AUTHORISATION_SERVICE_SUPPLIER"];
+
+/// Aeron variables that can be ignored safely. They configure its batching, the idling of its
+/// helper threads, its timer implementation (09 §8), or only its clients (04 §4.2). Scripts written
+/// for Aeron set many of them.
+const IGNORABLE: &[&str] = &[
+    "AERON_CLIENT_IDLE_SLEEP_DURATION",
+    "AERON_CLIENT_NAME",
+    "AERON_CLIENT_PRE_TOUCH_MAPPED_MEMORY",
+    "AERON_CLIENT_RESOURCE_LINGER_DURATION",
+    "AERON_CLUSTER_MEMBER_ENDPOINTS",
+    "AERON_CLUSTER_TICKS_PER_WHEEL",
+    "AERON_CLUSTER_TIMER_SERVICE_SUPPLIER",
+    "AERON_CLUSTER_WHEEL_TICK_RESOLUTION",
+    "AERON_CONDUCTOR_UDP_CHANNEL_TRANSPORT_BINDINGS_MEDIA",
+    "AERON_DIR_WARN_IF_EXISTS",
+    "AERON_DRIVER_ASYNC_EXECUTOR_ENABLED",
+    "AERON_DRIVER_ASYNC_EXECUTOR_IDLE_STRATEGY",
+    "AERON_DRIVER_ASYNC_EXECUTOR_IDLE_STRATEGY_INIT_ARGS",
+    "AERON_DRIVER_CONNECT",
+    "AERON_DRIVER_CPUSET_WARNINGS_AS_ERRORS",
+    "AERON_DRIVER_NATIVE_RESOURCE_AGENT_IDLE_STRATEGY",
+    "AERON_DRIVER_NATIVE_RESOURCE_AGENT_IDLE_STRATEGY_INIT_ARGS",
+    "AERON_DRIVER_RESOURCE_FREE_LIMIT",
+    "AERON_ENABLE_EXPERIMENTAL_FEATURES",
+    "AERON_NATIVE_RESOURCE_AGENT_IDLE_STRATEGY",
+    "AERON_NETWORK_PUBLICATION_MAX_MESSAGES_PER_SEND",
+    "AERON_PRE_TOUCH_MAPPED_MEMORY",
+    "AERON_RECEIVER_IO_VECTOR_CAPACITY",
+    "AERON_RECEIVER_POLL_TO_SLOW_WORK_RATIO",
+    "AERON_SENDER_IO_VECTOR_CAPACITY",
+    "AERON_SEND_TO_STATUS_POLL_RATIO",
+    "AERON_THREAD_AFFINITY_FAIL_ON_VALIDATION_ERRORS",
+    "AERON_THREAD_NAMING",
+    "AERON_UDP_CHANNEL_TRANSPORT_BINDINGS_MEDIA",
+    "AERON_UDP_CHANNEL_TRANSPORT_POLLER_ITERATION_THRESHOLD",
+    "AERON_UDP_CHANNEL_TRANSPORT_POLLER_SOCKET_POLL_LIMIT",
+    "AERON_UNICAST_FLOWCONTROL_SUPPLIER",
+];
+
+/// The two names of the session limit: Aeron's, and the one that Taranis has always used.
+const MAX_SESSIONS: (&str, &str) = (
+    "AERON_CLUSTER_MAX_SESSIONS",
+    "AERON_CLUSTER_MAX_CONCURRENT_SESSIONS",
+);
+
+/// Wraps `lookup` so that a variable with two names is found under either.
+pub(super) fn by_any_name(
+    lookup: impl Fn(&str) -> Option<String> + Copy,
+) -> impl Fn(&str) -> Option<String> + Copy {
+    move |name| {
+        let aerons = || (name == MAX_SESSIONS.1).then(|| lookup(MAX_SESSIONS.0))?;
+        lookup(name).or_else(aerons)
+    }
+}
+
+/// An environment variable that has an Aeron or Taranis prefix but matches no setting.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct UnusedVariable {
+    /// The variable's name.
+    pub name: String,
+    /// Whether it is a known Aeron variable that can be ignored safely.
+    pub is_needless: bool,
+    /// The most similar known variable, in case the name is misspelled.
+    pub nearest: Option<&'static str>,
+}
+
+impl fmt::Display for UnusedVariable {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "{} is set but has no effect: there is no such setting",
+            self.name
+        )?;
+        match self.nearest {
+            Some(nearest) => write!(f, "; did you mean {nearest}?"),
+            None => Ok(()),
+        }
+    }
+}
+
+/// Returns the variables in `names` that begin with `AERON_` or `TARANIS_` but match no setting.
+///
+/// # Errors
+/// [`NodeError::Settings`] if a variable configures a Java authenticator or authorisation service.
+pub fn unused_variables(names: Vec<String>) -> Result<Vec<UnusedVariable>, NodeError> {
+    let known: Vec<_> = rows()
+        .filter_map(|row| row.env)
+        .chain([MAX_SESSIONS.0, crate::admin::CREDENTIALS_VARIABLE])
+        .collect();
+    let is_ours = |name: &String| name.starts_with("AERON_") || name.starts_with("TARANIS_");
+    let unused = names
+        .into_iter()
+        .filter(|name| is_ours(name) && !known.contains(&name.as_str()));
+    let unused: Vec<_> = unused.collect();
+    let asks = |name: &&String| PROTECTION.iter().any(|end| name.ends_with(end));
+    let refused = unused.iter().filter(asks).map(|name| {
+        ConfigError::Contradiction(format!(
+            "{name}: there is no support for Java classes, so access would not be restricted; unset this variable, and set cluster.users and archive.users to a users file"
+        ))
+    });
+    let refused: Vec<_> = refused.collect();
+    if !refused.is_empty() {
+        return Err(NodeError::Settings(refused));
+    }
+    let judged = unused.into_iter().map(|name| UnusedVariable {
+        is_needless: IGNORABLE.contains(&name.as_str()),
+        nearest: suggestion(&name, &known),
+        name,
+    });
+    Ok(judged.collect())
+}
+
+/// Returns the names of the unused variables, except those that can be ignored safely.
+///
+/// # Errors
+/// As [`unused_variables`].
+#[deprecated(note = "`unused_variables` also suggests corrections")]
+pub fn ignored_variables(names: Vec<String>) -> Result<Vec<String>, NodeError> {
+    let unused = unused_variables(names)?.into_iter();
+    let missed = unused.filter(|variable| !variable.is_needless);
+    Ok(missed.map(|variable| variable.name).collect())
+}
+
+fn rows() -> impl Iterator<Item = &'static Row> {
+    [
+        Process::rows_of_both_names(),
+        DriverSettings::rows(),
+        ArchiveSection::rows(),
+        ClusterSection::rows_of_both_names(),
+        BackupContext::rows(),
+    ]
+    .into_iter()
+    .chain(added_section_rows().into_iter().map(|(_, rows)| rows))
+    .flatten()
+}
+
+/// Suggests a known variable: one that differs only in its prefix, or else the most similar one.
+fn suggestion(name: &str, known: &[&'static str]) -> Option<&'static str> {
+    let rest = |name: &str| name.split_once('_').map(|(_, rest)| rest.to_owned());
+    let same = known.iter().find(|other| rest(other) == rest(name));
+    same.copied()
+        .or_else(|| nearest(name, known.iter().copied()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn unused(names: &[&str]) -> Result<Vec<UnusedVariable>, NodeError> {
+        unused_variables(names.iter().map(|name| (*name).to_owned()).collect())
+    }
+
+    /// Each Aeron Cluster property that spec 08 §8 lists must be supported, be safe to ignore, or
+    /// be documented as missing in `docs/deviations.md`.
+    #[test]
+    fn no_property_of_aerons_cluster_is_passed_over_in_silence() {
+        let spec = include_str!("../../../../docs/spec/08-cluster-protocol.md");
+        let deviations = include_str!("../../../../docs/deviations.md");
+        let (_, tables) = spec.split_once("## 8.1 ").unwrap();
+        let rows = tables.lines().filter(|line| line.starts_with("| ~"));
+        let keys = rows.flat_map(|row| row.split('|').nth(1).unwrap().split('~').skip(1));
+        let names = keys.map(|key| {
+            let key = key.split([' ', ',', '/']).next().unwrap();
+            format!("AERON_CLUSTER_{}", key.replace('.', "_").to_uppercase())
+        });
+        let names: Vec<_> = names
+            .filter(|name| !PROTECTION.iter().any(|end| name.ends_with(end)))
+            .collect();
+        assert!(names.len() > 70, "{names:?}");
+        let mut missed = unused_variables(names).unwrap();
+        missed.retain(|it| !it.is_needless && !deviations.contains(&format!("`{}`", it.name)));
+        assert_eq!(missed, []);
+    }
+
+    #[test]
+    fn the_number_of_sessions_is_taken_by_either_name() {
+        for name in <[&str; 2]>::from(MAX_SESSIONS) {
+            let lookup = |asked: &str| (asked == name).then(|| "77".to_owned());
+            let settings = crate::node::NodeSettings::read(&[], lookup, &[]).unwrap();
+            assert_eq!(settings.cluster.context.max_sessions, 77);
+        }
+    }
+
+    #[test]
+    fn what_no_setting_takes_is_told_with_what_may_have_been_meant() {
+        let found = unused(&[
+            "HOME",
+            "AERON_DIR",
+            "AERON_DRIVER_DYNAMIC_LIBRARIES",
+            "AERON_MTU_LENGHT",
+            "AERON_DRIVER_CONNECT",
+            "TARANIS_THREADING_MODE",
+        ]);
+        let found = found.unwrap();
+        let missed = found.iter().filter(|variable| !variable.is_needless);
+        let missed: Vec<_> = missed.map(|it| (it.name.as_str(), it.nearest)).collect();
+        assert_eq!(missed[0].0, "AERON_DRIVER_DYNAMIC_LIBRARIES");
+        assert_eq!(
+            missed[1..],
+            [
+                ("AERON_MTU_LENGHT", Some("AERON_MTU_LENGTH")),
+                ("TARANIS_THREADING_MODE", Some("AERON_THREADING_MODE")),
+            ]
+        );
+        assert_eq!(found.len(), 4, "{found:?}");
+    }
+
+    #[test]
+    fn nothing_is_missed_by_who_chooses_a_timer_service() {
+        for name in [
+            "TIMER_SERVICE_SUPPLIER",
+            "WHEEL_TICK_RESOLUTION",
+            "TICKS_PER_WHEEL",
+        ] {
+            let found = unused(&[&format!("AERON_CLUSTER_{name}")]).unwrap();
+            assert!(found[0].is_needless, "{name}");
+        }
+    }
+
+    #[test]
+    fn authentication_is_refused_and_a_needless_variable_is_no_setting() {
+        let refused = unused(&["AERON_CLUSTER_AUTHENTICATOR_SUPPLIER"]);
+        let refused = refused.unwrap_err().to_string();
+        assert!(
+            refused.starts_with("AERON_CLUSTER_AUTHENTICATOR_SUPPLIER: there is no"),
+            "{refused}"
+        );
+        let taken = rows().filter_map(|row| row.env);
+        let both: Vec<_> = taken.filter(|name| IGNORABLE.contains(name)).collect();
+        assert!(both.is_empty(), "{both:?} are settings, and needed");
+    }
+}

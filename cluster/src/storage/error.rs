@@ -1,0 +1,17 @@
+//! The errors of reading and replacing a node's files at start.
+
+use std::path::PathBuf;
+
+/// A file that cannot be used. The consensus module reports it as the `ModuleError` of that name.
+#[derive(Debug)]
+pub(crate) enum StorageError {
+    File {
+        path: PathBuf,
+        cause: Box<dyn std::error::Error + Send + Sync>,
+    },
+    /// The two directories of a node, each described with its owner, do not belong together.
+    ForeignArchive {
+        cluster_dir: String,
+        archive_dir: String,
+    },
+}

@@ -1,0 +1,343 @@
+//! `cluster-identity.txt`, of which the cluster directory and the archive directory each have one.
+//!
+//! ```text
+//! identity=5f1c09a27be3d846
+//! state=confirmed
+//! owner=1
+//! ```
+//!
+//! The state is `none`, `proposed` or `confirmed`. The owner is a member id, `backup`, or `any`
+//! while the directories pass to another owner. A file is always replaced whole and synced.
+
+use std::{collections::VecDeque, io, path::Path};
+
+use taranis_runtime::io::{BlockingOps, Completion, Disk, FileOps};
+
+use super::{
+    error::StorageError,
+    file_writer::{FileWriter, Step, WriteFailed},
+};
+use crate::consensus::identity::{Claim, Identity};
+
+pub(crate) const FILE_NAME: &str = "cluster-identity.txt";
+/// The owner id of a backup node.
+pub(crate) const BACKUP: i32 = -1;
+/// The indices of the cluster directory's and the archive directory's file in `copies`.
+const CLUSTER: usize = 0;
+const ARCHIVE: usize = 1;
+
+/// The content of one file. The default stands for a missing file, which matches any other.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Content {
+    claim: Claim,
+    owner: Option<i32>,
+}
+
+/// The identity file in one directory.
+#[derive(Debug)]
+struct Stored {
+    content: Content,
+    writer: FileWriter<Content>,
+}
+
+/// The identity files of a member or a backup node.
+#[derive(Debug)]
+pub(crate) struct IdentityFiles {
+    /// The cluster directory's file, then the archive's if its directory is known.
+    copies: Vec<Stored>,
+    /// The claim that is on disk: no identity, a proposed one or a confirmed one.
+    claim: Claim,
+    /// Writes that have not begun. Each begins when the one before it is on disk.
+    queue: VecDeque<(usize, Content)>,
+}
+
+impl IdentityFiles {
+    /// Reads the files. Fails if the two directories belong to different clusters or owners.
+    pub(crate) fn open(
+        disk: &dyn Disk,
+        directory: &Path,
+        archive_directory: Option<&Path>,
+    ) -> Result<Self, StorageError> {
+        let directories = [directory].into_iter().chain(archive_directory);
+        let copies = directories.map(|directory| Stored::read(disk, directory));
+        let copies = copies.collect::<Result<Vec<_>, _>>()?;
+        let [cluster, archive] = [CLUSTER, ARCHIVE].map(|at| content_of(&copies, at));
+        if let Some((ours, theirs)) = cluster.mismatch(archive) {
+            let archive_directory = archive_directory.unwrap_or(directory);
+            return Err(StorageError::ForeignArchive {
+                cluster_dir: format!("{} belongs to {ours}", directory.display()),
+                archive_dir: format!("{} belongs to {theirs}", archive_directory.display()),
+            });
+        }
+        // The files can differ, if one directory was emptied or the process was killed between the
+        // two writes. Prefer a confirmed identity, and otherwise any proposal.
+        let claim = match (cluster.claim, archive.claim) {
+            (Claim::None, claim) | (_, claim @ Claim::Confirmed(_)) | (claim, _) => claim,
+        };
+        Ok(Self {
+            copies,
+            claim,
+            queue: VecDeque::new(),
+        })
+    }
+
+    /// Returns the claim that is on disk: no identity, a proposed one or a confirmed one.
+    pub(crate) const fn claim(&self) -> Claim {
+        self.claim
+    }
+
+    /// Queues the writes that store this claim and owner in both files. No earlier write may be
+    /// pending.
+    pub(crate) fn store(&mut self, claim: Claim, owner: i32) {
+        let content = Content {
+            claim,
+            owner: Some(owner),
+        };
+        // The owner changes if the directories of a backup or of another member were copied here.
+        // Clear the archive's owner first, so that a crash between the two files' writes cannot
+        // leave them with different owners.
+        let archive = content_of(&self.copies, ARCHIVE);
+        if archive.owner.is_some_and(|before| before != owner) {
+            let owner = None;
+            self.queue
+                .push_back((ARCHIVE, Content { owner, ..archive }));
+        }
+        let stale = self.copies.iter().enumerate();
+        let stale = stale.filter(|(_, copy)| copy.content != content);
+        self.queue.extend(stale.map(|(at, _)| (at, content)));
+    }
+
+    /// Returns whether all writes have completed.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.queue.is_empty() && self.copies.iter().all(|copy| copy.writer.is_idle())
+    }
+
+    /// Advances the writes. Call it once per duty cycle, after handling completions.
+    pub(crate) fn work(
+        &mut self,
+        files: &mut FileOps,
+        blocking_ops: &mut BlockingOps,
+    ) -> Result<usize, WriteFailed> {
+        let mut work = 0;
+        for (at, copy) in self.copies.iter_mut().enumerate() {
+            work += copy.writer.work(files, blocking_ops)?;
+            if let Some(content) = copy.writer.next_done() {
+                copy.content = content;
+                if at == CLUSTER {
+                    self.claim = content.claim;
+                }
+            }
+        }
+        if self.copies.iter().all(|copy| copy.writer.is_idle())
+            && let Some((at, content)) = self.queue.pop_front()
+        {
+            let image = content.encode().into_bytes();
+            let writer = &mut self.copies[at].writer;
+            writer.stage([Step::Replace { image }], Some(content));
+            work += writer.work(files, blocking_ops)?;
+        }
+        Ok(work)
+    }
+
+    /// Takes a completion if it belongs to one of these files, and returns it otherwise.
+    pub(crate) fn take(
+        &mut self,
+        completion: Completion,
+        files: &mut FileOps,
+        blocking_ops: &mut BlockingOps,
+    ) -> Option<Completion> {
+        let mut copies = self.copies.iter_mut();
+        copies.try_fold(completion, |it, copy| {
+            copy.writer.take(it, files, blocking_ops)
+        })
+    }
+}
+
+/// Returns the confirmed identity of a directory. A damaged file counts as none here, because the
+/// member or backup node reports it when it opens its files.
+pub(crate) fn stored_in(disk: &dyn Disk, directory: &Path) -> Option<Identity> {
+    Stored::read(disk, directory)
+        .ok()?
+        .content
+        .claim
+        .confirmed()
+}
+
+/// Replaces the file of a stopped node's directory. This function blocks.
+pub(crate) fn write_in(
+    disk: &mut dyn Disk,
+    directory: &Path,
+    claim: Claim,
+    owner: Option<i32>,
+) -> Result<(), StorageError> {
+    let (path, text) = (directory.join(FILE_NAME), Content { claim, owner }.encode());
+    let new = path.with_extension("txt.new");
+    // An earlier attempt may have left the file. If it cannot be removed, `create` says why.
+    let _ = disk.remove(&new);
+    (disk.create(&new, text.as_bytes(), text.len() as u64))
+        .and_then(|()| disk.rename(&new, &path))
+        .map_err(|error| StorageError::File {
+            path,
+            cause: error.into(),
+        })
+}
+
+fn content_of(copies: &[Stored], at: usize) -> Content {
+    copies.get(at).map(|copy| copy.content).unwrap_or_default()
+}
+
+impl Stored {
+    fn read(disk: &dyn Disk, directory: &Path) -> Result<Self, StorageError> {
+        let path = directory.join(FILE_NAME);
+        let content = match disk.read(&path) {
+            Ok(bytes) => Content::decode(&bytes).ok_or_else(|| {
+                "the file is damaged; expected the lines identity=, state= and owner=. Delete \
+                 it, and the node learns the identity again"
+                    .into()
+            }),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Content::default()),
+            Err(error) => Err(error.into()),
+        };
+        Ok(Self {
+            content: content.map_err(|cause| StorageError::File { path, cause })?,
+            writer: FileWriter::new(directory.to_owned(), FILE_NAME),
+        })
+    }
+}
+
+impl Content {
+    /// If two identity files disagree on the cluster or the owner, returns a description of each
+    /// one's value.
+    fn mismatch(self, other: Self) -> Option<(String, String)> {
+        let identities = self.claim.confirmed().zip(other.claim.confirmed());
+        if let Some((ours, theirs)) = identities.filter(|(ours, theirs)| ours != theirs) {
+            return Some((format!("cluster {ours}"), format!("cluster {theirs}")));
+        }
+        let name = |owner| match owner {
+            BACKUP => "a backup node".to_owned(),
+            member_id => format!("member {member_id}"),
+        };
+        let (ours, theirs) = self.owner.zip(other.owner)?;
+        (ours != theirs).then(|| (name(ours), name(theirs)))
+    }
+
+    fn encode(self) -> String {
+        let (identity, state) = match self.claim {
+            Claim::None => (0, "none"),
+            Claim::Proposed(identity) => (identity.get(), "proposed"),
+            Claim::Confirmed(identity) => (identity.get(), "confirmed"),
+        };
+        let owner = match self.owner {
+            None => "any".to_owned(),
+            Some(BACKUP) => "backup".to_owned(),
+            Some(member_id) => member_id.to_string(),
+        };
+        format!("identity={identity:016x}\nstate={state}\nowner={owner}\n")
+    }
+
+    fn decode(bytes: &[u8]) -> Option<Self> {
+        let mut lines = str::from_utf8(bytes).ok()?.lines();
+        let mut value = |key: &str| lines.next()?.strip_prefix(key);
+        let digits = value("identity=").filter(|digits| digits.len() == 16)?;
+        let identity = Identity::new(u64::from_str_radix(digits, 16).ok()?);
+        let claim = match (value("state=")?, identity) {
+            ("none", None) => Claim::None,
+            ("proposed", Some(identity)) => Claim::Proposed(identity),
+            ("confirmed", Some(identity)) => Claim::Confirmed(identity),
+            _ => return None,
+        };
+        let owner = match value("owner=")? {
+            "any" => None,
+            "backup" => Some(BACKUP),
+            member_id => Some(member_id.parse().ok().filter(|id| *id >= 0)?),
+        };
+        Some(Self { claim, owner })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use taranis_runtime::io::MemoryDisk;
+
+    use super::*;
+
+    const DIRECTORIES: [&str; 2] = ["/cluster", "/archive"];
+
+    fn content(claim: Claim, owner: i32) -> Content {
+        let owner = Some(owner);
+        Content { claim, owner }
+    }
+
+    fn open(contents: [Content; 2]) -> Result<IdentityFiles, StorageError> {
+        let mut disk = MemoryDisk::default();
+        for (directory, content) in DIRECTORIES.iter().zip(contents) {
+            if content != Content::default() {
+                let path = Path::new(directory).join(FILE_NAME);
+                disk.create(&path, content.encode().as_bytes(), 0).unwrap();
+            }
+        }
+        let [cluster, archive] = DIRECTORIES.map(Path::new);
+        IdentityFiles::open(&disk, cluster, Some(archive))
+    }
+
+    #[test]
+    fn directories_of_different_clusters_or_owners_are_refused_with_both_names() {
+        let [ours, theirs] = [1, 2].map(|value| Claim::Confirmed(Identity::drawn(value)));
+        for (archive, expected) in [
+            (
+                content(theirs, 0),
+                "/archive belongs to cluster 0000000000000002",
+            ),
+            (content(ours, 1), "/archive belongs to member 1"),
+            (content(Claim::None, BACKUP), "/archive belongs to a backup"),
+        ] {
+            let error = open([content(ours, 0), archive]).unwrap_err();
+            let error = crate::module::ModuleError::from(error).to_string();
+            assert!(error.contains(expected), "{error}");
+            assert!(error.contains("/cluster belongs to"), "{error}");
+        }
+    }
+
+    #[test]
+    fn an_emptied_directory_gets_the_identity_from_the_other_one() {
+        let kept = content(Claim::Confirmed(Identity::drawn(1)), 0);
+        for contents in [[kept, Content::default()], [Content::default(), kept]] {
+            assert_eq!(open(contents).unwrap().claim(), kept.claim);
+        }
+    }
+
+    #[test]
+    fn a_crash_between_any_two_writes_leaves_directories_that_open() {
+        let [x, y] = [1, 2].map(Identity::drawn);
+        let confirmed = Claim::Confirmed(x);
+        for before in [
+            content(confirmed, BACKUP),
+            content(confirmed, 2),
+            content(Claim::Proposed(y), 0),
+            Content::default(),
+        ] {
+            let mut on_disk = [before; 2];
+            let mut files = open(on_disk).unwrap();
+            files.store(confirmed, 0);
+            for (at, written) in files.queue {
+                on_disk[at] = written;
+                let claim = open(on_disk).unwrap().claim();
+                assert_eq!(claim, confirmed, "{on_disk:?}");
+            }
+            assert_eq!(on_disk, [content(confirmed, 0); 2]);
+            let mut files = open(on_disk).unwrap();
+            files.store(confirmed, 0);
+            assert!(files.is_idle(), "a restart writes nothing");
+        }
+    }
+
+    #[test]
+    fn a_truncated_file_is_not_taken_for_another_identity() {
+        let whole = content(Claim::Confirmed(Identity::drawn(0xabc)), 1);
+        let text = whole.encode();
+        assert_eq!(Content::decode(text.as_bytes()), Some(whole));
+        for length in 0..text.trim_end().len() {
+            assert_eq!(Content::decode(&text.as_bytes()[..length]), None);
+        }
+    }
+}

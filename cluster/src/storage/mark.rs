@@ -1,0 +1,356 @@
+//! The mark files of consensus modules and service containers, which hold their owner's heartbeat
+//! and error log (08 §2.2).
+
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
+
+use taranis_runtime::{
+    clock::Now,
+    heartbeat::Heartbeats,
+    mem::{
+        OutOfRegion, Region, RegionSource,
+        dir_lock::{Owner, Predecessors},
+        error_log::DistinctErrorLog,
+        mark_file::{
+            Activation, Kind, MarkFile, MarkFileError, MarkRelay,
+            layout::{self, cluster},
+            link,
+        },
+    },
+};
+
+use crate::consensus::codecs::mark::ClusterComponentType;
+
+/// The interval between updates of the activity timestamp.
+const BEAT_NS: i64 = 1_000_000_000;
+/// The age at which an activity timestamp is considered stale.
+pub(crate) const LIVENESS_MS: i64 = 10_000;
+/// The value of a header field that does not apply to the file's owner.
+pub(crate) const NONE: i32 = -1;
+/// The last bytes of the header are a note that each process passes on to the file's next owner.
+/// Aeron ignores it.
+const NOTE_LEN: usize = 16;
+const NOTE_AT: usize = layout::HEADER_LEN - NOTE_LEN;
+
+/// The path of a mark file and the header fields that describe its owner.
+#[derive(Clone, Debug)]
+pub struct MarkSpec {
+    pub(crate) path: PathBuf,
+    pub(crate) component: ClusterComponentType,
+    pub(crate) archive_stream_id: i32,
+    pub(crate) service_stream_id: i32,
+    pub(crate) consensus_module_stream_id: i32,
+    pub(crate) ingress_stream_id: i32,
+    pub(crate) member_id: i32,
+    pub(crate) service_id: i32,
+    pub(crate) cluster_id: i32,
+    pub(crate) error_buffer_length: usize,
+    /// The header's strings, in order: Aeron directory, control channel, ingress channel, service
+    /// name, authenticator and the services' cluster directory.
+    pub(crate) texts: [String; 6],
+}
+
+/// The mark file of a consensus module or a service container.
+#[derive(Debug)]
+pub struct ClusterMark {
+    file: MarkFile,
+    errors: DistinctErrorLog,
+    next_beat_ns: i64,
+}
+
+/// The error returned when a mark file cannot be created.
+#[derive(Debug, thiserror::Error)]
+#[error("{}: {cause}", path.display())]
+pub struct ClusterMarkError {
+    path: PathBuf,
+    #[source]
+    cause: Cause,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum Cause {
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error(transparent)]
+    Mark(#[from] MarkFileError),
+    #[error(transparent)]
+    Region(#[from] OutOfRegion),
+    #[error("the mark file has componentType={found}, expected {wanted}")]
+    Component { found: i32, wanted: i32 },
+    #[error(
+        "the channels, directories and names take {len} bytes, but the header has room for {max}"
+    )]
+    TooLong { len: usize, max: usize },
+}
+
+impl ClusterMark {
+    /// Creates the mark file in an existing directory, replacing one whose owner has exited. The
+    /// file is not marked as ready until its owner starts.
+    ///
+    /// `page_size` is the driver's file page size, and `previous` identifies the earlier holders of
+    /// the directory's lock. This function blocks, so call it only during startup.
+    ///
+    /// # Errors
+    /// Returns [`ClusterMarkError`] if the file belongs to a live owner or to another type of
+    /// component, if the header's strings are too long, or if an I/O operation fails.
+    pub fn create(
+        spec: &MarkSpec,
+        page_size: usize,
+        names: &dyn RegionSource,
+        (owner, previous): (Owner, Predecessors),
+    ) -> Result<Self, ClusterMarkError> {
+        let activation = Activation {
+            owner,
+            timeout_ms: LIVENESS_MS,
+            previous,
+        };
+        take_over(names, &spec.path, spec, activation)
+            .and_then(|note| {
+                end_link(names, spec, activation)?;
+                let mark = Self::create_file(spec, page_size, names, owner)?;
+                mark.file.region().write(NOTE_AT, &note)?;
+                Ok(mark)
+            })
+            .map_err(|cause| ClusterMarkError {
+                path: spec.path.clone(),
+                cause,
+            })
+    }
+
+    fn create_file(
+        spec: &MarkSpec,
+        page_size: usize,
+        names: &dyn RegionSource,
+        owner: Owner,
+    ) -> Result<Self, Cause> {
+        let len = layout::file_len(spec.error_buffer_length, page_size.max(1));
+        let region = names.create_own(&spec.path, len)?;
+        let file = MarkFile::create(region, Kind::Cluster, owner, spec.error_buffer_length)?;
+        for (field, value) in [
+            (cluster::COMPONENT_TYPE, spec.component as i32),
+            (cluster::ARCHIVE_STREAM_ID, spec.archive_stream_id),
+            (cluster::SERVICE_STREAM_ID, spec.service_stream_id),
+            (
+                cluster::CONSENSUS_MODULE_STREAM_ID,
+                spec.consensus_module_stream_id,
+            ),
+            (cluster::INGRESS_STREAM_ID, spec.ingress_stream_id),
+            (cluster::MEMBER_ID, spec.member_id),
+            (cluster::SERVICE_ID, spec.service_id),
+            (cluster::CLUSTER_ID, spec.cluster_id),
+        ] {
+            file.set32(field, value)?;
+        }
+        file.set64(cluster::CANDIDATE_TERM_ID, NONE.into())?;
+        let strings = strings(&spec.texts);
+        let max = NOTE_AT.saturating_sub(layout::VARIABLE_DATA_OFFSET);
+        if strings.len() > max {
+            return Err(Cause::TooLong {
+                len: strings.len(),
+                max,
+            });
+        }
+        file.region()
+            .write(layout::VARIABLE_DATA_OFFSET, &strings)?;
+        let errors = file.error_log().ok_or_else(|| MarkFileError::TooShort {
+            len,
+            min: len.saturating_add(spec.error_buffer_length),
+        })?;
+        Ok(Self {
+            errors: DistinctErrorLog::new(errors)?,
+            file,
+            next_beat_ns: i64::MIN,
+        })
+    }
+
+    /// Redirects heartbeats to memory, so that the owner never blocks on the disk. The returned
+    /// relay copies them to the file.
+    pub(crate) fn relay(&mut self) -> MarkRelay {
+        self.file.relay()
+    }
+
+    /// Has the process's heartbeat thread write heartbeats while the owner's thread is stalled.
+    /// Does nothing unless `relay` was called first.
+    pub(crate) fn keep_up(&self, heartbeats: &Heartbeats) {
+        if let Some(sign) = self.file.heartbeat_writer() {
+            heartbeats.keep(sign);
+        }
+    }
+
+    pub(crate) fn signal_ready(&self, now: Now) {
+        self.file.signal_ready(now.epoch_ms());
+    }
+
+    pub(crate) fn signal_failed_start(&self) {
+        self.file.signal_failed_start();
+    }
+
+    pub(crate) fn signal_terminated(&self) {
+        self.file.signal_terminated();
+    }
+
+    /// Updates the activity timestamp if the heartbeat interval has elapsed.
+    pub(crate) fn beat(&mut self, now: Now) {
+        if now.mono_ns >= self.next_beat_ns {
+            self.file.set_activity_ms(now.epoch_ms());
+            self.next_beat_ns = now.mono_ns.saturating_add(BEAT_NS);
+        }
+    }
+
+    pub(crate) fn set_member_id(&self, member_id: i32) {
+        // This cannot fail: every file that was created is long enough to hold the field.
+        let _ = self.file.set32(cluster::MEMBER_ID, member_id);
+    }
+
+    /// Returns the last 16 bytes of the header, in which each owner of the file can leave a note
+    /// for the next. They initially hold the previous owner's note.
+    pub(crate) fn note(&self) -> Option<Region> {
+        self.file.region().part(NOTE_AT, NOTE_LEN).ok()
+    }
+
+    pub(crate) fn record(&mut self, now: Now, text: &str) {
+        // A full error log drops new distinct errors, but the error counter still counts them.
+        let _ = self.errors.record(now.epoch_ms(), 0, text);
+    }
+}
+
+/// Checks that no live process owns an existing mark file, and returns the note that its last owner
+/// left at the end of the header.
+fn take_over(
+    names: &dyn RegionSource,
+    path: &Path,
+    spec: &MarkSpec,
+    activation: Activation,
+) -> Result<[u8; NOTE_LEN], Cause> {
+    let mut note = [0; NOTE_LEN];
+    let region = match names.open_own(path) {
+        Ok(region) => region,
+        Err(error)
+            if matches!(
+                error.kind(),
+                io::ErrorKind::NotFound | io::ErrorKind::InvalidData
+            ) =>
+        {
+            return Ok(note);
+        }
+        Err(error) => return Err(error.into()),
+    };
+    let file = MarkFile::activate(region, Kind::Cluster, activation)?;
+    let found = file.get32(cluster::COMPONENT_TYPE)?;
+    // A member may start in a backup's directory. The reverse would destroy the member's files.
+    let is_seeded = found == ClusterComponentType::Backup as i32
+        && spec.component == ClusterComponentType::ConsensusModule;
+    let is_ours = found == ClusterComponentType::Unknown as i32
+        || found == spec.component as i32
+        || is_seeded;
+    if is_ours {
+        // In Aeron's legacy layout, these bytes belong to the error log.
+        if !file.is_legacy() {
+            file.region().read(NOTE_AT, &mut note)?;
+        }
+        Ok(note)
+    } else {
+        let wanted = spec.component as i32;
+        Err(Cause::Component { found, wanted })
+    }
+}
+
+/// Removes the link that Aeron leaves if it kept the mark file in another directory (08 §2.3).
+/// Otherwise tools would follow the link and keep reading the old file.
+fn end_link(
+    names: &dyn RegionSource,
+    spec: &MarkSpec,
+    activation: Activation,
+) -> Result<(), Cause> {
+    let link = link::path_of(&spec.path);
+    match names.open(&link) {
+        Ok(region) => {
+            let mut text = vec![0; region.len()];
+            region.read(0, &mut text)?;
+            let linked = link::target(&spec.path, &text);
+            if linked != spec.path {
+                take_over(names, &linked, spec, activation)?;
+            }
+        }
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        // An empty link file has no target to check.
+        Err(_) => {}
+    }
+    Ok(names.unlink(&link)?)
+}
+
+/// Encodes the header's variable-length data, with a length prefix before each string.
+fn strings(texts: &[String; 6]) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    for text in texts {
+        let length = u32::try_from(text.len()).unwrap_or(u32::MAX);
+        bytes.extend_from_slice(&length.to_le_bytes());
+        bytes.extend_from_slice(text.as_bytes());
+    }
+    bytes
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::MetadataExt as _;
+
+    use taranis_runtime::{mem::FileRegions, testing::FreshDir};
+
+    use super::*;
+
+    fn create(path: &Path) -> Result<ClusterMark, ClusterMarkError> {
+        let spec = MarkSpec {
+            path: path.to_owned(),
+            component: ClusterComponentType::Container,
+            archive_stream_id: 1,
+            service_stream_id: 2,
+            consensus_module_stream_id: 3,
+            ingress_stream_id: 4,
+            member_id: 0,
+            service_id: 0,
+            cluster_id: 0,
+            error_buffer_length: 1 << 20,
+            texts: Default::default(),
+        };
+        let owner = Owner {
+            pid: 1,
+            start_ms: Now::read().epoch_ms(),
+        };
+        ClusterMark::create(&spec, 4096, &FileRegions, (owner, Predecessors::default()))
+    }
+
+    /// A link to a mark file in another directory blocks a new owner while that file's owner is
+    /// alive, and is removed once that owner has terminated (08 §2.3).
+    #[test]
+    fn an_owner_is_found_by_its_link_which_goes_once_it_has_ended() {
+        let [own, elsewhere] = ["cluster-link", "cluster-linked"].map(FreshDir::on_disk);
+        let former = create(&elsewhere.join("cluster-mark.dat")).unwrap();
+        former.signal_ready(Now::read());
+        let link = own.join("cluster-mark.lnk");
+        std::fs::write(&link, elsewhere.path().to_str().unwrap()).unwrap();
+        let refused = create(&own.join("cluster-mark.dat"))
+            .unwrap_err()
+            .to_string();
+        assert!(refused.contains("active mark file"), "{refused}");
+        former.signal_terminated();
+        create(&own.join("cluster-mark.dat")).unwrap();
+        assert!(!link.exists());
+    }
+
+    /// If the file were sparse, logging a new error on a full disk would kill the process.
+    #[test]
+    fn a_mark_file_has_all_of_its_blocks_from_the_start() {
+        let fresh = FreshDir::on_disk("cluster-mark");
+        let path = fresh.join("cluster-mark.dat");
+        let mark = create(&path).unwrap();
+        let file = std::fs::OpenOptions::new().read(true).open(&path);
+        let file = file.unwrap();
+        // Force any delayed block allocation.
+        file.sync_all().unwrap();
+        let found = file.metadata().unwrap();
+        assert!(found.blocks() * 512 >= found.len(), "{found:?}");
+        drop(mark);
+    }
+}

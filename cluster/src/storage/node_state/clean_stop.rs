@@ -1,0 +1,172 @@
+//! The file `clean-stop.dat`, which states that a member's votes and log were on disk when it
+//! stopped (09 §19.4 D). The member then trusts them whatever has happened to the page cache.
+//!
+//! ```text
+//!   version (u32), modification time of recording.log (u128)
+//!   per file in `CleanStop::files`, and for the mark file: CRC-32 (u32)
+//! ```
+//!
+//! Each start destroys the record durably before the member changes anything. Aeron and older
+//! releases ignore it, so it also describes the files that they would change, and is valid only
+//! while these are the same. An older release may lose all of its changes in a power failure, but
+//! it writes `recording.log` again and syncs it at every start, which changes that file's time.
+
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
+
+use taranis_archive::{__private::is_sealed, catalog};
+use taranis_runtime::io::{Disk, Durability};
+
+use super::{OURS_AT, PageCache, cache_of, decode, encode_ours};
+use crate::{consensus::election::NodeStateEntry, storage::recording_log::layout};
+
+const FILE_NAME: &str = "clean-stop.dat";
+const VERSION: u32 = 1;
+
+/// How a member's previous process has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum LastStop {
+    /// Its votes and its log were on disk, and nothing has changed them since.
+    Clean,
+    /// It may have left unsynced data.
+    Unknown,
+}
+
+/// The reason why a stop was not recorded as clean.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum NotClean {
+    #[error("the member is new, or has not yet recovered from a possible loss of data")]
+    Impaired,
+    #[error("the archive could not confirm that the log is on disk")]
+    Unsealed,
+    #[error("a file system has had a write-back error")]
+    WriteBack,
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
+
+/// The directories of a member whose archive runs in the same process.
+#[derive(Clone, Debug)]
+pub(crate) struct CleanStop {
+    cluster: PathBuf,
+    archive: PathBuf,
+}
+
+impl CleanStop {
+    /// Returns `None` without the archive's directory, because an archive in another process may
+    /// keep running.
+    pub(crate) fn of(cluster: &Path, archive: Option<&Path>) -> Option<Self> {
+        Some(Self {
+            cluster: cluster.to_owned(),
+            archive: archive?.to_owned(),
+        })
+    }
+
+    /// Reads the record at startup and destroys it durably, whether it is valid or not.
+    pub(crate) fn take(
+        disk: &mut dyn Disk,
+        cluster: &Path,
+        archive: Option<&Path>,
+    ) -> io::Result<LastStop> {
+        let path = cluster.join(FILE_NAME);
+        let Some(found) = read(disk, &path)? else {
+            return Ok(LastStop::Unknown);
+        };
+        let expected = Self::of(cluster, archive).map(|this| this.encode(disk));
+        let is_valid = expected.transpose()?.as_ref() == Some(&found);
+        // A removal alone is not durable.
+        disk.write_at(&path, 0, &vec![0; found.len()])?;
+        disk.sync(&path)?;
+        disk.remove(&path)?;
+        Ok(if is_valid {
+            LastStop::Clean
+        } else {
+            LastStop::Unknown
+        })
+    }
+
+    /// Records a clean stop if that is possible, and otherwise logs why not. Call it after all
+    /// agents have closed, while the directories are still locked. This function blocks.
+    pub(crate) fn record(&self, disk: &mut dyn Disk) {
+        if let Err(cause) = self.try_record(disk) {
+            let directory = self.cluster.display();
+            tracing::info!(
+                target: crate::NOTICE,
+                "{directory}: this stop is not recorded as clean: {cause}"
+            );
+        }
+    }
+
+    fn try_record(&self, disk: &mut dyn Disk) -> Result<(), NotClean> {
+        let files = self.files();
+        let [node_state, recording_log, catalog] = &files;
+        let state = read(disk, node_state)?.ok_or(NotClean::Impaired)?;
+        let (_, entry) = decode(&state).map_err(|(_, what)| io::Error::other(what))?;
+        let entry = entry.unwrap_or(NodeStateEntry::ABSENT);
+        if entry.impaired {
+            return Err(NotClean::Impaired);
+        }
+        let entries = layout::entries(&disk.read(recording_log)?).map_err(io::Error::other)?;
+        let log = entries.iter().find(|it| it.is_valid_term());
+        let log = log.ok_or(NotClean::Impaired)?.recording_id;
+        if !is_sealed(&disk.read(catalog)?, log) {
+            return Err(NotClean::Unsealed);
+        }
+        let cache = PageCache::of(disk, &[&self.cluster, &self.archive], Durability::OnDisk);
+        if cache != cache_of(&state) {
+            return Err(NotClean::WriteBack);
+        }
+        for path in &files {
+            if let Err(error) = disk.sync(path)
+                && error.kind() != io::ErrorKind::NotFound
+            {
+                // The kernel reports this error only once, so the next start would not find it.
+                let lost = encode_ours(Some(&entry), cache.into_lost());
+                disk.write_at(node_state, OURS_AT as u64, &lost)?;
+                return Err(error.into());
+            }
+        }
+        // If the mark file is lost, the record merely does not count.
+        let _ = disk.sync(&self.mark());
+        let record = self.encode(disk)?;
+        Ok(disk.create(&self.cluster.join(FILE_NAME), &record, record.len() as u64)?)
+    }
+
+    /// Returns the files that hold the votes and describe the log.
+    fn files(&self) -> [PathBuf; 3] {
+        [
+            self.cluster.join(super::FILE_NAME),
+            self.cluster.join(layout::FILE_NAME),
+            self.archive.join(catalog::layout::FILE_NAME),
+        ]
+    }
+
+    /// Returns the mark file, which Aeron changes at every start. It holds no data of the member.
+    fn mark(&self) -> PathBuf {
+        self.cluster.join("cluster-mark.dat")
+    }
+
+    /// Returns the record that is valid for the files as they are now.
+    fn encode(&self, disk: &dyn Disk) -> io::Result<Vec<u8>> {
+        let modified_ns = disk.modified_ns(&self.cluster.join(layout::FILE_NAME));
+        let mut record = VERSION.to_le_bytes().to_vec();
+        record.extend(modified_ns.unwrap_or_default().to_le_bytes());
+        for path in self.files() {
+            let bytes = read(disk, &path)?.unwrap_or_default();
+            record.extend(crc32fast::hash(&bytes).to_le_bytes());
+        }
+        let mark = disk.read(&self.mark()).unwrap_or_default();
+        record.extend(crc32fast::hash(&mark).to_le_bytes());
+        Ok(record)
+    }
+}
+
+/// Reads a file, or returns `None` if there is none.
+fn read(disk: &dyn Disk, path: &Path) -> io::Result<Option<Vec<u8>>> {
+    match disk.read(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        read => read.map(Some),
+    }
+}

@@ -1,0 +1,515 @@
+//! The file `node-state.dat`, which stores the highest term that a member has voted or taken part
+//! in, and whether the member may have lost votes or log data (08 §2.4, 09 §19.4).
+//!
+//! ```text
+//!   0 version   8 header   24 candidate term, timestamp, log position   48 footer
+//!   64 header   80 Taranis entry   120 header   136 boot id   152 header   168 page cache id
+//! ```
+//!
+//! The Taranis entry holds the `impaired` flag (the member may have lost votes or log data), the
+//! first term written under the strict rules, a known commit position, and any log truncation in
+//! progress.
+//!
+//! The page cache id changes whenever unsynced data may have been lost. Aeron stops reading at the
+//! footer, so it never sees the entries that Taranis adds after it.
+
+mod cache;
+mod clean_stop;
+mod format;
+mod inspect;
+
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
+
+use taranis_runtime::io::{BlockingOps, Completion, Disk, Durability, FileOps};
+
+pub(crate) use self::{
+    cache::PageCache,
+    clean_stop::{CleanStop, LastStop},
+    format::{Format, NEEDS_ROSTER},
+    inspect::inspect,
+};
+use super::file_writer::{FileWriter, Step, WriteFailed, write_again};
+use crate::consensus::{
+    election::{NodeStateEntry, Outcome, Ticket, Truncation},
+    proposed::TermProposed,
+};
+
+/// The file's name in the cluster directory.
+pub(crate) const FILE_NAME: &str = "node-state.dat";
+const LENGTH: usize = 1 << 20;
+const SCHEMA: u16 = 112;
+const SCHEMA_VERSION: u16 = 10;
+const CANDIDATE_TERM: u16 = 301;
+const FOOTER: u16 = 304;
+const TARANIS_ENTRY: u16 = 400;
+const BOOT_ENTRY: u16 = 401;
+const CACHE_ENTRY: u16 = 402;
+const HEADER_LENGTH: usize = 16;
+const FIRST_AT: usize = 8;
+const CANDIDATE_AT: usize = 24;
+const CANDIDATE_LENGTH: usize = 24;
+const FOOTER_AT: usize = 48;
+const OURS_AT: usize = 64;
+const OURS_LENGTH: usize = 40;
+const BOOT_AT: usize = OURS_AT + HEADER_LENGTH + OURS_LENGTH;
+const CACHE_AT: usize = BOOT_AT + HEADER_LENGTH + ID_LENGTH;
+const ID_LENGTH: usize = 16;
+const IMPAIRED: i32 = 1;
+
+/// The error returned when `node-state.dat` cannot be opened.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum NodeStateError {
+    /// An I/O operation failed.
+    #[error("{}: {error}", path.display())]
+    Io {
+        /// The path of the file.
+        path: PathBuf,
+        /// The error from the operating system.
+        error: io::Error,
+    },
+    /// The file is corrupt or is not a node state file.
+    #[error("{}: byte {at}: {what}", path.display())]
+    Bad {
+        /// The path of the file.
+        path: PathBuf,
+        /// The byte offset of the problem.
+        at: usize,
+        /// A description of the problem and of what was expected.
+        what: &'static str,
+    },
+}
+
+/// The candidate term entry, as stored in the file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Candidate {
+    term: i64,
+    timestamp: i64,
+    log_position: i64,
+}
+
+/// The contents of `node-state.dat` and its pending writes.
+///
+/// # Threading
+/// It is owned by the consensus module's agent.
+#[derive(Debug)]
+pub(crate) struct NodeState {
+    writer: FileWriter<(Ticket, PendingWrite)>,
+    durability: Durability,
+    /// The format in which a missing file is created.
+    format: Format,
+    /// The format of the file at startup.
+    format_found: Option<Format>,
+    /// The candidate term as it will be once all queued writes have completed.
+    candidate: Candidate,
+    entry: Option<NodeStateEntry>,
+    /// The page cache through which this process writes.
+    cache: PageCache,
+    /// The page cache identity to write to the file in place of `cache` while the node recovers
+    /// from a possible loss of unsynced data. No later start trusts it.
+    lost: Option<PageCache>,
+    /// Whether the file exists or its creation has been queued.
+    exists: bool,
+    recovered: Option<(TermProposed, NodeStateEntry)>,
+}
+
+/// What a pending write stores. When the write completes, the election receives this value as proof
+/// that it is in the file.
+#[derive(Clone, Copy, Debug)]
+enum PendingWrite {
+    Candidate(i64),
+    Entry(NodeStateEntry),
+}
+
+impl NodeState {
+    /// Reads the file in a cluster directory. A missing file is not created until the first write,
+    /// because its absence shows that the node is impaired, meaning that it may have lost its
+    /// state.
+    ///
+    /// A node that does not sync its writes is also impaired unless `cache` is the page cache that
+    /// it used before, or its last stop was clean. It may have lost votes and log data that other
+    /// members rely on. In the `Roster` format, this file is synced whatever the `durability` of
+    /// the log.
+    pub(crate) fn open_as(
+        format: Format,
+        disk: &mut dyn Disk,
+        directory: &Path,
+        durability: Durability,
+        (cache, last_stop): (PageCache, LastStop),
+    ) -> Result<Self, NodeStateError> {
+        let path = directory.join(FILE_NAME);
+        let io = |error| NodeStateError::Io {
+            path: path.clone(),
+            error,
+        };
+        let file = match disk.read(&path) {
+            Ok(file) => Some(file),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+            Err(error) => return Err(io(error)),
+        };
+        let bad = |(at, what)| NodeStateError::Bad {
+            path: path.clone(),
+            at,
+            what,
+        };
+        let mut read = file.as_deref().map(decode).transpose().map_err(bad)?;
+        let format_found = file.as_deref().and_then(|it| Format::of(i32_at(it, 0)?));
+        let log_durability = durability;
+        let durability = match (format, format_found) {
+            (Format::Static, Some(Format::Roster)) => return Err(bad((0, NEEDS_ROSTER))),
+            (Format::Static, _) => log_durability,
+            (Format::Roster, _) => Durability::OnDisk,
+        };
+        let mut lost = None;
+        // Update the file only if its footer is at the usual offset. Otherwise the bytes where
+        // Taranis writes may belong to other entries.
+        let file = file.filter(|file| matches!(entry_at(file, FOOTER_AT), Ok((FOOTER, _))));
+        if let (Some(mut file), Some((_, entry))) = (file, &mut read) {
+            let stored = cache_of(&file);
+            let is_synced = log_durability == Durability::OnDisk || last_stop == LastStop::Clean;
+            if !is_synced && !cache.is_trusted_after(stored, directory) {
+                lost = Some(stored.into_lost());
+                let before = entry.unwrap_or(NodeStateEntry::ABSENT);
+                *entry = Some(NodeStateEntry {
+                    impaired: true,
+                    ..before
+                });
+            }
+            // Write the `impaired` flag and the page cache id together. A crash between two writes
+            // would leave a node that wrongly trusts its data.
+            let ours = encode_ours(entry.as_ref(), lost.unwrap_or(cache));
+            file.resize(file.len().max(OURS_AT + ours.len()), 0);
+            file[OURS_AT..OURS_AT + ours.len()].copy_from_slice(&ours);
+            match durability {
+                Durability::Taken => disk.write_at(&path, OURS_AT as u64, &ours).map_err(io)?,
+                // Rewrite and sync the whole file. A killed process may have left unsynced data in
+                // it, which this process is about to rely on.
+                Durability::OnDisk => write_again(disk, &path, &file).map_err(io)?,
+            }
+        }
+        let recovered = read.map(|(candidate, entry)| {
+            let proposed = TermProposed::completed(candidate.term);
+            (proposed, entry.unwrap_or(NodeStateEntry::ABSENT))
+        });
+        let (candidate, entry) = read.unwrap_or((Candidate::NONE, None));
+        Ok(Self {
+            writer: FileWriter::new(directory.to_path_buf(), FILE_NAME),
+            durability,
+            format,
+            format_found,
+            candidate,
+            entry,
+            cache,
+            lost,
+            exists: read.is_some(),
+            recovered,
+        })
+    }
+
+    #[cfg(test)]
+    pub(crate) fn open(
+        disk: &mut dyn Disk,
+        directory: &Path,
+        durability: Durability,
+        cache: PageCache,
+    ) -> Result<Self, NodeStateError> {
+        let before = (cache, LastStop::Unknown);
+        Self::open_as(Format::Static, disk, directory, durability, before)
+    }
+
+    /// Returns the format that the file had at startup, or `None` if there was no file.
+    pub(crate) const fn format_found(&self) -> Option<Format> {
+        self.format_found
+    }
+
+    /// Returns the state that was read at startup, or `None` if there was no file.
+    pub(crate) const fn recovered(&self) -> Option<(TermProposed, NodeStateEntry)> {
+        self.recovered
+    }
+
+    /// Returns whether unsynced data may have been lost and the node has not yet recovered from
+    /// that.
+    pub(crate) const fn may_have_lost_data(&self) -> bool {
+        self.lost.is_some()
+    }
+
+    /// Queues a write of the candidate term. The stored term never decreases.
+    pub(crate) fn propose(
+        &mut self,
+        ticket: Ticket,
+        term: i64,
+        (timestamp, log_position): (i64, i64),
+    ) {
+        if term > self.candidate.term {
+            self.candidate = Candidate {
+                term,
+                timestamp,
+                log_position,
+            };
+        }
+        let writing = PendingWrite::Candidate(self.candidate.term);
+        let step = self.step(CANDIDATE_AT, self.candidate.encode(), self.durability);
+        self.writer.stage(vec![step], Some((ticket, writing)));
+    }
+
+    /// Queues a write of the Taranis entry (see the top of this file) and the page cache identity.
+    /// `next_done` returns `ticket` when the write has completed.
+    pub(crate) fn write(&mut self, ticket: Ticket, entry: NodeStateEntry) {
+        self.entry = Some(entry);
+        if !entry.impaired {
+            self.lost = None;
+        }
+        let ours = encode_ours(Some(&entry), self.lost.unwrap_or(self.cache));
+        let step = self.step(OURS_AT, ours, self.durability);
+        self.writer
+            .stage(vec![step], Some((ticket, PendingWrite::Entry(entry))));
+    }
+
+    /// Queues a write of the Taranis entry that is not synced and whose completion is not reported.
+    pub(crate) fn store(&mut self, entry: NodeStateEntry) {
+        self.entry = Some(entry);
+        let step = self.step(OURS_AT, encode_entry(&entry), Durability::Taken);
+        self.writer.stage(vec![step], None);
+    }
+
+    /// Returns whether no writes are pending.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.writer.is_idle()
+    }
+
+    /// Returns the next completed write: the ticket that the election queued it with, and its
+    /// outcome.
+    pub(crate) fn next_done(&mut self) -> Option<(Ticket, Outcome)> {
+        let (ticket, writing) = self.writer.next_done()?;
+        let outcome = match writing {
+            PendingWrite::Candidate(term) => Outcome::Proposed(TermProposed::completed(term)),
+            PendingWrite::Entry(entry) => Outcome::Written(entry),
+        };
+        Some((ticket, outcome))
+    }
+
+    pub(crate) fn work(
+        &mut self,
+        files: &mut FileOps,
+        blocking_ops: &mut BlockingOps,
+    ) -> Result<usize, WriteFailed> {
+        self.writer.work(files, blocking_ops)
+    }
+
+    pub(crate) fn take(
+        &mut self,
+        completion: Completion,
+        files: &mut FileOps,
+        blocking_ops: &mut BlockingOps,
+    ) -> Option<Completion> {
+        self.writer.take(completion, files, blocking_ops)
+    }
+
+    /// Returns a step that writes `bytes` in place, or that creates the whole file if it is
+    /// missing.
+    fn step(&mut self, at: usize, bytes: Vec<u8>, durability: Durability) -> Step {
+        if self.exists {
+            let at = at as u64;
+            return Step::Write {
+                at,
+                bytes,
+                durability,
+            };
+        }
+        self.exists = true;
+        let cache = self.lost.unwrap_or(self.cache);
+        let mut image = encode(&self.candidate, self.entry.as_ref(), cache);
+        image[..4].copy_from_slice(&self.format.version().to_le_bytes());
+        Step::Replace { image }
+    }
+}
+
+impl Candidate {
+    const NONE: Self = Self {
+        term: -1,
+        timestamp: -1,
+        log_position: -1,
+    };
+
+    fn encode(&self) -> Vec<u8> {
+        [self.term, self.timestamp, self.log_position]
+            .map(i64::to_le_bytes)
+            .concat()
+    }
+}
+
+fn encode(candidate: &Candidate, entry: Option<&NodeStateEntry>, cache: PageCache) -> Vec<u8> {
+    let mut file = Vec::with_capacity(LENGTH);
+    file.extend(Format::Static.version().to_le_bytes());
+    file.extend([0; 4]);
+    file.extend(header(CANDIDATE_LENGTH, CANDIDATE_TERM));
+    file.extend(candidate.encode());
+    file.extend(header(0, FOOTER));
+    file.extend(encode_ours(entry, cache));
+    file.resize(LENGTH, 0);
+    file
+}
+
+/// Encodes all the entries that Taranis adds after the footer. They lie in the file's first sector,
+/// as Aeron's entries do.
+fn encode_ours(entry: Option<&NodeStateEntry>, cache: PageCache) -> Vec<u8> {
+    let mut bytes = entry.map(encode_entry).unwrap_or_default();
+    let ids = [
+        (BOOT_AT, BOOT_ENTRY, cache.boot_id),
+        (CACHE_AT, CACHE_ENTRY, cache.id),
+    ];
+    for (at, template, id) in ids {
+        if let Some(id) = id {
+            bytes.resize(at - OURS_AT, 0);
+            bytes.extend(header(ID_LENGTH, template));
+            bytes.extend(id.to_le_bytes());
+        }
+    }
+    bytes
+}
+
+/// Returns the page cache identity stored in the file. Older releases store only the boot id, and
+/// Java stores neither id.
+fn cache_of(file: &[u8]) -> PageCache {
+    let id_at = |at: usize, wanted: u16| {
+        entry_at(file, at).ok().filter(|entry| entry.0 == wanted)?;
+        let id = file.get(at + HEADER_LENGTH..)?.first_chunk()?;
+        Some(u128::from_le_bytes(*id))
+    };
+    PageCache {
+        boot_id: id_at(BOOT_AT, BOOT_ENTRY),
+        id: id_at(CACHE_AT, CACHE_ENTRY),
+    }
+}
+
+/// Encodes the Taranis entry with its header, so that one write covers both.
+fn encode_entry(entry: &NodeStateEntry) -> Vec<u8> {
+    let truncation = entry.truncation.unwrap_or(Truncation { to: -1, term: -1 });
+    let mut bytes = header(OURS_LENGTH, TARANIS_ENTRY);
+    bytes.extend((if entry.impaired { IMPAIRED } else { 0 }).to_le_bytes());
+    bytes.extend([0; 4]);
+    for value in [
+        entry.strict_from,
+        entry.commit,
+        truncation.to,
+        truncation.term,
+    ] {
+        bytes.extend(value.to_le_bytes());
+    }
+    bytes
+}
+
+fn header(block_length: usize, template: u16) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(HEADER_LENGTH);
+    // The block length is at most 40, so it fits.
+    let block = u16::try_from(block_length).unwrap_or_default();
+    for word in [block, template, SCHEMA, SCHEMA_VERSION] {
+        bytes.extend(word.to_le_bytes());
+    }
+    let frame = i32::from(block) + HEADER_LENGTH as i32;
+    bytes.extend(frame.to_le_bytes());
+    bytes.extend([0; 4]);
+    bytes
+}
+
+type Bad = (usize, &'static str);
+
+/// Decodes the candidate term, and the Taranis entry if the file has one.
+fn decode(file: &[u8]) -> Result<(Candidate, Option<NodeStateEntry>), Bad> {
+    let version = i32_at(file, 0).ok_or((0, "the file is empty; expected a version"))?;
+    Format::of(version).ok_or((0, "unsupported major version; expected 0 or 1"))?;
+    let mut candidate = None;
+    let mut at = FIRST_AT;
+    loop {
+        let (template, frame_length) = entry_at(file, at)?;
+        let body = at + HEADER_LENGTH;
+        match template {
+            CANDIDATE_TERM => candidate = candidate_at(file, body),
+            FOOTER => break,
+            _ => {}
+        }
+        at += frame_length.next_multiple_of(8);
+    }
+    let candidate = candidate.ok_or((at, "no candidate term before the footer"))?;
+    let is_ours = matches!(entry_at(file, OURS_AT), Ok((TARANIS_ENTRY, _)));
+    let entry = is_ours
+        .then(|| our_entry(file))
+        .flatten()
+        .filter(|_| at == FOOTER_AT);
+    Ok((candidate, entry))
+}
+
+/// Returns the template id and frame length of the entry at offset `at`.
+fn entry_at(file: &[u8], at: usize) -> Result<(u16, usize), Bad> {
+    let bad = (at, "no entry; expected entries up to a footer");
+    let template = file
+        .get(at + 2..)
+        .and_then(|rest| rest.first_chunk())
+        .ok_or(bad)?;
+    let length = i32_at(file, at + 8)
+        .and_then(|length| usize::try_from(length).ok())
+        .filter(|length| *length >= HEADER_LENGTH)
+        .ok_or(bad)?;
+    Ok((u16::from_le_bytes(*template), length))
+}
+
+fn candidate_at(file: &[u8], at: usize) -> Option<Candidate> {
+    Some(Candidate {
+        term: i64_at(file, at)?,
+        timestamp: i64_at(file, at + 8)?,
+        log_position: i64_at(file, at + 16)?,
+    })
+}
+
+fn our_entry(file: &[u8]) -> Option<NodeStateEntry> {
+    let at = OURS_AT + HEADER_LENGTH;
+    let (to, term) = (i64_at(file, at + 24)?, i64_at(file, at + 32)?);
+    Some(NodeStateEntry {
+        impaired: i32_at(file, at)? & IMPAIRED != 0,
+        strict_from: i64_at(file, at + 8)?,
+        commit: i64_at(file, at + 16)?,
+        truncation: (to >= 0).then_some(Truncation { to, term }),
+    })
+}
+
+fn i64_at(file: &[u8], at: usize) -> Option<i64> {
+    Some(i64::from_le_bytes(*file.get(at..)?.first_chunk()?))
+}
+
+fn i32_at(file: &[u8], at: usize) -> Option<i32> {
+    Some(i32::from_le_bytes(*file.get(at..)?.first_chunk()?))
+}
+
+/// Returns a file with a candidate term and a Taranis entry, for testing other readers.
+#[cfg(test)]
+pub(crate) fn sample(candidate_term: i64) -> Vec<u8> {
+    encode(
+        &Candidate::sample(candidate_term),
+        Some(&NodeStateEntry::ABSENT),
+        PageCache::UNNAMED,
+    )
+}
+
+/// Returns a file as Java writes it, with a candidate term and no Taranis entry.
+#[cfg(test)]
+pub(crate) fn sample_of_java(candidate_term: i64) -> Vec<u8> {
+    encode(&Candidate::sample(candidate_term), None, PageCache::UNNAMED)
+}
+
+#[cfg(test)]
+impl Candidate {
+    const fn sample(term: i64) -> Self {
+        Self {
+            term,
+            timestamp: 1_000,
+            log_position: 960,
+        }
+    }
+}
+
+#[cfg(test)]
+mod crash_tests;
+#[cfg(test)]
+mod tests;

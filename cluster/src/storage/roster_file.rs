@@ -1,0 +1,164 @@
+//! `roster.dat` in the cluster directory: a node's incarnation and its roster (09 §19.4 K 1).
+//!
+//! ```text
+//! format=1
+//! incarnation=9b1f6c0d22e47a35
+//! standing=roster            or `static` or `blank`, without the roster's lines
+//! …                          the roster, as in `text`
+//! crc32=1c291ca3             of all preceding bytes
+//! ```
+//!
+//! The file is always replaced whole and synced.
+
+use std::{io, path::Path};
+
+use taranis_runtime::io::{BlockingOps, Completion, Disk, FileOps};
+
+use super::{
+    error::StorageError,
+    file_writer::{FileWriter, Step, WriteFailed},
+    node_state::Format,
+};
+use crate::consensus::roster::{
+    Incarnation, Stamp, Standing, Stored,
+    text::{field, hex},
+};
+
+/// The file's name in the cluster directory.
+pub(crate) const FILE_NAME: &str = "roster.dat";
+/// The name under which a starting node or a tool writes the file, before it renames it.
+const NEW_NAME: &str = "roster.dat.new";
+
+impl Stored {
+    /// Returns what a node starts with (K 9). `found` is its file, `node_state` is the format of
+    /// its `node-state.dat`, and `drawn` is a new incarnation.
+    pub(crate) fn at_start(
+        found: Option<Self>,
+        node_state: Option<Format>,
+        has_log: bool,
+        drawn: Incarnation,
+    ) -> Self {
+        let stamp = found.as_ref().and_then(Self::roster).map(|it| it.stamp);
+        // The only voter of a founding roster has promised nothing to anybody, so it needs no votes.
+        let has_votes = node_state == Some(Format::Roster) || stamp == Some(Stamp::FOUNDING);
+        let was_static = node_state == Some(Format::Static) && has_log && stamp.is_none();
+        found.filter(|_| has_votes).unwrap_or(Self {
+            incarnation: drawn,
+            standing: if was_static {
+                Standing::Static
+            } else {
+                Standing::Blank
+            },
+        })
+    }
+
+    /// Reads the file of a cluster directory. Returns `None` if there is none.
+    pub(crate) fn read(disk: &dyn Disk, directory: &Path) -> Result<Option<Self>, StorageError> {
+        let path = directory.join(FILE_NAME);
+        let decoded = match disk.read(&path) {
+            Ok(bytes) => Self::decode(&bytes).map(Some).map_err(|fault| {
+                let cure = "Delete it, and the node joins its cluster again as a learner";
+                format!("the file is damaged: {}. {cure}", fault.escape_debug()).into()
+            }),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(error.into()),
+        };
+        decoded.map_err(|cause| StorageError::File { path, cause })
+    }
+
+    /// Replaces the file of a cluster directory. This function blocks.
+    pub(crate) fn write(&self, disk: &mut dyn Disk, directory: &Path) -> Result<(), StorageError> {
+        let (path, new) = (directory.join(FILE_NAME), directory.join(NEW_NAME));
+        let bytes = self.encode();
+        // An earlier attempt may have left the file. If it cannot be removed, `create` says why.
+        let _ = disk.remove(&new);
+        (disk.create(&new, &bytes, bytes.len() as u64))
+            .and_then(|()| disk.rename(&new, &path))
+            .map_err(|error| StorageError::File {
+                path,
+                cause: error.into(),
+            })
+    }
+
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let standing = match &self.standing {
+            Standing::Static => "static\n".to_owned(),
+            Standing::Blank => "blank\n".to_owned(),
+            Standing::Known(roster) => format!("roster\n{roster}"),
+        };
+        let incarnation = self.incarnation;
+        let body = format!("format=1\nincarnation={incarnation}\nstanding={standing}");
+        let checksum = crc32fast::hash(body.as_bytes());
+        format!("{body}crc32={checksum:08x}\n").into_bytes()
+    }
+
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, String> {
+        let text = str::from_utf8(bytes).map_err(|error| error.to_string())?;
+        let (body, checksum) = text.rsplit_once("crc32=").ok_or("it has no checksum")?;
+        if checksum != format!("{:08x}\n", crc32fast::hash(body.as_bytes())) {
+            return Err("its checksum does not match".to_owned());
+        }
+        let parts = &mut body.splitn(4, '\n');
+        field(parts, "format", |it| (it == "1").then_some(()))?;
+        let incarnation = field(parts, "incarnation", |it| Incarnation::new(hex(it)?))?;
+        let standing = match parts.next().unwrap_or_default() {
+            "standing=static" => Standing::Static,
+            "standing=blank" => Standing::Blank,
+            "standing=roster" => Standing::Known(parts.next().unwrap_or_default().parse()?),
+            line => return Err(format!("`{line}` is not a valid `standing=` line")),
+        };
+        Ok(Self {
+            incarnation,
+            standing,
+        })
+    }
+}
+
+/// The writer of a running node's `roster.dat`.
+#[derive(Debug)]
+pub(crate) struct RosterFile(FileWriter<Stored>);
+
+impl RosterFile {
+    /// Writes `stored` to a cluster directory, even if the file already has that content, because a
+    /// killed process may have renamed it without syncing the directory. This function blocks.
+    pub(crate) fn open(
+        disk: &mut dyn Disk,
+        directory: &Path,
+        stored: &Stored,
+    ) -> Result<Self, StorageError> {
+        stored.write(disk, directory)?;
+        Ok(Self(FileWriter::new(directory.to_owned(), FILE_NAME)))
+    }
+
+    /// Queues the replacement of the file. `next_done` returns `stored` once it is on disk.
+    pub(crate) fn store(&mut self, stored: Stored) {
+        let image = stored.encode();
+        self.0.stage([Step::Replace { image }], Some(stored));
+    }
+
+    pub(crate) fn next_done(&mut self) -> Option<Stored> {
+        self.0.next_done()
+    }
+
+    pub(crate) fn is_idle(&self) -> bool {
+        self.0.is_idle()
+    }
+
+    pub(crate) fn work(
+        &mut self,
+        files: &mut FileOps,
+        blocking_ops: &mut BlockingOps,
+    ) -> Result<usize, WriteFailed> {
+        self.0.work(files, blocking_ops)
+    }
+
+    /// Takes a completion if it belongs to this file, and returns it otherwise.
+    pub(crate) fn take(
+        &mut self,
+        completion: Completion,
+        files: &mut FileOps,
+        blocking_ops: &mut BlockingOps,
+    ) -> Option<Completion> {
+        self.0.take(completion, files, blocking_ops)
+    }
+}

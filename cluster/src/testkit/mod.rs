@@ -1,0 +1,13 @@
+//! The simulator, the model test, the test kit for services, and the demo with its service.
+
+#[cfg_attr(not(clippy), doc(hidden))]
+pub mod auction;
+#[cfg_attr(not(clippy), doc(hidden))]
+pub mod demo;
+#[cfg_attr(not(clippy), doc(hidden))]
+pub mod model_test;
+#[cfg_attr(not(clippy), doc(hidden))]
+pub mod sim;
+#[cfg(test)]
+pub(crate) mod test_driver;
+pub mod testing;

@@ -1,0 +1,147 @@
+//! A scripted sequence of faults (`FaultSchedule`) for the randomised model test.
+//!
+//! The leader's outgoing messages are dropped, a rival is elected and then isolated, and the first
+//! leader returns (spec 09 §19.3 A8, §19.5 scripts 6, 17 and 18). Purely random faults produce such
+//! a sequence only once in thousands of runs.
+
+use super::{
+    random::{isolate, start, wipe},
+    world::World,
+};
+use crate::consensus::election::Code;
+
+/// The number of rounds to wait for the rival to reach its target state.
+const TIMEOUT: u64 = 80;
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum FaultSchedule {
+    /// The old leader's messages are dropped, until `rival` has reached the state `cue`.
+    Muted {
+        old: usize,
+        rival: usize,
+        cue: Code,
+        lingers: u64,
+        until: u64,
+    },
+    /// The rival is isolated, and all other members are connected again.
+    Back { until: u64 },
+}
+
+/// Advances the schedule by one round. If none is running, starts one with a chance of 1 in
+/// `one_in`.
+pub(crate) fn play(
+    fault_schedule: &mut Option<FaultSchedule>,
+    one_in: u64,
+    wipes: bool,
+    world: &mut World,
+) {
+    *fault_schedule = match *fault_schedule {
+        None => {
+            // The scenario needs a voter in addition to the old leader and its rival.
+            if !world.rng.one_in(one_in) || world.members.len() < 3 {
+                return;
+            }
+            begin(world)
+        }
+        Some(FaultSchedule::Muted { until, .. }) if world.round >= until => {
+            world.network.join_all();
+            None
+        }
+        Some(FaultSchedule::Muted {
+            old,
+            rival,
+            cue,
+            lingers,
+            until,
+        }) => match (is_at(world, rival, cue), lingers) {
+            (false, _) => Some(FaultSchedule::Muted {
+                old,
+                rival,
+                cue,
+                lingers,
+                until,
+            }),
+            (true, 0) => Some(come_back(old, rival, wipes, world)),
+            (true, lingers) => Some(FaultSchedule::Muted {
+                old,
+                rival,
+                cue,
+                lingers: lingers - 1,
+                until,
+            }),
+        },
+        Some(FaultSchedule::Back { until }) if world.round >= until => {
+            world.network.join_all();
+            None
+        }
+        Some(FaultSchedule::Back { until }) => Some(FaultSchedule::Back { until }),
+    };
+}
+
+fn is_at(world: &World, member: usize, cue: Code) -> bool {
+    world.members[member]
+        .process
+        .as_ref()
+        .is_some_and(|process| {
+            let (code, leads) = (process.state.code(), process.state.leading().is_some());
+            if cue == Code::Closed {
+                code == cue && leads
+            } else {
+                code == cue || leads
+            }
+        })
+}
+
+fn begin(world: &mut World) -> Option<FaultSchedule> {
+    if world.members.len() < 2 {
+        return None;
+    }
+    let leads = |index: &usize| {
+        world.members[*index]
+            .process
+            .as_ref()
+            .is_some_and(|process| process.state.leading().is_some())
+    };
+    let old = (0..world.members.len()).find(leads)?;
+    let rival = (old + 1 + world.rng.index(world.members.len() - 1)) % world.members.len();
+    world.note(old, "muted");
+    world.network.join_all();
+    for other in (0..world.members.len()).filter(|&other| other != old) {
+        world.network.cut(old, other, true);
+    }
+    world.network.cut(rival, old, true);
+    if world.rng.one_in(3) {
+        // Keep the old leader's pause shorter than the time for which a member that has lost its
+        // state waits for silent members. The consensus rules do not cover longer pauses (09 §19.4
+        // D).
+        world.members[old].asleep_until = world.round + 1 + world.rng.below(28);
+    }
+    let cue = [
+        Code::CandidateBallot,
+        Code::LeaderLogReplication,
+        Code::Closed,
+    ][world.rng.index(3)];
+    Some(FaultSchedule::Muted {
+        old,
+        rival,
+        cue,
+        lingers: world.rng.below(8),
+        until: world.round + TIMEOUT,
+    })
+}
+
+fn come_back(old: usize, rival: usize, wipes: bool, world: &mut World) -> FaultSchedule {
+    world.network.join_all();
+    isolate(world, rival);
+    if wipes && world.rng.one_in(2) {
+        let others: Vec<usize> = (0..world.members.len())
+            .filter(|&other| other != old && other != rival)
+            .collect();
+        let voter = others[world.rng.index(others.len())];
+        wipe(world, voter);
+        start(world, voter);
+    }
+    FaultSchedule::Back {
+        until: world.round + 5 + world.rng.below(60),
+    }
+}

@@ -1,0 +1,6 @@
+//! The invariants that a run must keep.
+
+pub(super) mod leaks;
+pub(super) mod linearizability;
+pub(super) mod rules;
+pub(super) mod stall_check;

@@ -1,0 +1,262 @@
+//! A simulated machine and its process. The process is built from the same components as
+//! `taranis node`, and can be killed and restarted on the files that it left.
+
+use std::{convert::identity, path::Path};
+
+use taranis_runtime::{
+    halt::Halt,
+    invoker::Invoker,
+    mem::dir_lock::Owner,
+    sim::{Act, HostId, Place, ProcessId, Simulation},
+};
+
+use super::{
+    configs::{DATA_DIR, ip},
+    error::SimError,
+};
+use crate::{
+    node::{
+        NodeBuilder, NodeError, NodeSettings,
+        directories::LockedDirectory,
+        environment::{Environment, Time},
+        needs_restart,
+    },
+    service::ClusteredService,
+};
+
+/// A simulated machine and its current process.
+pub(crate) struct Machine {
+    pub(super) name: String,
+    pub(crate) host: HostId,
+    pub(crate) process: Option<ProcessId>,
+    /// The most recently started process. The next process sees it as the previous owner of the
+    /// directory locks.
+    before: Option<Owner>,
+    /// The process's shutdown handle, which holds the reason if the process stops by itself.
+    halt: Option<Halt>,
+    lives: u32,
+    /// Changes the environment of each process before it starts.
+    pub(super) adjust: Box<dyn Fn(&mut Environment)>,
+    #[cfg(test)]
+    pub(super) departure: crate::module::Departure,
+}
+
+impl Machine {
+    pub(crate) fn new(simulation: &mut Simulation, name: &str, number: u8) -> Self {
+        Self {
+            name: name.to_owned(),
+            host: simulation.add_host(name, &[ip(number).into()]),
+            process: None,
+            before: None,
+            halt: None,
+            lives: 0,
+            adjust: Box::new(|_| {}),
+            #[cfg(test)]
+            departure: crate::module::Departure::default(),
+        }
+    }
+
+    /// Returns a handle for one more process on the same host.
+    pub(super) fn another_process(&self, name: &str) -> Self {
+        Self {
+            name: format!("{}-{name}", self.name),
+            host: self.host,
+            process: None,
+            before: None,
+            halt: None,
+            lives: 0,
+            adjust: Box::new(|_| {}),
+            #[cfg(test)]
+            departure: crate::module::Departure::default(),
+        }
+    }
+
+    /// Starts the process on the files that the previous one left. `add` adds its components, and
+    /// `settings` assigns them to threads.
+    pub(crate) fn start(
+        &mut self,
+        simulation: &mut Simulation,
+        settings: &NodeSettings,
+        add: impl FnOnce(&mut NodeBuilder) -> Result<(), NodeError>,
+    ) -> Result<(), SimError> {
+        self.lives += 1;
+        let me = Owner {
+            pid: self.lives,
+            start_ms: simulation.now_of(self.host).epoch_ms(),
+        };
+        let before = self.before.replace(me);
+        let (mut refused, mut halt) = (None, None);
+        let process = simulation.start(&self.name, self.host, |place| {
+            halt = Some(place.halt());
+            let mut environment = environment(place, me, before);
+            (self.adjust)(&mut environment);
+            let mut parts = NodeBuilder::within(environment, place.halt());
+            #[cfg(test)]
+            self.departure.clone_from(&parts.departure);
+            let threads = add(&mut parts).and_then(|()| threads(place, parts, settings));
+            threads.unwrap_or_else(|cause| {
+                refused = Some(cause);
+                Vec::new()
+            })
+        });
+        (self.process, self.halt) = (Some(process), halt);
+        match refused {
+            None => Ok(()),
+            Some(cause) => Err(SimError::Start {
+                process: self.name.clone(),
+                cause,
+            }),
+        }
+    }
+
+    pub(crate) fn is_alive(&self, simulation: &Simulation) -> bool {
+        self.process
+            .is_some_and(|process| simulation.is_alive(process))
+    }
+
+    /// Returns whether the process has stopped in order to be restarted.
+    pub(crate) fn needs_restart(&self) -> bool {
+        let reason = self.halt.as_ref().and_then(Halt::reason);
+        reason.is_some_and(needs_restart)
+    }
+
+    /// Asks the process to shut down.
+    #[cfg(test)]
+    pub(super) fn terminate(&self) {
+        if let Some(halt) = &self.halt {
+            halt.request("test", "ends");
+        }
+    }
+
+    /// Deletes the archive and cluster files, as if the disk were replaced. No process may be
+    /// running on the machine.
+    pub(crate) fn wipe(&self, simulation: &mut Simulation) {
+        for directory in ["archive", "cluster"] {
+            let directory = Path::new(DATA_DIR).join(directory);
+            for file in simulation.list(self.host, &directory).unwrap_or_default() {
+                // Removal fails only for subdirectories, which hold nothing that matters here.
+                let _ = simulation.remove_file(self.host, &directory.join(file.name));
+            }
+        }
+    }
+
+    /// Schedules a power failure of the machine in `ns` nanoseconds.
+    pub(super) fn lose_power_after(&self, simulation: &mut Simulation, ns: u64) {
+        simulation.plan(ns, Act::CutPower(self.host));
+    }
+
+    /// Kills the process after it has run `steps` more simulation steps.
+    pub(crate) fn kill_after(&self, simulation: &mut Simulation, steps: u64) {
+        if let Some(process) = self.process {
+            simulation.act(Act::KillAfter(process, steps));
+        }
+    }
+}
+
+/// Adds the components of a member, as `taranis node` does: driver, archive, consensus module and
+/// service.
+pub(crate) fn add_member(
+    parts: &mut NodeBuilder,
+    settings: &NodeSettings,
+    service: Box<dyn ClusteredService>,
+) -> Result<(), NodeError> {
+    add_node(parts, settings, Some(service))
+}
+
+/// Like [`add_member`], but the service may run in another process.
+pub(super) fn add_node(
+    builder: &mut NodeBuilder,
+    settings: &NodeSettings,
+    service: Option<Box<dyn ClusteredService>>,
+) -> Result<(), NodeError> {
+    builder.add_driver(settings)?;
+    builder.add_archive(settings)?;
+    builder.add_member(settings, service)
+}
+
+/// Adds the components of a backup node: driver, archive and cluster backup.
+pub(super) fn add_backup(
+    parts: &mut NodeBuilder,
+    settings: &NodeSettings,
+) -> Result<(), NodeError> {
+    parts.add_driver(settings)?;
+    parts.add_archive(settings)?;
+    parts.add_backup(settings)
+}
+
+fn environment(place: &mut Place, me: Owner, before: Option<Owner>) -> Environment {
+    // Virtual time does not advance while a process is being built.
+    let now = place.now();
+    Environment {
+        names: place.name_source(),
+        disk: place.disk(),
+        secrets: place.secrets(),
+        adjust_encryption: Box::new(identity),
+        time: Time {
+            read: Box::new(move || now),
+            pause: || panic!("a simulated process must not sleep while it is being started"),
+        },
+        rng: place.rng(),
+        me,
+        network: crate::node::environment::Network::Simulated,
+        // Only one process at a time uses a directory, and its locks are released when it exits.
+        lock: Box::new(move |_: &Path, _, _| {
+            Ok(LockedDirectory {
+                lock: None,
+                before: before.into_iter().collect(),
+            })
+        }),
+    }
+}
+
+fn threads(
+    place: &mut Place,
+    parts: NodeBuilder,
+    settings: &NodeSettings,
+) -> Result<Vec<Invoker>, NodeError> {
+    let groups = settings.process.place(parts.into_agents(), &[])?;
+    let thread = groups.into_iter().map(|group| {
+        let agents = group.agents.into_iter().map(|(_, agent)| agent).collect();
+        let (backend, rng) = (place.backend(), place.rng());
+        Invoker::new(agents, backend, rng, place.halt(), place.fault_handler())
+    });
+    Ok(thread.collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use taranis_transport::driver::directory::DirectoryError;
+
+    use super::*;
+    use crate::testkit::sim::configs;
+
+    /// A killed driver leaves a recent heartbeat behind. A restart must succeed if the directory
+    /// lock shows that the heartbeat belongs to the dead process, and must be refused otherwise
+    /// (02 §1.5).
+    #[test]
+    fn a_restart_meets_the_directory_of_the_life_before() {
+        let mut simulation = Simulation::new(configs::world(1));
+        let mut machine = Machine::new(&mut simulation, "node", 1);
+        let settings = configs::driver();
+        let start = |machine: &mut Machine, simulation: &mut Simulation| {
+            machine.start(simulation, &settings, |parts| parts.add_driver(&settings))
+        };
+        start(&mut machine, &mut simulation).unwrap();
+        for is_known in [true, false] {
+            simulation.run_for(1_000_000_000);
+            machine.kill_after(&mut simulation, 0);
+            simulation.run_for(1_000_000);
+            if !is_known {
+                machine.before = None;
+            }
+            match start(&mut machine, &mut simulation) {
+                Ok(()) => assert!(is_known, "another's directory was taken"),
+                Err(SimError::Start {
+                    cause: NodeError::Directory(DirectoryError::Active { .. }),
+                    ..
+                }) => assert!(!is_known),
+                Err(error) => panic!("{error}"),
+            }
+        }
+    }
+}

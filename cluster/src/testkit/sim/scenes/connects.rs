@@ -1,0 +1,160 @@
+//! Tests of clients that connect while the leader changes or is slow, or whose Aeron client closes.
+
+use std::collections::BTreeMap;
+
+use taranis_runtime::{
+    agent::{Agent, Fault, WorkStatus},
+    cycle::Cycle,
+};
+use taranis_transport::{
+    client::Aeron,
+    counters::type_id,
+    security::{AccessControl, Authenticator, Verdict},
+};
+
+use super::fixtures::{actors::Shared, stage::Stage};
+use crate::{
+    client::{ClientEvent, Reconnector},
+    node::NodeBuilder,
+    testkit::sim::{
+        configs::{self, CLIENT},
+        machine::Machine,
+    },
+};
+
+/// Admits each client this many milliseconds after its request.
+#[derive(Default)]
+struct Slow<const MS: i64>(BTreeMap<i64, i64>);
+
+impl<const MS: i64> Authenticator for Slow<MS> {
+    fn on_connect_request(&mut self, id: i64, _: &[u8], now_ms: i64) {
+        self.0.insert(id, now_ms + MS);
+    }
+
+    fn on_connected_session(&mut self, id: i64, now_ms: i64) -> Verdict {
+        if now_ms < self.0[&id] {
+            return Verdict::Undecided;
+        }
+        Verdict::Authenticated(Vec::new())
+    }
+}
+
+fn admit_after<const MS: i64>(builder: &mut NodeBuilder) {
+    builder.set_cluster_access_control(AccessControl {
+        authenticator: Some(Box::new(Slow::<MS>::default())),
+        ..AccessControl::default()
+    });
+}
+
+/// Returns the number of a leader's sessions, including those that are still connecting.
+fn sessions(stage: &Stage, leader: usize) -> usize {
+    let counters = stage.counters(leader);
+    let all = counters.iter();
+    all.filter(|it| it.type_id() == type_id::CLUSTER_SESSION)
+        .count()
+}
+
+#[test]
+fn a_client_that_is_redirected_to_a_dead_leader_finds_the_next_one() {
+    let mut stage = Stage::new(1);
+    let leader = stage.start_all();
+    stage.kill(leader);
+    stage.call(1);
+}
+
+/// The leader discards the request when it steps down, and the client's publication to it stays
+/// connected.
+#[test]
+fn a_request_that_meets_an_election_is_repeated() {
+    let mut stage = Stage::new(1);
+    stage.prepare = admit_after::<300>;
+    let leader = stage.start_all();
+    stage.call(0);
+    stage.calls.left.set(1);
+    stage.until("the request is there", |stage| sessions(stage, leader) == 1);
+    stage.until("another leads", |stage| {
+        let now_leading = stage.observer.leader();
+        if now_leading == Some(leader) {
+            stage.observer.order_transfer(None);
+        }
+        now_leading.is_some_and(|it| it != leader)
+    });
+    assert_eq!(stage.count(), 0);
+    stage.until("it is answered", |stage| stage.calls.left.get() == 0);
+}
+
+#[test]
+fn repetitions_to_a_slow_leader_take_one_place() {
+    let mut stage = Stage::new(1);
+    stage.prepare = admit_after::<3_500>;
+    let leader = stage.start_all();
+    stage.call(0);
+    stage.calls.left.set(1);
+    stage.until("it is answered", |stage| {
+        assert!(sessions(stage, leader) <= 1);
+        stage.calls.left.get() == 0
+    });
+}
+
+/// Makes one request through each of its Aeron clients, and closes each after its response.
+struct Mover {
+    reconnector: Reconnector,
+    aerons: Vec<Aeron>,
+    reconnections: Shared,
+    answered: Shared,
+}
+
+impl Agent for Mover {
+    fn name(&self) -> &str {
+        "mover"
+    }
+
+    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
+        let Some(aeron) = self.aerons.last() else {
+            return Ok(WorkStatus::Worked(0));
+        };
+        let polled = self.reconnector.poll(aeron, cycle.now, |event| {
+            if let ClientEvent::Reconnected(reconnection) = event {
+                assert!(reconnection.why.contains("media driver"), "{reconnection}");
+                self.reconnections.add(1);
+            }
+        });
+        if polled.unwrap().is_some() {
+            self.answered.add(1);
+            self.aerons.pop().unwrap().close();
+            self.reconnector.begin(&[0; 8], cycle.now);
+        }
+        Ok(WorkStatus::Worked(0))
+    }
+}
+
+#[test]
+fn a_reconnector_continues_on_a_new_aeron_client() {
+    let mut stage = Stage::new(1);
+    stage.start_all();
+    let mut machine = Machine::new(&mut stage.simulation, "mover", CLIENT + 1);
+    let mut context = configs::client(&stage.members);
+    context.egress_channel = format!("aeron:udp?endpoint=10.0.0.{}:0", CLIENT + 1);
+    let mut mover = Mover {
+        reconnector: Reconnector::new(context).unwrap(),
+        aerons: Vec::new(),
+        reconnections: Shared::default(),
+        answered: Shared::default(),
+    };
+    (mover.reconnector).begin(&[0; 8], stage.simulation.now_of(machine.host));
+    let (reconnections, answered) = (mover.reconnections.clone(), mover.answered.clone());
+    let settings = configs::driver();
+    let started = machine.start(&mut stage.simulation, &settings, |builder| {
+        builder.add_driver(&settings)?;
+        for role in ["client", "other-client"] {
+            let (aeron, conductor) = builder.connect(&settings, role)?;
+            builder.add(role, Box::new(conductor));
+            mover.aerons.push(aeron);
+        }
+        builder.add("mover", Box::new(mover));
+        Ok(())
+    });
+    started.unwrap();
+    stage.until("both are answered", |_| answered.get() == 2);
+    assert_eq!(reconnections.get(), 1);
+}

@@ -1,0 +1,396 @@
+//! Tests of clusters whose drivers encrypt their traffic.
+
+use std::{cell::Cell, net::SocketAddr, path::Path, rc::Rc, sync::mpsc};
+
+use taranis_runtime::{
+    agent::{Agent, Fault, WorkStatus},
+    cycle::Cycle,
+    sbe::Message as _,
+    sim::{Fate, HostId},
+};
+use taranis_transport::{
+    client::{Aeron, ImageHandlers, Pending, Publication, Subscription},
+    counters::type_id,
+    driver::encryption::{EncryptionMode, PrivateKey},
+};
+
+use super::fixtures::{
+    actors::Shared,
+    querying::Register,
+    stage::{ALL, Stage},
+};
+use crate::{
+    consensus::codecs::{
+        SessionMessageHeader,
+        ingress::SessionConnectRequest,
+        query::{Query, push_query},
+    },
+    node::NodeSettings,
+    testkit::sim::{
+        configs::{self, CONSENSUS_PORT, INGRESS_PORT, LOG_PORT, machine_of},
+        machine::Machine,
+    },
+};
+
+/// The names and groups of the members, the backup, the stage's client and two further clients.
+const DRIVERS: [(&str, &str); 7] = [
+    ("member-0", "members"),
+    ("member-1", "members"),
+    ("member-2", "members"),
+    ("backup", "members"),
+    ("caller", "clients"),
+    ("ann", "clients"),
+    ("bob", "clients"),
+];
+const SECOND_NS: u64 = 1_000_000_000;
+
+fn key_file(driver: usize, version: usize) -> String {
+    let (name, group) = DRIVERS[driver];
+    format!("taranis-private-key {name} key{driver}{version:x<38}A {group}")
+}
+
+/// Writes a driver's key of one version, and a trust file with every driver's keys of `trusted`.
+fn write_keys(stage: &mut Stage, (driver, host): (usize, HostId), own: usize, trusted: &[usize]) {
+    let line = |driver, version| {
+        let key = PrivateKey::parse(key_file(driver, version).as_bytes());
+        key.unwrap().trust_line() + "\n"
+    };
+    let all = trusted
+        .iter()
+        .flat_map(|it| (0..DRIVERS.len()).map(|driver| line(driver, *it)));
+    for (path, text) in [("/key", key_file(driver, own)), ("/trusted", all.collect())] {
+        stage
+            .simulation
+            .write_file(host, Path::new(path), text.as_bytes())
+            .unwrap();
+    }
+}
+
+/// Writes the keys of the members, the backup and the stage's client.
+fn write_all_keys(stage: &mut Stage, own: usize, trusted: &[usize]) {
+    let machines = stage.machines.iter().chain([&stage.client]);
+    let hosts: Vec<_> = machines.map(|machine| machine.host).collect();
+    for place in hosts.into_iter().enumerate() {
+        write_keys(stage, place, own, trusted);
+    }
+}
+
+fn require(settings: &mut NodeSettings) {
+    let section = &mut settings.added.encryption;
+    section.mode = EncryptionMode::Require;
+    (section.key, section.trusted) = (Some("/key".into()), Some("/trusted".into()));
+}
+
+fn prefer(settings: &mut NodeSettings) {
+    require(settings);
+    settings.added.encryption.mode = EncryptionMode::Prefer;
+}
+
+/// Counts the plain datagrams from now on.
+fn count_plain(stage: &mut Stage) -> Rc<Cell<usize>> {
+    let plain = Rc::new(Cell::new(0));
+    let counted = Rc::clone(&plain);
+    stage.simulation.set_wire(Some(Box::new(move |datagram| {
+        counted.set(counted.get() + usize::from(datagram.bytes[4] == 0));
+        Fate::Pass
+    })));
+    plain
+}
+
+/// Restarts the members one by one with other settings, while the client waits for answers.
+fn roll(stage: &mut Stage, set: fn(&mut NodeSettings)) {
+    stage.set = set;
+    for member in ALL {
+        stage.calls.left.set(30);
+        stage.until("some are answered", |stage| stage.calls.left.get() < 28);
+        stage.terminate(member);
+        stage.start(member);
+        stage.until("all are answered", |stage| stage.calls.left.get() == 0);
+        stage.settle();
+    }
+}
+
+#[test]
+fn a_cluster_under_load_turns_encryption_on_and_changes_every_key() {
+    let mut stage = Stage::new(1);
+    write_all_keys(&mut stage, 0, &[0]);
+    stage.start_all();
+    stage.call(10);
+    roll(&mut stage, prefer);
+    // The client's driver is restarted too, so the client opens a new session.
+    stage.client.terminate();
+    stage.until("it has ended", |stage| {
+        !stage.client.is_alive(&stage.simulation)
+    });
+    (stage.client.process, stage.set_client) = (None, prefer);
+    stage.call(10);
+    roll(&mut stage, require);
+
+    let plain = count_plain(&mut stage);
+    let term = |stage: &mut Stage| stage.observer.shown(0).unwrap().term;
+    let before = term(&mut stage);
+    for (own, trusted) in [(0, &[0, 1][..]), (1, &[0, 1]), (1, &[1])] {
+        write_all_keys(&mut stage, own, trusted);
+        for _ in 0..10 {
+            stage.call(1);
+            stage.simulation.run_for(SECOND_NS / 10);
+        }
+    }
+    stage.settle();
+    assert_eq!(stage.count(), 2 * (10 + 3 * 30) + 30);
+    assert_eq!((plain.get(), term(&mut stage)), (0, before));
+}
+
+#[test]
+fn catch_up_snapshot_install_and_backup_send_nothing_plain() {
+    let mut stage = Stage::new(2);
+    write_all_keys(&mut stage, 0, &[0]);
+    (stage.set, stage.set_client) = (require, require);
+    let plain = count_plain(&mut stage);
+    let first = stage.start_all();
+    stage.purge(&ALL);
+    stage.replace_disk(first);
+    stage.settle();
+    stage.call(5);
+    stage.back_up();
+    assert_eq!(plain.get(), 0);
+    assert_eq!(
+        ALL.map(|it| stage.counter(it, type_id::REFUSED_KEYS)),
+        [Some(0); 3]
+    );
+}
+
+#[test]
+fn ats_on_the_log_channel_holds_for_followers_and_for_catch_up() {
+    for (set, channel, dropped) in [
+        (
+            require as fn(&mut _),
+            "aeron:udp?term-length=64k|ats=false",
+            0,
+        ),
+        (prefer, "aeron:udp?term-length=64k|ats=true", 1),
+        (
+            prefer,
+            "aeron:udp?term-length=64k|endpoint=224.0.1.1:9|ats=true",
+            0,
+        ),
+    ] {
+        let mut stage = Stage::new(4);
+        write_all_keys(&mut stage, 0, &[0]);
+        (stage.set, stage.set_client, stage.log_channel) = (set, set, channel);
+        let follower = (stage.start_all() + 1) % ALL.len();
+        stage.kill(follower);
+        stage.call(5);
+        stage.start(follower);
+        stage.settle();
+        assert_eq!(stage.count(), 5);
+        let count = |stage: &Stage| stage.counter(follower, type_id::PLAIN_DATAGRAMS_DROPPED);
+        assert_eq!(count(&stage), Some(0), "{channel}");
+        let log = SocketAddr::from(([10, 0, 0, machine_of(follower)], LOG_PORT));
+        let stranger = SocketAddr::from(([10, 0, 0, configs::CLIENT], 1));
+        stage.simulation.inject(0, (stranger, log), &[0; 32]);
+        stage.simulation.run_for(SECOND_NS / 10);
+        assert_eq!(count(&stage), Some(dropped), "{channel}");
+    }
+}
+
+/// A message for a stream on a channel.
+type Letter = (String, i32, Vec<u8>);
+
+/// A client that sends whatever the test gives it, and counts the messages on its egress.
+struct RawClient {
+    aeron: Aeron,
+    letters: mpsc::Receiver<Letter>,
+    sending: Option<(Pending<Publication>, Vec<u8>)>,
+    /// The publications, and the message that the last one has not taken yet.
+    open: Vec<Publication>,
+    unsent: Option<Vec<u8>>,
+    adding: Option<Pending<Subscription>>,
+    egress: Option<Subscription>,
+    received: Shared,
+}
+
+impl Agent for RawClient {
+    fn name(&self) -> &str {
+        "raw"
+    }
+
+    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
+        cycle.wake.at(cycle.now.mono_ns + 1_000_000);
+        if let Some(added) = self.adding.as_mut().and_then(|it| it.poll().unwrap()) {
+            (self.adding, self.egress) = (None, Some(added));
+        }
+        let polled = self.egress.as_mut().map_or(0, |it| it.poll(10, |_| {}));
+        self.received.add(polled as i64);
+        let mut work = polled;
+        if let Ok((channel, stream_id, message)) = self.letters.try_recv() {
+            let asked = self.aeron.async_add_publication(&channel, stream_id);
+            (self.sending, work) = (Some((asked.unwrap(), message)), work + 1);
+        }
+        if let Some(added) = self.sending.as_mut().and_then(|it| it.0.poll().unwrap()) {
+            self.unsent = self.sending.take().map(|it| it.1);
+            self.open.push(added);
+        }
+        let last = self.open.last();
+        let sent = self
+            .unsent
+            .take_if(|it| last.is_some_and(|last| last.offer(it).is_ok()));
+        Ok(WorkStatus::Worked(work + usize::from(sent.is_some())))
+    }
+}
+
+/// Starts a raw client on a machine of its own. Returns its letter box, its egress channel and the
+/// number of messages that it has received.
+fn start_raw(stage: &mut Stage, driver: usize) -> (mpsc::Sender<Letter>, String, Shared) {
+    let number = 20 + driver as u8;
+    let mut machine = Machine::new(&mut stage.simulation, DRIVERS[driver].0, number);
+    write_keys(stage, (driver, machine.host), 0, &[0]);
+    let mut settings = configs::driver();
+    require(&mut settings);
+    let egress = format!("aeron:udp?endpoint=10.0.0.{number}:9000");
+    let ((sender, letters), received) = (mpsc::channel(), Shared::default());
+    let started = machine.start(&mut stage.simulation, &settings, |parts| {
+        parts.add_driver(&settings)?;
+        let (aeron, conductor) = parts.connect(&settings, "raw")?;
+        let adding = aeron.async_add_subscription(&egress, 102, ImageHandlers::default())?;
+        let client = RawClient {
+            aeron,
+            letters,
+            sending: None,
+            open: Vec::new(),
+            unsent: None,
+            adding: Some(adding),
+            egress: None,
+            received: received.clone(),
+        };
+        parts.add("client", Box::new(conductor));
+        parts.add("bidder", Box::new(client));
+        Ok(())
+    });
+    started.unwrap();
+    (sender, egress, received)
+}
+
+#[test]
+fn a_client_reaches_neither_the_members_channels_nor_the_session_of_another() {
+    let mut stage = Stage::new(3);
+    write_all_keys(&mut stage, 0, &[0]);
+    stage.set = require;
+    stage.service = |counting| Box::new(Register(counting));
+    let plain = count_plain(&mut stage);
+    let first = stage.start_all();
+    let context = stage.settings(first).cluster.context;
+    let at = |member, port| format!("aeron:udp?endpoint=10.0.0.{}:{port}", machine_of(member));
+    let ingress = |member, message| (at(member, INGRESS_PORT), context.ingress_stream_id, message);
+    let ((ann, egress, received), (bob, ..)) = (start_raw(&mut stage, 5), start_raw(&mut stage, 6));
+
+    // Like Aeron's clients, this one has no resume token. It also asks for plain responses.
+    let request = SessionConnectRequest {
+        correlation_id: 1,
+        response_stream_id: 102,
+        version: 3 << 8,
+        response_channel: &format!("{egress}|ats=false"),
+        encoded_credentials: &[],
+        client_info: "",
+    };
+    ann.send(ingress(first, request.to_vec())).unwrap();
+    stage.until("the session is open", |_| received.get() == 1);
+    bob.send((
+        at(first, CONSENSUS_PORT),
+        context.consensus_stream_id,
+        vec![0; 8],
+    ))
+    .unwrap();
+    stage.until("the key is refused", |it| {
+        it.counter(first, type_id::REFUSED_KEYS) > Some(0)
+    });
+
+    stage.settle();
+    stage.kill(first);
+    stage.start(first);
+    let leader = stage.settle();
+    stage.until("the client knows the new leader", |_| received.get() > 1);
+    stage.simulation.run_for(SECOND_NS / 10);
+    let told = received.get();
+    let header = SessionMessageHeader {
+        leadership_term_id: stage.observer.shown(leader).unwrap().term,
+        cluster_session_id: 1,
+        timestamp: 0,
+    };
+    for (client, count) in [(&bob, 0), (&ann, 1)] {
+        client
+            .send(ingress(leader, [header.to_vec(), vec![0; 8]].concat()))
+            .unwrap();
+        stage.simulation.run_for(SECOND_NS / 5);
+        assert_eq!(stage.count(), count);
+    }
+    assert_eq!((received.get(), plain.get()), (told + 1, 0));
+
+    let mut entries = Vec::new();
+    push_query(&mut entries, b"count");
+    let query = Query {
+        cluster_session_id: 1,
+        first_id: 1,
+        log_position: 0,
+        service_id: 0,
+        is_linearizable: true,
+        is_plain: false,
+        entries: &entries,
+    };
+    let follower = (leader + 1) % ALL.len();
+    for (client, answers) in [(&bob, 0), (&ann, 1)] {
+        client.send(ingress(follower, query.to_vec())).unwrap();
+        stage.simulation.run_for(SECOND_NS / 2);
+        assert_eq!(received.get(), told + 1 + answers);
+    }
+}
+
+#[test]
+fn a_client_does_not_choose_where_the_leader_writes_or_what_it_binds() {
+    let mut stage = Stage::new(5);
+    write_all_keys(&mut stage, 0, &[0]);
+    // Under `prefer`, no check of keys keeps the leader from writing to a member.
+    stage.set = |settings| {
+        prefer(settings);
+        settings.cluster.context.ingress_channel += "|ats=true";
+    };
+    let leader = stage.start_all();
+    let context = stage.settings(leader).cluster.context;
+    let at = |member, port| format!("aeron:udp?endpoint=10.0.0.{}:{port}", machine_of(member));
+    let (ann, egress, received) = start_raw(&mut stage, 5);
+    let follower = (leader + 1) % ALL.len();
+    let channels = [
+        (at(follower, CONSENSUS_PORT), context.consensus_stream_id),
+        (at(follower, LOG_PORT), context.log_stream_id),
+        (at(follower, 8_010), 10),
+        ("aeron:ipc?term-length=64k".to_owned(), 10),
+        (
+            format!("{egress}|control=10.0.0.1:7|tags=5,6|linger=99s"),
+            102,
+        ),
+    ];
+    for (channel, response_stream_id) in channels {
+        let request = SessionConnectRequest {
+            correlation_id: 1,
+            response_stream_id,
+            version: 3 << 8,
+            response_channel: &format!("{channel}|alias=ann"),
+            encoded_credentials: &[],
+            client_info: "",
+        };
+        let ingress = at(leader, INGRESS_PORT);
+        ann.send((ingress, context.ingress_stream_id, request.to_vec()))
+            .unwrap();
+        stage.simulation.run_for(SECOND_NS / 10);
+    }
+    let counters = stage.counters(leader);
+    let limits = (counters.iter()).filter(|it| it.type_id() == type_id::PUBLISHER_LIMIT);
+    let labels = limits.map(|it| it.label());
+    let labels: Vec<_> = labels.filter(|it| it.contains("alias=ann")).collect();
+    let expected = format!("{egress}|alias=ann|peers=ann|ats=true");
+    assert!(
+        labels.len() == 1 && labels[0].ends_with(&expected),
+        "{labels:#?}"
+    );
+    assert_eq!(received.get(), 1);
+}

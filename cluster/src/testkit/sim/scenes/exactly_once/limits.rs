@@ -1,0 +1,119 @@
+//! Clients that the cluster refuses or forgets, and leaders that do not know callers.
+
+use taranis_runtime::{config::Nanos, sbe::Message, sim::Fate};
+use taranis_transport::client::Refused;
+
+use super::puppet::{MS, Puppet, context, stage};
+use crate::{
+    client::{ClusterError, Reconnector},
+    consensus::{codecs::callers::Bind, rules::Rules},
+    testkit::sim::{
+        configs::INGRESS_PORT, scenes::fixtures::stage::Stage, workloads::tally::Tally,
+    },
+};
+
+/// Asserts that a request is refused unsent, for a reason that contains `expected`.
+#[track_caller]
+fn expect_refusal(client: &Puppet, stage: &mut Stage, expected: &str) {
+    client.begin(Tally::request(1, false, 0));
+    match client.outcome(stage) {
+        Err(ClusterError::ExactlyOnceUnavailable {
+            why,
+            may_be_applied: false,
+        }) if why.contains(expected) => {}
+        outcome => panic!("{outcome:?}"),
+    }
+}
+
+/// Gives the puppet a new client. The old one is closed, or else dropped without a word.
+fn replace(client: &Puppet, stage: &Stage, closes: bool) {
+    let new = Reconnector::new(context(stage)).unwrap().exactly_once();
+    client.order(move |hand, now| {
+        if let Some(old) = hand.client.replace(new).filter(|_| closes) {
+            old.close(now);
+        }
+    });
+}
+
+#[test]
+fn a_closed_client_frees_its_place_at_once_and_a_vanished_one_keeps_it() {
+    let mut stage = stage();
+    stage.set = |settings| settings.callers.max_callers = 1;
+    stage.start_all();
+    let client = Puppet::start(&mut stage);
+    client.ask(&mut stage, 1, 1);
+    replace(&client, &stage, true);
+    client.ask(&mut stage, 2, 2);
+    replace(&client, &stage, false);
+    expect_refusal(&client, &mut stage, "cluster.max_callers");
+}
+
+#[test]
+fn a_request_of_a_forgotten_client_expires_and_the_next_one_works() {
+    let mut stage = stage();
+    stage.set = |settings| {
+        settings.cluster.context.session_timeout = Nanos(500_000_000);
+        settings.callers.caller_timeout = Nanos(1_000_000_000);
+    };
+    stage.start_all();
+    let client = Puppet::start(&mut stage);
+    client.ask(&mut stage, 1, 1);
+    // A client that has a session is never forgotten.
+    stage.simulation.run_for(1_500 * MS);
+    client.ask(&mut stage, 2, 2);
+    client.lose_answer_and_pause(&mut stage, 3, 2_000 * MS);
+    let outcome = client.outcome(&mut stage);
+    assert!(matches!(outcome, Err(ClusterError::Expired)), "{outcome:?}");
+    client.ask(&mut stage, 4, 4);
+}
+
+#[test]
+fn a_cluster_that_may_have_java_members_refuses() {
+    let mut stage = stage();
+    stage.set = |settings| settings.cluster.context.rules = Rules::Mixed;
+    stage.start_all();
+    let client = Puppet::start(&mut stage);
+    expect_refusal(&client, &mut stage, "cluster.rules");
+}
+
+#[test]
+fn a_leader_that_ignores_the_binding_is_sent_no_request() {
+    const TEMPLATE_AT: usize = 34;
+    let mut stage = stage();
+    stage.start_all();
+    stage.simulation.set_wire(Some(Box::new(|datagram| {
+        let mut frames = &mut *datagram.bytes;
+        while datagram.to.port() == INGRESS_PORT && frames.len() > TEMPLATE_AT + 2 {
+            let length = usize::from(u16::from_le_bytes([frames[0], frames[1]]));
+            let template = &mut frames[TEMPLATE_AT..TEMPLATE_AT + 2];
+            if *template == Bind::TEMPLATE_ID.to_le_bytes() {
+                template.copy_from_slice(&1_999_u16.to_le_bytes());
+            }
+            let next = length.next_multiple_of(32).clamp(32, frames.len());
+            frames = &mut frames[next..];
+        }
+        Fate::Pass
+    })));
+    let client = Puppet::start(&mut stage);
+    expect_refusal(&client, &mut stage, "older release");
+    stage.simulation.set_wire(None);
+    replace(&client, &stage, true);
+    client.ask(&mut stage, 2, 1);
+}
+
+#[test]
+fn a_request_that_is_too_long_for_the_log_is_refused_unsent() {
+    let mut stage = stage();
+    stage.start_all();
+    let mut context = context(&stage);
+    context.ingress_channel = "aeron:udp?term-length=256k".to_owned();
+    let client = Puppet::start_with(&mut stage, context);
+    let (length, max) = (8_161, 8_160);
+    client.begin(Tally::request(1, false, length));
+    match client.outcome(&mut stage) {
+        Err(ClusterError::NotTaken(it)) => assert_eq!(it, Refused::MessageTooLong { length, max }),
+        outcome => panic!("{outcome:?}"),
+    }
+    client.begin(Tally::request(2, false, max));
+    client.expect(&mut stage, 2, 1);
+}

@@ -1,0 +1,279 @@
+//! Tests of a client that never resends during a leadership transfer. Every message that it offered
+//! successfully must be applied once and in order.
+
+use taranis_runtime::{
+    agent::{Agent, Fault, WorkStatus},
+    clock::Now,
+    cycle::Cycle,
+};
+use taranis_transport::client::Aeron;
+
+use crate::{
+    client::{ClusterContext, ClusterSession, Connect, Egress},
+    node::ThreadingMode,
+    testkit::sim::{
+        configs,
+        scenes::fixtures::{
+            actors::{Asker, Shared},
+            stage::Stage,
+        },
+    },
+};
+
+const PACE_NS: i64 = 100_000;
+const MS: u64 = 1_000_000;
+
+/// The controls and statistics that a test shares with a [`Streamer`].
+#[derive(Clone, Default)]
+struct Stream {
+    /// The maximum number of messages that the client offers.
+    allowed: Shared,
+    /// Setting this makes the client stop polling its egress for that many nanoseconds, while it
+    /// keeps offering.
+    deaf_ns: Shared,
+    offered: Shared,
+    answered: Shared,
+    /// The numbers of messages that were applied earlier, and later, than their sequence number
+    /// implies.
+    early: Shared,
+    late: Shared,
+    /// The number of leader changes, and the number of those in which messages may have been lost.
+    leaders: Shared,
+    doubts: Shared,
+}
+
+/// A client that offers numbered messages at a steady rate. Some messages span several frames.
+struct Streamer {
+    aeron: Aeron,
+    connect: Connect,
+    session: Option<ClusterSession>,
+    stream: Stream,
+    due_ns: i64,
+    deaf_until_ns: i64,
+}
+
+impl Agent for Streamer {
+    fn name(&self) -> &str {
+        "streamer"
+    }
+
+    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
+        let (now, stream) = (cycle.now, &self.stream);
+        cycle.wake.at(now.mono_ns + PACE_NS);
+        let Some(session) = &mut self.session else {
+            self.session = self.connect.poll(&self.aeron, now).unwrap();
+            return Ok(WorkStatus::Worked(0));
+        };
+        let number = stream.offered.get();
+        let is_due = number < stream.allowed.get() && now.mono_ns >= self.due_ns;
+        let is_offered = is_due && session.offer(&message(number), now).is_ok();
+        if is_offered {
+            stream.offered.add(1);
+            self.due_ns = now.mono_ns + PACE_NS;
+        }
+        if stream.deaf_ns.get() > 0 {
+            self.deaf_until_ns = now.mono_ns + stream.deaf_ns.get();
+            stream.deaf_ns.set(0);
+        }
+        let is_deaf = now.mono_ns < self.deaf_until_ns;
+        let polled = if is_deaf {
+            0
+        } else {
+            stream.poll(session, now)
+        };
+        Ok(WorkStatus::Worked(polled + usize::from(is_offered)))
+    }
+}
+
+fn message(number: i64) -> Vec<u8> {
+    let words = if number % 37 == 0 { 400 } else { 1 };
+    number.to_le_bytes().repeat(words)
+}
+
+impl Stream {
+    fn poll(&self, session: &mut ClusterSession, now: Now) -> usize {
+        let leaders = self.leaders.get();
+        let polled = session.poll(now, |egress| match egress {
+            Egress::Message { payload, .. } => {
+                let word = |at: usize| i64::from_le_bytes(*payload[at..].first_chunk().unwrap());
+                self.early.add(i64::from(word(0) < word(8)));
+                self.late.add(i64::from(word(0) > word(8)));
+                self.answered.add(1);
+            }
+            Egress::NewLeader { .. } => self.leaders.add(1),
+            Egress::Session { .. } => {}
+        });
+        let is_doubt = self.leaders.get() > leaders && session.may_have_lost();
+        self.doubts.add(i64::from(is_doubt));
+        polled.unwrap()
+    }
+
+    /// Starts the cluster and then the client, and waits for the first answers.
+    fn start(stage: &mut Stage, carry_over: bool) -> Self {
+        stage.log_channel = "aeron:udp?term-length=1m";
+        stage.start_all();
+        let context = ClusterContext {
+            carry_over,
+            ingress_channel: "aeron:udp?term-length=256k".to_owned(),
+            ..configs::client(&stage.members)
+        };
+        let stream = Self::default();
+        stream.allowed.set(i64::MAX);
+        stage.start_client(context, |aeron, connect| Streamer {
+            aeron,
+            connect,
+            session: None,
+            stream: stream.clone(),
+            due_ns: 0,
+            deaf_until_ns: 0,
+        });
+        stream.await_progress(stage, 0);
+        stream
+    }
+
+    /// Waits until the client has seen this many leader changes, and then for more answers.
+    #[track_caller]
+    fn await_progress(&self, stage: &mut Stage, leaders: i64) {
+        stage.until("it has its leader", |_| self.leaders.get() >= leaders);
+        let enough = self.answered.get() + 100;
+        stage.until("it is answered", |_| self.answered.get() >= enough);
+    }
+
+    #[track_caller]
+    fn hand_over(&self, stage: &mut Stage, to: Option<usize>) {
+        let leaders = self.leaders.get();
+        stage.until("all follow", |stage| {
+            (0..3).all(|at| stage.observer.shown(at).is_some_and(|it| it.is_settled()))
+        });
+        let to = to.map(|step| (stage.observer.leader().unwrap() + step) as i32 % 3);
+        stage.observer.order_transfer(to).unwrap();
+        self.await_progress(stage, leaders + 1);
+    }
+
+    #[track_caller]
+    fn has_lost_nothing(&self, stage: &mut Stage) {
+        let found = (self.lost(stage), self.early.get(), self.doubts.get());
+        assert_eq!(found, (0, 0, 0), "lost, out of order, in doubt");
+    }
+
+    /// Stops the client, and returns how many of its messages were never applied.
+    #[track_caller]
+    fn lost(&self, stage: &mut Stage) -> i64 {
+        self.allowed.set(0);
+        stage.simulation.run_for(300 * MS);
+        stage.settle();
+        assert_eq!(self.late.get(), 0, "applied twice, or behind a later one");
+        self.offered.get() - stage.count()
+    }
+}
+
+#[test]
+fn every_offer_is_applied_and_answered_once_and_in_order() {
+    for (seed, loss_ppm, mode) in [
+        (1, 0, ThreadingMode::OneCore),
+        (2, 0, ThreadingMode::Dedicated),
+        (3, 10_000, ThreadingMode::OneCore),
+        (4, 10_000, ThreadingMode::Shared),
+    ] {
+        let mut stage = Stage::losing(seed, loss_ppm);
+        stage.mode = mode;
+        let stream = Stream::start(&mut stage, true);
+        for to in [Some(1), None, Some(2), Some(2), None] {
+            stream.hand_over(&mut stage, to);
+        }
+        stream.has_lost_nothing(&mut stage);
+        assert_eq!(stream.answered.get(), stream.offered.get(), "seed {seed}");
+    }
+}
+
+/// Transfers leadership while the client keeps offering but does not poll. The pause begins
+/// `before_ms` before the request and lasts until the new leader has contacted the client.
+fn hand_over_unheard(seed: u64, before_ms: u64) {
+    let mut stage = Stage::new(seed);
+    let stream = Stream::start(&mut stage, true);
+    stream.deaf_ns.set(((before_ms + 40) * MS).cast_signed());
+    stage.simulation.run_for(before_ms * MS);
+    stream.hand_over(&mut stage, None);
+    stream.has_lost_nothing(&mut stage);
+}
+
+#[test]
+fn a_new_leader_is_not_followed_before_the_old_one_is_read() {
+    hand_over_unheard(5, 0);
+}
+
+/// The client stops polling, so its egress fills after 70 ms. By then the leader has announced the
+/// transfer but is still serving. Its final message to the client is back pressured, and it must
+/// retry it so that nothing is lost.
+#[test]
+fn a_last_word_that_a_full_egress_refuses_is_said_again() {
+    hand_over_unheard(10, 62);
+}
+
+#[test]
+fn a_leader_that_ends_in_order_loses_nothing() {
+    let mut stage = Stage::new(6);
+    let stream = Stream::start(&mut stage, true);
+    let leader = stage.observer.leader().unwrap();
+    stage.terminate(leader);
+    stream.await_progress(&mut stage, 1);
+    stage.start(leader);
+    stream.has_lost_nothing(&mut stage);
+}
+
+/// If the leader is killed, the client must report that messages may have been lost. This holds
+/// even if the leader has announced a transfer and its successor has contacted the client.
+#[test]
+fn a_leader_that_is_killed_leaves_doubt() {
+    for is_announced in [false, true] {
+        let mut stage = Stage::new(7);
+        let stream = Stream::start(&mut stage, true);
+        let leader = stage.observer.leader().unwrap();
+        if is_announced {
+            stage.observer.order_transfer(None).unwrap();
+            stage.simulation.run_for(15 * MS);
+        }
+        stage.kill(leader);
+        stream.await_progress(&mut stage, 1);
+        stage.start(leader);
+        assert!(stream.lost(&mut stage) > 0);
+        assert_eq!(stream.doubts.get(), 1);
+    }
+}
+
+/// Without the `carry_over` setting, a session must not send the new leader the messages that the
+/// old one missed. Such a client resends them itself, so they would be applied twice.
+#[test]
+fn nothing_is_carried_over_unasked() {
+    let mut stage = Stage::new(8);
+    let stream = Stream::start(&mut stage, false);
+    stream.deaf_ns.set(40 * MS as i64);
+    stream.hand_over(&mut stage, None);
+    assert!(stream.lost(&mut stage) > 0);
+    assert_eq!(stream.doubts.get(), 1);
+}
+
+/// A `Requester` resends its request after a leader change, so the session must not send it to the
+/// new leader as well.
+#[test]
+fn a_request_is_not_carried_over_as_well() {
+    let mut stage = Stage::new(9);
+    stage.log_channel = "aeron:udp?term-length=1m";
+    stage.start_all();
+    let context = ClusterContext {
+        carry_over: true,
+        ..configs::client(&stage.members)
+    };
+    let answered = Shared::default();
+    stage.start_client(context, |aeron, connect| {
+        Asker::new(aeron, connect, message, answered.clone())
+    });
+    for _ in 0..4 {
+        let enough = answered.get() + 100;
+        stage.until("it is answered", |_| answered.get() >= enough);
+        let before = stage.observer.order_transfer(None);
+        stage.until("another leads", |stage| {
+            ![None, before].contains(&stage.observer.leader())
+        });
+    }
+}

@@ -1,0 +1,33 @@
+//! A test of how often the leader sends the commit position to its followers.
+
+use std::collections::BTreeSet;
+
+use taranis_runtime::config::Nanos;
+
+use crate::{node::NodeSettings, testkit::sim::scenes::fixtures::stage::Stage};
+
+/// Returns how many distinct commit positions a follower sees in 20 ms of back-to-back requests.
+fn heard(set: fn(&mut NodeSettings)) -> usize {
+    let mut stage = Stage::new(1);
+    stage.set = set;
+    let follower = (stage.start_all() + 1) % 3;
+    stage.call(1);
+    stage.calls.left.set(i64::MAX);
+    stage.simulation.run_for(30_000_000);
+    let positions = (0..400).map(|_| {
+        stage.simulation.run_for(50_000);
+        stage.observer.shown(follower).unwrap().commit_position
+    });
+    positions.collect::<BTreeSet<_>>().len()
+}
+
+#[test]
+fn followers_hear_of_commits_as_often_as_is_set() {
+    let rarely = heard(|it| it.cluster.context.commit_position_interval = Nanos(100_000_000));
+    let always = heard(|it| it.cluster.context.commit_position_interval = Nanos(0));
+    let usually = heard(|_| {});
+    assert!(
+        rarely < usually && usually < always,
+        "{rarely} {usually} {always}"
+    );
+}

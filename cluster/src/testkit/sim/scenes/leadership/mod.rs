@@ -1,0 +1,12 @@
+//! Scenes with changes of leader, and with followers that fall behind.
+
+mod carrying;
+mod catch_ups;
+mod commits;
+mod failovers;
+mod handovers;
+mod overruns;
+pub(super) mod pauses;
+mod stalled_log;
+#[cfg(test)]
+mod transfer;

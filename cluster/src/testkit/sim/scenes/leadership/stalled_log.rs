@@ -1,0 +1,87 @@
+//! A test in which the leader's log buffer fills up with uncommitted messages, because no follower
+//! receives them.
+
+use taranis_runtime::sim::Fate;
+use taranis_transport::counters::{StreamKey, type_id};
+
+use crate::{
+    module::ModuleContext,
+    testkit::sim::{
+        configs::LOG_PORT,
+        scenes::{fixtures::stage::Stage, slow_names::SECOND_NS},
+    },
+};
+
+/// The term length of the log channel that the [`Stage`] fixture sets.
+const TERM_LENGTH: i64 = 64 << 10;
+/// Enough messages to fill the leader's log buffer when no follower receives it.
+const MESSAGES: i64 = 40;
+
+/// Returns how many errors a member's consensus module has reported. The report that a service is
+/// blocking the log counts as one.
+fn errors_of(stage: &Stage, member: usize) -> i64 {
+    let counters = stage.counters(member);
+    let mut all = counters.iter();
+    let errors = all.find(|counter| counter.type_id() == type_id::CONSENSUS_MODULE_ERRORS);
+    errors.unwrap().value()
+}
+
+/// Reads a counter of a member's log publication.
+fn log_counter(stage: &Stage, member: usize, type_id: i32) -> i64 {
+    let counters = stage.counters(member);
+    let log = ModuleContext::default().log_stream_id;
+    let of_log = counters.iter().filter(|counter| {
+        counter.type_id() == type_id
+            && StreamKey::decode(&counter.key()).is_some_and(|key| key.stream_id == log)
+    });
+    // A catch-up replay uses the same stream id, but is never ahead of the log.
+    of_log.map(|counter| counter.value()).max().unwrap()
+}
+
+/// One follower is dead. The other one still reports to the leader, but receives no log. The
+/// service has read all that is committed, so the leader has no reason to hand over.
+#[test]
+fn a_leader_that_waits_for_followers_does_not_blame_its_service() {
+    let mut stage = Stage::new(1);
+    let leader = stage.start_all();
+    let unsent = stage.start_streamer();
+    unsent.add(1);
+    stage.until("the first message is applied", |stage| stage.count() == 1);
+    stage.settle();
+    let before = stage.observer.shown(leader).unwrap();
+
+    let dead = (leader + 1) % 3;
+    stage.kill(dead);
+    stage.simulation.set_wire(Some(Box::new(|datagram| {
+        if datagram.to.port() == LOG_PORT {
+            Fate::Lose
+        } else {
+            Fate::Pass
+        }
+    })));
+    unsent.add(MESSAGES);
+    let position = |stage: &Stage| log_counter(stage, leader, type_id::PUBLISHER_POSITION);
+    let is_full =
+        |stage: &Stage| position(stage) >= log_counter(stage, leader, type_id::PUBLISHER_LIMIT);
+    stage.until("the log is full", |stage| is_full(stage));
+    let end = position(&stage);
+    // The unread part of the log must exceed a quarter of a term, because only then could the
+    // leader suspect its service of blocking the log.
+    assert!(end - before.commit_position > TERM_LENGTH / 4, "{end}");
+
+    // Let the log stay full for more than three leader heartbeat timeouts.
+    stage.simulation.run_for(SECOND_NS);
+    assert_eq!(errors_of(&stage, leader), 0, "the leader reported an error");
+    let stalled = stage.observer.shown(leader).unwrap();
+    assert!(stalled.is_leader() && is_full(&stage), "{stalled:?}");
+    assert_eq!(
+        (position(&stage), stalled.commit_position),
+        (end, before.commit_position)
+    );
+
+    stage.simulation.set_wire(None);
+    stage.start(dead);
+    stage.until("all is applied", |stage| stage.count() == 1 + MESSAGES);
+    assert_eq!(stage.settle(), leader);
+    assert_eq!(stage.observer.shown(leader).unwrap().term, before.term);
+}

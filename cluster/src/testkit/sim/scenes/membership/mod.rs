@@ -1,0 +1,11 @@
+//! Scenes in which members are added, removed, moved or replaced.
+
+mod learners;
+mod lost_members;
+mod member_changes;
+#[cfg(test)]
+mod moved_member;
+mod rejoining;
+mod roster_clients;
+mod twins;
+mod wrong_disks;

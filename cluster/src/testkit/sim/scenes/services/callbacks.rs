@@ -1,0 +1,382 @@
+//! Tests with services that pass every error on with `?`. Errors that say nothing about the
+//! replicated state must not stop their nodes.
+
+use taranis_runtime::{
+    agent::{Agent, Fault, WorkStatus},
+    cycle::Cycle,
+    sim::Fate,
+};
+use taranis_transport::{
+    client::{Aeron, Refused},
+    counters::{StreamKey, type_id},
+};
+
+use crate::{
+    client::{ClusterError, Connect, Requester},
+    consensus::codecs::CloseReason,
+    service::{
+        ClientSession, Cluster, ClusteredService, NotSent, Rejection, Role, ServiceContext,
+        ServiceError,
+    },
+    testkit::sim::{
+        configs::{self, CLIENT, ip},
+        scenes::{
+            fixtures::{
+                actors::{Counting, LENGTH, Shared},
+                stage::{ALL, Stage},
+            },
+            slow_names::SECOND_NS,
+        },
+    },
+};
+
+/// The term length of the stream from the services to the consensus module.
+const CONTROL_TERM: i64 = 128 << 10;
+/// How often [`Flooding`] makes each kind of request.
+const REQUESTS: i64 = 2_500;
+
+/// A service that reacts to a client's message with more timer requests and cluster messages than
+/// one term of the stream to the consensus module holds. It counts the timers and messages that
+/// come back.
+struct Flooding(Shared);
+
+impl ClusteredService for Flooding {
+    fn on_session_message(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        session: Option<ClientSession>,
+        timestamp: i64,
+        _message: &[u8],
+    ) -> Result<(), ServiceError> {
+        if session.is_none() {
+            self.0.add(1);
+            return Ok(());
+        }
+        let mut ends = [0; 4];
+        for id in 0..REQUESTS {
+            ends[1] = cluster.schedule_timer(id, timestamp)?;
+        }
+        for id in REQUESTS..2 * REQUESTS {
+            ends[2] = cluster.cancel_timer(id)?;
+        }
+        for _ in 0..REQUESTS {
+            ends[3] = cluster.offer(b"to all")?;
+        }
+        assert!(ends.is_sorted_by(|one, next| next - one > CONTROL_TERM));
+        Ok(())
+    }
+
+    fn on_timer_event(&mut self, _: &mut Cluster<'_>, _: i64, _: i64) -> Result<(), ServiceError> {
+        self.0.add(1);
+        Ok(())
+    }
+}
+
+#[test]
+fn requests_to_the_consensus_module_wait_for_room_and_arrive_once() {
+    let mut stage = Stage::new(1);
+    stage.service = |counting| Box::new(Flooding(counting.count));
+    stage.start_all();
+    stage.start_streamer().add(1);
+    stage.until("all has come back", |stage| stage.count() >= 2 * REQUESTS);
+    stage.settle();
+    assert_eq!(stage.count(), 2 * REQUESTS);
+
+    // After a restart, the services make the same requests again while they replay the log.
+    ALL.into_iter().for_each(|member| stage.kill(member));
+    stage.start_all();
+    stage.simulation.run_for(SECOND_NS / 2);
+    stage.settle();
+    assert_eq!(stage.count(), 2 * REQUESTS);
+    assert_eq!(stage.simulation.take_faults(), []);
+}
+
+/// The position at which the stream to the consensus module is full.
+fn control_limit(cluster: &Cluster<'_>) -> i64 {
+    let control = ServiceContext::default().consensus_module_stream_id;
+    let mut counters = cluster.aeron().counters().iter();
+    let limit = counters.find(|counter| {
+        counter.type_id() == type_id::PUBLISHER_LIMIT
+            && StreamKey::decode(&counter.key()).is_some_and(|key| key.stream_id == control)
+    });
+    limit.unwrap().value()
+}
+
+/// A service that fills the stream to the consensus module, and then closes the client's session.
+/// It counts the client's message and the end of the session.
+struct Closing(Shared);
+
+impl ClusteredService for Closing {
+    fn on_session_message(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        session: Option<ClientSession>,
+        timestamp: i64,
+        _message: &[u8],
+    ) -> Result<(), ServiceError> {
+        if session.is_some() {
+            self.0.add(1);
+            cluster.schedule_timer(1, timestamp + 100)?;
+        }
+        Ok(())
+    }
+
+    fn on_timer_event(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        _correlation_id: i64,
+        _timestamp: i64,
+    ) -> Result<(), ServiceError> {
+        let session = cluster.client_sessions().next().unwrap();
+        while cluster.offer(&[0; 1_000])? < control_limit(cluster) {}
+        Ok(session.close(cluster)?)
+    }
+
+    fn on_session_close(
+        &mut self,
+        _cluster: &mut Cluster<'_>,
+        _session: ClientSession,
+        _timestamp: i64,
+        reason: CloseReason,
+    ) -> Result<(), ServiceError> {
+        assert_eq!(reason, CloseReason::ServiceAction);
+        self.0.add(1);
+        Ok(())
+    }
+}
+
+#[test]
+fn closing_a_session_waits_for_room() {
+    let mut stage = Stage::new(1);
+    stage.service = |counting| Box::new(Closing(counting.count));
+    stage.start_all();
+    stage.start_streamer().add(1);
+    stage.until("the message is applied", |stage| stage.count() == 1);
+    // Drop all datagrams to the client, because it does not expect its session to be closed.
+    stage.simulation.set_wire(Some(Box::new(|datagram| {
+        if datagram.to.ip() == std::net::IpAddr::from(ip(CLIENT)) {
+            Fate::Lose
+        } else {
+            Fate::Pass
+        }
+    })));
+    stage.until("the session is closed", |stage| stage.count() == 2);
+    stage.settle();
+    assert_eq!(stage.simulation.take_faults(), []);
+}
+
+/// A service that sends each message back. It waits for a slow client, but fails if a send is
+/// refused for any other reason.
+struct Echoing;
+
+impl ClusteredService for Echoing {
+    fn on_session_message(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        session: Option<ClientSession>,
+        _timestamp: i64,
+        message: &[u8],
+    ) -> Result<(), ServiceError> {
+        loop {
+            match session.unwrap().offer(cluster, message) {
+                Err(NotSent::Refused(Refused::BackPressured)) => cluster.idle()?,
+                sent => return Ok(sent.map(drop)?),
+            }
+        }
+    }
+}
+
+#[test]
+fn an_answer_is_not_refused_at_the_end_of_a_term() {
+    const EGRESS_TERM: usize = 64 << 10;
+    let mut stage = Stage::new(1);
+    stage.service = |_| Box::new(Echoing);
+    stage.start_all();
+    stage.call(i64::try_from(3 * EGRESS_TERM / LENGTH).unwrap());
+    assert_eq!(stage.simulation.take_faults(), []);
+}
+
+/// Tries to schedule a timer when its member becomes the leader, which is not allowed.
+struct Ambitious(Counting);
+
+impl ClusteredService for Ambitious {
+    fn on_session_message(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        session: Option<ClientSession>,
+        timestamp: i64,
+        message: &[u8],
+    ) -> Result<(), ServiceError> {
+        self.0
+            .on_session_message(cluster, session, timestamp, message)
+    }
+
+    fn on_role_change(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        role: Role,
+    ) -> Result<(), ServiceError> {
+        if role == Role::Leader {
+            cluster.schedule_timer(1, 0)?;
+        }
+        Ok(())
+    }
+}
+
+#[test]
+fn an_error_in_a_role_change_is_reported_and_stops_no_member() {
+    let mut stage = Stage::new(1);
+    stage.service = |counting| Box::new(Ambitious(counting));
+    stage.start_all();
+    stage.call(3);
+    stage.settle();
+    assert_eq!(ALL.map(|member| stage.is_alive(member)), [true; 3]);
+    let faults = stage.simulation.take_faults();
+    let is_role_change = |(_, fault): &(_, String)| fault.contains("on_role_change failed");
+    assert!(!faults.is_empty(), "the error was not reported");
+    assert!(faults.iter().all(is_role_change), "{faults:?}");
+}
+
+/// Counts messages of eight bytes, and rejects others.
+struct Strict(Counting);
+
+impl ClusteredService for Strict {
+    fn on_session_message(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        session: Option<ClientSession>,
+        timestamp: i64,
+        message: &[u8],
+    ) -> Result<(), ServiceError> {
+        if message.len() != 8 {
+            return Err(Rejection::new("a request has 8 bytes").into());
+        }
+        self.0
+            .on_session_message(cluster, session, timestamp, message)
+    }
+}
+
+/// A client that makes six requests. Every other one, starting with the first, is too short for the
+/// service.
+struct Careless {
+    aeron: Aeron,
+    connect: Connect,
+    requester: Option<Requester>,
+    done: Shared,
+}
+
+impl Agent for Careless {
+    fn name(&self) -> &str {
+        "careless"
+    }
+
+    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
+        let now = cycle.now;
+        if self.done.get() == 6 {
+            return Ok(WorkStatus::Finished);
+        }
+        cycle.wake.at(now.mono_ns + 200_000);
+        let is_short = || self.done.get() % 2 == 0;
+        let requester = if let Some(requester) = &mut self.requester {
+            match requester.poll(now) {
+                Ok(None) => return Ok(WorkStatus::Worked(0)),
+                Ok(Some(_)) => assert!(!is_short()),
+                Err(ClusterError::Unanswerable { detail }) if is_short() => {
+                    assert!(detail.ends_with("a request has 8 bytes"), "{detail}");
+                }
+                Err(error) => panic!("{error}"),
+            }
+            self.done.add(1);
+            requester
+        } else if let Some(session) = self.connect.poll(&self.aeron, now).unwrap() {
+            self.requester.insert(session.into())
+        } else {
+            return Ok(WorkStatus::Worked(0));
+        };
+        requester.begin(if is_short() { &[0; 7] } else { &[0; 8] }, now);
+        Ok(WorkStatus::Worked(1))
+    }
+}
+
+#[test]
+fn a_rejected_message_is_answered_and_stops_no_member_now_or_on_replay() {
+    let mut stage = Stage::new(1);
+    stage.service = |counting| Box::new(Strict(counting));
+    stage.start_all();
+    let done = Shared::default();
+    stage.start_client(configs::client(&stage.members), |aeron, connect| Careless {
+        aeron,
+        connect,
+        requester: None,
+        done: done.clone(),
+    });
+    stage.until("all is answered", |_| done.get() == 6);
+    for _ in 0..2 {
+        stage.settle();
+        assert_eq!(stage.count(), 3);
+        let faults = stage.simulation.take_faults();
+        let is_rejection = |(_, fault): &&(_, String)| fault.contains("the service rejected it");
+        assert_eq!(faults.iter().filter(is_rejection).count(), 3, "{faults:?}");
+        ALL.into_iter().for_each(|member| stage.kill(member));
+        ALL.into_iter().for_each(|member| stage.start(member));
+    }
+}
+
+/// A service that returns an error from the callback with the given name.
+struct Failing(&'static str);
+
+impl Failing {
+    fn run(&self, callback: &str) -> Result<(), ServiceError> {
+        if callback == self.0 {
+            return Err("its state is damaged".into());
+        }
+        Ok(())
+    }
+}
+
+impl ClusteredService for Failing {
+    fn on_start(&mut self, _: &mut Cluster<'_>) -> Result<(), ServiceError> {
+        self.run("on_start")
+    }
+
+    fn on_session_message(
+        &mut self,
+        _: &mut Cluster<'_>,
+        _: Option<ClientSession>,
+        _: i64,
+        _: &[u8],
+    ) -> Result<(), ServiceError> {
+        self.run("on_session_message")
+    }
+}
+
+#[test]
+fn a_node_names_the_failure_of_its_service_in_another_process() {
+    for callback in ["on_start", "on_session_message"] {
+        let mut stage = Stage::new(1);
+        stage.set = |settings| {
+            let context = &mut settings.cluster.context;
+            context.service_count = if context.member_id == 2 { 2 } else { 1 };
+        };
+        ALL.into_iter().for_each(|member| stage.start(member));
+        stage.simulation.run_for(SECOND_NS / 50);
+        let settings = stage.settings(2);
+        let mut process = stage.machines[2].another_process("service");
+        let started = process.start(&mut stage.simulation, &settings, |parts| {
+            parts.add_service_as(&settings, 1, Box::new(Failing(callback)))
+        });
+        started.unwrap();
+        if callback != "on_start" {
+            stage.settle();
+            stage.start_streamer().add(1);
+        }
+        stage.until("the node stops", |stage| !stage.is_alive(2));
+        let faults = stage.simulation.take_faults();
+        let names_it = |(_, fault): &(_, String)| {
+            ["service=1 ", callback, "its state is damaged"]
+                .iter()
+                .all(|part| fault.contains(part))
+        };
+        assert!(faults.iter().any(names_it), "{faults:?}");
+    }
+}

@@ -1,0 +1,128 @@
+//! Tests of a non-deterministic service, such as one that depends on a hash map's iteration order.
+//! The member that diverges must be reported and must stop.
+
+use taranis_runtime::{config::Nanos, sim::Simulation};
+
+use crate::{
+    consensus::{codecs::log::NewLeadershipTermEvent, diverged::StopDiverged},
+    node::ThreadingMode,
+    service::{ClientSession, Cluster, ClusteredService, ServiceError},
+    testkit::sim::{
+        configs::{self, machine_of},
+        machine::{Machine, add_member},
+        scenes::slow_names::SECOND_NS,
+    },
+};
+
+const MEMBERS: usize = 3;
+const PACE_MS: i64 = 100;
+/// A deadline that is never reached.
+const LATE: i64 = i64::MAX - 1;
+
+/// A service that schedules a new timer whenever one fires. On the diverging member, it schedules
+/// one extra timer unless the test gives it a state digest.
+struct Clockwork {
+    is_odd: bool,
+    fired: i64,
+    /// Computes the state digest that the service reports.
+    digest: fn(&Self) -> Option<u64>,
+}
+
+impl ClusteredService for Clockwork {
+    fn on_session_message(
+        &mut self,
+        _: &mut Cluster<'_>,
+        _: Option<ClientSession>,
+        _: i64,
+        _: &[u8],
+    ) -> Result<(), ServiceError> {
+        Ok(())
+    }
+
+    fn on_new_leadership_term_event(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        _: &NewLeadershipTermEvent,
+    ) -> Result<(), ServiceError> {
+        cluster.schedule_timer(1, cluster.time() + PACE_MS)?;
+        Ok(())
+    }
+
+    fn on_timer_event(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        _: i64,
+        timestamp: i64,
+    ) -> Result<(), ServiceError> {
+        self.fired += 1;
+        cluster.schedule_timer(1, timestamp + PACE_MS)?;
+        if self.is_odd && self.fired == 25 && (self.digest)(self).is_none() {
+            cluster.schedule_timer(2, LATE)?;
+        }
+        Ok(())
+    }
+
+    fn digest(&self) -> Option<u64> {
+        (self.digest)(self)
+    }
+}
+
+/// Runs a cluster until the diverging member `odd` stops, and returns the reported errors.
+fn faults_of(odd: usize, digest: fn(&Clockwork) -> Option<u64>) -> String {
+    let mut simulation = Simulation::new(configs::world(1));
+    let members = configs::members(MEMBERS);
+    let mut machines = Vec::new();
+    for member in 0..MEMBERS {
+        let mut settings = configs::node(&members, member, ThreadingMode::Dedicated);
+        settings.cluster.context.snapshot_interval = Nanos(0);
+        settings.cluster.context.stop_diverged = StopDiverged::Always;
+        let mut machine = Machine::new(
+            &mut simulation,
+            &format!("node{member}"),
+            machine_of(member),
+        );
+        let service = Clockwork {
+            is_odd: member == odd,
+            fired: 0,
+            digest,
+        };
+        let started = machine.start(&mut simulation, &settings, |parts| {
+            add_member(parts, &settings, Box::new(service))
+        });
+        started.unwrap();
+        machines.push(machine);
+    }
+    let lives = |simulation: &Simulation, member: usize| machines[member].is_alive(simulation);
+    while lives(&simulation, odd) {
+        assert!(simulation.now_ns() < 30 * SECOND_NS, "nobody notices");
+        simulation.run_for(SECOND_NS / 10);
+    }
+    let others = (0..MEMBERS).filter(|member| *member != odd);
+    assert!(others.into_iter().all(|member| lives(&simulation, member)));
+    let faults = simulation.take_faults();
+    let texts: Vec<_> = faults.into_iter().map(|(_, text)| text).collect();
+    texts.join("\n")
+}
+
+#[test]
+fn a_member_whose_service_does_something_else_is_named_and_ends() {
+    for odd in 0..MEMBERS {
+        let faults = faults_of(odd, |_| None);
+        let expected = format!("service 0 of member {odd} differs from a majority");
+        assert!(
+            faults.contains(&expected) && faults.contains("its answers"),
+            "{faults}"
+        );
+    }
+}
+
+#[test]
+fn a_member_whose_state_is_another_is_named_and_ends_though_it_does_the_same() {
+    let digest = |service: &Clockwork| Some(u64::from(service.is_odd && service.fired > 25));
+    let faults = faults_of(1, digest);
+    let expected = "service 0 of member 1 differs from a majority";
+    assert!(
+        faults.contains(expected) && faults.contains("its state"),
+        "{faults}"
+    );
+}

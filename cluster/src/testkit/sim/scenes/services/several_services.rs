@@ -1,0 +1,308 @@
+//! Tests of members with three services that run at different speeds. Their messages and timers
+//! must survive the kill of any member (09 §8, §9).
+
+use std::{
+    iter,
+    sync::mpsc::{Receiver, Sender, channel},
+};
+
+use taranis_runtime::{config::Nanos, cycle::Rng, sim::Simulation};
+
+use crate::{
+    consensus::codecs::log::NewLeadershipTermEvent,
+    node::{Members, ThreadingMode},
+    service::{ClientSession, Cluster, ClusteredService, ServiceError, Snapshot, SnapshotReader},
+    testkit::sim::{
+        configs,
+        machine::{Machine, add_member},
+        observer::Observer,
+        scenes::slow_names::{SECOND_NS, TYPES},
+    },
+};
+
+const MEMBERS: usize = 3;
+const SERVICES: usize = 3;
+/// The number of messages that a service sends each time its timer fires, and in total.
+const BURST: i64 = 5;
+const LAST: i64 = 30 * BURST;
+/// A timer's id modulo this value is the id of the service that owns the timer.
+const IDS: i64 = 16;
+
+/// A service's progress: the number of the last message from each service, and a digest of all
+/// events in order.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Progress {
+    numbers: [i64; SERVICES],
+    digest: i64,
+}
+
+/// A progress report from a service to the test.
+struct ProgressReport {
+    member: usize,
+    service: usize,
+    seen: Progress,
+    /// Whether the service has just loaded a snapshot.
+    is_loaded: bool,
+}
+
+/// Sends a burst of messages whenever its timer fires, and schedules the next timer when the last
+/// of them has arrived.
+struct Chain {
+    seen: Progress,
+    awaits_timer: bool,
+    /// The member index and the service id.
+    who: (usize, usize),
+    report_sender: Sender<ProgressReport>,
+}
+
+impl Chain {
+    fn report(&self, is_loaded: bool) -> Result<(), ServiceError> {
+        let (member, service) = self.who;
+        let seen = self.seen;
+        Ok(self.report_sender.send(ProgressReport {
+            member,
+            service,
+            seen,
+            is_loaded,
+        })?)
+    }
+
+    /// Records an event, and then idles so that other agents run. Services with higher ids idle
+    /// longer.
+    fn see(&mut self, cluster: &mut Cluster<'_>, event: i64) -> Result<(), ServiceError> {
+        for word in [event, cluster.log_position()] {
+            self.seen.digest = (self.seen.digest ^ word).wrapping_mul(0x100_0000_01b3);
+        }
+        self.report(false)?;
+        for _ in 0..self.who.1 * 20 {
+            cluster.idle()?;
+        }
+        Ok(())
+    }
+
+    fn own(&self) -> i64 {
+        i64::from(u8::try_from(self.who.1).unwrap())
+    }
+
+    fn set_timer(&mut self, cluster: &mut Cluster<'_>) -> Result<(), ServiceError> {
+        let id = self.seen.numbers[self.who.1] * IDS + self.own();
+        cluster.schedule_timer(id, cluster.time() + 150)?;
+        self.awaits_timer = true;
+        Ok(())
+    }
+}
+
+impl ClusteredService for Chain {
+    fn on_new_leadership_term_event(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        event: &NewLeadershipTermEvent,
+    ) -> Result<(), ServiceError> {
+        // Start the timer in the log's first term. That term is recognised by its position, because
+        // its id is not 0 if earlier elections failed.
+        if event.term_base_log_position == 0 {
+            self.set_timer(cluster)?;
+        }
+        Ok(())
+    }
+
+    fn on_timer_event(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        id: i64,
+        _: i64,
+    ) -> Result<(), ServiceError> {
+        self.see(cluster, -id)?;
+        if id % IDS != self.own() {
+            return Ok(());
+        }
+        let last = self.seen.numbers[self.who.1];
+        if !std::mem::take(&mut self.awaits_timer) || id / IDS != last {
+            return Err(format!("timer {id} has fired behind message {last}").into());
+        }
+        for number in last + 1..=last + BURST {
+            cluster.offer(&[self.own(), number].map(i64::to_le_bytes).concat())?;
+        }
+        Ok(())
+    }
+
+    fn on_session_message(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        _: Option<ClientSession>,
+        _: i64,
+        message: &[u8],
+    ) -> Result<(), ServiceError> {
+        let [from, number] = words(message);
+        let before = &mut self.seen.numbers[usize::try_from(from)?];
+        if number != *before + 1 {
+            return Err(format!("message {number} of service {from} came behind {before}").into());
+        }
+        *before = number;
+        self.see(cluster, number * IDS + from)?;
+        if from == self.own() && number % BURST == 0 && number < LAST {
+            self.set_timer(cluster)?;
+        }
+        Ok(())
+    }
+
+    fn on_take_snapshot(&mut self, _: &mut Cluster<'_>) -> Result<Snapshot, ServiceError> {
+        let [first, second, third] = self.seen.numbers;
+        let words = [
+            first,
+            second,
+            third,
+            self.seen.digest,
+            self.awaits_timer.into(),
+        ];
+        let piece = words.map(i64::to_le_bytes).concat();
+        Ok(Snapshot::InPieces(Box::new(iter::once(piece))))
+    }
+
+    fn on_load_snapshot(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        snapshot: &mut SnapshotReader<'_>,
+    ) -> Result<(), ServiceError> {
+        let piece = snapshot.read(cluster)?.ok_or("an empty snapshot")?;
+        let [first, second, third, digest, awaits_timer] = words(piece);
+        let numbers = [first, second, third];
+        self.seen = Progress { numbers, digest };
+        self.awaits_timer = awaits_timer == 1;
+        self.report(true)
+    }
+}
+
+fn words<const N: usize>(bytes: &[u8]) -> [i64; N] {
+    let mut words = bytes.chunks_exact(8);
+    [(); N].map(|()| i64::from_le_bytes(words.next().unwrap().try_into().unwrap()))
+}
+
+struct World {
+    simulation: Simulation,
+    machines: Vec<Machine>,
+    members: Members,
+    observer: Observer,
+    mode: ThreadingMode,
+    report_sender: Sender<ProgressReport>,
+    told: Receiver<ProgressReport>,
+    /// The number of times a service has started from a snapshot.
+    loaded: usize,
+    seen: [[Progress; SERVICES]; MEMBERS],
+}
+
+impl World {
+    fn start(seed: u64, mode: ThreadingMode) -> Self {
+        let mut simulation = Simulation::new(configs::world(seed));
+        let machines = (0..MEMBERS).map(|member| Machine::node(&mut simulation, member));
+        let machines = machines.collect();
+        let (report_sender, told) = channel();
+        let mut world = Self {
+            simulation,
+            machines,
+            members: configs::members(MEMBERS),
+            observer: Observer::new(MEMBERS, TYPES),
+            mode,
+            report_sender,
+            told,
+            loaded: 0,
+            seen: Default::default(),
+        };
+        (0..MEMBERS).for_each(|member| world.start_member(member));
+        world
+    }
+
+    fn start_member(&mut self, member: usize) {
+        let mut settings = configs::node(&self.members, member, self.mode);
+        settings.cluster.context.service_count = SERVICES;
+        settings.cluster.context.snapshot_interval = Nanos(2_000_000_000);
+        let chain = |id| {
+            Box::new(Chain {
+                seen: Progress::default(),
+                awaits_timer: false,
+                who: (member, id),
+                report_sender: self.report_sender.clone(),
+            })
+        };
+        let observed = (&mut self.observer, member);
+        self.machines[member].start_member(&mut self.simulation, observed, &settings, |parts| {
+            add_member(parts, &settings, chain(0))?;
+            parts.add_service_as(&settings, 2, chain(2))?;
+            parts.add_service_as(&settings, 1, chain(1))
+        });
+    }
+
+    fn kill(&mut self, member: usize, steps: u64) {
+        let observed = (&mut self.observer, member);
+        self.machines[member].kill_member(&mut self.simulation, observed, steps);
+        self.seen[member] = Default::default();
+    }
+
+    fn run_until(&mut self, what: &str, mut holds: impl FnMut(&mut Self) -> bool) {
+        let until_ns = self.simulation.now_ns() + 120 * SECOND_NS;
+        loop {
+            self.simulation.run_for(SECOND_NS / 20);
+            for told in self.told.try_iter() {
+                self.seen[told.member][told.service] = told.seen;
+                self.loaded += usize::from(told.is_loaded);
+            }
+            if holds(self) {
+                return;
+            }
+            let lives = |machine: &Machine| machine.is_alive(&self.simulation);
+            let all_live = self.machines.iter().all(lives);
+            if !all_live || self.simulation.now_ns() > until_ns {
+                panic!(
+                    "{what}: {:?}\n{:?}",
+                    self.simulation.take_faults(),
+                    self.seen
+                );
+            }
+        }
+    }
+
+    fn has_settled(&mut self) -> bool {
+        self.observer.are_settled(0..MEMBERS)
+    }
+}
+
+/// Asserts that every message arrives exactly once despite kills. Returns how many times a service
+/// started from a snapshot.
+fn messages_come_once(seed: u64, mode: ThreadingMode) -> usize {
+    let mut rng = Rng::with_seed(seed);
+    let mut world = World::start(seed, mode);
+    world.run_until("a first leader", World::has_settled);
+    for round in 0..5 {
+        world.simulation.run_for(rng.u64(..SECOND_NS));
+        let leader = world.observer.leader().unwrap_or(0);
+        let killed = match round % 3 {
+            0 | 1 => vec![leader],
+            _ => (0..MEMBERS).collect(),
+        };
+        for member in &killed {
+            world.kill(*member, rng.u64(..2_000));
+        }
+        if killed.len() == 1 {
+            world.simulation.run_for(rng.u64(..3 * SECOND_NS));
+        }
+        killed.iter().for_each(|member| world.start_member(*member));
+        world.run_until("all are back", World::has_settled);
+    }
+    world.run_until("all services have all messages", |world| {
+        let mut all = world.seen.iter().flatten();
+        let first = world.seen[0][0];
+        first.numbers == [LAST; SERVICES] && all.all(|seen| *seen == first)
+    });
+    world.loaded
+}
+
+#[test]
+fn messages_and_timers_of_each_service_come_once_whoever_is_killed() {
+    let loaded = [1, 2].map(|seed| messages_come_once(seed, ThreadingMode::Dedicated));
+    assert!(loaded.iter().sum::<usize>() >= SERVICES, "{loaded:?}");
+}
+
+#[test]
+fn on_one_thread_a_service_that_idles_holds_up_no_message_of_another() {
+    messages_come_once(4, ThreadingMode::OneCore);
+}

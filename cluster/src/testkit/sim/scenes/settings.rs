@@ -1,0 +1,86 @@
+//! Tests of clusters with a non-default time unit or snapshot channel (08 §8.1).
+
+use std::path::Path;
+
+use taranis_runtime::config::Nanos;
+
+use super::{
+    fixtures::stage::{ALL, Stage},
+    slow_names::SECOND_NS,
+};
+use crate::{
+    consensus::codecs::ClusterTimeUnit, node::NodeSettings, testkit::sim::configs::DATA_DIR,
+};
+
+const CHANNEL: &str = "aeron:ipc?term-length=128k|mtu=2048";
+
+fn in_nanoseconds(settings: &mut NodeSettings) {
+    settings.cluster.context.time_unit = ClusterTimeUnit::Nanos;
+    settings.cluster.context.purge_delay = Nanos(SECOND_NS.cast_signed());
+}
+
+#[test]
+fn a_cluster_in_nanoseconds_stamps_purges_and_restarts_by_them() {
+    let mut stage = Stage::new(1);
+    stage.set = in_nanoseconds;
+    stage.start_all();
+    let now_ns = |stage: &Stage| stage.simulation.now_of(stage.machines[0].host).epoch_ns;
+    let began_ns = now_ns(&stage);
+    (0..2).for_each(|_| stage.purge(&ALL));
+    let entries = stage.entries(0).into_iter();
+    let stamps = entries
+        .filter(|it| it.is_valid_snapshot())
+        .map(|it| it.timestamp);
+    assert!(stamps.min() > Some(began_ns) && stage.snapshots(0).len() == 4);
+    stage.simulation.run_for(SECOND_NS);
+    stage.snapshot(&ALL);
+    stage.until("old ones go", |stage| stage.snapshots(0).len() == 2);
+    stage.kill(1);
+    stage.start(1);
+    stage.call(5);
+    stage.settle();
+}
+
+/// A member with a different time unit would misread every deadline.
+#[test]
+fn a_member_with_another_unit_ends_and_names_the_setting() {
+    for has_snapshot in [false, true] {
+        let mut stage = Stage::new(2);
+        stage.set = in_nanoseconds;
+        let other = (stage.start_all() + 1) % 3;
+        if has_snapshot {
+            stage.snapshot(&ALL);
+        }
+        stage.kill(other);
+        stage.set = |_| {};
+        stage.start(other);
+        stage.until("it ends", |stage| !stage.is_alive(other));
+        let faults = format!("{:?}", stage.simulation.take_faults());
+        assert!(
+            faults.contains("Nanos, which differs from this node's cluster.time_unit"),
+            "{faults}"
+        );
+    }
+}
+
+#[test]
+fn snapshots_of_module_and_service_go_by_the_channel_that_is_set() {
+    let mut stage = Stage::new(3);
+    stage.set = |settings| settings.cluster.context.snapshot_channel = CHANNEL.to_owned();
+    stage.start_all();
+    stage.call(3);
+    stage.snapshot(&ALL);
+    let catalog = Path::new(DATA_DIR).join("archive/archive.catalog");
+    let catalog = stage.simulation.read_file(stage.machines[0].host, &catalog);
+    let recorded = format!("{CHANNEL}|alias=snapshot");
+    assert_eq!(
+        String::from_utf8_lossy(&catalog.unwrap())
+            .matches(&recorded)
+            .count(),
+        2
+    );
+    stage.kill(0);
+    stage.start(0);
+    stage.call(1);
+    stage.settle();
+}

@@ -1,0 +1,85 @@
+//! Members that lose their page cache after an orderly stop (09 §19.4 D).
+
+use std::path::{Path, PathBuf};
+
+use taranis_runtime::sim::Act;
+
+use crate::{
+    storage::node_state::{self, CleanStop},
+    testkit::sim::{configs::DATA_DIR, scenes::fixtures::stage::Stage},
+};
+
+fn directory(name: &str) -> PathBuf {
+    Path::new(DATA_DIR).join(name)
+}
+
+/// Does what a node does after its agents have closed.
+fn record_stop(stage: &mut Stage, member: usize) {
+    let place = stage.simulation.place("stop", stage.machines[member].host);
+    let clean_stop = CleanStop::of(&directory("cluster"), Some(&directory("archive")));
+    clean_stop.unwrap().record(&mut *place.disk());
+}
+
+fn cut_power(stage: &mut Stage, member: usize) {
+    (stage.simulation).act(Act::CutPower(stage.machines[member].host));
+    stage.observer.on_kill(member);
+}
+
+/// Cuts the power, starts the member, and returns whether it trusts its data.
+fn is_whole_after_power_cut(stage: &mut Stage, member: usize) -> bool {
+    cut_power(stage, member);
+    stage.start(member);
+    let place = stage.simulation.place("look", stage.machines[member].host);
+    let state = node_state::inspect(&*place.disk(), &directory("cluster"));
+    !state.unwrap().unwrap().1.impaired
+}
+
+#[test]
+fn two_members_that_stopped_in_order_elect_a_leader_without_the_third() {
+    let mut stage = Stage::new(1);
+    stage.start_all();
+    stage.call(20);
+    stage.terminate(0);
+    stage.call(20);
+    for member in [1, 2] {
+        stage.terminate(member);
+        record_stop(&mut stage, member);
+    }
+    for member in [1, 2] {
+        assert!(is_whole_after_power_cut(&mut stage, member));
+    }
+    stage.until("they have all messages", |stage| {
+        stage.observer.leader().is_some() && [1, 2].map(|it| stage.count_of(it)) == [40; 2]
+    });
+}
+
+#[test]
+fn a_clean_stop_counts_for_one_start_only() {
+    for seed in 0..4 {
+        let mut stage = Stage::new(seed);
+        stage.start_all();
+        stage.call(5);
+        stage.terminate(2);
+        record_stop(&mut stage, 2);
+        assert!(is_whole_after_power_cut(&mut stage, 2));
+        // The power fails before anything that the member writes from now on is synced.
+        assert!(!is_whole_after_power_cut(&mut stage, 2));
+    }
+}
+
+#[test]
+fn a_stop_is_not_clean_while_the_log_is_unsynced_or_the_member_is_recovering() {
+    let mut stage = Stage::new(1);
+    stage.start_all();
+    stage.call(5);
+    stage.kill(2);
+    record_stop(&mut stage, 2);
+    stage.kill(1);
+    stage.kill(0);
+    assert!(!is_whole_after_power_cut(&mut stage, 2));
+    stage.simulation.run_for(100_000_000);
+    stage.terminate(2);
+    record_stop(&mut stage, 2);
+    let (host, record) = (stage.machines[2].host, directory("cluster/clean-stop.dat"));
+    assert!(stage.simulation.read_file(host, &record).is_err());
+}

@@ -1,0 +1,235 @@
+//! Tests that unreferenced recordings are deleted, wherever a kill or a failure interrupts the
+//! process that creates them.
+
+use std::path::Path;
+
+use taranis_runtime::{
+    config::Nanos,
+    sim::{Act, Simulation},
+};
+use taranis_transport::counters::type_id;
+
+use crate::testkit::sim::{
+    checks::leaks::leaked_recordings,
+    configs::DATA_DIR,
+    scenes::{
+        fixtures::{
+            actors::{Counting, Shared},
+            stage::{ALL, BACKUP, Stage},
+        },
+        slow_names::SECOND_NS,
+    },
+};
+
+fn leaks(stage: &Stage, at: usize) -> Vec<String> {
+    leaked_recordings(&stage.simulation, stage.machines[at].host, None)
+}
+
+#[track_caller]
+fn await_no_leaks(stage: &mut Stage, at: usize) {
+    stage.until("the recordings are deleted", |stage| {
+        leaks(stage, at).is_empty()
+    });
+}
+
+/// Runs one round at a time until `holds` is true, so that a kill can follow immediately.
+#[track_caller]
+fn step_until(stage: &mut Stage, what: &str, mut holds: impl FnMut(&Stage) -> bool) {
+    let until_ns = stage.simulation.now_ns() + 8 * SECOND_NS;
+    while !holds(stage) {
+        let mut is_first = true;
+        let once = |_: &mut Simulation| !std::mem::take(&mut is_first);
+        stage.simulation.run_until(SECOND_NS, once).unwrap();
+        assert!(stage.simulation.now_ns() < until_ns, "{what}");
+    }
+}
+
+fn kill_now(stage: &mut Stage, at: usize) {
+    let process = stage.machines[at].process.take().unwrap();
+    stage.simulation.act(Act::Kill(process));
+    stage.simulation.run_for(SECOND_NS / 100);
+    if at != BACKUP {
+        stage.observer.on_kill(at);
+    }
+}
+
+/// Returns the number of recordings in a machine's `garbage.dat`, which lists those that may have
+/// to be deleted.
+fn listed(stage: &Stage, at: usize) -> usize {
+    let path = Path::new(DATA_DIR).join("cluster/garbage.dat");
+    let file = stage.simulation.read_file(stage.machines[at].host, &path);
+    (file.unwrap_or_default().len() / 24).saturating_sub(1)
+}
+
+/// Returns the fixture and a follower that has just been restarted. The follower has an old log and
+/// snapshot, which it must replace with the leader's newer snapshot.
+fn begin_install(seed: u64) -> (Stage, usize) {
+    let mut stage = Stage::new(seed);
+    let leader = stage.start_all();
+    let member = (leader + 1) % 3;
+    stage.call(5);
+    stage.snapshot(&ALL);
+    stage.kill(member);
+    stage.purge(&[leader, (leader + 2) % 3]);
+    stage.start(member);
+    (stage, member)
+}
+
+#[test]
+fn a_member_that_is_killed_just_after_an_install_deletes_its_old_log() {
+    // With some seeds, a recording is already gone when the kill takes effect.
+    let leaves_all = |seed| {
+        let (mut stage, member) = begin_install(seed);
+        let old = stage.snapshots(member);
+        step_until(&mut stage, "the copy is named", |stage| {
+            stage.snapshots(member) != old
+        });
+        kill_now(&mut stage, member);
+        let left = leaks(&stage, member);
+        println!("seed {seed}: {left:?}");
+        stage.start(member);
+        stage.settle();
+        await_no_leaks(&mut stage, member);
+        left.len() == 3
+    };
+    assert!((1..=8).any(leaves_all));
+}
+
+#[test]
+fn a_member_that_is_killed_just_before_that_keeps_its_old_log_until_it_is_replaced() {
+    let (mut stage, member) = begin_install(1);
+    let old = stage.entries(member);
+    step_until(&mut stage, "the old recordings are listed", |stage| {
+        listed(stage, member) == 3
+    });
+    kill_now(&mut stage, member);
+    assert_eq!(stage.entries(member), old);
+
+    // Without its recording log, the member cannot know that the old recordings are unused, so it
+    // must keep them.
+    let (host, directory) = (stage.machines[member].host, Path::new(DATA_DIR));
+    let path = directory.join("cluster/recording.log");
+    stage.simulation.remove_file(host, &path).unwrap();
+    stage.start(member);
+    stage.settle();
+    stage.simulation.run_for(SECOND_NS);
+    let old = [(0, 100), (1, 106), (2, 107)];
+    let old = old.map(|(id, stream)| format!("recording {id} of stream {stream}"));
+    assert_eq!(leaks(&stage, member), old);
+}
+
+#[test]
+fn a_backup_that_is_killed_deletes_its_unfinished_copies() {
+    // The kill happens while the backup copies the first part of the snapshot, the second part, or
+    // the log.
+    let leaves_unfinished = |copies, seed| {
+        let mut stage = Stage::new(seed);
+        stage.pieces = 100;
+        stage.start_all();
+        stage.purge(&ALL);
+        stage.start_backup();
+        step_until(&mut stage, "the copies are listed", |stage| {
+            listed(stage, BACKUP) >= copies
+        });
+        kill_now(&mut stage, BACKUP);
+        let unfinished = leaks(&stage, BACKUP);
+        println!("seed {seed}, {copies} copies listed: {unfinished:?}");
+        stage.back_up();
+        await_no_leaks(&mut stage, BACKUP);
+        unfinished.len() >= copies
+    };
+    // A copy can be listed in `garbage.dat` before its catalog entry is on disk, or only after the
+    // recording log refers to it. A kill at such a moment leaves fewer unfinished copies than
+    // wanted, so try several seeds.
+    for copies in 1..=3 {
+        assert!((1..=8).any(|seed| leaves_unfinished(copies, seed)));
+    }
+}
+
+#[test]
+fn a_backup_that_is_killed_as_it_replaces_its_log_deletes_the_old_one() {
+    let mut stage = Stage::new(1);
+    stage.start_all();
+    stage.purge(&ALL);
+    stage.back_up();
+    stage.simulation.run_for(SECOND_NS / 10);
+    kill_now(&mut stage, BACKUP);
+    let old = stage.snapshots(BACKUP);
+    stage.purge(&ALL);
+    stage.start_backup();
+    step_until(&mut stage, "the copy is named", |stage| {
+        stage.snapshots(BACKUP) != old
+    });
+    kill_now(&mut stage, BACKUP);
+    assert_eq!(leaks(&stage, BACKUP).len(), 3);
+    stage.start_backup();
+    await_no_leaks(&mut stage, BACKUP);
+}
+
+/// The service records its snapshot on another stream than the member expects, so the member's
+/// search for unreferenced recordings cannot find it, as with one of Aeron's service containers.
+/// The member must still delete it, through its entry in `garbage.dat`.
+#[test]
+fn a_member_deletes_the_unfinished_snapshot_of_a_service_on_another_stream() {
+    let mut stage = Stage::new(1);
+    let leader = stage.start_all();
+    let member = (leader + 1) % 3;
+    stage.kill(member);
+    let of_service = stage.settings(member);
+    stage.set = |settings| settings.cluster.context.snapshot_stream_id = Some(200);
+    let settings = stage.settings(member);
+    let service = Box::new(Counting {
+        count: Shared::default(),
+        member: 0,
+        pieces: 1_000,
+    });
+    let started = stage.machines[member].start(&mut stage.simulation, &settings, |parts| {
+        parts.add_driver(&settings)?;
+        parts.add_archive(&settings)?;
+        parts.add_member(&settings, None)?;
+        parts.add_service_as(&of_service, 0, service)
+    });
+    started.unwrap();
+    stage.simulation.run_for(SECOND_NS);
+    assert_eq!(stage.observer.order_snapshot(), Some(leader));
+    step_until(&mut stage, "the recording is listed", |stage| {
+        listed(stage, member) == 1
+    });
+    kill_now(&mut stage, member);
+    assert_eq!(leaks(&stage, member), ["recording 1 of stream 106"]);
+    stage.start(member);
+    stage.settle();
+    await_no_leaks(&mut stage, member);
+}
+
+#[test]
+fn a_snapshot_costs_no_more_archive_requests_when_many_are_kept() {
+    let mut stage = Stage::new(1);
+    stage.set = |settings| {
+        settings.cluster.context.snapshots_kept = 0;
+        settings.cluster.context.snapshot_interval = Nanos(0);
+    };
+    let leader = stage.start_all();
+    let sent = |stage: &Stage| {
+        let counters = stage.counters(leader);
+        let requests = counters.iter().filter(|counter| {
+            counter.type_id() == type_id::PUBLISHER_POSITION
+                && counter.label().contains(" 10 aeron")
+        });
+        // Of the publications for archive requests (stream 10), the consensus module's is the
+        // oldest.
+        requests
+            .min_by_key(|it| it.registration_id())
+            .unwrap()
+            .value()
+    };
+    let costs: Vec<i64> = (0..8)
+        .map(|_| {
+            let before = sent(&stage);
+            stage.snapshot(&ALL);
+            stage.simulation.run_for(SECOND_NS / 10);
+            sent(&stage) - before
+        })
+        .collect();
+    assert!(costs[0] > 0 && costs[7] < costs[0] * 3 / 2, "{costs:?}");
+}

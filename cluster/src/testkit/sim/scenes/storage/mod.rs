@@ -1,0 +1,14 @@
+//! Scenes with snapshots, purges, backups and damaged or lost files.
+
+#[cfg(test)]
+pub(super) mod backups;
+mod breaks;
+mod clean_stops;
+mod foreign_archives;
+mod garbage;
+mod released;
+mod responses;
+mod retention;
+mod seeds;
+mod terms;
+mod torn_log;

@@ -1,0 +1,23 @@
+//! A test that a member's `recording.log` keeps all its terms across a power cut, even if the
+//! member syncs nothing else (09 §19.4 F).
+
+use taranis_runtime::sim::Act;
+
+use crate::testkit::sim::scenes::fixtures::stage::{ALL, Stage};
+
+#[test]
+fn a_power_cut_takes_nothing_of_a_recording_log_though_nothing_else_is_forced() {
+    let mut stage = Stage::new(1);
+    let leader = stage.start_all();
+    stage.kill(leader);
+    stage.start(leader);
+    stage.settle();
+    for member in ALL {
+        let before = stage.entries(member);
+        stage
+            .simulation
+            .act(Act::CutPower(stage.machines[member].host));
+        assert!(before.len() > 1);
+        assert_eq!(stage.entries(member), before);
+    }
+}

@@ -1,0 +1,113 @@
+//! Tests in which a power cut tears a message in a log that has no checksums and is not synced. The
+//! member must copy that message again before its service reads it (09 §19.4 D 5).
+
+use std::{net::IpAddr, path::Path};
+
+use taranis_runtime::sim::{Act, DiskFaults, Fate};
+
+use crate::{
+    service::{ClientSession, Cluster, ClusteredService, ServiceError},
+    testkit::sim::{
+        configs::{CONSENSUS_PORT, DATA_DIR, ip, machine_of},
+        scenes::fixtures::{
+            actors::{Counting, FILL, LENGTH, Shared},
+            stage::Stage,
+        },
+    },
+};
+
+const MESSAGES: i64 = 5;
+const SECTOR: usize = 512;
+
+/// Panics when it is given a message that the client did not send.
+struct Checking(Counting);
+
+impl ClusteredService for Checking {
+    fn on_session_message(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        session: Option<ClientSession>,
+        timestamp: i64,
+        message: &[u8],
+    ) -> Result<(), ServiceError> {
+        assert!(message == [FILL; LENGTH], "a service got a torn message");
+        self.0
+            .on_session_message(cluster, session, timestamp, message)
+    }
+}
+
+/// The `logPosition` of a datagram that begins with a CanvassPosition (template 50). The message
+/// header follows the 32 bytes of the frame header, and the position is the second field.
+fn canvassed_position(datagram: &[u8]) -> Option<i64> {
+    let position = i64::from_le_bytes(datagram.get(48..56)?.try_into().ok()?);
+    (datagram[34..36] == 50_u16.to_le_bytes()).then_some(position)
+}
+
+/// Starts a member, and returns where its log ends according to its first canvass.
+fn start_and_read_log_end(stage: &mut Stage, member: usize) -> i64 {
+    let (address, end) = (IpAddr::from(ip(machine_of(member))), Shared::default());
+    let seen = end.clone();
+    seen.set(-1);
+    stage.simulation.set_wire(Some(Box::new(move |datagram| {
+        let is_consensus = datagram.from.ip() == address && datagram.to.port() == CONSENSUS_PORT;
+        if is_consensus && seen.get() < 0 {
+            seen.set(canvassed_position(datagram.bytes).unwrap_or(-1));
+        }
+        Fate::Pass
+    })));
+    stage.start(member);
+    stage.until("the member canvasses", |_| end.get() >= 0);
+    end.get()
+}
+
+/// Cuts the power of the member whose index is `after_leader` places after the leader's. Its disk
+/// keeps everything except one sector inside a message.
+fn tear_and_restart(after_leader: usize) {
+    let mut stage = Stage::new(1);
+    stage.service = |counting| Box::new(Checking(counting));
+    let faults = DiskFaults {
+        writeback_ns: 0,
+        ..DiskFaults::default()
+    };
+    for machine in &stage.machines {
+        stage.simulation.set_disk_faults(machine.host, faults);
+    }
+    let member = (stage.start_all() + after_leader) % 3;
+    stage.start_streamer().add(MESSAGES);
+    stage.until("all is applied", |stage| stage.count() == MESSAGES);
+    stage.settle();
+    let end = stage.observer.shown(member).unwrap().commit_position;
+
+    let host = stage.machines[member].host;
+    let name = format!("{}-0.rec", stage.entries(member)[0].recording_id);
+    let segment = Path::new(DATA_DIR).join("archive").join(name);
+    let mut bytes = stage.simulation.read_file(host, &segment).unwrap();
+    stage.simulation.act(Act::CutPower(host));
+    stage.observer.on_kill(member);
+    // No frame header is in this sector, so the frames around it still parse.
+    let mut sectors = bytes.chunks(SECTOR);
+    let start = sectors.position(|it| it == [FILL; SECTOR]).unwrap() * SECTOR;
+    let torn = start..start + SECTOR;
+    bytes[torn.clone()].fill(0);
+    stage.simulation.write_file(host, &segment, &bytes).unwrap();
+
+    stage.until("another member leads", |stage| {
+        stage.observer.leader().is_some()
+    });
+    let recovered = start_and_read_log_end(&mut stage, member);
+    assert_eq!(recovered, end, "the torn message must survive recovery");
+    stage.settle();
+    assert_eq!(stage.count(), MESSAGES);
+    let healed = stage.simulation.read_file(host, &segment).unwrap();
+    assert!(healed[torn] == [FILL; SECTOR], "the log is still damaged");
+}
+
+#[test]
+fn a_follower_that_lost_its_power_copies_a_torn_message_again() {
+    tear_and_restart(1);
+}
+
+#[test]
+fn a_leader_that_lost_its_power_copies_a_torn_message_again() {
+    tear_and_restart(0);
+}

@@ -1,0 +1,9 @@
+//! The simulated clients and services.
+
+pub(super) mod bidder;
+pub(super) mod extra_load;
+mod reader;
+pub(super) mod tally;
+pub(super) mod tally_client;
+pub(super) mod timer_workload;
+mod timer_workload_snapshot;

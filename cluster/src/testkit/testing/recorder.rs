@@ -1,0 +1,253 @@
+//! The wrapper that runs the service under test, and reports what it does for each event.
+
+use std::{mem, sync::mpsc::Sender};
+
+use super::comparison::{Instance, Record, quoted};
+use crate::{
+    consensus::codecs::{CloseReason, log::NewLeadershipTermEvent},
+    service::{
+        ClientSession, Cluster, ClusteredService, Output, Query, QueryError, Rejection, Role,
+        ServiceError, Snapshot, SnapshotReader, SnapshotWriter,
+    },
+};
+
+/// The subject of the records that hold the state at a snapshot, both saved and loaded.
+const SNAPSHOT_STATE: &str = "snapshot state";
+/// The subject of the records that hold a snapshot's pieces.
+pub(super) const SNAPSHOT_PIECES: &str = "snapshot pieces";
+
+/// What an instance of the service reports to the test.
+pub(super) enum Note {
+    Record(Box<Record>),
+    /// The service does not support snapshots.
+    NoSnapshots,
+    /// The service returned this error while it was saving a snapshot.
+    SnapshotError(String),
+}
+
+/// Wraps one instance of the service under test.
+pub(super) struct Recorder<S> {
+    pub(super) service: S,
+    pub(super) describe: Option<fn(&S) -> String>,
+    pub(super) instance: Instance,
+    pub(super) notes: Sender<Note>,
+}
+
+/// Passes on a snapshot's pieces as the container asks for them, and reports them after the last.
+struct RecordedPieces {
+    pieces: Box<dyn Iterator<Item = Vec<u8>> + Send>,
+    record: Option<Box<Record>>,
+    notes: Sender<Note>,
+}
+
+impl<S: ClusteredService> Recorder<S> {
+    /// Runs the callback for an event of the log, and reports its effects.
+    fn apply(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        (subject, event): (&'static str, String),
+        callback: impl FnOnce(&mut S, &mut Cluster<'_>) -> Result<(), ServiceError>,
+    ) -> Result<(), ServiceError> {
+        cluster.start_capture();
+        let result = callback(&mut self.service, cluster);
+        let rejection = result.as_ref().err();
+        // Any other error, or a kill during the callback, stops the member.
+        if let Some(mut outputs) = cluster.finish_capture()
+            && rejection.is_none_or(|error| error.is::<Rejection>())
+        {
+            outputs.extend(rejection.map(|error| Output::Rejection(error.to_string())));
+            let mut record = self.with_state(self.record(cluster, subject, event));
+            record.outputs = outputs;
+            report(&self.notes, Note::Record(record));
+        }
+        result
+    }
+
+    fn record(&self, cluster: &Cluster<'_>, subject: &'static str, event: String) -> Box<Record> {
+        Box::new(Record {
+            instance: self.instance,
+            is_leader: cluster.role() == Role::Leader,
+            position: cluster.log_position(),
+            subject,
+            event,
+            outputs: Vec::new(),
+            state: None,
+            digest: None,
+        })
+    }
+
+    fn with_state(&self, mut record: Box<Record>) -> Box<Record> {
+        record.state = self.describe.map(|describe| describe(&self.service));
+        record.digest = self.service.digest();
+        record
+    }
+
+    fn report_state(&self, cluster: &Cluster<'_>, event: &str) {
+        let record = self.record(cluster, SNAPSHOT_STATE, event.to_owned());
+        report(&self.notes, Note::Record(self.with_state(record)));
+    }
+
+    fn pieces_record(&self, cluster: &Cluster<'_>) -> Box<Record> {
+        self.record(cluster, SNAPSHOT_PIECES, "saving a snapshot".to_owned())
+    }
+}
+
+impl<S: ClusteredService> ClusteredService for Recorder<S> {
+    fn on_start(&mut self, cluster: &mut Cluster<'_>) -> Result<(), ServiceError> {
+        self.service.on_start(cluster)
+    }
+
+    fn on_session_open(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        session: ClientSession,
+        timestamp: i64,
+    ) -> Result<(), ServiceError> {
+        let event = format!("the opening of session {}", session.id());
+        self.apply(cluster, ("open", event), |service, cluster| {
+            service.on_session_open(cluster, session, timestamp)
+        })
+    }
+
+    fn on_session_close(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        session: ClientSession,
+        timestamp: i64,
+        reason: CloseReason,
+    ) -> Result<(), ServiceError> {
+        let event = format!("the closing of session {}", session.id());
+        self.apply(cluster, ("close", event), |service, cluster| {
+            service.on_session_close(cluster, session, timestamp, reason)
+        })
+    }
+
+    fn on_session_message(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        session: Option<ClientSession>,
+        timestamp: i64,
+        message: &[u8],
+    ) -> Result<(), ServiceError> {
+        let sender = session.map_or_else(|| "the service".to_owned(), |_| "a client".to_owned());
+        let event = format!("the message {} from {sender}", quoted(message, 0));
+        self.apply(cluster, ("message", event), |service, cluster| {
+            service.on_session_message(cluster, session, timestamp, message)
+        })
+    }
+
+    fn on_timer_event(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        correlation_id: i64,
+        timestamp: i64,
+    ) -> Result<(), ServiceError> {
+        let event = format!("the expiry of timer {correlation_id}");
+        self.apply(cluster, ("timer", event), |service, cluster| {
+            service.on_timer_event(cluster, correlation_id, timestamp)
+        })
+    }
+
+    fn on_new_leadership_term_event(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        term: &NewLeadershipTermEvent,
+    ) -> Result<(), ServiceError> {
+        let event = format!("the start of term {}", term.leadership_term_id);
+        self.apply(cluster, ("term", event), |service, cluster| {
+            service.on_new_leadership_term_event(cluster, term)
+        })
+    }
+
+    fn on_take_snapshot(&mut self, cluster: &mut Cluster<'_>) -> Result<Snapshot, ServiceError> {
+        let taken = self.service.on_take_snapshot(cluster);
+        match taken {
+            Ok(Snapshot::InPieces(pieces)) => {
+                self.report_state(cluster, "saving a snapshot");
+                return Ok(Snapshot::InPieces(Box::new(RecordedPieces {
+                    pieces,
+                    record: Some(self.pieces_record(cluster)),
+                    notes: self.notes.clone(),
+                })));
+            }
+            Ok(Snapshot::AtOnce) => {}
+            Ok(Snapshot::NotSupported) => report(&self.notes, Note::NoSnapshots),
+            Err(ref error) => report(&self.notes, Note::SnapshotError(error.to_string())),
+        }
+        taken
+    }
+
+    fn write_snapshot(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        snapshot: &mut SnapshotWriter<'_>,
+    ) -> Result<(), ServiceError> {
+        cluster.start_capture();
+        let written = self.service.write_snapshot(cluster, snapshot);
+        match (&written, cluster.finish_capture()) {
+            (_, None) => {}
+            (Err(error), _) => report(&self.notes, Note::SnapshotError(error.to_string())),
+            (Ok(()), Some(pieces)) => {
+                self.report_state(cluster, "saving a snapshot");
+                let mut record = self.pieces_record(cluster);
+                record.outputs = pieces;
+                report(&self.notes, Note::Record(record));
+            }
+        }
+        written
+    }
+
+    fn on_load_snapshot(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        snapshot: &mut SnapshotReader<'_>,
+    ) -> Result<(), ServiceError> {
+        self.service.on_load_snapshot(cluster, snapshot)?;
+        self.instance.restored_at = Some(cluster.log_position());
+        self.report_state(cluster, "loading the snapshot");
+        Ok(())
+    }
+
+    fn on_role_change(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        role: Role,
+    ) -> Result<(), ServiceError> {
+        self.service.on_role_change(cluster, role)
+    }
+
+    fn on_query(&self, query: &Query<'_>, answer: &mut Vec<u8>) -> Result<(), QueryError> {
+        self.service.on_query(query, answer)
+    }
+
+    fn digest(&self) -> Option<u64> {
+        self.service.digest()
+    }
+
+    fn on_terminate(&mut self, cluster: &mut Cluster<'_>) -> Result<(), ServiceError> {
+        self.service.on_terminate(cluster)
+    }
+}
+
+impl Iterator for RecordedPieces {
+    type Item = Vec<u8>;
+
+    fn next(&mut self) -> Option<Vec<u8>> {
+        let piece = self.pieces.next();
+        match (&piece, &mut self.record) {
+            (Some(piece), Some(record)) => record.outputs.push(Output::Piece(piece.clone())),
+            (None, record) => {
+                if let Some(record) = mem::take(record) {
+                    report(&self.notes, Note::Record(record));
+                }
+            }
+            (Some(_), None) => {}
+        }
+        piece
+    }
+}
+
+fn report(notes: &Sender<Note>, note: Note) {
+    // Sending fails only after the test has ended.
+    let _ = notes.send(note);
+}

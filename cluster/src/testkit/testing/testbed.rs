@@ -1,0 +1,304 @@
+//! The simulated machines of one test run. The testbed advances virtual time, and checks after each
+//! step what the services and the clients have reported.
+
+use std::{
+    rc::Rc,
+    sync::mpsc::{Receiver, Sender, channel},
+};
+
+use taranis_runtime::sim::{Act, Simulation};
+
+use super::{
+    client_host::ClientHost,
+    clients::Clients,
+    comparison::{Comparison, Instance},
+    failure::{Failure, FailureKind},
+    recorder::Note,
+    settings::{self, MEMBERS},
+};
+use crate::{
+    client::ClusterContext,
+    node::{NodeSettings, ProcessRole},
+    service::ClusteredService,
+    testkit::sim::{
+        configs::{CLIENT, machine_of},
+        machine::{Machine, add_member},
+        observer::{MemberState, Observer},
+    },
+};
+
+/// The virtual time between two checks.
+pub(super) const STEP_NS: u64 = 1_000_000;
+/// The virtual time after which a wait fails.
+const TIMEOUT_NS: u64 = 30_000_000_000;
+/// The number of most recent errors of the members that a report shows.
+const FAULTS_SHOWN: usize = 5;
+
+/// Makes an instance of the service under test, which reports to the given channel.
+pub(super) type MakeService = Rc<dyn Fn(Instance, Sender<Note>) -> Box<dyn ClusteredService>>;
+
+/// What all runs of a test share.
+#[derive(Clone)]
+pub(super) struct Setup {
+    pub(super) make_service: MakeService,
+    pub(super) members: Vec<NodeSettings>,
+    pub(super) compares_pieces: bool,
+}
+
+pub(super) struct Testbed {
+    setup: Setup,
+    seed: u64,
+    simulation: Simulation,
+    members: Vec<SimulatedMember>,
+    client_machine: Machine,
+    observer: Observer,
+    pub(super) clients: Clients,
+    pub(super) client_context: ClusterContext,
+    notes: (Sender<Note>, Receiver<Note>),
+    comparison: Comparison,
+    /// Whether the service has declined a snapshot, because it does not support them.
+    pub(super) lacks_snapshots: bool,
+    steps: Vec<String>,
+    /// A failure that ends the run, even if the script ignores it.
+    fatal: Option<Failure>,
+}
+
+struct SimulatedMember {
+    machine: Machine,
+    is_isolated: bool,
+    /// The log position of the last event that its service has reported.
+    applied: i64,
+}
+
+impl Testbed {
+    /// Creates the machines, and starts the clients' process.
+    pub(super) fn new(setup: Setup, seed: u64) -> Result<Self, Failure> {
+        let usage = |what| Failure::new(FailureKind::Usage, what, seed, &[]);
+        for member in &setup.members {
+            let checked = member.check(ProcessRole::Node);
+            checked.map_err(|error| usage(error.to_string()))?;
+        }
+        let mut simulation = Simulation::new(settings::world(seed));
+        let members = (0..MEMBERS).map(|id| SimulatedMember {
+            machine: Machine::new(&mut simulation, &format!("member{id}"), machine_of(id)),
+            is_isolated: false,
+            applied: 0,
+        });
+        let members = members.collect();
+        let mut client_machine = Machine::new(&mut simulation, "clients", CLIENT);
+        let (driver, client_context) = settings::clients(&setup.members[0]);
+        let (clients, channels) = Clients::new();
+        let started = client_machine.start(&mut simulation, &driver, |builder| {
+            builder.add_driver(&driver)?;
+            let (aeron, conductor) = builder.connect(&driver, "clients")?;
+            builder.add("client", Box::new(conductor));
+            builder.add("clients", Box::new(ClientHost::new(aeron, channels)));
+            Ok(())
+        });
+        started.map_err(|error| usage(error.to_string()))?;
+        Ok(Self {
+            comparison: Comparison::new(setup.compares_pieces),
+            setup,
+            seed,
+            simulation,
+            members,
+            client_machine,
+            observer: Observer::of_any_service(MEMBERS),
+            clients,
+            client_context,
+            notes: channel(),
+            lacks_snapshots: false,
+            steps: Vec::new(),
+            fatal: None,
+        })
+    }
+
+    /// Records a step of the script, for the report of a failure.
+    pub(super) fn log(&mut self, step: &str) {
+        let ms = self.now_ns() / 1_000_000;
+        self.steps.push(format!("{ms:>6} ms  {step}"));
+    }
+
+    pub(super) fn failure(&self, kind: FailureKind, what: String) -> Failure {
+        Failure::new(kind, what, self.seed, &self.steps)
+    }
+
+    pub(super) fn now_ns(&self) -> u64 {
+        self.simulation.now_ns()
+    }
+
+    pub(super) fn start(&mut self, member: usize) -> Result<(), Failure> {
+        let instance = Instance {
+            member,
+            restored_at: None,
+        };
+        let service = (self.setup.make_service)(instance, self.notes.0.clone());
+        let (settings, simulated) = (&self.setup.members[member], &mut self.members[member]);
+        simulated.applied = 0;
+        let machine = &mut simulated.machine;
+        let started = machine.start(&mut self.simulation, settings, |builder| {
+            add_member(builder, settings, service)
+        });
+        let names = self.simulation.names(machine.host);
+        self.observer.on_start(member, &names);
+        started.map_err(|error| self.failure(FailureKind::MemberStopped, error.to_string()))
+    }
+
+    /// Kills a member's process after it has run `steps` more simulation steps.
+    pub(super) fn kill(&mut self, member: usize, steps: u64) -> Result<(), Failure> {
+        let machine = &mut self.members[member].machine;
+        machine.kill_after(&mut self.simulation, steps);
+        let process = machine.process.take();
+        self.observer.on_kill(member);
+        self.wait("the kill", |testbed| {
+            let is_alive = process.is_some_and(|it| testbed.simulation.is_alive(it));
+            (!is_alive).then_some(())
+        })
+    }
+
+    pub(super) fn wipe(&mut self, member: usize) {
+        self.members[member].machine.wipe(&mut self.simulation);
+    }
+
+    /// Cuts a member off from all other machines, or reconnects it.
+    pub(super) fn set_isolated(&mut self, member: usize, is_isolated: bool) {
+        self.members[member].is_isolated = is_isolated;
+        let host = self.members[member].machine.host;
+        let others = self.members.iter();
+        let others = others.map(|other| (other.machine.host, other.is_isolated));
+        for (other, is_other_isolated) in others.chain([(self.client_machine.host, false)]) {
+            let is_cut = other != host && (is_isolated || is_other_isolated);
+            let act = if is_cut { Act::Cut } else { Act::Heal };
+            self.simulation.act(act(host, other));
+            self.simulation.act(act(other, host));
+        }
+    }
+
+    pub(super) fn is_running(&self, member: usize) -> bool {
+        self.members[member].machine.process.is_some()
+    }
+
+    pub(super) fn is_isolated(&self, member: usize) -> bool {
+        self.members[member].is_isolated
+    }
+
+    /// Returns the members that run and are not isolated.
+    pub(super) fn reachable(&self) -> Vec<usize> {
+        let is_reachable = |id: &usize| self.is_running(*id) && !self.is_isolated(*id);
+        (0..MEMBERS).filter(is_reachable).collect()
+    }
+
+    pub(super) fn has_majority(&self) -> bool {
+        self.reachable().len() > MEMBERS / 2
+    }
+
+    pub(super) fn state(&mut self, member: usize) -> Option<MemberState> {
+        self.observer.shown(member)
+    }
+
+    pub(super) fn applied(&self, member: usize) -> i64 {
+        self.members[member].applied
+    }
+
+    /// Returns the leader and its state, if all reachable members follow it.
+    pub(super) fn leader(&mut self) -> Option<(usize, MemberState)> {
+        let (reachable, leader) = (self.reachable(), self.observer.leader()?);
+        let state = self.state(leader)?;
+        let follows = |it: MemberState| it.is_settled() && it.term == state.term;
+        let is_followed = reachable
+            .iter()
+            .all(|id| self.state(*id).is_some_and(follows));
+        (is_followed && reachable.contains(&leader)).then_some((leader, state))
+    }
+
+    /// Asks the leader for a snapshot, and returns whether it has taken the request.
+    pub(super) fn order_snapshot(&mut self) -> bool {
+        self.observer.order_snapshot().is_some()
+    }
+
+    /// Advances virtual time until `reached` returns a value.
+    pub(super) fn wait<T>(
+        &mut self,
+        what: &str,
+        mut reached: impl FnMut(&mut Self) -> Option<T>,
+    ) -> Result<T, Failure> {
+        let deadline_ns = self.now_ns() + TIMEOUT_NS;
+        loop {
+            if let Some(value) = reached(self) {
+                return Ok(value);
+            }
+            if self.now_ns() > deadline_ns {
+                let (seconds, faults) = (TIMEOUT_NS / 1_000_000_000, self.faults());
+                let what = format!("waited {seconds} s of virtual time for {what}{faults}");
+                return Err(self.failure(FailureKind::Timeout, what));
+            }
+            self.run_for(STEP_NS)?;
+        }
+    }
+
+    /// Advances virtual time in short steps until the clients have offered their queued messages,
+    /// so that these are still on their way afterwards. It gives up after 20 ms.
+    pub(super) fn run_until_sent(&mut self) -> Result<(), Failure> {
+        let until_ns = self.now_ns() + 20 * STEP_NS;
+        while !self.clients.have_sent_all() && self.now_ns() < until_ns {
+            self.run_for(STEP_NS / 20)?;
+        }
+        Ok(())
+    }
+
+    /// Advances virtual time, and checks what happens meanwhile.
+    pub(super) fn run_for(&mut self, ns: u64) -> Result<(), Failure> {
+        let until_ns = self.now_ns().saturating_add(ns);
+        while self.fatal.is_none() && self.now_ns() < until_ns {
+            let step_ns = (10 * STEP_NS).min(until_ns - self.now_ns());
+            self.simulation.run_for(step_ns);
+            self.fatal = self.check().err();
+        }
+        self.fatal.clone().map_or(Ok(()), Err)
+    }
+
+    fn check(&mut self) -> Result<(), Failure> {
+        while let Ok(note) = self.notes.1.try_recv() {
+            match note {
+                Note::Record(record) => {
+                    let applied = &mut self.members[record.instance.member].applied;
+                    *applied = record.position.max(*applied);
+                    let checked = self.comparison.check(*record);
+                    checked.map_err(|(kind, what)| self.failure(kind, what))?;
+                }
+                Note::NoSnapshots => self.lacks_snapshots = true,
+                Note::SnapshotError(error) => {
+                    let what = format!("the service failed to save a snapshot: {error}");
+                    return Err(self.failure(FailureKind::Snapshot, what));
+                }
+            }
+        }
+        for member in 0..MEMBERS {
+            let machine = &self.members[member].machine;
+            if machine.process.is_none() || machine.is_alive(&self.simulation) {
+                continue;
+            }
+            if !machine.needs_restart() {
+                let what = format!("member {member} has stopped{}", self.faults());
+                return Err(self.failure(FailureKind::MemberStopped, what));
+            }
+            self.log(&format!("member {member} installs the leader's snapshot"));
+            self.start(member)?;
+        }
+        let mut news = self.clients.read_news();
+        if !self.client_machine.is_alive(&self.simulation) {
+            news = Err(format!("its process has stopped{}", self.faults()));
+        }
+        news.map_err(|error| self.failure(FailureKind::Client, format!("a client failed: {error}")))
+    }
+
+    /// Returns the most recent errors that agents have reported, each on a line of its own.
+    fn faults(&mut self) -> String {
+        let faults = self.simulation.take_faults();
+        let shown = faults
+            .iter()
+            .skip(faults.len().saturating_sub(FAULTS_SHOWN));
+        let lines: Vec<_> = shown.map(|(_, text)| format!("\n  {text}")).collect();
+        lines.concat()
+    }
+}

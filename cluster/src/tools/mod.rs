@@ -1,0 +1,5 @@
+//! The operator's tools that need a node's settings, or start a driver of their own.
+
+pub(crate) mod remote;
+mod roster_files;
+pub(crate) mod stopped_member;

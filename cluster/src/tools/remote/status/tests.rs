@@ -1,0 +1,223 @@
+//! Tests of how the members' reports are judged.
+
+use taranis_runtime::sbe::{Decode as _, Message as _};
+
+use super::*;
+use crate::module::monitoring::problem::Cause;
+
+const fn heard(member_id: i32, log_position: i64, silent_ms: i64) -> Peer<'static> {
+    Peer {
+        leadership_term_id: Some(3),
+        log_position: Some(log_position),
+        silent_ms: Some(silent_ms),
+        member_id,
+        is_in_contact: silent_ms < 1_000,
+        leads: member_id == 0,
+        roster_role: MemberRole::Voter as i32,
+        ingress_endpoint: "",
+    }
+}
+
+fn report<'a>(member_id: i32, election: Code, peers: &'a [Peer<'a>]) -> Report<'a> {
+    Report {
+        token: 0,
+        challenge: 0,
+        cluster_id: 0,
+        member_id,
+        role: if member_id == 0 { operator::LEADER } else { 0 },
+        state: 1,
+        election: election as i64,
+        leadership_term_id: 3,
+        commit_position: 4_000,
+        recorded_position: None,
+        lag: 0,
+        snapshot_bytes: None,
+        snapshot_position: None,
+        snapshot_age_ms: None,
+        roster_version: 0,
+        commit_problem: 0,
+        purge_problem: 0,
+        timer_problem: 0,
+        member_problem: 0,
+        members: peers.into(),
+        version: "1.2.3",
+    }
+}
+
+fn status(reports: [Option<Report<'_>>; 3]) -> ClusterStatus {
+    status_with_late(reports, None)
+}
+
+fn status_with_late(reports: [Option<Report<'_>>; 3], late: Option<i32>) -> ClusterStatus {
+    let sighting = |(id, report)| Sighting {
+        id,
+        endpoint: "h:1",
+        roster_role: MemberRole::Voter,
+        report,
+        is_late: late == Some(id),
+        problem: None,
+    };
+    ClusterStatus::of((0..).zip(reports).map(sighting).collect())
+}
+
+#[test]
+fn a_member_that_only_the_leader_hears_differs_from_one_that_nobody_hears() {
+    let peers = [heard(1, 4_000, 80), heard(2, 1_000, 7_000)];
+    let status = status([Some(report(0, Code::Closed, &peers)), None, None]);
+    assert_eq!(
+        status.to_text(),
+        "id  endpoint  role      term  commit  lag      contact    snapshot  version  health\n\
+         0   h:1       LEADER    3     4,000   0        -          -         1.2.3    ok\n\
+         1   h:1       FOLLOWER  3     -       0        80 ms ago  -         -        \
+         no answer: but in contact (Java or an older release?)\n\
+         2   h:1       -         -     -       3.00 kB  7 s ago    -         -        \
+         unreachable\n"
+    );
+    assert!(!status.is_healthy());
+}
+
+#[test]
+fn the_last_report_of_a_member_that_nobody_hears_any_more_does_not_count() {
+    for (silent_ms, health) in [(100, "ok"), (1_500, "unreachable")] {
+        let peers = [heard(0, 4_000, silent_ms)];
+        let reports = [
+            report(0, Code::Closed, &[]),
+            report(1, Code::Closed, &peers),
+        ];
+        let status = status_with_late([Some(reports[0]), Some(reports[1]), None], Some(0));
+        assert_eq!(status.members[0].health.word, health);
+    }
+}
+
+#[test]
+fn a_learner_affects_the_health_of_the_cluster_only_while_it_awaits_its_promotion() {
+    let with = |roster_role, answers: bool| {
+        let roles = [(0, MemberRole::Voter, true), (1, roster_role, answers)];
+        let sightings = roles.map(|(id, roster_role, answers)| Sighting {
+            id,
+            endpoint: "h:1",
+            roster_role,
+            report: answers.then(|| report(id, Code::Closed, &[])),
+            is_late: false,
+            problem: None,
+        });
+        let status = ClusterStatus::of(sightings.into());
+        assert_eq!(status.members[1].role, Some("LEARNER"));
+        (status.members[1].health.word, status.is_healthy())
+    };
+    assert_eq!(with(MemberRole::Learner, true), ("ok", true));
+    assert_eq!(with(MemberRole::Learner, false), ("unreachable", true));
+    assert_eq!(with(MemberRole::Joining, true), ("joining", false));
+}
+
+#[test]
+fn a_stall_makes_the_cluster_unhealthy_and_a_warning_does_not() {
+    let of = |commit_problem, member_problem| {
+        let mut reports = [0, 1, 2].map(|id| report(id, Code::Closed, &[]));
+        (reports[0].commit_problem, reports[0].member_problem) = (commit_problem, member_problem);
+        let status = status(reports.map(Some));
+        (status.is_healthy(), status.members[0].health.to_text())
+    };
+    let (stall, warning) = (
+        Cause::ServiceNotReading.with(1),
+        Cause::DuplicateMember.with(2),
+    );
+    assert_eq!(of(stall.value(), 0), (false, format!("stalled: {stall}")));
+    assert_eq!(
+        of(0, warning.value()),
+        (true, format!("warning: {warning}"))
+    );
+    let both = format!("stalled: {stall}; {warning}");
+    assert_eq!(of(stall.value(), warning.value()), (false, both));
+}
+
+#[test]
+fn a_report_of_the_previous_release_has_no_problems() {
+    let current = report(0, Code::Closed, &[]);
+    let mut old = current.to_vec();
+    old.drain(8 + 112..8 + 144);
+    (old[0], old[6]) = (112, 16);
+    assert_eq!(Report::decode(&old), Ok(current));
+}
+
+#[test]
+fn a_narrow_table_keeps_the_health_column() {
+    let status = status([Some(report(0, Code::Closed, &[])), None, None]);
+    let width = status.to_text().lines().map(str::len).max().unwrap();
+    assert_eq!(status.to_text_within(width), status.to_text());
+    for (width, end) in [(width - 1, "snapshot  health"), (1, "contact  health")] {
+        let text = status.to_text_within(width);
+        assert!(text.lines().next().unwrap().ends_with(end), "{text}");
+        assert!(text.lines().nth(1).unwrap().ends_with(" ok"), "{text}");
+    }
+}
+
+#[test]
+fn a_member_shows_how_far_it_has_copied_the_snapshot_and_the_log() {
+    let copying = |id| Report {
+        commit_position: 0,
+        ..report(id, Code::FollowerLogReplication, &[])
+    };
+    let (mut one, mut other) = (copying(1), copying(2));
+    (one.snapshot_bytes, other.recorded_position) = (Some(2_500_000), Some(1_000));
+    let status = status([Some(report(0, Code::Closed, &[])), Some(one), Some(other)]);
+    assert_eq!(
+        status.summary(),
+        "member 1 (installing snapshot: 2.50 MB so far), \
+         member 2 (catching up: 25%, 3.00 kB to go)"
+    );
+}
+
+#[test]
+fn followers_name_a_silent_leader_only_while_they_hear_it() {
+    for (silent_ms, leader) in [(100, Some(0)), (5_000, None)] {
+        let peers = [heard(0, 4_000, silent_ms)];
+        let status = status([None, Some(report(1, Code::Closed, &peers)), None]);
+        assert_eq!(status.leader(), leader);
+        assert_eq!(status.members[1].health.is_healthy(), leader.is_some());
+    }
+}
+
+#[test]
+fn the_leader_of_an_earlier_term_is_not_healthy() {
+    let later = Report {
+        role: operator::LEADER,
+        leadership_term_id: 4,
+        ..report(1, Code::Closed, &[])
+    };
+    let status = status([Some(report(0, Code::Closed, &[])), Some(later), None]);
+    assert_eq!(status.leader(), Some(1));
+    assert!(!status.members[0].health.is_healthy());
+}
+
+#[test]
+fn a_deposed_leader_appears_to_lead_until_its_successor_has_reported() {
+    let deposed = Some(report(0, Code::Closed, &[]));
+    let successor = Report {
+        role: operator::LEADER,
+        leadership_term_id: 4,
+        ..report(1, Code::Closed, &[])
+    };
+    let first = status([deposed, None, None]);
+    assert_eq!((first.leader(), first.has_report_of(1)), (Some(0), false));
+    let later = status([deposed, Some(successor), None]);
+    assert_eq!((later.leader(), later.has_report_of(1)), (Some(1), true));
+}
+
+#[test]
+fn every_node_of_a_cluster_that_lacks_its_init_says_so() {
+    let outside = |id| {
+        [Peer {
+            roster_role: MemberRole::Outside as i32,
+            leads: false,
+            ..heard(id, 0, 0)
+        }]
+    };
+    let own = [outside(0), outside(1), outside(2)];
+    let reports = [0, 1, 2].map(|id| Report {
+        role: 0,
+        ..report(id, Code::Canvass, &own[id as usize])
+    });
+    let text = status(reports.map(Some)).to_text();
+    assert_eq!(text.matches("`taranis cluster init`").count(), 3, "{text}");
+}

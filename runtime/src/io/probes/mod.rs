@@ -1,0 +1,6 @@
+//! Questions to the kernel about this machine's files and network.
+
+pub(super) mod extents;
+pub(crate) mod interfaces;
+pub(super) mod page_cache;
+pub(super) mod route;

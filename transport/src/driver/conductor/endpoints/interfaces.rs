@@ -1,0 +1,80 @@
+//! The selection of a channel's local network interface, from the interfaces that the machine has
+//! when the channel is requested (spec 03 §6.3, 04 §1.6).
+
+use taranis_runtime::io::{BlockingOp, Outcome};
+
+use crate::{
+    driver::conductor::{
+        commands::{
+            reply::Refusal,
+            work::{CommandStep, Progress, unexpected},
+        },
+        names::resolve::Purpose,
+    },
+    uri::{CanonicalSuffixes, InterfaceQuery, LocalInterface, Resolved, UdpChannel, UdpNames},
+};
+
+/// A resolved UDP channel that waits for the list of network interfaces.
+#[derive(Debug)]
+pub(crate) struct ChooseInterface {
+    purpose: Purpose,
+    names: UdpNames,
+    resolved: Resolved,
+    query: InterfaceQuery,
+}
+
+/// A UDP channel whose addresses and local interface are known.
+#[derive(Debug)]
+pub(crate) struct ResolvedChannel {
+    step: ChooseInterface,
+    interface: LocalInterface,
+}
+
+/// Selects the local interface for a resolved channel. If any interface will do, the command
+/// continues without listing the interfaces.
+pub(crate) fn choose_interface(
+    purpose: Purpose,
+    names: UdpNames,
+    resolved: Resolved,
+) -> Result<Progress, Refusal> {
+    let query = names.interface_query(&resolved)?;
+    let step = ChooseInterface {
+        purpose,
+        names,
+        resolved,
+        query,
+    };
+    if let InterfaceQuery::Any(_) = step.query {
+        return step.choose(&Outcome::Interfaces(Vec::new()));
+    }
+    let step = CommandStep::ChooseInterface(Box::new(step));
+    Ok(Progress::Waits(step, BlockingOp::ListInterfaces))
+}
+
+impl ChooseInterface {
+    /// Selects the interface from the list in `outcome`.
+    pub(crate) fn choose(self, outcome: &Outcome) -> Result<Progress, Refusal> {
+        let Outcome::Interfaces(up) = outcome else {
+            return Err(unexpected("list of interfaces", outcome));
+        };
+        let interface = self.query.choose(up)?;
+        Ok(Progress::Resolved(Box::new(ResolvedChannel {
+            step: self,
+            interface,
+        })))
+    }
+}
+
+impl ResolvedChannel {
+    /// Returns the channel, and the command that it is for.
+    pub(crate) fn finish(
+        self,
+        suffixes: &mut CanonicalSuffixes,
+    ) -> Result<(UdpChannel, Purpose), Refusal> {
+        let Self { step, interface } = self;
+        let channel =
+            step.names
+                .channel(&step.resolved, interface, step.purpose.role(), suffixes)?;
+        Ok((channel, step.purpose))
+    }
+}
