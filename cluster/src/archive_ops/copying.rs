@@ -1,7 +1,7 @@
 //! Copies one recording from another node's archive into the local archive. A copy fails if it
 //! stalls, and can resume an earlier attempt.
 
-use taranis_archive::{client::Signal, codecs::RecordingSignal};
+use taranis_archive::codecs::RecordingSignal;
 use taranis_runtime::{mem::counters::CountersReader, retry_backoff::RetryBackoff};
 
 use super::{
@@ -112,7 +112,7 @@ impl Copy {
     /// Advances the copy. Returns the local recording once it is complete.
     pub(crate) fn poll(
         &mut self,
-        (archive, signals): (&mut ArchiveLink, &mut Vec<Signal>),
+        archive: &mut ArchiveLink,
         counters: &CountersReader,
         now_ns: i64,
     ) -> Result<Option<CompletedCopy>, ArchiveOpError> {
@@ -128,8 +128,7 @@ impl Copy {
         let wanted = (self.recording_id, self.to.unwrap_or(-1));
         let asked = self.origin.ask(&mut self.order, wanted, own, archive)?;
         if let Some(replication_id) = asked {
-            for signal in signals.extract_if(.., |signal| signal.correlation_id == replication_id) {
-                archive.ways.on_signal(self.origin.member_id, &signal);
+            for signal in archive.take_signals_of(replication_id, self.origin.member_id) {
                 if signal.recording_id >= 0 {
                     self.recording.attach_to(counters, signal.recording_id);
                 }

@@ -75,7 +75,7 @@ pub(crate) struct ArchiveLink {
     /// The number of requests sent since the last call of `take_sent`.
     sent: usize,
     /// Tracks, for each other member's archive, whether to reach it through its response endpoint.
-    pub(crate) ways: ArchiveRoutes,
+    routes: ArchiveRoutes,
 }
 
 #[derive(Debug)]
@@ -103,7 +103,7 @@ impl ArchiveLink {
             signals: Vec::new(),
             orders: Orders::default(),
             sent: 0,
-            ways: ArchiveRoutes::default(),
+            routes: ArchiveRoutes::default(),
         }
     }
 
@@ -137,7 +137,7 @@ impl ArchiveLink {
     /// Polls the archive's responses and signals. A malformed response is reported and skipped.
     pub(crate) fn poll(
         &mut self,
-        report: &mut Vec<impl From<ArchiveError>>,
+        report: impl FnOnce(ArchiveError),
     ) -> Result<usize, ArchiveOpError> {
         let Self {
             session,
@@ -179,15 +179,27 @@ impl ArchiveLink {
             }
             Ok(polled) => Ok(polled),
             Err(error) => {
-                report.push(error.into());
+                report(error);
                 Ok(1)
             }
         }
     }
 
-    /// Returns the recording signals received since the last call.
-    pub(crate) fn take_signals(&mut self) -> Vec<Signal> {
-        std::mem::take(&mut self.signals)
+    /// Takes the signals of a replication from a member's archive. They may confirm its route.
+    pub(crate) fn take_signals_of(&mut self, replication_id: i64, member_id: i32) -> Vec<Signal> {
+        let is_its = |signal: &mut Signal| signal.correlation_id == replication_id;
+        let its = self.signals.extract_if(.., is_its);
+        its.inspect(|signal| self.routes.on_signal(member_id, signal))
+            .collect()
+    }
+
+    /// Drops the remaining signals, which are for recordings that nothing is waiting for.
+    pub(crate) fn forget_signals(&mut self) {
+        self.signals.clear();
+    }
+
+    pub(crate) const fn routes(&mut self) -> &mut ArchiveRoutes {
+        &mut self.routes
     }
 
     /// Advances a request whose response is a number. Returns the number once it has arrived.

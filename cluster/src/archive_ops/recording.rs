@@ -1,10 +1,14 @@
 //! The local recording of the log. This is the only code in the consensus module that reads the
 //! counter of its recorded position.
 
-use taranis_archive::recorder::RecPos;
+use taranis_archive::{codecs::SourceLocation, recorder::RecPos};
 use taranis_runtime::mem::counters::CountersReader;
 
-use super::orders::{Kind, Order};
+use super::{
+    error::ArchiveOpError,
+    link::ArchiveLink,
+    orders::{Kind, Order},
+};
 use crate::consensus::recorded::Recorded;
 
 /// The log recording of this member.
@@ -14,7 +18,7 @@ pub(crate) struct LogRecording {
     id: Option<i64>,
     counter: Option<RecPos>,
     /// The archive operation that records the log, on a leader or a follower.
-    pub(crate) order: Order,
+    order: Order,
     last: Recorded,
 }
 
@@ -32,6 +36,33 @@ impl LogRecording {
 
     pub(crate) const fn id(&self) -> Option<i64> {
         self.id
+    }
+
+    /// Advances the request to start or extend the recording. Returns whether the archive has
+    /// accepted it.
+    pub(crate) fn start(
+        &mut self,
+        archive: &mut ArchiveLink,
+        channel: &str,
+        stream_id: i32,
+        source: SourceLocation,
+    ) -> Result<bool, ArchiveOpError> {
+        let recording_id = self.id;
+        let granted = archive.start(&mut self.order, |session| match recording_id {
+            Some(id) => session.extend_recording(id, (channel, stream_id), source, true),
+            None => session.start_recording(channel, stream_id, source, true),
+        })?;
+        Ok(granted.is_some())
+    }
+
+    /// Fails, once, if the archive has reported a failure of the recording.
+    pub(crate) fn check(&self, archive: &mut ArchiveLink) -> Result<(), ArchiveOpError> {
+        archive.check(&self.order)
+    }
+
+    /// Abandons the request, so that the archive link stops what it has started.
+    pub(crate) fn abandon(&mut self) {
+        self.order = Order::new(Kind::Recording);
     }
 
     /// Returns the recorded position from the counter, or the last known position if the counter is

@@ -54,10 +54,10 @@ impl ArchiveRoutes {
         let Some(endpoint) = &member.archive_response else {
             return Ok(None);
         };
-        let way = self.by_member.entry(member.id).or_default();
-        let was_in_vain = std::mem::replace(&mut way.is_in_doubt, true);
-        way.is_plain ^= was_in_vain;
-        if way.is_plain {
+        let route = self.by_member.entry(member.id).or_default();
+        let was_in_vain = std::mem::replace(&mut route.is_in_doubt, true);
+        route.is_plain ^= was_in_vain;
+        if route.is_plain {
             if was_in_vain {
                 tracing::warn!(
                     member = member.id,
@@ -76,13 +76,13 @@ impl ArchiveRoutes {
 
     /// Records that a member's archive has responded.
     pub(crate) fn confirm(&mut self, member_id: i32) {
-        if let Some(way) = self.by_member.get_mut(&member_id) {
-            way.is_in_doubt = false;
+        if let Some(route) = self.by_member.get_mut(&member_id) {
+            route.is_in_doubt = false;
         }
     }
 
     /// Handles a signal of a replication from a member's archive, which may confirm the route.
-    pub(crate) fn on_signal(&mut self, member_id: i32, signal: &Signal) {
+    pub(super) fn on_signal(&mut self, member_id: i32, signal: &Signal) {
         if matches!(
             signal.signal,
             RecordingSignal::Extend | RecordingSignal::Sync

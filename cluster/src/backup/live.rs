@@ -108,7 +108,7 @@ impl Live {
         wanted: LocalState,
         ctx: &mut LiveContext<'_>,
     ) -> Result<Self, BackupError> {
-        let origin = ctx.contexts.origin(&source.member, &mut ctx.archive.ways)?;
+        let origin = ctx.contexts.origin(&source.member, ctx.archive.routes())?;
         let context = ArchiveContext {
             control_channel: origin.control_channel,
             control_stream_id: origin.login.context.control_stream_id,
@@ -217,7 +217,7 @@ impl Live {
         Ok(match step {
             Step::Connect(mut connect) => match connect.poll(ctx.aeron, ctx.now)? {
                 Some(session) => {
-                    ctx.archive.ways.confirm(self.source.member.id);
+                    ctx.archive.routes().confirm(self.source.member.id);
                     let theirs = Box::new(ArchiveLink::new(session));
                     Step::QueryStart(theirs, Request::default())
                 }
@@ -319,8 +319,8 @@ impl Live {
 
     fn poll_source(&self, theirs: &mut ArchiveLink) -> Result<(), BackupError> {
         let member_id = self.source.member.id;
-        let heard = theirs.poll(&mut Vec::<ModuleError>::new());
-        theirs.take_signals();
+        let heard = theirs.poll(drop);
+        theirs.forget_signals();
         match heard {
             Ok(_) => Ok(()),
             Err(_) => Err(BackupError::SourceGone { member_id }),

@@ -3,7 +3,6 @@
 
 use std::mem;
 
-use taranis_archive::client::Signal;
 use taranis_runtime::{clock::Now, cycle::Cycle, retry_backoff::RetryBackoff};
 use taranis_transport::client::Aeron;
 
@@ -44,7 +43,6 @@ pub(super) struct Backup {
     aeron: Aeron,
     contexts: Contexts,
     archive: Box<ArchiveLink>,
-    signals: Vec<Signal>,
     counters: Counters,
     sources: Sources,
     log: Box<RecordingLog>,
@@ -110,7 +108,7 @@ impl Backup {
             aeron: parts.aeron,
             contexts: parts.contexts,
             archive: parts.archive,
-            signals: Vec::new(),
+
             counters: parts.counters,
             sources: parts.sources,
             log: parts.log,
@@ -137,10 +135,10 @@ impl Backup {
             return Err(ModuleError::AeronClosed.into());
         }
         self.write(cycle)?;
-        let mut faults = Vec::<ModuleError>::new();
-        let mut work = self.archive.poll(&mut faults)?;
-        self.faults.extend(faults.into_iter().map(Into::into));
-        self.signals = self.archive.take_signals();
+        self.archive.forget_signals();
+        let mut work = self
+            .archive
+            .poll(|error| self.faults.push(ModuleError::from(error).into()))?;
         match self.follow() {
             Ok(read) => work += read,
             Err(error) => {
@@ -373,7 +371,7 @@ impl Backup {
         Ok(Copy::new(
             self.archive.archive_id(),
             self.contexts
-                .origin(&source.member, &mut self.archive.ways)?,
+                .origin(&source.member, self.archive.routes())?,
             (recording_id, None),
             self.contexts.backup.progress_timeout.0,
         ))
@@ -381,9 +379,10 @@ impl Backup {
 
     /// Advances the snapshot copy, and returns whether all of its recordings have been copied.
     fn retrieve(&mut self, retrieval: &mut Retrieval) -> Result<bool, BackupError> {
-        let archive = (&mut *self.archive, &mut self.signals);
         let counters = self.aeron.counters();
-        let polled = retrieval.copy.poll(archive, counters, self.now.mono_ns);
+        let polled = retrieval
+            .copy
+            .poll(&mut self.archive, counters, self.now.mono_ns);
         self.garbage.hold(retrieval.copy.recording_id());
         let copied = match polled {
             Ok(None) => return Ok(false),

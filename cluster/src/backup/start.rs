@@ -69,7 +69,7 @@ impl Contexts {
     pub(super) fn origin(
         &self,
         member: &Member,
-        ways: &mut ArchiveRoutes,
+        routes: &mut ArchiveRoutes,
     ) -> Result<Origin, UriError> {
         let mut channel = ChannelUri::parse(&self.backup.catchup_channel)?;
         channel.put(keys::ENDPOINT, &self.backup.any_port())?;
@@ -77,7 +77,7 @@ impl Contexts {
             member_id: member.id,
             control_channel: archive_of(&self.module.leader_archive_control_channel, member)?,
             replication_channel: channel.to_string(),
-            response_channel: ways.choose(member, &self.backup.catchup_channel)?,
+            response_channel: routes.choose(member, &self.backup.catchup_channel)?,
             login: self.archive.clone(),
         })
     }

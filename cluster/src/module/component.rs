@@ -5,52 +5,100 @@
 //! never call each other: they publish an [`Event`], or an [`Activity`](super::control::Activity).
 
 use taranis_runtime::{clock::Now, cycle::Rng};
+use taranis_transport::client::Aeron;
 
 use super::{
+    context::ModuleContext,
     control::Control,
     election_state::Election,
     error::ModuleError,
     events::{Event, Outbox},
+    faults::Faults,
     files::ModuleFiles,
+    log::{Log, leader::LeaderLog},
+    member_list::MemberList,
     monitoring::{counters::ModuleCounters, notices::Notices},
-    node::Node,
     peers::Peers,
+    services::{Services, replays::Replays, requests::ServiceRequests},
     sessions::Sessions,
 };
-use crate::consensus::{quorum::Committed, roster::Membership};
+use crate::{
+    archive_ops::{link::ArchiveLink, login::ArchiveLogin, recording::LogRecording},
+    consensus::{members::Member, quorum::Committed, roster::Membership},
+};
 
-/// What a member's components can borrow.
-pub(crate) struct Resources {
-    pub(super) node: Node,
-    pub(super) peers: Peers,
-    pub(super) sessions: Sessions,
-    pub(crate) files: ModuleFiles,
-    pub(crate) counters: ModuleCounters,
-    pub(super) control: Control,
-    /// Components only read it. They give it inputs through `outbox`.
-    pub(super) election: Election,
-    /// `None` if the members are static.
-    pub(super) membership: Option<Box<Membership>>,
-    pub(super) notices: Notices,
-    /// The position up to which the log may be consumed.
-    pub(super) bound: Committed,
-    pub(super) rng: Rng,
-    pub(super) outbox: Outbox,
+macro_rules! resources {
+    ($($(#[$doc:meta])* $field:ident: $type:ty,)+) => {
+        /// What a member's components can borrow.
+        pub(crate) struct Resources {
+            $($(#[$doc])* pub(super) $field: $type,)+
+        }
+
+        /// The type of each resource, under the name of its field.
+        #[expect(non_camel_case_types, reason = "`needs!` finds a type by the name of its field")]
+        pub(super) mod type_of {
+            use super::*;
+
+            $(pub(crate) type $field = $type;)+
+        }
+    };
 }
 
-/// Declares a struct with the lifetime `'a`, which borrows the named fields of [`Resources`].
+resources! {
+    aeron: Aeron,
+    context: ModuleContext,
+    /// This node's id and endpoints.
+    own: Member,
+    members: MemberList,
+    archive: ArchiveLink,
+    /// The login for other members' archives, which use the same control stream id and credentials
+    /// as the local one.
+    login: ArchiveLogin,
+    /// The login for further sessions with the local archive, such as those that record snapshots.
+    local_login: ArchiveLogin,
+    services: Services,
+    requests: ServiceRequests,
+    recording: LogRecording,
+    leader_log: LeaderLog,
+    log: Log,
+    replays: Replays,
+    faults: Faults,
+    /// The current time. Its monotonic part excludes the member's own pauses, so it falls behind
+    /// the system's clock and must not be compared with another agent's time. Its epoch part is
+    /// the [cluster clock](super::timers::cluster_clock), which may differ from the system's too.
+    now: Now,
+    peers: Peers,
+    sessions: Sessions,
+    files: ModuleFiles,
+    counters: ModuleCounters,
+    control: Control,
+    /// Components only read it. They give it inputs through `outbox`.
+    election: Election,
+    /// `None` if the members are static.
+    membership: Option<Box<Membership>>,
+    notices: Notices,
+    /// The position up to which the log may be consumed.
+    bound: Committed,
+    rng: Rng,
+    outbox: Outbox,
+}
+
+/// Declares a struct with the lifetime `'a`, which borrows the named fields of [`Resources`]: the
+/// first list mutably, and the second for reading.
 macro_rules! needs {
-    (struct $name:ident; $($field:ident: $type:ty,)+) => {
-        /// The resources that this file's component borrows.
+    (struct $name:ident; mut: $($changed:ident),+; ref: $($read:ident),+;) => {
+        /// The resources that a component borrows.
         pub(crate) struct $name<'a> {
-            $($field: $type,)+
+            $(pub(in crate::module) $changed: &'a mut $crate::module::component::type_of::$changed,)+
+            $(pub(in crate::module) $read: &'a $crate::module::component::type_of::$read,)+
         }
 
         impl<'a> From<&'a mut $crate::module::component::Resources> for $name<'a> {
             #[inline]
             fn from(all: &'a mut $crate::module::component::Resources) -> Self {
                 Self {
-                    $($field: &mut all.$field,)+
+                    $($changed: &mut all.$changed,)+
+                    $($read: &all.$read,)+
                 }
             }
         }
@@ -85,7 +133,7 @@ impl Due {
 
 /// One concern of the consensus module. List it in [`components`](super::components).
 ///
-/// An error from any method stops the node. Report other errors with [`Node::report`].
+/// An error from any method stops the node. Report other errors with [`Faults::report`].
 pub(crate) trait Component: Sized {
     /// The borrows that [`needs!`] declares.
     type Needs<'a>: From<&'a mut Resources>;

@@ -39,7 +39,7 @@ impl Pass {
         if !C::OUTLIVES_FILES && all.control.has(Activity::FilesReplaced) {
             return Ok(());
         }
-        let now = all.node.now;
+        let now = all.now;
         let needs = &mut C::Needs::from(all);
         let is_due = match it.due(needs) {
             Due::Idle => self.is_audit,

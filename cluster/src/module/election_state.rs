@@ -1,12 +1,17 @@
 //! The election's state as the consensus module holds it. Only [`Election::step`] changes it.
 
-use super::{commands::member_queries::NOBODY, component::Due, node::Node, wake::Schedule};
-use crate::consensus::{
-    election::{
-        Closed, Common, Deadlines, Effect, Effects, ExecutorInput, Following, Image, Input,
-        Leading, Recovered, Settings, StartOptions, State, StepInputs, step_any,
+use taranis_runtime::clock::Now;
+
+use super::{commands::member_queries::NOBODY, component::Due, log::Log, wake::Schedule};
+use crate::{
+    archive_ops::recording::LogRecording,
+    consensus::{
+        election::{
+            Closed, Common, Deadlines, Effect, Effects, ExecutorInput, Following, Image, Input,
+            Leading, Recovered, Settings, StartOptions, State, StepInputs, step_any,
+        },
+        recorded::Recorded,
     },
-    recorded::Recorded,
 };
 
 /// The election state machine, and what decides when it needs a tick.
@@ -142,8 +147,8 @@ impl Election {
 
     /// Returns whether anything but the time has changed since the last tick.
     #[inline]
-    pub(super) fn has_input(&self, node: &mut Node) -> bool {
-        self.ticked != Some(self.observe(node))
+    pub(super) fn has_input(&self, recording: &mut LogRecording, log: &Log) -> bool {
+        self.ticked != Some(self.observe(recording, log))
     }
 
     /// Returns whether the time alone calls for a tick.
@@ -162,16 +167,16 @@ impl Election {
     }
 
     #[inline]
-    fn observe(&self, node: &mut Node) -> Observed {
-        let recorded = node.recording.recorded();
-        let image = node.log.image(recorded.position(), self.settings.rules);
+    fn observe(&self, recording: &mut LogRecording, log: &Log) -> Observed {
+        let recorded = recording.recorded();
+        let image = log.image(recorded.position(), self.settings.rules);
         let is_called = self.common.called.is_some() && !self.leads();
         let is_ending = is_called || image.is_some_and(|image| image.closed);
         Observed {
             recorded,
-            is_recording: node.is_recording(),
+            is_recording: log.is_recorded_by(recording),
             image,
-            applied: is_ending.then(|| node.consumed()),
+            applied: is_ending.then(|| log.consumed()),
         }
     }
 
@@ -179,18 +184,20 @@ impl Election {
     pub(crate) fn step(
         &mut self,
         input: ExecutorInput<'_>,
-        node: &mut Node,
+        recording: &mut LogRecording,
+        log: &Log,
+        now: Now,
         random: u64,
     ) -> impl Iterator<Item = Effect> + use<'_> {
-        let observed = self.observe(node);
+        let observed = self.observe(recording, log);
         self.append = observed.recorded;
         let facts = StepInputs {
             settings: &self.settings,
-            now_ns: node.now.mono_ns,
-            timestamp: node.timestamp(),
+            now_ns: now.mono_ns,
+            timestamp: log.timestamp(now),
             random,
             recorded: observed.recorded,
-            applied: node.consumed(),
+            applied: log.consumed(),
             image: observed.image,
         };
         match input {

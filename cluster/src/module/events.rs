@@ -32,6 +32,8 @@ pub(crate) enum Event {
         leader: i32,
         leadership_term_id: i64,
     },
+    /// A new roster is in force, so members may have come, gone or moved.
+    MembersChanged,
     /// This member has stepped down in a leadership transfer.
     HandedOver,
 

@@ -22,7 +22,6 @@ use super::{
         alarm::Alarm, counters::ModuleCounters, notices::Notices, problem::Area,
         statistics::Statistics,
     },
-    node::Node,
     peers::{Peers, messages::FromMember},
     running_clock::RunningClock,
     sessions::{LogPublisher, Sessions},
@@ -45,7 +44,7 @@ pub(crate) struct Member {
     pub(super) fatal: Option<ModuleError>,
     /// It observes the whole duty cycle, and so is not one of the components.
     statistics: Statistics,
-    /// The sources of the monotonic part and of the epoch part of `node.now`.
+    /// The sources of the monotonic part and of the epoch part of `all.now`.
     clock: RunningClock,
     cluster_clock: ClusterClock,
     clock_alarm: Alarm,
@@ -59,57 +58,24 @@ pub(crate) struct Member {
     work: usize,
 }
 
-/// The resources and recovered state from which a member is created.
-pub(crate) struct MemberParts {
-    pub(super) node: Node,
-    pub(super) peers: Peers,
-    pub(crate) counters: ModuleCounters,
-    pub(super) sessions: Sessions,
-    pub(crate) files: ModuleFiles,
-    pub(super) settings: election::Settings,
-    pub(super) recovered: election::Recovered,
-    pub(super) membership: Option<Box<Membership>>,
-    pub(super) rng: Rng,
-    /// The errors from startup that have not been reported yet.
-    pub(super) faults: VecDeque<String>,
-}
-
 impl Member {
-    pub(crate) fn new(mut parts: MemberParts) -> Self {
-        let (now_ns, settings) = (parts.node.now.mono_ns, parts.settings);
-        let options = StartOptions {
-            seed_term: parts.files.log.seed_term(),
-            commit_pacing: CommitPacing::within(parts.node.context.commit_position_interval.0),
-        };
-        parts.counters.on_election();
-        (parts.sessions).use_secret_ids(parts.files.entropy, &mut parts.rng);
-        let clock = RunningClock::new(now_ns, settings.leader_heartbeat_interval_ns);
-        let mut all = Resources {
-            bound: Committed::told(parts.node.applied, parts.node.recording.recorded()),
-            notices: Notices::new(settings.member_id, &settings.members, now_ns),
-            election: Election::start(settings, parts.recovered, options, now_ns),
-            membership: parts.membership,
-            node: parts.node,
-            peers: parts.peers,
-            sessions: parts.sessions,
-            files: parts.files,
-            counters: parts.counters,
-            control: Control::new(),
-            rng: parts.rng,
-            outbox: Outbox::default(),
-        };
+    /// `faults` are the errors from startup that have not been reported yet.
+    pub(crate) fn new(mut all: Resources, faults: VecDeque<String>) -> Self {
+        all.counters.on_election();
+        all.sessions.use_secret_ids(all.files.entropy, &mut all.rng);
+        let interval_ns = all.election.settings().leader_heartbeat_interval_ns;
         let mut member = Self {
             components: Components::new(&mut all),
-            statistics: Statistics::new(&all.node, all.membership.is_some(), now_ns),
-            pacing: Pacing::new(&all.node.context),
-            cluster_clock: ClusterClock::new(all.node.now),
-            clock_alarm: Alarm::new(Area::Timers),
+            statistics: Statistics::new(&all),
+            pacing: Pacing::new(&all.context),
+            cluster_clock: ClusterClock::new(all.now),
+            clock_alarm: Alarm::new(Area::Timers, all.own.id),
+            clock: RunningClock::new(all.now.mono_ns, interval_ns),
             all,
             votes: UnsentVotes::default(),
             fatal: None,
-            clock,
             effects: Vec::new(),
-            faults: parts.faults,
+            faults,
             awaits_io: true,
             work: 0,
         };
@@ -134,10 +100,10 @@ impl Member {
             ..self.clock.peek(system)
         };
         all.peers.has_work()
-            || all.election.has_input(&mut all.node)
+            || all.election.has_input(&mut all.recording, &all.log)
             || self.components.has_input(all, now)
-            || all.node.services.has_work()
-            || all.node.archive.has_work()
+            || all.services.has_work()
+            || all.archive.has_work()
     }
 
     /// Runs one duty cycle, and returns the work count.
@@ -154,7 +120,7 @@ impl Member {
         self.collect_faults();
         turned?;
         let all = &mut self.all;
-        self.work += all.node.archive.take_sent() + all.peers.take_sent();
+        self.work += all.archive.take_sent() + all.peers.take_sent();
         let has_tasks = all.control.has(Activity::Task);
         let is_nudge = self.pacing.take_nudge(cycle.now, self.urgency(), has_tasks);
         let work = std::mem::take(&mut self.work) + usize::from(is_nudge);
@@ -164,53 +130,46 @@ impl Member {
     fn turn(&mut self, cycle: &mut Cycle<'_>) -> Result<(), ModuleError> {
         let is_audit = cycle.probe().depth == Depth::Audit;
         self.read_clock(cycle.now);
-        let node = &mut self.all.node;
-        if node.log.publisher.is_some() {
-            // This is the timestamp of the entries appended in this duty cycle.
-            node.log.time = node.timestamp();
+        let all = &mut self.all;
+        if all.leader_log.publisher().is_some() {
+            all.log.advance_time(all.now);
         }
-        if node.aeron.is_closed() {
+        if all.aeron.is_closed() {
             return Err(ModuleError::AeronClosed);
         }
-        self.all.counters.on_turn(cycle.now.mono_ns);
+        all.counters.on_turn(cycle.now.mono_ns);
         let is_slow_tick = self.pacing.take_slow_tick(cycle.now);
         let polls_all = self.awaits_io || is_audit;
         if polls_all || !cycle.mail.is_empty() {
             self.all.files.work(cycle)?;
         }
-        let node = &mut self.all.node;
+        let all = &mut self.all;
         // A slow tick notices that the archive has stopped listening.
-        if polls_all || is_slow_tick || node.archive.has_work() {
-            self.work += node.archive.poll(&mut node.faults)?;
-            node.signals = node.archive.take_signals();
+        if polls_all || is_slow_tick || all.archive.has_work() {
+            self.work += all.archive.poll(|error| all.faults.report(error))?;
         }
         if self.all.control.has(Activity::FilesReplaced) {
             while self.all.files.next_done().is_some() {}
         } else {
             self.take_written();
             self.poll_members()?;
-            let node = &mut self.all.node;
-            self.work += node.services.poll(&mut node.faults);
+            let all = &mut self.all;
+            self.work += all.services.poll(&mut all.requests, &mut all.faults);
             self.tick(is_audit);
         }
         self.poll_components(Pass::new(is_slow_tick, is_audit))?;
         let all = &self.all;
-        let log = all
-            .node
-            .log
-            .publisher
-            .as_ref()
-            .filter(|_| all.election.leads());
-        (self.statistics).on_duty_cycle(log.map(LogPublisher::position), all.bound, cycle.now);
+        let appended = all.leader_log.position().filter(|_| all.election.leads());
+        (self.statistics).on_duty_cycle(appended, all.bound, cycle.now);
         if is_slow_tick {
-            self.statistics.set_members(&all.node);
+            self.statistics.set_members(all);
             let stored = all.membership.as_deref().map(Membership::stored);
             let now = Now {
                 epoch_ns: cycle.now.epoch_ns,
-                ..all.node.now
+                ..all.now
             };
             (self.statistics).publish(now, all.election.common(), &all.files.log, stored);
-            (self.clock_alarm).show(self.cluster_clock.problem(), &all.counters, &all.node);
+            (self.clock_alarm).show(self.cluster_clock.problem(), &all.counters, all.now.mono_ns);
         }
         if self.is_removed() {
             self.statistics.show_removal();
@@ -221,10 +180,14 @@ impl Member {
     /// Sets the member's time from the system time, excluding the member's own pauses.
     fn read_clock(&mut self, system: Now) {
         let (now, paused_ns) = self.clock.read(system);
-        let node = &mut self.all.node;
-        let log_ns = node.log.time.saturating_mul(node.context.time_unit.nanos());
-        let epoch_ns = (self.cluster_clock).read(system, log_ns, node.log.publisher.is_some());
-        node.now = Now { epoch_ns, ..now };
+        let all = &mut self.all;
+        let log_ns = all
+            .log
+            .latest_time()
+            .saturating_mul(all.context.time_unit.nanos());
+        let epoch_ns =
+            (self.cluster_clock).read(system, log_ns, all.leader_log.publisher().is_some());
+        all.now = Now { epoch_ns, ..now };
         if paused_ns > 0 {
             self.step(ExecutorInput::Resumed { paused_ns });
         }
@@ -241,13 +204,17 @@ impl Member {
                 _ => None,
             };
             self.step(Input::Done(ticket, outcome).into());
-            (self.votes).send(ticket, proof, &mut self.all.peers, &mut self.all.node);
+            (self.votes).send(ticket, proof, &mut self.all);
         }
     }
 
     fn poll_members(&mut self) -> Result<(), ModuleError> {
-        let (node, membership) = (&mut self.all.node, self.all.membership.as_deref_mut());
-        self.work += (self.all.peers).poll(membership, node.now.mono_ns, &mut node.faults);
+        let all = &mut self.all;
+        self.work += all.peers.poll(
+            all.membership.as_deref_mut(),
+            all.now.mono_ns,
+            &mut all.faults,
+        );
         while let Some(FromMember {
             packet,
             catchup_endpoint,
@@ -259,8 +226,8 @@ impl Member {
                     let ours = self.all.election.settings().app_version;
                     log::check_app_version(ours, term.app_version)?;
                 }
-                (Packet::CatchupPosition(asked), Some(endpoint)) => {
-                    let member = asked.follower_member_id;
+                (Packet::CatchupPosition(request), Some(endpoint)) => {
+                    let member = request.follower_member_id;
                     self.publish(Event::CatchupEndpoint { member, endpoint });
                 }
                 _ => {}
@@ -278,32 +245,31 @@ impl Member {
 
     /// Ticks the election if anything has changed for it, or one of its deadlines is due.
     fn tick(&mut self, is_audit: bool) {
-        let Resources { election, node, .. } = &mut self.all;
-        if !(election.has_input(node) || election.is_due(node.now.mono_ns) || is_audit) {
+        let all = &mut self.all;
+        let has_input = all.election.has_input(&mut all.recording, &all.log);
+        if !(has_input || all.election.is_due(all.now.mono_ns) || is_audit) {
             return;
         }
         // A member whose recording has stopped cannot count towards a quorum.
-        if election.is_closed() && !node.is_recording() {
-            let refusal = node.archive.check(&node.recording.order);
+        if all.election.is_closed() && !all.log.is_recorded_by(&all.recording) {
+            let refusal = all.recording.check(&mut all.archive);
             self.step(Input::RecordingStopped.into());
             if !self.all.election.is_closed() {
-                self.all.node.faults.extend(refusal.err().map(Into::into));
-                self.all.node.report(ModuleError::RecordingStopped);
+                self.all.faults.check(refusal);
+                self.all.faults.report(ModuleError::RecordingStopped);
             }
         }
         self.step(Input::Tick.into());
     }
 
     fn poll_components(&mut self, mut pass: Pass) -> Result<(), ModuleError> {
-        let log_end = |node: &Node| node.log.publisher.as_ref().map(LogPublisher::position);
-        let before = log_end(&self.all.node);
+        let before = self.all.leader_log.position();
         while !self.components.poll(&mut self.all, &mut pass)? {
             self.deliver();
         }
         self.work += pass.work;
-        // The remaining signals are for recordings that nothing is waiting for.
-        self.all.node.signals.clear();
-        if self.all.election.holds_commit() && log_end(&self.all.node) != before {
+        self.all.archive.forget_signals();
+        if self.all.election.holds_commit() && self.all.leader_log.position() != before {
             self.step(ExecutorInput::LogAppended);
         }
         Ok(())
@@ -318,7 +284,11 @@ impl Member {
     /// Steps the election with an input, and performs the effects in order.
     fn step_once(&mut self, input: ExecutorInput<'_>) {
         let (all, mut effects) = (&mut self.all, std::mem::take(&mut self.effects));
-        effects.extend(all.election.step(input, &mut all.node, all.rng.u64(..)));
+        let random = all.rng.u64(..);
+        effects.extend(
+            all.election
+                .step(input, &mut all.recording, &all.log, all.now, random),
+        );
         if let Some(membership) = &all.membership {
             let sender = membership.sender(all.election.common(), all.election.state());
             all.peers.identity.sender = Some(sender);
@@ -331,7 +301,7 @@ impl Member {
         self.work += effects.len();
         for effect in effects.drain(..) {
             if let Err(error) = self.perform(effect) {
-                self.all.node.report(error);
+                self.all.faults.report(error);
             }
             self.deliver_events();
         }
@@ -365,7 +335,7 @@ impl Member {
         let (all, since_ns) = (&self.all, self.all.election.common().since_ns);
         Urgency::of(
             since_ns,
-            all.node.now.mono_ns,
+            all.now.mono_ns,
             all.control.has(Activity::Transfer),
         )
     }
@@ -376,7 +346,7 @@ impl Member {
         let mut schedule = Schedule::IDLE;
         self.components.add_deadlines(&mut self.all, &mut schedule);
         self.all.election.add_deadlines(&mut schedule);
-        self.awaits_io = !self.all.files.is_idle() || self.all.node.archive.is_stopping();
+        self.awaits_io = !self.all.files.is_idle() || self.all.archive.is_stopping();
         // The thread may park after a duty cycle without work, even if an input is left. That
         // happens behind padding, and while the log is full.
         let is_stuck = !has_worked && self.has_input(cycle.now);
@@ -399,7 +369,7 @@ impl Member {
             all.counters.on_error();
             self.faults.push_back(fault.log_entry());
         }
-        for fault in all.node.faults.drain(..) {
+        for fault in all.faults.drain() {
             if fault.ends_node() {
                 self.fatal = Some(fault);
                 continue;
@@ -443,7 +413,7 @@ impl Member {
         // Keep handling file I/O completions. One that is not taken in its duty cycle is lost, and
         // its file would never be closed.
         self.all.files.work(cycle)?;
-        Ok((self.all.sessions).retry_handover_notices(self.all.node.time()))
+        Ok((self.all.sessions).retry_handover_notices(self.all.log.time(self.all.now)))
     }
 
     /// Runs one more duty cycle of a member that is being closed, and returns whether it needs
@@ -464,11 +434,12 @@ impl Member {
     /// failed.
     pub(crate) fn close(self, is_in_order: bool) -> ModuleFiles {
         let mut all = self.all;
-        all.node.log.close();
+        all.leader_log.close();
+        all.log.close();
         drop(self.components);
-        all.node.archive.close();
-        let position = if is_in_order { all.node.applied } else { 0 };
-        all.node.services.terminate(position);
+        all.archive.close();
+        let position = if is_in_order { all.log.applied() } else { 0 };
+        all.services.terminate(position);
         all.counters.close();
         if let Some(entry) = all.election.common().last_entry() {
             all.files.store_entry(entry);

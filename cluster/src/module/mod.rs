@@ -13,8 +13,8 @@
 //!
 //! The numbers are the default stream ids. Start with [`ConsensusModule`], the agent. Then read
 //! `member`, which contains the duty cycle and drives the election, and `components`, which lists
-//! everything else that it runs. The state machine in `crate::consensus::election` makes every decision on
-//! which safety depends. This module manages the streams, recordings and files.
+//! everything else that it runs. The state machine in `crate::consensus::election` makes every
+//! decision on which safety depends. This module manages the streams, recordings and files.
 //!
 //! | Files | Contents |
 //! |---|---|
@@ -22,7 +22,7 @@
 //! | `member`, `election_state`, `perform`, `votes` | The duty cycle, the election, and the execution of its effects |
 //! | `tasks/` | Effects that take more than one duty cycle, one per file |
 //! | `component`, `components`, `events`, `control` | The interface of a component; their one list; how they inform each other |
-//! | `node`, `files`, `channels` | The resources that components and tasks use |
+//! | `member_list`, `files`, `faults`, `channels` | Resources that components and tasks share |
 //! | `wake`, `running_clock` | When the member needs a duty cycle; its clock |
 //! | `log/` | The log's streams, reading it, a follower's lag, and retention |
 //! | `peers/` | The streams to other members and backups, and the cluster identity |
@@ -45,13 +45,14 @@ mod control;
 mod election_state;
 mod error;
 mod events;
+mod faults;
 mod files;
 mod leadership;
 mod log;
 mod member;
+mod member_list;
 pub(crate) mod membership;
 pub(crate) mod monitoring;
-mod node;
 mod peers;
 mod perform;
 mod reads;

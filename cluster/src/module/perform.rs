@@ -18,9 +18,11 @@ use crate::consensus::{
 impl Member {
     pub(super) fn perform(&mut self, effect: Effect) -> Result<(), ModuleError> {
         let all = &mut self.all;
-        let node = &mut all.node;
+
         match effect {
-            Effect::Send { to, message } => all.peers.send(to, &message, &node.catchup_endpoint)?,
+            Effect::Send { to, message } => {
+                all.peers.send(to, &message, all.log.catchup_endpoint())?
+            }
             Effect::Commit(committed) => self.commit(committed),
             Effect::Enter { from, to, reason } => self.enter(from, to, reason),
             Effect::SetRole(role) => all.counters.set_role(role),
@@ -32,8 +34,8 @@ impl Member {
                 if let Some((to, message)) = then {
                     self.votes.add(ticket, to, message);
                 }
-                let timestamp = node.context.time_unit.to_millis(node.timestamp());
-                let position = node.recording.recorded().position();
+                let timestamp = all.context.time_unit.to_millis(all.log.timestamp(all.now));
+                let position = all.recording.recorded().position();
                 (all.files).propose(ticket, candidate_term, (timestamp, position));
             }
             Effect::WriteNodeState { ticket, entry } => all.files.write_entry(ticket, entry),
@@ -41,12 +43,12 @@ impl Member {
             Effect::WriteLadder { ticket, change } => self.write_term_history(ticket, change),
             Effect::AppendTermEvent { ticket, base, .. } => self.begin_term(ticket, base),
             Effect::AddLiveDestination => {
-                let live = channels::live_destination(&node.context.log_channel, &node.own)?;
-                node.log.add_destination(live)?;
+                let live = channels::live_destination(&all.context.log_channel, &all.own)?;
+                all.log.add_destination(live)?;
             }
             Effect::RemoveCatchupDestination => {
-                let catchup = tasks::catchup_destination(node)?;
-                node.log.remove_destination(&catchup)?;
+                let catchup = tasks::catchup_destination(&all.context, &all.own)?;
+                all.log.remove_destination(&catchup)?;
             }
             Effect::Complete {
                 leader,
@@ -62,7 +64,7 @@ impl Member {
                 all.outbox.publish(Event::Effect(effect));
             }
             Effect::Replicate { .. } | Effect::TakeSnapshot { .. } => {
-                node.archive.ways.identity = all.peers.identity.identity();
+                all.archive.routes().identity = all.peers.identity.identity();
                 all.outbox.publish(Event::Effect(effect));
             }
             Effect::CheckLadder { .. }
@@ -84,17 +86,17 @@ impl Member {
         let all = &mut self.all;
         all.bound = all.bound.max(committed);
         if all.election.leads() {
-            all.node.applied = all.node.applied.max(committed.position());
+            all.log.on_leader_commit(committed);
             all.counters.propose_commit(committed);
             all.sessions.sweep(committed);
-            all.node.services.asked.sweep(committed.position());
+            all.requests.sweep(committed.position());
         }
     }
 
     fn enter(&mut self, from: Code, to: Code, reason: Reason) {
         let all = &mut self.all;
-        all.notices.on_enter(all.node.now.mono_ns, to, reason);
-        let (member, text) = (all.node.own.id, reason.text());
+        all.notices.on_enter(all.now.mono_ns, to, reason);
+        let (member, text) = (all.own.id, reason.text());
         tracing::info!(member, "election {} -> {} {text}", from.name(), to.name());
         all.counters.set_election(to);
         if from == Code::Closed {
@@ -122,25 +124,29 @@ impl Member {
     /// is unknown, because a recording log with such an entry would be rejected at the next start.
     fn write_term_history(&mut self, ticket: Ticket, change: Change) {
         let all = &mut self.all;
-        match all.node.recording.id() {
-            Some(id) => (all.files).write_term_history(ticket, change, id, all.node.timestamp()),
+        match all.recording.id() {
+            Some(id) => {
+                (all.files).write_term_history(ticket, change, id, all.log.timestamp(all.now))
+            }
             None => all.outbox.submit(Input::Done(ticket, Outcome::Failed)),
         }
     }
 
     fn begin_term(&mut self, ticket: Ticket, base: i64) {
-        let (node, outbox) = (&mut self.all.node, &mut self.all.outbox);
+        let all = &mut self.all;
         let beginning = TermBeginning {
-            timestamp: node.timestamp(),
+            timestamp: all.log.timestamp(all.now),
             term_base_log_position: base,
-            leader_member_id: node.own.id,
-            time_unit: node.context.time_unit,
-            app_version: self.all.election.settings().app_version,
+            leader_member_id: all.own.id,
+            time_unit: all.context.time_unit,
+            app_version: all.election.settings().app_version,
         };
-        let publisher = node.log.publisher.as_mut();
+        let publisher = all.leader_log.publisher_mut();
         let outcome = match publisher.map(|publisher| publisher.begin_term(&beginning)) {
             Some(Ok(end)) => {
-                return outbox.submit(ExecutorInput::TermEventAppended { ticket, end });
+                return all
+                    .outbox
+                    .submit(ExecutorInput::TermEventAppended { ticket, end });
             }
             Some(Err(NotAppended::HasBegun { .. })) => Outcome::Done,
             None => Outcome::Failed,
@@ -151,7 +157,7 @@ impl Member {
                 Outcome::Failed
             }
         };
-        outbox.submit(Input::Done(ticket, outcome));
+        all.outbox.submit(Input::Done(ticket, outcome));
     }
 }
 

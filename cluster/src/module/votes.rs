@@ -1,7 +1,7 @@
 //! The votes and vote requests that may be sent only once their candidate term is on disk
 //! (09 §19.4 P). They outlast election attempts, as their writes do.
 
-use super::{node::Node, peers::Peers};
+use super::{component::Resources, peers::Peers};
 use crate::consensus::{
     election::{Ticket, To, UnsentMessage},
     proposed::TermProposed,
@@ -25,14 +25,12 @@ impl UnsentVotes {
         &mut self,
         ticket: Ticket,
         proof: Option<TermProposed>,
-        peers: &mut Peers,
-        node: &mut Node,
+        all: &mut Resources,
     ) {
         for (_, to, unsent) in self.0.extract_if(.., |(own, ..)| *own == ticket) {
-            if let Some(message) = proof.and_then(|proof| unsent.seal(proof))
-                && let Err(error) = peers.send(to, &message, &node.catchup_endpoint)
-            {
-                node.report(error);
+            if let Some(message) = proof.and_then(|proof| unsent.seal(proof)) {
+                all.faults
+                    .check(all.peers.send(to, &message, all.log.catchup_endpoint()));
             }
         }
     }

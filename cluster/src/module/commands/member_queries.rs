@@ -13,7 +13,6 @@ use crate::{
         component::{Component, Due, needs},
         election_state::Election,
         error::ModuleError,
-        node::Node,
     },
 };
 
@@ -23,8 +22,8 @@ const NEVER: i64 = -1;
 
 needs! {
     struct ToolQueriesNeeds;
-    node: &'a mut Node,
-    election: &'a Election,
+    mut: services, recording, faults;
+    ref: own, members, now, election;
 }
 
 /// The component that answers membership queries with the members and their positions.
@@ -39,22 +38,22 @@ impl Component for ToolQueries {
     }
 
     fn due(&self, needs: &ToolQueriesNeeds<'_>) -> Due {
-        Due::busy_if(needs.node.services.has_queries())
+        Due::busy_if(needs.services.has_queries())
     }
 
     /// If the offer fails, the tool asks again.
     fn poll(&mut self, needs: &mut ToolQueriesNeeds<'_>) -> Result<usize, ModuleError> {
         let mut work = 0;
-        while let Some(query) = needs.node.services.next_query() {
-            let members = needs.node.members.clone();
-            let told = if query.extended {
-                let recorded = needs.node.recording.recorded();
+        while let Some(query) = needs.services.next_query() {
+            let members = needs.members.all();
+            let sent = if query.extended {
+                let recorded = needs.recording.recorded();
                 let entry = |member| needs.entry(member, recorded);
-                let votes = |entry: &MemberEntry<'_>| needs.node.is_voter(entry.member_id);
+                let votes = |entry: &MemberEntry<'_>| needs.members.is_voter(entry.member_id);
                 let (voters, learners): (Vec<_>, Vec<_>) =
                     members.iter().map(entry).partition(votes);
                 let answer = needs.extended(&query, &voters, &learners);
-                needs.node.services.send_message(&answer)
+                needs.services.send_message(&answer)
             } else {
                 let answer = ClusterMembersResponse {
                     correlation_id: query.correlation_id,
@@ -62,9 +61,9 @@ impl Component for ToolQueries {
                     active_members: &members.to_string(),
                     passive_followers: "",
                 };
-                needs.node.services.send_message(&answer)
+                needs.services.send_message(&answer)
             };
-            needs.node.faults.extend(told.err());
+            needs.faults.check(sent);
             work += 1;
         }
         Ok(work)
@@ -83,17 +82,17 @@ impl ToolQueriesNeeds<'_> {
     ) -> ClusterMembersExtendedResponse<'a> {
         ClusterMembersExtendedResponse {
             correlation_id: query.correlation_id,
-            current_time_ns: self.node.now.epoch_ns,
+            current_time_ns: self.now.epoch_ns,
             leader_member_id: self.election.leader(),
-            member_id: self.node.own.id,
+            member_id: self.own.id,
             active_members: voters.into(),
             passive_members: learners.into(),
         }
     }
 
     fn entry<'a>(&self, member: &'a members::Member, recorded: Recorded) -> MemberEntry<'a> {
-        let now = self.node.now;
-        let (leadership_term_id, log_position, heard_ns) = if member.id == self.node.own.id {
+        let now = *self.now;
+        let (leadership_term_id, log_position, heard_ns) = if member.id == self.own.id {
             let rank = self.election.common().rank(recorded);
             (rank.term, rank.position, Some(now.mono_ns))
         } else if let Some(following) = self.election.following()

@@ -14,7 +14,6 @@ use crate::{
         events::{Event, Outbox},
         files::ModuleFiles,
         monitoring::counters::ModuleCounters,
-        node::Node,
     },
     storage::recording_log::SnapshotSet,
 };
@@ -46,12 +45,8 @@ impl NodeToggle {
 
 needs! {
     struct ValidationNeeds;
-    node: &'a mut Node,
-    files: &'a mut ModuleFiles,
-    outbox: &'a mut Outbox,
-    counters: &'a ModuleCounters,
-    control: &'a Control,
-    election: &'a Election,
+    mut: archive, files, faults, outbox;
+    ref: context, now, counters, control, election;
 }
 
 /// The component that validates the recording log against the archive on an operator's command.
@@ -89,11 +84,11 @@ impl Component for Validation {
             needs.counters.set_node_toggle(NodeToggle::Neutral);
             return Ok(1);
         }
-        let now = needs.node.now;
+        let now = *needs.now;
         let begins = self.has_input(needs, now);
         if begins {
             needs.counters.set_validation_outcome(OrderOutcome::Done);
-            self.sets = Some(needs.files.log.snapshots(needs.node.context.service_count));
+            self.sets = Some(needs.files.log.snapshots(needs.context.service_count));
             self.request = Request::Unsent;
         }
         Ok(begins.into())
@@ -113,7 +108,7 @@ impl Component for Validation {
     ) -> Result<(), ModuleError> {
         if matches!(event, Event::Elected { .. }) && !self.is_activated {
             self.is_activated = true;
-            let toggle = if needs.node.context.accept_standby_snapshots {
+            let toggle = if needs.context.accept_standby_snapshots {
                 NodeToggle::ReplicateStandbySnapshot
             } else {
                 NodeToggle::Neutral
@@ -140,7 +135,7 @@ impl Validation {
         else {
             return needs.files.log.is_idle();
         };
-        match needs.node.archive.describe(request, part.recording_id) {
+        match needs.archive.describe(request, part.recording_id) {
             Ok(None) => return false,
             Ok(Some(Some(it))) if it.stop_position < 0 || Some(it.stop_position) >= part.end => {
                 set.parts.pop();
@@ -148,14 +143,14 @@ impl Validation {
             Ok(Some(_)) => {
                 needs.files.log.invalidate_snapshot(set.at);
                 needs.outbox.publish(Event::SnapshotLost);
-                needs.node.report(ModuleError::SnapshotLost {
+                needs.faults.report(ModuleError::SnapshotLost {
                     log_position: set.at.log_position,
                     recording_id: part.recording_id,
                 });
                 set.parts.clear();
             }
             Err(error) => {
-                needs.node.report(error);
+                needs.faults.report(error);
                 needs.counters.set_validation_outcome(OrderOutcome::Failed);
                 sets.clear();
             }

@@ -26,7 +26,6 @@ use crate::{
         error::ModuleError,
         events::Event,
         monitoring::counters::{ModuleCounters, ModuleState},
-        node::Node,
         peers::Peers,
     },
 };
@@ -43,11 +42,8 @@ pub(crate) enum TerminationMessage {
 
 needs! {
     struct TerminatorNeeds;
-    node: &'a mut Node,
-    peers: &'a mut Peers,
-    control: &'a mut Control,
-    counters: &'a ModuleCounters,
-    election: &'a Election,
+    mut: services, peers, control;
+    ref: context, own, members, leader_log, log, now, counters, election;
 }
 
 /// The component that takes this member through a shutdown of the cluster.
@@ -81,7 +77,7 @@ enum Step {
 }
 
 impl Termination {
-    const fn new((leadership_term_id, log_position): (i64, i64), missing: Vec<i32>) -> Self {
+    const fn new(leadership_term_id: i64, log_position: i64, missing: Vec<i32>) -> Self {
         Self {
             leadership_term_id,
             log_position,
@@ -106,8 +102,8 @@ impl Termination {
 
     /// Advances the termination, and returns whether this member must stop now.
     fn advance(&mut self, needs: &mut TerminatorNeeds<'_>) -> Result<bool, ModuleError> {
-        let (node, leads) = (&mut *needs.node, needs.election.leads());
-        let (now_ns, place) = (node.now.mono_ns, self.log_position);
+        let leads = needs.election.leads();
+        let (now_ns, place) = (needs.now.mono_ns, self.log_position);
         let is_due =
             (self.told_ns).is_none_or(|told_ns| now_ns >= told_ns.saturating_add(AGAIN_NS));
         if leads && is_due {
@@ -122,13 +118,13 @@ impl Termination {
         }
         match self.step {
             Step::Come => {
-                let is_there = node.applied >= place && !node.holds_log;
+                let is_there = needs.log.applied() >= place && !needs.log.is_held();
                 let ask = RequestServiceAck {
                     log_position: place,
                 };
                 if is_there
                     && !needs.control.has(Activity::Snapshot)
-                    && node.services.send_message(&ask)?
+                    && needs.services.send_message(&ask)?
                 {
                     self.step = Step::Services;
                     needs
@@ -137,12 +133,13 @@ impl Termination {
                 }
             }
             Step::Services => {
-                if node.services.take_acks(place, None)? {
+                if needs.services.take_acks(place, None)? {
                     self.step = Step::Others(now_ns);
                 }
             }
             Step::Others(since_ns) => {
-                let is_over = now_ns >= since_ns.saturating_add(node.context.termination_timeout.0);
+                let is_over =
+                    now_ns >= since_ns.saturating_add(needs.context.termination_timeout.0);
                 if leads {
                     return Ok(is_over || self.missing.is_empty());
                 }
@@ -152,11 +149,11 @@ impl Termination {
                     let ack = TerminationAck {
                         leadership_term_id: self.leadership_term_id,
                         log_position: place,
-                        member_id: node.own.id,
+                        member_id: needs.own.id,
                     };
                     needs.peers.send_message(To::Member(leader), &ack)?;
                 }
-                return Ok(is_over || node.log.is_ending() || leader == NOBODY);
+                return Ok(is_over || needs.log.is_ending() || leader == NOBODY);
             }
         }
         Ok(false)
@@ -181,8 +178,8 @@ impl Component for Terminator {
         let before = termination.step;
         let ends = termination.advance(needs)?;
         if ends && termination.is_own {
-            termination.missing.retain(|id| needs.node.is_voter(*id));
-            let outcome = termination.outcome(needs.node.voters().count());
+            termination.missing.retain(|id| needs.members.is_voter(*id));
+            let outcome = termination.outcome(needs.members.voter_count());
             needs.counters.set_order_outcome(outcome);
         }
         needs.control.set(Activity::Terminated, ends);
@@ -193,7 +190,7 @@ impl Component for Terminator {
     fn on_election(&mut self, _: i64, needs: &mut TerminatorNeeds<'_>) {
         let given_up = self.0.take_if(|it| !matches!(it.step, Step::Others(_)));
         if let Some(termination) = given_up.filter(|it| it.step == Step::Services) {
-            (needs.node.services).give_up_snapshot(termination.log_position);
+            needs.services.give_up_snapshot(termination.log_position);
         }
         needs.control.set(Activity::Termination, self.0.is_some());
         if needs.control.state() == ModuleState::Terminating && self.0.is_none() {
@@ -207,7 +204,7 @@ impl Component for Terminator {
         needs: &mut TerminatorNeeds<'_>,
     ) -> Result<(), ModuleError> {
         match (event, &mut self.0) {
-            (Event::Terminate, _) => self.begin(needs.node, needs.election),
+            (Event::Terminate, _) => self.begin(needs),
             (Event::Termination(message), _) => self.on_message(*message, needs),
             (Event::OrderedSnapshotEnded(outcome), Some(termination)) => {
                 termination.lacks_snapshot = *outcome == OrderOutcome::Failed;
@@ -221,17 +218,18 @@ impl Component for Terminator {
 
 impl Terminator {
     /// Starts terminating all members at the end of what this leader has appended.
-    fn begin(&mut self, node: &Node, election: &Election) {
-        let Some(log) = &node.log.publisher else {
+    fn begin(&mut self, needs: &TerminatorNeeds<'_>) {
+        let Some(log) = needs.leader_log.publisher() else {
             return;
         };
-        let place = (log.leadership_term_id(), log.position());
-        let missing = node.members.others(node.own.id).map(|member| member.id);
-        let missing =
-            missing.filter(|id| node.is_voter(*id) || election.is_heard(*id, node.now.mono_ns));
+
+        let missing = needs.members.others().map(|member| member.id);
+        let missing = missing.filter(|id| {
+            needs.members.is_voter(*id) || needs.election.is_heard(*id, needs.now.mono_ns)
+        });
         self.0 = Some(Termination {
             is_own: true,
-            ..Termination::new(place, missing.collect())
+            ..Termination::new(log.leadership_term_id(), log.position(), missing.collect())
         });
     }
 
@@ -240,10 +238,13 @@ impl Terminator {
         match (message, &mut self.0) {
             (TerminationMessage::Wanted(wanted), None) => {
                 let term = needs.election.following().map(|following| following.term);
-                let is_ahead = wanted.log_position >= needs.node.applied;
+                let is_ahead = wanted.log_position >= needs.log.applied();
                 if term == Some(wanted.leadership_term_id) && is_ahead {
-                    let place = (wanted.leadership_term_id, wanted.log_position);
-                    self.0 = Some(Termination::new(place, Vec::new()));
+                    self.0 = Some(Termination::new(
+                        wanted.leadership_term_id,
+                        wanted.log_position,
+                        Vec::new(),
+                    ));
                 }
             }
             // The leader has repeated its request, so any ack sent so far has not reached it. Allow

@@ -15,7 +15,6 @@ use crate::{
         error::ModuleError,
         events::{Event, Outbox},
         monitoring::counters::{ModuleCounters, ModuleState},
-        node::Node,
         sessions::{LogPublisher, NotAppended},
     },
     storage::recording_log::At,
@@ -57,11 +56,8 @@ impl Toggle {
 
 needs! {
     struct CommandsNeeds;
-    node: &'a mut Node,
-    control: &'a mut Control,
-    outbox: &'a mut Outbox,
-    counters: &'a ModuleCounters,
-    election: &'a Election,
+    mut: leader_log, control, outbox;
+    ref: context, own, log, now, counters, election;
 }
 
 /// The component that appends a leader's cluster actions, such as a snapshot, and performs them on
@@ -84,7 +80,7 @@ impl Component for Commands {
         Self {
             ordered: None,
             before: VecDeque::new(),
-            last_snapshot: (needs.node.applied, needs.node.now.mono_ns),
+            last_snapshot: (needs.log.applied(), needs.now.mono_ns),
         }
     }
 
@@ -95,17 +91,17 @@ impl Component for Commands {
 
     #[inline]
     fn has_input(&mut self, needs: &mut CommandsNeeds<'_>, now: Now) -> bool {
-        self.is_committed(needs.node) || self.command(needs, now.mono_ns).is_some()
+        self.is_committed(needs) || self.command(needs, now.mono_ns).is_some()
     }
 
     /// An action that cannot be appended to the log now is retried in the next duty cycle.
     fn poll(&mut self, needs: &mut CommandsNeeds<'_>) -> Result<usize, ModuleError> {
-        let is_committed = self.is_committed(needs.node);
+        let is_committed = self.is_committed(needs);
         if is_committed {
             self.ordered = None;
             needs.counters.set_order_outcome(OrderOutcome::Done);
         }
-        let command = self.command(needs, needs.node.now.mono_ns);
+        let command = self.command(needs, needs.now.mono_ns);
         match command.map(|command| self.carry_out(command, needs)) {
             Some(Ok(())) => Ok(1),
             Some(Err(refused)) if !refused.is_temporary() => Err(ModuleError::LogEnded),
@@ -116,7 +112,7 @@ impl Component for Commands {
     /// Rolls back the actions that may be lost.
     fn on_election(&mut self, log_position: i64, needs: &mut CommandsNeeds<'_>) {
         self.ordered = None;
-        let kept = log_position.max(needs.node.applied);
+        let kept = log_position.max(needs.log.applied());
         if let Some((_, state)) = self.before.drain(..).find(|(at, _)| *at > kept) {
             needs.control.enter(state, needs.counters);
         }
@@ -131,14 +127,12 @@ impl Component for Commands {
         match *event {
             Event::Elected { leader, .. } => {
                 needs.control.on_elected(needs.counters);
-                if leader == needs.node.own.id {
+                if leader == needs.own.id {
                     needs.counters.set_toggle(Toggle::Neutral);
                 }
             }
             Event::Action(action) => on_action(&action, needs),
-            Event::TakeSnapshot(at) => {
-                self.last_snapshot = (at.log_position, needs.node.now.mono_ns)
-            }
+            Event::TakeSnapshot(at) => self.last_snapshot = (at.log_position, needs.now.mono_ns),
             // A snapshot that began before a command does not fulfil that command.
             Event::SnapshotEnded {
                 log_position,
@@ -160,8 +154,8 @@ impl Component for Commands {
 impl Commands {
     /// Returns whether the action of the command in progress is committed.
     #[inline]
-    fn is_committed(&self, node: &Node) -> bool {
-        matches!(self.ordered, Some(PendingCommand::Action(at)) if at <= node.applied)
+    fn is_committed(&self, needs: &CommandsNeeds<'_>) -> bool {
+        matches!(self.ordered, Some(PendingCommand::Action(at)) if at <= needs.log.applied())
     }
 
     /// Returns the toggle's value if this member can act on it now. `Neutral` stands for a
@@ -175,7 +169,7 @@ impl Commands {
         let is_taking = needs.control.has(Activity::Snapshot);
         let is_possible = match (needs.control.state(), toggle) {
             (ModuleState::Active, Toggle::Neutral) => {
-                !is_taking && self.is_snapshot_due(needs.node, now_ns)
+                !is_taking && self.is_snapshot_due(needs, now_ns)
             }
             (ModuleState::Active, Toggle::Snapshot | Toggle::Shutdown) => !is_taking,
             (ModuleState::Active, other) => other != Toggle::Inactive,
@@ -186,18 +180,14 @@ impl Commands {
 
     /// Returns whether `snapshot_interval` or `snapshot_log_length` calls for a snapshot now.
     #[inline]
-    fn is_snapshot_due(&self, node: &Node, now_ns: i64) -> bool {
+    fn is_snapshot_due(&self, needs: &CommandsNeeds<'_>, now_ns: i64) -> bool {
         let (position, since_ns) = self.last_snapshot;
         let (interval_ns, length) = (
-            node.context.snapshot_interval.0,
-            node.context.snapshot_log_length.0,
+            needs.context.snapshot_interval.0,
+            needs.context.snapshot_log_length.0,
         );
         let grown = || {
-            let end = node
-                .log
-                .publisher
-                .as_ref()
-                .map_or(0, LogPublisher::position);
+            let end = needs.leader_log.position().unwrap_or(0);
             u64::try_from(end.saturating_sub(position)).unwrap_or(0)
         };
         let is_time = interval_ns > 0 && now_ns.saturating_sub(since_ns) >= interval_ns;
@@ -276,8 +266,8 @@ impl Commands {
         flags: i32,
         needs: &mut CommandsNeeds<'_>,
     ) -> Result<At, NotAppended> {
-        let (timestamp, committed) = (needs.node.timestamp(), needs.node.applied);
-        let Some(log) = &mut needs.node.log.publisher else {
+        let (timestamp, committed) = (needs.log.timestamp(*needs.now), needs.log.applied());
+        let Some(log) = needs.leader_log.publisher_mut() else {
             return Err(NotAppended::NotBegun {
                 leadership_term_id: -1,
             });

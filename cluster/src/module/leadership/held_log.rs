@@ -10,7 +10,7 @@ use crate::module::{
     election_state::Election,
     error::ModuleError,
     events::{Event, Outbox},
-    node::Node,
+    log::leader::LeaderLog,
 };
 
 /// A service counts as blocking the log if it lags by more than the term length divided by this.
@@ -19,10 +19,8 @@ const PART: i64 = 4;
 
 needs! {
     struct HeldLogNeeds;
-    node: &'a mut Node,
-    outbox: &'a mut Outbox,
-    control: &'a Control,
-    election: &'a Election,
+    mut: faults, outbox;
+    ref: services, leader_log, log, now, control, election;
 }
 
 /// The position at which a stalled service blocks this leader's log, and the time when that began.
@@ -43,11 +41,13 @@ impl Component for HeldLog {
     /// Starts a leadership transfer once a service has blocked the log for a leader heartbeat
     /// timeout, provided that a transfer is possible.
     fn poll(&mut self, needs: &mut HeldLogNeeds<'_>) -> Result<usize, ModuleError> {
-        let (election, now_ns) = (needs.election, needs.node.now.mono_ns);
+        let (election, now_ns) = (needs.election, needs.now.mono_ns);
         if !election.leads() || needs.control.has(Activity::Transfer) {
             return Ok(0);
         }
-        let blocking = blocking_service(needs.node, election.common().commit());
+        let blocking = blocking_service(needs.leader_log, election.common().commit(), || {
+            needs.services.slowest(needs.log)
+        });
         let Some((end, service_id, log_position)) = blocking else {
             self.0 = None;
             return Ok(0);
@@ -62,7 +62,7 @@ impl Component for HeldLog {
             return Ok(0);
         }
         self.0 = None;
-        needs.node.report(ModuleError::LogHeld {
+        needs.faults.report(ModuleError::LogHeld {
             service_id,
             log_position,
             waited_ms: waited_ns / 1_000_000,
@@ -77,15 +77,18 @@ impl Component for HeldLog {
 }
 
 /// Returns the log's position, and the id and position of the service that blocks it, if any.
-pub(crate) fn blocking_service(node: &mut Node, commit: i64) -> Option<(i64, i32, i64)> {
-    let publisher = node.log.publisher.as_mut()?;
-    let position = publisher.position();
-    let publication = publisher.publication();
+/// `slowest` finds the service that is furthest behind.
+pub(crate) fn blocking_service(
+    log: &LeaderLog,
+    commit: i64,
+    slowest: impl FnOnce() -> Option<(i32, i64)>,
+) -> Option<(i64, i32, i64)> {
+    let (position, publication) = (log.position()?, log.publication()?);
     if publication.available_window()? > 0 {
         return None;
     }
     let term_length = i64::from(publication.shape().term_length());
-    let (service_id, at) = node.slowest_service()?;
+    let (service_id, at) = slowest()?;
     // A service may only read up to the commit position. Beyond that, the log waits for followers.
     let is_behind = commit.saturating_sub(at) > term_length / PART;
     is_behind.then_some((position, service_id, at))

@@ -8,17 +8,13 @@ use crate::module::{
     election_state::Election,
     error::ModuleError,
     events::{Event, Outbox},
-    node::Node,
     sessions::Sessions,
 };
 
 needs! {
     struct SuccessionNeeds;
-    sessions: &'a mut Sessions,
-    control: &'a mut Control,
-    outbox: &'a mut Outbox,
-    node: &'a Node,
-    election: &'a Election,
+    mut: sessions, control, outbox;
+    ref: now, election;
 }
 
 /// The time until which this member expects to become leader, if it does.
@@ -38,7 +34,7 @@ impl Component for Succession {
 
     fn poll(&mut self, needs: &mut SuccessionNeeds<'_>) -> Result<usize, ModuleError> {
         match self.0 {
-            Some(until_ns) if needs.node.now.mono_ns < until_ns => {
+            Some(until_ns) if needs.now.mono_ns < until_ns => {
                 return Ok(needs.sessions.invite());
             }
             Some(_) => {
@@ -66,7 +62,7 @@ impl Component for Succession {
                     && election.leader() == word.leader_member_id
                 {
                     let wait_ns = NOTICE_NS + election.settings().election_timeout_ns;
-                    self.expect(Some(needs.node.now.mono_ns + wait_ns), needs.control);
+                    self.expect(Some(needs.now.mono_ns + wait_ns), needs.control);
                     needs.outbox.publish(Event::SuccessionBegan);
                 }
             }

@@ -26,7 +26,6 @@ use crate::{
         error::ModuleError,
         events::{Event, Outbox},
         monitoring::counters::{ModuleCounters, ModuleState},
-        node::Node,
         peers::Peers,
         sessions::Sessions,
     },
@@ -58,13 +57,8 @@ fn wanted(toggle: i64) -> Option<Option<i32>> {
 
 needs! {
     struct TransfersNeeds;
-    node: &'a mut Node,
-    peers: &'a mut Peers,
-    sessions: &'a mut Sessions,
-    control: &'a mut Control,
-    outbox: &'a mut Outbox,
-    counters: &'a ModuleCounters,
-    election: &'a Election,
+    mut: peers, sessions, control, faults, outbox;
+    ref: own, services, leader_log, log, now, counters, election;
 }
 
 /// The component that transfers this member's leadership.
@@ -167,7 +161,7 @@ impl Component for Transfers {
             // transfer only waits for the services to process the log, and clients resend
             // unanswered requests once this member has restarted.
             Event::Departing => {
-                let now_ns = needs.node.now.mono_ns;
+                let now_ns = needs.now.mono_ns;
                 let can_commit =
                     needs.election.common().is_only_voter() || hears_others(needs.election, now_ns);
                 if leads && can_commit && needs.control.is_active() && self.0.is_none() {
@@ -207,7 +201,7 @@ impl Transfers {
         if let Some(transfer) = &mut self.0 {
             transfer.draining = (!needs.sessions.is_empty()).then_some(Draining {
                 position: -1,
-                until_ns: needs.node.now.mono_ns + timeout_ns,
+                until_ns: needs.now.mono_ns + timeout_ns,
             });
         }
     }
@@ -218,10 +212,10 @@ impl Transfers {
         if let (Some(id), Some(leading)) = (favourite, needs.election.leading()) {
             let word = GetReady {
                 leadership_term_id: leading.term,
-                leader_member_id: needs.node.own.id,
+                leader_member_id: needs.own.id,
             };
             if let Err(error) = needs.peers.send_message(To::Member(id), &word) {
-                needs.node.report(error);
+                needs.faults.report(error);
             }
         }
         needs.sessions.announce_transfer();
@@ -231,7 +225,7 @@ impl Transfers {
         self.0 = Some(Transfer {
             to,
             favourite,
-            from_ns: needs.node.now.mono_ns + if serves { NOTICE_NS } else { 0 },
+            from_ns: needs.now.mono_ns + if serves { NOTICE_NS } else { 0 },
             serves,
             draining: None,
             are_answers_pending: false,
@@ -242,7 +236,7 @@ impl Transfers {
     fn refuse(&mut self, to: Option<i32>, why: String, needs: &mut TransfersNeeds<'_>) {
         self.0 = None;
         needs.counters.set_toggle(Toggle::Neutral);
-        needs.node.report(ModuleError::NotHandedOver { to, why });
+        needs.faults.report(ModuleError::NotHandedOver { to, why });
     }
 
     /// Does one duty cycle's work on the transfer.
@@ -250,23 +244,26 @@ impl Transfers {
         let Some(transfer) = &mut self.0 else {
             return;
         };
-        let (node, settings) = (&*needs.node, needs.election.settings());
-        let (now_ns, timeout_ns) = (node.now.mono_ns, settings.election_timeout_ns);
+        let settings = needs.election.settings();
+        let (now_ns, timeout_ns) = (needs.now.mono_ns, settings.election_timeout_ns);
         let waited_ns = now_ns - transfer.from_ns;
         transfer.serves = waited_ns < 0;
         let Transfer { to, favourite, .. } = *transfer;
-        let log = node.log.publisher.as_ref();
-        let Some(log_position) = log.map(|log| log.position()).filter(|_| waited_ns >= 0) else {
+
+        let Some(log_position) = needs.leader_log.position().filter(|_| waited_ns >= 0) else {
             return;
         };
-        let slowest = node.slowest_service().map(|(_, position)| position);
+        let slowest = needs
+            .services
+            .slowest(needs.log)
+            .map(|(_, position)| position);
         let behind = slowest.filter(|position| *position < log_position);
         if behind.is_some_and(|at| transfer.awaits_services(at, now_ns, timeout_ns)) {
             return;
         }
         transfer.are_answers_pending = behind.is_some() && transfer.draining.is_some();
         let is_alone = needs.control.has(Activity::Leaving) && needs.objection(None).is_some();
-        if is_alone && node.applied >= log_position {
+        if is_alone && needs.log.applied() >= log_position {
             self.take_leave(needs);
             self.0 = None;
             return;
@@ -291,13 +288,13 @@ impl Transfers {
     /// Tells the clients that this member has stopped leading, and what it has committed.
     fn take_leave(&self, needs: &mut TransfersNeeds<'_>) {
         let are_answers_pending = self.0.as_ref().is_some_and(|it| it.are_answers_pending);
-        (needs.sessions).take_leave(needs.node.time(), are_answers_pending);
+        (needs.sessions).take_leave(needs.log.time(*needs.now), are_answers_pending);
     }
 }
 
 impl TransfersNeeds<'_> {
     fn objection(&self, to: Option<i32>) -> Option<&'static str> {
-        objection(to, self.election, self.control, self.node.now.mono_ns)
+        objection(to, self.election, self.control, self.now.mono_ns)
     }
 
     /// Returns the eligible Taranis member with the highest log position.

@@ -8,7 +8,7 @@ use taranis_transport::{
     uri::{ChannelUri, HostPort, keys},
 };
 
-use crate::module::{error::ModuleError, peers::retry::Retry};
+use crate::module::{error::ModuleError, faults::Faults, peers::retry::Retry};
 
 /// The followers' destinations of one log publication.
 #[derive(Debug, Default)]
@@ -80,14 +80,14 @@ impl Destinations {
         publication: &ExclusivePublication,
         now_ns: i64,
         is_there: impl Fn(i32) -> bool,
-        report: &mut Vec<ModuleError>,
+        faults: &mut Faults,
     ) {
         // A destination is added again only once the driver has removed it.
         let is_removing = self.0.iter().any(|destination| !destination.is_wanted);
         for destination in &mut self.0 {
             let is_there = !is_removing && is_there(destination.member);
             if let Err(error) = destination.poll(publication, now_ns, is_there) {
-                report.push(error);
+                faults.report(error);
             }
         }
         (self.0).retain(|it| it.is_wanted || !matches!(it.state, State::Missing(_)));

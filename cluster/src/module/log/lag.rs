@@ -9,7 +9,6 @@ use crate::module::{
     election_state::Election,
     error::ModuleError,
     monitoring::counters::ModuleCounters,
-    node::Node,
 };
 
 /// How long the follower waits for a retransmission to fill a gap. A receiver has sent at least ten
@@ -103,9 +102,8 @@ impl Lag {
 
 needs! {
     struct LagWatchNeeds;
-    node: &'a mut Node,
-    counters: &'a ModuleCounters,
-    election: &'a Election,
+    mut: recording, log;
+    ref: own, services, now, counters, election;
 }
 
 /// The component that updates the lag and its counter. Only a follower that reads just the live log
@@ -131,22 +129,24 @@ impl Component for LagWatch {
     }
 
     fn poll(&mut self, needs: &mut LagWatchNeeds<'_>) -> Result<usize, ModuleError> {
-        let (lag, node, election) = (&mut self.0, &mut *needs.node, needs.election);
+        let (lag, election) = (&mut self.0, needs.election);
         if election.state().follows_live_log() {
             // Finding the slowest service scans all counters, so do it only if this follower lags.
-            let slowest = (lag.bytes() > 0).then(|| node.slowest_service()).flatten();
-            if let Some(at) = positions(node, election.common().notified, slowest.map(|(_, at)| at))
+            let slowest = (lag.bytes() > 0)
+                .then(|| needs.services.slowest(needs.log))
+                .flatten();
+            if let Some(at) =
+                positions(needs, election.common().notified, slowest.map(|(_, at)| at))
             {
                 let interval_ns = election.settings().leader_heartbeat_interval_ns;
-                lag.update(at, node.now.mono_ns, interval_ns);
+                lag.update(at, needs.now.mono_ns, interval_ns);
             }
             // A standby reads a replay, which never skips data.
             let is_overrun = lag.is_overrun() && !election.common().is_standby();
-            if is_overrun && !node.log.is_overrun {
-                let (member, missing) = (node.own.id, lag.bytes());
+            if needs.log.set_overrun(is_overrun) {
+                let (member, missing) = (needs.own.id, lag.bytes());
                 tracing::info!(member, missing, "the live log has overrun this follower");
             }
-            node.log.is_overrun = is_overrun;
         }
         needs.counters.set_lag(lag.bytes());
         Ok(0)
@@ -158,9 +158,13 @@ impl Component for LagWatch {
 }
 
 /// Samples what a follower has of the live log, if it has an image.
-fn positions(node: &mut Node, committed: i64, slowest_service: Option<i64>) -> Option<Positions> {
-    let recorded = node.recording.recorded().position();
-    let image = &node.log.reading.as_ref()?.image;
+fn positions(
+    needs: &mut LagWatchNeeds<'_>,
+    committed: i64,
+    slowest_service: Option<i64>,
+) -> Option<Positions> {
+    let recorded = needs.recording.recorded().position();
+    let image = &needs.log.reading()?.image;
     let longest_frame = usize::try_from(image.info().mtu_length()).unwrap_or(usize::MAX);
     let term_length = i64::from(image.info().shape().term_length());
     let consumed = image.position().min(slowest_service.unwrap_or(i64::MAX));

@@ -1,64 +1,92 @@
-//! The streams of the replicated log: the leader's publication, and the subscription and image from
-//! which a member reads the live log or a replay (09 §13).
+//! The replicated log as a member reads it, live or from a replay (09 §13). `leader` has the
+//! leader's publication.
 
 pub(super) mod destinations;
 pub(super) mod lag;
+pub(super) mod leader;
 pub(super) mod positions;
 mod purge_hold;
 pub(super) mod reader;
 pub(super) mod retention;
 
+use std::mem;
+
+use taranis_runtime::clock::Now;
 use taranis_transport::{
     client::{ClientError, Image, Pending, Subscription},
     log::{Action, Fragment, ImageAssembler},
 };
 
 use super::{
-    channels::Tags,
+    context::ModuleContext,
     error::ModuleError,
+    faults::Faults,
     services::requests::ServiceRequests,
-    sessions::{LogPublisher, SessionRole, Sessions},
+    sessions::{Sessions, Time},
 };
-use crate::consensus::{
-    codecs::{
-        LogEvent,
-        log::{ClusterActionRequest, NewLeadershipTermEvent},
+use crate::{
+    archive_ops::recording::LogRecording,
+    consensus::{
+        codecs::{
+            LogEvent,
+            log::{ClusterActionRequest, NewLeadershipTermEvent},
+        },
+        election,
+        quorum::Committed,
+        rules::Rules,
+        term_history::TermEvent,
+        time_unit::LogCompatibility,
     },
-    election,
-    rules::Rules,
-    term_history::TermEvent,
-    time_unit::LogCompatibility,
+    storage::recording_log::At,
 };
-use destinations::Destinations;
 
-/// The streams through which a member writes or reads the log.
-#[derive(Debug, Default)]
+/// The streams from which a member reads the log, and how far it has come.
+#[derive(Debug)]
 pub(crate) struct Log {
-    /// The leader's log publication, until `publisher` takes it over.
-    pub(super) publication: Option<taranis_transport::client::ExclusivePublication>,
-    /// The leader's log publisher, which exists once the leader has joined its log.
-    pub(super) publisher: Option<LogPublisher>,
-    /// The followers' destinations on the leader's publication.
-    pub(super) followers: Destinations,
-    /// The tags of the driver endpoint that the publication or subscription uses.
-    pub(super) tags: Option<Tags>,
-    /// A follower's log subscription.
-    pub(super) subscription: Option<Subscription>,
-    /// The session id of the leader's publication, which its followers subscribe to.
-    pub(crate) session_id: i32,
-    /// The destinations on which the subscription receives.
-    pub(super) destinations: Vec<String>,
-    /// The pending requests to add or remove destinations.
-    pub(super) changes: Vec<Pending<()>>,
-    /// The image being read: the live log or a replay.
-    pub(super) reading: Option<Reading>,
+    convention: LogCompatibility,
+    fragment_limit: usize,
+    /// The position up to which this member has consumed the log.
+    applied: i64,
     /// The greatest timestamp that this member has read from or written to the log.
-    pub(super) time: i64,
+    latest_time: i64,
+    /// Whether reading is paused while the state at `applied` is captured for a snapshot.
+    is_held: bool,
+    /// A follower's log subscription.
+    subscription: Option<Subscription>,
+    /// The session id of the leader's publication, which its followers subscribe to.
+    session_id: i32,
+    /// The destinations on which the subscription receives.
+    destinations: Vec<String>,
+    /// The endpoint on which this member receives a catch-up replay.
+    catchup_endpoint: String,
+    /// The pending requests to add or remove destinations.
+    changes: Vec<Pending<()>>,
+    /// The image being read: the live log or a replay.
+    reading: Option<Reading>,
     /// Whether the live log will not deliver what this follower needs next.
-    pub(super) is_overrun: bool,
+    is_overrun: bool,
     /// The assembler that successive images share. Each image begins where the previous one ended,
     /// which may be inside a fragmented message (09 §13.4).
     assembler: ImageAssembler,
+}
+
+/// A subscription that stays open until the driver has removed its destinations.
+#[derive(Debug)]
+pub(crate) struct Leaving {
+    removals: Vec<Pending<()>>,
+    subscription: Option<Subscription>,
+}
+
+impl Leaving {
+    /// Closes the subscription if its destinations are gone. Returns whether it is closed.
+    pub(crate) fn poll(&mut self) -> bool {
+        self.removals
+            .retain_mut(|removal| matches!(removal.poll(), Ok(None)));
+        if self.removals.is_empty() {
+            self.subscription = None;
+        }
+        self.subscription.is_none()
+    }
 }
 
 /// An image of the log that is being read.
@@ -88,33 +116,156 @@ pub(crate) enum Event {
 }
 
 impl Log {
-    /// Closes the module's log streams. The services' own subscriptions are not affected.
-    pub(crate) fn close(&mut self) {
-        if let Some(mut publisher) = self.publisher.take() {
-            publisher.publication().close();
+    /// Creates the state of a member that starts at a snapshot, or else at position 0.
+    pub(crate) fn new(context: &ModuleContext, snapshot: Option<At>) -> Self {
+        Self {
+            convention: context.convention(),
+            fragment_limit: context.log_fragment_limit,
+            applied: snapshot.map_or(0, |at| at.log_position),
+            latest_time: snapshot.map_or(0, |at| at.timestamp),
+            is_held: false,
+            subscription: None,
+            session_id: 0,
+            destinations: Vec::new(),
+            catchup_endpoint: String::new(),
+            changes: Vec::new(),
+            reading: None,
+            is_overrun: false,
+            assembler: ImageAssembler::default(),
         }
-        self.publication = None;
-        self.followers = Destinations::default();
-        self.subscription = None;
-        self.reading = None;
-        self.is_overrun = false;
-        self.destinations.clear();
-        self.changes.clear();
-        self.tags = None;
     }
 
-    /// Adds a destination to the leader's publication for each member from which a message has
-    /// recently arrived, as reported by `is_there`.
-    pub(super) fn reach_followers(
-        &mut self,
-        now_ns: i64,
-        is_there: impl Fn(i32) -> bool,
-        report: &mut Vec<ModuleError>,
-    ) {
-        let publisher = self.publisher.as_mut().map(LogPublisher::publication);
-        if let Some(publication) = publisher.or(self.publication.as_mut()) {
-            self.followers.poll(publication, now_ns, is_there, report);
+    /// Returns the position up to which this member has consumed the log.
+    #[inline]
+    pub(crate) const fn applied(&self) -> i64 {
+        self.applied
+    }
+
+    /// Returns the consumed position to report to the election. A position whose state is still
+    /// being captured for a snapshot does not count as consumed.
+    pub(crate) fn consumed(&self) -> i64 {
+        self.applied - i64::from(self.is_held)
+    }
+
+    /// Advances the applied position of a leader, which does not read its own log.
+    pub(crate) fn on_leader_commit(&mut self, committed: Committed) {
+        self.applied = self.applied.max(committed.position());
+    }
+
+    pub(crate) fn on_truncated(&mut self, position: i64) {
+        self.applied = self.applied.min(position);
+    }
+
+    /// Returns whether reading is paused for a snapshot.
+    pub(crate) const fn is_held(&self) -> bool {
+        self.is_held
+    }
+
+    pub(crate) const fn set_held(&mut self, is_held: bool) {
+        self.is_held = is_held;
+    }
+
+    /// Returns the greatest timestamp that this member has read from or written to the log.
+    #[inline]
+    pub(crate) const fn latest_time(&self) -> i64 {
+        self.latest_time
+    }
+
+    /// Returns the cluster time in its configured unit: the clock's time, but never earlier than
+    /// the log's latest timestamp.
+    #[inline]
+    pub(crate) fn timestamp(&self, now: Now) -> i64 {
+        let unit = self.convention.time_unit;
+        unit.of_nanos(now.epoch_ns).max(self.latest_time)
+    }
+
+    #[inline]
+    pub(crate) fn time(&self, now: Now) -> Time {
+        Time {
+            mono_ns: now.mono_ns,
+            timestamp: self.timestamp(now),
         }
+    }
+
+    /// Fixes the timestamp of the entries that a leader appends in this duty cycle.
+    pub(crate) fn advance_time(&mut self, now: Now) {
+        self.latest_time = self.timestamp(now);
+    }
+
+    pub(crate) const fn session_id(&self) -> i32 {
+        self.session_id
+    }
+
+    pub(crate) const fn set_session_id(&mut self, session_id: i32) {
+        self.session_id = session_id;
+    }
+
+    pub(crate) fn catchup_endpoint(&self) -> &str {
+        &self.catchup_endpoint
+    }
+
+    pub(crate) fn set_catchup_endpoint(&mut self, endpoint: String) {
+        self.catchup_endpoint = endpoint;
+    }
+
+    pub(crate) const fn subscription(&self) -> Option<&Subscription> {
+        self.subscription.as_ref()
+    }
+
+    /// Takes a follower's subscription, which receives on `destination`.
+    pub(crate) fn on_subscribed(&mut self, subscription: Subscription, destination: String) {
+        self.subscription = Some(subscription);
+        self.destinations = vec![destination];
+    }
+
+    /// Takes the image of the leader's log from the subscription, once it has arrived.
+    pub(crate) fn take_image(&mut self) -> Option<Image> {
+        self.subscription
+            .as_mut()?
+            .take_image_by_session_id(self.session_id)
+    }
+
+    #[inline]
+    pub(crate) const fn reading(&self) -> Option<&Reading> {
+        self.reading.as_ref()
+    }
+
+    /// Replaces the image that is being read, and returns the former one.
+    pub(crate) const fn replace_reading(&mut self, reading: Option<Reading>) -> Option<Reading> {
+        mem::replace(&mut self.reading, reading)
+    }
+
+    /// Lets the current image be read up to `end`.
+    pub(crate) const fn read_up_to(&mut self, end: i64) {
+        if let Some(reading) = &mut self.reading {
+            reading.end = end;
+        }
+    }
+
+    /// Notes whether the live log has overrun this follower. Returns whether it has just done so.
+    pub(super) const fn set_overrun(&mut self, is_overrun: bool) -> bool {
+        !mem::replace(&mut self.is_overrun, is_overrun) && is_overrun
+    }
+
+    /// Begins to close the subscription. Its destinations are removed explicitly, because the
+    /// archive and the services may keep the old log's endpoint open for longer, and the next log
+    /// needs the same addresses.
+    pub(crate) fn leave(&mut self, faults: &mut Faults) -> Leaving {
+        for destination in mem::take(&mut self.destinations) {
+            faults.check(self.remove_destination(&destination));
+        }
+        self.is_overrun = false;
+        Leaving {
+            removals: mem::take(&mut self.changes),
+            subscription: self.subscription.take(),
+        }
+    }
+
+    /// Closes the module's log streams at once. The services' own subscriptions are not affected.
+    pub(crate) fn close(&mut self) {
+        self.subscription = None;
+        self.reading = None;
+        self.changes.clear();
     }
 
     /// Adds a destination to the follower's subscription.
@@ -156,17 +307,16 @@ impl Log {
         })
     }
 
-    /// Returns whether a destination of the log is being added or removed.
-    pub(super) fn is_connecting(&self, is_there: impl Fn(i32) -> bool) -> bool {
-        !self.changes.is_empty() || self.followers.is_connecting(is_there)
+    /// Returns whether a destination of the subscription is being added or removed.
+    pub(super) const fn is_connecting(&self) -> bool {
+        !self.changes.is_empty()
     }
 
-    /// Returns the role in which this member handles the requests of clients and services.
-    pub(super) const fn session_role(&mut self, leads: bool) -> SessionRole<'_> {
-        match &mut self.publisher {
-            Some(publisher) if leads => SessionRole::Leader(publisher),
-            Some(_) | None => SessionRole::Follower,
-        }
+    /// Returns whether the log was being recorded at the last reading of its position. A recording
+    /// that ends with the leader's stream still counts.
+    #[inline]
+    pub(super) fn is_recorded_by(&self, recording: &LogRecording) -> bool {
+        recording.is_active() || self.is_ending()
     }
 
     /// Returns whether the image being read is closed, or its publisher has signalled end of
@@ -177,20 +327,13 @@ impl Log {
         })
     }
 
-    /// Returns the position up to which the current image has been read.
-    pub(crate) fn position(&self) -> Option<i64> {
-        self.reading
-            .as_ref()
-            .map(|reading| reading.image.position())
-    }
-
     /// Polls the pending destination changes, removes the finished ones, and reports failures.
-    pub(super) fn settle_changes(&mut self, report: &mut Vec<ModuleError>) {
+    pub(super) fn settle_changes(&mut self, faults: &mut Faults) {
         self.changes.retain_mut(|change| match change.poll() {
             Ok(Some(())) => false,
             Ok(None) => true,
             Err(error) => {
-                report.push(error.into());
+                faults.report(error);
                 false
             }
         });
@@ -205,23 +348,25 @@ impl Log {
     pub(crate) fn read(
         &mut self,
         limit: i64,
-        fragment_limit: usize,
-        convention: LogCompatibility,
-        (sessions, asked): (&mut Sessions, &mut ServiceRequests),
+        sessions: &mut Sessions,
+        requests: &mut ServiceRequests,
     ) -> Result<Read, ModuleError> {
         let Some(reading) = &mut self.reading else {
             return Ok(Read::default());
         };
         let limit = limit.min(reading.end);
+        // The position also advances if only padding was read.
+        self.applied = self.applied.max(reading.image.position());
         if reading.image.position() >= limit {
             return Ok(Read::default());
         }
-        let (assembler, time) = (&mut self.assembler, &mut self.time);
+        let (assembler, time) = (&mut self.assembler, &mut self.latest_time);
+        let (convention, fragment_limit) = (self.convention, self.fragment_limit);
         let mut read = Read::default();
         let mut failed = None;
         let mut torn = sessions.callers.table.torn_entry();
         let mut on_event =
-            |event: Fragment<'_>| match follow(&event, convention, (sessions, asked, time)) {
+            |event: Fragment<'_>| match follow(&event, convention, sessions, requests, time) {
                 Ok(None) => Action::Continue,
                 Ok(Some(event)) => {
                     read.event = Some(event);
@@ -243,7 +388,11 @@ impl Log {
                 });
         sessions.callers.table.on_polled(torn);
         read.fragments = fragments;
-        failed.map_or(Ok(read), Err)
+        if let Some(error) = failed {
+            return Err(error);
+        }
+        self.applied = self.applied.max(reading.image.position());
+        Ok(read)
     }
 }
 
@@ -251,7 +400,9 @@ impl Log {
 fn follow(
     event: &Fragment<'_>,
     convention: LogCompatibility,
-    (sessions, asked, time): (&mut Sessions, &mut ServiceRequests, &mut i64),
+    sessions: &mut Sessions,
+    requests: &mut ServiceRequests,
+    time: &mut i64,
 ) -> Result<Option<Event>, ModuleError> {
     let log_position = event.header.position;
     let unreadable = |malformed| ModuleError::Log {
@@ -263,11 +414,11 @@ fn follow(
     match decoded {
         LogEvent::SessionMessage(message) => {
             sessions.on_session_message(&message.header);
-            asked.on_log_message(&message.header, log_position);
+            requests.on_log_message(&message.header, log_position);
         }
         LogEvent::SessionOpenEvent(open) => sessions.on_session_open(&open, log_position),
         LogEvent::SessionCloseEvent(close) => sessions.on_session_close(&close),
-        LogEvent::TimerEvent(timer) => asked.on_timer_event(&timer, log_position),
+        LogEvent::TimerEvent(timer) => requests.on_timer_event(&timer, log_position),
         LogEvent::NewLeadershipTermEvent(term) => {
             return begin(&term, convention).map(|term| Some(Event::Term(term)));
         }

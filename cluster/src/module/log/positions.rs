@@ -21,9 +21,9 @@ impl LogPositions {
     pub(crate) fn of(all: &Resources) -> Self {
         Self {
             committed: all.bound.position(),
-            applied: all.node.applied,
+            applied: all.log.applied(),
             published: all.counters.commit(),
-            time: all.node.log.time,
+            time: all.log.latest_time(),
             may_truncate: matches!(all.election.state(), State::Init(_)),
         }
     }

@@ -12,19 +12,14 @@ use crate::{
         events::{Event, Outbox},
         log,
         monitoring::counters::ModuleCounters,
-        node::Node,
         sessions::Sessions,
     },
 };
 
 needs! {
     struct LogReaderNeeds;
-    node: &'a mut Node,
-    sessions: &'a mut Sessions,
-    counters: &'a mut ModuleCounters,
-    outbox: &'a mut Outbox,
-    control: &'a Control,
-    bound: &'a Committed,
+    mut: requests, recording, log, sessions, counters, outbox;
+    ref: control, bound;
 }
 
 /// The component that applies the live log of a follower, or a replay.
@@ -44,28 +39,30 @@ impl Component for LogReader {
 
     #[inline]
     fn has_input(&mut self, needs: &mut LogReaderNeeds<'_>, _: Now) -> bool {
-        let node = &mut *needs.node;
-        let Some(reading) = node.log.reading.as_ref() else {
+        let Some(reading) = needs.log.reading() else {
             return false;
         };
-        let limit = needs.bound.up_to(node.recording.recorded().position());
+        let limit = needs.bound.up_to(needs.recording.recorded().position());
         let position = reading.image.position();
-        let is_behind = position < limit.position().min(reading.end) || position > node.applied;
-        let is_unshown = needs.bound.up_to(node.applied).position() > needs.counters.commit();
+        let is_behind =
+            position < limit.position().min(reading.end) || position > needs.log.applied();
+        let is_unshown =
+            needs.bound.up_to(needs.log.applied()).position() > needs.counters.commit();
         (is_behind || is_unshown) && needs.control.reads_log()
     }
 
     fn poll(&mut self, needs: &mut LogReaderNeeds<'_>) -> Result<usize, ModuleError> {
-        let node = &mut *needs.node;
-        if !needs.control.reads_log() || node.log.reading.is_none() {
+        if !needs.control.reads_log() || needs.log.reading().is_none() {
             return Ok(0);
         }
-        let before = (node.applied, needs.counters.commit());
-        let limit = needs.bound.up_to(node.recording.recorded().position());
-        let read = node.read_log(limit.position(), needs.sessions)?;
+        let before = (needs.log.applied(), needs.counters.commit());
+        let limit = needs.bound.up_to(needs.recording.recorded().position());
+        let read = needs
+            .log
+            .read(limit.position(), needs.sessions, needs.requests)?;
         needs
             .counters
-            .propose_commit(needs.bound.up_to(node.applied));
+            .propose_commit(needs.bound.up_to(needs.log.applied()));
         match read.event {
             Some(log::Event::Term(event)) => {
                 needs.counters.set_term(event.term);
@@ -74,7 +71,7 @@ impl Component for LogReader {
             Some(log::Event::Action(action)) => needs.outbox.publish(Event::Action(action)),
             None => {}
         }
-        let has_moved = before != (node.applied, needs.counters.commit());
+        let has_moved = before != (needs.log.applied(), needs.counters.commit());
         Ok(read.fragments.max(has_moved.into()))
     }
 

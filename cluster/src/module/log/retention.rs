@@ -19,19 +19,14 @@ use crate::{
             counters::ModuleCounters,
             problem::{Area, Cause},
         },
-        node::Node,
         peers::Peers,
     },
 };
 
 needs! {
     struct LogRetentionNeeds;
-    node: &'a mut Node,
-    files: &'a mut ModuleFiles,
-    outbox: &'a mut Outbox,
-    peers: &'a Peers,
-    counters: &'a ModuleCounters,
-    election: &'a Election,
+    mut: archive, files, faults, outbox;
+    ref: context, own, members, recording, now, peers, counters, election;
 }
 
 /// The component that purges a member's log and old snapshots.
@@ -51,14 +46,14 @@ pub(crate) struct LogRetention {
 impl Component for LogRetention {
     type Needs<'a> = LogRetentionNeeds<'a>;
 
-    fn new(_: &mut LogRetentionNeeds<'_>) -> Self {
+    fn new(needs: &mut LogRetentionNeeds<'_>) -> Self {
         Self {
             retention: Retention::new(),
             holds: PurgeHolds::default(),
             held_for: None,
             since_ns: None,
             failure: None,
-            alarm: Alarm::new(Area::Purges),
+            alarm: Alarm::new(Area::Purges, needs.own.id),
         }
     }
 
@@ -107,9 +102,7 @@ impl Component for LogRetention {
             Event::SnapshotEnded {
                 outcome: OrderOutcome::Failed,
                 ..
-            } if needs.node.context.snapshots_kept > 0 => {
-                self.failure = Some(Cause::SnapshotFailed)
-            }
+            } if needs.context.snapshots_kept > 0 => self.failure = Some(Cause::SnapshotFailed),
             // The node may have been restarted with a lower retention.
             Event::Elected { .. } => self.begin(needs),
             // A pending purge may rely on that snapshot, so cancel the purge and plan it again.
@@ -129,30 +122,30 @@ impl Component for LogRetention {
 impl LogRetention {
     /// Starts a round of purging.
     fn begin(&mut self, needs: &LogRetentionNeeds<'_>) {
-        let context = &needs.node.context;
+        let context = needs.context;
         let kept = (context.snapshots_kept, context.service_count);
-        let age = context.minimum_age(needs.node.now);
+        let age = context.minimum_age(*needs.now);
         self.retention.begin(&needs.files.log, kept, age);
         self.held_for = None;
     }
 
     /// Advances the round, and returns the work count.
     fn purge(&mut self, needs: &mut LogRetentionNeeds<'_>) -> usize {
-        let (node, retention) = (&mut *needs.node, &mut self.retention);
+        let retention = &mut self.retention;
         let before = retention.stage();
         let was_busy = retention.is_busy();
-        let log = (&mut needs.files.log, node.recording.id());
-        match retention.poll(&mut node.archive, log, node.now.mono_ns) {
+        let log = (&mut needs.files.log, needs.recording.id());
+        match retention.poll(needs.archive, log, needs.now.mono_ns) {
             Ok(None) if was_busy && retention.is_idle() => self.failure = None,
             Ok(None) => {}
             Ok(Some(Purged { log_start, files })) => {
-                let member = node.context.member_id;
+                let member = needs.context.member_id;
                 tracing::info!(member, log_position = log_start, files, "purged its log");
                 self.holds.on_purge();
                 (self.since_ns, self.failure) = (None, None);
             }
             Err(error) => {
-                node.report(error);
+                needs.faults.report(error);
                 self.failure = Some(Cause::PurgeFailed);
             }
         }
@@ -166,7 +159,7 @@ impl LogRetention {
 
     /// Publishes why nothing is purged, if a round has failed or does not end.
     fn report(&mut self, needs: &LogRetentionNeeds<'_>) {
-        let now_ns = needs.node.now.mono_ns;
+        let now_ns = needs.now.mono_ns;
         let is_in_progress = !self.retention.is_idle();
         self.since_ns = is_in_progress.then_some(self.since_ns.unwrap_or(now_ns));
         let is_stalled = self.since_ns.is_some_and(|ns| now_ns - ns >= STALL_NS);
@@ -175,17 +168,17 @@ impl LogRetention {
             Some(member) => Some(Cause::MemberBehind.with(member)),
             None => Some(Cause::ArchiveBusy.into()),
         };
-        self.alarm.show(problem, needs.counters, needs.node);
+        self.alarm.show(problem, needs.counters, now_ns);
     }
 
     /// Returns a member that still needs what is due to be deleted. Only a leader knows that.
     fn awaited_member(&mut self, needs: &LogRetentionNeeds<'_>) -> Option<i32> {
-        let (node, election) = (&*needs.node, needs.election);
+        let election = needs.election;
         let position = self.retention.due().filter(|_| election.leads())?;
-        let (member, now_ns) = (node.own.id, node.now.mono_ns);
-        let times = (now_ns, node.context.purge_patience.0);
+        let (member, now_ns) = (needs.own.id, needs.now.mono_ns);
+        let times = (now_ns, needs.context.purge_patience.0);
         let mut awaited = None;
-        for behind in node.members.others(member).map(|other| other.id) {
+        for behind in needs.members.others().map(|other| other.id) {
             let follower = Follower {
                 id: behind,
                 // A member sends nothing while it loads a snapshot or waits for its catch-up, but

@@ -15,7 +15,6 @@ use crate::{
         election_state::Election,
         error::ModuleError,
         events::Event,
-        node::Node,
         peers::Peers,
     },
 };
@@ -47,11 +46,8 @@ impl Request {
 
 needs! {
     struct ChangeRequestsNeeds;
-    membership: &'a mut Option<Box<Membership>>,
-    node: &'a mut Node,
-    peers: &'a mut Peers,
-    control: &'a Control,
-    election: &'a Election,
+    mut: membership, services, peers, faults;
+    ref: own, now, control, election;
 }
 
 /// The component that answers requests from the control stream, and from followers.
@@ -69,18 +65,18 @@ impl Component for ChangeRequests {
     }
 
     fn due(&self, needs: &ChangeRequestsNeeds<'_>) -> Due {
-        Due::busy_if(needs.node.services.change_request.is_some())
+        Due::busy_if(needs.services.has_change_request())
     }
 
     fn poll(&mut self, needs: &mut ChangeRequestsNeeds<'_>) -> Result<usize, ModuleError> {
-        let Some(request) = needs.node.services.change_request.take() else {
+        let Some(request) = needs.services.take_change_request() else {
             return Ok(0);
         };
         let follows = needs.election.following().is_some() && needs.membership.is_some();
         let sent = if follows {
             let passed = ChangeRequest {
                 correlation_id: request.correlation_id,
-                via_member_id: Some(needs.node.own.id),
+                via_member_id: Some(needs.own.id),
                 is_accepted: request.is_accepted,
                 first_version: request.first_version,
                 changes: &request.changes,
@@ -90,7 +86,7 @@ impl Component for ChangeRequests {
         } else {
             self.answer(&request, None, needs)
         };
-        needs.node.faults.extend(sent.err());
+        needs.faults.check(sent);
         Ok(1)
     }
 
@@ -110,10 +106,10 @@ impl Component for ChangeRequests {
                 correlation_id,
                 verdict,
                 text,
-            } => send_answer((*correlation_id, *verdict, text), None, needs),
+            } => send_answer(*correlation_id, *verdict, text, None, needs),
             _ => return Ok(()),
         };
-        needs.node.faults.extend(sent.err());
+        needs.faults.check(sent);
         Ok(())
     }
 }
@@ -138,7 +134,7 @@ impl ChangeRequests {
                     &mut self.view,
                     needs.election,
                     needs.control,
-                    needs.node.now.mono_ns,
+                    needs.now.mono_ns,
                 );
                 let leads = needs.election.state().leading().is_some();
                 let answer = (membership.stored().roster().filter(|_| leads))
@@ -148,7 +144,7 @@ impl ChangeRequests {
                     });
                 if matches!(answer, Answer::Accepted(_)) && !request.is_accepted {
                     let changes: Vec<_> = changes.iter().map(Change::to_string).collect();
-                    let (id, changes) = (needs.node.own.id, changes.join("; "));
+                    let (id, changes) = (needs.own.id, changes.join("; "));
                     let changes = changes.escape_debug();
                     tracing::info!(target: NOTICE, "member {id} accepts the change: {changes}");
                 }
@@ -161,16 +157,14 @@ impl ChangeRequests {
             Answer::Later(text) => (ChangeVerdict::Later, text),
             Answer::Refused(text) => (ChangeVerdict::Refused, text),
         };
-        send_answer(
-            (request.correlation_id, verdict, text.as_bytes()),
-            via,
-            needs,
-        )
+        send_answer(request.correlation_id, verdict, text.as_bytes(), via, needs)
     }
 }
 
 fn send_answer(
-    (correlation_id, verdict, text): (i64, ChangeVerdict, &[u8]),
+    correlation_id: i64,
+    verdict: ChangeVerdict,
+    text: &[u8],
     via: Option<i32>,
     needs: &mut ChangeRequestsNeeds<'_>,
 ) -> Result<(), ModuleError> {
@@ -181,6 +175,6 @@ fn send_answer(
     };
     match via {
         Some(member) => needs.peers.send_message(To::Member(member), &answer),
-        None => needs.node.services.send_message(&answer).map(drop),
+        None => needs.services.send_message(&answer).map(drop),
     }
 }

@@ -21,7 +21,6 @@ use crate::{
         events::{Event, Outbox},
         files::ModuleFiles,
         monitoring::notices::Notices,
-        node::Node,
         peers::Peers,
         sessions::Sessions,
     },
@@ -56,15 +55,8 @@ impl RosterEvent {
 
 needs! {
     struct RosterKeeperNeeds;
-    membership: &'a mut Option<Box<Membership>>,
-    node: &'a mut Node,
-    peers: &'a mut Peers,
-    sessions: &'a mut Sessions,
-    files: &'a mut ModuleFiles,
-    notices: &'a mut Notices,
-    control: &'a mut Control,
-    outbox: &'a mut Outbox,
-    election: &'a Election,
+    mut: membership, members, leader_log, peers, files, control, faults, outbox;
+    ref: context, own, now, election;
 }
 
 /// The component that carries out the membership's actions.
@@ -98,7 +90,7 @@ impl Component for RosterKeeper {
             return Due::Idle;
         };
         let leads = needs.election.state().leading().map(|it| it.term);
-        if membership.is_busy(leads, needs.node.now.mono_ns) {
+        if membership.is_busy(leads, needs.now.mono_ns) {
             Due::Busy
         } else {
             Due::Periodic
@@ -110,8 +102,14 @@ impl Component for RosterKeeper {
         else {
             return Ok(0);
         };
-        let now_ns = needs.node.now.mono_ns;
-        membership.set_identity(needs.peers.identity.confirmed().or(needs.node.joins_only));
+        let now_ns = needs.now.mono_ns;
+        membership.set_identity(
+            needs
+                .peers
+                .identity
+                .confirmed()
+                .or(needs.members.joins_only()),
+        );
         match file.next_done() {
             // The election learns of the new roster before the next poll.
             Some(stored) => membership.on_stored(stored, now_ns),
@@ -134,8 +132,14 @@ impl Component for RosterKeeper {
         let (Some(membership), Event::Roster(event)) = (&mut *needs.membership, event) else {
             return Ok(());
         };
-        let now_ns = needs.node.now.mono_ns;
-        membership.set_identity(needs.peers.identity.confirmed().or(needs.node.joins_only));
+        let now_ns = needs.now.mono_ns;
+        membership.set_identity(
+            needs
+                .peers
+                .identity
+                .confirmed()
+                .or(needs.members.joins_only()),
+        );
         match event {
             RosterEvent::Hello(member, sender, identity, committed) => {
                 identity.inspect(|it| membership.on_cluster(*it, now_ns));
@@ -160,7 +164,7 @@ impl RosterKeeper {
             let is_message = matches!(action, Action::SendHello { .. } | Action::SendRoster { .. });
             work += usize::from(!is_message);
             if let Err(error) = self.perform(action, needs) {
-                needs.node.report(error);
+                needs.faults.report(error);
             }
         }
         work
@@ -171,7 +175,7 @@ impl RosterKeeper {
         action: Action,
         needs: &mut RosterKeeperNeeds<'_>,
     ) -> Result<(), ModuleError> {
-        let own = &needs.node.own;
+        let own = needs.own;
         match action {
             Action::Store(stored) => {
                 if let Some(file) = &mut needs.files.roster {
@@ -192,9 +196,7 @@ impl RosterKeeper {
             }
             Action::Connect => {
                 let contacts = needs.membership.iter().flat_map(|it| it.contacts());
-                needs
-                    .peers
-                    .set_contacts(&needs.node.context, own, contacts)?;
+                needs.peers.set_contacts(needs.context, own, contacts)?;
             }
             Action::UpdateLogDestinations => update_log_destinations(needs)?,
             Action::SendHello { to, committed } => {
@@ -214,7 +216,7 @@ impl RosterKeeper {
             }
             Action::HandOver { to } => needs.outbox.publish(Event::Demoted { successor: to }),
             Action::Notice(text) => {
-                if let Some(again) = self.notices.admit(&text, needs.node.now.mono_ns) {
+                if let Some(again) = self.notices.admit(&text, needs.now.mono_ns) {
                     let text: String = text.chars().filter(|it| !it.is_control()).collect();
                     tracing::warn!("member {}: {text}{again}", own.id);
                 }
@@ -230,41 +232,28 @@ impl RosterKeeper {
         roster: Roster,
         needs: &mut RosterKeeperNeeds<'_>,
     ) -> Result<(), ModuleError> {
-        let node = &mut *needs.node;
         self.text = roster.to_string();
         needs.peers.identity.on_roster(roster.identity);
-        if node
-            .roster
-            .as_ref()
-            .is_none_or(|old| old.entries != roster.entries)
-        {
-            let (id, summary) = (node.own.id, roster.summary());
+        if !needs.members.has_entries_of(&roster) {
+            let (id, summary) = (needs.own.id, roster.summary());
             tracing::info!(target: NOTICE, "member {id} has the roster with {summary}");
         }
         let contacts = needs.membership.iter().flat_map(|it| it.contacts());
         let others = contacts.filter(|it| it.is_member).map(|it| &it.member);
-        let mut all: Vec<_> = others.chain([&node.own]).cloned().collect();
+        let mut all: Vec<_> = others.chain([needs.own]).cloned().collect();
         all.sort_by_key(|member| member.id);
-        if let Some(members) = Members::new(all) {
-            needs.notices.set_members(&members.ids());
-            needs
-                .sessions
-                .set_ingress_endpoints(members.ingress_endpoints());
-            needs.sessions.protect_streams_of(&members);
-            node.members = members;
-        }
-        node.roster = Some(roster);
+        needs.members.update(roster, Members::new(all));
+        needs.outbox.publish(Event::MembersChanged);
         update_log_destinations(needs)
     }
 }
 
 /// Sets the destinations of this node's log publication, if it has one.
 fn update_log_destinations(needs: &mut RosterKeeperNeeds<'_>) -> Result<(), ModuleError> {
-    let node = &mut *needs.node;
-    if node.log.publication.is_some() || node.log.publisher.is_some() {
-        let mut channels = node.log_destinations()?;
+    if needs.leader_log.is_open() {
+        let mut channels = needs.members.log_destinations(&needs.context.log_channel)?;
         channels.retain(|(id, _)| needs.membership.iter().all(|it| it.receives_log(*id)));
-        node.log.followers.update(channels);
+        needs.leader_log.set_followers(channels);
     }
     Ok(())
 }

@@ -4,7 +4,7 @@ use super::{
     counters::ModuleCounters,
     problem::{Area, Problem},
 };
-use crate::{NOTICE, module::node::Node};
+use crate::NOTICE;
 
 /// How long something must make no progress before it is a problem.
 pub(crate) const STALL_NS: i64 = 3_000_000_000;
@@ -15,6 +15,7 @@ const AGAIN_NS: i64 = 30_000_000_000;
 #[derive(Debug)]
 pub(crate) struct Alarm {
     area: Area,
+    member: i32,
     shown: Option<Problem>,
     /// The problem that the log has reported and not withdrawn.
     logged: Option<Problem>,
@@ -22,9 +23,10 @@ pub(crate) struct Alarm {
 }
 
 impl Alarm {
-    pub(crate) const fn new(area: Area) -> Self {
+    pub(crate) const fn new(area: Area, member: i32) -> Self {
         Self {
             area,
+            member,
             shown: None,
             logged: None,
             logged_ns: i64::MIN,
@@ -50,10 +52,10 @@ impl Alarm {
         &mut self,
         problem: Option<Problem>,
         counters: &ModuleCounters,
-        node: &Node,
+        now_ns: i64,
     ) -> bool {
         self.publish(problem, counters);
-        let (member, now_ns) = (node.own.id, node.now.mono_ns);
+        let member = self.member;
         let Some(problem) = problem else {
             if self.logged.take().is_some() {
                 let area = self.area.name();

@@ -21,7 +21,6 @@ use crate::{
         election_state::Election,
         error::ModuleError,
         leadership::held_log::blocking_service,
-        node::Node,
     },
 };
 
@@ -30,10 +29,8 @@ const STALL_INTERVALS: i64 = 5;
 
 needs! {
     struct CommitWatchNeeds;
-    node: &'a mut Node,
-    control: &'a Control,
-    counters: &'a ModuleCounters,
-    election: &'a Election,
+    mut: recording;
+    ref: aeron, own, services, leader_log, log, now, control, counters, election;
 }
 
 /// The component that reports a log that does not commit.
@@ -52,9 +49,9 @@ pub(crate) struct CommitWatch {
 impl Component for CommitWatch {
     type Needs<'a> = CommitWatchNeeds<'a>;
 
-    fn new(_: &mut CommitWatchNeeds<'_>) -> Self {
+    fn new(needs: &mut CommitWatchNeeds<'_>) -> Self {
         Self {
-            alarm: Alarm::new(Area::Commits),
+            alarm: Alarm::new(Area::Commits, needs.own.id),
             waiting: None,
             high_water_mark: None,
             leaderless_ns: None,
@@ -69,12 +66,12 @@ impl Component for CommitWatch {
         let election = needs.election;
         let interval_ns = election.settings().leader_heartbeat_interval_ns;
         let limit_ns = STALL_NS.max(interval_ns.saturating_mul(STALL_INTERVALS));
-        let since_ns = needs.node.now.mono_ns.saturating_sub(limit_ns);
+        let since_ns = needs.now.mono_ns.saturating_sub(limit_ns);
         if let Some(problem) = self.of_election(since_ns, needs) {
             // `Notices` logs whom an election waits for, but not for how long.
             let is_new = self.alarm.publish(Some(problem), needs.counters);
             if is_new && problem.cause() == Some(Cause::StartupCanvass) {
-                tracing::info!(target: NOTICE, "member {} {problem}", needs.node.own.id);
+                tracing::info!(target: NOTICE, "member {} {problem}", needs.own.id);
             }
             return Ok(0);
         }
@@ -83,7 +80,7 @@ impl Component for CommitWatch {
             None if election.leads() => self.of_leader(since_ns, needs),
             None => None,
         };
-        self.alarm.show(problem, needs.counters, needs.node);
+        self.alarm.show(problem, needs.counters, needs.now.mono_ns);
         Ok(0)
     }
 
@@ -103,7 +100,7 @@ impl CommitWatch {
     /// Returns the problem of a member that has known no leader since `since_ns`, or that was
     /// stalled already when it lost its leader.
     fn of_election(&mut self, since_ns: i64, needs: &CommitWatchNeeds<'_>) -> Option<Problem> {
-        let (election, now_ns) = (needs.election, needs.node.now.mono_ns);
+        let (election, now_ns) = (needs.election, needs.now.mono_ns);
         let (common, is_raised) = (election.common(), self.alarm.is_raised());
         let is_leaderless = match election.state().code() {
             // A starting member stays in this state while its services load their snapshots.
@@ -131,13 +128,13 @@ impl CommitWatch {
 
     /// Returns a leader's problem, if it has lasted since `since_ns`.
     fn of_leader(&mut self, since_ns: i64, needs: &mut CommitWatchNeeds<'_>) -> Option<Problem> {
-        let (node, election) = (&mut *needs.node, needs.election);
+        let election = needs.election;
         let (common, commit) = (election.common(), election.common().commit());
-        let log = node.log.publisher.as_mut()?.publication();
+        let log = needs.leader_log.publication()?;
         let is_full = needs.control.is_active() && log.available_window()? <= 0;
         let (is_pending, is_connected) = (log.position() > commit, log.is_connected());
         let mtu = (log.max_payload_length() + DATA_HEADER_LENGTH) as i64;
-        let waiting_ns = self.waiting_since(is_pending || is_full, commit, node.now.mono_ns);
+        let waiting_ns = self.waiting_since(is_pending || is_full, commit, needs.now.mono_ns);
 
         if !election.hears_quorum_since(since_ns) && common.since_ns <= since_ns {
             return Some(Cause::MajoritySilent.into());
@@ -146,11 +143,13 @@ impl CommitWatch {
         Some(if !is_connected {
             Cause::FollowersNotRecording.with(mtu)
         } else if !is_pending {
-            match blocking_service(node, commit) {
+            match blocking_service(needs.leader_log, commit, || {
+                needs.services.slowest(needs.log)
+            }) {
                 Some((_, service_id, _)) => Cause::ServiceNotReading.with(service_id),
                 None => Cause::LogFull.into(),
             }
-        } else if node.recording.recorded().position() <= commit {
+        } else if needs.recording.recorded().position() <= commit {
             Cause::ArchiveNotRecording.into()
         } else {
             Cause::FollowersNotRecording.with(mtu)
@@ -164,11 +163,11 @@ impl CommitWatch {
         since_ns: i64,
         needs: &mut CommitWatchNeeds<'_>,
     ) -> Option<Problem> {
-        let (node, leader) = (&mut *needs.node, needs.election.leader());
+        let leader = needs.election.leader();
         let commit = needs.election.common().notified;
-        let recorded = node.recording.recorded().position();
-        let end = recorded.max(self.high_water_mark(node).unwrap_or(0));
-        let waiting_ns = self.waiting_since(end > commit, commit, node.now.mono_ns);
+        let recorded = needs.recording.recorded().position();
+        let end = recorded.max(self.high_water_mark(needs).unwrap_or(0));
+        let waiting_ns = self.waiting_since(end > commit, commit, needs.now.mono_ns);
         if following.heard_ns <= since_ns {
             return Some(Cause::LeaderSilent.with(leader));
         }
@@ -176,7 +175,7 @@ impl CommitWatch {
         if recorded > commit {
             return Some(Cause::LeaderNotCommitting.with(leader));
         }
-        let image = &node.log.reading.as_ref()?.image;
+        let image = &needs.log.reading()?.image;
         let mtu = image.info().mtu_length();
         Some(match image.block(recorded, usize::try_from(mtu).ok()?) {
             Some(_) => Cause::ArchiveNotRecording.into(),
@@ -184,11 +183,11 @@ impl CommitWatch {
         })
     }
 
-    fn high_water_mark(&mut self, node: &Node) -> Option<i64> {
-        let image = node.log.reading.as_ref()?.image.info().correlation_id();
+    fn high_water_mark(&mut self, needs: &CommitWatchNeeds<'_>) -> Option<i64> {
+        let image = needs.log.reading()?.image.info().correlation_id();
         self.high_water_mark.take_if(|(known, _)| *known != image);
         let (_, counter) = self.high_water_mark.get_or_insert_with(|| {
-            let counters = node.aeron.counters();
+            let counters = needs.aeron.counters();
             let id = counters.find(type_id::RECEIVER_HWM, image);
             (image, id.and_then(|id| counters.readable(id)))
         });

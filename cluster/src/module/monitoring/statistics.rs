@@ -12,7 +12,7 @@ use taranis_transport::client::{Adding, ClientError, Counter};
 
 use crate::{
     consensus::{codecs::ClusterTimeUnit, election::Common, quorum::Committed, roster::Stored},
-    module::{MemberRole, node::Node},
+    module::{MemberRole, component::Resources},
     storage::recording_log::{RecordingLog, SnapshotEntry},
 };
 
@@ -162,8 +162,9 @@ pub(crate) struct Statistics {
 
 impl Statistics {
     /// Requests the counters from the driver.
-    pub(crate) fn new(node: &Node, uses_roster: bool, now_ns: i64) -> Self {
-        let of_roster = [Quantity::Role(node.own.id), Quantity::RosterVersion];
+    pub(crate) fn new(all: &Resources) -> Self {
+        let (uses_roster, now_ns) = (all.membership.is_some(), all.now.mono_ns);
+        let of_roster = [Quantity::Role(all.own.id), Quantity::RosterVersion];
         let of_roster = of_roster.into_iter().filter(|_| uses_roster);
         // Readiness depends on the role and the next two, so they come before those that only
         // metrics use.
@@ -177,30 +178,30 @@ impl Statistics {
         .into_iter()
         .chain((0..BOUNDS_NS.len()).map(Quantity::LatencyBucket));
         let mut statistics = Self {
-            counters: (of_roster.chain(quantities).filter_map(|it| add(it, node))).collect(),
+            counters: (of_roster.chain(quantities).filter_map(|it| add(it, all))).collect(),
             others: Vec::new(),
-            own_id: node.own.id,
+            own_id: all.own.id,
             uses_roster,
             latency: CommitLatency::new(),
-            time_unit: node.context.time_unit,
+            time_unit: all.context.time_unit,
             snapshot: None,
             next_search_ns: now_ns,
             start_ns: now_ns,
             leads: false,
         };
-        statistics.set_members(node);
+        statistics.set_members(all);
         statistics
     }
 
     /// Adds and removes the counters of the other members, if those have changed.
-    pub(crate) fn set_members(&mut self, node: &Node) {
-        let others = || node.members.others(node.own.id).map(|member| member.id);
+    pub(crate) fn set_members(&mut self, all: &Resources) {
+        let others = || all.members.others().map(|member| member.id);
         if others().eq(self.others.iter().copied()) {
             return;
         }
         self.counters.retain(|(quantity, _)| match quantity {
             Quantity::Lag(id) | Quantity::Silence(id) | Quantity::Role(id) => {
-                node.members.get(*id).is_some()
+                all.members.get(*id).is_some()
             }
             _ => true,
         });
@@ -211,7 +212,7 @@ impl Statistics {
                 .into_iter()
                 .chain(role)
         });
-        (self.counters).extend(quantities.filter_map(|it| add(it, node)));
+        (self.counters).extend(quantities.filter_map(|it| add(it, all)));
         self.others = others().collect();
     }
 
@@ -308,9 +309,9 @@ impl Statistics {
 }
 
 /// Requests a counter from the driver.
-fn add(quantity: Quantity, node: &Node) -> Option<(Quantity, Adding<Counter>)> {
-    let (cluster_id, member_id) = (node.context.cluster_id, node.context.member_id);
-    let stall_ms = STALL_MIN_MS.max(node.context.leader_heartbeat_timeout.0 / MS);
+fn add(quantity: Quantity, all: &Resources) -> Option<(Quantity, Adding<Counter>)> {
+    let (cluster_id, member_id) = (all.context.cluster_id, all.context.member_id);
+    let stall_ms = STALL_MIN_MS.max(all.context.leader_heartbeat_timeout.0 / MS);
     let (type_id, parameter, name) = quantity.describe(stall_ms);
     let key = Key {
         cluster_id,
@@ -318,7 +319,7 @@ fn add(quantity: Quantity, node: &Node) -> Option<(Quantity, Adding<Counter>)> {
         parameter,
     };
     let label = format!("Cluster {name} - clusterId={cluster_id}");
-    let pending = node.aeron.async_add_counter(type_id, &key.encode(), &label);
+    let pending = all.aeron.async_add_counter(type_id, &key.encode(), &label);
     Some((quantity, Adding::Pending(pending.inspect_err(warn).ok()?)))
 }
 

@@ -5,6 +5,7 @@
 
 use taranis_runtime::sbe::{Group, Message as _};
 use taranis_transport::{
+    client::Aeron,
     counters::type_id,
     uri::{ChannelUri, keys},
 };
@@ -18,16 +19,18 @@ use crate::{
         },
         election::To,
         evidence::Rank,
+        members::Members,
         term_history::TermHistory,
     },
     module::{
         component::{Component, Due, needs},
+        context::ModuleContext,
         control::Control,
         election_state::Election,
         error::ModuleError,
         events::{Event, Outbox},
         files::ModuleFiles,
-        node::Node,
+        member_list::MemberList,
         sessions::{NodeRequest, RequestKind, Sessions},
     },
     storage::recording_log::{RecordingLog, SnapshotSet},
@@ -35,13 +38,8 @@ use crate::{
 
 needs! {
     struct BackupQueriesNeeds;
-    sessions: &'a mut Sessions,
-    peers: &'a mut Peers,
-    outbox: &'a mut Outbox,
-    node: &'a Node,
-    files: &'a ModuleFiles,
-    control: &'a Control,
-    election: &'a Election,
+    mut: sessions, peers, outbox;
+    ref: aeron, context, members, recording, log, now, files, control, election;
 }
 
 /// The component that answers the requests of members, backup nodes and standby nodes.
@@ -58,7 +56,10 @@ pub(crate) struct Proof {
 
 /// A view of the member's state from which a backup response is built.
 struct BackupView<'a> {
-    node: &'a Node,
+    aeron: &'a Aeron,
+    context: &'a ModuleContext,
+    members: &'a Members,
+    log_recording_id: Option<i64>,
     log: &'a RecordingLog,
     term_history: &'a TermHistory,
     leader: i32,
@@ -87,7 +88,7 @@ impl Component for BackupQueries {
         if !is_settled || here.term_history.last().is_none() {
             return Ok(0);
         }
-        let (trailer, time) = (needs.peers.identity.trailer(), needs.node.time());
+        let (trailer, time) = (needs.peers.identity.trailer(), needs.log.time(*needs.now));
         Ok(needs
             .sessions
             .answer_backups(time, |correlation_id, up_to| {
@@ -109,15 +110,17 @@ impl Component for BackupQueries {
     ) -> Result<(), ModuleError> {
         match event {
             Event::NodeRequest(request) => {
-                match (member_at(needs.node, request), &request.request_kind) {
+                match (member_at(needs.members, request), &request.request_kind) {
                     (Some(member), RequestKind::Backup { up_to }) => {
                         answer_member(member, request.correlation_id, *up_to, needs)?;
                     }
-                    _ => (needs.sessions).on_node_request(request.clone(), needs.node.time()),
+                    _ => (needs.sessions)
+                        .on_node_request(request.clone(), needs.log.time(*needs.now)),
                 }
             }
             Event::Proof(proof) => {
-                (needs.sessions).on_challenge_response(&proof.message(), needs.node.time());
+                (needs.sessions)
+                    .on_challenge_response(&proof.message(), needs.log.time(*needs.now));
             }
             _ => {}
         }
@@ -128,7 +131,10 @@ impl Component for BackupQueries {
 impl<'a> BackupQueriesNeeds<'a> {
     fn view(&self) -> BackupView<'a> {
         BackupView {
-            node: self.node,
+            aeron: self.aeron,
+            context: self.context,
+            members: self.members.all(),
+            log_recording_id: self.recording.id(),
             log: &self.files.log,
             term_history: self.election.common().term_history(),
             leader: self.election.leader(),
@@ -136,11 +142,10 @@ impl<'a> BackupQueriesNeeds<'a> {
     }
 }
 
-fn member_at(node: &Node, request: &NodeRequest) -> Option<i32> {
+fn member_at(members: &MemberList, request: &NodeRequest) -> Option<i32> {
     let channel = ChannelUri::parse(&request.response_channel).ok()?;
     let endpoint = channel.get(keys::ENDPOINT)?;
-    let mut others = node.members.others(node.own.id);
-    let asking = others.find(|other| other.consensus == endpoint);
+    let asking = members.others().find(|other| other.consensus == endpoint);
     asking.map(|other| other.id)
 }
 
@@ -190,28 +195,28 @@ impl BackupView<'_> {
     /// Encodes the response. It lists the newest snapshot at or before `up_to`, or the oldest
     /// snapshot if all are later.
     fn answer(&self, correlation_id: i64, up_to: i64) -> Vec<u8> {
-        let sets = self.log.snapshots(self.node.context.service_count);
+        let sets = self.log.snapshots(self.context.service_count);
         let wanted = sets.iter().find(|set| set.at.log_position <= up_to);
         let snapshots = wanted.or_else(|| sets.last()).map(|set| self.entries(set));
         let last = self.term_history.last();
         let (last_term, last_base) = last.map_or((-1, -1), |last| (last.term, last.base));
-        let mut counters = self.node.aeron.counters().iter();
+        let mut counters = self.aeron.counters().iter();
         let commit = counters.find(|counter| {
             counter.type_id() == type_id::COMMIT_POSITION
-                && counter.key().first_chunk() == Some(&self.node.context.cluster_id.to_le_bytes())
+                && counter.key().first_chunk() == Some(&self.context.cluster_id.to_le_bytes())
         });
         BackupResponse {
             correlation_id,
-            log_recording_id: self.node.recording.id().unwrap_or(-1),
+            log_recording_id: self.log_recording_id.unwrap_or(-1),
             log_leadership_term_id: last_term,
             log_term_base_log_position: last_base,
             last_leadership_term_id: last_term,
             last_term_base_log_position: last_base,
             commit_position_counter_id: commit.map_or(-1, |counter| counter.id()),
             leader_member_id: self.leader,
-            member_id: Some(self.node.own.id),
+            member_id: Some(self.context.member_id),
             snapshots: Group::from(&snapshots.unwrap_or_default()[..]),
-            cluster_members: &self.node.members.to_string(),
+            cluster_members: &self.members.to_string(),
         }
         .to_vec()
     }

@@ -6,17 +6,15 @@ use crate::module::{
     component::{Component, Due, needs},
     election_state::Election,
     error::ModuleError,
+    events::Event,
     monitoring::notices::Notices,
-    node::Node,
     wake,
 };
 
 needs! {
     struct ConnectionsNeeds;
-    node: &'a mut Node,
-    peers: &'a mut Peers,
-    notices: &'a mut Notices,
-    election: &'a Election,
+    mut: leader_log, log, peers, notices, faults;
+    ref: aeron, members, now, election;
 }
 
 /// The component that adds missing streams, repeats unsent messages, and logs missing members.
@@ -31,8 +29,11 @@ impl Component for Connections {
     }
 
     fn due(&self, needs: &ConnectionsNeeds<'_>) -> Due {
-        let is_there = |member| needs.election.is_heard(member, needs.node.now.mono_ns);
-        if needs.peers.is_connecting(is_there) || needs.node.log.is_connecting(is_there) {
+        let is_there = |member| needs.election.is_heard(member, needs.now.mono_ns);
+        if needs.peers.is_connecting(is_there)
+            || needs.log.is_connecting()
+            || needs.leader_log.is_connecting(is_there)
+        {
             Due::Pending
         } else {
             Due::Periodic
@@ -40,8 +41,7 @@ impl Component for Connections {
     }
 
     fn poll(&mut self, needs: &mut ConnectionsNeeds<'_>) -> Result<usize, ModuleError> {
-        let (election, node) = (needs.election, &mut *needs.node);
-        let (now_ns, report) = (node.now.mono_ns, &mut node.faults);
+        let (election, now_ns) = (needs.election, needs.now.mono_ns);
         let is_there = |member| election.is_heard(member, now_ns);
         if wake::is_new(election.common().since_ns, now_ns) {
             needs.peers.probe_tails(now_ns);
@@ -51,13 +51,26 @@ impl Component for Connections {
         let since_ns = now_ns.saturating_sub(election.settings().leader_heartbeat_timeout_ns);
         let is_isolated = !election.is_closed() && !election.hears_quorum_since(since_ns);
         let is_urgent = |member| is_isolated || is_there(member);
-        (needs.peers).connect(&node.aeron, now_ns, is_urgent, report, needs.notices);
-        needs.peers.send_again(&node.catchup_endpoint)?;
-        node.log.settle_changes(report);
-        node.log.reach_followers(now_ns, is_there, report);
+        (needs.peers).connect(needs.aeron, now_ns, is_urgent, needs.faults, needs.notices);
+        needs.peers.send_again(needs.log.catchup_endpoint())?;
+        needs.log.settle_changes(needs.faults);
+        needs
+            .leader_log
+            .reach_followers(now_ns, is_there, needs.faults);
         Ok(0)
     }
 
     /// The consensus streams outlast elections, and the `Prepare` task closes those of the log.
     fn on_election(&mut self, _: i64, _: &mut ConnectionsNeeds<'_>) {}
+
+    fn on_event(
+        &mut self,
+        event: &Event,
+        needs: &mut ConnectionsNeeds<'_>,
+    ) -> Result<(), ModuleError> {
+        if matches!(event, Event::MembersChanged) {
+            needs.notices.set_members(&needs.members.all().ids());
+        }
+        Ok(())
+    }
 }

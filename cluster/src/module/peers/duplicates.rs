@@ -16,7 +16,6 @@ use crate::{
             counters::ModuleCounters,
             problem::{Area, Cause},
         },
-        node::Node,
     },
 };
 
@@ -73,9 +72,8 @@ impl Senders {
 
 needs! {
     struct DuplicateWatchNeeds;
-    peers: &'a mut Peers,
-    node: &'a Node,
-    counters: &'a ModuleCounters,
+    mut: peers;
+    ref: own, members, now, counters;
 }
 
 /// The component that reports two nodes with the same member id.
@@ -85,8 +83,8 @@ pub(crate) struct DuplicateWatch(Alarm);
 impl Component for DuplicateWatch {
     type Needs<'a> = DuplicateWatchNeeds<'a>;
 
-    fn new(_: &mut DuplicateWatchNeeds<'_>) -> Self {
-        Self(Alarm::new(Area::Members))
+    fn new(needs: &mut DuplicateWatchNeeds<'_>) -> Self {
+        Self(Alarm::new(Area::Members, needs.own.id))
     }
 
     fn due(&self, _: &DuplicateWatchNeeds<'_>) -> Due {
@@ -94,20 +92,23 @@ impl Component for DuplicateWatch {
     }
 
     fn poll(&mut self, needs: &mut DuplicateWatchNeeds<'_>) -> Result<usize, ModuleError> {
-        let pairs = needs.peers.senders.duplicates(needs.node.now.mono_ns);
+        let pairs = needs.peers.senders.duplicates(needs.now.mono_ns);
         let found = pairs.into_iter().find_map(|both| {
             let [one, other] = both.map(|it| needs.peers.source_of(it.session_id));
             let (one, other) = (one?, other?);
-            let has_names =
-                (needs.node.members.iter()).any(|it| address_in(&it.consensus).is_none());
+            let has_names = needs
+                .members
+                .all()
+                .iter()
+                .any(|it| address_in(&it.consensus).is_none());
             let is_one_node = has_names && address_in(&one) == address_in(&other);
             (!is_one_node).then_some((both[0].member_id, one, other))
         });
         let problem = (found.as_ref()).map(|(id, ..)| Cause::DuplicateMember.with(*id));
-        if self.0.show(problem, needs.counters, needs.node)
+        if self.0.show(problem, needs.counters, needs.now.mono_ns)
             && let Some((id, one, other)) = found
         {
-            let member = needs.node.own.id;
+            let member = needs.own.id;
             tracing::warn!(member, "member {id} sends from both {one} and {other}");
         }
         Ok(0)

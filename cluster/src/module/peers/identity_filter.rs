@@ -13,7 +13,7 @@ use crate::{
         members::Members,
         roster::Sender,
     },
-    module::{context::ModuleContext, error::ModuleError},
+    module::{context::ModuleContext, error::ModuleError, faults::Faults},
     storage::identity_files::IdentityFiles,
 };
 
@@ -117,7 +117,7 @@ impl IdentityFilter {
         &mut self,
         trailer: Option<Trailer>,
         introduction: Option<&Introduction<'_>>,
-        report: &mut Vec<ModuleError>,
+        faults: &mut Faults,
     ) -> bool {
         let Some(Trailer {
             identity,
@@ -137,7 +137,7 @@ impl IdentityFilter {
             (self.agreement).hear(member_id, Claim::Confirmed(theirs), self.now_ns);
         }
         if let Some(introduction) = introduction {
-            self.on_introduction(member_id, identity, introduction, report);
+            self.on_introduction(member_id, identity, introduction, faults);
         }
         let Some(theirs) = identity else {
             return true;
@@ -148,7 +148,7 @@ impl IdentityFilter {
         };
         if self.is_new(member_id, Conflict::Identity(theirs)) {
             let (theirs, other) = (theirs.get(), other.get());
-            report.push(match own {
+            faults.report(match own {
                 Claim::Confirmed(_) => ModuleError::OtherCluster {
                     member_id,
                     theirs,
@@ -170,7 +170,7 @@ impl IdentityFilter {
         member_id: i32,
         identity: Option<Identity>,
         introduction: &Introduction<'_>,
-        report: &mut Vec<ModuleError>,
+        faults: &mut Faults,
     ) {
         let claim = match (
             identity,
@@ -189,7 +189,7 @@ impl IdentityFilter {
         let is_alike = is_listed && introduction.member_ids == self.member_ids;
         if !is_alike && self.is_new(member_id, Conflict::MemberIds) {
             let theirs = introduction.member_ids.chars().take(200);
-            report.push(ModuleError::MembersDiffer {
+            faults.report(ModuleError::MembersDiffer {
                 member_id,
                 theirs: theirs.flat_map(char::escape_default).collect(),
                 own_id: self.own_id,

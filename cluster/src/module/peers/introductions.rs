@@ -13,18 +13,13 @@ use crate::{
         election_state::Election,
         error::ModuleError,
         files::ModuleFiles,
-        node::Node,
     },
 };
 
 needs! {
     struct IntroductionsNeeds;
-    peers: &'a mut Peers,
-    files: &'a mut ModuleFiles,
-    rng: &'a mut Rng,
-    node: &'a Node,
-    membership: &'a Option<Box<Membership>>,
-    election: &'a Election,
+    mut: peers, files, rng;
+    ref: now, membership, election;
 }
 
 /// The component that stores this member's claim, and sends it to the others in introductions.
@@ -44,7 +39,7 @@ impl Component for Introductions {
         needs
             .peers
             .identity
-            .begin(&mut needs.files.identity, needs.node.now.mono_ns);
+            .begin(&mut needs.files.identity, needs.now.mono_ns);
         Self {
             was_settled: false,
             is_storing: false,
@@ -61,7 +56,7 @@ impl Component for Introductions {
     }
 
     fn poll(&mut self, needs: &mut IntroductionsNeeds<'_>) -> Result<usize, ModuleError> {
-        let (election, now, filter) = (needs.election, needs.node.now, &mut needs.peers.identity);
+        let (election, now, filter) = (needs.election, *needs.now, &mut needs.peers.identity);
         let stored = needs.membership.as_deref().map(Membership::stored);
         if let Some(stored) = stored.filter(|it| it.standing != Standing::Static) {
             let identity = stored.roster().map(|roster| roster.identity);

@@ -19,7 +19,7 @@ use taranis_transport::{
 };
 
 use super::{
-    channels, context::ModuleContext, error::ModuleError, events::Event,
+    channels, context::ModuleContext, error::ModuleError, events::Event, faults::Faults,
     log::destinations::following_name, monitoring::notices::Notices,
 };
 use crate::consensus::{
@@ -191,13 +191,13 @@ impl Peers {
         aeron: &Aeron,
         now_ns: i64,
         is_urgent: impl Fn(i32) -> bool,
-        report: &mut Vec<ModuleError>,
+        faults: &mut Faults,
         notices: &mut Notices,
     ) {
         for peer in &mut self.peers {
             let is_urgent = is_urgent(peer.id);
             if let Err(error) = peer.connect((aeron, self.stream_id), now_ns, is_urgent) {
-                report.push(error);
+                faults.report(error);
                 notices.on_retry(now_ns, &format!("its stream to member {}", peer.id));
             }
         }
@@ -248,7 +248,7 @@ impl Peers {
         &mut self,
         mut membership: Option<&mut Membership>,
         now_ns: i64,
-        report: &mut Vec<ModuleError>,
+        faults: &mut Faults,
     ) -> usize {
         // The place of each query among the events, and its session id.
         let mut queries = Vec::new();
@@ -267,7 +267,7 @@ impl Peers {
             {
                 return;
             }
-            if !is_query && !self.identity.admit(trailer, introduction, report) {
+            if !is_query && !self.identity.admit(trailer, introduction, faults) {
                 return;
             }
             if let Some(trailer) = trailer.filter(|_| !is_query) {
@@ -280,7 +280,7 @@ impl Peers {
                     .and_then(|it| roster_event(it, trailer))
                 {
                     Some(Ok(event)) => return self.events.push_back(Event::Roster(event)),
-                    Some(Err(fault)) => return report.push(ModuleError::BadRoster { fault }),
+                    Some(Err(fault)) => return faults.report(ModuleError::BadRoster { fault }),
                     None if membership
                         .admit(trailer.map(|it| (it.member_id, it.sender)), now_ns) => {}
                     None => return,
@@ -293,7 +293,7 @@ impl Peers {
                     Some(for_election) => self.received.push_back(for_election),
                     None => self.events.extend(event_of(message)),
                 },
-                Err(malformed) => report.push(ModuleError::Malformed {
+                Err(malformed) => faults.report(ModuleError::Malformed {
                     stream: "consensus stream",
                     malformed,
                 }),

@@ -20,7 +20,6 @@ use super::{
     election_state::Election,
     error::ModuleError,
     events::Event,
-    node::Node,
     peers::Peers,
     sessions::Sessions,
 };
@@ -31,18 +30,14 @@ const RETRY_NS: i64 = 20_000_000;
 
 needs! {
     struct ReadsNeeds;
-    node: &'a mut Node,
-    peers: &'a mut Peers,
-    sessions: &'a mut Sessions,
-    rng: &'a mut Rng,
-    election: &'a Election,
+    mut: peers, sessions, rng, faults;
+    ref: context, own, services, now, election;
 }
 
 impl<'a> ReadsNeeds<'a> {
     fn view(&self) -> View<'a> {
-        let (node, election) = (&*self.node, self.election);
-        let both = (election.common(), election.state());
-        View::of(node.own.id, node.context.rules, both, node.now.mono_ns)
+        let both = (self.election.common(), self.election.state());
+        View::of(self.own.id, self.context.rules, both, self.now.mono_ns)
     }
 }
 
@@ -54,7 +49,7 @@ impl Reads {
     fn pipeline(&mut self, needs: &mut ReadsNeeds<'_>) -> &mut Pipeline {
         self.0.get_or_insert_with(|| {
             // The generator is seeded from the time since boot, which can recur.
-            let first_nonce = needs.rng.i64(..) ^ needs.node.now.epoch_ns;
+            let first_nonce = needs.rng.i64(..) ^ needs.now.epoch_ns;
             Box::new(Pipeline::new(ReadProtocol::new(first_nonce, RETRY_NS)))
         })
     }

@@ -83,11 +83,11 @@ impl Pipeline {
 
     /// Queues or refuses the batches that have arrived.
     fn admit(&mut self, needs: &mut ReadsNeeds<'_>) -> usize {
-        review_early_queries(needs.sessions, needs.node.now.mono_ns);
+        review_early_queries(needs.sessions, needs.now.mono_ns);
         let mut work = 0;
         while let Some(batch) = needs.sessions.queries.take() {
             work += 1;
-            if let Some((code, detail)) = refusal::reason(&batch, needs.node, needs.election) {
+            if let Some((code, detail)) = refusal::reason(&batch, needs) {
                 refuse_queries(needs.sessions, &batch, code, &detail);
                 needs.sessions.queries.give_back(batch);
             } else if batch.head.is_linearizable {
@@ -101,7 +101,7 @@ impl Pipeline {
     }
 
     fn expire(&mut self, needs: &mut ReadsNeeds<'_>) -> usize {
-        let oldest_ns = needs.node.now.mono_ns.saturating_sub(TIMEOUT_NS);
+        let oldest_ns = needs.now.mono_ns.saturating_sub(TIMEOUT_NS);
         let is_expired = |batch: &Batch| batch.arrived_ns <= oldest_ns;
         let mut work = 0;
         while self.ready.front().is_some_and(is_expired)
@@ -142,7 +142,7 @@ impl Pipeline {
 
     /// Offers the ready batches to the services, and returns how many the stream has taken.
     fn pass_on(&mut self, needs: &mut ReadsNeeds<'_>) -> Result<usize, ModuleError> {
-        let control = needs.node.services.publication();
+        let control = needs.services.publication();
         let mut work = 0;
         while let Some(Batch { head, entries, .. }) = self.ready.front() {
             let needed = QUERY_HEAD + entries.len() + CONTROL_RESERVE;
@@ -191,5 +191,5 @@ fn offer(to: i32, message: &impl Message, needs: &mut ReadsNeeds<'_>) {
     let length = message.encode(&mut buffer);
     let length = length.expect("the messages of a read have at most 64 bytes");
     let sent = (needs.peers).send_bytes(To::Member(to), buffer.split_at(length).0);
-    needs.node.faults.extend(sent.err());
+    needs.faults.check(sent);
 }

@@ -2,30 +2,27 @@
 
 use taranis_runtime::config::Setting as _;
 
+use super::ReadsNeeds;
 use crate::{
     consensus::{
         codecs::query::{AnswerCode, Entries, QUERY_HEAD, QUERY_OVERHEAD},
         rules::Rules,
     },
-    module::{election_state::Election, node::Node, sessions::Batch},
+    module::{election_state::Election, sessions::Batch},
 };
 
 /// Returns the code and the text with which this member refuses a batch, if it does.
-pub(super) fn reason(
-    batch: &Batch,
-    node: &Node,
-    election: &Election,
-) -> Option<(AnswerCode, String)> {
-    let (member, service_id, acks) = (node.own.id, batch.head.service_id, &node.services.acks);
-    if node.context.rules != Rules::Strict {
-        let rules = node.context.rules.show();
+pub(super) fn reason(batch: &Batch, needs: &ReadsNeeds<'_>) -> Option<(AnswerCode, String)> {
+    let (member, service_id, acks) = (needs.own.id, batch.head.service_id, needs.services.acks());
+    if needs.context.rules != Rules::Strict {
+        let rules = needs.context.rules.show();
         let detail = format!(
             "member {member} has cluster.rules = \"{rules}\"; queries need \"strict\", which \
              allows no Java members"
         );
         return Some((AnswerCode::Unsupported, detail));
     }
-    if election.common().java_seen {
+    if needs.election.common().java_seen {
         let detail = "the cluster has a Java member; queries need Taranis on all members";
         return Some((AnswerCode::Unsupported, detail.to_owned()));
     }
@@ -42,7 +39,7 @@ pub(super) fn reason(
         );
         return Some((AnswerCode::Unsupported, detail));
     }
-    let max = node.services.publication().max_message_length();
+    let max = needs.services.publication().max_message_length();
     (QUERY_HEAD + batch.entries.len() > max).then(|| {
         let length = Entries(&batch.entries).map(<[u8]>::len).sum::<usize>();
         let max = max.saturating_sub(QUERY_OVERHEAD);

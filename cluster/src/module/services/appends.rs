@@ -8,14 +8,12 @@ use crate::module::{
     control::Control,
     election_state::Election,
     error::ModuleError,
-    node::Node,
 };
 
 needs! {
     struct ServiceAppendsNeeds;
-    node: &'a mut Node,
-    control: &'a Control,
-    election: &'a Election,
+    mut: requests, leader_log, faults;
+    ref: context, log, now, control, election;
 }
 
 /// The component that appends the services' requests.
@@ -38,45 +36,41 @@ impl Component for ServiceAppends {
 
     /// While the cluster clock runs at half speed, the wait ends early and is computed again.
     fn due(&self, needs: &ServiceAppendsNeeds<'_>) -> Due {
-        let (node, asked) = (&*needs.node, &needs.node.services.asked);
-        if needs.may_append() && asked.has_messages_to_append() {
+        if needs.may_append() && needs.requests.has_messages_to_append() {
             return Due::Busy;
         }
-        let deadline = asked.timers.next_deadline().filter(|_| needs.may_append());
+        let deadline = needs
+            .requests
+            .timers
+            .next_deadline()
+            .filter(|_| needs.may_append());
         deadline.map_or(Due::Idle, |deadline| {
-            let deadline_ns = deadline.saturating_mul(node.context.time_unit.nanos());
-            let left_ns = deadline_ns.saturating_sub(node.now.epoch_ns);
-            Due::At(node.now.mono_ns.saturating_add(left_ns))
+            let deadline_ns = deadline.saturating_mul(needs.context.time_unit.nanos());
+            let left_ns = deadline_ns.saturating_sub(needs.now.epoch_ns);
+            Due::At(needs.now.mono_ns.saturating_add(left_ns))
         })
     }
 
     /// A step of the system clock can make a timer due before its deadline on the monotonic clock.
     #[inline]
     fn has_input(&mut self, needs: &mut ServiceAppendsNeeds<'_>, now: Now) -> bool {
-        let node = &*needs.node;
         let is_due = |deadline: i64| {
-            deadline <= node.log.time
-                || deadline.saturating_mul(node.context.time_unit.nanos()) <= now.epoch_ns
+            deadline <= needs.log.latest_time()
+                || deadline.saturating_mul(needs.context.time_unit.nanos()) <= now.epoch_ns
         };
-        node.services
-            .asked
-            .timers
-            .next_deadline()
-            .is_some_and(is_due)
-            && needs.may_append()
+        needs.requests.timers.next_deadline().is_some_and(is_due) && needs.may_append()
     }
 
     fn poll(&mut self, needs: &mut ServiceAppendsNeeds<'_>) -> Result<usize, ModuleError> {
-        let (may_append, time) = (needs.may_append(), needs.node.time());
-        let node = &mut *needs.node;
-        let Some(log) = node.log.publisher.as_mut().filter(|_| may_append) else {
+        let (may_append, time) = (needs.may_append(), needs.log.time(*needs.now));
+        let Some(log) = needs.leader_log.publisher_mut().filter(|_| may_append) else {
             return Ok(0);
         };
-        let appended = (node.services.asked).append(log, time.timestamp, &mut node.faults);
+        let appended = needs.requests.append(log, time.timestamp, needs.faults);
         appended.map_err(|_| ModuleError::LogEnded)
     }
 
     fn on_election(&mut self, log_position: i64, needs: &mut ServiceAppendsNeeds<'_>) {
-        needs.node.services.asked.take_back(log_position);
+        needs.requests.take_back(log_position);
     }
 }

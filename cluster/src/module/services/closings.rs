@@ -6,16 +6,13 @@ use crate::module::{
     control::Control,
     election_state::Election,
     error::ModuleError,
-    node::Node,
     sessions::Sessions,
 };
 
 needs! {
     struct ServiceClosingsNeeds;
-    node: &'a mut Node,
-    sessions: &'a mut Sessions,
-    control: &'a Control,
-    election: &'a Election,
+    mut: services, leader_log, sessions;
+    ref: log, now, control, election;
 }
 
 /// The component that passes the services' close requests to the session table.
@@ -30,16 +27,15 @@ impl Component for ServiceClosings {
     }
 
     fn due(&self, needs: &ServiceClosingsNeeds<'_>) -> Due {
-        Due::busy_if(needs.node.services.has_closings())
+        Due::busy_if(needs.services.has_closings())
     }
 
     fn poll(&mut self, needs: &mut ServiceClosingsNeeds<'_>) -> Result<usize, ModuleError> {
         let may_append = needs.election.leads() && needs.control.is_active();
-        let time = needs.node.time();
-        let node = &mut *needs.node;
+        let time = needs.log.time(*needs.now);
         let mut work = 0;
-        while let Some(id) = node.services.next_closing() {
-            (needs.sessions).on_service_close(id, node.log.session_role(may_append), time);
+        while let Some(id) = needs.services.next_closing() {
+            (needs.sessions).on_service_close(id, needs.leader_log.session_role(may_append), time);
             work += 1;
         }
         Ok(work)

@@ -12,10 +12,7 @@ pub(super) mod watch;
 
 use std::collections::{BTreeMap, VecDeque};
 
-use taranis_runtime::{
-    mem::counters::CountersReader,
-    sbe::{self, Decode as _, Message},
-};
+use taranis_runtime::sbe::{self, Decode as _, Message};
 use taranis_transport::{
     client::{Adding, Aeron, ImageHandlers, Publication, Subscription},
     log::Action,
@@ -24,6 +21,8 @@ use taranis_transport::{
 use super::{
     context::{ModuleContext, SERVICES_MAX},
     error::ModuleError,
+    faults::Faults,
+    log::Log,
     membership::change_requests::Request,
     snapshot::requests::SnapshotRequests,
 };
@@ -84,12 +83,15 @@ sbe::dispatch! {
 /// The consensus module's connection to its services, and what it knows about them.
 #[derive(Debug)]
 pub(crate) struct Services {
+    aeron: Aeron,
+    /// The stream ids of the live log and of its replays.
+    log_streams: [i32; 2],
     publication: Publication,
     subscription: Subscription,
-    pub(super) acks: Acks,
+    acks: Acks,
     unjoined: Unjoined,
     awaited: ServiceWait,
-    pub(crate) asked: ServiceRequests,
+
     /// The services' timers and messages as of a snapshot's position, while that snapshot waits for
     /// a late service.
     kept: Option<Box<SnapshotRequests>>,
@@ -102,7 +104,7 @@ pub(crate) struct Services {
     /// The unanswered membership queries from tools.
     queries: VecDeque<ClusterMembersQuery>,
     /// The latest unanswered request to change the members. A tool repeats one that is dropped.
-    pub(super) change_request: Option<Request>,
+    change_request: Option<Request>,
     /// The services' digests, to be sent to the other members.
     digests: VecDeque<ServiceDigest>,
     /// Why services have stopped, by service id.
@@ -115,7 +117,6 @@ pub(crate) struct Services {
 pub(crate) struct Connecting {
     publication: Adding<Publication>,
     subscription: Adding<Subscription>,
-    count: usize,
 }
 
 impl Connecting {
@@ -130,21 +131,25 @@ impl Connecting {
         Ok(Self {
             publication: Adding::Pending(publication),
             subscription: Adding::Pending(subscription),
-            count: context.service_count,
         })
     }
 
-    pub(crate) fn poll(self) -> Result<Result<Services, Self>, ModuleError> {
-        let count = self.count;
+    pub(crate) fn poll(
+        self,
+        aeron: &Aeron,
+        context: &ModuleContext,
+    ) -> Result<Result<Services, Self>, ModuleError> {
         Ok(
             match (self.publication.poll()?, self.subscription.poll()?) {
                 (Adding::Added(publication), Adding::Added(subscription)) => Ok(Services {
+                    aeron: aeron.clone(),
+                    log_streams: [context.log_stream_id, context.replay_stream_id],
                     publication,
                     subscription,
-                    acks: Acks::of(count),
+                    acks: Acks::of(context.service_count),
                     unjoined: Unjoined::default(),
                     awaited: ServiceWait::default(),
-                    asked: ServiceRequests::of(count),
+
                     kept: None,
                     read: None,
                     next_look_ns: 0,
@@ -158,7 +163,6 @@ impl Connecting {
                 (publication, subscription) => Err(Self {
                     publication,
                     subscription,
-                    count,
                 }),
             },
         )
@@ -184,12 +188,19 @@ impl Services {
         !self.queries.is_empty()
     }
 
+    pub(super) const fn has_change_request(&self) -> bool {
+        self.change_request.is_some()
+    }
+
+    pub(super) const fn acks(&self) -> &Acks {
+        &self.acks
+    }
+
     /// Receives and handles messages from services, and returns the work count.
-    pub(crate) fn poll(&mut self, report: &mut Vec<ModuleError>) -> usize {
+    pub(crate) fn poll(&mut self, requests: &mut ServiceRequests, faults: &mut Faults) -> usize {
         let Self {
             subscription,
             acks,
-            asked,
             kept,
             closings,
             queries,
@@ -207,7 +218,7 @@ impl Services {
                         keep_failure(failures, &failure);
                     }
                     if let Err(error) = acks.queue(ack) {
-                        report.push(error);
+                        faults.report(error);
                     }
                     return Action::Break;
                 }
@@ -223,19 +234,19 @@ impl Services {
                     if let Some(kept) = kept {
                         kept.on_schedule(&timer, message.payload);
                     }
-                    report.extend(asked.on_schedule(&timer, message.payload).err());
+                    faults.check(requests.on_schedule(&timer, message.payload));
                 }
                 Ok(FromService::CancelTimer(timer)) => {
                     if let Some(kept) = kept {
                         kept.on_cancel(&timer, message.payload);
                     }
-                    asked.timers.cancel(timer.correlation_id);
+                    requests.timers.cancel(timer.correlation_id);
                 }
                 Ok(FromService::SessionMessage(message)) => {
                     if let Some(kept) = kept {
                         kept.on_message(&message, acks);
                     }
-                    report.extend(asked.on_message(&message).err());
+                    faults.check(requests.on_message(&message));
                 }
                 Ok(FromService::ServiceDigest(said)) if digests.len() < DIGESTS_MAX => {
                     digests.push_back(said);
@@ -247,7 +258,7 @@ impl Services {
                     | FromService::ServiceDigest(_)
                     | FromService::Unknown(_),
                 ) => {}
-                Err(malformed) => report.push(ModuleError::Malformed {
+                Err(malformed) => faults.report(ModuleError::Malformed {
                     stream: "control stream",
                     malformed,
                 }),
@@ -259,7 +270,7 @@ impl Services {
             && self.is_drained()
         {
             self.read = None;
-            self.asked.on_read(read, report);
+            requests.on_read(read, faults);
             return 1;
         }
         polled
@@ -274,13 +285,12 @@ impl Services {
 
     /// Checks how far services have read the log, if a timer event or a service message is waiting
     /// for them to read further.
-    pub(super) fn look(&mut self, now_ns: i64, (aeron, context): (&Aeron, &ModuleContext)) {
-        if now_ns < self.next_look_ns || !self.asked.awaits_readers() {
+    pub(super) fn look(&mut self, now_ns: i64, requests: &ServiceRequests) {
+        if now_ns < self.next_look_ns || !requests.awaits_readers() {
             return;
         }
         self.next_look_ns = now_ns.saturating_add(LOOK_NS);
-        let streams = [context.log_stream_id, context.replay_stream_id];
-        let position_of = |client_id| read_by(aeron.counters(), client_id, &streams);
+        let position_of = |client_id| read_by(self.aeron.counters(), client_id, &self.log_streams);
         let read: Option<Vec<i64>> = (self.acks.clients())
             .map(|client_id| client_id.and_then(position_of))
             .collect();
@@ -300,6 +310,16 @@ impl Services {
     /// Takes the next membership query from a tool.
     pub(super) fn next_query(&mut self) -> Option<ClusterMembersQuery> {
         self.queries.pop_front()
+    }
+
+    /// Takes the unanswered request to change the members.
+    pub(super) const fn take_change_request(&mut self) -> Option<Request> {
+        self.change_request.take()
+    }
+
+    /// Takes the snapshot recordings that services in Aeron's container have acknowledged.
+    pub(super) fn take_recordings_of_aerons(&mut self) -> Vec<i64> {
+        self.acks.take_recordings_of_aerons()
     }
 
     /// Tells services to join a log, and which recording holds it. Returns whether the offer
@@ -369,9 +389,16 @@ impl Services {
         self.acks.are_ours()
     }
 
-    /// Returns the id and position of the service that is furthest behind, among those with a known
-    /// position.
-    pub(super) fn slowest(&self, position_of: impl Fn(i64) -> Option<i64>) -> Option<(i32, i64)> {
+    /// Returns the id and position of the service that is furthest behind in the live log, among
+    /// those that read it. It scans all counters.
+    pub(super) fn slowest(&self, log: &Log) -> Option<(i32, i64)> {
+        let stream = (log.session_id(), self.log_streams[0]);
+        let position_of = |client_id| {
+            let its = |(of, reader, _): &_| (*of, *reader) == (stream, client_id);
+            positions(self.aeron.counters())
+                .find(its)
+                .map(|(.., at)| at)
+        };
         let services = (0..).zip(self.acks.clients());
         let read = services.filter_map(|(id, client_id)| Some((id, position_of(client_id?)?)));
         read.min_by_key(|(_, position)| *position)
@@ -390,10 +417,10 @@ impl Services {
     /// Preserves the services' timers and messages at a snapshot's position, so that the log can
     /// continue although a service is late. Returns `false` unless all services are Taranis
     /// services.
-    pub(super) fn keep(&mut self, log_position: i64) -> bool {
+    pub(super) fn keep(&mut self, log_position: i64, requests: &ServiceRequests) -> bool {
         let is_kept = self.acks.are_ours();
         if is_kept {
-            self.kept = Some(Box::new(SnapshotRequests::new(log_position, &self.asked)));
+            self.kept = Some(Box::new(SnapshotRequests::new(log_position, requests)));
         }
         is_kept
     }
@@ -424,14 +451,10 @@ impl Services {
 
     /// Whether an ack of this position would refer to this stream, and not to an earlier log that
     /// began at the same position.
-    pub(super) fn have_come_to(
-        &self,
-        stream: (i32, i32),
-        log_position: i64,
-        counters: &CountersReader,
-    ) -> bool {
+    pub(super) fn have_come_to(&self, stream: (i32, i32), log_position: i64) -> bool {
         self.acks.is_unambiguous(log_position, |client_id| {
-            positions(counters).any(|(of, reader, _)| (of, reader) == (stream, client_id))
+            positions(self.aeron.counters())
+                .any(|(of, reader, _)| (of, reader) == (stream, client_id))
         })
     }
 
@@ -441,7 +464,6 @@ impl Services {
         &mut self,
         now_ns: i64,
         patience_ns: i64,
-        (aeron, context): (&Aeron, &ModuleContext),
     ) -> Result<(), ModuleError> {
         if !self.unjoined.has_superseded() {
             return Ok(());
@@ -450,10 +472,9 @@ impl Services {
         if aerons.is_empty() {
             return Ok(());
         }
-        let streams = [context.log_stream_id, context.replay_stream_id];
-        let read = positions(aeron.counters())
+        let read = positions(self.aeron.counters())
             .filter(|((_, stream_id), reader, _)| {
-                streams.contains(stream_id) && aerons.contains(reader)
+                self.log_streams.contains(stream_id) && aerons.contains(reader)
             })
             .fold(0_i64, |sum, (.., position)| sum.wrapping_add(position));
         match self.unjoined.check(now_ns, patience_ns, read) {
@@ -473,16 +494,21 @@ impl Services {
     }
 
     /// Fails if a service that had started is gone.
-    pub(super) fn check_alive(&mut self, aeron: &Aeron) -> Result<(), ModuleError> {
-        self.acks.check_alive(aeron.counters()).map_err(|gone| {
-            // The node stops now, so other errors on the stream no longer matter.
-            for _ in 0..LAST_POLLS {
-                if self.poll(&mut Vec::new()) == 0 && self.is_drained() {
-                    break;
+    pub(super) fn check_alive(
+        &mut self,
+        requests: &mut ServiceRequests,
+    ) -> Result<(), ModuleError> {
+        self.acks
+            .check_alive(self.aeron.counters())
+            .map_err(|gone| {
+                // The node stops now, so other errors on the stream no longer matter.
+                for _ in 0..LAST_POLLS {
+                    if self.poll(requests, &mut Faults::default()) == 0 && self.is_drained() {
+                        break;
+                    }
                 }
-            }
-            self.with_first_cause(gone)
-        })
+                self.with_first_cause(gone)
+            })
     }
 
     /// If `error` says only that a service is gone or has failed, replaces it with the cause that
@@ -503,20 +529,24 @@ impl Services {
         }
     }
 
-    /// Periodically returns an error that names the services that this node has waited for too
-    /// long.
+    /// Periodically fails, naming the services that this node has waited for too long.
     pub(super) fn check_awaited(
         &mut self,
         now_ns: i64,
         context: &ModuleContext,
-    ) -> Option<ModuleError> {
+    ) -> Result<(), ModuleError> {
         let patience_ns = patience_ns(context);
-        let (step, log_position, waited_ms) = self.awaited.check(now_ns, patience_ns)?;
+        let Some((step, log_position, waited_ms)) = self.awaited.check(now_ns, patience_ns) else {
+            return Ok(());
+        };
         let services: Vec<i32> = match step {
             Step::Reach => self.acks.unreached(log_position).collect(),
             Step::Start | Step::Join | Step::Snapshot | Step::End => self.acks.silent().collect(),
         };
-        (!services.is_empty()).then(|| ModuleError::ServicesAwaited {
+        if services.is_empty() {
+            return Ok(());
+        }
+        Err(ModuleError::ServicesAwaited {
             services,
             what: step.text(),
             log_position,

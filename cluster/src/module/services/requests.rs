@@ -13,6 +13,7 @@ use crate::{
     },
     module::{
         error::ModuleError,
+        faults::Faults,
         service_messages::{PENDING_MAX, ServiceMessages, service_of},
         sessions::{LogPublisher, NotAppended},
         timers::Timers,
@@ -104,7 +105,7 @@ impl ServiceRequests {
         &mut self,
         log: &mut LogPublisher,
         timestamp: i64,
-        report: &mut Vec<ModuleError>,
+        faults: &mut Faults,
     ) -> Result<usize, NotAppended> {
         let mut appended = 0;
         while appended < APPENDS_MAX
@@ -128,7 +129,7 @@ impl ServiceRequests {
                     // Skip it: retrying would fail forever and block the messages behind it.
                     Err(NotAppended::Refused(refused @ Refused::MessageTooLong { .. })) => {
                         let service_id = messages.service_id();
-                        report.push(ModuleError::ServiceMessage {
+                        faults.report(ModuleError::ServiceMessage {
                             service_id,
                             refused,
                         });
@@ -171,10 +172,10 @@ impl ServiceRequests {
     }
 
     /// Notes that all requests that services made up to `log_position` have been received.
-    pub(super) fn on_read(&mut self, log_position: i64, report: &mut Vec<ModuleError>) {
+    pub(super) fn on_read(&mut self, log_position: i64, faults: &mut Faults) {
         self.timers.forget(log_position);
         let checked = self.messages.iter_mut();
-        report.extend(checked.filter_map(|messages| messages.check_missed(log_position).err()));
+        checked.for_each(|messages| faults.check(messages.check_missed(log_position)));
     }
 }
 

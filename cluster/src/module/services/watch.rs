@@ -4,7 +4,6 @@ use crate::module::{
     component::{Component, Due, needs},
     control::{Activity, Control},
     error::ModuleError,
-    node::Node,
 };
 
 /// How many leader heartbeat timeouts a service in Aeron's container may spend neither joining nor
@@ -14,8 +13,8 @@ const SERVICE_TIMEOUT: i64 = 3;
 
 needs! {
     struct ServiceWatchNeeds;
-    node: &'a mut Node,
-    control: &'a Control,
+    mut: services, requests, faults;
+    ref: context, now, control;
 }
 
 /// The component that stops the node if a service is gone or stuck.
@@ -38,19 +37,14 @@ impl Component for ServiceWatch {
         if needs.control.has(Activity::Leaving) || needs.control.has(Activity::Terminated) {
             return Ok(0);
         }
-        let Node {
-            aeron,
-            context,
-            services,
-            faults,
-            now,
-            ..
-        } = &mut *needs.node;
-        let timeout_ns = SERVICE_TIMEOUT * context.leader_heartbeat_timeout.0;
-        services.check_alive(aeron)?;
-        faults.extend(services.check_awaited(now.mono_ns, context));
-        services.look(now.mono_ns, (&*aeron, &*context));
-        services.check_joining(now.mono_ns, timeout_ns, (&*aeron, &*context))?;
+        let (services, now_ns) = (&mut *needs.services, needs.now.mono_ns);
+        let timeout_ns = SERVICE_TIMEOUT * needs.context.leader_heartbeat_timeout.0;
+        services.check_alive(needs.requests)?;
+        needs
+            .faults
+            .check(services.check_awaited(now_ns, needs.context));
+        services.look(now_ns, needs.requests);
+        services.check_joining(now_ns, timeout_ns)?;
         Ok(0)
     }
 

@@ -116,6 +116,10 @@ impl LogPublisher {
         &mut self.publication
     }
 
+    pub(crate) const fn publication_ref(&self) -> &ExclusivePublication {
+        &self.publication
+    }
+
     /// Appends the term's first event.
     ///
     /// # Errors

@@ -10,16 +10,12 @@ use crate::module::{
     error::ModuleError,
     events::Event,
     monitoring::counters::ModuleCounters,
-    node::Node,
 };
 
 needs! {
     struct ClientsNeeds;
-    node: &'a mut Node,
-    sessions: &'a mut Sessions,
-    control: &'a Control,
-    counters: &'a ModuleCounters,
-    election: &'a Election,
+    mut: leader_log, sessions;
+    ref: own, members, log, now, control, counters, election;
 }
 
 /// The component that opens sessions, times them out, and sends their clients' events.
@@ -64,16 +60,11 @@ impl Component for Clients {
     /// ingress would take that room before the next slow tick.
     #[inline]
     fn has_input(&mut self, needs: &mut ClientsNeeds<'_>, _: Now) -> bool {
-        if !(needs.sessions.awaits_log() && needs.may_append()) {
-            return false;
-        }
-        let log = needs.node.log.publisher.as_mut();
-        let window = log.and_then(|log| log.publication().available_window());
-        window.is_some_and(|window| window > 0)
+        needs.sessions.awaits_log() && needs.may_append() && needs.leader_log.has_room()
     }
 
     fn poll(&mut self, needs: &mut ClientsNeeds<'_>) -> Result<usize, ModuleError> {
-        let (may_append, time) = (needs.may_append(), needs.node.time());
+        let (may_append, time) = (needs.may_append(), needs.log.time(*needs.now));
         // A pause extends the timeouts. If it restarted them, frequent pauses would keep dead
         // sessions open.
         if needs.is_paused() {
@@ -83,7 +74,7 @@ impl Component for Clients {
         }
         let sessions = &mut *needs.sessions;
         let mut work = sessions.retry_handover_notices(time) + sessions.send_answers(time);
-        if may_append && let Some(log) = &mut needs.node.log.publisher {
+        if may_append && let Some(log) = needs.leader_log.publisher_mut() {
             work += sessions.check(log, time) + usize::from(sessions.is_check_behind());
             needs.counters.set_timed_out(sessions.timed_out_clients());
         }
@@ -101,11 +92,20 @@ impl Component for Clients {
 
     fn on_event(&mut self, event: &Event, needs: &mut ClientsNeeds<'_>) -> Result<(), ModuleError> {
         match *event {
+            Event::MembersChanged => {
+                let members = needs.members.all();
+                needs
+                    .sessions
+                    .set_ingress_endpoints(members.ingress_endpoints());
+                needs.sessions.protect_streams_of(members);
+            }
             Event::Elected {
                 leader,
                 leadership_term_id,
-            } if leader == needs.node.own.id => {
-                needs.sessions.lead(leadership_term_id, needs.node.time());
+            } if leader == needs.own.id => {
+                needs
+                    .sessions
+                    .lead(leadership_term_id, needs.log.time(*needs.now));
             }
             Event::Elected {
                 leader,

@@ -14,7 +14,9 @@ use crate::{
         },
         time_unit::LogCompatibility,
     },
-    module::{error::ModuleError, services::requests::ServiceRequests, sessions::Sessions},
+    module::{
+        error::ModuleError, faults::Faults, services::requests::ServiceRequests, sessions::Sessions,
+    },
     storage::recording_log::At,
 };
 
@@ -69,15 +71,11 @@ impl Content {
     ///
     /// Services must have acked the position or reported that they captured their state there.
     /// `asked` holds their timers and messages up to that position.
-    pub(super) fn encode(
-        self,
-        asked: &mut ServiceRequests,
-        report: &mut Vec<ModuleError>,
-    ) -> Pieces {
-        for messages in &mut asked.messages {
-            report.extend(messages.check_missed(i64::MAX).err());
+    pub(super) fn encode(self, requests: &mut ServiceRequests, faults: &mut Faults) -> Pieces {
+        for messages in &mut requests.messages {
+            faults.check(messages.check_missed(i64::MAX));
         }
-        let first = asked.messages.first().map(|messages| messages.tracker());
+        let first = requests.messages.first().map(|messages| messages.tracker());
         let mark = |mark| self.at.mark(MODULE_TYPE, mark, self.convention);
         let mut pieces = vec![
             mark(SnapshotMark::Begin),
@@ -90,7 +88,7 @@ impl Content {
             .to_vec(),
         ];
         pieces.extend(self.sessions);
-        let timers = asked.timers.pending().map(|(correlation_id, deadline)| {
+        let timers = requests.timers.pending().map(|(correlation_id, deadline)| {
             Timer {
                 correlation_id,
                 deadline,
@@ -98,7 +96,7 @@ impl Content {
             .to_vec()
         });
         let mut behind = Vec::new();
-        for messages in &asked.messages {
+        for messages in &requests.messages {
             behind.push(messages.tracker().to_vec());
             behind.extend(messages.messages().map(|message| message.to_vec()));
         }
@@ -115,7 +113,7 @@ pub(crate) fn load(
     pieces: &[Vec<u8>],
     at: At,
     sessions: &mut Sessions,
-    asked: &mut ServiceRequests,
+    requests: &mut ServiceRequests,
 ) -> Result<(), ModuleError> {
     let mut service = 0;
     let mut next_session_id = 1;
@@ -131,16 +129,16 @@ pub(crate) fn load(
                 sessions.load_session(&session);
             }
             Ok(SnapshotRecord::Timer(timer)) => {
-                asked.timers.load(timer.correlation_id, timer.deadline);
+                requests.timers.load(timer.correlation_id, timer.deadline);
             }
             Ok(SnapshotRecord::PendingMessageTracker(tracker)) => {
                 service = usize::try_from(tracker.service_id).unwrap_or(usize::MAX);
-                if let Some(messages) = asked.messages.get_mut(service) {
+                if let Some(messages) = requests.messages.get_mut(service) {
                     messages.load(&tracker);
                 }
             }
             Ok(SnapshotRecord::SessionMessage(message)) => {
-                if let Some(messages) = asked.messages.get_mut(service) {
+                if let Some(messages) = requests.messages.get_mut(service) {
                     messages.load_message(&message)?;
                 }
             }
@@ -153,5 +151,5 @@ pub(crate) fn load(
         }
     }
     sessions.load_next_session_id(next_session_id);
-    (asked.messages.iter()).try_for_each(|messages| messages.check_loaded())
+    (requests.messages.iter()).try_for_each(|messages| messages.check_loaded())
 }

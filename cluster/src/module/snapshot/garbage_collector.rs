@@ -5,14 +5,12 @@ use crate::module::{
     control::{Activity, Control},
     error::ModuleError,
     files::ModuleFiles,
-    node::Node,
 };
 
 needs! {
     struct CollectorNeeds;
-    node: &'a mut Node,
-    files: &'a mut ModuleFiles,
-    control: &'a Control,
+    mut: archive, files, faults;
+    ref: now, control;
 }
 
 /// The time of the last poll.
@@ -50,10 +48,10 @@ impl Component for Collector {
     /// A recording that the archive refuses to delete is left in place.
     fn poll(&mut self, needs: &mut CollectorNeeds<'_>) -> Result<usize, ModuleError> {
         let may_delete = needs.may_delete();
-        let (node, files) = (&mut *needs.node, &mut *needs.files);
-        self.0 = node.now.mono_ns;
-        let polled = (files.garbage).poll(&mut node.archive, (&files.log, may_delete), self.0);
-        node.faults.extend(polled.err().map(Into::into));
+        let files = &mut *needs.files;
+        self.0 = needs.now.mono_ns;
+        let polled = (files.garbage).poll(needs.archive, (&files.log, may_delete), self.0);
+        needs.faults.check(polled);
         Ok(0)
     }
 

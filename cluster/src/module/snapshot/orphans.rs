@@ -24,15 +24,13 @@ use crate::{
         control::{Activity, Control},
         error::ModuleError,
         files::ModuleFiles,
-        node::Node,
     },
 };
 
 needs! {
     struct OrphanSearchNeeds;
-    node: &'a mut Node,
-    files: &'a mut ModuleFiles,
-    control: &'a mut Control,
+    mut: archive, services, files, control, faults;
+    ref: aeron, context, recording, now;
 }
 
 /// A search through the archive, which is due at the start and after every snapshot. It asks the
@@ -60,7 +58,7 @@ impl Component for OrphanSearch {
 
     fn new(needs: &mut OrphanSearchNeeds<'_>) -> Self {
         needs.control.set(Activity::OrphanSearch, true);
-        let context = &needs.node.context;
+        let context = needs.context;
         let defaults = vec![SERVICE_STREAM, MODULE_STREAM];
         let stream_ids = context.snapshot_stream_id.map_or(defaults, |id| vec![id]);
         Self {
@@ -76,14 +74,14 @@ impl Component for OrphanSearch {
 
     fn due(&self, needs: &OrphanSearchNeeds<'_>) -> Due {
         let is_taking = needs.control.has(Activity::Snapshot);
-        Due::busy_if(self.is_busy() || is_taking || self.services.has_work(needs.node))
+        Due::busy_if(self.is_busy() || is_taking || self.services.has_work(needs))
     }
 
     fn poll(&mut self, needs: &mut OrphanSearchNeeds<'_>) -> Result<usize, ModuleError> {
         let is_taking = needs.control.has(Activity::Snapshot);
-        let work = !is_taking && self.services.has_work(needs.node);
-        let searched = self.search(needs.node, needs.files, is_taking);
-        needs.node.faults.extend(searched.err());
+        let work = !is_taking && self.services.has_work(needs);
+        let searched = self.search(needs, is_taking);
+        needs.faults.check(searched);
         needs.control.set(Activity::OrphanSearch, self.is_busy());
         Ok(work.into())
     }
@@ -101,11 +99,10 @@ impl OrphanSearch {
     /// whether a snapshot is in progress.
     fn search(
         &mut self,
-        node: &mut Node,
-        files: &mut ModuleFiles,
+        needs: &mut OrphanSearchNeeds<'_>,
         is_taking: bool,
     ) -> Result<(), ModuleError> {
-        self.services.poll(node, &mut files.garbage, is_taking);
+        self.services.poll(needs, is_taking);
         if is_taking {
             // Restart the search, because a response in flight may describe a recording of the
             // snapshot in progress.
@@ -115,14 +112,14 @@ impl OrphanSearch {
         if !self.is_busy() {
             return Ok(());
         }
-        let found = self.next_stopped(node);
+        let found = self.next_stopped(needs);
         let mut candidates = Vec::from_iter(found.as_ref().ok().copied().flatten());
         if !self.is_busy() {
             candidates.extend(mem::take(&mut self.named));
         }
         for recording_id in candidates {
-            if !files.log.names(recording_id) {
-                files.garbage.discard([recording_id]);
+            if !needs.files.log.names(recording_id) {
+                needs.files.garbage.discard([recording_id]);
             } else if !self.named.contains(&recording_id) {
                 self.named.push(recording_id);
             }
@@ -136,15 +133,18 @@ impl OrphanSearch {
     }
 
     /// Returns this member's next recording that has stopped and is newer than the log recording.
-    fn next_stopped(&mut self, node: &mut Node) -> Result<Option<i64>, ModuleError> {
+    fn next_stopped(
+        &mut self,
+        needs: &mut OrphanSearchNeeds<'_>,
+    ) -> Result<Option<i64>, ModuleError> {
         let (index, next) = self.cursor;
         let Some((stream_id, seen_below)) = self.streams.get_mut(index) else {
             return Ok(None);
         };
         let after = |log: i64| next.max(*seen_below).max(log.saturating_add(1));
-        let from = node.recording.id().map_or(i64::MAX, after);
+        let from = needs.recording.id().map_or(i64::MAX, after);
         let wanted = (&*self.owner, *stream_id);
-        let recording = match node.archive.find_from(&mut self.request, from, wanted) {
+        let recording = match needs.archive.find_from(&mut self.request, from, wanted) {
             Ok(None) => return Ok(None),
             Ok(Some(Some(recording))) => recording,
             // An error ends the search of this stream, too.

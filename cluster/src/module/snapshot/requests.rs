@@ -19,15 +19,15 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct SnapshotRequests {
     log_position: i64,
-    asked: ServiceRequests,
+    requests: ServiceRequests,
 }
 
 impl SnapshotRequests {
     /// Copies `asked` at a committed position, before any later log event has been applied to it.
-    pub(crate) fn new(log_position: i64, asked: &ServiceRequests) -> Self {
+    pub(crate) fn new(log_position: i64, requests: &ServiceRequests) -> Self {
         Self {
             log_position,
-            asked: asked.clone(),
+            requests: requests.clone(),
         }
     }
 
@@ -35,27 +35,27 @@ impl SnapshotRequests {
     /// reports them.
     pub(crate) fn on_schedule(&mut self, timer: &ScheduleTimer, message: &[u8]) {
         if self.is_before(message) {
-            let _ = self.asked.on_schedule(timer, message);
+            let _ = self.requests.on_schedule(timer, message);
         }
     }
 
     pub(crate) fn on_cancel(&mut self, timer: &CancelTimer, message: &[u8]) {
         if self.is_before(message) {
-            self.asked.timers.cancel(timer.correlation_id);
+            self.requests.timers.cancel(timer.correlation_id);
         }
     }
 
     pub(crate) fn on_message(&mut self, message: &SessionMessage<'_>, acks: &Acks) {
         let service_id = message.header.cluster_session_id as i32;
         if !acks.has_reached(service_id, self.log_position) {
-            let _ = self.asked.on_message(message);
+            let _ = self.requests.on_message(message);
         }
     }
 
     /// Returns the state for the snapshot. Call this once all services have reached its position.
     pub(crate) fn complete(mut self) -> ServiceRequests {
-        self.asked.sweep(self.log_position);
-        self.asked
+        self.requests.sweep(self.log_position);
+        self.requests
     }
 
     fn is_before(&self, message: &[u8]) -> bool {
@@ -95,10 +95,10 @@ mod tests {
 
     #[test]
     fn what_a_late_service_asked_for_before_the_place_counts_and_nothing_behind_it() {
-        let mut asked = ServiceRequests::of(2);
+        let mut requests = ServiceRequests::of(2);
         // This timer was scheduled before the snapshot's position.
-        asked.timers.schedule(1, 5_000, Some(96));
-        let mut kept = SnapshotRequests::new(HERE, &asked);
+        requests.timers.schedule(1, 5_000, Some(96));
+        let mut kept = SnapshotRequests::new(HERE, &requests);
         schedule(&mut kept, 2, HERE);
         schedule(&mut kept, 3, HERE + 32);
         let cancel = CancelTimer { correlation_id: 1 };
@@ -119,10 +119,10 @@ mod tests {
         acks.on_begun(&marker);
         send(&mut kept, 1, &acks);
         send(&mut kept, 0, &acks);
-        let asked = kept.complete();
-        let timers: Vec<_> = asked.timers.pending().map(|(id, _)| id).collect();
+        let requests = kept.complete();
+        let timers: Vec<_> = requests.timers.pending().map(|(id, _)| id).collect();
         assert_eq!(timers, [1, 2]);
-        let messages = asked.messages.iter().map(|messages| messages.len());
+        let messages = requests.messages.iter().map(|messages| messages.len());
         assert_eq!(messages.collect::<Vec<_>>(), [1, 1]);
     }
 }

@@ -15,7 +15,7 @@ use crate::{
         codecs::{SnapshotMark, SnapshotRecord},
         time_unit::LogCompatibility,
     },
-    module::{error::ModuleError, files::ModuleFiles},
+    module::{error::ModuleError, faults::Faults, files::ModuleFiles},
     storage::recording_log::{Part, SnapshotSet, layout::NO_SERVICE},
 };
 
@@ -66,7 +66,7 @@ impl SnapshotLoader {
         &mut self,
         (aeron, now): (&Aeron, Now),
         files: &mut ModuleFiles,
-        report: &mut Vec<ModuleError>,
+        faults: &mut Faults,
     ) -> Result<Option<Option<LoadedSnapshot>>, ModuleError> {
         let Some(set) = self.sets.front() else {
             return Ok(Some(None));
@@ -84,7 +84,7 @@ impl SnapshotLoader {
                 self.replay = None;
             }
             Err(source) if source.is_corrupt_or_missing() => {
-                report.push(ModuleError::SnapshotPassedOver {
+                faults.report(ModuleError::SnapshotPassedOver {
                     log_position: at.log_position,
                     source,
                 });

@@ -10,10 +10,8 @@ use taranis_archive::recorder::RecPosKey;
 use taranis_runtime::mem::counters::CountersReader;
 use taranis_transport::counters::{StreamKey, type_id};
 
-use crate::{
-    archive_ops::{garbage::Garbage, snapshot::SERVICE_STREAM},
-    module::node::Node,
-};
+use super::orphans::OrphanSearchNeeds;
+use crate::archive_ops::{garbage::Garbage, snapshot::SERVICE_STREAM};
 
 /// The time between two searches through the counters.
 const LOOK_INTERVAL_NS: i64 = 1_000_000;
@@ -28,43 +26,43 @@ pub(crate) struct ServiceRecordings {
 
 impl ServiceRecordings {
     /// Returns whether `poll` has work although no snapshot is in progress.
-    pub(crate) fn has_work(&self, node: &Node) -> bool {
-        self.was_taking || node.services.acks.has_recordings_of_aerons()
+    pub(crate) fn has_work(&self, needs: &OrphanSearchNeeds<'_>) -> bool {
+        self.was_taking || needs.services.acks().has_recordings_of_aerons()
     }
 
-    /// Adds new recordings to `garbage`, the list of recordings that may have to be deleted, and
+    /// Adds new recordings to the garbage, the list of recordings that may have to be deleted, and
     /// schedules their deletion when the snapshot ends. Those of a complete snapshot stay, because
     /// the recording log names them.
-    pub(crate) fn poll(&mut self, node: &mut Node, garbage: &mut Garbage, is_taking: bool) {
-        let mut found = node.services.acks.take_recordings_of_aerons();
-        if is_taking && node.now.mono_ns >= self.look_ns {
-            self.look_ns = node.now.mono_ns.saturating_add(LOOK_INTERVAL_NS);
-            found.extend(being_recorded(node));
+    pub(crate) fn poll(&mut self, needs: &mut OrphanSearchNeeds<'_>, is_taking: bool) {
+        let mut found = needs.services.take_recordings_of_aerons();
+        if is_taking && needs.now.mono_ns >= self.look_ns {
+            self.look_ns = needs.now.mono_ns.saturating_add(LOOK_INTERVAL_NS);
+            found.extend(being_recorded(needs));
         }
         for recording_id in found {
             if !self.recording_ids.contains(&recording_id) {
                 self.recording_ids.push(recording_id);
-                garbage.hold([recording_id]);
+                needs.files.garbage.hold([recording_id]);
             }
         }
         if std::mem::replace(&mut self.was_taking, is_taking) && !is_taking {
-            garbage.discard(self.recording_ids.drain(..));
+            needs.files.garbage.discard(self.recording_ids.drain(..));
         }
     }
 }
 
-fn being_recorded(node: &Node) -> Vec<i64> {
-    let acks = &node.services.acks;
-    let searched = node.context.snapshot_stream_id.unwrap_or(SERVICE_STREAM);
+fn being_recorded(needs: &OrphanSearchNeeds<'_>) -> Vec<i64> {
+    let acks = needs.services.acks();
+    let searched = needs.context.snapshot_stream_id.unwrap_or(SERVICE_STREAM);
     let aerons = acks.clients_of_aerons().map(|client| (client, searched));
     // Also look at the default snapshot stream, because a service in another process may not have
     // the configured stream id.
     let all = acks.clients().flatten();
     let on_default = all.filter(|_| searched != SERVICE_STREAM);
     let streams = aerons.chain(on_default.map(|client| (client, SERVICE_STREAM)));
-    let (counters, archive_id) = (node.aeron.counters(), node.archive.archive_id());
+    let (counters, archive_id) = (needs.aeron.counters(), needs.archive.archive_id());
     streams
-        .flat_map(|stream| sessions_of(counters, stream, &node.context.snapshot_channel))
+        .flat_map(|stream| sessions_of(counters, stream, &needs.context.snapshot_channel))
         .filter_map(|session_id| only_recording_of(counters, archive_id, session_id))
         .collect()
 }

@@ -12,7 +12,6 @@ use crate::{
         events::{Event, Outbox},
         files::ModuleFiles,
         monitoring::counters::{ModuleCounters, ModuleState},
-        node::Node,
         sessions::Sessions,
     },
     storage::recording_log::At,
@@ -20,13 +19,8 @@ use crate::{
 
 needs! {
     struct SnapshotsNeeds;
-    node: &'a mut Node,
-    files: &'a mut ModuleFiles,
-    counters: &'a mut ModuleCounters,
-    control: &'a mut Control,
-    outbox: &'a mut Outbox,
-    sessions: &'a Sessions,
-    election: &'a Election,
+    mut: archive, services, requests, log, files, counters, control, faults, outbox;
+    ref: aeron, context, own, local_login, now, sessions, election;
 }
 
 /// The snapshot in progress, and the one that waits for it to finish.
@@ -56,26 +50,26 @@ impl Component for Snapshots {
         };
         let log_position = taking.log_position();
         let is_replay = needs.control.has(Activity::Replay);
-        let outcome = match taking.poll(needs.node, needs.sessions, needs.files, is_replay) {
+        let outcome = match taking.poll(needs, is_replay) {
             Ok(SnapshotProgress::InProgress { holds }) => {
                 let is_last = needs.control.has(Activity::Termination);
                 let may_go_on = !holds && !is_last && !is_replay && self.next.is_none();
-                let resumes = may_go_on && needs.node.holds_log;
+                let resumes = may_go_on && needs.log.is_held();
                 if resumes {
                     resume_log(needs);
                 }
                 return Ok(resumes.into());
             }
             Ok(SnapshotProgress::Done { took_ns }) => {
-                let (member, took_ms) = (needs.node.own.id, took_ns / 1_000_000);
+                let (member, took_ms) = (needs.own.id, took_ns / 1_000_000);
                 tracing::info!(member, log_position, took_ms, "took a snapshot");
                 needs.counters.on_snapshot(took_ns);
                 needs.outbox.publish(Event::SnapshotStored);
                 OrderOutcome::Done
             }
             Err(error) => {
-                self.give_up_acks(needs.node);
-                needs.node.report(error);
+                self.give_up_acks(needs);
+                needs.faults.report(error);
                 OrderOutcome::Failed
             }
         };
@@ -94,10 +88,10 @@ impl Component for Snapshots {
     /// A snapshot in progress is abandoned. It is retaken if the member reads the snapshot action
     /// from the log again.
     fn on_election(&mut self, _: i64, needs: &mut SnapshotsNeeds<'_>) {
-        self.give_up_acks(needs.node);
+        self.give_up_acks(needs);
         self.end(needs.control);
         if let Some(next) = self.next.take() {
-            needs.node.services.give_up_snapshot(next.log_position);
+            needs.services.give_up_snapshot(next.log_position);
         }
         resume_log(needs);
     }
@@ -116,20 +110,19 @@ impl Component for Snapshots {
 
 impl Snapshots {
     fn begin(&mut self, at: At, needs: &mut SnapshotsNeeds<'_>) {
-        let node = &mut *needs.node;
         needs.control.enter(ModuleState::Snapshot, needs.counters);
         needs.control.set(Activity::Snapshot, true);
-        node.holds_log = true;
+        needs.log.set_held(true);
         if let Some(taking) = self.taking.take_if(|taking| taking.is_late()) {
             // The previous snapshot is still waiting for a late service. Abandon it rather than
             // wait for services at two positions.
-            let given_up = taking.given_up(node);
-            node.services.give_up_snapshot(taking.log_position());
-            node.report(given_up);
+            let given_up = taking.given_up(needs);
+            needs.services.give_up_snapshot(taking.log_position());
+            needs.faults.report(given_up);
         }
         match self.taking {
             Some(_) => self.next = Some(at),
-            None => self.taking = Some(Box::new(PendingSnapshot::new(at, node.now.mono_ns))),
+            None => self.taking = Some(Box::new(PendingSnapshot::new(at, needs.now.mono_ns))),
         }
     }
 
@@ -139,15 +132,15 @@ impl Snapshots {
     }
 
     /// Marks the current snapshot's acks as abandoned, since services may still send them.
-    fn give_up_acks(&self, node: &mut Node) {
+    fn give_up_acks(&self, needs: &mut SnapshotsNeeds<'_>) {
         if let Some(taking) = self.taking.as_ref().filter(|taking| taking.awaits_acks()) {
-            node.services.give_up_snapshot(taking.log_position());
+            needs.services.give_up_snapshot(taking.log_position());
         }
     }
 }
 
 fn resume_log(needs: &mut SnapshotsNeeds<'_>) {
-    needs.node.holds_log = false;
+    needs.log.set_held(false);
     if needs.control.state() != ModuleState::Snapshot {
         return;
     }

@@ -16,7 +16,6 @@ use crate::{
         events::{Event, Outbox},
         files::ModuleFiles,
         monitoring::counters::ModuleCounters,
-        node::Node,
         sessions::Sessions,
     },
     storage::recording_log::{At, Part, SnapshotSet},
@@ -24,13 +23,8 @@ use crate::{
 
 needs! {
     struct StandbySnapshotsNeeds;
-    node: &'a mut Node,
-    files: &'a mut ModuleFiles,
-    sessions: &'a mut Sessions,
-    counters: &'a mut ModuleCounters,
-    outbox: &'a mut Outbox,
-    control: &'a Control,
-    election: &'a Election,
+    mut: archive, files, sessions, counters, faults, outbox;
+    ref: aeron, context, own, login, log, now, control, election;
 }
 
 /// The component that notes the snapshots of standby nodes, and copies one on command.
@@ -63,8 +57,7 @@ impl StandbyFetch {
     /// Advances the copy, and returns the snapshot once all its parts are local.
     fn poll(
         &mut self,
-        node: &mut Node,
-        garbage: &mut Garbage,
+        needs: &mut StandbySnapshotsNeeds<'_>,
     ) -> Result<Option<SnapshotSet>, ModuleError> {
         let Some((endpoint, set)) = self.sources.front() else {
             return Ok(None);
@@ -76,13 +69,18 @@ impl StandbyFetch {
             }));
         };
         let Some(copy) = &mut self.copy else {
-            let origin = Origin::of_standby(endpoint, node)?;
-            self.copy = Some(Copy::for_member(node, origin, (part.recording_id, None)));
+            let origin = Origin::of_standby(endpoint, needs.context, needs.login)?;
+            self.copy = Some(Copy::for_member(
+                needs.context,
+                needs.archive,
+                origin,
+                (part.recording_id, None),
+            ));
             return Ok(None);
         };
-        let archive = (&mut node.archive, &mut node.signals);
-        let polled = copy.poll(archive, node.aeron.counters(), node.now.mono_ns);
-        garbage.hold(copy.recording_id());
+
+        let polled = copy.poll(needs.archive, needs.aeron.counters(), needs.now.mono_ns);
+        needs.files.garbage.hold(copy.recording_id());
         if let Some(copied) = polled? {
             self.parts.push(Part {
                 recording_id: copied.id,
@@ -154,11 +152,10 @@ impl StandbySnapshotsNeeds<'_> {
     fn note_standby_snapshots(&mut self) -> usize {
         let mut noted = 0;
         let delay_ns = self
-            .node
             .context
             .standby_snapshot_notification_processing_delay
             .0;
-        let (applied, now_ns) = (self.node.applied, self.node.now.mono_ns);
+        let (applied, now_ns) = (self.log.applied(), self.now.mono_ns);
         while let Some(parts) = self
             .sessions
             .next_standby_snapshot(applied, now_ns, delay_ns)
@@ -171,10 +168,7 @@ impl StandbySnapshotsNeeds<'_> {
     }
 
     fn begin_standby_fetch(&self) -> StandbyFetch {
-        let mut sources = self
-            .files
-            .log
-            .standby_snapshots(self.node.context.service_count);
+        let mut sources = self.files.log.standby_snapshots(self.context.service_count);
         sources.retain(|(_, set)| self.has_applied(set.at));
         StandbyFetch {
             sources: sources.into(),
@@ -193,7 +187,7 @@ impl StandbySnapshotsNeeds<'_> {
             .common()
             .term_history()
             .entry(at.leadership_term_id);
-        let applied = self.node.applied;
+        let applied = self.log.applied();
         term.is_some_and(|term| {
             let end = term.end.map_or(applied, |end| end.min(applied));
             at.log_position > term.base && at.log_position <= end
@@ -210,14 +204,14 @@ impl StandbySnapshotsNeeds<'_> {
             }
             return counts;
         }
-        let polled = fetching.poll(self.node, &mut self.files.garbage);
+        let polled = fetching.poll(self);
         let Some((endpoint, _)) = fetching.sources.front() else {
             return true;
         };
         match polled {
             Ok(None) => {}
             Ok(Some(set)) => {
-                let (member, log_position) = (self.node.own.id, set.at.log_position);
+                let (member, log_position) = (self.own.id, set.at.log_position);
                 tracing::info!(member, log_position, endpoint, "copied a standby snapshot");
                 self.files.log.write_snapshot(&set);
                 fetching.is_named = true;
@@ -228,7 +222,7 @@ impl StandbySnapshotsNeeds<'_> {
                     other => other.to_string(),
                 };
                 let endpoint = endpoint.clone();
-                self.node
+                self.faults
                     .report(ModuleError::StandbySnapshotNotCopied { endpoint, why });
                 self.files.garbage.discard(fetching.give_up());
             }

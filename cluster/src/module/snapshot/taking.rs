@@ -3,14 +3,17 @@
 
 use taranis_runtime::retry_backoff::RetryBackoff;
 
-use super::content::{Content, Pieces};
+use super::{
+    content::{Content, Pieces},
+    snapshots::SnapshotsNeeds,
+};
 use crate::{
     archive_ops::{
         link::{END_BACKOFF, Request},
         snapshot::{MODULE_STREAM, SnapshotRecording},
     },
     consensus::codecs::service::ServiceAck,
-    module::{error::ModuleError, files::ModuleFiles, node::Node, sessions::Sessions},
+    module::{error::ModuleError, files::ModuleFiles, sessions::Sessions},
     storage::recording_log::{At, Part, SnapshotSet, layout::NO_SERVICE},
 };
 
@@ -79,12 +82,12 @@ impl PendingSnapshot {
     }
 
     /// Returns the error to report when the snapshot is abandoned.
-    pub(in crate::module) fn given_up(&self, node: &Node) -> ModuleError {
+    pub(in crate::module) fn given_up(&self, needs: &SnapshotsNeeds<'_>) -> ModuleError {
         let log_position = self.at.log_position;
         ModuleError::SnapshotGivenUp {
-            services: node.services.missing_from_snapshot(log_position),
+            services: needs.services.missing_from_snapshot(log_position),
             log_position,
-            waited_ms: node.now.mono_ns.saturating_sub(self.began_ns) / 1_000_000,
+            waited_ms: needs.now.mono_ns.saturating_sub(self.began_ns) / 1_000_000,
         }
     }
 
@@ -96,35 +99,34 @@ impl PendingSnapshot {
     /// the error, as it is for an ack out of sequence.
     pub(crate) fn poll(
         &mut self,
-        node: &mut Node,
-        sessions: &Sessions,
-        files: &mut ModuleFiles,
+        needs: &mut SnapshotsNeeds<'_>,
+
         is_replay: bool,
     ) -> Result<SnapshotProgress, ModuleError> {
-        if self.awaits_acks() && self.is_over(node, is_replay) {
-            return Err(self.given_up(node));
+        if self.awaits_acks() && self.is_over(needs, is_replay) {
+            return Err(self.given_up(needs));
         }
         if matches!(self.step, Step::Reach | Step::Late(_)) {
-            if !node.services.have_reached(self.at.log_position) {
-                let holds = !self.is_late() && (is_replay || !self.leave_late(node, sessions));
+            if !needs.services.have_reached(self.at.log_position) {
+                let holds = !self.is_late() && (is_replay || !self.leave_late(needs));
                 return Ok(SnapshotProgress::InProgress { holds });
             }
-            self.step = Step::Services(self.encode(node, sessions));
+            self.step = Step::Services(self.encode(needs));
         }
         if let Step::Services(pieces) = &mut self.step {
-            let Some(acks) = node.services.take_snapshot_acks(self.at.log_position)? else {
+            let Some(acks) = needs.services.take_snapshot_acks(self.at.log_position)? else {
                 return Ok(SnapshotProgress::InProgress { holds: false });
             };
             let set = set_of(self.at, &acks)?;
-            let (aeron, archive, now) = (&node.aeron, &node.local_login, node.now);
-            let stream_id = node.context.snapshot_stream_id.unwrap_or(MODULE_STREAM);
-            let stream = (&*node.context.snapshot_channel, stream_id);
-            let owner = Some(node.context.snapshot_owner());
+            let (aeron, archive, now) = (needs.aeron, needs.local_login, *needs.now);
+            let stream_id = needs.context.snapshot_stream_id.unwrap_or(MODULE_STREAM);
+            let stream = (&*needs.context.snapshot_channel, stream_id);
+            let owner = Some(needs.context.snapshot_owner());
             let recording = SnapshotRecording::begin(aeron, archive, stream, owner, now)?;
             self.step = Step::Own(Box::new(recording), std::mem::take(pieces), set);
         }
         if let Step::Own(recording, pieces, set) = &mut self.step {
-            let Some(recording_id) = write(recording, pieces, node)? else {
+            let Some(recording_id) = write(recording, pieces, needs)? else {
                 return Ok(SnapshotProgress::InProgress { holds: false });
             };
             set.parts.push(Part {
@@ -137,14 +139,14 @@ impl PendingSnapshot {
             self.step = Step::Ends(set, 0, Request::default(), END_BACKOFF);
         }
         if let Step::Ends(set, index, request, backoff) = &mut self.step {
-            if !look_up_ends(set, index, (request, backoff), node)? {
+            if !look_up_ends(set, index, request, backoff, needs)? {
                 return Ok(SnapshotProgress::InProgress { holds: false });
             }
-            files.log.write_snapshot(set);
+            needs.files.log.write_snapshot(set);
             self.step = Step::Entries;
         }
-        if files.log.has_written_snapshots() {
-            let took_ns = node.now.mono_ns.saturating_sub(self.began_ns);
+        if needs.files.log.has_written_snapshots() {
+            let took_ns = needs.now.mono_ns.saturating_sub(self.began_ns);
             return Ok(SnapshotProgress::Done { took_ns });
         }
         Ok(SnapshotProgress::InProgress { holds: false })
@@ -153,10 +155,10 @@ impl PendingSnapshot {
 
 impl PendingSnapshot {
     /// Whether the wait for services has timed out.
-    fn is_over(&self, node: &Node, is_replay: bool) -> bool {
-        let waited_ns = node.now.mono_ns.saturating_sub(self.began_ns);
+    fn is_over(&self, needs: &SnapshotsNeeds<'_>, is_replay: bool) -> bool {
+        let waited_ns = needs.now.mono_ns.saturating_sub(self.began_ns);
         let is_standing = is_replay && matches!(self.step, Step::Reach);
-        let timeout_ns = node.context.snapshot_timeout.0;
+        let timeout_ns = needs.context.snapshot_timeout.0;
         waited_ns
             > if is_standing {
                 timeout_ns.min(REPLAY_NS)
@@ -167,27 +169,33 @@ impl PendingSnapshot {
 
     /// Captures the module's state so that the log can continue without a late service. Returns
     /// whether it did.
-    fn leave_late(&mut self, node: &mut Node, sessions: &Sessions) -> bool {
+    fn leave_late(&mut self, needs: &mut SnapshotsNeeds<'_>) -> bool {
         let log_position = self.at.log_position;
-        let waited_ns = node.now.mono_ns.saturating_sub(self.began_ns);
+        let waited_ns = needs.now.mono_ns.saturating_sub(self.began_ns);
         // Wait until the snapshot's position has been applied, because on a leader it may not be
         // committed yet.
-        if waited_ns < LATE_NS || node.applied < log_position || !node.services.keep(log_position) {
+        if waited_ns < LATE_NS
+            || needs.log.applied() < log_position
+            || !needs.services.keep(log_position, needs.requests)
+        {
             return false;
         }
-        self.step = Step::Late(Content::of(self.at, node.context.convention(), sessions));
+        self.step = Step::Late(Content::of(
+            self.at,
+            needs.context.convention(),
+            needs.sessions,
+        ));
         true
     }
 
-    fn encode(&mut self, node: &mut Node, sessions: &Sessions) -> Pieces {
-        let report = &mut node.faults;
+    fn encode(&mut self, needs: &mut SnapshotsNeeds<'_>) -> Pieces {
         if let Step::Late(content) = std::mem::replace(&mut self.step, Step::Reach)
-            && let Some(mut asked) = node.services.take_kept()
+            && let Some(mut kept) = needs.services.take_kept()
         {
-            return content.encode(&mut asked, report);
+            return content.encode(&mut kept, needs.faults);
         }
-        let content = Content::of(self.at, node.context.convention(), sessions);
-        content.encode(&mut node.services.asked, report)
+        let content = Content::of(self.at, needs.context.convention(), needs.sessions);
+        content.encode(needs.requests, needs.faults)
     }
 }
 
@@ -215,9 +223,9 @@ fn set_of(at: At, acks: &[ServiceAck]) -> Result<SnapshotSet, ModuleError> {
 fn write(
     recording: &mut SnapshotRecording,
     Pieces(pieces): &mut Pieces,
-    node: &Node,
+    needs: &SnapshotsNeeds<'_>,
 ) -> Result<Option<i64>, ModuleError> {
-    if !recording.poll(&node.aeron, node.now)? {
+    if !recording.poll(needs.aeron, *needs.now)? {
         return Ok(None);
     }
     for _ in 0..PIECES_MAX {
@@ -232,26 +240,27 @@ fn write(
     if pieces.peek().is_some() {
         return Ok(None);
     }
-    Ok(recording.recorded(node.now)?)
+    Ok(recording.recorded(*needs.now)?)
 }
 
 /// Fetches the recordings' stop positions, and returns whether all are known.
 fn look_up_ends(
     set: &mut SnapshotSet,
     index: &mut usize,
-    (request, backoff): (&mut Request, &mut RetryBackoff),
-    node: &mut Node,
+    request: &mut Request,
+    backoff: &mut RetryBackoff,
+    needs: &mut SnapshotsNeeds<'_>,
 ) -> Result<bool, ModuleError> {
     while let Some(part) = set.parts.get_mut(*index) {
-        if !backoff.is_due(node.now.mono_ns) {
+        if !backoff.is_due(needs.now.mono_ns) {
             return Ok(false);
         }
         let recording_id = part.recording_id;
-        match node.archive.describe(request, recording_id)? {
+        match needs.archive.describe(request, recording_id)? {
             None => return Ok(false),
             Some(None) => return Err(ModuleError::UnknownRecording { recording_id }),
             Some(Some(recording)) if recording.stop_position < 0 => {
-                backoff.failed(node.now.mono_ns)
+                backoff.failed(needs.now.mono_ns)
             }
             Some(Some(recording)) => {
                 part.end = Some(recording.stop_position);

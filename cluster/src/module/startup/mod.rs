@@ -1,5 +1,6 @@
 //! The steps from a node's files and archive to a running member. Start with `stages`.
 
+mod first_snapshot;
 mod lost_log;
 mod slot;
 pub(super) mod stages;

@@ -20,7 +20,7 @@ use taranis_transport::{
     uri::{ChannelUri, keys},
 };
 
-use super::{lost_log::LogReset, slot::Slot};
+use super::{first_snapshot, lost_log::LogReset, slot::Slot};
 use crate::{
     archive_ops::{
         link::{ArchiveLink, END_BACKOFF, RecordingInfo, Request},
@@ -28,7 +28,7 @@ use crate::{
         recording::LogRecording,
     },
     consensus::{
-        election::{NodeStateEntry, Recovered},
+        election::{CommitPacing, NodeStateEntry, Recovered, StartOptions},
         exactly_once::CallerSettings,
         members::{self, Members},
         proposed::TermProposed,
@@ -38,15 +38,23 @@ use crate::{
     },
     module::{
         channels::archive_control,
+        component::Resources,
         context::ModuleContext,
+        control::Control,
+        election_state::Election,
         error::ModuleError,
+        events::Outbox,
+        faults::Faults,
         files::ModuleFiles,
-        log::Log,
-        member::{Member, MemberParts},
-        monitoring::counters::{self, ModuleCounters},
-        node::Node,
+        log::{Log, leader::LeaderLog},
+        member::Member,
+        member_list::MemberList,
+        monitoring::{
+            counters::{self, ModuleCounters},
+            notices::Notices,
+        },
         peers::{self, Peers},
-        services::{self, Services, replays::Replays},
+        services::{self, Services, replays::Replays, requests::ServiceRequests},
         sessions::{SessionSettings, Sessions},
         snapshot::{self, LoadedSnapshot, SnapshotLoader},
     },
@@ -58,8 +66,6 @@ const TERM_LENGTH: i32 = 64 << 20;
 /// The maximum distance in bytes from the end of the live log at which a follower joins it.
 const LIVE_JOIN_MAX: i64 = 32 << 20;
 const IPC: &str = "aeron:ipc";
-/// The archive's response timeout while a snapshot is being loaded.
-const SNAPSHOT_TIMEOUT: Nanos = Nanos(10_000_000_000);
 /// The response stream id of a consensus module's archive session is this plus 100 times the
 /// cluster id.
 const RESPONSE_STREAM: i32 = 120;
@@ -100,6 +106,7 @@ struct Recovering {
     counters: ModuleCounters,
     peers: Peers,
     services: Services,
+    requests: ServiceRequests,
     archive: ArchiveLink,
     step: Step,
     /// The backoff between queries for the log's stop position.
@@ -225,7 +232,9 @@ impl Starting {
     ) -> Result<Stage, ModuleError> {
         connecting.counters.poll(|it| it.poll(&self.context))?;
         connecting.peers.poll(peers::Connecting::poll)?;
-        connecting.services.poll(services::Connecting::poll)?;
+        connecting
+            .services
+            .poll(|it| it.poll(&self.aeron, &self.context))?;
         connecting.archive.poll(|mut connect| {
             Ok(match connect.poll(&self.aeron, now)? {
                 Some(session) => Ok(ArchiveLink::new(session)),
@@ -243,6 +252,7 @@ impl Starting {
                 counters,
                 peers,
                 services,
+                requests: ServiceRequests::of(self.context.service_count),
                 archive,
                 step: Step::Stop(Request::default()),
                 backoff: END_BACKOFF,
@@ -263,15 +273,18 @@ impl Starting {
 
     /// Advances recovery, and returns whether the log and the services are ready.
     fn recover(&mut self, recovering: &mut Recovering, now: Now) -> Result<bool, ModuleError> {
-        let mut faults: Vec<ModuleError> = Vec::new();
-        recovering.archive.poll(&mut faults)?;
-        recovering.services.poll(&mut faults);
-        faults.extend(
+        let mut faults = Faults::default();
+        recovering.archive.poll(|error| faults.report(error))?;
+        recovering
+            .services
+            .poll(&mut recovering.requests, &mut faults);
+        faults.check(
             recovering
                 .services
                 .check_awaited(now.mono_ns, &self.context),
         );
         let found = self.find_log(recovering, now, &mut faults);
+        let mut faults: Vec<_> = faults.drain().collect();
         if let Some(fatal) = faults.iter().position(ModuleError::ends_node) {
             return Err(faults.swap_remove(fatal));
         }
@@ -295,7 +308,7 @@ impl Starting {
         &mut self,
         recovering: &mut Recovering,
         now: Now,
-        faults: &mut Vec<ModuleError>,
+        faults: &mut Faults,
     ) -> Result<(), ModuleError> {
         let snapshots = self.archive_context();
         let Some(files) = &mut self.files else {
@@ -316,7 +329,7 @@ impl Starting {
                         if error.is_refusal(ErrorCode::UnknownRecording)
                             && self.context.rules.ours() =>
                     {
-                        faults.push(ModuleError::ArchiveLost {
+                        faults.report(ModuleError::ArchiveLost {
                             recording_log: self.context.dir.join(layout::FILE_NAME),
                             archive: self.archive_dir.clone(),
                             recording_id: id,
@@ -339,7 +352,7 @@ impl Starting {
                     Some(Some(log)) => {
                         recovering.log = Some(log);
                         recovering.step =
-                            restore(files, &self.context, snapshots, Some(log), faults);
+                            Step::Restore(first_snapshot::load(files, &self.context, snapshots, Some(log), faults));
                     }
                     None => {}
                 }
@@ -347,7 +360,13 @@ impl Starting {
             (Step::LogReset(forget), _) => {
                 if let Some(written) = forget.poll(files) {
                     recovering.node_state = Some(written);
-                    recovering.step = restore(files, &self.context, snapshots, None, faults);
+                    recovering.step = Step::Restore(first_snapshot::load(
+                        files,
+                        &self.context,
+                        snapshots,
+                        None,
+                        faults,
+                    ));
                 }
             }
             (Step::Find(request), _) => {
@@ -356,18 +375,26 @@ impl Starting {
                     // is expected to be unlisted, so it is not reported.
                     let found = found.filter(|_| !files.log.is_seeded());
                     let found = found.filter(|log| !files.snapshot_install.names(log.recording_id));
-                    faults.extend(found.map(|log| ModuleError::FilesLost {
-                        recording_log: self.context.dir.join(layout::FILE_NAME),
-                        archive: self.archive_dir.clone(),
-                        recording_id: log.recording_id,
-                    }));
-                    recovering.step = restore(files, &self.context, snapshots, None, faults);
+                    if let Some(log) = found {
+                        faults.report(ModuleError::FilesLost {
+                            recording_log: self.context.dir.join(layout::FILE_NAME),
+                            archive: self.archive_dir.clone(),
+                            recording_id: log.recording_id,
+                        });
+                    }
+                    recovering.step = Step::Restore(first_snapshot::load(
+                        files,
+                        &self.context,
+                        snapshots,
+                        None,
+                        faults,
+                    ));
                 }
             }
             (Step::Restore(restoring), _) => {
                 let by = (&self.aeron, now);
                 if let Some(restored) = restoring.poll(by, files, faults)? {
-                    check_beginning(files, recovering.log, restored.as_ref())?;
+                    first_snapshot::check_beginning(files, recovering.log, restored.as_ref())?;
                     // Set the commit position counter now, because services appear ready as soon as
                     // they have loaded the snapshot.
                     if let (Some(restored), Some(log)) = (&restored, recovering.log) {
@@ -399,7 +426,7 @@ impl Starting {
             return Ok(false);
         }
         // A service that started quickly may die before the last one has started.
-        recovering.services.check_alive(&self.aeron)?;
+        recovering.services.check_alive(&mut recovering.requests)?;
         let restored = recovering.restored.as_ref();
         let from = restored.map_or(0, |restored| restored.set.at.log_position);
         recovering.services.take_acks(from, None)
@@ -470,17 +497,19 @@ impl Starting {
         if self.context.accept_standby_snapshots {
             sessions.accept_standby_snapshots();
         }
-        let (mut applied, mut log) = (0, Log::default());
+        let log = Log::new(
+            &self.context,
+            recovering.restored.as_ref().map(|it| it.set.at),
+        );
         if let Some(LoadedSnapshot { set, pieces }) = recovering.restored {
-            snapshot::load(
-                &pieces,
-                set.at,
-                &mut sessions,
-                &mut recovering.services.asked,
-            )?;
-            (applied, log.time) = (set.at.log_position, set.at.timestamp);
+            snapshot::load(&pieces, set.at, &mut sessions, &mut recovering.requests)?;
+
             let member = self.context.member_id;
-            tracing::info!(member, log_position = applied, "starts from a snapshot");
+            tracing::info!(
+                member,
+                log_position = log.applied(),
+                "starts from a snapshot"
+            );
         }
         let settings = self
             .context
@@ -493,39 +522,39 @@ impl Starting {
             (options.reach, options.can_grow) = (wanted.reach, can_grow);
             Box::new(Membership::new(options, stored, now.mono_ns))
         });
-        let node = Node {
+        let options = StartOptions {
+            seed_term: files.log.seed_term(),
+            commit_pacing: CommitPacing::within(self.context.commit_position_interval.0),
+        };
+        let all = Resources {
+            bound: Committed::told(log.applied(), recording.recorded()),
+            notices: Notices::new(settings.member_id, &settings.members, now.mono_ns),
+            election: Election::start(settings, recovered, options, now.mono_ns),
             aeron: self.aeron.clone(),
             context: self.context.clone(),
             own: own.clone(),
-            members: self.members.clone(),
-            roster: None,
-            joins_only,
+            members: MemberList::new(own.id, self.members.clone(), joins_only),
+            archive: recovering.archive,
             login: self.archive.clone(),
             local_login: self.archive_context()?,
-            archive: recovering.archive,
             services: recovering.services,
+            requests: recovering.requests,
             recording,
+            leader_log: LeaderLog::default(),
             log,
             replays: Replays::default(),
-            holds_log: false,
-            applied,
-            catchup_endpoint: String::new(),
-            signals: Vec::new(),
-            faults: Vec::new(),
+            faults: Faults::default(),
             now,
-        };
-        Ok(Box::new(Member::new(MemberParts {
-            node,
             peers: recovering.peers,
-            counters: recovering.counters,
             sessions,
             files,
-            settings,
-            recovered,
+            counters: recovering.counters,
+            control: Control::new(),
             membership,
             rng,
-            faults: mem::take(&mut self.faults),
-        })))
+            outbox: Outbox::default(),
+        };
+        Ok(Box::new(Member::new(all, mem::take(&mut self.faults))))
     }
 
     fn session_settings(&self) -> SessionSettings {
@@ -548,61 +577,4 @@ impl Starting {
         let term_length = channel.length(keys::TERM_LENGTH)?.unwrap_or(TERM_LENGTH);
         Ok((i64::from(term_length) / 4).min(LIVE_JOIN_MAX))
     }
-}
-
-/// Starts loading the newest usable snapshot. A snapshot beyond the log's end is skipped, because
-/// the log data that leads up to it has been lost.
-fn restore(
-    files: &ModuleFiles,
-    context: &ModuleContext,
-    mut archive: ArchiveLogin,
-    log: Option<RecordingInfo>,
-    faults: &mut Vec<ModuleError>,
-) -> Step {
-    let end = log.map_or(0, |log| log.stop_position);
-    let service_count = context.service_count;
-    let term_history = files.log.term_history();
-    // After a power failure, the recording log may list snapshots of a term whose own entry was
-    // lost. Skip those snapshots if the log can be replayed from position 0.
-    let has_gaps = files.may_have_lost_data() && log.is_some_and(|log| log.start_position == 0);
-    let of = |services| {
-        let mut sets = files.log.snapshots(services);
-        sets.retain(|set| {
-            let is_known = term_history.entry(set.at.leadership_term_id).is_some();
-            set.at.log_position <= end && (is_known || !has_gaps)
-        });
-        sets
-    };
-    let (sets, newest) = (of(service_count), of(0).into_iter().next());
-    let newest = newest.map(|newest| newest.at.log_position);
-    if let Some(log_position) = newest
-        && sets.first().map(|set| set.at.log_position) != newest
-    {
-        faults.push(ModuleError::SnapshotLacksService {
-            log_position,
-            service_count,
-        });
-    }
-    archive.context.message_timeout = SNAPSHOT_TIMEOUT;
-    Step::Restore(Box::new(SnapshotLoader::new(
-        sets,
-        archive,
-        context.convention(),
-    )))
-}
-
-/// Fails unless the log continues from the position at which the node starts. A node that cannot
-/// read any snapshot does not discard its log automatically, because the same cause may affect all
-/// members.
-fn check_beginning(
-    files: &ModuleFiles,
-    log: Option<RecordingInfo>,
-    restored: Option<&LoadedSnapshot>,
-) -> Result<(), ModuleError> {
-    let position = log.map_or(0, |log| log.start_position);
-    if files.log.is_enough(restored.map(|it| &it.set), position) {
-        return Ok(());
-    }
-    let term = files.log.term_history().last_term();
-    Err(ModuleError::SnapshotNeeded { term, position })
 }

@@ -12,17 +12,14 @@ use crate::{
         error::ModuleError,
         events::{Event, Outbox},
         files::ModuleFiles,
-        node::Node,
         tasks::Scan,
     },
 };
 
 needs! {
     struct HistoryCheckNeeds;
-    node: &'a mut Node,
-    files: &'a mut ModuleFiles,
-    outbox: &'a mut Outbox,
-    election: &'a Election,
+    mut: archive, recording, files, faults, outbox;
+    ref: aeron, context, log, now, election;
 }
 
 /// Looks up the first event of each term in the log when the election asks for that, and repairs
@@ -58,14 +55,14 @@ impl Component for HistoryCheck {
         let Some(check) = &mut self.0 else {
             return Ok(0);
         };
-        let (node, common) = (&mut *needs.node, needs.election.common());
-        let append = node.recording.recorded().position();
+        let common = needs.election.common();
+        let append = needs.recording.recorded().position();
         let ticket = check.ticket;
-        let found = match check.poll(node, append) {
+        let found = match check.poll(needs, append) {
             Ok(false) => return Ok(0),
             Ok(true) => std::mem::take(&mut check.found),
             Err(error) => {
-                node.report(error);
+                needs.faults.report(error);
                 self.0 = None;
                 needs.outbox.submit(Input::Done(ticket, Outcome::Failed));
                 return Ok(1);
@@ -84,8 +81,13 @@ impl Component for HistoryCheck {
             term_history.planned()
         };
         self.0 = None;
-        let recording_id = node.recording.id().unwrap_or(-1);
-        (needs.files).replace_term_history(ticket, term_history, recording_id, node.timestamp());
+        let recording_id = needs.recording.id().unwrap_or(-1);
+        (needs.files).replace_term_history(
+            ticket,
+            term_history,
+            recording_id,
+            needs.log.timestamp(*needs.now),
+        );
         Ok(1)
     }
 
@@ -99,7 +101,7 @@ impl Component for HistoryCheck {
         needs: &mut HistoryCheckNeeds<'_>,
     ) -> Result<(), ModuleError> {
         if let Event::Effect(Effect::CheckLadder { ticket }) = event {
-            let append = needs.node.recording.recorded().position();
+            let append = needs.recording.recorded().position();
             self.0 = Some(Check::new(*ticket, needs.election.common(), append));
         }
         Ok(())
@@ -132,9 +134,19 @@ impl Check {
     }
 
     /// Advances the scan, and returns whether all term events have been looked up.
-    fn poll(&mut self, node: &mut Node, append: i64) -> Result<bool, ModuleError> {
+    fn poll(
+        &mut self,
+        needs: &mut HistoryCheckNeeds<'_>,
+        append: i64,
+    ) -> Result<bool, ModuleError> {
         if let Some(scan) = &mut self.scan {
-            let Some(found) = scan.poll(node)? else {
+            let Some(found) = scan.poll(
+                needs.aeron,
+                needs.context,
+                needs.archive,
+                needs.recording.id(),
+            )?
+            else {
                 return Ok(false);
             };
             self.found.extend(found);

@@ -14,7 +14,6 @@ use crate::{
         component::{Component, Due, needs},
         error::ModuleError,
         events::Event,
-        node::Node,
     },
 };
 
@@ -23,7 +22,8 @@ const BACKOFF: RetryBackoff = RetryBackoff::new(100_000_000, 500_000_000);
 
 needs! {
     struct CatchupsNeeds;
-    node: &'a mut Node,
+    mut: archive, faults;
+    ref: context, own, members, recording, log, now;
 }
 
 /// The leader's catch-up replays, at most one per follower.
@@ -54,27 +54,26 @@ impl Component for Catchups {
     }
 
     fn due(&self, needs: &CatchupsNeeds<'_>) -> Due {
-        let is_running = |catchup: &Catchup| needs.node.archive.is_running(&catchup.order);
+        let is_running = |catchup: &Catchup| needs.archive.is_running(&catchup.order);
         Due::busy_if(!self.replays.iter().all(is_running))
     }
 
     /// Starts the replays, and repeats one that fails while its follower still waits for it. For
     /// example, the driver refuses a replay while it closes the previous one to the same endpoint.
     fn poll(&mut self, needs: &mut CatchupsNeeds<'_>) -> Result<usize, ModuleError> {
-        let node = &mut *needs.node;
-        let now_ns = node.now.mono_ns;
-        let timeout_ns = node.context.leader_heartbeat_timeout.0;
+        let now_ns = needs.now.mono_ns;
+        let timeout_ns = needs.context.leader_heartbeat_timeout.0;
         let mut failed = 0;
         self.replays.retain_mut(|catchup| {
-            let Err(error) = catchup.poll(node) else {
+            let Err(error) = catchup.poll(needs) else {
                 return true;
             };
             failed += 1;
             if now_ns - catchup.asked_ns >= timeout_ns {
-                node.report(error);
+                needs.faults.report(error);
                 return false;
             }
-            let (member, follower) = (node.own.id, catchup.member);
+            let (member, follower) = (needs.own.id, catchup.member);
             tracing::info!(member, follower, "retrying a catch-up replay: {error}");
             catchup.order = Order::new(Kind::Replay);
             catchup.backoff.failed(now_ns);
@@ -96,12 +95,12 @@ impl Component for Catchups {
             Event::CatchupEndpoint {
                 member,
                 ref endpoint,
-            } if needs.node.members.get(member).is_some() => {
+            } if needs.members.get(member).is_some() => {
                 self.endpoints.insert(member, endpoint.clone());
             }
             Event::Effect(Effect::StartCatchup { member, position }) => {
-                let started = self.start(needs.node, member, position);
-                needs.node.faults.extend(started.err());
+                let started = self.start(needs, member, position);
+                needs.faults.check(started);
             }
             Event::Effect(Effect::StopCatchup { member }) => {
                 self.replays.retain(|catchup| catchup.member != member);
@@ -114,38 +113,44 @@ impl Component for Catchups {
 
 impl Catchups {
     /// Starts a replay from `position` to a member's endpoint, replacing any earlier one.
-    fn start(&mut self, node: &Node, member: i32, position: i64) -> Result<(), ModuleError> {
+    fn start(
+        &mut self,
+        needs: &CatchupsNeeds<'_>,
+        member: i32,
+        position: i64,
+    ) -> Result<(), ModuleError> {
         let Some(endpoint) = self.endpoints.get(&member) else {
             return Ok(());
         };
         self.replays.retain(|catchup| catchup.member != member);
-        let session_id = node.log.session_id;
+        let session_id = needs.log.session_id();
         self.replays.push(Catchup {
             member,
-            channel: channels::catchup_replay(&node.context, endpoint, session_id, member)?,
+            channel: channels::catchup_replay(needs.context, endpoint, session_id, member)?,
             position,
             order: Order::new(Kind::Replay),
             backoff: BACKOFF,
-            asked_ns: node.now.mono_ns,
+            asked_ns: needs.now.mono_ns,
         });
         Ok(())
     }
 }
 
 impl Catchup {
-    fn poll(&mut self, node: &mut Node) -> Result<(), ModuleError> {
-        if !self.backoff.is_due(node.now.mono_ns) {
+    fn poll(&mut self, needs: &mut CatchupsNeeds<'_>) -> Result<(), ModuleError> {
+        if !self.backoff.is_due(needs.now.mono_ns) {
             return Ok(());
         }
         let replay = Replay {
-            recording_id: node.recording.id().unwrap_or(-1),
+            recording_id: needs.recording.id().unwrap_or(-1),
             position: self.position,
             length: i64::MAX,
             channel: &self.channel,
-            stream_id: node.context.log_stream_id,
+            stream_id: needs.context.log_stream_id,
             limit_counter_id: None,
         };
-        node.archive
+        needs
+            .archive
             .start(&mut self.order, |session| session.replay(&replay))?;
         Ok(())
     }

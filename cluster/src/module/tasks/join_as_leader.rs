@@ -4,10 +4,10 @@
 use taranis_archive::codecs::SourceLocation;
 use taranis_transport::uri::ChannelUri;
 
-use super::{Polled, Progress, join_services::JoinServices, record::Record};
+use super::{Polled, Progress, TaskNeeds, join_services::JoinServices, record::Record};
 use crate::{
     consensus::election::{Outcome, Role},
-    module::{channels, error::ModuleError, node::Node, sessions::LogPublisher},
+    module::{channels, error::ModuleError, sessions::LogPublisher},
 };
 
 /// A task that starts recording the leader's log publication, and then has the services join it.
@@ -34,28 +34,27 @@ impl JoinAsLeader {
         }
     }
 
-    pub(super) fn poll(&mut self, node: &mut Node) -> Polled {
+    pub(super) fn poll(&mut self, needs: &mut TaskNeeds<'_>) -> Polled {
         match &mut self.step {
             Step::Begin => {
-                let (Some(publication), Some(tags)) = (node.log.publication.take(), node.log.tags)
+                let Some((session_id, tags)) = needs.leader_log.join(self.leadership_term_id)
                 else {
                     return Ok(Progress::Done(Outcome::Failed));
                 };
-                let session_id = publication.session_id();
-                let log_channel = &node.context.log_channel;
+
+                let log_channel = &needs.context.log_channel;
                 let channel = channels::leader_recording(log_channel, tags, session_id)?;
-                node.log.session_id = session_id;
-                node.log.publisher = Some(LogPublisher::new(publication, self.leadership_term_id));
-                let record = Record::new(node, channel.to_string(), SourceLocation::Local);
+                needs.log.set_session_id(session_id);
+                let record = Record::new(needs, channel.to_string(), SourceLocation::Local);
                 self.step = Step::Record(channel, record);
             }
             Step::Record(channel, record) => {
-                if let Some(id) = record.poll(node)? {
+                if let Some(id) = record.poll(needs)? {
                     let join = JoinServices {
                         log_position: self.position,
                         max_log_position: i64::MAX,
-                        session_id: node.log.session_id,
-                        stream_id: node.context.log_stream_id,
+                        session_id: needs.log.session_id(),
+                        stream_id: needs.context.log_stream_id,
                         // Always false, so that the services add egress publications for existing
                         // sessions even after a restart of the whole cluster.
                         is_startup: false,
@@ -68,11 +67,11 @@ impl JoinAsLeader {
                 }
             }
             Step::Services(recording_id, join) => {
-                if join.poll(node)? {
+                if join.poll(needs)? {
                     let recording_id = *recording_id;
                     return Ok(Progress::Done(Outcome::Joined { recording_id }));
                 }
-                if join.has_timed_out(node) {
+                if join.has_timed_out(needs) {
                     return Err(ModuleError::LeadsWithoutServices);
                 }
             }

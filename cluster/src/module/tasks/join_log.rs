@@ -4,10 +4,10 @@
 use taranis_archive::codecs::SourceLocation;
 use taranis_transport::client::Image;
 
-use super::{Polled, Progress, join_services::JoinServices, record::Record};
+use super::{Polled, Progress, TaskNeeds, join_services::JoinServices, record::Record};
 use crate::{
     consensus::election::{Outcome, Role},
-    module::{error::ModuleError, log::Reading, node::Node},
+    module::{error::ModuleError, log::Reading},
 };
 
 /// A task that joins the image of the leader's log. The image is not read until the archive and the
@@ -37,37 +37,38 @@ impl JoinLog {
         }
     }
 
-    pub(super) fn poll(&mut self, node: &mut Node) -> Polled {
+    pub(super) fn poll(&mut self, needs: &mut TaskNeeds<'_>) -> Polled {
         match &mut self.step {
             Step::Image => {
-                if let Some(image) = take_image(node) {
+                if let Some(image) = needs.log.take_image() {
                     let join = image.info().join_position();
                     if join != self.position {
                         let expected = self.position;
                         return Err(ModuleError::JoinedElsewhere { join, expected });
                     }
-                    let Some(subscription) = &node.log.subscription else {
+                    let Some(subscription) = needs.log.subscription() else {
                         return Ok(Progress::Done(Outcome::Failed));
                     };
                     let channel = subscription.channel().to_owned();
                     self.image = Some(image);
-                    self.step = Step::Record(Record::new(node, channel, SourceLocation::Remote));
+                    self.step = Step::Record(Record::new(needs, channel, SourceLocation::Remote));
                 }
             }
             Step::Record(record) => {
-                if let Some(id) = record.poll(node)? {
-                    self.step = Step::Services(id, self.services(node));
+                if let Some(id) = record.poll(needs)? {
+                    self.step = Step::Services(id, self.services(needs));
                 }
             }
             Step::Services(recording_id, join) => {
-                if join.poll(node)? {
+                if join.poll(needs)? {
                     let recording_id = *recording_id;
-                    node.log.reading = self.image.take().map(|image| Reading {
+                    let reading = self.image.take().map(|image| Reading {
                         image,
                         is_live: true,
                         end: i64::MAX,
                         _subscription: None,
                     });
+                    needs.log.replace_reading(reading);
                     return Ok(Progress::Done(Outcome::Joined { recording_id }));
                 }
             }
@@ -75,13 +76,13 @@ impl JoinLog {
         Ok(Progress::Pending)
     }
 
-    fn services(&self, node: &Node) -> JoinServices {
-        let channel = node.log.subscription.as_ref();
+    fn services(&self, needs: &TaskNeeds<'_>) -> JoinServices {
+        let channel = needs.log.subscription();
         JoinServices {
             log_position: self.position,
             max_log_position: i64::MAX,
-            session_id: node.log.session_id,
-            stream_id: node.context.log_stream_id,
+            session_id: needs.log.session_id(),
+            stream_id: needs.context.log_stream_id,
             is_startup: self.is_startup,
             role: Role::Follower,
             channel: channel.map_or_else(String::new, |subscription| {
@@ -91,10 +92,4 @@ impl JoinLog {
             requested_ns: None,
         }
     }
-}
-
-fn take_image(node: &mut Node) -> Option<Image> {
-    let session_id = node.log.session_id;
-    let subscription = node.log.subscription.as_mut()?;
-    subscription.take_image_by_session_id(session_id)
 }

@@ -1,9 +1,10 @@
 //! Tells the services to join a log, and waits for their acknowledgements (09 §14.3).
 
+use super::TaskNeeds;
 use crate::{
     archive_ops::orders::Order,
     consensus::{codecs::service::JoinLog, election::Role},
-    module::{error::ModuleError, node::Node},
+    module::error::ModuleError,
 };
 
 /// How long the node waits for its services before it goes on without those that can read the
@@ -32,13 +33,13 @@ pub(super) struct JoinServices {
 impl JoinServices {
     /// Returns whether the node can proceed: all services have joined, or the late ones will read
     /// what they miss from the archive.
-    pub(super) fn poll(&mut self, node: &mut Node) -> Result<bool, ModuleError> {
-        let now_ns = node.now.mono_ns;
+    pub(super) fn poll(&mut self, needs: &mut TaskNeeds<'_>) -> Result<bool, ModuleError> {
+        let now_ns = needs.now.mono_ns;
         let Some(requested_ns) = self.requested_ns else {
             let join = JoinLog {
                 log_position: self.log_position,
                 max_log_position: self.max_log_position,
-                member_id: node.context.member_id,
+                member_id: needs.context.member_id,
                 log_session_id: self.session_id,
                 log_stream_id: self.stream_id,
                 is_startup: self.is_startup,
@@ -46,33 +47,31 @@ impl JoinServices {
                 is_standby: false,
                 log_channel: &self.channel,
             };
-            if node.services.join(&join, node.recording.id())? {
+            if needs.services.join(&join, needs.recording.id())? {
                 self.requested_ns = Some(now_ns);
-                node.replays.on_told(self.session_id, self.replay.take());
+                needs.replays.on_told(self.session_id, self.replay.take());
             }
             return Ok(false);
         };
         let channel = Some(self.channel.as_str());
         let stream = (self.session_id, self.stream_id);
-        let counters = node.aeron.counters();
-        let have_joined = node
-            .services
-            .have_come_to(stream, self.log_position, counters)
-            && node.services.take_acks(self.log_position, channel)?;
+
+        let have_joined = needs.services.have_come_to(stream, self.log_position)
+            && needs.services.take_acks(self.log_position, channel)?;
         let may_go_on =
-            have_joined || now_ns >= requested_ns.saturating_add(LATE_NS) && self.leave_late(node);
+            have_joined || now_ns >= requested_ns.saturating_add(LATE_NS) && self.leave_late(needs);
         if may_go_on {
-            node.replays.on_joined(self.session_id);
+            needs.replays.on_joined(self.session_id);
         }
         Ok(may_go_on)
     }
 
-    fn leave_late(&self, node: &mut Node) -> bool {
-        let late = node.services.skip_late_services(self.role == Role::Leader);
+    fn leave_late(&self, needs: &mut TaskNeeds<'_>) -> bool {
+        let late = needs.services.skip_late_services(self.role == Role::Leader);
         let Some(services) = late else {
             return false;
         };
-        node.report(ModuleError::ServicesLate {
+        needs.faults.report(ModuleError::ServicesLate {
             services,
             log_position: self.log_position,
         });
@@ -80,10 +79,10 @@ impl JoinServices {
     }
 
     /// Returns whether a leader should stop waiting for its services and let another member lead.
-    pub(super) fn has_timed_out(&self, node: &Node) -> bool {
-        let timeouts_ns = node.context.leader_heartbeat_timeout.0 * ALONE_TIMEOUTS;
-        let waited_ns = self.requested_ns.map_or(0, |at| node.now.mono_ns - at);
-        let has_others = node.voters().count() > 1;
-        has_others && node.services.read_from_archive() && waited_ns > timeouts_ns
+    pub(super) fn has_timed_out(&self, needs: &TaskNeeds<'_>) -> bool {
+        let timeouts_ns = needs.context.leader_heartbeat_timeout.0 * ALONE_TIMEOUTS;
+        let waited_ns = self.requested_ns.map_or(0, |at| needs.now.mono_ns - at);
+        let has_others = needs.members.voter_count() > 1;
+        has_others && needs.services.read_from_archive() && waited_ns > timeouts_ns
     }
 }

@@ -1,8 +1,8 @@
 //! Tasks, which carry out the election's effects that take more than one duty cycle. An effect is
 //! an action that the election's state machine asks for, such as truncating or replaying the log.
 //!
-//! Each task is a small state machine that operates on the node's resources and is polled once per
-//! duty cycle.
+//! Each task is a small state machine that operates on the resources of [`TaskNeeds`] and is
+//! polled once per duty cycle.
 
 mod catchups;
 mod join_as_leader;
@@ -18,7 +18,7 @@ mod scan;
 mod subscribe;
 mod truncate;
 
-use super::{error::ModuleError, node::Node};
+use super::{component::needs, error::ModuleError};
 use crate::consensus::election::Outcome;
 
 pub(crate) use catchups::Catchups;
@@ -33,6 +33,12 @@ pub(crate) use scan::Scan;
 pub(crate) use scan::first_of_term;
 pub(crate) use subscribe::{SubscribeLog, catchup_destination};
 pub(crate) use truncate::TruncateLog;
+
+needs! {
+    struct TaskNeeds;
+    mut: archive, services, recording, leader_log, log, replays, control, bound, faults, outbox;
+    ref: aeron, context, own, members, login, now, counters;
+}
 
 /// The result of polling a task.
 #[derive(Debug)]
@@ -61,19 +67,19 @@ pub(crate) enum Task {
 impl Task {
     /// Advances the task. An error is reported and ends the task with `Outcome::Failed`, and the
     /// election decides what follows.
-    pub(crate) fn poll(&mut self, node: &mut Node) -> Progress {
+    pub(crate) fn poll(&mut self, needs: &mut TaskNeeds<'_>) -> Progress {
         let progress = match self {
-            Self::Prepare(task) => task.poll(node),
-            Self::Truncate(task) => task.poll(node),
-            Self::Open(task) => task.poll(node),
-            Self::JoinAsLeader(task) => task.poll(node),
-            Self::Replay(task) => task.poll(node),
-            Self::Replicate(task) => task.poll(node),
-            Self::Subscribe(task) => task.poll(node),
-            Self::JoinLog(task) => task.poll(node),
+            Self::Prepare(task) => task.poll(needs),
+            Self::Truncate(task) => task.poll(needs),
+            Self::Open(task) => task.poll(needs),
+            Self::JoinAsLeader(task) => task.poll(needs),
+            Self::Replay(task) => task.poll(needs),
+            Self::Replicate(task) => task.poll(needs),
+            Self::Subscribe(task) => task.poll(needs),
+            Self::JoinLog(task) => task.poll(needs),
         };
         progress.unwrap_or_else(|error| {
-            node.report(error);
+            needs.faults.report(error);
             Progress::Done(Outcome::Failed)
         })
     }

@@ -2,7 +2,7 @@
 
 use taranis_transport::client::{ExclusivePublication, Pending};
 
-use super::{Polled, Progress};
+use super::{Polled, Progress, TaskNeeds};
 use crate::{
     archive_ops::link::{LogShape, Request},
     consensus::election::Outcome,
@@ -10,7 +10,6 @@ use crate::{
         channels::{self, Tags},
         error::ModuleError,
         log::destinations::Destinations,
-        node::Node,
     },
 };
 
@@ -37,25 +36,24 @@ impl OpenLog {
         }
     }
 
-    pub(super) fn poll(&mut self, node: &mut Node) -> Polled {
+    pub(super) fn poll(&mut self, needs: &mut TaskNeeds<'_>) -> Polled {
         match &mut self.step {
             Step::Describe(request) => {
-                let shape = match node.recording.id() {
+                let shape = match needs.recording.id() {
                     None => None,
-                    Some(recording_id) => match node.archive.describe(request, recording_id)? {
+                    Some(recording_id) => match needs.archive.describe(request, recording_id)? {
                         Some(Some(described)) => Some(described.shape),
                         Some(None) => return Err(ModuleError::UnknownRecording { recording_id }),
                         None => return Ok(Progress::Pending),
                     },
                 };
-                self.step = add(node, shape, self.position)?;
+                self.step = add(needs, shape, self.position)?;
             }
             Step::Add(tags, pending) => {
                 if let Some(publication) = pending.poll()? {
                     let log_session_id = publication.session_id();
-                    node.log.tags = Some(*tags);
-                    node.log.followers = Destinations::of(node.log_destinations()?);
-                    node.log.publication = Some(publication);
+                    let followers = needs.members.log_destinations(&needs.context.log_channel)?;
+                    needs.leader_log.open(publication, *tags, followers);
                     return Ok(Progress::Done(Outcome::Published { log_session_id }));
                 }
             }
@@ -64,16 +62,16 @@ impl OpenLog {
     }
 }
 
-fn add(node: &Node, shape: Option<LogShape>, position: i64) -> Result<Step, ModuleError> {
+fn add(needs: &TaskNeeds<'_>, shape: Option<LogShape>, position: i64) -> Result<Step, ModuleError> {
     let tags = Tags {
-        channel: node.aeron.next_correlation_id(),
-        entity: node.aeron.next_correlation_id(),
+        channel: needs.aeron.next_correlation_id(),
+        entity: needs.aeron.next_correlation_id(),
     };
-    let is_alone = node.voters().count() == 1;
+    let is_alone = needs.members.voter_count() == 1;
     let at = (shape, position);
-    let channel = channels::log_publication(&node.context, &node.own, tags, at, is_alone)?;
-    let stream_id = node.context.log_stream_id;
-    let pending = node
+    let channel = channels::log_publication(needs.context, needs.own, tags, at, is_alone)?;
+    let stream_id = needs.context.log_stream_id;
+    let pending = needs
         .aeron
         .async_add_exclusive_publication(&channel, stream_id)?;
     Ok(Step::Add(tags, pending))

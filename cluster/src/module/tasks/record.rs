@@ -3,9 +3,10 @@
 
 use taranis_archive::codecs::SourceLocation;
 
+use super::TaskNeeds;
 use crate::{
     archive_ops::orders::{Kind, Order},
-    module::{error::ModuleError, node::Node},
+    module::error::ModuleError,
 };
 
 /// How long the archive may take to start recording. This is Aeron's archive message timeout.
@@ -21,32 +22,27 @@ pub(super) struct Record {
 }
 
 impl Record {
-    pub(super) fn new(node: &mut Node, channel: String, source: SourceLocation) -> Self {
-        node.recording.order = Order::new(Kind::Recording);
+    pub(super) fn new(needs: &mut TaskNeeds<'_>, channel: String, source: SourceLocation) -> Self {
+        needs.recording.abandon();
         Self {
             channel,
             source,
-            until_ns: node.now.mono_ns.saturating_add(TIMEOUT_NS),
+            until_ns: needs.now.mono_ns.saturating_add(TIMEOUT_NS),
         }
     }
 
     /// Returns the recording id once the recording's position counter exists.
-    pub(super) fn poll(&self, node: &mut Node) -> Result<Option<i64>, ModuleError> {
-        let (channel, source) = (self.channel.as_str(), self.source);
-        let stream_id = node.context.log_stream_id;
-        let recording_id = node.recording.id();
-        let order = &mut node.recording.order;
-        let granted = node.archive.start(order, |session| match recording_id {
-            Some(id) => session.extend_recording(id, (channel, stream_id), source, true),
-            None => session.start_recording(channel, stream_id, source, true),
-        })?;
-        let session_id = node.log.session_id;
-        if granted.is_some()
-            && let Some(id) = node.recording.attach(node.aeron.counters(), session_id)
-        {
+    pub(super) fn poll(&self, needs: &mut TaskNeeds<'_>) -> Result<Option<i64>, ModuleError> {
+        let stream_id = needs.context.log_stream_id;
+        let is_granted =
+            needs
+                .recording
+                .start(needs.archive, &self.channel, stream_id, self.source)?;
+        let session_id = needs.log.session_id();
+        if is_granted && let Some(id) = needs.recording.attach(needs.aeron.counters(), session_id) {
             return Ok(Some(id));
         }
-        if node.now.mono_ns > self.until_ns {
+        if needs.now.mono_ns > self.until_ns {
             let waited_ms = TIMEOUT_NS / 1_000_000;
             return Err(ModuleError::NotRecording { waited_ms });
         }

@@ -1,12 +1,17 @@
 //! The task that replays the local log recording to this member and its services (09 §13.3).
 
-use taranis_transport::client::{ImageHandlers, Pending, Subscription};
+use std::ops::Range;
 
-use super::{Polled, Progress, join_services::JoinServices};
+use taranis_transport::client::{Aeron, ImageHandlers, Pending, Subscription};
+
+use super::{Polled, Progress, TaskNeeds, join_services::JoinServices};
 use crate::{
-    archive_ops::orders::{Kind, Order},
+    archive_ops::{
+        link::ArchiveLink,
+        orders::{Kind, Order},
+    },
     consensus::election::{Outcome, Role},
-    module::{channels, error::ModuleError, log::Reading, node::Node},
+    module::{channels, context::ModuleContext, error::ModuleError, log::Reading},
 };
 
 /// A task that replays a range of the log. The member's duty cycle reads the replayed image.
@@ -41,15 +46,22 @@ impl Replay {
         }
     }
 
-    pub(super) fn poll(&mut self, node: &mut Node) -> Polled {
+    pub(super) fn poll(&mut self, needs: &mut TaskNeeds<'_>) -> Polled {
         if !matches!(self.step, Step::Start) {
-            node.archive.check(&self.order)?;
+            needs.archive.check(&self.order)?;
         }
         self.step = match std::mem::replace(&mut self.step, Step::Transition) {
-            Step::Start => match start(node, &mut self.order, self.from, self.to)? {
+            Step::Start => match start(
+                needs.archive,
+                needs.context,
+                &mut self.order,
+                needs.recording.id(),
+                self.from..self.to,
+            )? {
                 Some(replay_id) => {
                     self.session_id = session_of(replay_id);
-                    let (channel, pending) = subscribe(node, self.session_id)?;
+                    let (channel, pending) =
+                        subscribe(needs.aeron, needs.context, self.session_id)?;
                     Step::Subscribe(channel, pending)
                 }
                 None => Step::Start,
@@ -58,19 +70,17 @@ impl Replay {
                 Some(subscription) => Step::Image(channel, Box::new(subscription)),
                 None => Step::Subscribe(channel, pending),
             },
-            Step::Image(channel, subscription) => self.take_image(node, channel, subscription)?,
+            Step::Image(channel, subscription) => self.take_image(needs, channel, subscription)?,
             Step::Services(mut join) => {
-                if join.poll(node)? {
-                    if let Some(reading) = &mut node.log.reading {
-                        reading.end = self.to;
-                    }
+                if join.poll(needs)? {
+                    needs.log.read_up_to(self.to);
                     Step::Read
                 } else {
                     Step::Services(join)
                 }
             }
             Step::Read => {
-                if let Some(outcome) = self.read(node) {
+                if let Some(outcome) = self.read(needs) {
                     return Ok(Progress::Done(outcome));
                 }
                 Step::Read
@@ -82,7 +92,7 @@ impl Replay {
 
     fn take_image(
         &self,
-        node: &mut Node,
+        needs: &mut TaskNeeds<'_>,
         channel: String,
         mut subscription: Box<Subscription>,
     ) -> Result<Step, ModuleError> {
@@ -96,17 +106,17 @@ impl Replay {
         }
         // Set `end` to the start of the replay, so that this member reads nothing until the
         // services have joined.
-        node.log.reading = Some(Reading {
+        needs.log.replace_reading(Some(Reading {
             image,
             is_live: false,
             end: self.from,
             _subscription: Some(*subscription),
-        });
+        }));
         Ok(Step::Services(JoinServices {
             log_position: self.from,
             max_log_position: self.to,
             session_id: self.session_id,
-            stream_id: node.context.replay_stream_id,
+            stream_id: needs.context.replay_stream_id,
             is_startup: true,
             role: Role::Follower,
             channel,
@@ -116,57 +126,53 @@ impl Replay {
     }
 
     /// Returns the outcome once the replay has been read to its end, or has closed early.
-    fn read(&self, node: &mut Node) -> Option<Outcome> {
+    fn read(&self, needs: &mut TaskNeeds<'_>) -> Option<Outcome> {
         let outcome =
-            if node.holds_log {
+            if needs.log.is_held() {
                 return None;
-            } else if node.applied >= self.to {
+            } else if needs.log.applied() >= self.to {
                 Outcome::Done
-            } else if node.log.reading.as_ref().is_none_or(|reading| {
+            } else if needs.log.reading().is_none_or(|reading| {
                 reading.image.is_closed() && reading.image.position() < self.to
             }) {
                 Outcome::Failed
             } else {
                 return None;
             };
-        node.log.reading = None;
+        needs.log.replace_reading(None);
         Some(outcome)
     }
 }
 
 /// Requests a replay on the replay channel, and returns the replay id once it has started.
 pub(super) fn start(
-    node: &mut Node,
+    archive: &mut ArchiveLink,
+    context: &ModuleContext,
     order: &mut Order,
-    from: i64,
-    to: i64,
+    recording_id: Option<i64>,
+    range: Range<i64>,
 ) -> Result<Option<i64>, ModuleError> {
-    let recording_id = node.recording.id().unwrap_or(-1);
-    let channel = &node.context.replay_channel;
     let replay = taranis_archive::client::Replay {
-        recording_id,
-        position: from,
-        length: to.saturating_sub(from),
-        channel,
-        stream_id: node.context.replay_stream_id,
+        recording_id: recording_id.unwrap_or(-1),
+        position: range.start,
+        length: range.end.saturating_sub(range.start),
+        channel: &context.replay_channel,
+        stream_id: context.replay_stream_id,
         limit_counter_id: None,
     };
-    Ok(node
-        .archive
-        .start(order, |session| session.replay(&replay))?)
+    Ok(archive.start(order, |session| session.replay(&replay))?)
 }
 
 /// Subscribes to a replay's stream.
 pub(super) fn subscribe(
-    node: &Node,
+    aeron: &Aeron,
+    context: &ModuleContext,
     session_id: i32,
 ) -> Result<(String, Pending<Subscription>), ModuleError> {
-    let channel = channels::of_session(&node.context.replay_channel, session_id)?;
-    let stream_id = node.context.replay_stream_id;
+    let channel = channels::of_session(&context.replay_channel, session_id)?;
+    let stream_id = context.replay_stream_id;
     let handlers = ImageHandlers::default();
-    let pending = node
-        .aeron
-        .async_add_subscription(&channel, stream_id, handlers)?;
+    let pending = aeron.async_add_subscription(&channel, stream_id, handlers)?;
     Ok((channel, pending))
 }
 

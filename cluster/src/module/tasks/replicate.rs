@@ -2,14 +2,14 @@
 
 use taranis_archive::codecs::RecordingSignal;
 
-use super::{Polled, Progress};
+use super::{Polled, Progress, TaskNeeds};
 use crate::{
     archive_ops::{
         orders::{Kind, Order},
         replication::Origin,
     },
     consensus::election::Outcome,
-    module::{error::ModuleError, node::Node},
+    module::error::ModuleError,
 };
 
 /// A task in which the local archive replicates the leader's log recording up to a position.
@@ -37,33 +37,30 @@ impl Replicate {
         }
     }
 
-    pub(super) fn poll(&mut self, node: &mut Node) -> Polled {
+    pub(super) fn poll(&mut self, needs: &mut TaskNeeds<'_>) -> Polled {
         // The archive's recording signals may arrive together with its response to the replication
         // request, so handle both in the same duty cycle.
-        let Some(replication_id) = self.ask(node)? else {
+        let Some(replication_id) = self.ask(needs)? else {
             return Ok(Progress::Pending);
         };
-        let signals: Vec<_> = node
-            .signals
-            .extract_if(.., |signal| signal.correlation_id == replication_id)
-            .collect();
-        let had_none = node.recording.id().is_none();
+        let signals = needs.archive.take_signals_of(replication_id, self.leader);
+        let had_none = needs.recording.id().is_none();
         for signal in signals {
-            node.archive.ways.on_signal(self.leader, &signal);
             if signal.recording_id >= 0 {
-                node.recording
-                    .attach_to(node.aeron.counters(), signal.recording_id);
+                needs
+                    .recording
+                    .attach_to(needs.aeron.counters(), signal.recording_id);
             }
             match signal.signal {
                 RecordingSignal::ReplicateEnd => self.has_ended = true,
                 RecordingSignal::Stop => {
-                    node.recording.stopped_at(signal.position);
+                    needs.recording.stopped_at(signal.position);
                     self.has_stopped = true;
                 }
                 _ => {}
             }
         }
-        if let Some(recording_id) = node.recording.id().filter(|_| had_none) {
+        if let Some(recording_id) = needs.recording.id().filter(|_| had_none) {
             return Ok(Progress::Intermediate(Outcome::Joined { recording_id }));
         }
         if self.has_ended && self.has_stopped {
@@ -72,14 +69,17 @@ impl Replicate {
         Ok(Progress::Pending)
     }
 
-    fn ask(&mut self, node: &mut Node) -> Result<Option<i64>, ModuleError> {
-        if self.origin.is_none() {
-            self.origin = Origin::of(self.leader, node)?.map(Box::new);
+    fn ask(&mut self, needs: &mut TaskNeeds<'_>) -> Result<Option<i64>, ModuleError> {
+        if self.origin.is_none()
+            && let Some(leader) = needs.members.get(self.leader)
+        {
+            let origin = Origin::of(leader, needs.context, needs.login, needs.archive)?;
+            self.origin = Some(Box::new(origin));
         }
         let Some(origin) = &self.origin else {
             return Ok(None);
         };
-        let (wanted, own) = ((self.recording_id, self.to), node.recording.id());
-        Ok(origin.ask(&mut self.order, wanted, own, &mut node.archive)?)
+        let (wanted, own) = ((self.recording_id, self.to), needs.recording.id());
+        Ok(origin.ask(&mut self.order, wanted, own, needs.archive)?)
     }
 }

@@ -2,7 +2,7 @@
 
 use super::{
     JoinAsLeader, JoinLog, OpenLog, Prepare, Progress, Replay, Replicate, SubscribeLog, Task,
-    TruncateLog,
+    TaskNeeds, TruncateLog,
 };
 use crate::{
     consensus::{
@@ -15,38 +15,28 @@ use crate::{
         error::ModuleError,
         events::{Event, Outbox},
         monitoring::counters::ModuleCounters,
-        node::Node,
     },
 };
-
-needs! {
-    struct RunningTasksNeeds;
-    node: &'a mut Node,
-    control: &'a mut Control,
-    bound: &'a mut Committed,
-    outbox: &'a mut Outbox,
-    counters: &'a ModuleCounters,
-}
 
 /// The tasks in progress, each with the ticket under which the election awaits its outcome.
 #[derive(Debug, Default)]
 pub(crate) struct RunningTasks(Vec<(Ticket, Task)>);
 
 impl Component for RunningTasks {
-    type Needs<'a> = RunningTasksNeeds<'a>;
+    type Needs<'a> = TaskNeeds<'a>;
 
-    fn new(_: &mut RunningTasksNeeds<'_>) -> Self {
+    fn new(_: &mut TaskNeeds<'_>) -> Self {
         Self::default()
     }
 
-    fn due(&self, _: &RunningTasksNeeds<'_>) -> Due {
+    fn due(&self, _: &TaskNeeds<'_>) -> Due {
         Due::busy_if(!self.0.is_empty())
     }
 
-    fn poll(&mut self, needs: &mut RunningTasksNeeds<'_>) -> Result<usize, ModuleError> {
+    fn poll(&mut self, needs: &mut TaskNeeds<'_>) -> Result<usize, ModuleError> {
         let mut outcomes = 0;
         self.0.retain_mut(|(ticket, task)| {
-            let (outcome, stays) = match task.poll(needs.node) {
+            let (outcome, stays) = match task.poll(needs) {
                 Progress::Pending => return true,
                 Progress::Intermediate(outcome) => (outcome, true),
                 Progress::Done(outcome) => (outcome, false),
@@ -59,16 +49,12 @@ impl Component for RunningTasks {
         Ok(outcomes)
     }
 
-    fn on_election(&mut self, _: i64, needs: &mut RunningTasksNeeds<'_>) {
+    fn on_election(&mut self, _: i64, needs: &mut TaskNeeds<'_>) {
         self.0.clear();
         self.show(needs.control);
     }
 
-    fn on_event(
-        &mut self,
-        event: &Event,
-        needs: &mut RunningTasksNeeds<'_>,
-    ) -> Result<(), ModuleError> {
+    fn on_event(&mut self, event: &Event, needs: &mut TaskNeeds<'_>) -> Result<(), ModuleError> {
         match event {
             // The archive link notices the dropped handle and stops the replication.
             Event::Effect(Effect::StopReplication) => {
@@ -92,11 +78,11 @@ impl RunningTasks {
 }
 
 /// Creates the task for an effect, if a task carries it out.
-fn begin(effect: Effect, needs: &mut RunningTasksNeeds<'_>) -> Option<(Ticket, Task)> {
+fn begin(effect: Effect, needs: &mut TaskNeeds<'_>) -> Option<(Ticket, Task)> {
     Some(match effect {
-        Effect::Prepare { ticket, .. } => (ticket, Task::Prepare(Prepare::new(needs.node))),
+        Effect::Prepare { ticket, .. } => (ticket, Task::Prepare(Prepare::new(needs))),
         Effect::TruncateLog { ticket, to } => {
-            let member = needs.node.own.id;
+            let member = needs.own.id;
             tracing::info!(
                 member,
                 to,
@@ -119,7 +105,7 @@ fn begin(effect: Effect, needs: &mut RunningTasksNeeds<'_>) -> Option<(Ticket, T
         // The range counts as committed: either the leader has reported it as such, or this member
         // is about to lead from it.
         Effect::Replay { ticket, from, to } => {
-            let committed = Committed::told(to, needs.node.recording.recorded());
+            let committed = Committed::told(to, needs.recording.recorded());
             *needs.bound = committed.max(*needs.bound);
             (ticket, Task::Replay(Replay::new(from, to)))
         }

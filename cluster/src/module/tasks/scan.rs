@@ -2,15 +2,18 @@
 //! checked against the log (09 §19.4 R).
 
 use taranis_transport::{
-    client::{Image, Pending, Subscription},
+    client::{Aeron, Image, Pending, Subscription},
     log::Fragment,
 };
 
 use super::replay::{session_of, start, subscribe};
 use crate::{
-    archive_ops::orders::{Kind, Order},
+    archive_ops::{
+        link::ArchiveLink,
+        orders::{Kind, Order},
+    },
     consensus::{codecs::LogEvent, term_history::TermEvent},
-    module::{error::ModuleError, node::Node},
+    module::{context::ModuleContext, error::ModuleError},
 };
 
 /// The length of a `NewLeadershipTermEvent` frame in the log, in bytes.
@@ -59,16 +62,28 @@ impl Scan {
     }
 
     /// Advances the scan. Returns the events found, in log order, once the whole range is read.
-    pub(crate) fn poll(&mut self, node: &mut Node) -> Result<Option<Vec<TermEvent>>, ModuleError> {
+    pub(crate) fn poll(
+        &mut self,
+        aeron: &Aeron,
+        context: &ModuleContext,
+        archive: &mut ArchiveLink,
+        recording_id: Option<i64>,
+    ) -> Result<Option<Vec<TermEvent>>, ModuleError> {
         if !matches!(self.step, Step::Start) {
-            node.archive.check(&self.order)?;
+            archive.check(&self.order)?;
         }
         self.step = match std::mem::replace(&mut self.step, Step::Transition) {
             Step::Start if self.from >= self.to => return Ok(Some(Vec::new())),
-            Step::Start => match start(node, &mut self.order, self.from, self.to)? {
+            Step::Start => match start(
+                archive,
+                context,
+                &mut self.order,
+                recording_id,
+                self.from..self.to,
+            )? {
                 Some(replay_id) => {
                     self.session_id = session_of(replay_id);
-                    Step::Subscribe(subscribe(node, self.session_id)?.1)
+                    Step::Subscribe(subscribe(aeron, context, self.session_id)?.1)
                 }
                 None => Step::Start,
             },

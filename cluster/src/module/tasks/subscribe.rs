@@ -2,13 +2,16 @@
 
 use taranis_transport::client::{ImageHandlers, Pending, Subscription};
 
-use super::{Polled, Progress};
+use super::{Polled, Progress, TaskNeeds};
 use crate::{
-    consensus::election::{Outcome, Source},
+    consensus::{
+        election::{Outcome, Source},
+        members::Member,
+    },
     module::{
         channels::{self, Tags},
+        context::ModuleContext,
         error::ModuleError,
-        node::Node,
     },
 };
 
@@ -40,16 +43,16 @@ impl SubscribeLog {
         }
     }
 
-    pub(super) fn poll(&mut self, node: &mut Node) -> Polled {
+    pub(super) fn poll(&mut self, needs: &mut TaskNeeds<'_>) -> Polled {
         self.step = match std::mem::replace(&mut self.step, Step::Transition) {
-            Step::Begin => Step::Add(self.subscribe(node)?),
+            Step::Begin => Step::Add(self.subscribe(needs)?),
             Step::Add(mut pending) => match pending.poll()? {
                 Some(subscription) => {
                     let destination = match self.source {
                         Source::Live => {
-                            channels::live_destination(&node.context.log_channel, &node.own)?
+                            channels::live_destination(&needs.context.log_channel, needs.own)?
                         }
-                        Source::Catchup => catchup_destination(node)?,
+                        Source::Catchup => catchup_destination(needs.context, needs.own)?,
                     };
                     let pending = subscription.async_add_destination(&destination)?;
                     Step::Destination(Box::new(subscription), destination, pending)
@@ -61,12 +64,11 @@ impl SubscribeLog {
                 None => Step::Destination(subscription, destination, pending),
             },
             Step::Resolve(subscription, destination) => {
-                if self.source == Source::Catchup && !resolve(node, &subscription) {
+                if self.source == Source::Catchup && !resolve(needs, &subscription) {
                     self.step = Step::Resolve(subscription, destination);
                     return Ok(Progress::Pending);
                 }
-                node.log.subscription = Some(*subscription);
-                node.log.destinations = vec![destination];
+                needs.log.on_subscribed(*subscription, destination);
                 return Ok(Progress::Done(Outcome::Done));
             }
             Step::Transition => Step::Transition,
@@ -74,18 +76,17 @@ impl SubscribeLog {
         Ok(Progress::Pending)
     }
 
-    fn subscribe(&self, node: &mut Node) -> Result<Pending<Subscription>, ModuleError> {
+    fn subscribe(&self, needs: &mut TaskNeeds<'_>) -> Result<Pending<Subscription>, ModuleError> {
         let tags = Tags {
-            channel: node.aeron.next_correlation_id(),
-            entity: node.aeron.next_correlation_id(),
+            channel: needs.aeron.next_correlation_id(),
+            entity: needs.aeron.next_correlation_id(),
         };
-        node.log.session_id = self.session_id;
-        node.log.tags = Some(tags);
-        let log_channel = &node.context.log_channel;
+        needs.log.set_session_id(self.session_id);
+        let log_channel = &needs.context.log_channel;
         let channel = channels::follower_subscription(log_channel, tags, self.session_id)?;
-        let stream_id = node.context.log_stream_id;
+        let stream_id = needs.context.log_stream_id;
         let handlers = ImageHandlers::default();
-        Ok(node
+        Ok(needs
             .aeron
             .async_add_subscription(&channel, stream_id, handlers)?)
     }
@@ -93,15 +94,20 @@ impl SubscribeLog {
 
 /// Returns the destination on which this member receives a catch-up replay. Port 0 in the
 /// configured endpoint picks a free port.
-pub(crate) fn catchup_destination(node: &Node) -> Result<String, ModuleError> {
-    let log_channel = &node.context.log_channel;
-    Ok(channels::log_destination(log_channel, &node.own.catchup)?)
+pub(crate) fn catchup_destination(
+    context: &ModuleContext,
+    own: &Member,
+) -> Result<String, ModuleError> {
+    Ok(channels::log_destination(
+        &context.log_channel,
+        &own.catchup,
+    )?)
 }
 
 /// Stores the catch-up endpoint to send to the leader. Returns `false` until its port is known.
-fn resolve(node: &mut Node, subscription: &Subscription) -> bool {
-    let Some(host) = node.own.catchup.strip_suffix(":0") else {
-        node.catchup_endpoint.clone_from(&node.own.catchup);
+fn resolve(needs: &mut TaskNeeds<'_>, subscription: &Subscription) -> bool {
+    let Some(host) = needs.own.catchup.strip_suffix(":0") else {
+        needs.log.set_catchup_endpoint(needs.own.catchup.clone());
         return true;
     };
     let addresses = subscription.local_socket_addresses();
@@ -111,6 +117,6 @@ fn resolve(node: &mut Node, subscription: &Subscription) -> bool {
     else {
         return false;
     };
-    node.catchup_endpoint = format!("{host}:{port}");
+    needs.log.set_catchup_endpoint(format!("{host}:{port}"));
     true
 }

@@ -1,7 +1,7 @@
 //! The task that truncates the log recording (09 §11.6, §19.4 R).
 
-use super::{Polled, Progress, join_services::LATE_NS};
-use crate::{archive_ops::link::Request, consensus::election::Outcome, module::node::Node};
+use super::{Polled, Progress, TaskNeeds, join_services::LATE_NS};
+use crate::{archive_ops::link::Request, consensus::election::Outcome};
 
 /// A task that truncates the log recording. It does so even at the current end, because a crash may
 /// have interrupted an earlier truncation.
@@ -21,31 +21,33 @@ impl TruncateLog {
         }
     }
 
-    pub(super) fn poll(&mut self, node: &mut Node) -> Polled {
-        let Some(recording_id) = node.recording.id() else {
+    pub(super) fn poll(&mut self, needs: &mut TaskNeeds<'_>) -> Polled {
+        let Some(recording_id) = needs.recording.id() else {
             return Ok(Progress::Done(Outcome::Done));
         };
         // Truncating stops all replays of the recording, so wait until the services have read them.
         // Taranis services are waited for only up to `LATE_NS`, because they can request the missed
         // part from the archive afterwards.
-        let (counters, stream_id) = (node.aeron.counters(), node.context.replay_stream_id);
-        let now_ns = node.now.mono_ns;
+        let (counters, stream_id) = (needs.aeron.counters(), needs.context.replay_stream_id);
+        let now_ns = needs.now.mono_ns;
         let began_ns = *self.began_ns.get_or_insert(now_ns);
         let are_late = now_ns >= began_ns.saturating_add(LATE_NS);
-        let are_read = are_late && node.services.read_from_archive()
-            || (node.replays).are_read_to(node.applied, counters, stream_id, &node.services);
+        let are_read = are_late && needs.services.read_from_archive()
+            || needs
+                .replays
+                .are_read_to(needs.log.applied(), counters, stream_id, needs.services);
         if !are_read {
             return Ok(Progress::Pending);
         }
         let to = self.to;
-        let ask = node.archive.ask(&mut self.request, |session| {
+        let ask = needs.archive.ask(&mut self.request, |session| {
             session.truncate_recording(recording_id, to)
         });
         if ask?.is_none() {
             return Ok(Progress::Pending);
         }
-        node.recording.stopped_at(to);
-        node.applied = node.applied.min(to);
+        needs.recording.stopped_at(to);
+        needs.log.on_truncated(to);
         Ok(Progress::Done(Outcome::Done))
     }
 }

@@ -17,13 +17,13 @@ const FOREIGN_END: i64 = 1_536;
 
 /// Restarts the election, which abandons work in progress and looks up the end of the log.
 fn restart_election(world: &mut World) -> Task {
-    Task::Prepare(Prepare::new(&mut world.node))
+    Task::Prepare(Prepare::new(&mut world.needs()))
 }
 
 /// Asserts that no remaining request can write beyond the log end that this member has found.
 fn assert_quiet(world: &mut World) {
     world.archive.write_what_was_asked(FOREIGN_END);
-    let recorded = world.node.recording.recorded().position();
+    let recorded = world.recording.recorded().position();
     assert_eq!((recorded, world.archive.stop_position), (END, END));
 }
 
@@ -37,11 +37,11 @@ fn lead(world: &mut World) -> Task {
         .aeron
         .async_add_exclusive_publication("aeron:ipc?term-length=64k", 100);
     let log: ExclusivePublication = world.turns.wait(log.unwrap());
-    world.node.log.publication = Some(log);
-    world.node.log.tags = Some(Tags {
+    let tags = Tags {
         channel: 1,
         entity: 2,
-    });
+    };
+    world.leader_log.open(log, tags, Vec::new());
     Task::JoinAsLeader(JoinAsLeader::new(7, END))
 }
 
@@ -86,7 +86,7 @@ fn a_leader_whose_recording_is_refused_late_does_not_wait_for_it_for_ever() {
         .archive
         .refuse_late(correlation_id, "no counter is left");
     assert_eq!(world.finish(&mut join), Outcome::Failed);
-    let fault = world.node.faults.pop().unwrap().to_string();
+    let fault = world.faults.drain().last().unwrap().to_string();
     assert!(fault.contains("no counter is left"), "{fault}");
 }
 
@@ -100,6 +100,6 @@ fn a_leader_gives_up_when_its_archive_does_not_answer() {
     world.many_turns(&mut join);
     world.ahead_ns = 11_000_000_000;
     assert_eq!(world.finish(&mut join), Outcome::Failed);
-    let fault = world.node.faults.pop().unwrap().to_string();
+    let fault = world.faults.drain().last().unwrap().to_string();
     assert!(fault.contains("has not begun to record"), "{fault}");
 }

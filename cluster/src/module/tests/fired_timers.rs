@@ -33,7 +33,7 @@ impl Scene {
     /// Creates the fixture with the service subscribed to a log that starts at `join_position`.
     fn new(test: &str, join_position: i64) -> Self {
         let mut world = World::new(test, 0);
-        let (aeron, context) = (world.aeron.clone(), world.node.context.clone());
+        let (aeron, context) = (world.aeron.clone(), world.context.clone());
         let stream_id = context.consensus_module_stream_id;
         let adding = aeron.async_add_publication(&context.control_channel, stream_id);
         let control = world.turns.wait(adding.unwrap());
@@ -60,7 +60,7 @@ impl Scene {
         };
         scene.until(|it| it.control.offer(&started.to_vec()).is_ok());
         scene.until(|it| it.reading.is_connected());
-        let timers = &mut scene.world.node.services.asked.timers;
+        let timers = &mut scene.world.requests.timers;
         timers.on_event(TIMER.correlation_id, TIMER.deadline, FIRED_AT);
         scene
     }
@@ -84,7 +84,7 @@ impl Scene {
     /// Asserts that the timer is not pending and that its event has been dropped.
     fn assert_it_has_fired(mut self) {
         look(&mut self.world);
-        let timers = &self.world.node.services.asked.timers;
+        let timers = &self.world.requests.timers;
         assert_eq!((timers.len(), timers.unread_events()), (0, 0));
     }
 }
@@ -98,8 +98,7 @@ fn look(world: &mut World) {
     for _ in 0..3 {
         world.ahead_ns += 1_000_000_000;
         world.turn(&mut []);
-        let node = &mut world.node;
-        (node.services).look(node.now.mono_ns, (&node.aeron, &node.context));
+        world.services.look(world.now.mono_ns, &world.requests);
     }
     world.turn(&mut []);
 }

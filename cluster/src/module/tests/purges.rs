@@ -63,9 +63,9 @@ impl Purger {
     /// Starts a retention round, which deletes old snapshots and log segments. A member does this
     /// after each snapshot and each election.
     fn begin(&mut self) {
-        let node = &mut self.world.node;
-        node.context.purge_delay.0 = 0;
-        (self.retention).begin(&self.log, (1, 0), node.context.minimum_age(node.now));
+        let world = &mut self.world;
+        world.context.purge_delay.0 = 0;
+        (self.retention).begin(&self.log, (1, 0), world.context.minimum_age(world.now));
     }
 
     /// Runs `TURNS` duty cycles, and returns each new start position of the log that the member
@@ -73,11 +73,9 @@ impl Purger {
     fn run(&mut self) -> Vec<i64> {
         let turn = |_| {
             self.world.turn(&mut []);
-            let node = &mut self.world.node;
+            let world = &mut self.world;
             let log = (&mut self.log, Some(0));
-            let polled = self
-                .retention
-                .poll(&mut node.archive, log, node.now.mono_ns);
+            let polled = self.retention.poll(&mut world.link, log, world.now.mono_ns);
             polled.unwrap().map(|purged| purged.log_start)
         };
         (0..TURNS).filter_map(turn).collect()

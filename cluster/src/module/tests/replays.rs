@@ -5,7 +5,7 @@ use taranis_transport::client::{ExclusivePublication, Image, ImageHandlers, Subs
 
 use super::world::World;
 use crate::{
-    consensus::{codecs::SessionMessageHeader, election::Outcome},
+    consensus::{codecs::SessionMessageHeader, election::Outcome, quorum::Committed},
     module::{
         channels,
         sessions::{SessionSettings, Sessions},
@@ -42,7 +42,7 @@ fn announce_replay(world: &mut World, from: i64) -> AnnouncedReplay {
     let before = world.archive.replays.len();
     world.until(&mut task, |world| world.archive.replays.len() > before);
     let (_, id) = *world.archive.replays.last().unwrap();
-    let (stream_id, session_id) = (world.node.context.replay_stream_id, id as i32);
+    let (stream_id, session_id) = (world.context.replay_stream_id, id as i32);
     let channel = channels::of_session("aeron:ipc", session_id).unwrap();
     let at = format!("{channel}|term-length=64k|init-term-id=0|term-id=0|term-offset={from}");
     let stream = world.aeron.async_add_exclusive_publication(&at, stream_id);
@@ -58,7 +58,7 @@ fn announce_replay(world: &mut World, from: i64) -> AnnouncedReplay {
 
 /// Subscribes to the replay as the service would, and waits for its image.
 fn find(world: &mut World, told: &AnnouncedReplay) -> (Subscription, Image) {
-    let stream_id = world.node.context.replay_stream_id;
+    let stream_id = world.context.replay_stream_id;
     let handlers = ImageHandlers::default();
     let subscription = (world.aeron).async_add_subscription(&told.channel, stream_id, handlers);
     let mut subscription = world.turns.wait(subscription.unwrap());
@@ -77,10 +77,8 @@ fn join(world: &mut World, from: i64) -> Joined {
     world.ack(from, &told.channel);
     world.until(&mut told.task, |world| {
         world
-            .node
             .log
-            .reading
-            .as_ref()
+            .reading()
             .is_some_and(|reading| reading.end == END)
     });
     Joined {
@@ -95,14 +93,17 @@ fn join(world: &mut World, from: i64) -> Joined {
 fn give_up(world: &mut World, task: &mut Task) {
     let nothing = Task::Truncate(TruncateLog::new(END));
     drop(std::mem::replace(task, nothing));
-    let mut prepare = Task::Prepare(Prepare::new(&mut world.node));
+    let mut prepare = Task::Prepare(Prepare::new(&mut world.needs()));
     assert_eq!(world.finish(&mut prepare), Outcome::Done);
 }
 
 /// Reads the log as a member's duty cycle does.
 fn read_log(world: &mut World) {
     let mut sessions = Sessions::new(SessionSettings::default(), world.aeron.clone());
-    world.node.read_log(END, &mut sessions).unwrap();
+    world
+        .log
+        .read(END, &mut sessions, &mut world.requests)
+        .unwrap();
 }
 
 /// Restarts the election when the member has read part of a replay and its service has read
@@ -113,7 +114,9 @@ fn leave_half_read(world: &mut World) -> Joined {
         .stream
         .append_padding((READ - HEADER) as usize)
         .unwrap();
-    world.node.applied = READ;
+    world
+        .log
+        .on_leader_commit(Committed::told(READ, world.recording.recorded()));
     give_up(world, &mut joined.task);
     joined
 }
@@ -193,7 +196,7 @@ fn a_log_that_ends_with_padding_is_replayed_to_its_end() {
         .unwrap();
     for _ in 0..CYCLES_MAX {
         read_log(&mut world);
-        if world.node.applied == END {
+        if world.log.applied() == END {
             assert_eq!(world.finish(&mut joined.task), Outcome::Done);
             return;
         }
@@ -208,7 +211,7 @@ fn a_log_that_ends_with_padding_is_replayed_to_its_end() {
 fn a_members_time_is_never_before_what_the_log_says() {
     let mut world = World::new("replay-time", END);
     let mut joined = join(&mut world, 0);
-    let later = world.node.timestamp() + 3_600_000;
+    let later = world.log.timestamp(world.now) + 3_600_000;
     let message = SessionMessageHeader {
         leadership_term_id: 0,
         cluster_session_id: 1,
@@ -217,8 +220,8 @@ fn a_members_time_is_never_before_what_the_log_says() {
     joined.stream.offer(&message.to_vec()).unwrap();
     for _ in 0..CYCLES_MAX {
         read_log(&mut world);
-        if world.node.applied > 0 {
-            assert_eq!(world.node.timestamp(), later);
+        if world.log.applied() > 0 {
+            assert_eq!(world.log.timestamp(world.now), later);
             return;
         }
         world.turn(&mut [&mut joined.task]);

@@ -1,19 +1,27 @@
-//! A test fixture with a consensus module's resources (`Node`), a media driver and a mock archive,
-//! all on the test's thread.
+//! A test fixture with the resources of a member's tasks, a media driver and a mock archive, all
+//! on the test's thread.
 
 use taranis_runtime::{clock::Now, sbe::Message, testing::FreshDir};
 use taranis_transport::client::{Aeron, ExclusivePublication, ImageHandlers, Subscription};
 
 use super::scripted_archive::{ARCHIVE_ID, ScriptedArchive};
 use crate::{
-    archive_ops::{link::ArchiveLink, recording::LogRecording},
-    consensus::{codecs::service::ServiceAck, members::Members},
+    archive_ops::{link::ArchiveLink, login::ArchiveLogin, recording::LogRecording},
+    consensus::{
+        codecs::service::ServiceAck,
+        members::{Member, Members},
+        quorum::Committed,
+    },
     module::{
         context::ModuleContext,
-        log::Log,
-        node::Node,
-        services::{self, replays::Replays},
-        tasks::{Progress, Task},
+        control::Control,
+        events::Outbox,
+        faults::Faults,
+        log::{Log, leader::LeaderLog},
+        member_list::MemberList,
+        monitoring::counters::{self, ModuleCounters},
+        services::{self, Services, replays::Replays, requests::ServiceRequests},
+        tasks::{Progress, Task, TaskNeeds},
     },
     service::joined_log,
     testkit::test_driver::{CYCLES_MAX, TestDriver},
@@ -24,7 +32,23 @@ const MEMBERS: &str = "0,a:1,a:2,a:3,a:4,a:5|1,b:1,b:2,b:3,b:4,b:5|2,c:1,c:2,c:3
 const MANY: usize = 200;
 
 pub(super) struct World {
-    pub(super) node: Node,
+    pub(super) context: ModuleContext,
+    own: Member,
+    members: MemberList,
+    login: ArchiveLogin,
+    pub(super) link: ArchiveLink,
+    pub(super) services: Services,
+    pub(super) requests: ServiceRequests,
+    pub(super) recording: LogRecording,
+    pub(super) leader_log: LeaderLog,
+    pub(super) log: Log,
+    replays: Replays,
+    pub(super) faults: Faults,
+    pub(super) now: Now,
+    counters: ModuleCounters,
+    control: Control,
+    bound: Committed,
+    outbox: Outbox,
     pub(super) archive: ScriptedArchive,
     pub(super) aeron: Aeron,
     pub(super) turns: TestDriver,
@@ -54,8 +78,16 @@ impl World {
         let mut connecting = services::Connecting::new(&aeron, &context).unwrap();
         let services = loop {
             turns.turn();
-            match connecting.poll().unwrap() {
+            match connecting.poll(&aeron, &context).unwrap() {
                 Ok(services) => break services,
+                Err(still) => connecting = still,
+            }
+        };
+        let mut connecting = counters::Connecting::new(&aeron, &context).unwrap();
+        let counters = loop {
+            turns.turn();
+            match connecting.poll(&context).unwrap() {
+                Ok(counters) => break counters,
                 Err(still) => connecting = still,
             }
         };
@@ -67,29 +99,25 @@ impl World {
         let (channel, stream_id) = (&context.control_channel, context.service_stream_id);
         let hears = aeron.async_add_subscription(channel, stream_id, ImageHandlers::default());
         let orders = turns.wait(hears.unwrap());
-        let node = Node {
-            holds_log: false,
-            aeron: aeron.clone(),
-            own: members.get(0).unwrap().clone(),
-            members,
-            roster: None,
-            joins_only: None,
-            context,
-            archive: ArchiveLink::new(session),
-            login: crate::archive_ops::login::ArchiveLogin::default(),
-            local_login: crate::archive_ops::login::ArchiveLogin::default(),
-            services,
-            recording: LogRecording::stopped(ARCHIVE_ID, Some(0), stop_position),
-            log: Log::default(),
-            replays: Replays::default(),
-            applied: 0,
-            catchup_endpoint: String::new(),
-            signals: Vec::new(),
-            faults: Vec::new(),
-            now: Now::read(),
-        };
+        let mut recording = LogRecording::stopped(ARCHIVE_ID, Some(0), stop_position);
         Self {
-            node,
+            own: members.get(0).unwrap().clone(),
+            members: MemberList::new(0, members, None),
+            login: ArchiveLogin::default(),
+            link: ArchiveLink::new(session),
+            services,
+            requests: ServiceRequests::of(context.service_count),
+            bound: Committed::told(0, recording.recorded()),
+            recording,
+            leader_log: LeaderLog::default(),
+            log: Log::new(&context, None),
+            context,
+            replays: Replays::default(),
+            faults: Faults::default(),
+            now: Now::read(),
+            counters,
+            control: Control::new(),
+            outbox: Outbox::default(),
             archive,
             aeron,
             turns,
@@ -101,18 +129,40 @@ impl World {
         }
     }
 
+    pub(super) const fn needs(&mut self) -> TaskNeeds<'_> {
+        TaskNeeds {
+            archive: &mut self.link,
+            services: &mut self.services,
+            recording: &mut self.recording,
+            leader_log: &mut self.leader_log,
+            log: &mut self.log,
+            replays: &mut self.replays,
+            control: &mut self.control,
+            bound: &mut self.bound,
+            faults: &mut self.faults,
+            outbox: &mut self.outbox,
+            aeron: &self.aeron,
+            context: &self.context,
+            own: &self.own,
+            members: &self.members,
+            login: &self.login,
+            now: &self.now,
+            counters: &self.counters,
+        }
+    }
+
     /// Runs one duty cycle of the driver, the archive and the member, and polls `tasks`.
     pub(super) fn turn(&mut self, tasks: &mut [&mut Task]) -> Vec<Progress> {
         self.turns.turn();
         self.archive.turn();
-        self.node.now = Now::read();
-        self.node.now.mono_ns += self.ahead_ns;
-        self.node.archive.poll(&mut self.node.faults).unwrap();
-        self.node.signals = self.node.archive.take_signals();
-        self.node.services.poll(&mut self.node.faults);
+        self.now = Now::read();
+        self.now.mono_ns += self.ahead_ns;
+        self.link.forget_signals();
+        self.link.poll(|error| self.faults.report(error)).unwrap();
+        self.services.poll(&mut self.requests, &mut self.faults);
         tasks
             .iter_mut()
-            .map(|task| task.poll(&mut self.node))
+            .map(|task| task.poll(&mut self.needs()))
             .collect()
     }
 

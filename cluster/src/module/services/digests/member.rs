@@ -10,16 +10,14 @@ use crate::{
         error::ModuleError,
         events::Event,
         monitoring::counters::ModuleCounters,
-        node::Node,
         peers::Peers,
     },
 };
 
 needs! {
     struct DigestExchangeNeeds;
-    node: &'a mut Node,
-    peers: &'a mut Peers,
-    counters: &'a ModuleCounters,
+    mut: services, peers, faults;
+    ref: context, own, members, counters;
 }
 
 /// The component that exchanges and compares the services' digests.
@@ -34,22 +32,22 @@ impl Component for DigestExchange {
     }
 
     fn due(&self, needs: &DigestExchangeNeeds<'_>) -> Due {
-        Due::busy_if(needs.node.services.has_digests())
+        Due::busy_if(needs.services.has_digests())
     }
 
     /// Sends the local services' digests to the other members.
     fn poll(&mut self, needs: &mut DigestExchangeNeeds<'_>) -> Result<usize, ModuleError> {
         let mut work = 0;
-        while let Some(said) = needs.node.services.next_digest() {
-            let said = ServiceDigest {
-                member_id: needs.node.own.id,
-                ..said
+        while let Some(digest) = needs.services.next_digest() {
+            let digest = ServiceDigest {
+                member_id: needs.own.id,
+                ..digest
             };
-            if needs.node.context.rules.ours() {
+            if needs.context.rules.ours() {
                 // Under Aeron's rules the other members may run Aeron, which would drop the digest.
-                needs.peers.send_message(To::All, &said)?;
+                needs.peers.send_message(To::All, &digest)?;
             }
-            self.compare(said, needs);
+            self.compare(digest, needs);
             work += 1;
         }
         Ok(work)
@@ -63,28 +61,27 @@ impl Component for DigestExchange {
         event: &Event,
         needs: &mut DigestExchangeNeeds<'_>,
     ) -> Result<(), ModuleError> {
-        if let Event::Digest(said) = event
-            && said.member_id != needs.node.own.id
-            && needs.node.members.get(said.member_id).is_some()
+        if let Event::Digest(digest) = event
+            && digest.member_id != needs.own.id
+            && needs.members.get(digest.member_id).is_some()
         {
-            self.compare(*said, needs);
+            self.compare(*digest, needs);
         }
         Ok(())
     }
 }
 
 impl DigestExchange {
-    fn compare(&mut self, said: ServiceDigest, needs: &mut DigestExchangeNeeds<'_>) {
-        let node = &mut *needs.node;
-        for difference in self.0.take(said, node.members.len()) {
+    fn compare(&mut self, digest: ServiceDigest, needs: &mut DigestExchangeNeeds<'_>) {
+        for difference in self.0.take(digest, needs.members.all().len()) {
             needs.counters.on_difference();
-            let ends = match node.context.stop_diverged {
+            let ends = match needs.context.stop_diverged {
                 StopDiverged::Never => false,
                 StopDiverged::State => difference.what == DigestKind::State,
                 StopDiverged::Always => true,
             };
-            let stops = ends && difference.member_id == Some(node.own.id);
-            node.report(error(&difference, stops));
+            let stops = ends && difference.member_id == Some(needs.own.id);
+            needs.faults.report(error(&difference, stops));
         }
     }
 }

@@ -18,17 +18,14 @@ use crate::{
         election_state::Election,
         error::ModuleError,
         events::Event,
-        node::Node,
         sessions::{LogPublisher, SessionState, Sessions, Time, open::check::SLICE},
     },
 };
 
 needs! {
     struct CallerBindingNeeds;
-    node: &'a mut Node,
-    sessions: &'a mut Sessions,
-    control: &'a Control,
-    election: &'a Election,
+    mut: leader_log, sessions;
+    ref: context, own, services, log, now, control, election;
 }
 
 /// The component that binds sessions to callers, and forgets callers.
@@ -63,25 +60,30 @@ impl Component for CallerBinding {
     }
 
     fn poll(&mut self, needs: &mut CallerBindingNeeds<'_>) -> Result<usize, ModuleError> {
-        let (time, rules) = (needs.node.time(), needs.node.context.rules);
+        let (time, rules) = (needs.log.time(*needs.now), needs.context.rules);
         let Sessions { callers, open, .. } = &mut *needs.sessions;
         if !callers.table.is_empty() {
             (self.departures).poll(callers, open, needs.election.leads(), time.mono_ns);
         }
         let mut work = 0;
         if self.can_append(needs)
-            && let Some(log) = &mut needs.node.log.publisher
+            && let Some(log) = needs.leader_log.publisher_mut()
         {
             work += self.append(needs.sessions, log, time, rules);
         }
-        let services_position = || needs.node.slowest_service().map(|(_, position)| position);
+        let services_position = || {
+            needs
+                .services
+                .slowest(needs.log)
+                .map(|(_, position)| position)
+        };
         Ok(work + self.replies.send(&needs.sessions.open, services_position))
     }
 
     /// Clients bind again in the next term, and a caller that was not forgotten times out.
     fn on_election(&mut self, log_position: i64, needs: &mut CallerBindingNeeds<'_>) {
         let callers = &mut needs.sessions.callers;
-        (callers.table).roll_back(log_position.max(needs.node.applied));
+        (callers.table).roll_back(log_position.max(needs.log.applied()));
         callers.binds.clear();
         callers.gone.clear();
         (self.replies, self.last_entry_end) = (Replies::default(), None);
@@ -92,7 +94,7 @@ impl Component for CallerBinding {
         event: &Event,
         needs: &mut CallerBindingNeeds<'_>,
     ) -> Result<(), ModuleError> {
-        if matches!(event, Event::Elected { leader, .. } if *leader == needs.node.own.id) {
+        if matches!(event, Event::Elected { leader, .. } if *leader == needs.own.id) {
             needs.sessions.callers.table.lead();
         }
         Ok(())
@@ -102,14 +104,13 @@ impl Component for CallerBinding {
 impl CallerBinding {
     /// Returns whether something waits to be appended, and the log has room.
     #[inline]
-    fn can_append(&self, needs: &mut CallerBindingNeeds<'_>) -> bool {
+    fn can_append(&self, needs: &CallerBindingNeeds<'_>) -> bool {
         let callers = &needs.sessions.callers;
         if callers.binds.is_empty() && callers.gone.is_empty() && self.last_entry_end.is_none() {
             return false;
         }
-        let log = needs.node.log.publisher.as_mut();
-        let window = log.and_then(|log| log.publication().available_window());
-        needs.election.leads() && needs.control.is_active() && window > Some(0)
+
+        needs.election.leads() && needs.control.is_active() && needs.leader_log.has_room()
     }
 
     /// Handles the next slice of the queued requests, and returns the work count.
@@ -123,7 +124,7 @@ impl CallerBinding {
         let mut work = 0;
         while work < SLICE
             && let Some((session, &bind)) = sessions.callers.binds.first()
-            && self.bind(&bind, sessions, (log, time), rules)
+            && self.bind(&bind, sessions, log, time, rules)
         {
             sessions.callers.binds.remove(session);
             work += 1;
@@ -143,7 +144,8 @@ impl CallerBinding {
         &mut self,
         bind: &Bind,
         sessions: &mut Sessions,
-        (log, time): (&mut LogPublisher, Time),
+        log: &mut LogPublisher,
+        time: Time,
         rules: Rules,
     ) -> bool {
         let session = sessions.open.get(bind.cluster_session_id);

@@ -13,7 +13,6 @@ use crate::module::{
     error::ModuleError,
     events::Event,
     monitoring::{counters::ModuleCounters, notices::Notices},
-    node::Node,
     sessions::{Ingress, Sessions},
 };
 
@@ -23,12 +22,8 @@ const BACKOFF: RetryBackoff = RetryBackoff::new(100_000_000, 5_000_000_000);
 
 needs! {
     struct ClientIngressNeeds;
-    node: &'a mut Node,
-    sessions: &'a mut Sessions,
-    notices: &'a mut Notices,
-    control: &'a Control,
-    counters: &'a ModuleCounters,
-    election: &'a Election,
+    mut: leader_log, sessions, notices, faults;
+    ref: aeron, context, own, log, now, control, counters, election;
 }
 
 /// The component that receives the clients' messages.
@@ -58,7 +53,7 @@ impl ClientIngressNeeds<'_> {
 
     /// An elected leader also listens on IPC, if that is enabled.
     fn wants_ipc(&self, ingress: &Ingress) -> bool {
-        self.node.context.ingress_ipc_allowed
+        self.context.ingress_ipc_allowed
             && ingress.lacks_second_subscription()
             && self.election.leads()
     }
@@ -98,18 +93,18 @@ impl Component for ClientIngress {
         };
         if needs.wants_ipc(ingress) {
             // If the driver refuses it, the error is reported once, with no retry in this term.
-            let (aeron, stream_id) = (&needs.node.aeron, needs.node.context.ingress_stream_id);
+            let (aeron, stream_id) = (needs.aeron, needs.context.ingress_stream_id);
             let added = ingress.add_second_subscription(|| {
                 aeron.async_add_subscription(IPC, stream_id, ImageHandlers::default())
             });
-            needs.node.faults.extend(added.err().map(Into::into));
+            needs.faults.check(added);
         }
         if !needs.may_poll() {
             return Ok(work);
         }
         let changes = usize::from(ingress.has_image_changes());
-        let (sessions, time) = (&mut *needs.sessions, needs.node.time());
-        let role = needs.node.log.session_role(needs.election.leads());
+        let (sessions, time) = (&mut *needs.sessions, needs.log.time(*needs.now));
+        let role = needs.leader_log.session_role(needs.election.leads());
         let polled = sessions.poll_ingress(ingress, role, time);
         // An authorised client requests a snapshot as an operator would.
         for request in sessions.take_snapshot_requests() {
@@ -159,7 +154,7 @@ impl ClientIngress {
                 Ok(None) => return 0,
                 Err(error) => self.refuse(error.into(), needs),
             },
-            Stream::Refused if self.backoff.is_due(needs.node.now.mono_ns) => self.open(needs),
+            Stream::Refused if self.backoff.is_due(needs.now.mono_ns) => self.open(needs),
             Stream::Refused | Stream::There(_) | Stream::None => return 0,
         }
         1
@@ -168,7 +163,7 @@ impl ClientIngress {
     /// Subscribes to the ingress channel. With multicast ingress only the leader subscribes,
     /// because followers would redirect every client that the leader accepts.
     fn open(&mut self, needs: &mut ClientIngressNeeds<'_>) {
-        let (node, context) = (&*needs.node, &needs.node.context);
+        let context = needs.context;
         if matches!(self.stream, Stream::There(_)) {
             return;
         }
@@ -176,21 +171,23 @@ impl ClientIngress {
             self.stream = Stream::None;
             return;
         }
-        let asked = channels::ingress_subscription(&context.ingress_channel, &node.own)
+        let pending = channels::ingress_subscription(&context.ingress_channel, needs.own)
             .map_err(ModuleError::from)
             .and_then(|channel| {
                 let (stream_id, handlers) = (context.ingress_stream_id, ImageHandlers::default());
-                Ok((node.aeron).async_add_subscription(&channel, stream_id, handlers)?)
+                Ok(needs
+                    .aeron
+                    .async_add_subscription(&channel, stream_id, handlers)?)
             });
-        match asked {
+        match pending {
             Ok(pending) => self.stream = Stream::Adding(pending),
             Err(error) => self.refuse(error, needs),
         }
     }
 
     fn refuse(&mut self, error: ModuleError, needs: &mut ClientIngressNeeds<'_>) {
-        let now_ns = needs.node.now.mono_ns;
-        needs.node.report(error);
+        let now_ns = needs.now.mono_ns;
+        needs.faults.report(error);
         needs.notices.on_retry(now_ns, "listening for clients");
         self.stream = Stream::Refused;
         self.backoff.failed(now_ns);

@@ -21,7 +21,10 @@ pub(crate) use note::NoteFile;
 use note::Source;
 use partial_copy::PartialCopy;
 
-use crate::archive_ops::offer::{BackupInfo, Offer};
+use crate::{
+    archive_ops::offer::{BackupInfo, Offer},
+    module::services::replays::Replays,
+};
 
 use crate::{
     archive_ops::{copying::Copy, replication::Origin},
@@ -37,7 +40,6 @@ use crate::{
         error::ModuleError,
         events::{Event, Outbox},
         files::ModuleFiles,
-        node::Node,
         peers::Peers,
     },
     storage::recording_log::{Part, SnapshotSet, Stamp},
@@ -50,12 +52,8 @@ const PURGING_NS: i64 = 5_000_000_000;
 
 needs! {
     struct SnapshotInstallerNeeds;
-    node: &'a mut Node,
-    files: &'a mut ModuleFiles,
-    peers: &'a mut Peers,
-    control: &'a mut Control,
-    outbox: &'a mut Outbox,
-    election: &'a Election,
+    mut: archive, replays, files, peers, control, faults, outbox;
+    ref: aeron, context, own, members, login, recording, now, election;
 }
 
 /// A member's snapshot install state, which outlives a single attempt.
@@ -65,7 +63,7 @@ pub(crate) struct SnapshotInstaller {
     under_way: Option<SnapshotInstall>,
     begun: PartialCopy,
     /// The latest backup response from a leader.
-    told: Option<BackupInfo>,
+    response: Option<BackupInfo>,
 }
 
 /// One attempt to replace this member's log with the leader's snapshot.
@@ -127,7 +125,7 @@ impl Component for SnapshotInstaller {
         Self {
             under_way: None,
             begun: PartialCopy::found_in(&mut needs.files.snapshot_install),
-            told: None,
+            response: None,
         }
     }
 
@@ -138,7 +136,7 @@ impl Component for SnapshotInstaller {
     }
 
     fn poll(&mut self, needs: &mut SnapshotInstallerNeeds<'_>) -> Result<usize, ModuleError> {
-        (self.begun).check(&mut needs.node.archive, &mut needs.files.snapshot_install);
+        (self.begun).check(needs.archive, &mut needs.files.snapshot_install);
         let Some(mut install) = self.under_way.take() else {
             let is_unneeded = self.is_unneeded(needs);
             if is_unneeded {
@@ -152,7 +150,7 @@ impl Component for SnapshotInstaller {
             Ok(step) => install.step = step,
             Err(error) => {
                 self.begun.on_failure(&error);
-                needs.node.report(error);
+                needs.faults.report(error);
                 (needs.outbox).submit(Input::Done(install.ticket, Outcome::Failed));
                 return Ok(1);
             }
@@ -190,7 +188,7 @@ impl Component for SnapshotInstaller {
                     step: Step::Ask(0, None),
                 });
             }
-            Event::BackupInfo(ref told) => self.told = Some(told.clone()),
+            Event::BackupInfo(ref response) => self.response = Some(response.clone()),
             _ => {}
         }
         Ok(())
@@ -215,14 +213,16 @@ impl SnapshotInstaller {
         &mut self,
         install: &SnapshotInstall,
         correlation_id: Option<i64>,
-        node: &Node,
+        needs: &SnapshotInstallerNeeds<'_>,
     ) -> Result<Option<Offer>, ModuleError> {
-        let told = self.told.take();
-        let Some(told) = told.filter(|told| Some(told.correlation_id) == correlation_id) else {
+        let response = self.response.take();
+        let Some(response) =
+            response.filter(|response| Some(response.correlation_id) == correlation_id)
+        else {
             return Ok(None);
         };
-        let (member, leader) = (node.own.id, install.leader);
-        let offer = told.into_offer(node.context.service_count, install.committed);
+        let (member, leader) = (needs.own.id, install.leader);
+        let offer = response.into_offer(needs.context.service_count, install.committed);
         let offer = offer.map_err(|what| ModuleError::SnapshotNotTaken { leader, what })?;
         let log_position = offer.at.log_position;
         tracing::info!(
@@ -240,7 +240,7 @@ impl SnapshotInstaller {
         step: Step,
         needs: &mut SnapshotInstallerNeeds<'_>,
     ) -> Result<Step, ModuleError> {
-        let now_ns = needs.node.now.mono_ns;
+        let now_ns = needs.now.mono_ns;
         Ok(match step {
             // Wait for the search for orphaned snapshot recordings. It could mistake a copy for an
             // orphan, and after the install it would miss the old orphans.
@@ -251,7 +251,7 @@ impl SnapshotInstaller {
             step @ Step::Ask(..) if !self.begun.is_checked() => step,
             Step::Ask(asked_ns, correlation_id) => {
                 let begun = self.begun.source();
-                match self.take_offer(install, correlation_id, needs.node)? {
+                match self.take_offer(install, correlation_id, needs)? {
                     Some(offer) if begun.is_none_or(|it| it == install.source_of(&offer)) => {
                         self.begin_copy(install, offer, Vec::new(), needs)?
                     }
@@ -273,7 +273,7 @@ impl SnapshotInstaller {
             Step::Write(before) if needs.files.log.has_written_snapshots() => {
                 self.begun.forget(&mut needs.files.snapshot_install);
                 // The replays that were kept for services belong to the old log.
-                needs.node.replays = crate::module::services::replays::Replays::default();
+                *needs.replays = Replays::default();
                 needs.files.garbage.discard(before);
                 Step::Purge(now_ns.saturating_add(PURGING_NS))
             }
@@ -297,11 +297,11 @@ impl SnapshotInstaller {
         if begun.is_none() {
             self.discard_partial_copy(needs.files);
         }
-        let correlation_id = needs.node.aeron.next_correlation_id();
-        let channel = format!("aeron:udp?endpoint={}", needs.node.own.consensus);
+        let correlation_id = needs.aeron.next_correlation_id();
+        let channel = format!("aeron:udp?endpoint={}", needs.own.consensus);
         let query = BackupQuery {
             correlation_id,
-            response_stream_id: needs.node.context.consensus_stream_id,
+            response_stream_id: needs.context.consensus_stream_id,
             version: PROTOCOL_VERSION,
             log_position: Some(begun.map_or(i64::MAX, |begun| begun.log_position)),
             response_channel: &channel,
@@ -324,17 +324,17 @@ impl SnapshotInstaller {
     ) -> Result<Step, ModuleError> {
         let wanted = offer.recording(parts.len());
         let leader = install.leader;
-        let origin = Origin::of(leader, needs.node)?;
-        let origin = origin.ok_or(ModuleError::NotCopied {
+        let member = needs.members.get(leader).ok_or(ModuleError::NotCopied {
             leader,
             recording_id: wanted.0,
             what: "has no source: there is no such member",
         })?;
-        let mut copy = Copy::for_member(needs.node, origin, wanted);
+        let origin = Origin::of(member, needs.context, needs.login, needs.archive)?;
+        let mut copy = Copy::for_member(needs.context, needs.archive, origin, wanted);
         if let Some(recording_id) = self.begun.own(wanted.0) {
-            let member = needs.node.own.id;
+            let member = needs.own.id;
             tracing::info!(member, recording_id, "resuming an interrupted copy");
-            copy.resume(needs.node.archive.archive_id(), recording_id);
+            copy.resume(needs.archive.archive_id(), recording_id);
         }
         Ok(Step::Copy(offer, parts, Box::new(copy)))
     }
@@ -347,9 +347,8 @@ impl SnapshotInstaller {
         mut copy: Box<Copy>,
         needs: &mut SnapshotInstallerNeeds<'_>,
     ) -> Result<Step, ModuleError> {
-        let (node, begun) = (&mut *needs.node, &mut self.begun);
-        let archive = (&mut node.archive, &mut node.signals);
-        let copied = copy.poll(archive, node.aeron.counters(), node.now.mono_ns);
+        let begun = &mut self.begun;
+        let copied = copy.poll(needs.archive, needs.aeron.counters(), needs.now.mono_ns);
         if let Some(own) = copy.recording_id() {
             let (theirs, _) = offer.recording(parts.len());
             begun.add(install.source_of(&offer), theirs, own);
@@ -383,7 +382,7 @@ impl SnapshotInstaller {
     ) -> Step {
         let files = &mut needs.files.log;
         let mut before = files.recordings_before(i64::MAX);
-        before.extend(needs.node.recording.id());
+        before.extend(needs.recording.id());
         let successor = log.or_else(|| parts.first().map(|part| part.recording_id));
         if !needs.files.garbage.prepare_replacement(&before, successor) {
             return Step::Note(offer, parts, log);

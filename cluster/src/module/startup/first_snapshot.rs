@@ -1,0 +1,70 @@
+//! Chooses the snapshot from which a member starts.
+
+use taranis_runtime::config::Nanos;
+
+use crate::{
+    archive_ops::{link::RecordingInfo, login::ArchiveLogin},
+    module::{
+        context::ModuleContext,
+        error::ModuleError,
+        faults::Faults,
+        files::ModuleFiles,
+        snapshot::{LoadedSnapshot, SnapshotLoader},
+    },
+};
+
+/// The archive's response timeout while a snapshot is being loaded.
+const SNAPSHOT_TIMEOUT: Nanos = Nanos(10_000_000_000);
+
+/// Starts loading the newest usable snapshot. A snapshot beyond the log's end is skipped, because
+/// the log data that leads up to it has been lost.
+pub(super) fn load(
+    files: &ModuleFiles,
+    context: &ModuleContext,
+    mut archive: ArchiveLogin,
+    log: Option<RecordingInfo>,
+    faults: &mut Faults,
+) -> Box<SnapshotLoader> {
+    let end = log.map_or(0, |log| log.stop_position);
+    let service_count = context.service_count;
+    let term_history = files.log.term_history();
+    // After a power failure, the recording log may list snapshots of a term whose own entry was
+    // lost. Skip those snapshots if the log can be replayed from position 0.
+    let has_gaps = files.may_have_lost_data() && log.is_some_and(|log| log.start_position == 0);
+    let of = |services| {
+        let mut sets = files.log.snapshots(services);
+        sets.retain(|set| {
+            let is_known = term_history.entry(set.at.leadership_term_id).is_some();
+            set.at.log_position <= end && (is_known || !has_gaps)
+        });
+        sets
+    };
+    let (sets, newest) = (of(service_count), of(0).into_iter().next());
+    let newest = newest.map(|newest| newest.at.log_position);
+    if let Some(log_position) = newest
+        && sets.first().map(|set| set.at.log_position) != newest
+    {
+        faults.report(ModuleError::SnapshotLacksService {
+            log_position,
+            service_count,
+        });
+    }
+    archive.context.message_timeout = SNAPSHOT_TIMEOUT;
+    Box::new(SnapshotLoader::new(sets, archive, context.convention()))
+}
+
+/// Fails unless the log continues from the position at which the node starts. A node that cannot
+/// read any snapshot does not discard its log automatically, because the same cause may affect all
+/// members.
+pub(super) fn check_beginning(
+    files: &ModuleFiles,
+    log: Option<RecordingInfo>,
+    restored: Option<&LoadedSnapshot>,
+) -> Result<(), ModuleError> {
+    let position = log.map_or(0, |log| log.start_position);
+    if files.log.is_enough(restored.map(|it| &it.set), position) {
+        return Ok(());
+    }
+    let term = files.log.term_history().last_term();
+    Err(ModuleError::SnapshotNeeded { term, position })
+}
