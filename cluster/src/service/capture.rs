@@ -43,14 +43,15 @@ impl Output {
 impl Cluster<'_> {
     /// Starts to keep the service's output. A retried offer is kept once.
     pub(crate) fn start_capture(&mut self) {
-        self.node.answers.is_enabled = true;
-        self.node.answers.captured = Some(Vec::new());
+        let digest = self.state.digest();
+        digest.is_enabled = true;
+        digest.captured = Some(Vec::new());
     }
 
     /// Returns the output since [`Self::start_capture`], or `None` if the node has begun to stop,
     /// which may have cut the output short.
     pub(crate) fn finish_capture(&mut self) -> Option<Vec<Output>> {
-        let captured = self.node.answers.captured.take();
-        captured.filter(|_| !self.node.was_stopped)
+        let captured = self.state.digest().captured.take();
+        captured.filter(|_| !self.state.was_stopped())
     }
 }

@@ -9,8 +9,8 @@ use taranis_transport::client::{Aeron, ClientError, Pending, Refused};
 use super::{
     clustered_service::{Role, ServiceError},
     error::NotSent,
-    node::Node,
     session::ClientSession,
+    state::ServiceState,
 };
 use crate::consensus::codecs::{
     ClusterTimeUnit,
@@ -22,7 +22,7 @@ use crate::consensus::codecs::{
 /// It provides the cluster time, the log position and the open client sessions. A service also uses
 /// it to schedule timers, to append messages to the log, and to idle while it waits.
 pub struct Cluster<'a> {
-    pub(super) node: &'a mut Node,
+    pub(super) state: &'a mut ServiceState,
     peers: &'a mut dyn PeerRunner,
 }
 
@@ -43,60 +43,60 @@ impl PeerRunner for Cycle<'_> {
 }
 
 impl<'a> Cluster<'a> {
-    pub(super) fn new(node: &'a mut Node, peers: &'a mut dyn PeerRunner) -> Self {
-        Self { node, peers }
+    pub(super) fn new(state: &'a mut ServiceState, peers: &'a mut dyn PeerRunner) -> Self {
+        Self { state, peers }
     }
 
     /// Returns this member's id, or `None` before the service has joined a log.
     pub fn member_id(&self) -> Option<i32> {
-        self.node.member_id
+        self.state.standing().member_id
     }
 
     /// Returns the cluster id.
     pub fn cluster_id(&self) -> i32 {
-        self.node.cluster_id
+        self.state.context().cluster_id
     }
 
     /// Returns this service's id.
     pub fn service_id(&self) -> i32 {
-        self.node.service_id
+        self.state.context().service_id
     }
 
     /// Returns this member's role. The replicated state must not depend on it.
     pub fn role(&self) -> Role {
-        self.node.role
+        self.state.standing().role
     }
 
     /// Returns the leadership term id at the current log position, or −1 before the first term.
     pub fn leadership_term_id(&self) -> i64 {
-        self.node.leadership_term_id
+        self.state.standing().leadership_term_id
     }
 
     /// Returns the log position at the end of the event that is being processed.
     pub fn log_position(&self) -> i64 {
-        self.node.log_position
+        self.state.standing().log_position
     }
 
     /// Returns the cluster time, which is the timestamp of the event that is being processed. Its
     /// unit is [`Self::time_unit`].
     pub fn time(&self) -> i64 {
-        self.node.time
+        self.state.standing().time
     }
 
     /// Returns the unit of cluster time, or `None` before the service has seen a leadership term
     /// event or loaded a snapshot.
     pub fn time_unit(&self) -> Option<ClusterTimeUnit> {
-        self.node.time_unit
+        self.state.standing().time_unit
     }
 
     /// Returns the open client sessions in ascending order of id.
     pub fn client_sessions(&self) -> impl Iterator<Item = ClientSession> + '_ {
-        self.node.sessions.ids().map(ClientSession::of)
+        self.state.sessions().ids().map(ClientSession::of)
     }
 
     /// Returns the client session with the given id, if it is open.
     pub fn client_session(&self, id: i64) -> Option<ClientSession> {
-        self.node.sessions.get(id).map(|_| ClientSession::of(id))
+        self.state.sessions().get(id).map(|_| ClientSession::of(id))
     }
 
     /// Sends a message through the log to all services of the cluster, including this one.
@@ -110,8 +110,8 @@ impl<'a> Cluster<'a> {
     /// Returns [`NotSent`], but never a retryable one. [`Refused::Closed`] means that the node is
     /// stopping: the callback must return, and its error is not counted as a failure.
     pub fn offer(&mut self, message: &[u8]) -> Result<i64, NotSent> {
-        self.ensure_may_send()?;
-        self.send_to_module(|node| node.send_to_cluster(message))
+        self.state.ensure_may_send()?;
+        self.send_to_module(|state| state.send_to_cluster(message))
     }
 
     /// Schedules a timer. [`ClusteredService::on_timer_event`] is called on all members once the
@@ -132,12 +132,14 @@ impl<'a> Cluster<'a> {
     pub fn schedule_timer(&mut self, correlation_id: i64, deadline: i64) -> Result<i64, NotSent> {
         ensure_number("correlation_id", correlation_id)?;
         ensure_number("deadline", deadline)?;
-        self.ensure_may_send()?;
+        self.state.ensure_may_send()?;
         let request = ScheduleTimer {
             correlation_id,
             deadline,
         };
-        self.send_to_module(|node| node.ask((correlation_id, Some(deadline)), &request))
+        self.send_to_module(|state| {
+            state.send_timer_request(correlation_id, Some(deadline), &request)
+        })
     }
 
     /// Cancels the timer with this id, if there is one. If the timer has already expired, its event
@@ -147,9 +149,9 @@ impl<'a> Cluster<'a> {
     /// Fails like [`Self::schedule_timer`].
     pub fn cancel_timer(&mut self, correlation_id: i64) -> Result<i64, NotSent> {
         ensure_number("correlation_id", correlation_id)?;
-        self.ensure_may_send()?;
+        self.state.ensure_may_send()?;
         let request = CancelTimer { correlation_id };
-        self.send_to_module(|node| node.ask((correlation_id, None), &request))
+        self.send_to_module(|state| state.send_timer_request(correlation_id, None, &request))
     }
 
     /// Runs one duty cycle of the other agents on this thread. Call this in every iteration of a
@@ -159,11 +161,11 @@ impl<'a> Cluster<'a> {
     /// Returns [`Stopping`] if the node is stopping. The callback must then return that error.
     pub fn idle(&mut self) -> Result<(), Stopping> {
         let turned = self.peers.run_peers();
-        if turned.is_err() || self.node.aeron.is_closed() {
-            self.node.was_stopped = true;
+        if turned.is_err() || self.state.aeron().is_closed() {
+            self.state.on_stopping();
             return Err(Stopping);
         }
-        self.node.beat(self.peers.now());
+        self.state.beat(self.peers.now());
         Ok(())
     }
 
@@ -185,7 +187,7 @@ impl<'a> Cluster<'a> {
     /// Returns the container's Aeron client, with which the service can add its own counters and
     /// streams.
     pub fn aeron(&self) -> &Aeron {
-        &self.node.aeron
+        self.state.aeron()
     }
 
     /// Returns the local time, for timeouts only. The replicated state must not depend on it.
@@ -197,13 +199,6 @@ impl<'a> Cluster<'a> {
         self.now().mono_ns
     }
 
-    pub(super) fn ensure_may_send(&self) -> Result<(), NotSent> {
-        match self.node.no_send_callback {
-            Some(callback) => Err(NotSent::NotAllowed { callback }),
-            None => Ok(()),
-        }
-    }
-
     /// Sends a request to the consensus module, and idles until the publication accepts it. Back
     /// pressure depends on this member's timing alone, so a deterministic service must not see it.
     /// The consensus module polls this stream in every duty cycle, even during elections and
@@ -211,13 +206,13 @@ impl<'a> Cluster<'a> {
     #[inline]
     pub(super) fn send_to_module<T>(
         &mut self,
-        send: impl Fn(&mut Node) -> Result<T, NotSent>,
+        send: impl Fn(&mut ServiceState) -> Result<T, NotSent>,
     ) -> Result<T, NotSent> {
         // Send nothing once a request was abandoned because the node is stopping. The consensus
         // module numbers requests as they arrive, so a later request would get the number that the
         // abandoned one has on other members.
-        while !self.node.was_stopped {
-            match send(self.node) {
+        while !self.state.was_stopped() {
+            match send(self.state) {
                 Err(not_sent) if not_sent.is_retryable() => {
                     self.idle().map_err(|Stopping| Refused::Closed)?;
                 }
@@ -228,7 +223,9 @@ impl<'a> Cluster<'a> {
     }
 
     fn on_client_error(&mut self, error: ClientError) -> ServiceError {
-        self.node.was_stopped |= self.node.aeron.is_closed();
+        if self.state.aeron().is_closed() {
+            self.state.on_stopping();
+        }
         error.into()
     }
 }

@@ -17,10 +17,10 @@ use super::{
     error::ContainerError,
     log::commit::CommitPosition,
     module::{Connecting, ControlAdapter, ModuleProxy},
-    node::{CallbackFailure, Node},
     recovery::RecoveryState,
     running::{End, Running},
     snapshot::Loading,
+    state::{CallbackFailure, ServiceState},
 };
 use crate::{
     archive_ops::{
@@ -86,7 +86,7 @@ pub struct ServiceContainer {
     context: ServiceContext,
     service: Box<dyn ClusteredService>,
     counters: Option<ServiceCounters>,
-    /// The mark file, or `None` while the started service's state (`Node`) owns it.
+    /// The mark file, or `None` while the started service's state owns it.
     mark: Option<ClusterMark>,
     stage: Stage,
     on_termination: Option<Halt>,
@@ -278,15 +278,15 @@ impl ServiceContainer {
         let Some(commit) = commit else {
             return Err(ContainerError::CommitCounterGone.into());
         };
-        let node = Node::new(
+        let state = ServiceState::new(
             self.aeron.clone(),
             &self.context,
-            (module, self.mark.take()),
+            module,
+            self.mark.take(),
             recovery,
         );
         let archive = self.archive_context();
-        let limits = (self.context.log_fragment_limit, archive.clone());
-        let running = Running::new(node, control, commit, limits);
+        let running = Running::new(state, control, commit, archive.clone());
         if !recovery.has_snapshot() {
             return self.start(running, Ok(()), cycle);
         }
@@ -343,7 +343,7 @@ impl ServiceContainer {
     ) -> Result<(), CallbackFailure> {
         let service = &mut *self.service;
         running
-            .node
+            .state
             .call_without_sending(cycle, "on_start", |cluster| service.on_start(cluster))
     }
 
@@ -355,11 +355,11 @@ impl ServiceContainer {
         cycle: &Cycle<'_>,
     ) -> Result<(Stage, usize), End> {
         if let Err(broken) = started {
-            let failed = fail_start(running.node, broken, cycle.now, &mut self.mark)?;
+            let failed = fail_start(running.state, broken, cycle.now, &mut self.mark)?;
             return Ok((Stage::FailedStart(Box::new(failed)), 1));
         }
         let client_id = self.aeron.client_id();
-        running.node.ack(client_id);
+        running.state.ack(client_id);
         Ok((Stage::Running(Box::new(running)), 1))
     }
 
@@ -380,7 +380,7 @@ impl ServiceContainer {
         let Stage::Running(running) = &mut self.stage else {
             return Ok(());
         };
-        match running.node.faults.pop() {
+        match running.state.take_fault() {
             Some(error) => {
                 self.record(cycle, &error);
                 Err(Fault::count(error))
@@ -391,7 +391,7 @@ impl ServiceContainer {
 
     fn count_snapshot(&mut self) {
         if let (Stage::Running(running), Some(counters)) = (&mut self.stage, &mut self.counters)
-            && let Some(took_ns) = running.node.snapshot_took_ns.take()
+            && let Some(took_ns) = running.take_snapshot_duration_ns()
         {
             counters.on_snapshot(took_ns);
         }
@@ -408,8 +408,8 @@ impl ServiceContainer {
 
     fn mark_mut(&mut self) -> Option<&mut ClusterMark> {
         match &mut self.stage {
-            Stage::Running(running) => running.node.mark.as_mut(),
-            Stage::Loading(loading) => loading.running.node.mark.as_mut(),
+            Stage::Running(running) => running.state.mark().as_mut(),
+            Stage::Loading(loading) => loading.running.state.mark().as_mut(),
             Stage::New
             | Stage::Connecting(_)
             | Stage::Recovering(_)
@@ -421,8 +421,8 @@ impl ServiceContainer {
     /// Ends the container. It keeps the mark file so that the termination can be written there.
     fn end(&mut self) {
         match std::mem::replace(&mut self.stage, Stage::Ended) {
-            Stage::Running(running) => self.mark = running.node.mark,
-            Stage::Loading(loading) => self.mark = loading.running.node.mark,
+            Stage::Running(mut running) => self.mark = running.state.mark().take(),
+            Stage::Loading(mut loading) => self.mark = loading.running.state.mark().take(),
             _ => {}
         }
     }
@@ -430,7 +430,7 @@ impl ServiceContainer {
     fn on_end(&mut self, end: End, cycle: &Cycle<'_>) -> Result<WorkStatus, Fault> {
         // Report the errors queued by `on_terminate` or by whatever ended the service.
         if let Stage::Running(running) = &mut self.stage {
-            for error in std::mem::take(&mut running.node.faults) {
+            for error in running.state.take_faults() {
                 tracing::warn!("{}: {error}", self.name);
                 self.record(cycle, &error);
             }
@@ -447,8 +447,8 @@ impl ServiceContainer {
                 Ok(WorkStatus::Finished)
             }
             End::Failed(error) => {
-                if let Stage::Running(running) = &self.stage {
-                    running.node.module.send_failure(&error.to_string());
+                if let Stage::Running(running) = &mut self.stage {
+                    running.state.module().send_failure(&error.to_string());
                 }
                 self.record(cycle, &error);
                 Err(Fault::stop(error))
@@ -528,22 +528,22 @@ impl Agent for ServiceContainer {
 
 /// Marks the start as failed, and queues the ack that reports the failure.
 fn fail_start(
-    mut node: Node,
+    mut state: ServiceState,
     broken: CallbackFailure,
     now: Now,
     mark: &mut Option<ClusterMark>,
 ) -> Result<FailedStart, End> {
-    *mark = node.mark.take();
+    *mark = state.mark().take();
     if let Some(mark) = mark {
         mark.signal_failed_start();
     }
     let CallbackFailure::Failed(error) = broken else {
         return Err(End::Stopped);
     };
-    node.module.explain_ack(&error.to_string());
-    node.ack(-1);
+    state.module().explain_ack(&error.to_string());
+    state.ack(-1);
     Ok(FailedStart {
-        module: node.module,
+        module: state.into_module(),
         error,
         deadline_ns: now.mono_ns.saturating_add(FAILED_ACK_NS),
     })

@@ -7,9 +7,10 @@ use super::{
     cluster::PeerRunner,
     clustered_service::{ClusteredService, Role},
     error::ContainerError,
-    node::{CallbackFailure, Node},
     repeats,
     session::ClientSession,
+    snapshot::Snapshots,
+    state::{CallbackFailure, ServiceState},
 };
 use crate::{
     consensus::codecs::{
@@ -28,9 +29,10 @@ const ACTION_ON_STANDBY: i32 = 1;
 
 /// Delivers log events to the service.
 pub(crate) struct Dispatch<'a> {
-    pub(super) node: &'a mut Node,
+    pub(super) state: &'a mut ServiceState,
     pub(super) service: &'a mut dyn ClusteredService,
     pub(super) peers: &'a mut dyn PeerRunner,
+    pub(super) snapshots: &'a mut Snapshots,
 }
 
 /// Whether to keep polling the log after an event.
@@ -50,8 +52,8 @@ impl Dispatch<'_> {
         match LogEvent::decode(event.payload) {
             Ok(LogEvent::SessionMessage(message)) => self.on_message(&message, position),
             Ok(LogEvent::Unknown(_)) => {
-                repeats::on_entry(self.node, self.peers, event.payload, position)?;
-                Ok(self.node.flow())
+                repeats::on_entry(self.state, self.peers, event.payload, position)?;
+                Ok(self.flow())
             }
             Ok(event) => self.on_other(&event, position),
             Err(malformed) => Err(CallbackFailure::Failed(ContainerError::Log {
@@ -68,19 +70,20 @@ impl Dispatch<'_> {
         position: i64,
     ) -> Result<Flow, CallbackFailure> {
         let Self {
-            node,
+            state,
             service,
             peers,
+            ..
         } = self;
         let timestamp = message.header.timestamp;
-        node.enter(position, timestamp, &**service);
+        state.enter(position, timestamp, &**service);
         let id = message.header.cluster_session_id;
-        node.kept.on_message(id, position);
-        let session = node.sessions.get(id).map(|_| ClientSession::of(id));
-        node.apply(*peers, ("on_session_message", session), |cluster| {
+        state.kept_answers().on_message(id, position);
+        let session = state.sessions().get(id).map(|_| ClientSession::of(id));
+        state.apply(*peers, "on_session_message", session, |cluster| {
             service.on_session_message(cluster, session, timestamp, message.payload)
         })?;
-        Ok(node.flow())
+        Ok(self.flow())
     }
 
     #[cold]
@@ -95,7 +98,7 @@ impl Dispatch<'_> {
             | LogEvent::MembershipChangeEvent(_)
             | LogEvent::Unknown(_) => {}
         }
-        Ok(self.node.flow())
+        Ok(self.flow())
     }
 
     fn on_open(
@@ -104,23 +107,18 @@ impl Dispatch<'_> {
         position: i64,
     ) -> Result<(), CallbackFailure> {
         let Self {
-            node,
+            state,
             service,
             peers,
+            ..
         } = self;
-        node.enter(position, event.timestamp, &**service);
+        state.enter(position, event.timestamp, &**service);
         let id = event.cluster_session_id;
-        let Some(session) = node.sessions.open(event) else {
-            node.faults.push(ContainerError::ClashingSession { id });
+        if !state.open_session(event) {
+            state.report(ContainerError::ClashingSession { id });
             return Ok(());
-        };
-        if node.role == Role::Leader
-            && node.is_responder
-            && let Err(error) = session.connect(id, &node.aeron)
-        {
-            node.faults.push(error);
         }
-        node.apply(*peers, ("on_session_open", None), |cluster| {
+        state.apply(*peers, "on_session_open", None, |cluster| {
             service.on_session_open(cluster, ClientSession::of(id), event.timestamp)
         })
     }
@@ -131,119 +129,76 @@ impl Dispatch<'_> {
         position: i64,
     ) -> Result<(), CallbackFailure> {
         let Self {
-            node,
+            state,
             service,
             peers,
+            ..
         } = self;
-        node.enter(position, event.timestamp, &**service);
+        state.enter(position, event.timestamp, &**service);
         let (id, reason) = (event.cluster_session_id, event.close_reason);
-        if node.sessions.remove(id).is_none() {
-            node.faults
-                .push(ContainerError::UnknownSession { id, reason });
+        if !state.remove_session(id) {
+            state.report(ContainerError::UnknownSession { id, reason });
             return Ok(());
         }
-        node.apply(*peers, ("on_session_close", None), |cluster| {
+        state.apply(*peers, "on_session_close", None, |cluster| {
             service.on_session_close(cluster, ClientSession::of(id), event.timestamp, reason)
         })
     }
 
     fn on_timer(&mut self, event: &TimerEvent, position: i64) -> Result<(), CallbackFailure> {
         let Self {
-            node,
+            state,
             service,
             peers,
+            ..
         } = self;
-        node.enter(position, event.timestamp, &**service);
-        node.apply(*peers, ("on_timer_event", None), |cluster| {
+        state.enter(position, event.timestamp, &**service);
+        state.apply(*peers, "on_timer_event", None, |cluster| {
             service.on_timer_event(cluster, event.correlation_id, event.timestamp)
         })
     }
 
     fn on_term(&mut self, event: &NewLeadershipTermEvent) -> Result<(), CallbackFailure> {
         let Self {
-            node,
+            state,
             service,
             peers,
+            ..
         } = self;
-        let (actual, own) = (event.app_version, node.app_version);
+        let (actual, own) = (event.app_version, state.context().app_version);
         if major(actual) != major(own) {
             return Err(CallbackFailure::Failed(ContainerError::AppVersion {
                 actual,
                 own,
             }));
         }
-        node.leadership_term_id = event.leadership_term_id;
-        node.time_unit = Some(event.time_unit);
-        node.enter(event.log_position, event.timestamp, &**service);
-        node.apply(*peers, ("on_new_leadership_term_event", None), |cluster| {
+        state.begin_term(event);
+        state.enter(event.log_position, event.timestamp, &**service);
+        state.apply(*peers, "on_new_leadership_term_event", None, |cluster| {
             service.on_new_leadership_term_event(cluster, event)
         })
     }
 
     fn on_action(&mut self, request: &ClusterActionRequest) -> Flow {
-        let node = &mut *self.node;
-        node.enter(request.log_position, request.timestamp, self.service);
+        let state = &mut *self.state;
+        state.enter(request.log_position, request.timestamp, self.service);
         let is_for_us = request.flags & ACTION_ON_STANDBY == 0;
         if request.action != ClusterAction::Snapshot || !is_for_us {
-            return node.flow();
+            return self.flow();
         }
-        node.snapshot_request = Some(At {
+        self.snapshots.request(At {
             leadership_term_id: request.leadership_term_id,
             log_position: request.log_position,
             timestamp: request.timestamp,
         });
         Flow::Pause
     }
-}
 
-impl Node {
-    /// Advances the log position and cluster time to an event. `log_position` is the event's end.
-    /// If the event begins a new digest interval (one second of cluster time), the previous
-    /// interval's digests are sent first.
-    #[inline]
-    fn enter(&mut self, log_position: i64, time: i64, service: &dyn ClusteredService) {
-        if self.answers.is_interval_over(time) {
-            self.publish_digest(log_position, time, service);
-        }
-        self.log_position = log_position;
-        self.time = time;
-    }
-
-    /// Sends the digests of the finished interval to the consensus module, for comparison with the
-    /// other members.
-    #[cold]
-    fn publish_digest(&mut self, log_position: i64, time: i64, service: &dyn ClusteredService) {
-        let stretch = self
-            .answers
-            .next(log_position, time, self.convention().time_unit);
-        let Some(from_position) = stretch.from else {
-            return;
-        };
-        let state = self.state_digest(service);
-        self.module.send_digest(&ServiceDigest {
-            from_position,
-            to_position: log_position,
-            sent: stretch.sent,
-            answers: stretch.digest.cast_signed(),
-            state: state.map(u64::cast_signed),
-            member_id: self.member_id.unwrap_or(-1),
-            service_id: self.service_id,
-        });
-    }
-
-    fn state_digest(&self, service: &dyn ClusteredService) -> Option<u64> {
-        if self.panics.should_skip_digest() {
-            return None;
-        }
-        let _guard = self.panics.guard_digest();
-        service.digest()
-    }
-
-    fn flow(&self) -> Flow {
-        if self.faults.is_empty() {
-            Flow::Continue
-        } else {
+    const fn flow(&self) -> Flow {
+        if self.state.has_faults() {
             Flow::Pause
+        } else {
+            Flow::Continue
         }
     }
 }

@@ -24,7 +24,7 @@
 //! | `panics` | The note that keeps a panic in a snapshot or digest from recurring on replay |
 //! | `module`, `recovery` | The consensus module's control streams and recovery counter |
 //! | `snapshot/` | Taking and loading snapshots of the service's state |
-//! | `node` | The state that the callbacks and the container share |
+//! | `state/` | The state that the callbacks and the container share, and rejections |
 //! | `counters` | The counters that tools read, in addition to the mark file ([`crate::storage::mark`]) |
 //!
 //! If a service does not support snapshots, the container acknowledges a snapshot request as
@@ -45,15 +45,16 @@ mod error;
 mod failure;
 mod log;
 mod module;
-mod node;
+
 mod panics;
 mod queries;
 mod recovery;
-mod rejection;
+
 mod repeats;
 mod running;
 mod session;
 mod snapshot;
+mod state;
 
 pub(crate) use capture::Output;
 pub use cluster::Cluster;
@@ -64,6 +65,6 @@ pub use error::{ContainerError, NotSent};
 pub(crate) use failure::ServiceFailure;
 pub(crate) use module::joined_log;
 pub use queries::api::{Query, QueryError};
-pub use rejection::Rejection;
 pub use session::{ClientSession, MOCKED_OFFER};
 pub use snapshot::{Snapshot, SnapshotReader, SnapshotWriter};
+pub use state::rejection::Rejection;

@@ -244,18 +244,18 @@ impl ControlAdapter {
         &mut self,
         queries: &mut Queries,
     ) -> Result<(usize, Option<ControlCommand>), ContainerError> {
-        let mut order = Ok(None);
+        let mut command = Ok(None);
         let polled = self.0.controlled_poll(1, |message| {
             if let Ok(query) = Query::decode(message.payload) {
                 queries.on_message(&query);
                 return Action::Continue;
             }
-            order = ServiceControl::decode(message.payload)
+            command = ServiceControl::decode(message.payload)
                 .map_err(ContainerError::Control)
                 .and_then(|control| to_command(&control, message.payload));
             Action::Continue
         });
-        Ok((polled, order?))
+        Ok((polled, command?))
     }
 }
 

@@ -12,8 +12,8 @@ use super::{
     cluster::{Cluster, PeerRunner},
     clustered_service::Role,
     error::ContainerError,
-    node::{CallbackFailure, Node},
     session::ClientSession,
+    state::{CallbackFailure, ServiceState},
 };
 use crate::consensus::codecs::callers::{CallerBound, CallerEntry, CallerSnapshot, Repeated};
 
@@ -24,19 +24,19 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 /// and time stay as they are, as they do on a member that does not know the entry.
 #[cold]
 pub(super) fn on_entry(
-    node: &mut Node,
+    state: &mut ServiceState,
     peers: &mut dyn PeerRunner,
     entry: &[u8],
     log_position: i64,
 ) -> Result<(), CallbackFailure> {
     match CallerEntry::decode(entry) {
         Ok(CallerEntry::CallerBound(bound)) => {
-            node.kept.on_bound(&bound);
-            if bound.has_wanted() && node.role == Role::Leader && node.is_responder {
-                repeat(node, peers, &bound).map_err(|Stopping| CallbackFailure::Stopped)?;
+            state.kept_answers().on_bound(&bound);
+            if bound.has_wanted() && state.responds() {
+                repeat(state, peers, &bound).map_err(|Stopping| CallbackFailure::Stopped)?;
             }
         }
-        Ok(CallerEntry::CallerGone(gone)) => node.kept.on_gone(gone.caller),
+        Ok(CallerEntry::CallerGone(gone)) => state.kept_answers().on_gone(gone.caller),
         Ok(CallerEntry::Unknown(_)) => {}
         Err(malformed) => {
             return Err(CallbackFailure::Failed(ContainerError::Log {
@@ -50,7 +50,7 @@ pub(super) fn on_entry(
 
 /// Sends the kept answers to the wanted message, up to the first that cannot be sent.
 fn repeat(
-    node: &mut Node,
+    state: &mut ServiceState,
     peers: &mut dyn PeerRunner,
     bound: &CallerBound<'_>,
 ) -> Result<(), Stopping> {
@@ -64,8 +64,12 @@ fn repeat(
         };
         repeated.to_vec()
     };
-    let messages: Vec<_> = node.kept.answers(id, bound.wanted).map(encode).collect();
-    let cluster = &mut Cluster::new(node, peers);
+    let messages: Vec<_> = state
+        .kept_answers()
+        .answers(id, bound.wanted)
+        .map(encode)
+        .collect();
+    let cluster = &mut Cluster::new(state, peers);
     for message in &messages {
         if !ClientSession::of(id).send_encoded(cluster, TIMEOUT, message)? {
             break;
@@ -75,9 +79,9 @@ fn repeat(
 }
 
 /// Loads a snapshot record that Aeron does not define, if it holds kept answers.
-pub(super) fn load(node: &mut Node, record: &[u8]) -> Result<(), Malformed> {
+pub(super) fn load(state: &mut ServiceState, record: &[u8]) -> Result<(), Malformed> {
     if let CallerSnapshot::AnswersRecord(answers) = CallerSnapshot::decode(record)? {
-        node.kept.load(&answers);
+        state.kept_answers().load(&answers);
     }
     Ok(())
 }

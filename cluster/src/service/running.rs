@@ -10,9 +10,9 @@ use super::{
     error::ContainerError,
     log::{JoinedLog, Joining, burst::Burst, commit::CommitPosition},
     module::{ControlAdapter, ControlCommand, Join, joined_log},
-    node::{CallbackFailure, Node},
     queries::Queries,
     snapshot::Snapshots,
+    state::{CallbackFailure, ServiceState},
 };
 use crate::{archive_ops::login::ArchiveLogin, consensus::quorum::Committed};
 
@@ -21,7 +21,7 @@ const LAST_ACK_ATTEMPTS: usize = 5;
 
 /// A container whose service has started.
 pub(crate) struct Running {
-    pub(super) node: Node,
+    pub(super) state: ServiceState,
     control: ControlAdapter,
     commit: CommitPosition,
     log: Log,
@@ -80,19 +80,20 @@ impl From<ContainerError> for End {
 
 impl Running {
     pub(super) fn new(
-        node: Node,
+        state: ServiceState,
         control: ControlAdapter,
         commit: CommitPosition,
-        (fragment_limit, archive): (usize, ArchiveLogin),
+        archive: ArchiveLogin,
     ) -> Self {
         Self {
-            queries: Queries::of_service(node.service_id),
-            node,
+            queries: Queries::of_service(state.context().service_id),
+            burst: Burst::of(state.context().log_fragment_limit),
+            state,
             control,
             commit,
             log: Log::None,
             assembler: ImageAssembler::default(),
-            burst: Burst::of(fragment_limit),
+
             next_join: None,
             termination: None,
             requested_ack: None,
@@ -115,17 +116,14 @@ impl Running {
         let (Log::Joined(log), Some(committed)) = (&self.log, self.commit.read()) else {
             return true;
         };
-        let node = &self.node;
         let has_work = log.has_work(committed)
             || self.control.has_work()
             || !self.only_reads()
             || self.next_join.is_some()
             || self.termination.is_some()
             || self.requested_ack.is_some()
-            || node.snapshot_request.is_some()
-            || !node.faults.is_empty()
-            || node.module.has_unsent_acks()
-            || node.aeron.is_closed();
+            || self.snapshots.hold_log()
+            || self.state.has_work();
         if !has_work {
             // The idle time that follows must not count as the duration of the last callbacks.
             self.burst.adapt(now_ns);
@@ -139,29 +137,31 @@ impl Running {
         service: &mut dyn ClusteredService,
         cycle: &mut Cycle<'_>,
     ) -> Result<usize, End> {
-        if self.node.aeron.is_closed() {
+        if self.state.aeron().is_closed() {
             // If the service has acknowledged the log's end, this is an orderly shutdown, so
             // terminate normally. The node does not wait for a service in another process to read
             // the termination command.
-            return Err(if self.acked_end == Some(self.node.log_position) {
-                self.terminate(service, cycle)
-            } else {
-                ContainerError::AeronClosed.into()
-            });
+            return Err(
+                if self.acked_end == Some(self.state.standing().log_position) {
+                    self.terminate(service, cycle)
+                } else {
+                    ContainerError::AeronClosed.into()
+                },
+            );
         }
-        self.node.beat(cycle.now);
+        self.state.beat(cycle.now);
         let Some(committed) = self.commit.read() else {
-            self.node.faults.push(ContainerError::CommitCounterGone);
+            self.state.report(ContainerError::CommitCounterGone);
             return Err(self.terminate(service, cycle));
         };
-        if !self.node.module.flush()? {
+        if !self.state.module().flush()? {
             return Ok(0);
         }
         let mut work = self.poll_commands();
         let is_overtaken = self.next_join.is_some();
-        let taken = (self.snapshots).work(&mut self.node, service, cycle, is_overtaken)?;
+        let taken = (self.snapshots).work(&mut self.state, service, cycle, is_overtaken)?;
         work = work.saturating_add(taken);
-        if !self.snapshots.hold_log(&self.node) {
+        if !self.snapshots.hold_log() {
             work = work.saturating_add(self.work_on_log(committed, service, cycle)?);
         }
         if !self.queries.is_empty() {
@@ -169,12 +169,17 @@ impl Running {
         }
         self.ack_on_request();
         if let Some(termination) = self.termination
-            && self.node.log_position >= termination.log_position
+            && self.state.standing().log_position >= termination.log_position
         {
             return Err(self.terminate_at(termination, service, cycle));
         }
-        self.node.module.flush()?;
+        self.state.module().flush()?;
         Ok(work)
+    }
+
+    /// Takes the duration of the last snapshot, for the counters.
+    pub(super) const fn take_snapshot_duration_ns(&mut self) -> Option<i64> {
+        self.snapshots.take_duration_ns()
     }
 
     /// Invokes `on_terminate`, the service's last callback.
@@ -184,12 +189,12 @@ impl Running {
         cycle: &mut Cycle<'_>,
     ) -> End {
         let ended = self
-            .node
+            .state
             .call_without_sending(cycle, "on_terminate", |cluster| {
                 service.on_terminate(cluster)
             });
         if let Err(CallbackFailure::Failed(error)) = ended {
-            self.node.faults.push(error);
+            self.state.report(error);
         }
         End::Terminated
     }
@@ -202,15 +207,15 @@ impl Running {
     ) -> End {
         let end = self.terminate(service, cycle);
         if termination.ack_required {
-            self.node.ack(-1);
+            self.state.ack(-1);
             for _ in 0..LAST_ACK_ATTEMPTS {
                 // Best effort: the consensus module may be gone already.
-                if !matches!(self.node.module.flush(), Ok(false)) {
+                if !matches!(self.state.module().flush(), Ok(false)) {
                     break;
                 }
             }
         }
-        let log_position = self.node.log_position;
+        let log_position = self.state.standing().log_position;
         if log_position > termination.log_position {
             return End::Failed(ContainerError::UnexpectedTermination {
                 log_position,
@@ -228,19 +233,19 @@ impl Running {
         loop {
             match self.control.poll(&mut self.queries) {
                 Ok((0, _)) => return taken,
-                Ok((_, order)) => {
-                    if let Some(order) = order {
-                        self.on_command(order);
+                Ok((_, command)) => {
+                    if let Some(command) = command {
+                        self.on_command(command);
                     }
                 }
-                Err(error) => self.node.faults.push(error),
+                Err(error) => self.state.report(error),
             }
             taken = taken.saturating_add(1);
         }
     }
 
-    fn on_command(&mut self, order: ControlCommand) {
-        match order {
+    fn on_command(&mut self, command: ControlCommand) {
+        match command {
             ControlCommand::Join(join) => {
                 if let Log::Joined(log) = &mut self.log {
                     log.end_for(&join);
@@ -263,19 +268,19 @@ impl Running {
     fn answer_queries(&mut self, service: &dyn ClusteredService, cycle: &Cycle<'_>) -> usize {
         let position = match &self.log {
             Log::Joined(log) => log.position(),
-            Log::None | Log::Joining(_) => self.node.log_position,
+            Log::None | Log::Joining(_) => self.state.standing().log_position,
         };
-        (self.queries).answer((&mut self.node, service), position, cycle.now.mono_ns)
+        (self.queries).answer(&mut self.state, service, position, cycle.now.mono_ns)
     }
 
     fn ack_on_request(&mut self) {
         if self
             .requested_ack
-            .take_if(|at| self.node.log_position >= *at)
+            .take_if(|at| self.state.standing().log_position >= *at)
             .is_some()
         {
-            self.node.ack(-1);
-            self.acked_end = Some(self.node.log_position);
+            self.state.ack(-1);
+            self.acked_end = Some(self.state.standing().log_position);
         }
     }
 
@@ -291,7 +296,7 @@ impl Running {
                     return Ok(0);
                 };
                 if join.role != Role::Leader {
-                    self.node.sessions.disconnect();
+                    self.state.disconnect_sessions();
                 }
                 self.log = Log::Joining(Box::new(Joining::new(join)));
                 Ok(1)
@@ -307,15 +312,15 @@ impl Running {
                 Ok(1)
             }
             Log::Joining(joining) => {
-                let node = &mut self.node;
-                match joining.poll(node, &self.archive, cycle.now) {
+                let state = &mut self.state;
+                match joining.poll(state, &self.archive, cycle.now) {
                     Ok(Some(log)) => {
                         self.on_log(log, service, cycle)?;
                         Ok(1)
                     }
                     Ok(None) => Ok(0),
                     Err(error) => {
-                        node.faults.push(error);
+                        state.report(error);
                         Ok(0)
                     }
                 }
@@ -336,7 +341,7 @@ impl Running {
             return Ok(());
         };
         let (image, module) = (log.join_position(), joining.join.log_position);
-        let here = self.node.log_position;
+        let here = self.state.standing().log_position;
         let has_come = joining.is_joined || module == here;
         let may_read = has_come || joining.has_more() && module > here;
         if image != here || !may_read {
@@ -366,18 +371,13 @@ impl Running {
         service: &mut dyn ClusteredService,
         cycle: &mut Cycle<'_>,
     ) -> Result<(), End> {
-        let node = &mut self.node;
-        node.member_id = Some(join.member_id);
-        node.answers.is_enabled = join.recording_id.is_some();
-        if let Some(mark) = &node.mark {
-            mark.set_member_id(join.member_id);
-        }
-        node.ack(joined_log(&join.channel));
+        let state = &mut self.state;
+        state.on_joined(join);
         // Send the ack now: the consensus module may be waiting for it, and `on_role_change` may
         // take long.
-        node.module.flush()?;
+        state.module().flush()?;
         if join.role == Role::Leader {
-            node.connect_sessions(join.is_startup);
+            state.connect_sessions(join.is_startup);
         }
         self.change_role(join.role, service, cycle)
     }
@@ -395,9 +395,10 @@ impl Running {
         let began_ns = cycle.now.mono_ns;
         let share = self.burst.begin(began_ns);
         let mut dispatch = Dispatch {
-            node: &mut self.node,
+            state: &mut self.state,
             service,
             peers: cycle,
+            snapshots: &mut self.snapshots,
         };
         let polled = log.poll(
             committed,
@@ -417,7 +418,7 @@ impl Running {
         }
         self.burst.end(began_ns, polled);
         if polled == 0 && log.is_done() {
-            self.node.log_position = log.position().max(self.node.log_position);
+            self.state.skip_to(log.position());
             let next = log.take_next().filter(|_| self.next_join.is_none());
             if let Some(joining) = next {
                 self.log = Log::Joining(joining);
@@ -436,7 +437,7 @@ impl Running {
         service: &mut dyn ClusteredService,
         cycle: &mut Cycle<'_>,
     ) -> Result<(), End> {
-        self.node.sessions.disconnect();
+        self.state.disconnect_sessions();
         self.change_role(Role::Follower, service, cycle)
     }
 
@@ -446,12 +447,11 @@ impl Running {
         service: &mut dyn ClusteredService,
         cycle: &mut Cycle<'_>,
     ) -> Result<(), End> {
-        if self.node.role == role {
+        if !self.state.set_role(role) {
             return Ok(());
         }
-        self.node.role = role;
         let changed = self
-            .node
+            .state
             .call_without_sending(cycle, "on_role_change", |cluster| {
                 service.on_role_change(cluster, role)
             });
@@ -459,7 +459,7 @@ impl Running {
             // Record the error and continue. The replicated state does not depend on the role, so
             // nothing has diverged. If the node stopped, each member would stop in turn as it takes
             // that role.
-            Err(CallbackFailure::Failed(error)) => self.node.faults.push(error),
+            Err(CallbackFailure::Failed(error)) => self.state.report(error),
             Err(CallbackFailure::Stopped) => return Err(End::Stopped),
             Ok(()) => {}
         }

@@ -54,8 +54,8 @@ impl ClientSession {
     /// The egress publication is added asynchronously when the session opens, and offers are back
     /// pressured until it is ready.
     pub fn offer(self, cluster: &mut Cluster<'_>, message: &[u8]) -> Result<i64, NotSent> {
-        cluster.ensure_may_send()?;
-        cluster.node.send_to(self.id, message)
+        cluster.state.ensure_may_send()?;
+        cluster.state.send_to(self.id, message)
     }
 
     /// Sends a message to the client, idling and retrying for up to `timeout` while it is back
@@ -134,10 +134,7 @@ impl ClientSession {
         error: ContainerError,
     ) -> Result<(), Stopping> {
         let detail = error.to_string();
-        let session = cluster.node.sessions.get_mut(self.id);
-        if session.is_some_and(|session| !mem::replace(&mut session.was_reported, true)) {
-            cluster.node.faults.push(error);
-        }
+        cluster.state.report_once(self.id, error);
         self.send_error(cluster, timeout, &detail)
     }
 
@@ -172,14 +169,8 @@ impl ClientSession {
         timeout: Duration,
         message: &[u8],
     ) -> Result<bool, Stopping> {
-        let tell = |cluster: &mut Cluster<'_>| {
-            let node = &mut *cluster.node;
-            let session = node.sessions.get_mut(self.id);
-            let session = session.ok_or(NotSent::UnknownSession { id: self.id })?;
-            let report = |error| node.faults.push(error);
-            Ok(session.send(self.id, &[message], &node.aeron, report)?)
-        };
-        Ok(self.within(cluster, timeout, tell)?.is_ok())
+        let send = |cluster: &mut Cluster<'_>| cluster.state.send_encoded(self.id, message);
+        Ok(self.within(cluster, timeout, send)?.is_ok())
     }
 
     #[inline]
@@ -216,15 +207,15 @@ impl ClientSession {
     /// in a callback that may not send, and `Refused::Closed` if the node is stopping. The error is
     /// never retryable.
     pub fn close(self, cluster: &mut Cluster<'_>) -> Result<(), NotSent> {
-        cluster.ensure_may_send()?;
-        cluster.send_to_module(|node| node.close_session(self.id))
+        cluster.state.ensure_may_send()?;
+        cluster.send_to_module(|state| state.close_session(self.id))
     }
 
     /// Returns the client's egress channel, or `None` if the session is closed.
     pub fn response_channel<'c>(self, cluster: &'c Cluster<'_>) -> Option<&'c str> {
         cluster
-            .node
-            .sessions
+            .state
+            .sessions()
             .get(self.id)
             .map(|session| &*session.response_channel)
     }
@@ -233,8 +224,8 @@ impl ClientSession {
     /// `None` if the session is closed.
     pub fn encoded_principal<'c>(self, cluster: &'c Cluster<'_>) -> Option<&'c [u8]> {
         cluster
-            .node
-            .sessions
+            .state
+            .sessions()
             .get(self.id)
             .map(|session| &*session.encoded_principal)
     }
@@ -243,8 +234,8 @@ impl ClientSession {
     /// member becomes leader.
     pub fn is_closing(self, cluster: &Cluster<'_>) -> bool {
         cluster
-            .node
-            .sessions
+            .state
+            .sessions()
             .get(self.id)
             .is_some_and(|session| session.is_closing)
     }
@@ -266,7 +257,7 @@ pub(crate) struct Session {
     pub(super) outlet: Outlet,
     pub(super) is_closing: bool,
     /// Whether an oversized response to this session has been recorded in the error log.
-    was_reported: bool,
+    pub(super) was_reported: bool,
     egress: Egress,
 }
 
@@ -346,8 +337,8 @@ impl Sessions {
 impl Session {
     /// Starts to add the egress publication.
     pub(super) fn connect(&mut self, id: i64, aeron: &Aeron) -> Result<(), ContainerError> {
-        let asked = aeron.async_add_publication(&self.response_channel, self.response_stream_id);
-        match asked {
+        let pending = aeron.async_add_publication(&self.response_channel, self.response_stream_id);
+        match pending {
             Ok(pending) => {
                 self.egress = Egress::Adding(pending);
                 Ok(())

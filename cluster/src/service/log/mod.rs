@@ -12,7 +12,7 @@ use taranis_transport::{
     uri::{ChannelUri, keys},
 };
 
-use super::{error::ContainerError, module::Join, node::Node};
+use super::{error::ContainerError, module::Join, state::ServiceState};
 use crate::{
     archive_ops::{
         login::ArchiveLogin,
@@ -88,21 +88,21 @@ impl Joining {
     /// The caller should report an error. Later calls retry.
     pub(super) fn poll(
         &mut self,
-        node: &Node,
+        state: &ServiceState,
         archive: &ArchiveLogin,
         now: Now,
     ) -> Result<Option<JoinedLog>, ContainerError> {
-        let (aeron, here) = (&node.aeron, node.log_position);
+        let (aeron, here) = (state.aeron(), state.standing().log_position);
         match std::mem::replace(&mut self.step, Step::Vacant) {
             Step::Add if !self.backoff.is_due(now.mono_ns) => self.step = Step::Add,
             Step::Add if self.join.recording_id.is_some() && here < self.join.log_position => {
                 // The service is behind the join position, because an earlier log ended before the
                 // service had joined it. Replay the missed range first.
-                self.step = self.miss(self.join.log_position, None, (node, archive), now)?;
+                self.step = self.miss(self.join.log_position, None, state, archive, now)?;
             }
             Step::Add => {
-                let asked = self.subscribe(aeron, node.service_id);
-                self.step = Step::Adding(asked.inspect_err(|_| self.fail(now))?);
+                let pending = self.subscribe(aeron, state.context().service_id);
+                self.step = Step::Adding(pending.inspect_err(|_| self.fail(now))?);
             }
             Step::Adding(mut pending) => match pending.poll() {
                 Ok(Some(subscription)) => self.step = Step::AwaitImage(Box::new(subscription)),
@@ -125,7 +125,7 @@ impl Joining {
                         // unread for long back-pressures the log.
                         let is_near = begin.saturating_sub(here) <= log.max_catch_up_length();
                         let ahead = is_near.then(|| Box::new(log));
-                        self.step = self.miss(begin, ahead, (node, archive), now)?;
+                        self.step = self.miss(begin, ahead, state, archive, now)?;
                     }
                     None => self.step = Step::AwaitImage(subscription),
                 }
@@ -160,12 +160,13 @@ impl Joining {
         &mut self,
         to: i64,
         ahead: Option<Box<JoinedLog>>,
-        (node, archive): (&Node, &ArchiveLogin),
+        state: &ServiceState,
+        archive: &ArchiveLogin,
         now: Now,
     ) -> Result<Step, ContainerError> {
         let recording_id = self.join.recording_id.unwrap_or(-1);
-        let stretch = (recording_id, node.log_position..to);
-        match MissedReplay::begin((&node.aeron, archive), stretch, now) {
+        let stretch = (recording_id, state.standing().log_position..to);
+        match MissedReplay::begin((state.aeron(), archive), stretch, now) {
             Ok(missed) => Ok(Step::MissedReplay(Box::new(missed), ahead)),
             Err(source) => {
                 self.fail(now);

@@ -19,7 +19,8 @@ pub(super) use outlet::Outlet;
 
 use self::responder::{Progress, Responder, Turn};
 use super::{
-    buffer_pool::BufferPool, clustered_service::ClusteredService, log::burst::Burst, node::Node,
+    buffer_pool::BufferPool, clustered_service::ClusteredService, log::burst::Burst,
+    state::ServiceState,
 };
 use crate::consensus::codecs::query;
 
@@ -98,14 +99,15 @@ impl Queries {
     /// is the image's, which may lie behind an event that the service skips or inside a message.
     pub(super) fn answer(
         &mut self,
-        (node, service): (&mut Node, &dyn ClusteredService),
+        state: &mut ServiceState,
+        service: &dyn ClusteredService,
         log_position: i64,
         now_ns: i64,
     ) -> usize {
         let share = self.burst.begin(now_ns);
         self.pass += 1;
         let mut turn = Turn {
-            node,
+            state,
             service,
             log_position,
             now_ns,

@@ -13,8 +13,9 @@ use crate::{
     },
     service::{
         ClusteredService, ContainerError, Query, QueryError,
-        node::Node,
         session::{Session, encoded},
+        state::QueryingSession,
+        state::ServiceState,
     },
 };
 
@@ -23,7 +24,7 @@ const REASON_MAX: usize = 1_000;
 
 /// What the batches of one duty cycle share.
 pub(super) struct Turn<'a> {
-    pub(super) node: &'a mut Node,
+    pub(super) state: &'a mut ServiceState,
     pub(super) service: &'a dyn ClusteredService,
     pub(super) log_position: i64,
     pub(super) now_ns: i64,
@@ -67,8 +68,13 @@ struct Exchange<'a> {
 impl Responder {
     /// Answers as many of the batch's queries as the budget and the client allow.
     pub(super) fn answer(&mut self, batch: &mut Batch, turn: &mut Turn<'_>) -> Progress {
-        let (id, node) = (batch.head.cluster_session_id, &mut *turn.node);
-        let Some(session) = node.sessions.get_mut(id) else {
+        let (id, standing) = (batch.head.cluster_session_id, *turn.state.standing());
+        let Some(QueryingSession {
+            session,
+            aeron,
+            faults,
+        }) = turn.state.querying_session(id)
+        else {
             return Progress::Done;
         };
         // Keep a session's answers in order if its window opens in the middle of a pass.
@@ -77,7 +83,7 @@ impl Responder {
         }
         self.principal.clear();
         self.principal.extend_from_slice(&session.encoded_principal);
-        let sink = Sink::of((id, session), &node.aeron, turn.now_ns, &mut node.faults);
+        let sink = Sink::of(id, session, aeron, turn.now_ns, faults);
         let progress = sink.map_or(Progress::Waiting, |sink| {
             let mut exchange = Exchange {
                 sink,
@@ -87,10 +93,10 @@ impl Responder {
                     session_id: id,
                     encoded_principal: &self.principal,
                     log_position: turn.log_position,
-                    time: node.time,
+                    time: standing.time,
                 },
-                leadership_term_id: node.leadership_term_id,
-                member_id: node.member_id.unwrap_or(-1),
+                leadership_term_id: standing.leadership_term_id,
+                member_id: standing.member_id.unwrap_or(-1),
                 budget: &mut turn.budget,
             };
             if batch.head.is_plain {
@@ -222,7 +228,8 @@ fn explain(result: Result<(), QueryError>, answer: &mut Vec<u8>, answer_max: usi
 impl<'a> Sink<'a> {
     /// Returns the publication to a session's client, if it has room for a message.
     fn of(
-        (id, session): (i64, &'a mut Session),
+        id: i64,
+        session: &'a mut Session,
         aeron: &Aeron,
         now_ns: i64,
         faults: &mut Vec<ContainerError>,

@@ -9,9 +9,9 @@ use crate::{
     consensus::codecs::{SnapshotMark, SnapshotRecord, log::SessionOpenEvent},
     service::{
         clustered_service::ClusteredService,
-        node::{CallbackFailure, Node},
         repeats,
         running::Running,
+        state::{CallbackFailure, ServiceState},
     },
 };
 
@@ -33,7 +33,7 @@ impl Loading {
 
     /// Reads the container's section. Returns `true` once only the service's state remains.
     pub(in crate::service) fn poll(&mut self, cycle: &Cycle<'_>) -> Result<bool, SnapshotError> {
-        if !self.replay.poll(&self.running.node.aeron, cycle.now)? {
+        if !self.replay.poll(self.running.state.aeron(), cycle.now)? {
             return Ok(false);
         }
         loop {
@@ -52,7 +52,7 @@ impl Loading {
     /// Applies the current record, and returns whether it ends the container's section.
     fn take(&mut self) -> Result<bool, SnapshotError> {
         let recording_id = self.replay.recording_id();
-        let node = &mut self.running.node;
+        let state = &mut self.running.state;
         let decoded = SnapshotRecord::decode(self.replay.piece());
         let unreadable = |malformed| SnapshotError::Malformed {
             recording_id,
@@ -62,7 +62,7 @@ impl Loading {
         let expected = Expected {
             recording_id,
             type_id: SERVICE_TYPE,
-            app_version: node.app_version,
+            app_version: state.context().app_version,
             time_unit: None,
         };
         match record {
@@ -71,7 +71,7 @@ impl Loading {
                 match marker.mark {
                     SnapshotMark::Begin if !self.has_begun => {
                         self.has_begun = true;
-                        node.time_unit = Some(marker.time_unit);
+                        state.set_time_unit(marker.time_unit);
                     }
                     SnapshotMark::End if self.has_begun => return Ok(true),
                     SnapshotMark::Section => {}
@@ -86,18 +86,18 @@ impl Loading {
                 }
             }
             SnapshotRecord::ClientSession(session) => {
-                node.sessions.open(&SessionOpenEvent {
-                    leadership_term_id: node.leadership_term_id,
+                state.open_session(&SessionOpenEvent {
+                    leadership_term_id: state.standing().leadership_term_id,
                     correlation_id: -1,
                     cluster_session_id: session.cluster_session_id,
-                    timestamp: node.time,
+                    timestamp: state.standing().time,
                     response_stream_id: session.response_stream_id,
                     response_channel: session.response_channel,
                     encoded_principal: session.encoded_principal,
                 });
             }
             SnapshotRecord::Unknown(_) => {
-                repeats::load(node, self.replay.piece()).map_err(unreadable)?;
+                repeats::load(state, self.replay.piece()).map_err(unreadable)?;
             }
             // Ignore records that newer versions may add.
             _ => {}
@@ -112,8 +112,8 @@ impl Loading {
         cycle: &mut Cycle<'_>,
     ) -> Result<(), CallbackFailure> {
         let replay = &mut self.replay;
-        let node: &mut Node = &mut self.running.node;
-        node.call_without_sending(cycle, "on_load_snapshot", |cluster| {
+        let state = &mut self.running.state;
+        state.call_without_sending(cycle, "on_load_snapshot", |cluster| {
             service.on_load_snapshot(cluster, &mut SnapshotReader { replay })
         })
     }

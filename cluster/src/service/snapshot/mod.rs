@@ -46,7 +46,7 @@ impl SnapshotWriter<'_> {
     /// Fails if the snapshot cannot be written or the node is stopping. The callback must then
     /// return the error.
     pub fn write(&mut self, cluster: &mut Cluster<'_>, piece: &[u8]) -> Result<(), ServiceError> {
-        if let Some(captured) = &mut cluster.node.answers.captured {
+        if let Some(captured) = &mut cluster.state.digest().captured {
             captured.push(Output::Piece(piece.to_vec()));
         }
         while !self.recording.offer(piece)? {

@@ -9,13 +9,13 @@ use super::{Failed, Snapshot, SnapshotWriter, pace::Pace};
 use crate::{
     archive_ops::{
         login::ArchiveLogin,
-        snapshot::{Owner, SERVICE_TYPE, SnapshotRecording},
+        snapshot::{Owner, SERVICE_STREAM, SERVICE_TYPE, SnapshotRecording},
     },
     consensus::codecs::{SnapshotMark, snapshot::SnapshotMarker},
     service::{
         clustered_service::{ClusteredService, ServiceError},
         error::ContainerError,
-        node::{CallbackFailure, Node},
+        state::{CallbackFailure, ServiceState},
     },
     storage::recording_log::At,
 };
@@ -28,7 +28,11 @@ const PANICKED: &str = "the service panicked in this snapshot or a later one bef
 /// Takes the service's snapshots, one at a time.
 pub(crate) struct Snapshots {
     archive: ArchiveLogin,
+    /// The snapshot request read from the log, until that snapshot is started.
+    request: Option<At>,
     taking: Option<Box<ActiveSnapshot>>,
+    /// The duration of the last snapshot, until it is written to the counters.
+    took_ns: Option<i64>,
 }
 
 struct ActiveSnapshot {
@@ -54,13 +58,23 @@ impl Snapshots {
     pub(in crate::service) const fn new(archive: ArchiveLogin) -> Self {
         Self {
             archive,
+            request: None,
             taking: None,
+            took_ns: None,
         }
     }
 
+    pub(in crate::service) const fn request(&mut self, at: At) {
+        self.request = Some(at);
+    }
+
+    pub(in crate::service) const fn take_duration_ns(&mut self) -> Option<i64> {
+        self.took_ns.take()
+    }
+
     /// Returns whether reading the log must pause, because a snapshot needs the current state.
-    pub(in crate::service) fn hold_log(&self, node: &Node) -> bool {
-        node.snapshot_request.is_some() || self.taking.as_ref().is_some_and(|it| it.is_at_once)
+    pub(in crate::service) fn hold_log(&self) -> bool {
+        self.request.is_some() || self.taking.as_ref().is_some_and(|it| it.is_at_once)
     }
 
     /// Returns whether a snapshot is in progress.
@@ -72,42 +86,44 @@ impl Snapshots {
     /// acknowledged as failed and the log continues.
     pub(in crate::service) fn work(
         &mut self,
-        node: &mut Node,
+        state: &mut ServiceState,
         service: &mut dyn ClusteredService,
         cycle: &mut Cycle<'_>,
         is_overtaken: bool,
     ) -> Result<usize, CallbackFailure> {
         if self.taking.is_none() {
-            let Some(at) = node.snapshot_request.take() else {
+            let Some(at) = self.request.take() else {
                 return Ok(0);
             };
-            if node.panics.should_skip_snapshot(at.timestamp) {
-                fail(node, at, PANICKED.into());
+            if state.panics().should_skip_snapshot(at.timestamp) {
+                fail(state, at, PANICKED.into());
                 return Ok(1);
             }
-            let _guard = node.panics.guard_snapshot(at.timestamp);
-            return self.begin(at, node, service, cycle).map(|()| 1);
+            let _guard = state.panics().guard_snapshot(at.timestamp);
+            return self.begin(at, state, service, cycle).map(|()| 1);
         }
         let Some(taking) = &mut self.taking else {
             return Ok(0);
         };
         let at = taking.at;
-        let _guard = node.panics.guard_snapshot(at.timestamp);
+        let _guard = state.panics().guard_snapshot(at.timestamp);
         let step = if is_overtaken {
             // The consensus module has abandoned the snapshot and requested a new log join.
             Err(Failed::Overtaken.into())
         } else {
-            taking.step(node, service, cycle)
+            taking.step(state, service, cycle)
         };
         match step {
             Ok(Step::InProgress(pieces)) => return Ok(pieces),
             Ok(Step::Recorded(recording_id)) => {
                 let took_ns = cycle.now.mono_ns.saturating_sub(taking.began_ns);
-                node.snapshot_took_ns = Some(took_ns);
-                node.module.ack(at.log_position, at.timestamp, recording_id);
+                self.took_ns = Some(took_ns);
+                state
+                    .module()
+                    .ack(at.log_position, at.timestamp, recording_id);
             }
-            Err(Stop::Node) => return Err(CallbackFailure::Stopped),
-            Err(Stop::Snapshot(source)) => fail(node, at, source),
+            Err(Stop::Stopping) => return Err(CallbackFailure::Stopped),
+            Err(Stop::Snapshot(source)) => fail(state, at, source),
         }
         self.taking = None;
         Ok(1)
@@ -118,43 +134,45 @@ impl Snapshots {
     fn begin(
         &mut self,
         at: At,
-        node: &mut Node,
+        state: &mut ServiceState,
         service: &mut dyn ClusteredService,
         cycle: &mut Cycle<'_>,
     ) -> Result<(), CallbackFailure> {
         let mut given = Snapshot::NotSupported;
-        let called = node.call(cycle, "on_take_snapshot", |cluster| {
+        let called = state.call(cycle, "on_take_snapshot", |cluster| {
             given = service.on_take_snapshot(cluster)?;
             Ok(())
         });
         match called {
             Ok(()) => {}
             Err(CallbackFailure::Failed(error)) => {
-                fail(node, at, error.into());
+                fail(state, at, error.into());
                 return Ok(());
             }
             Err(CallbackFailure::Stopped) => return Err(CallbackFailure::Stopped),
         }
         let (pieces, is_at_once): (Box<dyn Iterator<Item = Vec<u8>> + Send>, _) = match given {
             Snapshot::NotSupported => {
-                node.module.ack(at.log_position, at.timestamp, -1);
+                state.module().ack(at.log_position, at.timestamp, -1);
                 let log_position = at.log_position;
-                node.faults
-                    .push(ContainerError::SnapshotRefused { log_position });
+                state.report(ContainerError::SnapshotRefused { log_position });
                 return Ok(());
             }
             Snapshot::InPieces(pieces) => (pieces, false),
             Snapshot::AtOnce => (Box::new(iter::empty()), true),
         };
-        let (aeron, now) = (&node.aeron, cycle.now);
-        let stream = (&*node.snapshot_channel, node.snapshot_stream_id);
-        let owner = node.member_id.map(|member_id| Owner {
-            cluster_id: node.cluster_id,
+        let (aeron, context, now) = (state.aeron(), state.context(), cycle.now);
+        let stream = (
+            &*context.snapshot_channel,
+            context.snapshot_stream_id.unwrap_or(SERVICE_STREAM),
+        );
+        let owner = state.standing().member_id.map(|member_id| Owner {
+            cluster_id: state.context().cluster_id,
             member_id,
         });
         match SnapshotRecording::begin(aeron, &self.archive, stream, owner, now) {
             Ok(recording) => {
-                let own = section(node, at).into_iter();
+                let own = section(state, at).into_iter();
                 let pieces: Box<dyn Iterator<Item = Vec<u8>> + Send> = Box::new(own.chain(pieces));
                 self.taking = Some(Box::new(ActiveSnapshot {
                     at,
@@ -162,24 +180,29 @@ impl Snapshots {
                     pieces: pieces.peekable(),
                     is_at_once,
                     began_ns: now.mono_ns,
-                    pace: Pace::new(node.snapshot_rate, node.log_position, now.mono_ns),
+                    pace: Pace::new(
+                        state.context().snapshot_rate.0,
+                        state.standing().log_position,
+                        now.mono_ns,
+                    ),
                 }));
             }
             Err(error) => {
-                fail(node, at, error.into());
+                fail(state, at, error.into());
                 return Ok(());
             }
         }
         if !is_at_once {
-            node.module.send_snapshot_begun(&SnapshotMarker {
+            let marker = SnapshotMarker {
                 type_id: SERVICE_TYPE,
                 log_position: at.log_position,
                 leadership_term_id: at.leadership_term_id,
-                index: node.service_id,
+                index: state.context().service_id,
                 mark: SnapshotMark::Begin,
-                time_unit: node.convention().time_unit,
-                app_version: node.app_version,
-            });
+                time_unit: state.convention().time_unit,
+                app_version: state.context().app_version,
+            };
+            state.module().send_snapshot_begun(&marker);
         }
         Ok(())
     }
@@ -187,8 +210,7 @@ impl Snapshots {
 
 /// The reason why a snapshot ends early.
 enum Stop {
-    Snapshot(ServiceError),
-    Node,
+    Snapshot(ServiceError), Stopping,
 }
 
 impl<E: Into<ServiceError>> From<E> for Stop {
@@ -200,16 +222,18 @@ impl<E: Into<ServiceError>> From<E> for Stop {
 impl ActiveSnapshot {
     fn step(
         &mut self,
-        node: &mut Node,
+        state: &mut ServiceState,
         service: &mut dyn ClusteredService,
         cycle: &mut Cycle<'_>,
     ) -> Result<Step, Stop> {
-        if !self.recording.poll(&node.aeron, cycle.now)? {
+        if !self.recording.poll(state.aeron(), cycle.now)? {
             return Ok(Step::InProgress(0));
         }
         let mut written = 0_usize;
         while let Some(piece) = self.pieces.peek() {
-            let is_due = self.pace.is_due(node.log_position, cycle.now.mono_ns);
+            let is_due = self
+                .pace
+                .is_due(state.standing().log_position, cycle.now.mono_ns);
             if !is_due || written == PIECES_MAX || !self.recording.offer(piece)? {
                 return Ok(Step::InProgress(written));
             }
@@ -219,13 +243,13 @@ impl ActiveSnapshot {
         }
         if self.is_at_once {
             let recording = &mut self.recording;
-            let called = node.call(cycle, "write_snapshot", |cluster| {
+            let called = state.call(cycle, "write_snapshot", |cluster| {
                 service.write_snapshot(cluster, &mut SnapshotWriter { recording })
             });
             match called {
                 Ok(()) => self.is_at_once = false,
                 Err(CallbackFailure::Failed(error)) => return Err(error.into()),
-                Err(CallbackFailure::Stopped) => return Err(Stop::Node),
+                Err(CallbackFailure::Stopped) => return Err(Stop::Stopping),
             }
         }
         let recorded = self.recording.recorded(cycle.now)?;
@@ -235,21 +259,27 @@ impl ActiveSnapshot {
 
 /// Acknowledges a snapshot as failed. The consensus module then skips its own snapshot and
 /// continues (09 §10.2).
-fn fail(node: &mut Node, at: At, source: ServiceError) {
-    node.module.ack(at.log_position, at.timestamp, -1);
+fn fail(state: &mut ServiceState, at: At, source: ServiceError) {
+    state.module().ack(at.log_position, at.timestamp, -1);
     let log_position = at.log_position;
-    node.faults.push(ContainerError::SnapshotFailed {
+    state.report(ContainerError::SnapshotFailed {
         log_position,
         source,
     });
 }
 
 /// Encodes the container's section of a snapshot, which holds the open sessions.
-fn section(node: &Node, at: At) -> VecDeque<Vec<u8>> {
-    let mark = |mark| at.mark(SERVICE_TYPE, mark, node.convention());
+fn section(state: &mut ServiceState, at: At) -> VecDeque<Vec<u8>> {
+    let convention = state.convention();
+    let mark = |mark| at.mark(SERVICE_TYPE, mark, convention);
     let mut pieces = VecDeque::from([mark(SnapshotMark::Begin)]);
-    pieces.extend(node.sessions.snapshot().map(|session| session.to_vec()));
-    pieces.extend(node.kept.snapshot().map(|answers| answers.to_vec()));
+    pieces.extend(state.sessions().snapshot().map(|session| session.to_vec()));
+    pieces.extend(
+        state
+            .kept_answers()
+            .snapshot()
+            .map(|answers| answers.to_vec()),
+    );
     pieces.push_back(mark(SnapshotMark::End));
     pieces
 }

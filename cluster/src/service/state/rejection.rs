@@ -4,15 +4,15 @@ use std::time::Duration;
 
 use taranis_runtime::cycle::Stopping;
 
-use super::{
+use crate::consensus::codecs::callers::AnswerKind;
+use crate::service::{
     answers::Destination,
     cluster::{Cluster, PeerRunner},
     clustered_service::ServiceError,
     error::ContainerError,
-    node::{CallbackFailure, Node},
     session::ClientSession,
+    state::{CallbackFailure, ServiceState},
 };
-use crate::consensus::codecs::callers::AnswerKind;
 
 /// How long a client has to accept the error before its session is closed.
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -58,14 +58,15 @@ impl Rejection {
     }
 }
 
-impl Node {
+impl ServiceState {
     /// Runs the callback for a log event. If the service rejects the event, `sender` receives an
     /// error.
     #[inline]
-    pub(super) fn apply(
+    pub(in crate::service) fn apply(
         &mut self,
         peers: &mut dyn PeerRunner,
-        (callback, sender): (&'static str, Option<ClientSession>),
+        callback: &'static str,
+        sender: Option<ClientSession>,
         run: impl FnOnce(&mut Cluster<'_>) -> Result<(), ServiceError>,
     ) -> Result<(), CallbackFailure> {
         self.call(peers, callback, run)
@@ -91,7 +92,7 @@ impl Node {
             _ => return Err(CallbackFailure::Failed(error)),
         };
         self.answers
-            .on_offer(self.log_position, Destination::Nobody, &[]);
+            .on_offer(self.standing.log_position, Destination::Nobody, &[]);
         let now_ns = peers.now().mono_ns;
         if now_ns >= self.records_rejection_from_ns {
             self.records_rejection_from_ns = now_ns.saturating_add(RECORD_INTERVAL_NS);
@@ -100,7 +101,7 @@ impl Node {
         let Some(sender) = sender else {
             return Ok(());
         };
-        let (position, kind) = (self.log_position, AnswerKind::Rejection);
+        let (position, kind) = (self.standing.log_position, AnswerKind::Rejection);
         (self.kept).on_offer(sender.id(), position, kind, reason.as_bytes());
         sender
             .send_error(&mut Cluster::new(self, peers), TIMEOUT, &reason)

@@ -1,0 +1,422 @@
+//! The state that a service's callbacks share with the container: the log position, the client
+//! sessions and the outgoing publications.
+
+mod advance;
+pub(super) mod rejection;
+
+use std::mem;
+
+use taranis_runtime::{clock::Now, sbe::Message};
+use taranis_transport::client::{Aeron, Refused};
+
+use crate::{
+    archive_ops::snapshot::SERVICE_STREAM,
+    consensus::{
+        codecs::{ClusterTimeUnit, SessionMessageHeader, callers::AnswerKind},
+        exactly_once::KeptAnswers,
+        time_unit::LogCompatibility,
+    },
+    storage::{mark::ClusterMark, recording_log::At},
+};
+use crate::{
+    consensus::codecs::log::SessionOpenEvent,
+    service::{
+        answers::{Destination, OutputDigest},
+        cluster::{Cluster, PeerRunner},
+        clustered_service::{Role, ServiceError},
+        context::ServiceContext,
+        error::{ContainerError, NotSent},
+        module::ModuleProxy,
+        panics::Panics,
+        recovery::RecoveryState,
+        session::{MOCKED_OFFER, Session, Sessions, encoded},
+    },
+};
+
+/// The state that the container shares with the service's callbacks.
+pub(crate) struct ServiceState {
+    aeron: Aeron,
+    context: ServiceContext,
+    standing: Standing,
+    sessions: Sessions,
+    module: ModuleProxy,
+    /// The digest of the service's output.
+    answers: OutputDigest,
+    /// The latest answers to exactly-once clients.
+    kept: KeptAnswers,
+    /// The name of the running callback, if that callback may not send.
+    no_send_callback: Option<&'static str>,
+    /// Whether a callback has been told that the node is stopping.
+    was_stopped: bool,
+    /// The earliest monotonic time at which another rejected event may be written to the error log.
+    records_rejection_from_ns: i64,
+    panics: Panics,
+    mark: Option<ClusterMark>,
+    /// Non-fatal errors to report in later duty cycles. Each event adds at most one.
+    faults: Vec<ContainerError>,
+}
+
+/// A service's place in the cluster and in the log.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Standing {
+    pub(super) member_id: Option<i32>,
+    pub(super) role: Role,
+    pub(super) leadership_term_id: i64,
+    pub(super) log_position: i64,
+    pub(super) time: i64,
+    pub(super) time_unit: Option<ClusterTimeUnit>,
+}
+
+/// What answering a session's queries needs.
+pub(super) struct QueryingSession<'a> {
+    pub(super) session: &'a mut Session,
+    pub(super) aeron: &'a Aeron,
+    pub(super) faults: &'a mut Vec<ContainerError>,
+}
+
+/// The reason why a callback did not complete.
+#[derive(Debug)]
+pub(crate) enum CallbackFailure {
+    /// The node is stopping.
+    Stopped,
+    /// The service failed.
+    Failed(ContainerError),
+}
+
+impl ServiceState {
+    pub(super) fn new(
+        aeron: Aeron,
+        context: &ServiceContext,
+        module: ModuleProxy,
+        mark: Option<ClusterMark>,
+        recovery: RecoveryState,
+    ) -> Self {
+        let panics = Panics::noted_in(mark.as_ref().and_then(ClusterMark::note));
+        let digest_fault = panics
+            .should_skip_digest()
+            .then_some(ContainerError::DigestPanicked);
+        Self {
+            aeron,
+            context: context.clone(),
+            standing: Standing {
+                member_id: None,
+                role: Role::Follower,
+                leadership_term_id: recovery.leadership_term_id,
+                log_position: recovery.log_position,
+                time: recovery.timestamp,
+                time_unit: None,
+            },
+            sessions: Sessions::default(),
+            module,
+            answers: OutputDigest::default(),
+            kept: KeptAnswers::default(),
+
+            no_send_callback: None,
+            was_stopped: false,
+            records_rejection_from_ns: i64::MIN,
+            panics,
+            mark,
+            faults: Vec::from_iter(digest_fault),
+        }
+    }
+
+    pub(super) const fn aeron(&self) -> &Aeron {
+        &self.aeron
+    }
+
+    pub(super) const fn context(&self) -> &ServiceContext {
+        &self.context
+    }
+
+    #[inline]
+    pub(super) const fn standing(&self) -> &Standing {
+        &self.standing
+    }
+
+    pub(super) const fn sessions(&self) -> &Sessions {
+        &self.sessions
+    }
+
+    pub(super) const fn panics(&self) -> &Panics {
+        &self.panics
+    }
+
+    /// Returns the stream to the consensus module.
+    pub(super) const fn module(&mut self) -> &mut ModuleProxy {
+        &mut self.module
+    }
+
+    pub(super) fn into_module(self) -> ModuleProxy {
+        self.module
+    }
+
+    pub(super) const fn kept_answers(&mut self) -> &mut KeptAnswers {
+        &mut self.kept
+    }
+
+    pub(super) const fn digest(&mut self) -> &mut OutputDigest {
+        &mut self.answers
+    }
+
+    pub(super) const fn mark(&mut self) -> &mut Option<ClusterMark> {
+        &mut self.mark
+    }
+
+    /// Queues a non-fatal error for the error log.
+    pub(super) fn report(&mut self, error: ContainerError) {
+        self.faults.push(error);
+    }
+
+    #[inline]
+    pub(super) const fn has_faults(&self) -> bool {
+        !self.faults.is_empty()
+    }
+
+    /// Takes the newest queued error.
+    pub(super) fn take_fault(&mut self) -> Option<ContainerError> {
+        self.faults.pop()
+    }
+
+    /// Takes all queued errors, oldest first.
+    pub(super) fn take_faults(&mut self) -> Vec<ContainerError> {
+        mem::take(&mut self.faults)
+    }
+
+    /// Returns whether an error or an ack is queued, or the Aeron client has closed.
+    pub(super) fn has_work(&self) -> bool {
+        self.has_faults() || self.module.has_unsent_acks() || self.aeron.is_closed()
+    }
+
+    /// Returns whether a callback has been told that the node is stopping.
+    pub(super) const fn was_stopped(&self) -> bool {
+        self.was_stopped
+    }
+
+    /// Notes that a callback is being told that the node is stopping.
+    pub(super) const fn on_stopping(&mut self) {
+        self.was_stopped = true;
+    }
+
+    pub(super) const fn ensure_may_send(&self) -> Result<(), NotSent> {
+        match self.no_send_callback {
+            Some(callback) => Err(NotSent::NotAllowed { callback }),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns the application version and time unit to write into snapshots. The unit is known by
+    /// then, from a leadership term event or a loaded snapshot.
+    pub(super) fn convention(&self) -> LogCompatibility {
+        LogCompatibility {
+            app_version: self.context.app_version,
+            time_unit: self.standing.time_unit.unwrap_or(ClusterTimeUnit::Millis),
+        }
+    }
+
+    /// Runs a callback.
+    #[inline]
+    pub(super) fn call(
+        &mut self,
+        peers: &mut dyn PeerRunner,
+        callback: &'static str,
+        run: impl FnOnce(&mut Cluster<'_>) -> Result<(), ServiceError>,
+    ) -> Result<(), CallbackFailure> {
+        match run(&mut Cluster::new(self, peers)) {
+            Ok(()) => Ok(()),
+            Err(source) => Err(self.broken(callback, source)),
+        }
+    }
+
+    /// Runs a callback that may not send messages or schedule timers.
+    pub(super) fn call_without_sending(
+        &mut self,
+        peers: &mut dyn PeerRunner,
+        callback: &'static str,
+        run: impl FnOnce(&mut Cluster<'_>) -> Result<(), ServiceError>,
+    ) -> Result<(), CallbackFailure> {
+        self.no_send_callback = Some(callback);
+        let result = self.call(peers, callback, run);
+        self.no_send_callback = None;
+        result
+    }
+
+    /// Updates the activity timestamp in the mark file, if that is due.
+    pub(super) fn beat(&mut self, now: Now) {
+        if let Some(mark) = &mut self.mark {
+            mark.beat(now);
+        }
+    }
+
+    /// Queues an ack of the service's current log position.
+    pub(super) fn ack(&mut self, relevant_id: i64) {
+        self.module
+            .ack(self.standing.log_position, self.standing.time, relevant_id);
+    }
+
+    #[inline]
+    pub(super) fn send_to(&mut self, session_id: i64, message: &[u8]) -> Result<i64, NotSent> {
+        let to = Destination::Session(session_id);
+        let name = self
+            .answers
+            .on_offer(self.standing.log_position, to, message);
+        (self.kept).on_offer(
+            session_id,
+            self.standing.log_position,
+            AnswerKind::Message,
+            message,
+        );
+        if self.standing.role != Role::Leader {
+            return Ok(MOCKED_OFFER);
+        }
+        let Some(session) = self.sessions.get_mut(session_id) else {
+            return Err(NotSent::UnknownSession { id: session_id });
+        };
+        let header = SessionMessageHeader {
+            leadership_term_id: self.standing.leadership_term_id,
+            cluster_session_id: session_id,
+            timestamp: self.standing.time,
+        };
+        let faults = &mut self.faults;
+        let report = |error| faults.push(error);
+        let sent = session.send(
+            session_id,
+            &[&encoded(&header), message],
+            &self.aeron,
+            report,
+        );
+        if sent.is_err_and(Refused::is_temporary) {
+            self.kept.on_refused();
+        }
+        self.offered(name, sent)
+    }
+
+    /// Converts the result of an offer. After a temporary refusal, it gives the output digest the
+    /// message's hash (`name`), so that a retry is not counted twice.
+    #[inline]
+    fn offered(&mut self, name: u64, sent: Result<i64, Refused>) -> Result<i64, NotSent> {
+        sent.map_err(|refused| {
+            if refused.is_temporary() {
+                self.answers.on_refused(self.standing.log_position, name);
+            }
+            refused.into()
+        })
+    }
+
+    pub(super) fn close_session(&mut self, session_id: i64) -> Result<(), NotSent> {
+        let Some(session) = self.sessions.get_mut(session_id) else {
+            return Err(NotSent::UnknownSession { id: session_id });
+        };
+        if session.is_closing {
+            return Ok(());
+        }
+        self.module.close_session(session_id)?;
+        session.is_closing = true;
+        Ok(())
+    }
+
+    pub(super) fn send_to_cluster(&mut self, message: &[u8]) -> Result<i64, NotSent> {
+        let name =
+            (self.answers).on_offer(self.standing.log_position, Destination::Cluster, message);
+        let header = SessionMessageHeader {
+            leadership_term_id: self.standing.leadership_term_id,
+            cluster_session_id: i64::from(self.context.service_id),
+            timestamp: self.standing.time,
+        };
+        let sent = self.module.send_message(&header, message);
+        self.offered(name, sent)
+    }
+
+    /// Sends a request to schedule or cancel a timer, together with the service's log position.
+    pub(super) fn send_timer_request(
+        &mut self,
+        correlation_id: i64,
+        deadline: Option<i64>,
+        request: &impl Message,
+    ) -> Result<i64, NotSent> {
+        let words = [correlation_id, deadline.unwrap_or(i64::MAX)].map(i64::to_le_bytes);
+        let (log_position, timer) = (self.standing.log_position, words.as_flattened());
+        let name = self
+            .answers
+            .on_offer(log_position, Destination::Timers, timer);
+        let sent = self.module.send_at_position(log_position, request);
+        self.offered(name, sent)
+    }
+
+    /// Sends a message of the container's own, which is not part of the service's output.
+    pub(super) fn send_encoded(&mut self, id: i64, message: &[u8]) -> Result<i64, NotSent> {
+        let session = self
+            .sessions
+            .get_mut(id)
+            .ok_or(NotSent::UnknownSession { id })?;
+        Ok(session.send(id, &[message], &self.aeron, |error| self.faults.push(error))?)
+    }
+
+    /// Reports an error of a session, unless one has been reported for it.
+    pub(super) fn report_once(&mut self, session_id: i64, error: ContainerError) {
+        let session = self.sessions.get_mut(session_id);
+        if session.is_some_and(|session| !mem::replace(&mut session.was_reported, true)) {
+            self.report(error);
+        }
+    }
+
+    pub(super) fn querying_session(&mut self, id: i64) -> Option<QueryingSession<'_>> {
+        Some(QueryingSession {
+            session: self.sessions.get_mut(id)?,
+            aeron: &self.aeron,
+            faults: &mut self.faults,
+        })
+    }
+
+    /// Opens a session, to which a responding leader connects. Returns `false` if its id is in use.
+    pub(super) fn open_session(&mut self, event: &SessionOpenEvent<'_>) -> bool {
+        let responds = self.responds();
+        let Some(session) = self.sessions.open(event) else {
+            return false;
+        };
+        if responds && let Err(error) = session.connect(event.cluster_session_id, &self.aeron) {
+            self.faults.push(error);
+        }
+        true
+    }
+
+    /// Removes a session, and returns whether it was open.
+    pub(super) fn remove_session(&mut self, id: i64) -> bool {
+        self.sessions.remove(id).is_some()
+    }
+
+    /// Returns whether this service sends its responses to clients now.
+    pub(super) fn responds(&self) -> bool {
+        self.standing.role == Role::Leader && self.context.is_responder
+    }
+
+    /// Closes the egress publications of all sessions.
+    pub(super) fn disconnect_sessions(&mut self) {
+        self.sessions.disconnect();
+    }
+
+    /// Adds the egress publications to all clients after this member has become leader. It adds
+    /// none if the service does not respond to clients, or if the consensus module's `JoinLog` has
+    /// `is_startup` set.
+    pub(super) fn connect_sessions(&mut self, is_startup: bool) {
+        let connects = self.context.is_responder && !is_startup;
+        for (id, session) in self.sessions.iter_mut() {
+            session.is_closing = false;
+            if connects && let Err(error) = session.connect(id, &self.aeron) {
+                self.faults.push(error);
+            }
+        }
+    }
+
+    #[cold]
+    fn broken(&mut self, callback: &'static str, source: ServiceError) -> CallbackFailure {
+        if self.was_stopped {
+            return CallbackFailure::Stopped;
+        }
+        let log_position = self.standing.log_position;
+        CallbackFailure::Failed(ContainerError::Callback {
+            callback,
+            log_position,
+            source,
+        })
+    }
+}
