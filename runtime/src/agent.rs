@@ -4,7 +4,7 @@
 pub use crate::compat::agent::*;
 use std::{error::Error, fmt};
 
-use crate::{cycle::Cycle, scheduler::Probe};
+use crate::{cycle::Cycle, halt::__private::Cause, scheduler::Probe};
 
 /// A component that does its work in duty cycles and never blocks.
 ///
@@ -122,6 +122,7 @@ impl WorkStatus {
 #[derive(Debug)]
 pub struct Fault {
     class: FaultClass,
+    pub(crate) halt_cause: Cause,
     cause: Box<dyn Error + Send + Sync>,
 }
 
@@ -139,6 +140,7 @@ impl Fault {
     pub fn count(cause: impl Into<Box<dyn Error + Send + Sync>>) -> Self {
         Self {
             class: FaultClass::Count,
+            halt_cause: Cause::Other,
             cause: cause.into(),
         }
     }
@@ -147,6 +149,7 @@ impl Fault {
     pub fn stop(cause: impl Into<Box<dyn Error + Send + Sync>>) -> Self {
         Self {
             class: FaultClass::Stop,
+            halt_cause: Cause::Other,
             cause: cause.into(),
         }
     }

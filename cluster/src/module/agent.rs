@@ -6,7 +6,10 @@ use taranis_archive::client::ArchiveContext;
 use taranis_runtime::{
     agent::{Agent, Fault, WorkStatus},
     cycle::Cycle,
-    halt::Halt,
+    halt::{
+        __private::{Cause, with_cause},
+        Halt,
+    },
     log_limiter::LogLimiter,
     scheduler::Probe,
 };
@@ -268,7 +271,13 @@ impl Agent for ConsensusModule {
             if let Stage::Member(member) = std::mem::replace(&mut self.stage, Stage::Ended) {
                 member.close(false);
             }
-            Fault::stop(error)
+            let cause = match error {
+                ModuleError::ServiceGone { .. }
+                | ModuleError::ServiceFailed { .. }
+                | ModuleError::ServiceStopped { .. } => Cause::Consequence,
+                _ => Cause::Other,
+            };
+            with_cause(Fault::stop(error), cause)
         })
     }
 

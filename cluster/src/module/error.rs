@@ -17,15 +17,6 @@ use crate::{
 };
 
 const SERVICE_FAILED: &str = "failed to start clustered service";
-const SERVICE_STOPPED: &str = "has stopped with an error";
-const SERVICE_GONE: &str = "Aeron client in service closed unexpectedly";
-
-/// Returns whether an error message reports only that the consensus module has lost a service.
-pub(crate) fn is_loss_of_service(fault: &str) -> bool {
-    fault.starts_with(SERVICE_GONE)
-        || fault.contains(SERVICE_FAILED)
-        || fault.contains(SERVICE_STOPPED)
-}
 
 /// A failure of the consensus module.
 #[derive(Debug, thiserror::Error)]
@@ -90,7 +81,7 @@ pub enum ModuleError {
     /// A service has stopped and reported an error.
     #[error(
         "service={service_id} {}: {cause}",
-        if *has_started { SERVICE_STOPPED } else { SERVICE_FAILED }
+        if *has_started { "has stopped with an error" } else { SERVICE_FAILED }
     )]
     #[non_exhaustive]
     ServiceStopped {
@@ -208,7 +199,7 @@ pub enum ModuleError {
     #[error("this member steps down as leader: none of its services has joined the log")]
     LeadsWithoutServices,
     /// The Aeron client of a service has closed.
-    #[error("{SERVICE_GONE}: serviceId={service_id}")]
+    #[error("Aeron client in service closed unexpectedly: serviceId={service_id}")]
     ServiceGone {
         /// The id of the service.
         service_id: i32,

@@ -80,7 +80,7 @@ pub(crate) use commands::outcome::{ORDER_OUTCOME, OrderOutcome, VALIDATION_OUTCO
 pub use context::ModuleContext;
 pub(crate) use context::SERVICES_MAX;
 pub use error::ModuleError;
-pub(crate) use error::is_loss_of_service;
+
 pub use files::ModuleFiles;
 pub(crate) use leadership::departure::Departure;
 pub(crate) use leadership::transfer::toggle_of as transfer_toggle;

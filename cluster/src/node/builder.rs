@@ -7,7 +7,10 @@ use taranis_runtime::{
     agent::Agent,
     bus_error,
     config::ConfigError,
-    halt::Halt,
+    halt::{
+        __private::{Cause, request},
+        Halt,
+    },
     io::{BlockingOpCounter, BlockingWorker},
     mem::{
         dir_lock::{DirectoryLock, LOCK_FILE_NAME, Predecessors},
@@ -39,8 +42,6 @@ use crate::{
     storage::identity_files::IdentityFiles,
 };
 
-/// The value of `HaltReason::by` when a client requested the driver's termination.
-pub(super) const BY_CLIENT: &str = "client";
 /// The value of `HaltReason::by` when the embedding application requested the shutdown.
 pub(super) const BY_PROGRAM: &str = "program";
 
@@ -598,7 +599,12 @@ fn validator(rule: TerminationRule, halt: Halt) -> TerminationValidator {
     match rule {
         TerminationRule::Deny => Box::new(|_| false),
         TerminationRule::Allow => Box::new(move |_| {
-            halt.request(BY_CLIENT, "asked for the driver's end");
+            request(
+                &halt,
+                Cause::ClientRequest,
+                "client",
+                "asked for the driver's end",
+            );
             true
         }),
     }

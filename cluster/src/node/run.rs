@@ -12,7 +12,10 @@ use taranis_runtime::{
     agent::{Fault, FaultClass},
     clock::Now,
     cycle::Rng,
-    halt::{Halt, HaltReason},
+    halt::{
+        __private::{Cause, has_cause},
+        Halt, HaltReason,
+    },
     heartbeat::Heartbeats,
     invoker::{FaultHandler, Invoker},
     io::{Asking, Backends, BlockingOpCounter},
@@ -28,13 +31,13 @@ use taranis_transport::{cnc::DriverHeartbeat, driver::directory};
 
 use super::{
     agents::{ARCHIVE_WORKERS, Agents},
-    builder::{BY_CLIENT, BY_PROGRAM, NodeBuilder},
+    builder::{BY_PROGRAM, NodeBuilder},
     error::NodeError,
     invoked::{self, Invoked},
     metrics, resolvers,
     settings::process::{AgentGroup, Process},
 };
-use crate::module::{Departure, NEEDS_RESTART, is_loss_of_service};
+use crate::module::{Departure, NEEDS_RESTART};
 
 /// The role prefixes of the layers above the driver, in dependency order. A layer is a group of
 /// threads that are stopped together, before the layers that they depend on. All other roles belong
@@ -86,8 +89,16 @@ pub struct Running {
 #[derive(Clone, Debug)]
 struct ShutdownCause {
     reason: HaltReason,
-    /// Whether the shutdown was requested, rather than caused by a failure.
-    is_requested_shutdown: bool,
+    kind: Ending,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Ending {
+    Failure,
+    /// A signal, the application or the consensus module has asked for the shutdown.
+    Planned,
+    /// A client has asked for it. The driver then stops first, so the others cannot stop cleanly.
+    ByClient,
 }
 
 struct Layer {
@@ -324,7 +335,8 @@ impl Running {
     /// [`NodeError::Directory`] if the driver's directory cannot be removed.
     pub fn wait(mut self) -> Result<HaltReason, NodeError> {
         let reason = self.stop_when_asked();
-        let is_requested = (self.ending.as_ref()).is_some_and(|it| it.is_requested_shutdown);
+        let kind = self.ending.as_ref().map_or(Ending::Failure, |it| it.kind);
+        let is_requested = kind != Ending::Failure;
         if let (Some(stop), true, None) = (&self.clean_stop, is_requested, self.unclean.get()) {
             stop.record(&mut taranis_runtime::io::OsDisk);
         }
@@ -335,15 +347,10 @@ impl Running {
         }
         // Another process may take the directories only after the clean-up.
         drop(self.locks);
-        let is_requested_shutdown = self
-            .ending
-            .is_some_and(|ending| ending.is_requested_shutdown);
-        let fault = match self.unclean.get() {
-            _ if !is_requested_shutdown => reason,
-            // Ignore failures during a shutdown that a client requested: the driver stops first
-            // then, so the other components cannot stop cleanly.
-            Some(unclean) if reason.by != BY_CLIENT => unclean.clone(),
-            _ => return Ok(reason),
+        let fault = match (kind, self.unclean.get()) {
+            (Ending::Failure, _) => reason,
+            (Ending::Planned, Some(unclean)) => unclean.clone(),
+            (Ending::Planned, None) | (Ending::ByClient, _) => return Ok(reason),
         };
         let HaltReason { by, why } = fault;
         Err(NodeError::Fault { by, why })
@@ -397,10 +404,8 @@ impl Running {
     /// Returns whether a planned shutdown is still waiting for a leadership transfer. All agents
     /// keep running meanwhile.
     fn awaits_departure(&self) -> bool {
-        let is_planned =
-            |ending: ShutdownCause| ending.is_requested_shutdown && ending.reason.by != BY_CLIENT;
         self.ending.is_none()
-            && self.cause().is_some_and(is_planned)
+            && self.cause().is_some_and(|it| it.kind == Ending::Planned)
             && !self.departure.request(Now::read().mono_ns)
     }
 
@@ -426,18 +431,23 @@ impl Running {
         }
         // Search from the lowest layer, because its failure causes the failures above it. The
         // exception is a consensus module that stops because a service has failed.
-        let faults = self.layers.iter().rev().filter_map(Layer::fault);
-        let fault = faults.min_by_key(|fault| is_loss_of_service(&fault.why));
-        let shutdown_request =
-            (self.shutdown_request.reason()).or_else(|| self.supervisor.reason());
-        // On a client's termination request, the driver conductor records the request and then
-        // stops as if it had failed. The request therefore takes precedence.
-        let asked = shutdown_request.filter(|shutdown_request| shutdown_request.by == BY_CLIENT);
-        let reason = asked.or(fault).or(shutdown_request)?.clone();
-        Some(ShutdownCause {
-            is_requested_shutdown: asked.is_some() || fault.is_none(),
-            reason,
-        })
+        let failed = self.layers.iter().rev().filter(|it| it.fault().is_some());
+        let first = failed.min_by_key(|it| has_cause(&it.halt, Cause::Consequence));
+        let request = self
+            .shutdown_request
+            .reason()
+            .or_else(|| self.supervisor.reason());
+        let (reason, kind) = match first.and_then(Layer::fault) {
+            // On a client's termination request, the driver conductor records the request and then
+            // stops as if it had failed. The request therefore takes precedence.
+            _ if has_cause(&self.shutdown_request, Cause::ClientRequest) => {
+                (self.shutdown_request.reason()?, Ending::ByClient)
+            }
+            Some(fault) => (fault, Ending::Failure),
+            None => (request?, Ending::Planned),
+        };
+        let reason = reason.clone();
+        Some(ShutdownCause { reason, kind })
     }
 
     /// Advances a shutdown, if one is due, without blocking. It stops the layers from the highest

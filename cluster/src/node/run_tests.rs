@@ -9,7 +9,7 @@ use taranis_runtime::{
     scheduler::Scheduler,
 };
 
-use super::{NodeBuilder, Process, builder::BY_PROGRAM};
+use super::{NodeBuilder, Process};
 
 /// A stand-in for the conductor that fails in its first duty cycle.
 struct Failing(fn() -> Result<WorkStatus, Fault>);
@@ -60,7 +60,8 @@ impl Agent for FailingAtTheEnd {
     }
 
     fn do_work(&mut self, _cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
-        self.0.request(BY_PROGRAM, "enough");
+        // The name of whoever asks must not change how the node stops.
+        self.0.request("client", "enough");
         Ok(WorkStatus::Worked(0))
     }
 

@@ -403,7 +403,7 @@ impl AgentGroup {
             Err(fault) => {
                 on_fault(name, &fault);
                 if fault.class() == FaultClass::Stop {
-                    halt.request(name, &fault.to_string());
+                    halt.request_for(fault.halt_cause, name, &fault.to_string());
                 }
                 // An agent that failed to start or to close is not retried.
                 let ends = life != Lifecycle::Working || fault.class() == FaultClass::Stop;

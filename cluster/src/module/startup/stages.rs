@@ -351,8 +351,13 @@ impl Starting {
                     }
                     Some(Some(log)) => {
                         recovering.log = Some(log);
-                        recovering.step =
-                            Step::Restore(first_snapshot::load(files, &self.context, snapshots, Some(log), faults));
+                        recovering.step = Step::Restore(first_snapshot::load(
+                            files,
+                            &self.context,
+                            snapshots,
+                            Some(log),
+                            faults,
+                        ));
                     }
                     None => {}
                 }

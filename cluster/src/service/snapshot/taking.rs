@@ -210,7 +210,8 @@ impl Snapshots {
 
 /// The reason why a snapshot ends early.
 enum Stop {
-    Snapshot(ServiceError), Stopping,
+    Snapshot(ServiceError),
+    Stopping,
 }
 
 impl<E: Into<ServiceError>> From<E> for Stop {

@@ -4,7 +4,13 @@
 use std::mem;
 
 use super::ServiceState;
-use crate::{consensus::codecs::{digest::ServiceDigest, log::NewLeadershipTermEvent, ClusterTimeUnit}, service::{clustered_service::{ClusteredService, Role}, module::{Join, joined_log}}};
+use crate::{
+    consensus::codecs::{ClusterTimeUnit, digest::ServiceDigest, log::NewLeadershipTermEvent},
+    service::{
+        clustered_service::{ClusteredService, Role},
+        module::{Join, joined_log},
+    },
+};
 
 impl ServiceState {
     /// Advances the log position and cluster time to an event. `log_position` is the event's end.
