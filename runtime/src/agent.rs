@@ -54,47 +54,102 @@ pub trait Agent: Send {
     /// that is queued here is submitted, but no completion is delivered.
     fn on_close(&mut self, _cycle: &mut Cycle<'_>) {}
 
-    /// Returns whether this agent runs callbacks that may idle, that is, wait inside the duty
-    /// cycle, for example on back pressure. Such an agent needs [`Cycle::run_peers`], and is never
-    /// run nested in another agent's duty cycle.
+    /// Returns what the runtime must know about this agent. It must not change while the agent runs.
+    fn profile(&self) -> AgentProfile {
+        AgentProfile::default()
+    }
+
+    // These methods belong to the released interface. The runtime calls them, so that an agent may
+    // override either them or `profile`.
+    #[doc(hidden)]
     fn may_idle(&self) -> bool {
-        false
+        self.profile().has(AgentProfile::MAY_IDLE)
     }
 
-    /// Returns whether an application callback or a disk can block this agent's duty cycle
-    /// indefinitely. During such a stall, another thread updates this thread's heartbeats
-    /// ([`crate::heartbeat`]), and shutdown waits only for a limited time.
+    #[doc(hidden)]
     fn may_be_held_up(&self) -> bool {
-        self.may_idle()
+        self.profile().has(AgentProfile::MAY_BE_HELD_UP) || self.may_idle()
     }
 
-    /// Returns whether this agent can block indefinitely, for example on a DNS server, and is not
-    /// needed for an orderly shutdown. Shutdown waits only briefly for a thread that has only such
-    /// agents.
+    #[doc(hidden)]
     fn may_be_left(&self) -> bool {
-        false
+        self.profile().has(AgentProfile::MAY_BE_LEFT)
     }
 
-    /// Returns whether this agent's work comes only from its own timers and from requests that
-    /// other agents make through their I/O backends, such as blocking operations and fsyncs. Other
-    /// activity does not wake a thread that has only such agents ([`crate::wakers`]).
+    #[doc(hidden)]
     fn only_serves(&self) -> bool {
-        false
+        self.profile().has(AgentProfile::ONLY_SERVES)
     }
 
-    /// Returns whether this agent sends the data that other agents write, as the driver's sender
-    /// does. A thread that has both such an agent and one that [may idle](Self::may_idle), such as
-    /// a clustered service, is taken to run a whole node. On that thread this agent runs after the
-    /// writers, so that a request is answered in the cycle in which it arrived.
+    #[doc(hidden)]
     fn sends_for_others(&self) -> bool {
-        false
+        self.profile().has(AgentProfile::SENDS_FOR_OTHERS)
     }
 
-    /// Returns whether this agent only manages streams, as conductors do, and is not on the message
-    /// path. On a thread that runs all agents of a node, such an agent runs after the cycle's
-    /// messages have been sent.
+    #[doc(hidden)]
     fn keeps_house(&self) -> bool {
-        false
+        self.profile().has(AgentProfile::KEEPS_HOUSE)
+    }
+}
+
+/// The properties of an agent that decide when it runs, and how its thread waits and stops.
+///
+/// ```
+/// # use taranis_runtime::agent::AgentProfile;
+/// let profile = AgentProfile::ONLY_SERVES.and(AgentProfile::MAY_BE_LEFT);
+/// ```
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct AgentProfile(u8);
+
+impl AgentProfile {
+    /// The agent runs callbacks that may idle, that is, wait inside the duty cycle, for example on
+    /// back pressure. It needs [`Cycle::run_peers`], and is never run nested in another agent's
+    /// duty cycle. This implies [`Self::MAY_BE_HELD_UP`].
+    pub const MAY_IDLE: Self = Self(1);
+    /// An application callback or a disk can block the agent's duty cycle indefinitely. During such
+    /// a stall, another thread updates this thread's heartbeats ([`crate::heartbeat`]), and
+    /// shutdown waits only for a limited time.
+    pub const MAY_BE_HELD_UP: Self = Self(1 << 1);
+    /// The agent can block indefinitely, for example on a DNS server, and is not needed for an
+    /// orderly shutdown. Shutdown waits only briefly for a thread that has only such agents.
+    pub const MAY_BE_LEFT: Self = Self(1 << 2);
+    /// The agent's work comes only from its own timers and from requests that other agents make
+    /// through their I/O backends, such as blocking operations and fsyncs. Other activity does not
+    /// wake a thread that has only such agents ([`crate::wakers`]).
+    pub const ONLY_SERVES: Self = Self(1 << 3);
+    /// The agent sends the data that other agents write, as the driver's sender does. A thread that
+    /// has both such an agent and one that [may idle](Self::MAY_IDLE), such as a clustered service,
+    /// is taken to run a whole node. On that thread this agent runs after the writers, so that a
+    /// request is answered in the cycle in which it arrived.
+    pub const SENDS_FOR_OTHERS: Self = Self(1 << 4);
+    /// The agent only manages streams, as conductors do, and is not on the message path. On a
+    /// thread that runs a whole node, it runs after the cycle's messages have been sent.
+    pub const KEEPS_HOUSE: Self = Self(1 << 5);
+
+    /// Returns the profile of any agent. An agent that wraps another passes this on.
+    pub fn of(agent: &dyn Agent) -> Self {
+        Self::default()
+            .and(Self::MAY_IDLE.only_if(agent.may_idle()))
+            .and(Self::MAY_BE_HELD_UP.only_if(agent.may_be_held_up()))
+            .and(Self::MAY_BE_LEFT.only_if(agent.may_be_left()))
+            .and(Self::ONLY_SERVES.only_if(agent.only_serves()))
+            .and(Self::SENDS_FOR_OTHERS.only_if(agent.sends_for_others()))
+            .and(Self::KEEPS_HOUSE.only_if(agent.keeps_house()))
+    }
+
+    /// Returns the properties of both profiles.
+    #[must_use]
+    pub const fn and(self, other: Self) -> Self {
+        Self(self.0 | other.0)
+    }
+
+    pub(crate) const fn only_if(self, holds: bool) -> Self {
+        if holds { self } else { Self(0) }
+    }
+
+    const fn has(self, property: Self) -> bool {
+        self.0 & property.0 != 0
     }
 }
 

@@ -64,7 +64,7 @@ impl Cycle<'_> {
     /// [`Stopping`] if the node is stopping. The callback must then give up and return.
     ///
     /// # Panics
-    /// Panics unless the agent's [`crate::agent::Agent::may_idle`] returns `true`.
+    /// Panics unless the agent [may idle](crate::agent::AgentProfile::MAY_IDLE).
     pub fn run_peers(&mut self) -> Result<usize, Stopping> {
         let peers = self
             .peers

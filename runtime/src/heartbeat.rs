@@ -17,7 +17,7 @@ use std::thread::{self, ThreadId};
 use crossbeam_channel::{Receiver, Sender, unbounded};
 
 use crate::{
-    agent::{Agent, Fault, WorkStatus},
+    agent::{Agent, AgentProfile, Fault, WorkStatus},
     clock::Now,
     cycle::Cycle,
     mem::Word64,
@@ -183,8 +183,8 @@ impl Agent for HeartbeatAgent {
     }
 
     /// Activity on other threads creates no work for this agent.
-    fn only_serves(&self) -> bool {
-        true
+    fn profile(&self) -> AgentProfile {
+        AgentProfile::ONLY_SERVES
     }
 }
 

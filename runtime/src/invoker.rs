@@ -73,8 +73,8 @@ pub enum CycleStatus {
 
 impl Invoker {
     /// Creates an invoker that runs `agents` in the given order and closes them in reverse order.
-    /// [`Agent::sends_for_others`] and [`Agent::keeps_house`] can make an agent run later. All
-    /// threads of a node share `halt`.
+    /// An agent's [profile](Agent::profile) can make it run later. All threads of a node share
+    /// `halt`.
     pub fn new(
         agents: Vec<Box<dyn Agent>>,
         backend: BackendMaker,

@@ -19,7 +19,7 @@ use signal_hook::{
 };
 
 use crate::{
-    agent::{Agent, Fault, WorkStatus},
+    agent::{Agent, AgentProfile, Fault, WorkStatus},
     clock::Now,
     cycle::Cycle,
     halt::Halt,
@@ -211,8 +211,8 @@ impl Agent for SignalAgent {
     }
 
     /// Activity on other threads creates no work for this agent.
-    fn only_serves(&self) -> bool {
-        true
+    fn profile(&self) -> AgentProfile {
+        AgentProfile::ONLY_SERVES
     }
 }
 

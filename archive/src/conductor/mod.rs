@@ -48,7 +48,7 @@ pub use threading::ArchiveThreadingMode;
 pub use crate::mark::ArchiveMarkError;
 
 use taranis_runtime::{
-    agent::{Agent, Fault, WorkStatus},
+    agent::{Agent, AgentProfile, Fault, WorkStatus},
     cycle::Cycle,
     scheduler::Probe,
 };
@@ -94,8 +94,8 @@ impl Agent for ArchiveConductor {
 
     /// This agent's duty cycle can stall, because writes through the page cache sometimes block on
     /// the disk.
-    fn may_be_held_up(&self) -> bool {
-        true
+    fn profile(&self) -> AgentProfile {
+        AgentProfile::MAY_BE_HELD_UP
     }
 
     fn has_work(&mut self, probe: Probe) -> bool {

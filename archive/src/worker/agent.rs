@@ -2,7 +2,7 @@
 
 use crossbeam_channel::{Receiver, Sender, TryRecvError};
 use taranis_runtime::{
-    agent::{Agent, Fault, WorkStatus},
+    agent::{Agent, AgentProfile, Fault, WorkStatus},
     cycle::Cycle,
     mem::Word64,
     scheduler::Probe,
@@ -79,8 +79,8 @@ impl<S: Session> Agent for WorkerAgent<S> {
 
     /// This agent's duty cycle can stall, because I/O through the page cache sometimes blocks on
     /// the disk.
-    fn may_be_held_up(&self) -> bool {
-        true
+    fn profile(&self) -> AgentProfile {
+        AgentProfile::MAY_BE_HELD_UP
     }
 
     fn has_work(&mut self, probe: Probe) -> bool {

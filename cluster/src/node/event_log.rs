@@ -7,7 +7,7 @@ use std::{
 };
 
 use taranis_runtime::{
-    agent::{Agent, Fault, WorkStatus},
+    agent::{Agent, AgentProfile, Fault, WorkStatus},
     cycle::Cycle,
 };
 use taranis_transport::driver::EventLogReader;
@@ -92,7 +92,7 @@ impl Agent for EventWriter {
 
     /// The writer may be abandoned at shutdown, because a write to a pipe that is not being read
     /// must not keep the process from exiting.
-    fn may_be_left(&self) -> bool {
-        true
+    fn profile(&self) -> AgentProfile {
+        AgentProfile::MAY_BE_LEFT
     }
 }

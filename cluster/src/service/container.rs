@@ -2,7 +2,7 @@
 
 use taranis_archive::client::ArchiveContext;
 use taranis_runtime::{
-    agent::{Agent, Fault, WorkStatus},
+    agent::{Agent, AgentProfile, Fault, WorkStatus},
     clock::Now,
     cycle::Cycle,
     halt::Halt,
@@ -521,8 +521,8 @@ impl Agent for ServiceContainer {
         }
     }
 
-    fn may_idle(&self) -> bool {
-        true
+    fn profile(&self) -> AgentProfile {
+        AgentProfile::MAY_IDLE
     }
 }
 

@@ -19,7 +19,7 @@ use super::{
     ticket::Ticket,
 };
 use crate::{
-    agent::{Agent, Fault, WorkStatus},
+    agent::{Agent, AgentProfile, Fault, WorkStatus},
     cycle::Cycle,
     scheduler::Probe,
     wakers::{WakeTarget, Waker},
@@ -120,8 +120,8 @@ impl Agent for FsyncWorker {
         self.requests = never();
     }
 
-    fn only_serves(&self) -> bool {
-        true
+    fn profile(&self) -> AgentProfile {
+        AgentProfile::ONLY_SERVES
     }
 }
 

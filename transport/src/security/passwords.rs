@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 
 use crossbeam_channel::{Receiver, Sender, TrySendError, bounded, unbounded};
 use taranis_runtime::{
-    agent::{Agent, Fault, WorkStatus},
+    agent::{Agent, AgentProfile, Fault, WorkStatus},
     cycle::Cycle,
     idmap::IdMap,
     scheduler::Probe,
@@ -92,8 +92,8 @@ impl Agent for PasswordWorker {
         Ok(WorkStatus::Worked(self.turn()))
     }
 
-    fn only_serves(&self) -> bool {
-        true
+    fn profile(&self) -> AgentProfile {
+        AgentProfile::ONLY_SERVES
     }
 }
 

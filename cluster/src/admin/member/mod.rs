@@ -11,7 +11,7 @@ mod session;
 mod sessions;
 
 use taranis_runtime::{
-    agent::{Agent, Fault, WorkStatus},
+    agent::{Agent, AgentProfile, Fault, WorkStatus},
     cycle::Cycle,
     scheduler::Probe,
 };
@@ -106,7 +106,7 @@ impl Agent for AdminAgent {
         self.do_work(cycle)
     }
 
-    fn keeps_house(&self) -> bool {
-        true
+    fn profile(&self) -> AgentProfile {
+        AgentProfile::KEEPS_HOUSE
     }
 }

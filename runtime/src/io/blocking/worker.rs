@@ -7,7 +7,7 @@ use crossbeam_channel::{Receiver, Sender, never, unbounded};
 
 use super::{BlockingOp, filling::PartialRegion, perform};
 use crate::{
-    agent::{Agent, Fault, WorkStatus},
+    agent::{Agent, AgentProfile, Fault, WorkStatus},
     cycle::Cycle,
     io::{
         completions::Outcome, flushes::Request as FlushRequest, socket::IoFailure, ticket::Ticket,
@@ -243,12 +243,10 @@ impl Agent for BlockingWorker {
         self.fillings.clear();
     }
 
-    fn may_be_left(&self) -> bool {
-        self.is_resolver
-    }
-
-    fn only_serves(&self) -> bool {
-        !self.is_spare
+    fn profile(&self) -> AgentProfile {
+        AgentProfile::MAY_BE_LEFT
+            .only_if(self.is_resolver)
+            .and(AgentProfile::ONLY_SERVES.only_if(!self.is_spare))
     }
 }
 

@@ -9,7 +9,7 @@ use std::io;
 
 use super::MarkFields;
 use crate::{
-    agent::{Agent, Fault, WorkStatus},
+    agent::{Agent, AgentProfile, Fault, WorkStatus},
     clock::Now,
     cycle::Cycle,
     heartbeat::HeartbeatWriter,
@@ -121,12 +121,8 @@ impl Agent for MarkAgent {
         }
     }
 
-    fn may_be_held_up(&self) -> bool {
-        true
-    }
-
-    fn only_serves(&self) -> bool {
-        true
+    fn profile(&self) -> AgentProfile {
+        AgentProfile::MAY_BE_HELD_UP.and(AgentProfile::ONLY_SERVES)
     }
 }
 

@@ -32,7 +32,7 @@ mod stand_in;
 use std::{cell::Cell, collections::VecDeque, sync::Arc, thread};
 
 use taranis_runtime::{
-    agent::{Agent, Fault, WorkStatus},
+    agent::{Agent, AgentProfile, Fault, WorkStatus},
     clock::Now,
     cycle::Cycle,
     log_limiter::LogLimiter,
@@ -282,8 +282,8 @@ impl Agent for ClientConductor {
         "aeron-client"
     }
 
-    fn keeps_house(&self) -> bool {
-        true
+    fn profile(&self) -> AgentProfile {
+        AgentProfile::KEEPS_HOUSE
     }
 
     fn has_work(&mut self, probe: Probe) -> bool {

@@ -22,7 +22,7 @@ pub(super) mod streams;
 mod wake_slots;
 
 use taranis_runtime::{
-    agent::{Agent, Fault, WorkStatus},
+    agent::{Agent, AgentProfile, Fault, WorkStatus},
     clock::Now,
     cycle::Cycle,
     io::Outcome,
@@ -247,8 +247,8 @@ impl Agent for DriverConductor {
         "driver-conductor"
     }
 
-    fn keeps_house(&self) -> bool {
-        true
+    fn profile(&self) -> AgentProfile {
+        AgentProfile::KEEPS_HOUSE
     }
 
     fn on_start(&mut self, cycle: &mut Cycle<'_>) -> Result<(), Fault> {

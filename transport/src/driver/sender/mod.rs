@@ -26,7 +26,7 @@ mod stream_tests;
 use std::collections::BTreeMap;
 
 use taranis_runtime::{
-    agent::{Agent, Fault, WorkStatus},
+    agent::{Agent, AgentProfile, Fault, WorkStatus},
     cycle::Cycle,
     idmap::IdMap,
     io::{Completion, Interest, NetOut, Outcome, Socket, Ticket, Wake},
@@ -459,8 +459,8 @@ impl Sender {
 }
 
 impl Agent for Sender {
-    fn sends_for_others(&self) -> bool {
-        true
+    fn profile(&self) -> AgentProfile {
+        AgentProfile::SENDS_FOR_OTHERS
     }
 
     fn name(&self) -> &str {

@@ -1,7 +1,7 @@
 //! Tests of queries in a cluster without faults: what they cost, and how they fail (09 §19.4 Q).
 
 use taranis_runtime::{
-    agent::{Agent, Fault, WorkStatus},
+    agent::{Agent, AgentProfile, Fault, WorkStatus},
     cycle::Cycle,
     scheduler::Probe,
     sim::{Fate, OnWire},
@@ -303,8 +303,8 @@ impl Agent for Metered {
         status
     }
 
-    fn may_idle(&self) -> bool {
-        self.0.may_idle()
+    fn profile(&self) -> AgentProfile {
+        AgentProfile::of(&*self.0)
     }
 }
 

@@ -5,7 +5,7 @@ use std::{net::SocketAddr, sync::Arc};
 
 use crossbeam_channel::{Receiver, Sender, unbounded};
 use taranis_runtime::{
-    agent::{Agent, Fault, WorkStatus},
+    agent::{Agent, AgentProfile, Fault, WorkStatus},
     cycle::Cycle,
     io::Socket,
     mem::Word64,
@@ -268,11 +268,7 @@ impl Agent for KeyWorker {
         Ok(WorkStatus::Worked(work))
     }
 
-    fn only_serves(&self) -> bool {
-        true
-    }
-
-    fn may_be_left(&self) -> bool {
-        true
+    fn profile(&self) -> AgentProfile {
+        AgentProfile::ONLY_SERVES.and(AgentProfile::MAY_BE_LEFT)
     }
 }
