@@ -119,6 +119,7 @@ impl NodeBuilder {
     ///
     /// # Errors
     /// The errors of [`NodeSettings::check`], of [`Self::new`], and of adding each component.
+    #[cfg_attr(not(clippy), doc(hidden))]
     pub fn for_member(
         settings: &NodeSettings,
         service: impl ClusteredService + 'static,

@@ -48,6 +48,14 @@ settings! {
     }
 }
 
+impl EncryptionSection {
+    pub(super) fn take(&mut self, settings: EncryptionSettings) {
+        (self.mode, self.cipher) = (settings.mode, settings.cipher);
+        (self.key, self.trusted) = (Some(settings.key), Some(settings.trusted));
+        (self.peers, self.plain_channels) = (settings.peers, settings.plain_channels);
+    }
+}
+
 /// Returns the drivers that may use the channels of a cluster member or a backup.
 fn members(section: &EncryptionSection) -> Peers {
     match section.peers.is_everybody() {
@@ -76,10 +84,7 @@ pub(super) fn open_ingress(settings: &mut NodeSettings) {
 /// talks only to the members, so that no client with a trusted key can pose as one.
 pub(crate) fn encrypt_for_members(settings: &mut NodeSettings, encryption: &EncryptionSettings) {
     let section = &mut settings.added.encryption;
-    (section.mode, section.cipher) = (encryption.mode, encryption.cipher);
-    section.key = Some(encryption.key.clone());
-    section.trusted = Some(encryption.trusted.clone());
-    section.peers.clone_from(&encryption.peers);
+    section.take(encryption.clone());
     section.peers = members(section);
 }
 

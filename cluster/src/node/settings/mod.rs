@@ -165,6 +165,7 @@ impl NodeSettings {
     ///
     /// # Errors
     /// As [`Self::load`].
+    #[cfg_attr(not(clippy), doc(hidden))]
     pub fn read(
         files: &[PathBuf],
         lookup: impl Fn(&str) -> Option<String> + Copy,

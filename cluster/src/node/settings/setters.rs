@@ -9,12 +9,17 @@ use taranis_runtime::{
     config::{Bytes, system_environment},
     user::default_aeron_dir,
 };
-use taranis_transport::uri::{ChannelUri, keys};
+use taranis_transport::{
+    driver::encryption::EncryptionSettings,
+    uri::{ChannelUri, keys},
+};
 
-use super::{NodeSettings, process::ThreadingMode, warn_of_unused_variables};
-use crate::{consensus::members::Members, node::error::NodeError};
+use super::{NodeSettings, flag::Flag, process::ThreadingMode, warn_of_unused_variables};
+use crate::{
+    consensus::members::Members, module::membership::settings::Mode, node::error::NodeError,
+};
 
-/// Setters that can be chained. Every other setting is a public field.
+/// Setters that can be chained. [`Self::set`] sets any setting by its name.
 ///
 /// ```
 /// use taranis_cluster::node::NodeSettings;
@@ -27,6 +32,23 @@ use crate::{consensus::members::Members, node::error::NodeError};
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 impl NodeSettings {
+    /// Sets the setting `section.key` to a value in the form that `--set` takes.
+    ///
+    /// ```
+    /// # let mut settings = taranis_cluster::node::NodeSettings::default();
+    /// settings.set("tuning.socket_busy_poll", "50us")?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    /// [`NodeError::Settings`] if there is no such setting, or if it does not allow the value. The
+    /// settings are then unchanged.
+    pub fn set(&mut self, name: &str, value: &str) -> Result<(), NodeError> {
+        let flag = Flag::named(name, name.split_once('.').unwrap_or((name, "")), value);
+        self.take_flag(&flag)
+            .map_err(|fault| NodeError::Settings(vec![fault]))
+    }
+
     /// Sets `cluster.members`.
     #[must_use]
     pub fn with_members(mut self, members: Members) -> Self {
@@ -104,6 +126,28 @@ impl NodeSettings {
     #[must_use]
     pub fn with_session_timeout(mut self, timeout: Duration) -> Self {
         self.cluster.context.session_timeout = timeout.into();
+        self
+    }
+
+    /// Sets the `[encryption]` section, apart from `encryption.clients`. If `encryption` names no
+    /// peers, a member or a backup admits the group `members`.
+    #[must_use]
+    pub fn with_encryption(mut self, encryption: EncryptionSettings) -> Self {
+        self.added.encryption.take(encryption);
+        self
+    }
+
+    /// Sets `membership.mode` to `roster`, so that the members can change while the cluster runs.
+    #[must_use]
+    pub fn with_roster(mut self) -> Self {
+        self.added.membership.mode = Mode::Roster;
+        self
+    }
+
+    /// Sets `admin.users`, the file of users that may send admin commands from other machines.
+    #[must_use]
+    pub fn with_admin_users(mut self, file: impl Into<PathBuf>) -> Self {
+        self.added.admin.users = Some(file.into());
         self
     }
 

@@ -184,3 +184,64 @@ fn every_fault_is_named_by_the_spelling_the_user_used() {
             .contains("section.key=value")
     );
 }
+
+#[test]
+fn every_setting_can_be_set_from_code() {
+    let released = [
+        (PROCESS, Process::rows()),
+        (DRIVER, DriverSettings::rows()),
+        (ARCHIVE, ArchiveSection::rows()),
+        (CLUSTER, ClusterSection::rows()),
+        (BACKUP, BackupContext::rows()),
+    ];
+    let all = [&released[..], &added_sections::added_section_rows()].concat();
+    assert_eq!(all.iter().map(|it| it.0).collect::<Vec<_>>(), sections());
+    let mut settings = NodeSettings::default();
+    for (section, rows) in all {
+        for row in rows {
+            settings
+                .set(&format!("{section}.{}", row.key), row.default)
+                .unwrap();
+            assert!(settings.origins.has(section, row.key), "{}", row.key);
+        }
+    }
+}
+
+#[test]
+fn a_bad_name_or_value_from_code_is_refused_and_changes_nothing() {
+    let mut settings = NodeSettings::default();
+    for (name, value, expected) in [
+        (
+            "tuning.prefault",
+            "soon",
+            "tuning.prefault: `soon` is invalid; expected true or false",
+        ),
+        ("tuning.prefalt", "true", "prefault"),
+        ("prefault", "true", "prefault"),
+    ] {
+        let refusal = settings.set(name, value).unwrap_err().to_string();
+        assert!(refusal.contains(expected), "{refusal}");
+    }
+    assert_eq!(settings, NodeSettings::default());
+}
+
+#[test]
+fn typed_setters_have_the_effect_of_the_settings_that_they_name() {
+    let encryption =
+        taranis_transport::driver::encryption::EncryptionSettings::new("a.key", "trusted");
+    let typed = NodeSettings::default()
+        .with_encryption(encryption)
+        .with_roster()
+        .with_admin_users("admins");
+    let mut named = NodeSettings::default();
+    for (name, value) in [
+        ("encryption.mode", "require"),
+        ("encryption.key", "a.key"),
+        ("encryption.trusted", "trusted"),
+        ("membership.mode", "roster"),
+        ("admin.users", "admins"),
+    ] {
+        named.set(name, value).unwrap();
+    }
+    assert_eq!(typed, named);
+}
