@@ -258,3 +258,8 @@ impl ServiceContainer {
         self.with_halt(halt)
     }
 }
+
+pub(crate) mod client {
+    #[doc(hidden)]
+    pub use crate::client::{BlockingClient as ReconnectingCluster, ClusterClient as Reconnector};
+}

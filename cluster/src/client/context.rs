@@ -46,7 +46,7 @@ settings! {
         pub carry_over: bool = "false", env "TARANIS_CLUSTER_CARRY_OVER", allowed "true or false";
         /// How long a request waits for its response, including any leader changes.
         pub request_timeout: Nanos = "30s", env none, allowed "a duration from 1us" if |v: &Nanos| v.0 >= 1_000;
-        /// How long `Requester` and `AeronCluster` may be silent before they send a keep-alive. It
+        /// How long a client may be silent before it sends a keep-alive. It
         /// must be less than the cluster's session timeout.
         pub keep_alive_interval: Nanos = "1s", env none, allowed "a duration from 1ms" if |v: &Nanos| v.0 >= 1_000_000;
         /// The idle strategy that blocking calls use between polls.

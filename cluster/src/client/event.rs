@@ -41,7 +41,32 @@ pub enum ClientEvent<'a> {
     Reconnected(&'a Reconnection),
 }
 
-impl ClientEvent<'_> {
+impl<'a> ClientEvent<'a> {
+    /// Returns the event as a session reports it. A reconnection is no event of a session.
+    pub(super) const fn egress(self) -> Option<Egress<'a>> {
+        Some(match self {
+            Self::Message { timestamp, payload } => Egress::Message { timestamp, payload },
+            Self::Session {
+                correlation_id,
+                code,
+                detail,
+            } => Egress::Session {
+                correlation_id,
+                code,
+                detail,
+            },
+            Self::NewLeader {
+                leadership_term_id,
+                leader_member_id,
+                ..
+            } => Egress::NewLeader {
+                leadership_term_id,
+                leader_member_id,
+            },
+            Self::Reconnected(_) => return None,
+        })
+    }
+
     /// Returns whether messages that were offered before this event, and that the service has not
     /// responded to, may have been lost.
     pub fn may_have_lost(&self) -> bool {
@@ -58,7 +83,7 @@ impl ClientEvent<'_> {
 /// The service sees the old session close and a new one open, so it no longer associates anything
 /// with this client. Whatever it sent to the old session after the last message received is lost.
 ///
-/// [`take_reconnection`](super::ReconnectingCluster::take_reconnection) also uses this type for a
+/// [`take_reconnection`](super::BlockingClient::take_reconnection) also uses this type for a
 /// leader change that may have lost offers. The session continues then, and both ids are equal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]

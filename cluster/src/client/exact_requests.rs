@@ -12,25 +12,8 @@ use super::{
 use crate::consensus::{codecs::callers::AnswerKind, exactly_once::Fate};
 
 impl Requester {
-    /// Makes sure that no request that begins from now on is applied twice, whatever happens to the
-    /// leader or the session.
-    ///
-    /// The requester then sends a request again only after the cluster has confirmed that it was
-    /// not applied. If it was applied, the cluster repeats the lost response. When the session
-    /// ends, polling opens a new one with the same credentials.
-    ///
-    /// Plain offers on [`Self::session`] are not sent again, but
-    /// [`may_have_lost`](super::ClusterSession::may_have_lost) becomes exact. They are back
-    /// pressured until a poll has received the leader's consent, at first and after each change of
-    /// leader or session.
-    ///
-    /// The members must run Taranis with `cluster.rules = "strict"`. The service may be Aeron's.
-    ///
-    /// | A request ends with | It was applied |
-    /// |---|---|
-    /// | Its response, or [`ClusterError::AppliedUnanswered`] | once |
-    /// | [`ClusterError::NotTaken`] | never |
-    /// | Any other error | at most once |
+    /// Makes sure that no request that begins from now on is applied twice, as
+    /// [`ClusterClient::exactly_once`](super::ClusterClient::exactly_once) describes.
     #[must_use]
     pub fn exactly_once(mut self) -> Self {
         self.reopening.get_or_insert_default();

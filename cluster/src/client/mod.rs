@@ -7,22 +7,22 @@
 //!                          │  if the leader is lost, waits for a new leader event and continues
 //! ```
 //!
-//! Start with [`ClusterSession`]. It never blocks, so an agent can poll it in its duty cycle.
-//! [`AeronCluster`] is a blocking wrapper around it. A session that has ended stays closed, unless
-//! the client is an exactly-once client, which opens a new one. [`Reconnector`] and its blocking
-//! form [`ReconnectingCluster`] always open a new one.
+//! Start with [`ClusterClient`]. It never blocks, so an agent can poll it in its duty cycle. It
+//! takes credentials, exactly-once requests and the reconnection as options. [`BlockingClient`]
+//! wraps it in calls that wait. Both replace a [`ClusterSession`] that has ended.
 //!
 //! A successful offer does not mean that the message is committed. A message that has no response
-//! when the leader changes may be lost. [`AeronCluster::request`] and [`Requester`] resend such a
-//! message automatically. An application that calls `offer` must resend it itself, except after a
-//! leadership transfer with [`ClusterContext::carry_over`] set.
+//! when the leader changes may be lost. A request is resent automatically, so it may be applied
+//! twice, unless the client is [exactly-once](ClusterClient::exactly_once). An application that
+//! calls `offer` must resend the message itself, except after a leadership transfer with
+//! [`ClusterContext::carry_over`] set.
 //!
-//! [`AeronCluster::query`] and [`Querier`] read a service's state without writing to the log.
-//!
-//! A resent request may be applied twice. [`Requester::exactly_once`] prevents that.
+//! A [query](BlockingClient::query) reads a service's state without writing to the log.
 
 mod admin;
-mod cluster;
+mod aeron_cluster;
+mod backlog;
+mod blocking;
 mod connect;
 mod context;
 mod egress;
@@ -30,18 +30,19 @@ mod endpoints;
 mod error;
 mod event;
 mod exact_requests;
+mod non_blocking;
 mod pending_ingress;
 mod poll_outcome;
 mod queries;
-mod reconnecting;
-mod reconnector;
 mod reopening;
 mod requester;
 mod session;
-mod unreported;
 
+#[doc(hidden)]
+pub use crate::compat::client::*;
 pub use admin::AdminResponse;
-pub use cluster::AeronCluster;
+pub use aeron_cluster::AeronCluster;
+pub use blocking::BlockingClient;
 pub use connect::Connect;
 pub(crate) use connect::PROTOCOL_VERSION;
 pub use context::ClusterContext;
@@ -49,8 +50,7 @@ pub use egress::Egress;
 pub use endpoints::Endpoints;
 pub use error::ClusterError;
 pub use event::{ClientEvent, Reconnection};
+pub use non_blocking::ClusterClient;
 pub use queries::{Level, Querier, Queries, QueryAnswer, QueryOptions};
-pub use reconnecting::ReconnectingCluster;
-pub use reconnector::Reconnector;
 pub use requester::Requester;
 pub use session::{ClusterSession, State};

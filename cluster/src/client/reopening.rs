@@ -8,7 +8,7 @@ use super::{
     connect::Connect,
     error::ClusterError,
     event::Reconnection,
-    reconnector::{PAUSE_NS, may_pass},
+    non_blocking::{PAUSE_NS, may_pass},
     session::ClusterSession,
 };
 

@@ -44,6 +44,7 @@ use crate::consensus::{codecs::EventCode, dropped};
 /// # }
 /// ```
 #[derive(Debug)]
+#[cfg_attr(not(clippy), doc(hidden))]
 pub struct Requester {
     pub(super) session: ClusterSession,
     request: Vec<u8>,

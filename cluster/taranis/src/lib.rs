@@ -84,7 +84,8 @@ pub mod archive {
 }
 
 /// Replicated services and their clients. Start with
-/// [`ClusteredService`](cluster::ClusteredService) and [`AeronCluster`](cluster::AeronCluster).
+/// [`ClusteredService`](cluster::ClusteredService) and
+/// [`BlockingClient`](cluster::BlockingClient).
 #[cfg(feature = "cluster")]
 pub mod cluster {
     #[doc(hidden)]

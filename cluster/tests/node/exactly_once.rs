@@ -2,7 +2,7 @@
 
 use std::{thread, time::Duration};
 
-use taranis_cluster::client::{ClientEvent, ClusterContext, ClusterError, Egress, Reconnector};
+use taranis_cluster::client::{ClientEvent, ClusterClient, ClusterContext, ClusterError, Egress};
 use taranis_runtime::{clock::Now, testing::peer::Peer};
 use taranis_transport::client::Client;
 
@@ -20,7 +20,7 @@ const JAVA_SERVICES: [(&str, &str); 1] = [("cluster", "service = \"none\"")];
 /// An exactly-once client of the auction, with a media driver of its own. The auction recognises
 /// the repetition of these bids only within one session.
 pub(crate) struct ExactBidder {
-    reconnector: Reconnector,
+    cluster_client: ClusterClient,
     has_reconnected: bool,
     client: Client,
     _driver: ClientDriver,
@@ -32,13 +32,13 @@ impl ExactBidder {
             request_timeout: TIMEOUT.into(),
             ..context(&nodes.ingress_endpoints)
         };
-        Self::on_new_driver(test, Reconnector::new(context).unwrap().exactly_once())
+        Self::on_new_driver(test, ClusterClient::new(context).unwrap().exactly_once())
     }
 
-    fn on_new_driver(test: &str, reconnector: Reconnector) -> Self {
+    fn on_new_driver(test: &str, cluster_client: ClusterClient) -> Self {
         let driver = ClientDriver::start(test);
         Self {
-            reconnector,
+            cluster_client,
             has_reconnected: false,
             client: driver.client(),
             _driver: driver,
@@ -52,11 +52,11 @@ impl ExactBidder {
             customer_id,
             price,
         };
-        self.reconnector.begin(&bid.encode(40), Now::read());
+        self.cluster_client.begin(&bid.encode(40), Now::read());
     }
 
     fn poll(&mut self) -> Result<Option<Answer>, ClusterError> {
-        let polled = (self.reconnector).poll(self.client.aeron(), Now::read(), |event| {
+        let polled = (self.cluster_client).poll(self.client.aeron(), Now::read(), |event| {
             self.has_reconnected |= matches!(event, ClientEvent::Reconnected(_));
         })?;
         Ok(polled.map(|answer| Answer::decode(answer).unwrap()))
@@ -84,7 +84,7 @@ impl ExactBidder {
             // A poll reads before it sends, so it cannot find the answer.
             assert_eq!(self.poll().unwrap(), None);
             let is_lost = nodes.until("an answer or a new leader", || {
-                let Some(session) = self.reconnector.session() else {
+                let Some(session) = self.cluster_client.session() else {
                     return Some(false);
                 };
                 let mut is_answer = None;
@@ -104,7 +104,7 @@ impl ExactBidder {
     /// Replaces the client's media driver, which loses its session and all unread answers.
     pub(crate) fn lose_driver(self, test: &str) -> Self {
         self.client.aeron().close();
-        Self::on_new_driver(test, self.reconnector)
+        Self::on_new_driver(test, self.cluster_client)
     }
 }
 

@@ -1,7 +1,7 @@
 //! Queries, which read a service's state without writing to the log (09 §19.4 Q).
 //!
 //! [`Queries`] sends any number of queries and repeats none. [`Querier`] builds on it, and repeats
-//! one query until it is answered. The blocking clients use a `Querier`.
+//! one query until it is answered. Each client has a `Querier`.
 
 mod inbox;
 mod link;
@@ -90,7 +90,8 @@ impl QueryState {
 /// A session's interface for many queries at a time, from [`ClusterSession::queries`].
 ///
 /// An election, a timeout in the cluster or a lost connection loses a query without notice, so the
-/// application must ask again. [`Querier`] does that for one query at a time.
+/// application must ask again. [`ClusterClient::begin_query`](super::ClusterClient::begin_query)
+/// does that for one query at a time.
 ///
 /// ```no_run
 /// # use taranis_cluster::client::{ClusterError, ClusterSession, QueryOptions};

@@ -14,7 +14,7 @@ const LONGEST_PATIENCE_NS: i64 = 1_000_000_000;
 ///
 /// It repeats the query at growing intervals, after a leader change and on a new session. It does
 /// not poll the session, so it works beside a [`Requester`](crate::client::Requester) or a
-/// [`Reconnector`](crate::client::Reconnector). While a query is pending, it discards the answers
+/// [`ClusterClient`](crate::client::ClusterClient). While a query is pending, it discards the answers
 /// to the session's other queries.
 ///
 /// ```no_run
@@ -34,6 +34,7 @@ const LONGEST_PATIENCE_NS: i64 = 1_000_000_000;
 /// # }
 /// ```
 #[derive(Debug)]
+#[cfg_attr(not(clippy), doc(hidden))]
 pub struct Querier {
     timeout: Nanos,
     options: QueryOptions,
@@ -79,13 +80,7 @@ impl Querier {
     /// the session. `session` may be `None` while the client is reconnecting.
     ///
     /// # Errors
-    /// An error ends the query, and leaves the session as it is.
-    /// - [`ClusterError::QueryRejected`] if the service rejects the query.
-    /// - [`ClusterError::QueriesUnsupported`] if the cluster or the service answers no queries.
-    /// - [`ClusterError::NotTaken`] or [`ClusterError::Unanswerable`] if the query or its answer is
-    ///   too long, or the service does not exist.
-    /// - [`ClusterError::UnknownMember`] if the client has no endpoint for the member.
-    /// - [`ClusterError::QueryUnanswered`] after the timeout.
+    /// Fails like [`ClusterClient::poll_query`](crate::client::ClusterClient::poll_query).
     pub fn poll<'s>(
         &mut self,
         session: impl Into<Option<&'s mut ClusterSession>>,

@@ -192,7 +192,7 @@ impl ClusterSession {
     /// [`ClusterContext::carry_over`] preserved all messages. One poll reports at most one leader
     /// change. Inside a handler, use [`Self::poll_events`] and [`ClientEvent::may_have_lost`].
     ///
-    /// With [`Requester::exactly_once`](super::Requester::exactly_once), it is true only if a
+    /// With [`exactly_once`](super::ClusterClient::exactly_once), it is true only if a
     /// message was lost, or if the cluster has forgotten the client.
     pub fn may_have_lost(&self) -> bool {
         (self.numbering.as_ref()).map_or(self.may_have_lost, |it| it.may_have_lost())

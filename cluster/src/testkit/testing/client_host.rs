@@ -13,7 +13,7 @@ use taranis_runtime::{
 use taranis_transport::client::Aeron;
 
 use crate::{
-    client::{ClientEvent, ClusterError, Querier, QueryOptions, Reconnector, State},
+    client::{ClientEvent, ClusterClient, ClusterError, Querier, QueryOptions, State},
     service::ServiceError,
 };
 
@@ -25,7 +25,7 @@ pub(super) type OwnClient = Box<dyn FnMut(&Aeron, Now) -> Result<bool, ServiceEr
 
 /// What the test tells the agent. Sessions are numbered in the order in which they were added.
 pub(super) enum Command {
-    Connect(Box<Reconnector>, Box<Querier>),
+    Connect(Box<ClusterClient>, Box<Querier>),
     Send(usize, Vec<u8>),
     Request(usize, Vec<u8>),
     Query(usize, QueryOptions, Vec<u8>),
@@ -53,7 +53,7 @@ pub(super) struct ClientHost {
 }
 
 struct HostedSession {
-    reconnector: Box<Reconnector>,
+    cluster_client: Box<ClusterClient>,
     querier: Box<Querier>,
     unsent: VecDeque<Vec<u8>>,
     term: Option<i64>,
@@ -72,8 +72,8 @@ impl ClientHost {
 
     fn obey(&mut self, command: Command, now: Now) {
         match command {
-            Command::Connect(reconnector, querier) => self.sessions.push(Some(HostedSession {
-                reconnector,
+            Command::Connect(cluster_client, querier) => self.sessions.push(Some(HostedSession {
+                cluster_client,
                 querier,
                 unsent: VecDeque::new(),
                 term: None,
@@ -85,7 +85,7 @@ impl ClientHost {
             }
             Command::Request(index, request) => {
                 if let Some(session) = &mut self.sessions[index] {
-                    session.reconnector.begin(&request, now);
+                    session.cluster_client.begin(&request, now);
                 }
             }
             Command::Query(index, options, query) => {
@@ -95,7 +95,7 @@ impl ClientHost {
             }
             Command::Close(index) => {
                 if let Some(session) = self.sessions[index].take() {
-                    session.reconnector.close(now);
+                    session.cluster_client.close(now);
                 }
                 // Sending fails only after the test has ended.
                 let _ = self.news.send(News::Sent);
@@ -143,7 +143,7 @@ impl Agent for ClientHost {
 
 impl HostedSession {
     fn poll(&mut self, index: usize, (aeron, now): (&Aeron, Now), tell: &mut impl FnMut(News)) {
-        let polled = self.reconnector.poll(aeron, now, |event| {
+        let polled = self.cluster_client.poll(aeron, now, |event| {
             if let ClientEvent::Message { payload, .. } = event {
                 tell(News::Message(index, payload.to_vec()));
             }
@@ -162,21 +162,21 @@ impl HostedSession {
         }
         if let Some(answer) = self
             .querier
-            .poll(self.reconnector.session(), now)
+            .poll(self.cluster_client.session(), now)
             .transpose()
         {
             let answer = answer.map(|answer| answer.bytes.to_vec());
             tell(News::Response(answer.map_err(|error| error.to_string())));
         }
         while let Some(message) = self.unsent.front() {
-            match self.reconnector.offer(message, now) {
+            match self.cluster_client.offer(message, now) {
                 Ok(_) => tell(News::Sent),
                 Err(refused) if refused.is_temporary() => break,
                 Err(refused) => tell(News::Failed(ClusterError::NotTaken(refused).to_string())),
             }
             self.unsent.pop_front();
         }
-        let session = self.reconnector.session();
+        let session = self.cluster_client.session();
         let connected = session.filter(|session| session.state() == State::Connected);
         let term = connected.map(|session| session.leadership_term_id());
         if std::mem::replace(&mut self.term, term) != term {

@@ -14,7 +14,7 @@ use super::{
     testbed::{STEP_NS, Setup, Testbed},
 };
 use crate::{
-    client::{ClusterContext, Querier, QueryOptions, Reconnector},
+    client::{ClusterClient, ClusterContext, Querier, QueryOptions},
     service::ServiceError,
 };
 
@@ -58,7 +58,7 @@ impl TestCluster {
     /// # Errors
     /// Fails if the client gets no session.
     pub fn connect(&mut self) -> Result<TestClient, Failure> {
-        self.connect_as(|reconnector| reconnector)
+        self.connect_as(|cluster_client| cluster_client)
     }
 
     /// Connects a new client like [`Self::connect`], whose requests are applied
@@ -67,16 +67,19 @@ impl TestCluster {
     /// # Errors
     /// Fails if the client gets no session.
     pub fn connect_exactly_once(&mut self) -> Result<TestClient, Failure> {
-        self.connect_as(Reconnector::exactly_once)
+        self.connect_as(ClusterClient::exactly_once)
     }
 
-    fn connect_as(&mut self, set: fn(Reconnector) -> Reconnector) -> Result<TestClient, Failure> {
+    fn connect_as(
+        &mut self,
+        set: fn(ClusterClient) -> ClusterClient,
+    ) -> Result<TestClient, Failure> {
         let client = self.testbed.clients.next_handle();
         self.testbed.log(&format!("client {} connects", client.0));
-        let reconnector = Reconnector::new(self.client_context())
+        let cluster_client = ClusterClient::new(self.client_context())
             .map_err(|error| self.usage(error.to_string()))?;
         let querier = Box::new(Querier::new(&self.testbed.client_context));
-        (self.testbed.clients).command(Command::Connect(Box::new(set(reconnector)), querier));
+        (self.testbed.clients).command(Command::Connect(Box::new(set(cluster_client)), querier));
         self.settle()?;
         Ok(client)
     }
@@ -184,7 +187,7 @@ impl TestCluster {
         self.testbed.client_context.clone()
     }
 
-    /// Starts your own non-blocking client, such as one that uses a [`Reconnector`].
+    /// Starts your own non-blocking client, such as one that uses a [`ClusterClient`].
     ///
     /// While time passes, `poll` is called at least once per virtual millisecond, until it returns
     /// `true`. It must not block, and must take the time from its argument. An error fails the

@@ -2,7 +2,7 @@
 
 use std::{error::Error, process};
 
-use taranis::cluster::{ClusterContext, ReconnectingCluster};
+use taranis::cluster::{BlockingClient, ClusterContext};
 use taranis::node::{NodeBuilder, NodeSettings, ThreadingMode};
 use taranis::{Bytes, client::Context};
 
@@ -28,7 +28,7 @@ pub fn run(requests: &[&str]) -> Result<(), Box<dyn Error>> {
 fn send(settings: &NodeSettings, requests: &[&str]) -> Result<(), Box<dyn Error>> {
     let driver = Context::new(settings.aeron_dir());
     let context = ClusterContext::new(INGRESS).with_env()?;
-    let mut cluster = ReconnectingCluster::connect(driver, context)?;
+    let mut cluster = BlockingClient::connect(driver, context)?;
     for request in requests {
         let response = cluster.request(request.as_bytes())?;
         println!("{request}: {}", String::from_utf8_lossy(response));

@@ -3,12 +3,13 @@
 use std::{fs, thread, time::Duration};
 
 use taranis::{
-    Bytes,
+    Bytes, Now,
     archive::{Archive, ArchiveContext, Replay, ReplayFrom, ReplayLength, SourceLocation},
     client::{Context, Handlers, Refused, SharedClient},
     cluster::{
-        AeronCluster, ClientSession, Cluster, ClusterContext, ClusterError, ClusteredService,
-        Members, ServiceError, State,
+        AeronCluster, BlockingClient, ClientEvent, ClientSession, Cluster, ClusterClient,
+        ClusterContext, ClusterError, ClusteredService, Level, Members, Query, QueryError,
+        QueryOptions, ServiceError, State,
     },
     node::{NodeBuilder, NodeSettings, Running, Supervisor, ThreadingMode},
     runtime::testing::{TIMEOUT, free_ports, until, wait_for},
@@ -30,6 +31,10 @@ impl ClusteredService for Lengths {
         if let (Some(session), Ok(length)) = (session, str::from_utf8(message)?.parse()) {
             session.offer_within(cluster, TIMEOUT, &vec![0; length])?;
         }
+        Ok(())
+    }
+
+    fn on_query(&self, _: &Query<'_>, _: &mut Vec<u8>) -> Result<(), QueryError> {
         Ok(())
     }
 }
@@ -78,6 +83,84 @@ fn an_answer_that_is_too_long_is_an_error_with_length_and_limit_and_the_session_
         let mark = fs::read(place.disk.join("cluster/cluster-mark-service-0.dat")).unwrap();
         String::from_utf8_lossy(&mark).contains(expected)
     });
+}
+
+fn cluster_client(place: &Fixture) -> ClusterClient {
+    let context = ClusterContext {
+        request_timeout: TIMEOUT.into(),
+        ..ClusterContext::new(&place.ingress)
+    };
+    ClusterClient::new(context).unwrap()
+}
+
+/// Returns the options of a query that waits for three short messages after `position`. The service
+/// has then responded to them on the same stream.
+fn after_three_messages(position: i64) -> QueryOptions {
+    QueryOptions::default().with_level(Level::AtLeast(position + 3 * 96))
+}
+
+#[test]
+fn a_query_keeps_the_messages_that_arrive_meanwhile() {
+    let place = Fixture::new("user-query-keeps");
+    let (_node, client) = start(&place);
+    let mut cluster = BlockingClient::with_client(&client, cluster_client(&place)).unwrap();
+    let (position, mut lengths) = (cluster.query(b"").unwrap().log_position, Vec::new());
+    let mut keep = |event: ClientEvent<'_>| {
+        if let ClientEvent::Message { payload, .. } = event {
+            lengths.push(payload.len());
+        }
+    };
+    for length in [b"1", b"2", b"3"] {
+        cluster.offer(length, &mut keep).unwrap();
+    }
+    let position = cluster
+        .query_with(after_three_messages(position), b"")
+        .unwrap()
+        .log_position;
+    assert!(cluster.poll(&mut keep).unwrap() > 0);
+
+    let mut released = connect(&client, &place, TIMEOUT);
+    let position = position.max(released.query(b"").unwrap().log_position);
+    for length in [b"4", b"5", b"6"] {
+        released
+            .offer(length, |_| panic!("nothing has been polled"))
+            .unwrap();
+    }
+    released
+        .query_with(after_three_messages(position), b"")
+        .unwrap();
+    released.poll_events(&mut keep).unwrap();
+    assert_eq!(lengths, [1, 2, 3, 4, 5, 6]);
+}
+
+#[test]
+fn a_request_and_a_query_are_pending_together_without_blocking() {
+    let place = Fixture::new("user-both");
+    let (_node, shared) = start(&place);
+    let mut client = cluster_client(&place);
+    client.begin(b"5", Now::read());
+    client.begin_query(QueryOptions::default(), b"", Now::read());
+    let (mut response, mut position) = (None, None);
+    wait_for("both are answered", || {
+        let polled = client.poll_matching(shared.aeron(), Now::read(), |it| it.len() == 5, |_| {});
+        response = response.or(polled.unwrap().map(<[u8]>::len));
+        position = position.or(client
+            .poll_query(Now::read())
+            .unwrap()
+            .map(|it| it.log_position));
+        response.is_some() && position.is_some()
+    });
+    assert!(response == Some(5) && position > Some(0));
+}
+
+#[test]
+fn a_client_stops_with_the_aeron_client_that_the_application_has_given_it() {
+    let place = Fixture::new("user-given-client");
+    let (_node, client) = start(&place);
+    let mut cluster = BlockingClient::with_client(&client, cluster_client(&place)).unwrap();
+    client.aeron().close();
+    let error = until("the client closes", || cluster.poll(|_| {}).err());
+    assert!(matches!(error, ClusterError::Client(_)), "{error}");
 }
 
 #[test]

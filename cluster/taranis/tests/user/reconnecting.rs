@@ -4,7 +4,9 @@ use std::{process::Child, time::Duration};
 
 use taranis::{
     client::Context,
-    cluster::{ClientEvent, ClusterContext, ReconnectingCluster, Reconnection},
+    cluster::{
+        BlockingClient, ClientEvent, ClusterClient, ClusterContext, ClusterError, Reconnection,
+    },
     node::{Flag, NodeBuilder, NodeSettings, Running},
     runtime::testing::{TIMEOUT, until, wait_for},
 };
@@ -43,24 +45,28 @@ fn start_driver(place: &Fixture) -> Running {
     builder.run(&settings.process).unwrap()
 }
 
-fn connect(place: &Fixture, keep_alive_interval: Duration) -> ReconnectingCluster {
-    let context = ClusterContext {
+fn context(place: &Fixture, keep_alive_interval: Duration) -> ClusterContext {
+    ClusterContext {
         keep_alive_interval: keep_alive_interval.into(),
         request_timeout: TIMEOUT.into(),
         new_leader_timeout: Some(Duration::from_millis(100).into()),
         ..ClusterContext::new(&place.ingress)
-    };
-    ReconnectingCluster::connect(Context::new(place.shm.join("client")), context).unwrap()
+    }
 }
 
-fn ask(cluster: &mut ReconnectingCluster, word: &str) {
+fn connect(place: &Fixture, keep_alive_interval: Duration) -> BlockingClient {
+    let context = context(place, keep_alive_interval);
+    BlockingClient::connect(Context::new(place.shm.join("client")), context).unwrap()
+}
+
+fn ask(cluster: &mut BlockingClient, word: &str) {
     let is_answer = |message: &[u8]| message.starts_with(word.as_bytes());
     cluster
         .request_matching(word.as_bytes(), is_answer)
         .unwrap();
 }
 
-fn poll(cluster: &mut ReconnectingCluster) -> Option<Reconnection> {
+fn poll(cluster: &mut BlockingClient) -> Option<Reconnection> {
     let mut reported = None;
     let polled = cluster.poll(|event| {
         if let ClientEvent::Reconnected(reconnection) = event {
@@ -112,4 +118,33 @@ fn a_client_outlives_its_cluster_and_its_driver_and_says_what_may_be_lost() {
     let _driver = start_driver(&place);
     ask(&mut cluster, "driver");
     assert!(cluster.take_reconnection().is_some());
+}
+
+#[test]
+fn a_client_without_reconnection_stays_closed() {
+    let place = Fixture::new("reconnect-never");
+    let (_node, _driver) = (Node::start(&place, "1s"), start_driver(&place));
+    for is_exactly_once in [false, true] {
+        let client = ClusterClient::new(context(&place, Duration::from_secs(3_600)));
+        let client = client.unwrap().without_reconnection();
+        let client = if is_exactly_once {
+            client.exactly_once()
+        } else {
+            client
+        };
+        let driver = Context::new(place.shm.join("client"));
+        let mut cluster = BlockingClient::connect_with(driver, client).unwrap();
+        let errors = [
+            until("the session times out", || cluster.poll(|_| {}).err()),
+            cluster.request(b"again").unwrap_err(),
+            cluster.offer(b"again", |_| {}).unwrap_err(),
+            cluster.query(b"again").unwrap_err(),
+        ];
+        assert!(
+            errors
+                .iter()
+                .all(|it| matches!(it, ClusterError::Closed { .. })),
+            "{errors:?}"
+        );
+    }
 }

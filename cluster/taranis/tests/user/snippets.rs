@@ -7,8 +7,8 @@ use taranis::{
     archive::{Archive, RecordingReader},
     client::SharedClient,
     cluster::{
-        AeronCluster, ClientSession, Cluster, ClusterContext, ClusterError, ClusteredService,
-        Level, Query, QueryError, Reconnector, ServiceError,
+        BlockingClient, ClientSession, Cluster, ClusterClient, ClusterContext, ClusterError,
+        ClusteredService, Level, Query, QueryError, ServiceError,
     },
     config::system_environment,
     node::{NodeError, NodeSettings, Supervisor, run_member},
@@ -67,7 +67,8 @@ fn start_with_a_builder(path: &Path) -> Result<(), NodeError> {
 }
 
 fn request_exactly_once(context: ClusterContext) -> Result<(), Box<dyn Error>> {
-    let mut cluster = AeronCluster::with_client(SharedClient::from_env()?, context)?.exactly_once();
+    let client = ClusterClient::new(context)?.exactly_once();
+    let mut cluster = BlockingClient::with_client(SharedClient::from_env()?, client)?;
     match cluster.request(b"add 1") {
         Ok(answer) => println!("applied once: {answer:?}"),
         Err(ClusterError::AppliedUnanswered) => println!("applied once, but the answer is lost"),
@@ -76,7 +77,7 @@ fn request_exactly_once(context: ClusterContext) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-fn query(cluster: &mut AeronCluster<'_>) -> Result<(), ClusterError> {
+fn query(cluster: &mut BlockingClient) -> Result<(), ClusterError> {
     let position = cluster.query(b"price")?.log_position; // on the leader
     let answer = cluster.query_at(2, Level::AtLeast(position), b"price")?; // on member 2
     println!("{}", answer.bytes.escape_ascii());
@@ -108,7 +109,7 @@ fn script() -> Result<(), Failure> {
 }
 
 fn own_client(cluster: &mut TestCluster) -> Result<(), Failure> {
-    let mut client = Reconnector::new(cluster.client_context()).unwrap();
+    let mut client = ClusterClient::new(cluster.client_context()).unwrap();
     let mut has_begun = false;
     cluster.start_client(move |aeron, now| {
         if !std::mem::replace(&mut has_begun, true) {

@@ -5,8 +5,8 @@ use std::{collections::BTreeMap, time::Duration};
 use taranis::{
     Bytes,
     cluster::{
-        ClientEvent, ClientSession, Cluster, ClusteredService, Level, Query, QueryError,
-        QueryOptions, Reconnector, Rejection, Role, ServiceError, Snapshot, SnapshotReader,
+        ClientEvent, ClientSession, Cluster, ClusterClient, ClusteredService, Level, Query,
+        QueryError, QueryOptions, Rejection, Role, ServiceError, Snapshot, SnapshotReader,
         SnapshotWriter,
     },
     testing::{Failure, FailureKind, Rng, ServiceTest},
@@ -301,12 +301,12 @@ fn a_script_meets_rejections_timers_partitions_and_an_installed_snapshot() {
 #[test]
 fn an_own_client_learns_what_a_new_leader_and_a_new_session_may_have_lost() -> Result<(), Failure> {
     test_of(Quirk::None).run(|cluster| {
-        let mut reconnector = Reconnector::new(cluster.client_context()).unwrap();
+        let mut cluster_client = ClusterClient::new(cluster.client_context()).unwrap();
         let (mut has_offered, mut has_new_leader, mut has_reconnected) = (false, false, false);
         cluster.start_client(move |aeron, now| {
-            has_offered = has_offered || reconnector.offer(b"a=1", now).is_ok();
+            has_offered = has_offered || cluster_client.offer(b"a=1", now).is_ok();
             let mut is_first_new_leader = false;
-            let response = reconnector.poll(aeron, now, |event| match event {
+            let response = cluster_client.poll(aeron, now, |event| match event {
                 ClientEvent::NewLeader { .. } => {
                     assert!(event.may_have_lost());
                     is_first_new_leader = !std::mem::replace(&mut has_new_leader, true);
@@ -324,7 +324,7 @@ fn an_own_client_learns_what_a_new_leader_and_a_new_session_may_have_lost() -> R
             }
             if is_first_new_leader {
                 // The response takes 500 ms, and the cluster is killed before that.
-                reconnector.begin(b"alarm", now);
+                cluster_client.begin(b"alarm", now);
             }
             Ok(false)
         });

@@ -14,7 +14,7 @@ use taranis_transport::{
 
 use super::fixtures::{actors::Shared, stage::Stage};
 use crate::{
-    client::{ClientEvent, Reconnector},
+    client::{ClientEvent, ClusterClient},
     node::NodeBuilder,
     testkit::sim::{
         configs::{self, CLIENT},
@@ -98,7 +98,7 @@ fn repetitions_to_a_slow_leader_take_one_place() {
 
 /// Makes one request through each of its Aeron clients, and closes each after its response.
 struct Mover {
-    reconnector: Reconnector,
+    cluster_client: ClusterClient,
     aerons: Vec<Aeron>,
     reconnections: Shared,
     answered: Shared,
@@ -113,7 +113,7 @@ impl Agent for Mover {
         let Some(aeron) = self.aerons.last() else {
             return Ok(WorkStatus::Worked(0));
         };
-        let polled = self.reconnector.poll(aeron, cycle.now, |event| {
+        let polled = self.cluster_client.poll(aeron, cycle.now, |event| {
             if let ClientEvent::Reconnected(reconnection) = event {
                 assert!(reconnection.why.contains("media driver"), "{reconnection}");
                 self.reconnections.add(1);
@@ -122,7 +122,7 @@ impl Agent for Mover {
         if polled.unwrap().is_some() {
             self.answered.add(1);
             self.aerons.pop().unwrap().close();
-            self.reconnector.begin(&[0; 8], cycle.now);
+            self.cluster_client.begin(&[0; 8], cycle.now);
         }
         Ok(WorkStatus::Worked(0))
     }
@@ -136,12 +136,12 @@ fn a_reconnector_continues_on_a_new_aeron_client() {
     let mut context = configs::client(&stage.members);
     context.egress_channel = format!("aeron:udp?endpoint=10.0.0.{}:0", CLIENT + 1);
     let mut mover = Mover {
-        reconnector: Reconnector::new(context).unwrap(),
+        cluster_client: ClusterClient::new(context).unwrap(),
         aerons: Vec::new(),
         reconnections: Shared::default(),
         answered: Shared::default(),
     };
-    (mover.reconnector).begin(&[0; 8], stage.simulation.now_of(machine.host));
+    (mover.cluster_client).begin(&[0; 8], stage.simulation.now_of(machine.host));
     let (reconnections, answered) = (mover.reconnections.clone(), mover.answered.clone());
     let settings = configs::driver();
     let started = machine.start(&mut stage.simulation, &settings, |builder| {

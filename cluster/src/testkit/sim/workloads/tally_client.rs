@@ -12,7 +12,7 @@ use taranis_runtime::{
 use taranis_transport::client::Aeron;
 
 use super::tally::Tally;
-use crate::client::{ClientEvent, ClusterContext, ClusterError, Reconnector};
+use crate::client::{ClientEvent, ClusterClient, ClusterContext, ClusterError};
 
 /// The client gives up its session sooner than some faults end.
 const SESSION_PATIENCE: Nanos = Nanos(2_000_000_000);
@@ -52,7 +52,7 @@ pub(crate) struct TallyControl {
 /// The agent that sends one request at a time.
 pub(crate) struct TallyClient {
     aeron: Aeron,
-    reconnector: Reconnector,
+    cluster_client: ClusterClient,
     options: TallyOptions,
     allow: Receiver<i64>,
     allowed: i64,
@@ -97,14 +97,15 @@ impl TallyClient {
             client_name: "tally".to_owned(),
             ..context
         };
-        let mut reconnector = Reconnector::new(context).expect("the simulated channels are valid");
+        let mut cluster_client =
+            ClusterClient::new(context).expect("the simulated channels are valid");
         if options.is_exactly_once {
-            reconnector = reconnector.exactly_once();
+            cluster_client = cluster_client.exactly_once();
         }
         let ((allow, allowances), (tell, news)) = (channel(), channel());
         let client = Self {
             aeron,
-            reconnector,
+            cluster_client,
             options,
             allow: allowances,
             allowed: 0,
@@ -179,10 +180,10 @@ impl Agent for TallyClient {
         if begins {
             let length = if id % LONG_EVERY == 0 { LONG } else { 0 };
             let request = Tally::request(id, id % CLOSES_EVERY == 0, length);
-            self.reconnector.begin(&request, now);
+            self.cluster_client.begin(&request, now);
             self.deadline_ns = Some(now.mono_ns + self.request_timeout_ns);
         }
-        let polled = self.reconnector.poll(&self.aeron, now, |event| {
+        let polled = self.cluster_client.poll(&self.aeron, now, |event| {
             self.progress.reconnections += i64::from(matches!(event, ClientEvent::Reconnected(_)));
         });
         let checked = match polled.map(|answer| answer.map(Tally::decode)) {

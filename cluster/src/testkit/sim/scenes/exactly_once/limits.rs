@@ -5,7 +5,7 @@ use taranis_transport::client::Refused;
 
 use super::puppet::{MS, Puppet, context, stage};
 use crate::{
-    client::{ClusterError, Reconnector},
+    client::{ClusterClient, ClusterError},
     consensus::{codecs::callers::Bind, rules::Rules},
     testkit::sim::{
         configs::INGRESS_PORT, scenes::fixtures::stage::Stage, workloads::tally::Tally,
@@ -27,7 +27,7 @@ fn expect_refusal(client: &Puppet, stage: &mut Stage, expected: &str) {
 
 /// Gives the puppet a new client. The old one is closed, or else dropped without a word.
 fn replace(client: &Puppet, stage: &Stage, closes: bool) {
-    let new = Reconnector::new(context(stage)).unwrap().exactly_once();
+    let new = ClusterClient::new(context(stage)).unwrap().exactly_once();
     client.order(move |hand, now| {
         if let Some(old) = hand.client.replace(new).filter(|_| closes) {
             old.close(now);

@@ -6,7 +6,7 @@ use taranis_transport::security::{AccessControl, Authenticator, Verdict};
 
 use super::puppet::{Puppet, context, lose_egress, stage};
 use crate::{
-    client::{ClusterError, Reconnector},
+    client::{ClusterClient, ClusterError},
     node::Credentials,
     testkit::sim::{scenes::fixtures::stage::ALL, workloads::tally::Tally},
 };
@@ -49,7 +49,7 @@ fn later_sessions_have_the_same_credentials_and_the_principal_survives_a_snapsho
     };
     stage.start_all();
     let client = Puppet::start(&mut stage);
-    let own = Reconnector::new(context(&stage)).unwrap().exactly_once();
+    let own = ClusterClient::new(context(&stage)).unwrap().exactly_once();
     let own = own.with_credentials(Credentials::new(NAME.to_vec()));
     client.order(|hand, _| hand.client = Some(own));
     client.ask(&mut stage, 1, 1);

@@ -12,7 +12,7 @@ use taranis_runtime::{
 use taranis_transport::{client::Aeron, counters::type_id::COMMIT_POSITION};
 
 use crate::{
-    client::{ClientEvent, ClusterContext, ClusterError, Reconnector},
+    client::{ClientEvent, ClusterClient, ClusterContext, ClusterError},
     testkit::sim::{
         configs::{self, CLIENT},
         scenes::fixtures::stage::Stage,
@@ -27,7 +27,7 @@ type Order = Box<dyn FnOnce(&mut Hand, Now) + Send>;
 /// The client's agent.
 pub(super) struct Hand {
     aeron: Aeron,
-    pub(super) client: Option<Reconnector>,
+    pub(super) client: Option<ClusterClient>,
     /// The client is not polled until this time.
     deaf_until_ns: i64,
     orders: Receiver<Order>,
@@ -107,7 +107,7 @@ impl Puppet {
     }
 
     pub(super) fn start_with(stage: &mut Stage, context: ClusterContext) -> Self {
-        let client = Reconnector::new(context.clone()).unwrap().exactly_once();
+        let client = ClusterClient::new(context.clone()).unwrap().exactly_once();
         let (orders, outcomes, losses) = (channel(), channel(), channel());
         stage.start_client(context, |aeron, _| Hand {
             aeron,

@@ -1,4 +1,4 @@
-//! The blocking cluster client.
+//! The blocking client of earlier releases, which has one session and Aeron's name.
 
 use std::time::Duration;
 
@@ -9,26 +9,26 @@ use taranis_transport::{
 };
 
 use super::{
+    backlog::Backlog,
     connect::Connect,
     context::ClusterContext,
     egress::Egress,
     error::ClusterError,
-    event::ClientEvent,
+    event::{ClientEvent, EventRelay},
     queries::{Level, Querier, QueryAnswer, QueryOptions},
     requester::{Matcher, Requester},
     session::{ClusterSession, State},
 };
 
-/// A blocking cluster client, which wraps a `ClusterSession`.
-///
-/// Use `request` to send a message and wait for its response, or `offer` and `poll` to send and
-/// receive separately. If the Aeron client has no conductor thread of its own, the calls that wait
-/// run the conductor.
+/// A blocking wrapper of a [`Requester`]. New programs use [`BlockingClient`](super::BlockingClient),
+/// whose methods of the same names have the details.
 #[derive(Debug)]
+#[cfg_attr(not(clippy), doc(hidden))]
 pub struct AeronCluster<'c> {
     client: HeldClient<'c>,
     querier: Querier,
     requester: Requester,
+    backlog: Backlog,
 }
 
 impl<'c> AeronCluster<'c> {
@@ -83,6 +83,7 @@ impl<'c> AeronCluster<'c> {
                     client,
                     querier: Querier::new(session.context()),
                     requester: session.into(),
+                    backlog: Backlog::default(),
                 });
             }
             client.idle(0);
@@ -108,14 +109,6 @@ impl<'c> AeronCluster<'c> {
     }
 
     /// Sends a request and waits for its response.
-    ///
-    /// While it waits, the call keeps the session alive and resends the request to each new leader.
-    /// The service may therefore receive a request twice. To prevent that, use
-    /// [`Self::exactly_once`].
-    ///
-    /// Responses are matched by order, so the service must answer each request with exactly one
-    /// message and send nothing else. If it does not, or if the application also calls
-    /// [`Self::offer`] or [`Self::poll`], use [`Self::request_matching`].
     ///
     /// # Errors
     /// Fails if the request is too long, the cluster reports that it cannot answer,
@@ -143,9 +136,7 @@ impl<'c> AeronCluster<'c> {
 
     /// Reads the service's state on the leader, without writing to the log. The answer reflects
     /// every write that was answered before this call.
-    ///
-    /// While it waits, the call keeps the session alive and repeats the query. Like
-    /// [`Self::request`], it discards other messages from the service.
+    /// Other messages go to the handler of the next call that has one.
     ///
     /// # Errors
     /// Fails if the service rejects the query, queries are unsupported, `request_timeout` passes,
@@ -181,7 +172,13 @@ impl<'c> AeronCluster<'c> {
         self.client.expect_answer();
         loop {
             let now = Now::read();
-            let work = self.requester.work(now, &mut None, |_| {})?;
+            let mut relay =
+                EventRelay::to(|event: ClientEvent<'_>| self.backlog.keep_all(event, -1, 0));
+            let work = self
+                .requester
+                .work(now, &mut None, |egress| relay.on_egress(egress));
+            relay.finish(self.requester.session().may_have_lost());
+            let work = work?;
             if self.querier.advance(Some(self.requester.session()), now)? {
                 return Ok(self.querier.answer());
             }
@@ -202,6 +199,7 @@ impl<'c> AeronCluster<'c> {
         time: Duration,
         mut handler: impl FnMut(Egress<'_>),
     ) -> Result<(), ClusterError> {
+        self.report(&mut handler);
         let until_ns = Now::read().mono_ns.saturating_add(Nanos::from(time).0);
         loop {
             let now = Now::read();
@@ -226,6 +224,7 @@ impl<'c> AeronCluster<'c> {
         message: &[u8],
         mut handler: impl FnMut(Egress<'_>),
     ) -> Result<i64, ClusterError> {
+        self.report(&mut handler);
         loop {
             match self.session().offer(message, Now::read()) {
                 Ok(position) => {
@@ -252,8 +251,8 @@ impl<'c> AeronCluster<'c> {
     /// # Errors
     /// Fails if the session is closed, the cluster sends a malformed message, or the publication to
     /// a new leader cannot be added, as [`ClusterSession::poll`] does.
-    pub fn poll(&mut self, handler: impl FnMut(Egress<'_>)) -> Result<usize, ClusterError> {
-        let polled = self.session().poll(Now::read(), handler)?;
+    pub fn poll(&mut self, mut handler: impl FnMut(Egress<'_>)) -> Result<usize, ClusterError> {
+        let polled = self.report(&mut handler) + self.session().poll(Now::read(), handler)?;
         Ok(self.yield_if_idle(polled))
     }
 
@@ -264,9 +263,10 @@ impl<'c> AeronCluster<'c> {
     /// Fails like [`Self::poll`].
     pub fn poll_events(
         &mut self,
-        handler: impl FnMut(ClientEvent<'_>),
+        mut handler: impl FnMut(ClientEvent<'_>),
     ) -> Result<usize, ClusterError> {
-        let polled = self.session().poll_events(Now::read(), handler)?;
+        let polled =
+            self.backlog.report(&mut handler) + self.session().poll_events(Now::read(), handler)?;
         Ok(self.yield_if_idle(polled))
     }
 
@@ -290,6 +290,12 @@ impl<'c> AeronCluster<'c> {
             }
             self.client.idle(work);
         }
+    }
+
+    fn report(&mut self, handler: &mut impl FnMut(Egress<'_>)) -> usize {
+        self.backlog.report(&mut |event: ClientEvent<'_>| {
+            event.egress().into_iter().for_each(&mut *handler)
+        })
     }
 
     fn yield_if_idle(&mut self, polled: usize) -> usize {

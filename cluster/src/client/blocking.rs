@@ -1,35 +1,38 @@
-//! The blocking cluster client that outlives its sessions and its media driver.
+//! The blocking cluster client.
 
 use std::time::Duration;
 
-use taranis_runtime::{clock::Now, config::Nanos, idle::IdleStrategy, mem::RegionMapper};
-use taranis_transport::client::{Context, DriverState, Handlers, SharedClient, driver_state};
+use taranis_runtime::{clock::Now, config::Nanos, mem::RegionMapper};
+use taranis_transport::client::{
+    Client, ClientError, Context, DriverState, Handlers, HeldClient, Refused, SharedClient,
+    driver_state,
+};
 
 use super::{
+    backlog::Backlog,
     context::ClusterContext,
     error::ClusterError,
     event::{ClientEvent, Reconnection},
-    queries::{Level, Querier, QueryAnswer, QueryOptions},
-    reconnector::Reconnector,
+    non_blocking::ClusterClient,
+    queries::{Level, QueryAnswer, QueryOptions},
     requester::Matcher,
     session::ClusterSession,
-    unreported::Unreported,
 };
 
 /// The interval at which a client without a media driver looks for a new one.
 const DRIVER_CHECK_NS: i64 = 100_000_000;
 
-/// A blocking cluster client that reconnects by itself: after a session timeout, after a restart of
-/// the cluster, and after a restart of its own media driver.
+/// The blocking cluster client, which wraps a [`ClusterClient`] and has its options. By default, it
+/// reconnects after a session timeout, a restart of the cluster, and a restart of its media driver.
 ///
 /// It reconnects only inside its calls, and reports each new session as a [`Reconnection`].
 ///
 /// ```no_run
-/// use taranis_cluster::client::{ClusterContext, ReconnectingCluster};
+/// use taranis_cluster::client::{ClusterContext, BlockingClient};
 /// use taranis_transport::client::Context;
 ///
 /// let (driver, members) = (Context::new("/dev/shm/aeron-me"), "0=localhost:9002");
-/// let mut cluster = ReconnectingCluster::connect(driver, ClusterContext::new(members))?;
+/// let mut cluster = BlockingClient::connect(driver, ClusterContext::new(members))?;
 /// let length = cluster.request(b"colour")?.len();
 /// while let Some(reconnection) = cluster.take_reconnection() {
 ///     eprintln!("{reconnection}");
@@ -37,17 +40,16 @@ const DRIVER_CHECK_NS: i64 = 100_000_000;
 /// # Ok::<(), taranis_cluster::client::ClusterError>(())
 /// ```
 #[derive(Debug)]
-pub struct ReconnectingCluster {
-    reconnector: Reconnector,
-    querier: Querier,
-    client: SharedClient,
-    driver: Context,
+pub struct BlockingClient {
+    inner: ClusterClient,
+    client: HeldClient<'static>,
+    /// The settings for the next Aeron client, unless the application has provided the first.
+    driver: Option<Context>,
     driver_check_ns: i64,
-    idle: IdleStrategy,
-    unreported: Unreported,
+    backlog: Backlog,
 }
 
-impl ReconnectingCluster {
+impl BlockingClient {
     /// Connects to the media driver that `driver` names, and opens a session. It tries for up to
     /// the context's `request_timeout`.
     ///
@@ -55,25 +57,46 @@ impl ReconnectingCluster {
     /// Fails if a context is invalid, there is no media driver, the cluster refuses the session, or
     /// the timeout passes.
     pub fn connect(driver: Context, context: ClusterContext) -> Result<Self, ClusterError> {
-        Self::with_reconnector(driver, Reconnector::new(context)?)
+        Self::connect_with(driver, ClusterClient::new(context)?)
     }
 
-    /// Connects like [`Self::connect`], with a [`Reconnector`] that may have its own credentials.
+    /// Connects like [`Self::connect`], with the options of `client`.
     ///
     /// # Errors
     /// Fails like [`Self::connect`].
-    pub fn with_reconnector(
-        driver: Context,
-        reconnector: Reconnector,
+    pub fn connect_with(driver: Context, client: ClusterClient) -> Result<Self, ClusterError> {
+        let aeron = SharedClient::launch(driver.clone(), Handlers::default())?;
+        Self::open(aeron.into(), Some(driver), client)
+    }
+
+    #[doc(hidden)]
+    pub fn with_reconnector(driver: Context, client: ClusterClient) -> Result<Self, ClusterError> {
+        Self::connect_with(driver, client)
+    }
+
+    /// Connects like [`Self::connect_with`], through the application's [`Client`] or a handle to
+    /// its [`SharedClient`]. The result does not outlive that Aeron client.
+    ///
+    /// # Errors
+    /// Fails like [`Self::connect`].
+    pub fn with_client(
+        aeron: impl Into<Client>,
+        client: ClusterClient,
+    ) -> Result<Self, ClusterError> {
+        Self::open(aeron.into(), None, client)
+    }
+
+    fn open(
+        aeron: Client,
+        driver: Option<Context>,
+        inner: ClusterClient,
     ) -> Result<Self, ClusterError> {
         let mut cluster = Self {
-            client: SharedClient::launch(driver.clone(), Handlers::default())?,
+            client: HeldClient::owned(aeron, inner.context().idle_strategy),
+            inner,
             driver,
             driver_check_ns: i64::MIN,
-            idle: reconnector.context().idle_strategy,
-            querier: Querier::new(reconnector.context()),
-            reconnector,
-            unreported: Unreported::default(),
+            backlog: Backlog::default(),
         };
         let deadline_ns = cluster.deadline_ns();
         while cluster.session().is_none() {
@@ -84,12 +107,14 @@ impl ReconnectingCluster {
 
     /// Returns the current session, or `None` while the client is reconnecting.
     pub fn session(&mut self) -> Option<&mut ClusterSession> {
-        self.reconnector.session()
+        self.inner.session()
     }
 
-    /// Sends a request and waits for its response, as
-    /// [`AeronCluster::request`](super::AeronCluster::request) does. The request is also resent on
-    /// a new session, which [`Self::take_reconnection`] then reports.
+    /// Sends a request and waits for its response, which is matched as in [`ClusterClient::poll`].
+    ///
+    /// While it waits, the call keeps the session alive, and resends the request to each new leader
+    /// and on each new session, which [`Self::take_reconnection`] then reports. The service may
+    /// therefore receive it twice, unless the client is [exactly-once](ClusterClient::exactly_once).
     ///
     /// # Errors
     /// Fails if the request is too long, the cluster reports that it cannot answer,
@@ -114,12 +139,13 @@ impl ReconnectingCluster {
     /// Reads the service's state on the leader, without writing to the log. The answer reflects
     /// every write that was answered before this call.
     ///
-    /// The query is repeated as in [`AeronCluster::query`](super::AeronCluster::query), and also on
-    /// a new session, which [`Self::take_reconnection`] then reports.
+    /// The query is repeated until it is answered, even on a new session. Messages and events that
+    /// arrive meanwhile go to the handler of the next call that has one. Beyond 16 MiB of them, the
+    /// oldest messages are dropped with a warning.
     ///
     /// # Errors
     /// Fails if the service rejects the query, queries are unsupported, `request_timeout` passes,
-    /// or the client fails. [`Querier::poll`] lists the error variants.
+    /// or the client fails. [`ClusterClient::poll_query`] lists the error variants.
     pub fn query(&mut self, query: &[u8]) -> Result<QueryAnswer<'_>, ClusterError> {
         self.query_with(QueryOptions::default(), query)
     }
@@ -147,20 +173,20 @@ impl ReconnectingCluster {
         options: QueryOptions,
         query: &[u8],
     ) -> Result<QueryAnswer<'_>, ClusterError> {
-        self.querier.begin(options, query, Now::read());
-        self.idle.pause(1);
+        self.inner.begin_query(options, query, Now::read());
+        self.client.expect_answer();
         loop {
             let now = Now::read();
-            self.replace_closed_client(now);
+            self.replace_closed_client(now)?;
             let (session_id, offered) = self
                 .session()
                 .map_or((-1, 0), |it| (it.cluster_session_id(), it.offered));
-            let keep = |event: ClientEvent<'_>| self.unreported.keep(event, session_id, offered);
-            let work = (self.reconnector).work(self.client.aeron(), now, &mut None, keep)?;
-            if self.querier.advance(self.reconnector.session(), now)? {
-                return Ok(self.querier.answer());
+            let keep = |event: ClientEvent<'_>| self.backlog.keep_all(event, session_id, offered);
+            let work = (self.inner).work(self.client.aeron(), now, &mut None, keep)?;
+            if self.inner.advance_query(now)? {
+                return Ok(self.inner.query_answer());
             }
-            self.idle.pause(work);
+            self.client.idle(work);
         }
     }
 
@@ -171,7 +197,7 @@ impl ReconnectingCluster {
     /// session continues then, so both session ids are equal. A handler receives it as
     /// [`ClientEvent::NewLeader`] instead.
     pub fn take_reconnection(&mut self) -> Option<Reconnection> {
-        self.unreported.take()
+        self.backlog.take()
     }
 
     /// Sends a message, retrying and reconnecting for up to `request_timeout`. Events that arrive
@@ -185,15 +211,16 @@ impl ReconnectingCluster {
         message: &[u8],
         mut handler: impl FnMut(ClientEvent<'_>),
     ) -> Result<i64, ClusterError> {
-        self.unreported.report(&mut handler);
+        self.backlog.report(&mut handler);
         let mut deadline_ns = None;
         loop {
-            match self.reconnector.offer(message, Now::read()) {
+            match self.inner.offer(message, Now::read()) {
                 Ok(position) => {
-                    self.idle.pause(1);
+                    self.client.expect_answer();
                     return Ok(position);
                 }
-                Err(refused) if !refused.is_temporary() => {
+                // If the client is closed for good, the poll below fails with the reason.
+                Err(refused @ Refused::MessageTooLong { .. }) => {
                     return Err(ClusterError::NotTaken(refused));
                 }
                 Err(_) => {
@@ -209,15 +236,19 @@ impl ReconnectingCluster {
     ///
     /// # Errors
     /// Fails if the cluster rejects the credentials or sends a malformed message, or if the media
-    /// driver refuses a channel. The client may be used again after any error.
+    /// driver refuses a channel. The client may be used again after any error, unless it
+    /// is closed for good.
     pub fn poll(
         &mut self,
         mut handler: impl FnMut(ClientEvent<'_>),
     ) -> Result<usize, ClusterError> {
-        self.unreported.report(&mut handler);
+        let reported = self.backlog.report(&mut handler);
         let now = Now::read();
-        self.replace_closed_client(now);
-        (self.reconnector).work(self.client.aeron(), now, &mut None, handler)
+        self.replace_closed_client(now)?;
+        let work = self
+            .inner
+            .work(self.client.aeron(), now, &mut None, handler)?;
+        Ok(reported + work + self.client.invoke())
     }
 
     /// Polls for `time`, and sleeps while there is no work.
@@ -232,7 +263,7 @@ impl ReconnectingCluster {
         let until_ns = Now::read().mono_ns.saturating_add(Nanos::from(time).0);
         loop {
             let work = self.poll(&mut handler)?;
-            self.idle.pause(work);
+            self.client.idle(work);
             if Now::read().mono_ns >= until_ns {
                 return Ok(());
             }
@@ -241,7 +272,7 @@ impl ReconnectingCluster {
 
     /// Closes the session and the Aeron client.
     pub fn close(self) {
-        self.reconnector.close(Now::read());
+        self.inner.close(Now::read());
     }
 
     fn await_answer(
@@ -249,26 +280,26 @@ impl ReconnectingCluster {
         request: &[u8],
         mut matcher: Matcher<'_>,
     ) -> Result<&[u8], ClusterError> {
-        self.reconnector.begin(request, Now::read());
-        self.idle.pause(1);
+        self.inner.begin(request, Now::read());
+        self.client.expect_answer();
         loop {
             let now = Now::read();
-            self.replace_closed_client(now);
+            self.replace_closed_client(now)?;
             let (session_id, offered) = self
                 .session()
                 .map_or((-1, 0), |it| (it.cluster_session_id(), it.offered));
-            let keep = |event: ClientEvent<'_>| self.unreported.keep(event, session_id, offered);
-            let worked = (self.reconnector).work(self.client.aeron(), now, &mut matcher, keep);
-            let work = worked.inspect_err(|_| self.reconnector.abandon())?;
-            if self.reconnector.conclude(now)? {
-                return Ok(self.reconnector.answer());
+            let keep = |event: ClientEvent<'_>| self.backlog.keep(event, session_id, offered);
+            let worked = (self.inner).work(self.client.aeron(), now, &mut matcher, keep);
+            let work = worked.inspect_err(|_| self.inner.abandon())?;
+            if self.inner.conclude(now)? {
+                return Ok(self.inner.answer());
             }
-            self.idle.pause(work);
+            self.client.idle(work);
         }
     }
 
     fn deadline_ns(&self) -> i64 {
-        let timeout_ns = self.reconnector.context().request_timeout.0;
+        let timeout_ns = self.inner.context().request_timeout.0;
         Now::read().mono_ns.saturating_add(timeout_ns)
     }
 
@@ -284,26 +315,30 @@ impl ReconnectingCluster {
             } else {
                 "waiting for a leader that takes messages"
             };
-            return Err(self.reconnector.timeout(waiting_for));
+            return Err(self.inner.timeout(waiting_for));
         }
         let work = self.poll(handler)?;
-        self.idle.pause(work);
+        self.client.idle(work);
         Ok(())
     }
 
     /// Launches a new Aeron client if the old one is closed and a media driver is running.
-    fn replace_closed_client(&mut self, now: Now) {
+    /// Fails if the closed one is the application's.
+    fn replace_closed_client(&mut self, now: Now) -> Result<(), ClusterError> {
         if !self.client.aeron().is_closed() || now.mono_ns < self.driver_check_ns {
-            return;
+            return Ok(());
         }
+        let driver = self.driver.as_ref().ok_or(ClientError::Closed)?;
         self.driver_check_ns = now.mono_ns.saturating_add(DRIVER_CHECK_NS);
-        let (names, timeout_ns) = (RegionMapper::of_files(), self.driver.driver_timeout.as_ns());
-        let state = driver_state(&names, &self.driver.aeron_dir, timeout_ns, now);
+        let (names, timeout_ns) = (RegionMapper::of_files(), driver.driver_timeout.as_ns());
+        let state = driver_state(&names, &driver.aeron_dir, timeout_ns, now);
         if matches!(state, Ok(DriverState::Active)) {
-            match SharedClient::launch(self.driver.clone(), Handlers::default()) {
-                Ok(client) => self.client = client,
+            let idle = self.inner.context().idle_strategy;
+            match SharedClient::launch(driver.clone(), Handlers::default()) {
+                Ok(client) => self.client = HeldClient::owned(client.into(), idle),
                 Err(error) => tracing::warn!("cannot connect to the media driver yet: {error}"),
             }
         }
+        Ok(())
     }
 }

@@ -1,4 +1,4 @@
-//! A non-blocking client that opens a new session whenever its session has ended.
+//! The non-blocking cluster client.
 
 use std::mem;
 
@@ -12,27 +12,47 @@ use super::{
     endpoints::Endpoints,
     error::ClusterError,
     event::{ClientEvent, EventRelay, Reconnection},
+    queries::{Querier, QueryAnswer, QueryOptions},
     requester::{Matcher, Requester},
-    session::ClusterSession,
+    session::{ClusterSession, State},
 };
 use crate::{archive_ops::login::Credentials, consensus::codecs::EventCode};
 
 /// The pause between a failed attempt to connect and the next one.
 pub(super) const PAUSE_NS: i64 = 250_000_000;
 
-/// A non-blocking client that connects, keeps its session alive, and opens a new one whenever the
-/// session has ended. [`ReconnectingCluster`](super::ReconnectingCluster) is its blocking form.
+/// The non-blocking cluster client. It connects, follows the leader, keeps its session alive, and
+/// opens a new one whenever the session has ended. [`BlockingClient`](super::BlockingClient) is its
+/// blocking form.
 ///
 /// Each new session is announced with [`ClientEvent::Reconnected`] before anything is sent on it.
 /// If the media driver restarts, the Aeron client closes. Pass a new one to [`Self::poll`] then.
+///
+/// One request and one query can be pending at a time. Memory is allocated only for one that is
+/// longer than all earlier ones.
+///
+/// ```no_run
+/// # use taranis_cluster::client::{ClusterClient, ClusterContext, ClusterError};
+/// # use taranis_runtime::clock::Now;
+/// # fn ask(aeron: &taranis_transport::client::Aeron) -> Result<(), ClusterError> {
+/// let mut client = ClusterClient::new(ClusterContext::new("0=localhost:9002"))?.exactly_once();
+/// client.begin(b"add 1", Now::read());
+/// while client.poll(aeron, Now::read(), |event| println!("{event:?}"))?.is_none() {
+///     // … the loop's other work
+/// }
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Debug)]
-pub struct Reconnector {
+pub struct ClusterClient {
     context: ClusterContext,
     /// The members' endpoints as the last session knew them.
     learned: Endpoints,
     credentials: Option<Credentials>,
     /// If set, the first `Requester` is kept, and opens the later sessions itself.
     is_exactly_once: bool,
+    reconnects: bool,
+    querier: Querier,
     link: Link,
     /// The pending request, kept so that it can be sent on the next session.
     request: Vec<u8>,
@@ -52,7 +72,17 @@ enum Link {
     Open(Box<Requester>),
 }
 
-impl Reconnector {
+impl Link {
+    fn session(&mut self) -> Option<&mut ClusterSession> {
+        match self {
+            Self::Open(requester) if requester.is_reopening() => None,
+            Self::Open(requester) => Some(requester.session()),
+            Self::Pausing { .. } | Self::Connecting(_) => None,
+        }
+    }
+}
+
+impl ClusterClient {
     /// Creates a client, which connects when it is polled.
     ///
     /// # Errors
@@ -60,10 +90,12 @@ impl Reconnector {
     pub fn new(context: ClusterContext) -> Result<Self, ClusterError> {
         let endpoints = context.ingress_endpoints.parse()?;
         Ok(Self {
+            querier: Querier::new(&context),
             context: context.concluded(&endpoints)?,
             learned: Endpoints::default(),
             credentials: None,
             is_exactly_once: false,
+            reconnects: true,
             link: Link::Pausing { until_ns: i64::MIN },
             request: Vec::new(),
             request_deadline_ns: None,
@@ -80,8 +112,32 @@ impl Reconnector {
         self
     }
 
-    /// Makes sure that no request is applied twice, as [`Requester::exactly_once`] describes. That
-    /// includes a restart of the media driver.
+    /// Keeps the client closed once its first session has ended, as Aeron's clients stay. It still
+    /// follows each new leader within that session. Afterwards, polls return
+    /// [`ClusterError::Closed`].
+    #[must_use]
+    pub const fn without_reconnection(mut self) -> Self {
+        self.reconnects = false;
+        self
+    }
+
+    /// Makes sure that no request that begins from now on is applied twice, whatever happens to the
+    /// leader, the session or the media driver.
+    ///
+    /// The client then sends a request again only after the cluster has confirmed that it was not
+    /// applied. If it was applied, the cluster repeats the lost response.
+    ///
+    /// Plain offers are not sent again, but [`ClientEvent::may_have_lost`] becomes exact. They are
+    /// back pressured until a poll has received the leader's consent, at first and after each
+    /// change of leader or session.
+    ///
+    /// The members must run Taranis with `cluster.rules = "strict"`. The service may be Aeron's.
+    ///
+    /// | A request ends with | It was applied |
+    /// |---|---|
+    /// | Its response, or [`ClusterError::AppliedUnanswered`] | once |
+    /// | [`ClusterError::NotTaken`] | never |
+    /// | Any other error | at most once |
     #[must_use]
     pub fn exactly_once(mut self) -> Self {
         self.is_exactly_once = true;
@@ -93,18 +149,16 @@ impl Reconnector {
 
     /// Returns the current session, or `None` while the client is connecting.
     pub fn session(&mut self) -> Option<&mut ClusterSession> {
-        match &mut self.link {
-            Link::Open(requester) if requester.is_reopening() => None,
-            Link::Open(requester) => Some(requester.session()),
-            Link::Pausing { .. } | Link::Connecting(_) => None,
-        }
+        self.link.session()
     }
 
     /// Sends a message, as [`ClusterSession::offer`] does. It is never resent on a later session.
     ///
     /// # Errors
-    /// Returns [`Refused`]. The refusal is permanent only if the message is too long.
+    /// Returns [`Refused`]. The refusal is permanent only if the message is too long, or if the
+    /// client is closed for good.
     pub fn offer(&mut self, message: &[u8], now: Now) -> Result<i64, Refused> {
+        self.check_open().map_err(|_| Refused::Closed)?;
         let session = self.session().ok_or(Refused::NotConnected)?;
         match session.offer(message, now) {
             Err(Refused::Closed | Refused::MaxPositionExceeded) => Err(Refused::NotConnected),
@@ -112,9 +166,9 @@ impl Reconnector {
         }
     }
 
-    /// Starts a request, as [`Requester::begin`] does. Until it is answered or times out, it is
-    /// resent to each new leader and on each new session, so it may be applied twice, unless you
-    /// use [`Self::exactly_once`].
+    /// Starts a request, which the next poll sends. A request that is still pending is abandoned.
+    /// Until it is answered or times out, it is resent to each new leader and on each new session,
+    /// so it may be applied twice, unless you use [`Self::exactly_once`].
     pub fn begin(&mut self, request: &[u8], now: Now) {
         request.clone_into(&mut self.request);
         let timeout_ns = self.context.request_timeout.0;
@@ -125,12 +179,17 @@ impl Reconnector {
     }
 
     /// Does the client's work, and passes all messages and events to `handler`. Returns the
-    /// response to the pending request once it has arrived, matched as in [`Requester::poll`].
+    /// response to the pending request once it has arrived.
+    ///
+    /// Responses are matched by order, so the service must answer each request with exactly one
+    /// message and send nothing else. If it does not, use [`Self::poll_matching`].
     ///
     /// # Errors
-    /// A request fails as in [`Requester::poll`]. Connecting fails if the cluster rejects the
-    /// credentials or the media driver refuses a channel. A timeout, a full cluster and a closed
-    /// Aeron client are not errors. The client may be polled again after any error.
+    /// [`ClusterError::Unanswered`] (a timeout), [`ClusterError::Unanswerable`] (the cluster cannot
+    /// answer) and [`ClusterError::NotTaken`] (too long) end the request. Connecting fails if the
+    /// cluster rejects the credentials or the media driver refuses a channel. Its timeout, a full
+    /// cluster and a closed Aeron client are not errors. The client may be polled again after any
+    /// error.
     pub fn poll(
         &mut self,
         aeron: &Aeron,
@@ -139,6 +198,44 @@ impl Reconnector {
     ) -> Result<Option<&[u8]>, ClusterError> {
         self.work(aeron, now, &mut None, handler)?;
         Ok(self.conclude(now)?.then(|| self.answer()))
+    }
+
+    /// Like [`Self::poll`], but identifies the response by its content. `is_answer` is called with
+    /// every message from the service, and returns `true` for the response.
+    ///
+    /// # Errors
+    /// Fails like [`Self::poll`].
+    pub fn poll_matching(
+        &mut self,
+        aeron: &Aeron,
+        now: Now,
+        mut is_answer: impl FnMut(&[u8]) -> bool,
+        handler: impl FnMut(ClientEvent<'_>),
+    ) -> Result<Option<&[u8]>, ClusterError> {
+        self.work(aeron, now, &mut Some(&mut is_answer), handler)?;
+        Ok(self.conclude(now)?.then(|| self.answer()))
+    }
+
+    /// Starts a query, which reads the service's state without writing to the log. A query that is
+    /// still pending is abandoned. [`ClusterSession::queries`] sends many at a time.
+    pub fn begin_query(&mut self, options: QueryOptions, query: &[u8], now: Now) {
+        self.querier.begin(options, query, now);
+    }
+
+    /// Sends or repeats the pending query, and returns its answer once it has arrived. Call it
+    /// after each [`Self::poll`], which receives the answer. While a query is pending, the answers
+    /// to those of [`ClusterSession::queries`] are discarded.
+    ///
+    /// # Errors
+    /// An error ends the query, and leaves the session as it is.
+    /// - [`ClusterError::QueryRejected`] if the service rejects the query.
+    /// - [`ClusterError::QueriesUnsupported`] if the cluster or the service answers no queries.
+    /// - [`ClusterError::NotTaken`] or [`ClusterError::Unanswerable`] if the query or its answer is
+    ///   too long, or the service does not exist.
+    /// - [`ClusterError::UnknownMember`] if the client has no endpoint for the member.
+    /// - [`ClusterError::QueryUnanswered`] after `request_timeout`.
+    pub fn poll_query(&mut self, now: Now) -> Result<Option<QueryAnswer<'_>>, ClusterError> {
+        Ok(self.advance_query(now)?.then(|| self.query_answer()))
     }
 
     /// Closes the session, if there is one.
@@ -156,6 +253,7 @@ impl Reconnector {
         matcher: &mut Matcher<'_>,
         mut handler: impl FnMut(ClientEvent<'_>),
     ) -> Result<usize, ClusterError> {
+        self.check_open().inspect_err(|_| self.abandon())?;
         let Link::Open(requester) = &mut self.link else {
             return self.connect(aeron, now, handler);
         };
@@ -177,6 +275,10 @@ impl Reconnector {
             handler(ClientEvent::Reconnected(&reconnection));
         }
         match polled {
+            Err(error @ ClusterError::Closed { .. }) if !self.reconnects => {
+                self.abandon();
+                Err(error)
+            }
             // The requester waits for another Aeron client.
             Err(ClusterError::Closed { .. }) if self.is_exactly_once => Ok(0),
             Err(ClusterError::Closed { why }) => {
@@ -226,6 +328,24 @@ impl Reconnector {
             Link::Open(requester) => requester.answer(),
             Link::Pausing { .. } | Link::Connecting(_) => &[],
         }
+    }
+
+    pub(super) fn advance_query(&mut self, now: Now) -> Result<bool, ClusterError> {
+        self.querier.advance(self.link.session(), now)
+    }
+
+    pub(super) fn query_answer(&self) -> QueryAnswer<'_> {
+        self.querier.answer()
+    }
+
+    /// Fails if the session has ended, and no other is to replace it.
+    fn check_open(&self) -> Result<(), ClusterError> {
+        if let (false, Link::Open(requester)) = (self.reconnects, &self.link)
+            && let State::Closed { why } = requester.session.state()
+        {
+            return Err(ClusterError::Closed { why });
+        }
+        Ok(())
     }
 
     /// Returns the error for a caller that gives up waiting for a session.
