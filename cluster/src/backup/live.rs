@@ -24,7 +24,7 @@ use crate::{
         recording::LogRecording,
     },
     consensus::term_history::TermEvent,
-    module::{ModuleError, first_of_term},
+    module::first_of_term,
     storage::recording_log::layout,
 };
 

@@ -3,35 +3,25 @@
 
 use std::collections::VecDeque;
 
-use taranis_runtime::{
-    clock::Now,
-    cycle::{Cycle, Rng},
-    scheduler::Depth,
-};
+use taranis_runtime::{clock::Now, cycle::Cycle, scheduler::Depth};
 
 use super::{
     component::{Due, Resources},
     components::{Components, Pass},
-    control::{Activity, Control},
-    election_state::Election,
+    control::Activity,
     error::ModuleError,
-    events::{Event, Outbox},
+    events::Event,
     files::ModuleFiles,
     log::{self, positions::LogPositions},
-    monitoring::{
-        alarm::Alarm, counters::ModuleCounters, notices::Notices, problem::Area,
-        statistics::Statistics,
-    },
-    peers::{Peers, messages::FromMember},
+    monitoring::{alarm::Alarm, problem::Area, statistics::Statistics},
+    peers::messages::FromMember,
     running_clock::RunningClock,
-    sessions::{LogPublisher, Sessions},
     timers::cluster_clock::ClusterClock,
     votes::UnsentVotes,
     wake::{Pacing, Schedule, Urgency},
 };
 use crate::consensus::{
-    election::{self, CommitPacing, Effect, ExecutorInput, Input, Outcome, Packet, StartOptions},
-    quorum::Committed,
+    election::{Effect, ExecutorInput, Input, Outcome, Packet},
     roster::Membership,
 };
 

@@ -1,7 +1,7 @@
 //! The votes and vote requests that may be sent only once their candidate term is on disk
 //! (09 §19.4 P). They outlast election attempts, as their writes do.
 
-use super::{component::Resources, peers::Peers};
+use super::component::Resources;
 use crate::consensus::{
     election::{Ticket, To, UnsentMessage},
     proposed::TermProposed,

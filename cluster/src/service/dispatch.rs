@@ -5,7 +5,7 @@ use taranis_transport::log::Fragment;
 
 use super::{
     cluster::PeerRunner,
-    clustered_service::{ClusteredService, Role},
+    clustered_service::ClusteredService,
     error::ContainerError,
     repeats,
     session::ClientSession,
@@ -15,7 +15,6 @@ use super::{
 use crate::{
     consensus::codecs::{
         ClusterAction, LogEvent, SessionMessage,
-        digest::ServiceDigest,
         log::{
             ClusterActionRequest, NewLeadershipTermEvent, SessionCloseEvent, SessionOpenEvent,
             TimerEvent,

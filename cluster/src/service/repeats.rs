@@ -10,7 +10,6 @@ use taranis_runtime::{
 
 use super::{
     cluster::{Cluster, PeerRunner},
-    clustered_service::Role,
     error::ContainerError,
     session::ClientSession,
     state::{CallbackFailure, ServiceState},

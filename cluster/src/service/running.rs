@@ -9,7 +9,7 @@ use super::{
     dispatch::{Dispatch, Flow},
     error::ContainerError,
     log::{JoinedLog, Joining, burst::Burst, commit::CommitPosition},
-    module::{ControlAdapter, ControlCommand, Join, joined_log},
+    module::{ControlAdapter, ControlCommand, Join},
     queries::Queries,
     snapshot::Snapshots,
     state::{CallbackFailure, ServiceState},

@@ -1,7 +1,7 @@
 //! Client sessions: the handle that a service uses, and the container's table of open sessions
 //! (08 §5.3).
 
-use std::{collections::BTreeMap, mem, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
 use taranis_runtime::{config::Nanos, cycle::Stopping, sbe::Message as _};
 use taranis_transport::{

@@ -11,7 +11,6 @@ use crate::{
     },
     module::{
         component::{Component, Due, needs},
-        election_state::Election,
         error::ModuleError,
     },
 };

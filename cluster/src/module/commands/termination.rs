@@ -21,12 +21,10 @@ use crate::{
     },
     module::{
         component::{Component, Due, needs},
-        control::{Activity, Control},
-        election_state::Election,
+        control::Activity,
         error::ModuleError,
         events::Event,
-        monitoring::counters::{ModuleCounters, ModuleState},
-        peers::Peers,
+        monitoring::counters::ModuleState,
     },
 };
 

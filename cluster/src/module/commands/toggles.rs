@@ -10,12 +10,11 @@ use crate::{
     consensus::codecs::{ClusterAction, log::ClusterActionRequest},
     module::{
         component::{Component, Due, needs},
-        control::{Activity, Control},
-        election_state::Election,
+        control::Activity,
         error::ModuleError,
-        events::{Event, Outbox},
-        monitoring::counters::{ModuleCounters, ModuleState},
-        sessions::{LogPublisher, NotAppended},
+        events::Event,
+        monitoring::counters::ModuleState,
+        sessions::NotAppended,
     },
     storage::recording_log::At,
 };

@@ -6,10 +6,9 @@
 use super::transfer::objection;
 use crate::module::{
     component::{Component, Due, needs},
-    control::{Activity, Control},
-    election_state::Election,
+    control::Activity,
     error::ModuleError,
-    events::{Event, Outbox},
+    events::Event,
     log::leader::LeaderLog,
 };
 

@@ -5,10 +5,8 @@ use super::transfer::NOTICE_NS;
 use crate::module::{
     component::{Component, Due, needs},
     control::{Activity, Control},
-    election_state::Election,
     error::ModuleError,
-    events::{Event, Outbox},
-    sessions::Sessions,
+    events::Event,
 };
 
 needs! {

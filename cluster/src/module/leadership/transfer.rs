@@ -24,10 +24,8 @@ use crate::{
         control::{Activity, Control},
         election_state::Election,
         error::ModuleError,
-        events::{Event, Outbox},
-        monitoring::counters::{ModuleCounters, ModuleState},
-        peers::Peers,
-        sessions::Sessions,
+        events::Event,
+        monitoring::counters::ModuleState,
     },
 };
 

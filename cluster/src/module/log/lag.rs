@@ -6,9 +6,7 @@
 
 use crate::module::{
     component::{Component, Due, needs},
-    election_state::Election,
     error::ModuleError,
-    monitoring::counters::ModuleCounters,
 };
 
 /// How long the follower waits for a retransmission to fill a gap. A receiver has sent at least ten

@@ -104,7 +104,7 @@ impl LeaderLog {
         faults: &mut Faults,
     ) {
         let joined = self.publisher.as_ref().map(LogPublisher::publication_ref);
-        if let Some(publication) = joined.or(self.opened.as_ref().map(|it| &it.0)) {
+        if let Some(publication) = joined.or_else(|| self.opened.as_ref().map(|it| &it.0)) {
             self.followers.poll(publication, now_ns, is_there, faults);
         }
     }

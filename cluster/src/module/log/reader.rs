@@ -4,15 +4,12 @@
 use taranis_runtime::clock::Now;
 
 use crate::{
-    consensus::{election::Input, quorum::Committed},
+    consensus::election::Input,
     module::{
         component::{Component, Due, needs},
-        control::Control,
         error::ModuleError,
-        events::{Event, Outbox},
+        events::Event,
         log,
-        monitoring::counters::ModuleCounters,
-        sessions::Sessions,
     },
 };
 

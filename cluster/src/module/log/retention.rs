@@ -10,16 +10,12 @@ use crate::{
     module::{
         commands::outcome::OrderOutcome,
         component::{Component, Due, needs},
-        election_state::Election,
         error::ModuleError,
-        events::{Event, Outbox},
-        files::ModuleFiles,
+        events::Event,
         monitoring::{
             alarm::{Alarm, STALL_NS},
-            counters::ModuleCounters,
             problem::{Area, Cause},
         },
-        peers::Peers,
     },
 };
 

@@ -7,15 +7,12 @@ use crate::{
     consensus::{
         codecs::roster::{ChangeAnswer, ChangeRequest, ChangeVerdict},
         election::To,
-        roster::{Answer, Change, History, Membership, View},
+        roster::{Answer, Change, History, View},
     },
     module::{
         component::{Component, Due, needs},
-        control::Control,
-        election_state::Election,
         error::ModuleError,
         events::Event,
-        peers::Peers,
     },
 };
 

@@ -11,18 +11,16 @@ use crate::{
         evidence::Rank,
         identity::Identity,
         members::{Member, Members},
-        roster::{Action, Membership, Roster, Sender, View},
+        roster::{Action, Roster, Sender, View},
     },
     module::{
         component::{Component, Due, needs},
         control::{Activity, Control},
         election_state::Election,
         error::ModuleError,
-        events::{Event, Outbox},
-        files::ModuleFiles,
-        monitoring::notices::Notices,
+        events::Event,
+        member_list::MemberList,
         peers::Peers,
-        sessions::Sessions,
     },
 };
 
@@ -68,6 +66,11 @@ pub(crate) struct RosterKeeper {
     notices: LogLimiter,
 }
 
+/// Returns the identity of the cluster that this node belongs to, or is bound to join.
+fn identity_of(peers: &Peers, members: &MemberList) -> Option<Identity> {
+    peers.identity.confirmed().or_else(|| members.joins_only())
+}
+
 /// Updates `view` from the election.
 pub(crate) fn observe(view: &mut View, election: &Election, control: &Control, now_ns: i64) {
     let stops = [Activity::Transfer, Activity::Leaving, Activity::Termination];
@@ -103,13 +106,7 @@ impl Component for RosterKeeper {
             return Ok(0);
         };
         let now_ns = needs.now.mono_ns;
-        membership.set_identity(
-            needs
-                .peers
-                .identity
-                .confirmed()
-                .or(needs.members.joins_only()),
-        );
+        membership.set_identity(identity_of(needs.peers, needs.members));
         match file.next_done() {
             // The election learns of the new roster before the next poll.
             Some(stored) => membership.on_stored(stored, now_ns),
@@ -133,13 +130,7 @@ impl Component for RosterKeeper {
             return Ok(());
         };
         let now_ns = needs.now.mono_ns;
-        membership.set_identity(
-            needs
-                .peers
-                .identity
-                .confirmed()
-                .or(needs.members.joins_only()),
-        );
+        membership.set_identity(identity_of(needs.peers, needs.members));
         match event {
             RosterEvent::Hello(member, sender, identity, committed) => {
                 identity.inspect(|it| membership.on_cluster(*it, now_ns));

@@ -9,7 +9,6 @@ use taranis_transport::{counters::type_id, frame::limits::DATA_HEADER_LENGTH};
 
 use super::{
     alarm::{Alarm, STALL_NS},
-    counters::ModuleCounters,
     problem::{Area, Cause, Problem},
 };
 use crate::{
@@ -17,8 +16,6 @@ use crate::{
     consensus::election::{Code, Following},
     module::{
         component::{Component, Due, needs},
-        control::Control,
-        election_state::Election,
         error::ModuleError,
         leadership::held_log::blocking_service,
     },

@@ -10,7 +10,6 @@ use taranis_transport::{
     uri::{ChannelUri, keys},
 };
 
-use super::Peers;
 use crate::{
     consensus::{
         codecs::{
@@ -25,13 +24,10 @@ use crate::{
     module::{
         component::{Component, Due, needs},
         context::ModuleContext,
-        control::Control,
-        election_state::Election,
         error::ModuleError,
-        events::{Event, Outbox},
-        files::ModuleFiles,
+        events::Event,
         member_list::MemberList,
-        sessions::{NodeRequest, RequestKind, Sessions},
+        sessions::{NodeRequest, RequestKind},
     },
     storage::recording_log::{RecordingLog, SnapshotSet},
 };

@@ -1,13 +1,10 @@
 //! Keeps up the streams to the other members: the consensus publications, and the destinations of
 //! the log (09 §5.4, §13.1).
 
-use super::Peers;
 use crate::module::{
     component::{Component, Due, needs},
-    election_state::Election,
     error::ModuleError,
     events::Event,
-    monitoring::notices::Notices,
     wake,
 };
 

@@ -5,7 +5,6 @@
 //! hostnames, the two must also come from different hosts, because a stale name can send a node's
 //! publication for another member here too.
 
-use super::Peers;
 use crate::{
     consensus::members::address_in,
     module::{
@@ -13,7 +12,6 @@ use crate::{
         error::ModuleError,
         monitoring::{
             alarm::{Alarm, STALL_NS},
-            counters::ModuleCounters,
             problem::{Area, Cause},
         },
     },

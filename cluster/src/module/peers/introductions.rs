@@ -1,8 +1,6 @@
 //! Runs the protocol by which the members agree on this cluster's identity (09 §19.4 I).
 
-use taranis_runtime::cycle::Rng;
-
-use super::{Peers, identity_filter::INTERVAL_NS};
+use super::identity_filter::INTERVAL_NS;
 use crate::{
     consensus::{
         election::To,
@@ -10,9 +8,7 @@ use crate::{
     },
     module::{
         component::{Component, Due, needs},
-        election_state::Election,
         error::ModuleError,
-        files::ModuleFiles,
     },
 };
 

@@ -12,16 +12,11 @@
 mod pipeline;
 mod refusal;
 
-use taranis_runtime::cycle::Rng;
-
 use self::pipeline::Pipeline;
 use super::{
     component::{Component, Due, needs},
-    election_state::Election,
     error::ModuleError,
     events::Event,
-    peers::Peers,
-    sessions::Sessions,
 };
 use crate::consensus::read_index::{ReadProtocol, View};
 

@@ -8,7 +8,7 @@ use crate::{
         codecs::query::{AnswerCode, Entries, QUERY_HEAD, QUERY_OVERHEAD},
         rules::Rules,
     },
-    module::{election_state::Election, sessions::Batch},
+    module::sessions::Batch,
 };
 
 /// Returns the code and the text with which this member refuses a batch, if it does.

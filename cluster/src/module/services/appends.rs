@@ -5,8 +5,6 @@ use taranis_runtime::clock::Now;
 
 use crate::module::{
     component::{Component, Due, needs},
-    control::Control,
-    election_state::Election,
     error::ModuleError,
 };
 

@@ -3,10 +3,7 @@
 
 use crate::module::{
     component::{Component, Due, needs},
-    control::Control,
-    election_state::Election,
     error::ModuleError,
-    sessions::Sessions,
 };
 
 needs! {

@@ -2,7 +2,7 @@
 
 use crate::module::{
     component::{Component, Due, needs},
-    control::{Activity, Control},
+    control::Activity,
     error::ModuleError,
 };
 

@@ -2,14 +2,11 @@
 
 use taranis_runtime::clock::Now;
 
-use super::Sessions;
 use crate::module::{
     component::{Component, Due, needs},
-    control::{Activity, Control},
-    election_state::Election,
+    control::Activity,
     error::ModuleError,
     events::Event,
-    monitoring::counters::ModuleCounters,
 };
 
 needs! {

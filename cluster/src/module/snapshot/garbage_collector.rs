@@ -2,9 +2,8 @@
 
 use crate::module::{
     component::{Component, Due, needs},
-    control::{Activity, Control},
+    control::Activity,
     error::ModuleError,
-    files::ModuleFiles,
 };
 
 needs! {

@@ -21,9 +21,8 @@ use crate::{
     },
     module::{
         component::{Component, Due, needs},
-        control::{Activity, Control},
+        control::Activity,
         error::ModuleError,
-        files::ModuleFiles,
     },
 };
 

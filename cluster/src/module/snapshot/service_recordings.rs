@@ -11,7 +11,7 @@ use taranis_runtime::mem::counters::CountersReader;
 use taranis_transport::counters::{StreamKey, type_id};
 
 use super::orphans::OrphanSearchNeeds;
-use crate::archive_ops::{garbage::Garbage, snapshot::SERVICE_STREAM};
+use crate::archive_ops::snapshot::SERVICE_STREAM;
 
 /// The time between two searches through the counters.
 const LOOK_INTERVAL_NS: i64 = 1_000_000;

@@ -6,17 +6,12 @@ use std::{collections::VecDeque, mem};
 use taranis_runtime::clock::Now;
 
 use crate::{
-    archive_ops::{copying::Copy, garbage::Garbage, replication::Origin},
+    archive_ops::{copying::Copy, replication::Origin},
     module::{
         commands::node_control::NodeToggle,
         component::{Component, Due, needs},
-        control::Control,
-        election_state::Election,
         error::ModuleError,
-        events::{Event, Outbox},
-        files::ModuleFiles,
-        monitoring::counters::ModuleCounters,
-        sessions::Sessions,
+        events::Event,
     },
     storage::recording_log::{At, Part, SnapshotSet},
 };

@@ -13,7 +13,7 @@ use crate::{
         snapshot::{MODULE_STREAM, SnapshotRecording},
     },
     consensus::codecs::service::ServiceAck,
-    module::{error::ModuleError, files::ModuleFiles, sessions::Sessions},
+    module::error::ModuleError,
     storage::recording_log::{At, Part, SnapshotSet, layout::NO_SERVICE},
 };
 

@@ -133,6 +133,18 @@ enum Step {
     Services,
 }
 
+impl Step {
+    fn restore(
+        files: &ModuleFiles,
+        context: &ModuleContext,
+        archive: ArchiveLogin,
+        log: Option<RecordingInfo>,
+        faults: &mut Faults,
+    ) -> Self {
+        Self::Restore(first_snapshot::load(files, context, archive, log, faults))
+    }
+}
+
 impl Starting {
     pub(crate) fn new(
         aeron: Aeron,
@@ -351,13 +363,8 @@ impl Starting {
                     }
                     Some(Some(log)) => {
                         recovering.log = Some(log);
-                        recovering.step = Step::Restore(first_snapshot::load(
-                            files,
-                            &self.context,
-                            snapshots,
-                            Some(log),
-                            faults,
-                        ));
+                        recovering.step =
+                            Step::restore(files, &self.context, snapshots, Some(log), faults);
                     }
                     None => {}
                 }
@@ -365,13 +372,7 @@ impl Starting {
             (Step::LogReset(forget), _) => {
                 if let Some(written) = forget.poll(files) {
                     recovering.node_state = Some(written);
-                    recovering.step = Step::Restore(first_snapshot::load(
-                        files,
-                        &self.context,
-                        snapshots,
-                        None,
-                        faults,
-                    ));
+                    recovering.step = Step::restore(files, &self.context, snapshots, None, faults);
                 }
             }
             (Step::Find(request), _) => {
@@ -387,13 +388,7 @@ impl Starting {
                             recording_id: log.recording_id,
                         });
                     }
-                    recovering.step = Step::Restore(first_snapshot::load(
-                        files,
-                        &self.context,
-                        snapshots,
-                        None,
-                        faults,
-                    ));
+                    recovering.step = Step::restore(files, &self.context, snapshots, None, faults);
                 }
             }
             (Step::Restore(restoring), _) => {

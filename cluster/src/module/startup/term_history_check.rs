@@ -8,10 +8,8 @@ use crate::{
     },
     module::{
         component::{Component, Due, needs},
-        election_state::Election,
         error::ModuleError,
-        events::{Event, Outbox},
-        files::ModuleFiles,
+        events::Event,
         tasks::Scan,
     },
 };

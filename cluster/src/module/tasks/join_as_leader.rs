@@ -7,7 +7,7 @@ use taranis_transport::uri::ChannelUri;
 use super::{Polled, Progress, TaskNeeds, join_services::JoinServices, record::Record};
 use crate::{
     consensus::election::{Outcome, Role},
-    module::{channels, error::ModuleError, sessions::LogPublisher},
+    module::{channels, error::ModuleError},
 };
 
 /// A task that starts recording the leader's log publication, and then has the services join it.

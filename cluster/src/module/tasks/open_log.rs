@@ -9,7 +9,6 @@ use crate::{
     module::{
         channels::{self, Tags},
         error::ModuleError,
-        log::destinations::Destinations,
     },
 };
 

@@ -4,10 +4,7 @@
 use taranis_archive::codecs::SourceLocation;
 
 use super::TaskNeeds;
-use crate::{
-    archive_ops::orders::{Kind, Order},
-    module::error::ModuleError,
-};
+use crate::module::error::ModuleError;
 
 /// How long the archive may take to start recording. This is Aeron's archive message timeout.
 const TIMEOUT_NS: i64 = 10_000_000_000;

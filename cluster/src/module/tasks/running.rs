@@ -10,11 +10,10 @@ use crate::{
         quorum::Committed,
     },
     module::{
-        component::{Component, Due, needs},
+        component::{Component, Due},
         control::{Activity, Control},
         error::ModuleError,
-        events::{Event, Outbox},
-        monitoring::counters::ModuleCounters,
+        events::Event,
     },
 };
 

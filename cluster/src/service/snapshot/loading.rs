@@ -8,10 +8,7 @@ use crate::{
     archive_ops::snapshot::{Expected, Next, SERVICE_TYPE, SnapshotError, SnapshotReplay},
     consensus::codecs::{SnapshotMark, SnapshotRecord, log::SessionOpenEvent},
     service::{
-        clustered_service::ClusteredService,
-        repeats,
-        running::Running,
-        state::{CallbackFailure, ServiceState},
+        clustered_service::ClusteredService, repeats, running::Running, state::CallbackFailure,
     },
 };
 

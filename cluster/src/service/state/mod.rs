@@ -10,15 +10,6 @@ use taranis_runtime::{clock::Now, sbe::Message};
 use taranis_transport::client::{Aeron, Refused};
 
 use crate::{
-    archive_ops::snapshot::SERVICE_STREAM,
-    consensus::{
-        codecs::{ClusterTimeUnit, SessionMessageHeader, callers::AnswerKind},
-        exactly_once::KeptAnswers,
-        time_unit::LogCompatibility,
-    },
-    storage::{mark::ClusterMark, recording_log::At},
-};
-use crate::{
     consensus::codecs::log::SessionOpenEvent,
     service::{
         answers::{Destination, OutputDigest},
@@ -31,6 +22,14 @@ use crate::{
         recovery::RecoveryState,
         session::{MOCKED_OFFER, Session, Sessions, encoded},
     },
+};
+use crate::{
+    consensus::{
+        codecs::{ClusterTimeUnit, SessionMessageHeader, callers::AnswerKind},
+        exactly_once::KeptAnswers,
+        time_unit::LogCompatibility,
+    },
+    storage::mark::ClusterMark,
 };
 
 /// The state that the container shares with the service's callbacks.

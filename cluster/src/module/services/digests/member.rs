@@ -9,8 +9,6 @@ use crate::{
         component::{Component, Due, needs},
         error::ModuleError,
         events::Event,
-        monitoring::counters::ModuleCounters,
-        peers::Peers,
     },
 };
 

@@ -14,8 +14,6 @@ use crate::{
     },
     module::{
         component::{Component, Due, needs},
-        control::Control,
-        election_state::Election,
         error::ModuleError,
         events::Event,
         sessions::{LogPublisher, SessionState, Sessions, Time, open::check::SLICE},

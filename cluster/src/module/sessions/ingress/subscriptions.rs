@@ -8,12 +8,10 @@ use crate::module::{
     channels,
     commands::toggles::Toggle,
     component::{Component, Due, needs},
-    control::{Activity, Control},
-    election_state::Election,
+    control::Activity,
     error::ModuleError,
     events::Event,
-    monitoring::{counters::ModuleCounters, notices::Notices},
-    sessions::{Ingress, Sessions},
+    sessions::Ingress,
 };
 
 const IPC: &str = "aeron:ipc";

@@ -35,12 +35,10 @@ use crate::{
     },
     module::{
         component::{Component, Due, needs},
-        control::{Activity, Control},
-        election_state::Election,
+        control::Activity,
         error::ModuleError,
-        events::{Event, Outbox},
+        events::Event,
         files::ModuleFiles,
-        peers::Peers,
     },
     storage::recording_log::{Part, SnapshotSet, Stamp},
 };
