@@ -248,6 +248,37 @@ fn a_local_cluster_works_as_printed_survives_a_kill_and_ends_with_ctrl_c() {
     let said = pasted(&format!("{export}; taranis auction bid"), disk.path());
     assert!(said.starts_with("bid 5: "), "{said}");
 
+    assert!(dev.paste(" cluster transfer ").ends_with(" leads\n"));
+    dev.paste(" cluster demote ");
+    assert!(dev.paste(" cluster status ").contains("LEARNER"));
+    dev.paste(" cluster promote ");
+    // Both kinds of command take both forms of endpoints, by either flag or from the variable.
+    let port: u16 = port_block(1).parse().unwrap();
+    let run = |line: &str| {
+        pasted(
+            &format!("{export}; unset AERON_DIR; taranis {line}"),
+            disk.path(),
+        )
+    };
+    for port in [port, port + 100] {
+        run(&format!(
+            "request --endpoints 127.0.0.1:{port} --hex {}",
+            "00".repeat(24)
+        ));
+    }
+    assert!(
+        !run(&format!(
+            "cluster status --ingress-endpoints 0=127.0.0.1:{port}"
+        ))
+        .contains("LEARNER")
+    );
+    assert!(run("cluster status").contains("LEADER"));
+    let line = format!(
+        "cd '{}'; taranis cluster recording-log --config node-0.toml",
+        disk.join("my cluster").display()
+    );
+    assert!(pasted(&line, disk.path()).contains("TERM"));
+
     let refused = taranis(&["dev", "--port", &port_block(1)])
         .output()
         .unwrap();

@@ -30,15 +30,19 @@ pub(crate) enum Auction {
 /// Send bids through a running driver, and print the result of each.
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Example: taranis auction bid --ingress-endpoints 0=localhost:9002 --customer 7 --bids 5"
+    after_help = "Example: taranis auction bid --endpoints 0=localhost:9002 --customer 7 --bids 5"
 )]
 pub(crate) struct Bid {
     /// The driver's directory. Default: AERON_DIR, or else /dev/shm/aeron-$USER.
-    #[arg(long, value_name = "DIR")]
+    #[arg(long = "aeron-dir", visible_alias = "dir", value_name = "DIR")]
     dir: Option<PathBuf>,
     /// The members' ingress endpoints. Default: AERON_CLUSTER_INGRESS_ENDPOINTS, or else
     /// 0=localhost:9002.
-    #[arg(long, value_name = "ID=HOST:PORT,…")]
+    #[arg(
+        long = "endpoints",
+        alias = "ingress-endpoints",
+        value_name = "ID=HOST:PORT,…"
+    )]
     ingress_endpoints: Option<Endpoints>,
     /// The channel for responses, needed if members are on other machines. Example:
     /// aeron:udp?endpoint=THIS-HOST:0.

@@ -153,7 +153,7 @@ impl InitConfig {
         }
         text + &format!(
             "Then send the example auction a bid, from {client}:\n  \
-             {variables}taranis request --ingress-endpoints '{}' --hex {}\n",
+             {variables}taranis request --endpoints '{}' --hex {}\n",
             members.ingress_endpoints(),
             crate::messages::EXAMPLE_BID
         )

@@ -13,7 +13,7 @@ use taranis_runtime::config::{Settings, system_environment, system_variables};
 #[derive(Debug, Args)]
 pub(crate) struct SettingsFlags {
     /// The driver's directory. Default: driver.dir, or else /dev/shm/aeron-$USER.
-    #[arg(long, value_name = "DIR")]
+    #[arg(long = "aeron-dir", visible_alias = "dir", value_name = "DIR")]
     dir: Option<String>,
     /// A TOML file with the sections `process`, `driver`, `archive`, `cluster`, `backup`, `admin`,
     /// `membership`, `encryption` and `tuning`. Later files override earlier ones.

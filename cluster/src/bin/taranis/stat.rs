@@ -93,7 +93,7 @@ fn table(counters: Vec<Reading>) -> Table {
 #[derive(Debug, Args)]
 pub(crate) struct DriverDirFlag {
     /// The driver's directory. Default: AERON_DIR, or else /dev/shm/aeron-$USER.
-    #[arg(long, value_name = "DIR")]
+    #[arg(long = "aeron-dir", visible_alias = "dir", value_name = "DIR")]
     pub(crate) dir: Option<PathBuf>,
 }
 

@@ -21,7 +21,7 @@ const FORMS: &str = "A member is given as in cluster.members, ID,INGRESS,CONSENS
 
 /// The flags that say through which member a request is sent.
 #[derive(Debug, Args)]
-#[command(group(ArgGroup::new("target").args(["dir", "endpoints"])))]
+#[command(group(ArgGroup::new("target").args(["dir", "endpoints", "ingress_endpoints"])))]
 struct Via {
     #[command(flatten)]
     local: Members,
@@ -141,7 +141,7 @@ impl Via {
     }
 
     fn is_encrypted(&self) -> Result<bool, NodeError> {
-        if self.remote.has_endpoints() {
+        if self.remote.is_used(&self.local.node)? {
             return self.remote.is_encrypted();
         }
         let dir = Some(self.local.node.dir()?);
@@ -155,7 +155,7 @@ impl Via {
     /// Sends a request, waits until it has taken effect, and prints the result.
     fn send(&self, changes: &MemberChanges) -> Result<ExitCode, NodeError> {
         let node = &self.local.node;
-        let done = if self.remote.has_endpoints() {
+        let done = if self.remote.is_used(node)? {
             let mut remote = self.remote.connect(node.cluster_id)?;
             remote.change_members(changes, node.timeout())?
         } else {

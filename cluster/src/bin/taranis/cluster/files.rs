@@ -5,9 +5,10 @@ use std::{path::PathBuf, process::ExitCode};
 
 use clap::{Args, value_parser};
 use taranis_cluster::{
-    node::NodeError,
+    node::{NodeError, NodeSettings},
     operator::{ErrorLogs, OperatorError, StoppedNode, Table, recording_log, recovery_plan},
 };
+use taranis_runtime::config::system_environment;
 use taranis_transport::tools::printable;
 
 use super::look::show;
@@ -15,9 +16,13 @@ use super::look::show;
 /// The flags of subcommands that work on a node's cluster directory.
 #[derive(Debug, Args)]
 pub(super) struct Files {
-    /// The node's cluster.dir.
-    #[arg(long, value_name = "DIR", default_value = "aeron-cluster")]
-    dir: PathBuf,
+    /// The node's cluster.dir. Default: the one in --config, or else aeron-cluster.
+    #[arg(long = "cluster-dir", visible_alias = "dir", value_name = "DIR")]
+    dir: Option<PathBuf>,
+    /// The node's settings file, which the variables override as they do for the node. Run the
+    /// command in the node's working directory.
+    #[arg(long, value_name = "FILE")]
+    config: Vec<PathBuf>,
     /// Print the output as JSON.
     #[arg(long)]
     json: bool,
@@ -28,9 +33,9 @@ pub(super) struct Files {
 pub(super) struct WithArchive {
     #[command(flatten)]
     files: Files,
-    /// The node's archive.dir.
-    #[arg(long, value_name = "DIR")]
-    archive_dir: PathBuf,
+    /// The node's archive.dir. Default: the one in --config.
+    #[arg(long, value_name = "DIR", required_unless_present = "config")]
+    archive_dir: Option<PathBuf>,
 }
 
 /// The flags of `taranis cluster recovery-plan`.
@@ -38,9 +43,9 @@ pub(super) struct WithArchive {
 pub(super) struct RecoveryPlan {
     #[command(flatten)]
     node: WithArchive,
-    /// The node's cluster.service_count.
-    #[arg(long, value_name = "COUNT", default_value_t = 1, value_parser = value_parser!(u8).range(..=10))]
-    service_count: u8,
+    /// The node's cluster.service_count. Default: the one in --config, or else 1.
+    #[arg(long, value_name = "COUNT",  value_parser = value_parser!(u8).range(..=10))]
+    service_count: Option<u8>,
 }
 
 /// The flags of `taranis cluster errors`.
@@ -54,35 +59,61 @@ pub(super) struct Errors {
 }
 
 impl Files {
+    /// Returns the settings of `--config` or else the defaults, with the directory of the flag.
+    fn settings(&self) -> Result<NodeSettings, NodeError> {
+        let lookup = |name: &str| system_environment(name).filter(|_| !self.config.is_empty());
+        let settings = NodeSettings::load(&self.config, lookup, &[])?;
+        Ok(self
+            .dir
+            .iter()
+            .fold(settings, NodeSettings::with_cluster_dir))
+    }
+
+    fn dir(&self) -> Result<PathBuf, NodeError> {
+        Ok(self.settings()?.cluster.context.dir)
+    }
+
     pub(super) fn list(&self) -> Result<ExitCode, NodeError> {
-        show(&recording_log(&self.dir)?, self.json)
+        show(&recording_log(&self.dir()?)?, self.json)
     }
 
     pub(super) fn change(
         &self,
         change: impl FnOnce(StoppedNode) -> Result<Table, OperatorError>,
     ) -> Result<ExitCode, NodeError> {
-        show(&change(StoppedNode::hold(&self.dir)?)?, self.json)
+        show(&change(StoppedNode::hold(&self.dir()?)?)?, self.json)
     }
 }
 
 impl WithArchive {
+    fn settings(&self) -> Result<NodeSettings, NodeError> {
+        Ok(self
+            .archive_dir
+            .iter()
+            .fold(self.files.settings()?, NodeSettings::with_archive_dir))
+    }
+
     pub(super) fn repair(self) -> Result<ExitCode, NodeError> {
-        self.files.change(|node| node.repair(&self.archive_dir))
+        let archive_dir = self.settings()?.archive.storage.dir;
+        self.files.change(|node| node.repair(&archive_dir))
     }
 }
 
 impl RecoveryPlan {
     pub(super) fn run(self) -> Result<ExitCode, NodeError> {
-        let WithArchive { files, archive_dir } = self.node;
-        let plan = recovery_plan(&files.dir, &archive_dir, self.service_count.into())?;
-        show(&plan, files.json)
+        let settings = self.node.settings()?;
+        let context = &settings.cluster.context;
+        let service_count = self
+            .service_count
+            .map_or(context.service_count, usize::from);
+        let plan = recovery_plan(&context.dir, &settings.archive.storage.dir, service_count)?;
+        show(&plan, self.node.files.json)
     }
 }
 
 impl Errors {
     pub(super) fn run(self) -> Result<ExitCode, NodeError> {
-        let logs = ErrorLogs::find(&self.files.dir)?;
+        let logs = ErrorLogs::find(&self.files.dir()?)?;
         crate::CLI.print(&if self.files.json {
             crate::json::table(&logs.to_table())
         } else {

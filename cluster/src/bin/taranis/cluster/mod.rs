@@ -2,6 +2,7 @@
 
 mod change;
 mod files;
+mod help;
 mod init;
 mod look;
 mod new_nodes;
@@ -23,33 +24,27 @@ use taranis_runtime::config::system_environment;
 /// Administer a cluster: send commands to its leader, change and inspect its members, and repair
 /// their files.
 #[derive(Debug, Args)]
-#[command(
-    after_help = "Examples:\n  taranis cluster status --endpoints 10.0.0.1:9002\n  taranis cluster snapshot --endpoints 10.0.0.1:9002 --user ann\n  taranis cluster snapshot --dir /dev/shm/aeron-0"
+#[command(help_template = help::template(), after_help = "Examples:\n  taranis cluster status --endpoints 10.0.0.1:9002\n  taranis cluster snapshot --endpoints 10.0.0.1:9002 --user ann\n  taranis cluster snapshot --aeron-dir /dev/shm/aeron-0"
 )]
 pub(crate) struct Cluster {
     #[command(subcommand)]
     sub: Sub,
 }
 
+// The order decides the group in which the help lists a subcommand.
 #[derive(Debug, Subcommand)]
 enum Sub {
-    /// Show the role, position and health of every member, from any machine.
-    Status(status::Status),
     InitConfig(crate::init_config::InitConfig),
     /// Found a cluster with a roster, in the empty directories of one of its nodes.
     Init(init::Init),
-    /// Add learners, which run the services but do not vote, or voters.
-    Add(change::Add),
-    /// Make learners that have caught up voters.
-    Promote(change::Ids),
-    /// Make voters learners.
-    Demote(change::Ids),
-    /// Remove members, which then stop by themselves.
-    Remove(change::Ids),
-    /// Add a voter, and remove a member once the new one has caught up.
-    Replace(change::Replace),
-    /// Change the endpoints of members, which you then start at their new addresses.
-    Move(change::Move),
+    /// Show the role, position and health of every member, from any machine.
+    Status(status::Status),
+    /// Show a node's role, term, commit position and snapshot count, or a backup's progress.
+    Describe(look::Describe),
+    /// List all members, as one node sees them.
+    Members(look::Members),
+    /// Print the leader's member id. Fails if there is no leader.
+    Leader(look::Leader),
     /// Take a snapshot on all nodes, from which they can restart.
     Snapshot(order::LeaderTarget),
     /// Stop accepting messages from clients.
@@ -70,12 +65,18 @@ enum Sub {
     /// Make one node invalidate the snapshots that are missing from its archive.
     #[command(alias = "validate-recording-log")]
     Validate(order::CommandTarget),
-    /// Show a node's role, term, commit position and snapshot count, or a backup's progress.
-    Describe(look::Describe),
-    /// List all members, as one node sees them.
-    Members(look::Members),
-    /// Print the leader's member id. Fails if there is no leader.
-    Leader(look::Leader),
+    /// Add learners, which run the services but do not vote, or voters.
+    Add(change::Add),
+    /// Make learners that have caught up voters.
+    Promote(change::Ids),
+    /// Make voters learners.
+    Demote(change::Ids),
+    /// Remove members, which then stop by themselves.
+    Remove(change::Ids),
+    /// Add a voter, and remove a member once the new one has caught up.
+    Replace(change::Replace),
+    /// Change the endpoints of members, which you then start at their new addresses.
+    Move(change::Move),
     /// List the terms and snapshots of a running or stopped node.
     RecordingLog(files::Files),
     /// Show the error logs of the consensus module, driver and services of a running or stopped
@@ -106,7 +107,7 @@ enum Sub {
 #[derive(Debug, Args)]
 struct Node {
     /// The node's driver directory. Default: AERON_DIR, or else /dev/shm/aeron-$USER.
-    #[arg(long, value_name = "DIR")]
+    #[arg(long = "aeron-dir", visible_alias = "dir", value_name = "DIR")]
     dir: Option<PathBuf>,
     /// The cluster id, if the driver serves several clusters.
     #[arg(long, value_name = "ID")]

@@ -23,7 +23,7 @@ pub(super) struct CommandTarget {
 
 /// The flags of subcommands that send an admin command to the leader, locally or over the network.
 #[derive(Debug, Args)]
-#[command(group(ArgGroup::new("target").args(["dir", "endpoints"])))]
+#[command(group(ArgGroup::new("target").args(["dir", "endpoints", "ingress_endpoints"])))]
 pub(super) struct LeaderTarget {
     #[command(flatten)]
     local: CommandTarget,
@@ -35,7 +35,7 @@ impl LeaderTarget {
     /// Sends a cluster-wide admin command to the leader, and prints the result.
     pub(super) fn order(self, order: AdminCommand) -> Result<ExitCode, NodeError> {
         let Self { local, remote } = self;
-        if !remote.has_endpoints() {
+        if !remote.is_used(&local.node)? {
             return local.give(|leader, timeout| leader.order_with_progress(order, timeout));
         }
         let mut remote = remote.connect(local.node.cluster_id)?;

@@ -1,56 +1,68 @@
 //! The flags with which `taranis cluster` reaches a cluster from any machine.
 
-use std::{
-    fs,
-    io::{self, IsTerminal as _, Write as _},
-    net::{IpAddr, SocketAddr},
-    path::PathBuf,
-};
+use std::net::{IpAddr, SocketAddr};
 
 use clap::Args;
 use taranis_cluster::{
-    admin::{CREDENTIALS_VARIABLE, Remote, RemoteContext, parse_endpoint},
+    admin::{CREDENTIALS_VARIABLE, Remote, RemoteContext},
     node::{NodeError, NodeSettings},
+    operator::Member,
 };
-use taranis_runtime::{
-    config::{ConfigError, system_environment},
-    signals::Signals,
-};
+use taranis_runtime::{config::system_environment, signals::Signals};
 use taranis_transport::security::Secret;
-use termion::input::TermRead as _;
+
+use super::Node;
+use crate::{
+    cluster_flags::{ClusterFlags, ENDPOINTS_VARIABLE, Endpoint},
+    member_files::refused,
+};
 
 /// The flags that identify a cluster by its endpoints, and the user.
 #[derive(Debug, Args)]
 pub(super) struct RemoteFlags {
-    /// The ingress endpoint of any member, or of several. No local driver is needed.
-    #[arg(long, value_name = "HOST:PORT,…", value_delimiter = ',', value_parser = parse_endpoint)]
-    endpoints: Vec<String>,
-    /// The user to log in as. The password is asked for on the terminal. Default: NAME:PASSWORD in
-    /// TARANIS_ADMIN_CREDENTIALS, or else no user.
-    #[arg(long, value_name = "NAME", requires = "endpoints", value_parser = user)]
-    user: Option<String>,
-    /// Read the user's password from the first line of this file.
-    #[arg(long, value_name = "FILE", requires = "user")]
-    password_file: Option<PathBuf>,
+    #[command(flatten)]
+    cluster: ClusterFlags,
     /// The local address to send from, and the port to which members answer. Default: the address
     /// of the route to each member, and any free port.
-    #[arg(long, value_name = "IP[:PORT]", requires = "endpoints", value_parser = local_address)]
+    #[arg(long, value_name = "IP[:PORT]", value_parser = local_address)]
     reply_endpoint: Option<SocketAddr>,
     /// The members' admin.stream_id, if they do not use the default.
-    #[arg(long, value_name = "ID", requires = "endpoints")]
+    #[arg(long, value_name = "ID")]
     admin_stream_id: Option<i32>,
-    /// Require encryption, with the private key in this file. Default: the TARANIS_ENCRYPTION
-    /// variables, as for a driver.
-    #[arg(long, value_name = "FILE", requires_all = ["endpoints", "trusted"])]
-    key: Option<PathBuf>,
-    /// The trust file with the members' keys.
-    #[arg(long, value_name = "FILE", requires = "key")]
-    trusted: Option<PathBuf>,
 }
 
 impl RemoteFlags {
-    pub(super) const fn has_endpoints(&self) -> bool {
-        !self.endpoints.is_empty()
+    /// Returns whether the command goes over the network instead of through the node's driver. The
+    /// variable counts only if the command could not go through a driver.
+    pub(super) fn is_used(&self, node: &Node) -> Result<bool, NodeError> {
+        let needs_network = self.cluster.has_user()
+            || self.cluster.has_key()
+            || self.reply_endpoint.is_some()
+            || self.admin_stream_id.is_some();
+        if needs_network && node.dir.is_some() {
+            return Err(refused("--user, --key, --reply-endpoint and --admin-stream-id do not apply to a driver's directory; expected --endpoints".to_owned()));
+        }
+        if needs_network || self.cluster.endpoints().is_some() {
+            return Ok(true);
+        }
+        let is_set = system_environment(ENDPOINTS_VARIABLE).is_some_and(|it| !it.is_empty());
+        Ok(is_set && node.dir.is_none() && Member::find(&node.dir()?, node.cluster_id).is_err())
+    }
+
+    fn addresses(&self) -> Result<Vec<String>, NodeError> {
+        let endpoints = match self.cluster.endpoints() {
+            Some(text) => Endpoint::parse_all("--endpoints", &text)?,
+            None => Endpoint::parse_all(
+                ENDPOINTS_VARIABLE,
+                &system_environment(ENDPOINTS_VARIABLE).unwrap_or_default(),
+            )?,
+        };
+        if endpoints.is_empty() {
+            return Err(refused(format!(
+                "--endpoints is required, unless {ENDPOINTS_VARIABLE} is set; expected HOST:PORT of a member"
+            )));
+        }
+        Ok(endpoints.into_iter().map(|it| it.address).collect())
     }
 
     /// Returns whether this command encrypts its traffic.
@@ -62,14 +74,13 @@ impl RemoteFlags {
 
     pub(super) fn connect(&self, cluster_id: Option<i32>) -> Result<Remote, NodeError> {
         let mut context = RemoteContext::default();
-        context.endpoints.clone_from(&self.endpoints);
+        context.endpoints = self.addresses()?;
         context.reply_endpoint = self.reply_endpoint;
         context.stream_id = self.admin_stream_id.unwrap_or(context.stream_id);
         context.cluster_id = cluster_id;
         context.encrypt_like(&self.encryption()?)?;
-        let credentials = self.credentials();
-        let refused = |fault| NodeError::Settings(vec![ConfigError::Contradiction(fault)]);
-        context.credentials = Secret(credentials.map_err(refused)?);
+        let given = self.cluster.credentials(CREDENTIALS_VARIABLE)?;
+        context.credentials = given.map_or_else(credentials_of_variable, Ok)?;
         // A signal must not end the process before the driver's directory is deleted.
         let signals = Signals::take_over().map_err(|cause| NodeError::System {
             what: "signal handlers".to_owned(),
@@ -82,61 +93,22 @@ impl RemoteFlags {
     /// node on the same machine.
     fn encryption(&self) -> Result<NodeSettings, NodeError> {
         let lookup = |name: &str| {
-            let given = |path: &Option<PathBuf>| Some(path.as_ref()?.display().to_string());
-            let flag = match name.strip_prefix("TARANIS_ENCRYPTION")? {
-                "" => self.key.as_ref().map(|_| "require".to_owned()),
-                "_KEY" => given(&self.key),
-                "_TRUSTED" => given(&self.trusted),
-                _ => None,
-            };
-            flag.or_else(|| system_environment(name))
+            system_environment(name).filter(|_| name.starts_with("TARANIS_ENCRYPTION"))
         };
-        NodeSettings::read(&[], lookup, &[])
-    }
-
-    /// Returns `NAME:PASSWORD`, or an empty string if no user is given.
-    fn credentials(&self) -> Result<String, String> {
-        let Some(user) = &self.user else {
-            let credentials = system_environment(CREDENTIALS_VARIABLE).unwrap_or_default();
-            return if credentials.is_empty() || credentials.contains(':') {
-                Ok(credentials)
-            } else {
-                Err(format!(
-                    "{CREDENTIALS_VARIABLE} has no `:`; expected NAME:PASSWORD"
-                ))
-            };
-        };
-        let password = match &self.password_file {
-            Some(path) => fs::read_to_string(path).map_err(|error| {
-                let path = path.display();
-                format!("--password-file `{path}`: {error}; expected a readable text file")
-            })?,
-            None => ask_for_password(user)?,
-        };
-        Ok(format!("{user}:{}", password.lines().next().unwrap_or("")))
+        let mut settings = NodeSettings::load(&[], lookup, &[])?;
+        self.cluster.encrypt(&mut settings)?;
+        Ok(settings)
     }
 }
 
-fn ask_for_password(user: &str) -> Result<String, String> {
-    let (mut input, mut output) = (io::stdin(), io::stderr());
-    if !input.is_terminal() || !output.is_terminal() {
-        return Err(format!(
-            "there is no terminal to ask for a password; use --password-file, or set \
-             {CREDENTIALS_VARIABLE} instead of --user"
-        ));
+fn credentials_of_variable() -> Result<Secret, NodeError> {
+    let credentials = system_environment(CREDENTIALS_VARIABLE).unwrap_or_default();
+    if credentials.is_empty() || credentials.contains(':') {
+        return Ok(Secret(credentials));
     }
-    let typed =
-        write!(output, "Password for {user}: ").and_then(|()| input.read_passwd(&mut output));
-    crate::CLI.note("");
-    let typed = typed.map_err(|error| format!("the password cannot be read: {error}"))?;
-    typed.ok_or_else(|| "no password was entered".to_owned())
-}
-
-fn user(text: &str) -> Result<String, &'static str> {
-    if text.is_empty() || text.contains(':') {
-        return Err("expected a name without `:`");
-    }
-    Ok(text.to_owned())
+    Err(refused(format!(
+        "{CREDENTIALS_VARIABLE} has no `:`; expected NAME:PASSWORD"
+    )))
 }
 
 fn local_address(text: &str) -> Result<SocketAddr, &'static str> {

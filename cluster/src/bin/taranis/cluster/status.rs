@@ -21,10 +21,7 @@ const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The flags of `taranis cluster status`.
 #[derive(Debug, Args)]
-#[command(
-    mut_arg("endpoints", |endpoints| endpoints.required(true)),
-    after_help = "Example: taranis cluster status --endpoints 10.0.0.1:9002 --watch"
-)]
+#[command(after_help = "Example: taranis cluster status --endpoints 10.0.0.1:9002 --watch")]
 pub(super) struct Status {
     #[command(flatten)]
     remote: RemoteFlags,

@@ -12,19 +12,14 @@ use super::{look::Members, remote::RemoteFlags};
 
 /// The flags of `taranis cluster transfer`.
 #[derive(Debug, Args)]
-#[command(group(ArgGroup::new("target").args(["dir", "endpoints"])))]
+#[command(group(ArgGroup::new("target").args(["dir", "endpoints", "ingress_endpoints"])))]
 pub(super) struct Transfer {
     /// The id of the new leader. Default: any member that has the whole log.
     #[arg(long, value_name = "ID")]
     to: Option<i32>,
     /// Transfer only if this member leads, and otherwise just print the leader. Use it before
     /// stopping that member.
-    #[arg(
-        long,
-        value_name = "ID",
-        requires = "endpoints",
-        conflicts_with = "dir"
-    )]
+    #[arg(long, value_name = "ID", conflicts_with = "dir")]
     from: Option<i32>,
     #[command(flatten)]
     leader: Members,
@@ -36,7 +31,7 @@ impl Transfer {
     /// Transfers the leadership, and prints the new leader.
     pub(super) fn run(self) -> Result<ExitCode, NodeError> {
         let Members { node, .. } = &self.leader;
-        let leader = if self.remote.has_endpoints() {
+        let leader = if self.from.is_some() || self.remote.is_used(node)? {
             let mut remote = self.remote.connect(node.cluster_id)?;
             remote.transfer(self.from, self.to, node.timeout())?
         } else {

@@ -17,6 +17,7 @@ use taranis_cluster::{
     command_line::number,
     demo::ports::{PORTS_NAME, free_ports},
     node::{Members, NodeError, NodeSettings},
+    operator::StoppedMember,
 };
 use taranis_runtime::{mem::space::free_bytes, signals::Signals};
 use tempfile::TempDir;
@@ -24,11 +25,17 @@ use tempfile::TempDir;
 use self::process::NodeProcess;
 use crate::{
     CLI,
-    member_files::{self, Host, PORTS_PER_MEMBER, quoted, refused, system},
+    member_files::{self, Host, NewFile, PORTS_PER_MEMBER, quoted, refused, system},
     messages::EXAMPLE_BID,
 };
+use taranis_transport::security::Secret;
 
 const NODES: u16 = 3;
+/// The settings that let admin and membership commands be tried.
+const ADMINISTRATION: &str = "\n[membership]\nmode = \"roster\"\n\n[admin]\nusers = \"admins\"\n";
+/// The user `dev` with the password `dev`. The cluster listens only on the loopback address.
+const ADMINS: &str = "dev:$2b$04$TaranisDevClusterSalteCnI20/BO95eT62L.vV95KwmGczkmvCC\n";
+const PASSWORD_FILE: &str = "password";
 /// The free shared memory below which the drivers use the temporary directory instead.
 const SHM_NEEDED: u64 = 512 << 20;
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -96,8 +103,17 @@ impl Dev {
             port => member_files::ports_from(port.unwrap_or(9002), &hosts)?,
         };
         let members = member_files::members(&hosts, &ports)?;
-        let files = member_files::settings_files(&members, |_| String::new());
+        let mut files = member_files::settings_files(&members, |_| ADMINISTRATION.to_owned());
+        files.extend(
+            [("admins", ADMINS), (PASSWORD_FILE, "dev\n")].map(|(name, text)| NewFile {
+                name: name.to_owned(),
+                text: Secret(text.to_owned()),
+                is_private: true,
+            }),
+        );
         member_files::write_all(&files, root)?;
+        let founder = NodeSettings::load(&[first], |_| None, &[])?;
+        StoppedMember::init(&founder.with_data_dir(root.join("node-0")))?;
         Ok(members)
     }
 
@@ -120,13 +136,30 @@ impl Dev {
         } else {
             "removed at the end"
         };
+        let password = root.join(PASSWORD_FILE);
+        // A cluster that an earlier release has set up has neither users nor a roster.
+        let administration = if password.exists() {
+            let flags = format!(
+                "--endpoints {endpoints} --user dev --password-file {}",
+                quoted(&password)
+            );
+            format!(
+                "Move the leadership, and change the members:\n  \
+                 {taranis} cluster transfer {flags}\n  \
+                 {taranis} cluster demote 2 {flags}\n  \
+                 {taranis} cluster promote 2 {flags}\n\n"
+            )
+        } else {
+            String::new()
+        };
         let list: String = nodes.iter().map(|node| format!("  {node}\n")).collect();
         format!(
             "The cluster is ready. Its settings, data and logs are in {} ({fate}).\n{list}\n\
-             In another terminal, place bids, send a request of your own, and look at a node:\n  \
-             {taranis} auction bid --dir {driver} --ingress-endpoints {endpoints} --bids 3\n  \
-             {taranis} request --ingress-endpoints {endpoints} --hex {EXAMPLE_BID}\n  \
-             {taranis} cluster describe --dir {driver}\n\n\
+             In another terminal, place bids, send a request of your own, and look at the nodes:\n  \
+             {taranis} auction bid --aeron-dir {driver} --endpoints {endpoints} --bids 3\n  \
+             {taranis} request --endpoints {endpoints} --hex {EXAMPLE_BID}\n  \
+             {taranis} cluster status --endpoints {endpoints}\n  \
+             {taranis} cluster describe --aeron-dir {driver}\n\n{administration}\
              Connect a client of your own with:\n  \
              export AERON_DIR={driver} AERON_CLUSTER_INGRESS_ENDPOINTS={endpoints}\n\n\
              Press Ctrl-C to stop.\n",
@@ -149,7 +182,10 @@ fn watch(
         }
         let states: Vec<_> = nodes.iter().map(NodeProcess::leads).collect();
         let leading = states.iter().position(|leads| *leads == Some(true));
-        if !is_ready && leading.is_some() && states.iter().all(Option::is_some) {
+        // A member that has been removed stops again at once.
+        let mut all = nodes.iter().zip(&states);
+        let have_joined = all.all(|(node, state)| state.is_some() || node.has_stopped());
+        if !is_ready && leading.is_some() && have_joined {
             is_ready = true;
             CLI.print(&instructions(nodes))?;
         }

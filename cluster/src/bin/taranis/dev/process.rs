@@ -110,7 +110,7 @@ impl NodeProcess {
         match &mut self.state {
             State::Running(child) => match child.try_wait().map_err(system(&self.log))? {
                 None => {}
-                Some(status) if status.success() && is_ready => {
+                Some(status) if status.success() => {
                     CLI.print_info(&format!("Node {id} has stopped.\n"));
                     self.state = State::Stopped;
                 }

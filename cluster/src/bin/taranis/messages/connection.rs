@@ -23,6 +23,7 @@ use tempfile::TempDir;
 
 use crate::{
     CLI,
+    cluster_flags::ClusterFlags,
     member_files::{refused, system},
 };
 
@@ -44,7 +45,7 @@ const SEND_TIMEOUT_NS: i64 = 100_000_000;
 pub(super) struct DriverFlag {
     /// The directory of a running driver. Default: AERON_DIR, or else /dev/shm/aeron-$USER. If no
     /// driver runs in the default directory, the command runs its own.
-    #[arg(long, value_name = "DIR")]
+    #[arg(long = "aeron-dir", visible_alias = "dir", value_name = "DIR")]
     dir: Option<PathBuf>,
 }
 
@@ -74,6 +75,15 @@ impl Connection {
     /// Connects to the selected driver. If it has to start one, `is_shared` puts that into the
     /// default directory, where other programs find it, instead of into a private one.
     pub(super) fn open(flag: &DriverFlag, is_shared: bool) -> Result<Self, NodeError> {
+        Self::open_with_keys(flag, is_shared, None)
+    }
+
+    /// Like `open`. With `keys`, it always starts a private driver, which uses them.
+    pub(super) fn open_with_keys(
+        flag: &DriverFlag,
+        is_shared: bool,
+        keys: Option<&ClusterFlags>,
+    ) -> Result<Self, NodeError> {
         let mut context =
             Context::from_env(system_environment).map_err(|error| refused(error.to_string()))?;
         // The agent's handlers also let a second signal end a command that is blocked in a write.
@@ -84,8 +94,8 @@ impl Connection {
         let mut driver = None;
         if let Some(dir) = &flag.dir {
             context.aeron_dir.clone_from(dir);
-        } else if !has_driver(&context)? {
-            driver = start_driver(&mut context.aeron_dir, is_shared)?;
+        } else if keys.is_some() || !has_driver(&context)? {
+            driver = start_driver(&mut context.aeron_dir, is_shared && keys.is_none(), keys)?;
         }
         let directory = context.aeron_dir.clone();
         let client = Client::launch(context, Handlers::default())?;
@@ -163,7 +173,11 @@ fn has_driver(context: &Context) -> Result<bool, ClientError> {
 
 /// Starts a driver in `dir`, or in a private directory that it stores there. Returns `None` if
 /// another process was quicker to start a driver in `dir`.
-fn start_driver(dir: &mut PathBuf, is_shared: bool) -> Result<Option<OwnDriver>, NodeError> {
+fn start_driver(
+    dir: &mut PathBuf,
+    is_shared: bool,
+    keys: Option<&ClusterFlags>,
+) -> Result<Option<OwnDriver>, NodeError> {
     let mut private = None;
     if !is_shared {
         let made = TempDir::with_prefix_in("taranis-client-", "/dev/shm")
@@ -174,6 +188,9 @@ fn start_driver(dir: &mut PathBuf, is_shared: bool) -> Result<Option<OwnDriver>,
             .join("driver");
     }
     let mut settings = NodeSettings::from_env(&OWN_DRIVER)?;
+    if let Some(keys) = keys {
+        keys.encrypt(&mut settings)?;
+    }
     settings.driver.dir = Some(dir.clone());
     // A directory that was there before may hold the user's files.
     settings.driver.dir_delete_on_shutdown = !dir.exists();

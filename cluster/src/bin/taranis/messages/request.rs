@@ -2,11 +2,9 @@
 
 use std::{ffi::OsString, process::ExitCode};
 
-use clap::Args;
+use clap::{ArgGroup, Args};
 use taranis_cluster::{
-    client::{
-        ClusterContext, ClusterError, Connect, Endpoints, Level, Querier, QueryOptions, Requester,
-    },
+    client::{ClusterContext, ClusterError, Connect, Level, Querier, QueryOptions, Requester},
     command_line::number,
     node::NodeError,
 };
@@ -19,32 +17,35 @@ use super::{
     input::{Input, Next},
     output::Output,
 };
-use crate::member_files::refused;
+use crate::{
+    cluster_flags::{ClusterFlags, ENDPOINTS_VARIABLE, Endpoint},
+    member_files::refused,
+};
 
 /// The timeout of one attempt to open a session.
 const ATTEMPT_NS: i64 = 5_000_000_000;
+/// The id under which a member is tried whose id the user has not given. No member has it, so a
+/// follower's redirect is never mistaken for one to the same member.
+const UNKNOWN_ID: i32 = i32::MAX;
 
 /// Send requests to a clustered service, and print its responses.
 ///
 /// The requests are the arguments, or else the lines of standard input. The service must answer
 /// each with one message. A request is sent again after a change of leader, so it may be applied
-/// twice, unless you give --exactly-once. TARANIS_CLUSTER_CREDENTIALS holds NAME:PASSWORD for a
-/// cluster that has users.
+/// twice, unless you give --exactly-once. Without endpoints, the cluster is 0=localhost:9002.
 ///
 /// With --query, each message is a query, which reads the service's state without a write to the
 /// log.
 ///
 /// A pipe or a file gets the bytes unchanged. On a terminal, unprintable bytes are escaped.
 #[derive(Debug, Args)]
-#[command(after_help = "Example: taranis request --ingress-endpoints 0=localhost:9002 hello")]
+#[command(group(ArgGroup::new("driver").args(["dir", "key"])), after_help = "Example: taranis request --endpoints localhost:9002 hello")]
 pub(crate) struct Request {
     /// The requests.
     #[arg(value_name = "MESSAGE")]
     messages: Vec<OsString>,
-    /// The members' ingress endpoints. Default: AERON_CLUSTER_INGRESS_ENDPOINTS, or else
-    /// 0=localhost:9002.
-    #[arg(long, value_name = "ID=HOST:PORT,…")]
-    ingress_endpoints: Option<Endpoints>,
+    #[command(flatten)]
+    cluster: ClusterFlags,
     /// The channel for responses. Default: AERON_CLUSTER_EGRESS_CHANNEL, or else a free port on the
     /// address from which this machine reaches the members.
     #[arg(long, value_name = "CHANNEL")]
@@ -96,8 +97,13 @@ impl QueryFlags {
 
 impl Request {
     pub(crate) fn run(self) -> Result<ExitCode, NodeError> {
-        let context = self.context()?;
+        let mut context = self.context()?;
         let by = format!("cluster {}", context.ingress_endpoints);
+        let attempts = self.attempts(&context.ingress_endpoints)?;
+        context.ingress_endpoints.clone_from(&attempts[0]);
+        if context.egress_channel.is_empty() {
+            context.egress_channel = egress_towards(&attempts.join(",")).unwrap_or_default();
+        }
         let fault = |error: ClusterError| NodeError::Fault {
             by: by.trim_end().to_owned(),
             why: error.to_string(),
@@ -106,13 +112,14 @@ impl Request {
         // Validate the context now, so that errors are reported before waiting for a driver.
         Connect::new(context.clone(), Now::read()).map_err(|error| refused(error.to_string()))?;
         let input = Input::open(&self.messages, self.format)?;
-        let mut connection = Connection::open(&self.driver, is_ipc)?;
-        let mut requester = self.connect(&context, &mut connection, &fault)?;
+        let keys = Some(&self.cluster).filter(|it| it.has_key());
+        let mut connection = Connection::open_with_keys(&self.driver, is_ipc, keys)?;
+        let mut requester = self.connect(&context, &attempts, &mut connection, &fault)?;
         if self.exactly_once {
             requester = requester.exactly_once();
         }
-        let clients = (&mut requester, Querier::new(&context));
-        let done = self.converse(input, clients, &mut connection, &fault);
+        let querier = Querier::new(&context);
+        let done = self.converse(input, &mut requester, querier, &mut connection, &fault);
         requester.close(Now::read());
         // A cluster has few sessions. Without the close, it would keep this one until its timeout.
         connection.finish_sending();
@@ -129,17 +136,37 @@ impl Request {
         let mut context = defaults
             .with_env()
             .map_err(|error| NodeError::Settings(vec![error]))?;
-        if let Some(endpoints) = &self.ingress_endpoints {
-            context.ingress_endpoints = endpoints.to_string();
+        if let Some(credentials) = self.cluster.credentials("TARANIS_CLUSTER_CREDENTIALS")? {
+            context.credentials = credentials;
+        }
+        if let Some(endpoints) = self.cluster.endpoints() {
+            context.ingress_endpoints = endpoints;
         } else if context.ingress_endpoints.is_empty() && context.ingress_channel.is_empty() {
             "0=localhost:9002".clone_into(&mut context.ingress_endpoints);
         }
         if let Some(channel) = &self.egress_channel {
             context.egress_channel.clone_from(channel);
-        } else if context.egress_channel.is_empty() {
-            context.egress_channel = egress_towards(&context.ingress_endpoints).unwrap_or_default();
         }
         Ok(context)
+    }
+
+    /// Returns the ingress endpoints for successive attempts to connect. Without ids, each attempt
+    /// tries one member, because the leader's response does not say which endpoint has reached it.
+    fn attempts(&self, endpoints: &str) -> Result<Vec<String>, NodeError> {
+        let mut entries = endpoints.split(',').filter(|it| !it.trim().is_empty());
+        if entries.all(|it| it.contains('=')) {
+            return Ok(vec![endpoints.to_owned()]);
+        }
+        if self.exactly_once || self.query.member.is_some() {
+            return Err(refused(format!(
+                "the endpoints `{}` lack member ids, which --exactly-once and --member need; expected ID=HOST:PORT,…",
+                endpoints.escape_debug()
+            )));
+        }
+        let all = Endpoint::parse_all(ENDPOINTS_VARIABLE, endpoints)?.into_iter();
+        Ok(all
+            .map(|it| format!("{}={}", it.id.unwrap_or(UNKNOWN_ID), it.address))
+            .collect())
     }
 
     /// Opens a session. It tries again after an attempt's timeout, because a request for a session
@@ -147,10 +174,11 @@ impl Request {
     fn connect(
         &self,
         context: &ClusterContext,
+        attempts: &[String],
         connection: &mut Connection,
         fault: &impl Fn(ClusterError) -> NodeError,
     ) -> Result<Requester, NodeError> {
-        let began = Now::read();
+        let (began, mut failed) = (Now::read(), 0);
         let mut attempt = Connect::new(context.clone(), began).map_err(fault)?;
         loop {
             let now = Now::read();
@@ -165,7 +193,12 @@ impl Request {
                             timeout_ms,
                         }));
                     }
-                    attempt = Connect::new(context.clone(), now).map_err(fault)?;
+                    failed += 1;
+                    let next = ClusterContext {
+                        ingress_endpoints: attempts[failed % attempts.len()].clone(),
+                        ..context.clone()
+                    };
+                    attempt = Connect::new(next, now).map_err(fault)?;
                 }
                 Err(error) => return Err(fault(error)),
             }
@@ -176,7 +209,8 @@ impl Request {
     fn converse(
         &self,
         mut input: Input,
-        (requester, mut querier): (&mut Requester, Querier),
+        requester: &mut Requester,
+        mut querier: Querier,
         connection: &mut Connection,
         fault: &impl Fn(ClusterError) -> NodeError,
     ) -> Result<(), NodeError> {
