@@ -136,7 +136,9 @@ impl Rig {
         &mut self,
         channel: &str,
     ) -> Result<(ExclusivePublication, Subscription), BenchError> {
-        let subscription = (self.client).add_subscription(&self.channel, self.stream_id)?;
+        let subscription = self
+            .client
+            .add_subscription(&self.channel, self.stream_id)?;
         self.publish_to(subscription, channel, self.stream_id)
     }
 

@@ -78,7 +78,9 @@ fn a_remote_client_gets_no_responses_over_ipc_or_from_a_socket_of_its_choice() {
     const REMOTE: &str = "aeron:udp?endpoint=10.0.0.1:8010";
     let listen = |it: &mut ArchiveSettings| it.control_channel = REMOTE.to_owned();
     let mut world = World::with_archive(Settings::seeded(1), |_| {}, listen);
-    let pending = (world.aeron).async_add_exclusive_publication(REMOTE, CONTROL_STREAM);
+    let pending = world
+        .aeron
+        .async_add_exclusive_publication(REMOTE, CONTROL_STREAM);
     let mut requests = world.wait(pending.unwrap());
     for response_channel in [
         "aeron:ipc?alias=ann",

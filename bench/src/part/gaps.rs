@@ -103,7 +103,8 @@ impl Link {
             });
             if let Some(to) = to.filter(|_| !is_lost) {
                 let arrival_ns = self.clock.ns() + ONE_WAY_NS;
-                (self.in_flight).push_back((arrival_ns, to, buffer[..length].to_vec()));
+                self.in_flight
+                    .push_back((arrival_ns, to, buffer[..length].to_vec()));
             }
         }
         while let Some((arrival_ns, to, datagram)) = self.in_flight.front()

@@ -83,7 +83,8 @@ impl LongLink {
                     ),
                 };
                 let (arrival_ns, datagram) = (self.clock.ns() + ONE_WAY_NS, &self.buffer[..length]);
-                (self.in_flight).push_back((arrival_ns, socket, to, datagram.to_vec()));
+                self.in_flight
+                    .push_back((arrival_ns, socket, to, datagram.to_vec()));
             }
         }
         while let Some((arrival_ns, socket, to, datagram)) = self.in_flight.front()

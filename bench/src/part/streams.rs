@@ -181,7 +181,9 @@ pub(super) fn throughput(
         Ok(move || {
             let (Side { streams, driver }, first) = (&mut side, next);
             while next < first + burst
-                && (streams.wire).send(&message.write(next, 0)[..plan.size(next)])?
+                && streams
+                    .wire
+                    .send(&message.write(next, 0)[..plan.size(next)])?
             {
                 next += 1;
             }
@@ -220,7 +222,10 @@ pub(super) fn throughput_on_one_thread(
             let (near, far, mut is_ordered) = (&mut near, &mut far, true);
             let end = if taken.next == next { next + burst } else { 0 };
             while next < end
-                && (near.streams.wire).send(&message.write(next, 0)[..plan.size(next)])?
+                && near
+                    .streams
+                    .wire
+                    .send(&message.write(next, 0)[..plan.size(next)])?
             {
                 next += 1;
             }

@@ -72,7 +72,9 @@ impl KnownMembers {
         files: &mut FileOps,
         blocking_ops: &mut BlockingOps,
     ) -> Result<usize, WriteFailed> {
-        (self.writer.as_mut()).map_or(Ok(0), |it| it.work(files, blocking_ops))
+        self.writer
+            .as_mut()
+            .map_or(Ok(0), |it| it.work(files, blocking_ops))
     }
 
     /// Takes a completion if it belongs to the file, and returns it otherwise.

@@ -112,7 +112,8 @@ impl Live {
         let context = ArchiveContext {
             control_channel: origin.control_channel,
             control_stream_id: origin.login.context.control_stream_id,
-            control_response_channel: (origin.response_channel)
+            control_response_channel: origin
+                .response_channel
                 .unwrap_or_else(|| ctx.contexts.any_port()),
             message_timeout: ctx.contexts.backup.progress_timeout,
             credentials: origin.login.context.credentials.clone(),

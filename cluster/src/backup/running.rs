@@ -197,7 +197,10 @@ impl Backup {
         match &self.step {
             Step::Query => BackupState::Query,
             Step::Retrieve(_) => BackupState::SnapshotRetrieve,
-            Step::Begin => (self.live.as_ref()).map_or(BackupState::LiveLogRecord, Live::state),
+            Step::Begin => self
+                .live
+                .as_ref()
+                .map_or(BackupState::LiveLogRecord, Live::state),
             Step::Name(..) => BackupState::UpdateRecordingLog,
             Step::Rest => BackupState::BackingUp,
             Step::Pause => BackupState::ResetBackup,
@@ -241,7 +244,10 @@ impl Backup {
         Ok(match step {
             Step::Pause if !self.backoff.is_due(now_ns) => Step::Pause,
             Step::Pause => Step::Query,
-            Step::Query => match (self.sources).ask(aeron, contexts, &mut self.identity, now_ns)? {
+            Step::Query => match self
+                .sources
+                .ask(aeron, contexts, &mut self.identity, now_ns)?
+            {
                 Some(told) => {
                     let endpoint = self.sources.endpoint();
                     let told = read(told).map_err(|why| BackupError::Answer { endpoint, why })?;
@@ -279,7 +285,9 @@ impl Backup {
             Step::Name(come_to, since_ns) => self.await_snapshot(come_to, since_ns)?,
             Step::Rest => {
                 // The copy of the log does not depend on this query, so it goes on after an error.
-                let refreshed = (self.sources).refresh(aeron, contexts, &mut self.identity, now_ns);
+                let refreshed = self
+                    .sources
+                    .refresh(aeron, contexts, &mut self.identity, now_ns);
                 self.faults.extend(refreshed.err());
                 Step::Rest
             }
@@ -418,7 +426,11 @@ impl Backup {
         }
         let wanted = LocalState {
             recording_id: self.log.recording_id(),
-            last_term: (self.log.term_history().last()).map(|last| (last.term, last.base)),
+            last_term: self
+                .log
+                .term_history()
+                .last()
+                .map(|last| (last.term, last.base)),
             snapshot: self.copied.as_ref().map(|copied| copied.at.log_position),
             session_id: cycle.rng.i32(..),
         };

@@ -160,7 +160,9 @@ impl Sources {
             return Ok(None);
         };
         if let Some(publication) = pending_query.publication.poll_mut()? {
-            (pending_query.unsent).take_if(|message| publication.offer(message).is_ok());
+            pending_query
+                .unsent
+                .take_if(|message| publication.offer(message).is_ok());
         }
         let waited_ns = now_ns.saturating_sub(pending_query.since_ns);
         let told = pending_query.poll_response(&mut self.answers, aeron);

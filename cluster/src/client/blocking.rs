@@ -182,7 +182,7 @@ impl BlockingClient {
                 .session()
                 .map_or((-1, 0), |it| (it.cluster_session_id(), it.offered));
             let keep = |event: ClientEvent<'_>| self.backlog.keep_all(event, session_id, offered);
-            let work = (self.inner).work(self.client.aeron(), now, &mut None, keep)?;
+            let work = self.inner.work(self.client.aeron(), now, &mut None, keep)?;
             if self.inner.advance_query(now)? {
                 return Ok(self.inner.query_answer());
             }
@@ -289,7 +289,9 @@ impl BlockingClient {
                 .session()
                 .map_or((-1, 0), |it| (it.cluster_session_id(), it.offered));
             let keep = |event: ClientEvent<'_>| self.backlog.keep(event, session_id, offered);
-            let worked = (self.inner).work(self.client.aeron(), now, &mut matcher, keep);
+            let worked = self
+                .inner
+                .work(self.client.aeron(), now, &mut matcher, keep);
             let work = worked.inspect_err(|_| self.inner.abandon())?;
             if self.inner.conclude(now)? {
                 return Ok(self.inner.answer());

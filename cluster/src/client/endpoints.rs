@@ -43,7 +43,8 @@ impl Endpoints {
             }
             members.insert(id, endpoint.trim().to_owned());
         }
-        let portless: Vec<_> = (members.iter())
+        let portless: Vec<_> = members
+            .iter()
             .filter(|(_, endpoint)| !is_endpoint(endpoint))
             .map(|(id, endpoint)| format!("{id}={}", endpoint.escape_debug()))
             .collect();

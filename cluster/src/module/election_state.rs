@@ -153,7 +153,8 @@ impl Election {
 
     /// Returns whether the time alone calls for a tick.
     pub(crate) fn is_due(&self, now_ns: i64) -> bool {
-        (self.deadlines).is_none_or(|it| now_ns >= it.exact_ns.min(it.lax_ns))
+        self.deadlines
+            .is_none_or(|it| now_ns >= it.exact_ns.min(it.lax_ns))
     }
 
     pub(super) fn add_deadlines(&self, schedule: &mut Schedule) {

@@ -129,7 +129,7 @@ impl ModuleFiles {
             ("cluster-identity.txt", self.identity.claim().confirmed()),
             ("membership.identity", settings.identity),
         ];
-        let mut known = (named.into_iter()).filter_map(|(name, it)| Some((name, it?)));
+        let mut known = named.into_iter().filter_map(|(name, it)| Some((name, it?)));
         let has_data = self.log.term_history().last().is_some() || self.log.is_seeded();
         let fault = match known.next() {
             Some((name, ours)) => known.find(|(_, it)| *it != ours).map(|(other, theirs)| {
@@ -231,7 +231,9 @@ impl ModuleFiles {
                 && let Some(completion) = identity.take(completion, cycle.files, cycle.chores)
                 && let Some(completion) = garbage.take(completion, cycle.files, cycle.chores)
                 && let Some(completion) =
-                    (snapshot_install.writer).take(completion, cycle.files, cycle.chores)
+                    snapshot_install
+                        .writer
+                        .take(completion, cycle.files, cycle.chores)
                 && let Some(roster) = roster
             {
                 roster.take(completion, cycle.files, cycle.chores);

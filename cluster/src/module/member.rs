@@ -150,7 +150,8 @@ impl Member {
         self.poll_components(Pass::new(is_slow_tick, is_audit))?;
         let all = &self.all;
         let appended = all.leader_log.position().filter(|_| all.election.leads());
-        (self.statistics).on_duty_cycle(appended, all.bound, cycle.now);
+        self.statistics
+            .on_duty_cycle(appended, all.bound, cycle.now);
         if is_slow_tick {
             self.statistics.set_members(all);
             let stored = all.membership.as_deref().map(Membership::stored);
@@ -158,8 +159,10 @@ impl Member {
                 epoch_ns: cycle.now.epoch_ns,
                 ..all.now
             };
-            (self.statistics).publish(now, all.election.common(), &all.files.log, stored);
-            (self.clock_alarm).show(self.cluster_clock.problem(), &all.counters, all.now.mono_ns);
+            self.statistics
+                .publish(now, all.election.common(), &all.files.log, stored);
+            self.clock_alarm
+                .show(self.cluster_clock.problem(), &all.counters, all.now.mono_ns);
         }
         if self.is_removed() {
             self.statistics.show_removal();
@@ -176,7 +179,8 @@ impl Member {
             .latest_time()
             .saturating_mul(all.context.time_unit.nanos());
         let epoch_ns =
-            (self.cluster_clock).read(system, log_ns, all.leader_log.publisher().is_some());
+            self.cluster_clock
+                .read(system, log_ns, all.leader_log.publisher().is_some());
         all.now = Now { epoch_ns, ..now };
         if paused_ns > 0 {
             self.step(ExecutorInput::Resumed { paused_ns });
@@ -194,7 +198,7 @@ impl Member {
                 _ => None,
             };
             self.step(Input::Done(ticket, outcome).into());
-            (self.votes).send(ticket, proof, &mut self.all);
+            self.votes.send(ticket, proof, &mut self.all);
         }
     }
 
@@ -342,7 +346,8 @@ impl Member {
         let is_stuck = !has_worked && self.has_input(cycle.now);
         schedule.add(Due::busy_if(self.awaits_io || is_stuck));
         let urgency = self.urgency();
-        (self.pacing).plan(schedule, urgency, &self.clock, cycle.now, cycle.wake);
+        self.pacing
+            .plan(schedule, urgency, &self.clock, cycle.now, cycle.wake);
     }
 
     /// Returns the oldest error message that has not been reported yet.
@@ -403,7 +408,10 @@ impl Member {
         // Keep handling file I/O completions. One that is not taken in its duty cycle is lost, and
         // its file would never be closed.
         self.all.files.work(cycle)?;
-        Ok((self.all.sessions).retry_handover_notices(self.all.log.time(self.all.now)))
+        Ok(self
+            .all
+            .sessions
+            .retry_handover_notices(self.all.log.time(self.all.now)))
     }
 
     /// Runs one more duty cycle of a member that is being closed, and returns whether it needs

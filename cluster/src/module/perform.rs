@@ -36,7 +36,8 @@ impl Member {
                 }
                 let timestamp = all.context.time_unit.to_millis(all.log.timestamp(all.now));
                 let position = all.recording.recorded().position();
-                (all.files).propose(ticket, candidate_term, (timestamp, position));
+                all.files
+                    .propose(ticket, candidate_term, (timestamp, position));
             }
             Effect::WriteNodeState { ticket, entry } => all.files.write_entry(ticket, entry),
             Effect::StoreNodeState(entry) => all.files.store_entry(entry),
@@ -126,7 +127,8 @@ impl Member {
         let all = &mut self.all;
         match all.recording.id() {
             Some(id) => {
-                (all.files).write_term_history(ticket, change, id, all.log.timestamp(all.now))
+                all.files
+                    .write_term_history(ticket, change, id, all.log.timestamp(all.now))
             }
             None => all.outbox.submit(Input::Done(ticket, Outcome::Failed)),
         }

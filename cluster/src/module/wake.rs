@@ -97,7 +97,10 @@ impl Pacing {
     /// cycle above the threshold. It sleeps whole ticks of the runtime, so that it wakes together
     /// with the other agents of its thread.
     pub(crate) fn new(context: &ModuleContext) -> Self {
-        let shortest_ns = (context.leader_heartbeat_interval.0).min(context.cycle_threshold.0);
+        let shortest_ns = context
+            .leader_heartbeat_interval
+            .0
+            .min(context.cycle_threshold.0);
         Self {
             idle_ns: (shortest_ns / 2).clamp(TICK_NS, IDLE_NS) / TICK_NS * TICK_NS,
             last_tick_ns: i64::MIN,

@@ -34,9 +34,15 @@ pub(super) fn agent(
         )]));
     }
     let has_authenticator = builder.security.cluster.authenticator.is_some();
-    let readers = (cluster.parts.users.as_deref()).filter(|_| !has_authenticator);
+    let readers = cluster
+        .parts
+        .users
+        .as_deref()
+        .filter(|_| !has_authenticator);
     let mut users = |section, file| {
-        (builder.security).users(section, file, &mut builder.environment, &mut builder.agents)
+        builder
+            .security
+            .users(section, file, &mut builder.environment, &mut builder.agents)
     };
     let access = Access {
         admins: users("admin", admin.users.as_deref())?,

@@ -228,7 +228,8 @@ impl NodeBuilder {
         self.components.push(Component::archive(settings));
         self.add_flushes();
         let guards =
-            (self.security).take_archive(settings, &mut self.environment, &mut self.agents)?;
+            self.security
+                .take_archive(settings, &mut self.environment, &mut self.agents)?;
         let its = (before, guards);
         let made = agents::archive(&settings.filled(), &mut self.environment, its)?;
         self.add_marked(made);
@@ -362,7 +363,8 @@ impl NodeBuilder {
         let connected = self.connect(settings, &name)?;
         let admin = super::admin::agent(self, settings, &connected.0)?;
         let guards =
-            (self.security).take_cluster(settings, &mut self.environment, &mut self.agents)?;
+            self.security
+                .take_cluster(settings, &mut self.environment, &mut self.agents)?;
         let archive_directory = self.archive_directory.as_deref();
         self.clean_stop = crate::storage::node_state::CleanStop::of(
             &settings.cluster.context.dir,

@@ -81,8 +81,10 @@ impl MemberChanges {
 
     /// Returns whether all changes have taken effect once member `id` has been removed.
     pub(super) fn ends_with_removal_of(&self, id: i32) -> bool {
-        let mut shrinking =
-            (self.0.iter()).filter(|it| matches!(it, Change::Demote(_) | Change::Remove(_)));
+        let mut shrinking = self
+            .0
+            .iter()
+            .filter(|it| matches!(it, Change::Demote(_) | Change::Remove(_)));
         shrinking.next() == Some(&Change::Remove(id)) && shrinking.next().is_none()
     }
 }

@@ -50,7 +50,10 @@ impl PendingOrder {
         leader: &Member,
         now_ns: i64,
     ) -> Option<Result<String, OperatorError>> {
-        let done = (leader.view.read_counters()).outcome_of(self.order, &self.before)?;
+        let done = leader
+            .view
+            .read_counters()
+            .outcome_of(self.order, &self.before)?;
         let took_ms = (now_ns - self.began_ns) / 1_000_000;
         Some(done.map(|what| format!("{what} after {took_ms} ms")))
     }

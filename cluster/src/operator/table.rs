@@ -55,7 +55,9 @@ impl Table {
 
     /// Returns whether each cell of a column is true.
     pub(super) fn flags(&self, column: usize) -> impl Iterator<Item = bool> {
-        (self.rows.iter()).map(move |row| row.get(column) == Some(&Cell::Is(true)))
+        self.rows
+            .iter()
+            .map(move |row| row.get(column) == Some(&Cell::Is(true)))
     }
 
     /// Formats the table as aligned columns under a header line. Nested tables follow the last row.

@@ -159,7 +159,9 @@ impl Running {
         }
         let mut work = self.poll_commands();
         let is_overtaken = self.next_join.is_some();
-        let taken = (self.snapshots).work(&mut self.state, service, cycle, is_overtaken)?;
+        let taken = self
+            .snapshots
+            .work(&mut self.state, service, cycle, is_overtaken)?;
         work = work.saturating_add(taken);
         if !self.snapshots.hold_log() {
             work = work.saturating_add(self.work_on_log(committed, service, cycle)?);
@@ -270,7 +272,8 @@ impl Running {
             Log::Joined(log) => log.position(),
             Log::None | Log::Joining(_) => self.state.standing().log_position,
         };
-        (self.queries).answer(&mut self.state, service, position, cycle.now.mono_ns)
+        self.queries
+            .answer(&mut self.state, service, position, cycle.now.mono_ns)
     }
 
     fn ack_on_request(&mut self) {

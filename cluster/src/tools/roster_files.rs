@@ -125,7 +125,9 @@ mod tests {
     }
 
     fn write_all(disk: &mut MemoryDisk, edits: &[Edit]) {
-        (edits.iter()).for_each(|edit| edit.write(disk, directories()).unwrap());
+        edits
+            .iter()
+            .for_each(|edit| edit.write(disk, directories()).unwrap());
     }
 
     /// Returns the files of a voter of cluster 1, whose incarnation is 1, after these writes.

@@ -106,7 +106,8 @@ impl<'a> StoppedMember<'a> {
         }
         let this = Self::lock(settings)?;
         if !has_never_joined(settings) {
-            (both.iter()).try_for_each(|it| check_empty(it, directories))?;
+            both.iter()
+                .try_for_each(|it| check_empty(it, directories))?;
         }
         let (id, incarnation) = (this.own.id, draw()?);
         let roster = Roster::founded(this.own.clone(), incarnation, this.members.others(id));
@@ -155,7 +156,9 @@ impl<'a> StoppedMember<'a> {
              It keeps its whole log, including any entries that were never committed.\n\
              It loses everything that the old cluster committed after the log end.\n",
             self.own.id,
-            (claim.confirmed()).map_or_else(|| "unknown".to_owned(), |it| it.to_string()),
+            claim
+                .confirmed()
+                .map_or_else(|| "unknown".to_owned(), |it| it.to_string()),
             plan.last_term,
             grouped(end),
             grouped(commit),
@@ -242,7 +245,9 @@ impl<'a> StoppedMember<'a> {
     }
 
     fn write(&self, edits: &[Edit]) -> Result<(), OperatorError> {
-        (edits.iter()).try_for_each(|edit| edit.write(&mut OsDisk, self.directories))?;
+        edits
+            .iter()
+            .try_for_each(|edit| edit.write(&mut OsDisk, self.directories))?;
         keep_owner(self.directories.cluster)?;
         keep_owner(self.directories.archive)
     }

@@ -56,9 +56,11 @@ impl ExactBidder {
     }
 
     fn poll(&mut self) -> Result<Option<Answer>, ClusterError> {
-        let polled = (self.cluster_client).poll(self.client.aeron(), Now::read(), |event| {
-            self.has_reconnected |= matches!(event, ClientEvent::Reconnected(_));
-        })?;
+        let polled = self
+            .cluster_client
+            .poll(self.client.aeron(), Now::read(), |event| {
+                self.has_reconnected |= matches!(event, ClientEvent::Reconnected(_));
+            })?;
         Ok(polled.map(|answer| Answer::decode(answer).unwrap()))
     }
 

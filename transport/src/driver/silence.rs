@@ -41,7 +41,9 @@ impl ReceiverWatch {
     #[inline]
     pub(crate) fn on_status_message(&mut self, receiver_id: i64, now_ns: i64) {
         if self.receiver_id != Some(receiver_id) {
-            let doubt = (self.doubt).map_or(Doubt::FirstReceiver, |_| Doubt::LaterReceiver);
+            let doubt = self
+                .doubt
+                .map_or(Doubt::FirstReceiver, |_| Doubt::LaterReceiver);
             (self.receiver_id, self.doubt) = (Some(receiver_id), Some(doubt));
             (self.since_ns, self.next_ns) = (now_ns, now_ns);
         }

@@ -207,7 +207,9 @@ impl IdleDriver {
 #[test]
 fn a_thousand_idle_streams_cost_few_instructions_and_little_latency() {
     let (mut one, mut many) = (IdleDriver::with_streams(1), IdleDriver::with_streams(1_000));
-    let counts = (one.instructions_of_empty_cycles()).zip(many.instructions_of_empty_cycles());
+    let counts = one
+        .instructions_of_empty_cycles()
+        .zip(many.instructions_of_empty_cycles());
     match counts {
         Some((of_one, of_many)) => {
             say(&format!(
@@ -263,7 +265,8 @@ fn a_new_subscriber_does_not_get_a_message_that_the_others_have_just_read() {
             driver.latency_ns(0);
             let (publication, first) = &driver.streams[0];
             let (id, handlers) = (first.stream_id(), ImageHandlers::default());
-            let mut late = (driver.turns)
+            let mut late = driver
+                .turns
                 .answer(|aeron| aeron.async_add_subscription(channel, id, handlers).unwrap());
             while !late.is_connected() {
                 driver.turns.turn();

@@ -28,13 +28,17 @@ fn slow_names() -> World {
     let mut settings = Settings::seeded(116);
     settings.unknown_name = Delay::between(SECOND, SECOND + 1);
     let mut world = World::new(settings, 1, |_| {});
-    (world.simulation).set_name("here.test", &[[10, 0, 0, 1].into()]);
+    world
+        .simulation
+        .set_name("here.test", &[[10, 0, 0, 1].into()]);
     world
 }
 
 /// Lets the lookup of `slow.test` that is in progress succeed, and waits for it.
 fn end_slow_lookup(world: &mut World) {
-    (world.simulation).set_name("slow.test", &[[10, 0, 0, 1].into()]);
+    world
+        .simulation
+        .set_name("slow.test", &[[10, 0, 0, 1].into()]);
     world.run_for(SECOND + 100 * MS);
 }
 

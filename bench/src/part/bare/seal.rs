@@ -46,7 +46,8 @@ impl Seal {
             let at = self.sealed.len();
             self.sealed.extend_from_slice(frames);
             let body = &mut self.sealed[at..];
-            (self.cipher).encrypt(&nonce(&header), &header, body, &mut tag);
+            self.cipher
+                .encrypt(&nonce(&header), &header, body, &mut tag);
             self.sealed.extend_from_slice(&tag);
         }
         &self.sealed

@@ -72,7 +72,9 @@ impl ChangeRelay {
 
     /// Returns whether something waits to be sent.
     pub(super) fn is_busy(&self) -> bool {
-        (self.0.as_ref()).is_some_and(|it| it.unsent.is_some() || it.owes_answer)
+        self.0
+            .as_ref()
+            .is_some_and(|it| it.unsent.is_some() || it.owes_answer)
     }
 
     /// Returns a demand that opens the streams to the consensus module, if they are needed.

@@ -79,7 +79,7 @@ impl Local {
             let count = self.member.as_ref().map_or(0, Member::snapshots);
             self.snapshot.refresh(cycle, count);
         }
-        (self.membership).poll(&self.aeron, demand, cycle.now.mono_ns);
+        self.membership.poll(&self.aeron, demand, cycle.now.mono_ns);
     }
 
     /// Returns what a report that was requested at `asked_ns` needs from the consensus module.
@@ -143,7 +143,10 @@ impl Local {
 
     /// Returns the members according to the consensus module, sorted by id.
     fn heard_peers<'a>(&self, answer: &ClusterMembersExtendedResponse<'a>) -> Vec<Peer<'a>> {
-        let contact_ns = (self.context.leader_heartbeat_interval.0)
+        let contact_ns = self
+            .context
+            .leader_heartbeat_interval
+            .0
             .saturating_mul(CONTACT_INTERVALS)
             .min(self.context.leader_heartbeat_timeout.0);
         let voters = answer.active_members.into_iter().map(|it| (it, true));

@@ -137,7 +137,8 @@ impl Membership {
                     self.change_answers.pop_front();
                 }
                 let text = answer.text.to_vec();
-                (self.change_answers).push_back((answer.correlation_id, answer.verdict, text));
+                self.change_answers
+                    .push_back((answer.correlation_id, answer.verdict, text));
             }
         });
         let answered_ns = self.answer.as_ref().map(|(_, at_ns)| *at_ns);

@@ -91,7 +91,8 @@ impl Session {
     pub(super) fn on_change(&mut self, command: &ChangeCommand<'_>, access: &Access, now_ns: i64) {
         if command.challenge == self.challenge {
             let objection = access.objection(self.login);
-            (self.changes).take(command, self.commands.sender(), objection);
+            self.changes
+                .take(command, self.commands.sender(), objection);
             self.heard_ns = now_ns;
         }
     }

@@ -71,9 +71,12 @@ impl Sessions {
                 && query.cluster_id.is_none_or(|wanted| wanted == cluster_id)
                 && self.make_room(now_ns)
             {
-                let login = (self.access).begin(id, query.credentials, cycle.now.epoch_ms());
+                let login = self
+                    .access
+                    .begin(id, query.credentials, cycle.now.epoch_ms());
                 let challenge = cycle.rng.i64(..);
-                (self.open).push(Session::open(image, &query, (login, challenge), now_ns));
+                self.open
+                    .push(Session::open(image, &query, (login, challenge), now_ns));
             }
             return ControlFlow::Continue(());
         };

@@ -109,7 +109,9 @@ pub(crate) fn parse_member(text: &str) -> Result<Member, String> {
             format!("{fault}; expected ID,HOST[:PORT] or ID,INGRESS,CONSENSUS,LOG,CATCHUP,ARCHIVE")
         })?;
         let only = members.iter().next().filter(|_| members.len() == 1);
-        return (only.cloned()).ok_or_else(|| "expected one member in each argument".to_owned());
+        return only
+            .cloned()
+            .ok_or_else(|| "expected one member in each argument".to_owned());
     };
     let parsed = id.trim().parse().ok().filter(|id| *id >= 0);
     let id = parsed.ok_or_else(|| format!("id `{id}` is invalid; expected a number from 0"))?;

@@ -60,7 +60,11 @@ impl Spares {
 
     /// Offers the queued messages. Those that are refused stay queued.
     pub(crate) fn send(&mut self, ingress: &mut ExclusivePublication) {
-        while (self.unsent.front()).is_some_and(|message| ingress.offer(message).is_ok()) {
+        while self
+            .unsent
+            .front()
+            .is_some_and(|message| ingress.offer(message).is_ok())
+        {
             self.unsent.pop_front();
         }
     }

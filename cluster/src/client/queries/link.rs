@@ -182,7 +182,8 @@ impl Follower {
         if self.pending.is_refused() || now.mono_ns >= since_ns.saturating_add(RECONNECT_NS) {
             *self = Self::new(self.pending.member_id, session)?;
         }
-        (self.pending).advance(&session.aeron, (session.context(), &self.endpoints))?;
+        self.pending
+            .advance(&session.aeron, (session.context(), &self.endpoints))?;
         self.publication = self.publication.take().or_else(|| self.pending.take());
         Ok(None)
     }

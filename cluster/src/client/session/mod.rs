@@ -195,7 +195,9 @@ impl ClusterSession {
     /// With [`exactly_once`](super::ClusterClient::exactly_once), it is true only if a
     /// message was lost, or if the cluster has forgotten the client.
     pub fn may_have_lost(&self) -> bool {
-        (self.numbering.as_ref()).map_or(self.may_have_lost, |it| it.may_have_lost())
+        self.numbering
+            .as_ref()
+            .map_or(self.may_have_lost, |it| it.may_have_lost())
     }
 
     /// Returns the maximum length in bytes of a message for `offer`, or 0 while the session has no
@@ -266,7 +268,9 @@ impl ClusterSession {
             .encode(&mut bytes)
             .expect("a session header has 32 bytes");
         let position = self.send(&[&bytes, message], now)?;
-        (self.numbering.iter_mut()).for_each(|it| it.on_sent(is_request));
+        self.numbering
+            .iter_mut()
+            .for_each(|it| it.on_sent(is_request));
         Ok(position)
     }
 
@@ -345,7 +349,7 @@ impl ClusterSession {
         if let Link::Closed { why } = self.link {
             return Err(ClusterError::Closed { why });
         }
-        (self.numbering.as_mut()).map_or(Ok(()), |it| it.check())?;
+        self.numbering.as_mut().map_or(Ok(()), |it| it.check())?;
         // A new leader's messages arrive on a new image, so wake up for client events too.
         self.aeron.wake_for_events();
         let (mut polled, mut poll_outcome) = self.read(self.context.carry_over, &mut handler);
@@ -392,13 +396,16 @@ impl ClusterSession {
             ..PollOutcome::default()
         };
         let known = &self.opened;
-        let polled = (self.egress).controlled_poll(FRAGMENT_LIMIT, |message| {
+        let polled = self.egress.controlled_poll(FRAGMENT_LIMIT, |message| {
             if let Some(spares) = &mut self.spares
                 && spares.on_message(message.payload, known.cluster_session_id)
             {
                 return Action::Continue;
             }
-            if (self.queries).on_egress(message.payload, known.cluster_session_id) {
+            if self
+                .queries
+                .on_egress(message.payload, known.cluster_session_id)
+            {
                 return Action::Continue;
             }
             let numbering = self.numbering.as_deref_mut();
@@ -553,8 +560,9 @@ impl ClusterSession {
             }
             self.endpoints = endpoints;
         }
-        let pending_ingress =
-            (self.transfer).ingress_to(new_leader.leader_member_id, new_leader.leadership_term_id);
+        let pending_ingress = self
+            .transfer
+            .ingress_to(new_leader.leader_member_id, new_leader.leadership_term_id);
         let deadline_ns = now.mono_ns.saturating_add(self.context.message_timeout.0);
         self.link = Link::AwaitConnection {
             deadline_ns,

@@ -211,7 +211,9 @@ fn the_end_that_a_deposed_leader_tells_is_none() {
 fn the_way_that_was_made_for_an_invitation_is_taken_only_if_the_new_leader_says_that_it_holds() {
     for (confirmed, is_taken) in [(Some(7), true), (Some(8), false), (None, false)] {
         let mut world = World::new("client-invited", 2);
-        let ingress = (world.aeron).async_add_subscription(IPC, 101, ImageHandlers::default());
+        let ingress = world
+            .aeron
+            .async_add_subscription(IPC, 101, ImageHandlers::default());
         let mut ingress = world.turns.wait(ingress.unwrap());
         let invitation = |leadership_term_id, registration_id| Invitation {
             cluster_session_id: ID,
@@ -467,7 +469,9 @@ fn connecting_fails_with_the_drivers_reason_if_it_refuses_every_publication() {
 fn a_request_is_not_sent_again_while_the_old_leaders_answer_is_unread() {
     for delay in 0..2 {
         let mut world = World::new("client-unread", 2);
-        let ingress = (world.aeron).async_add_subscription(IPC, 101, ImageHandlers::default());
+        let ingress = world
+            .aeron
+            .async_add_subscription(IPC, 101, ImageHandlers::default());
         let mut ingress = world.turns.wait(ingress.unwrap());
         let turn = |world: &mut World| {
             (0..10).for_each(|_| world.turns.turn());

@@ -113,8 +113,10 @@ fn may_nominate(canvass: &Canvass, turn: &StepContext<'_>) -> Option<Reason> {
     let is_gone = |member: usize| {
         turn.common.gracefully_closed_leader == Some(member) || turn.common.members[member].is_wiped
     };
-    let unanimous =
-        (turn.common.other_voters()).all(|member| not_better(member) || is_gone(member));
+    let unanimous = turn
+        .common
+        .other_voters()
+        .all(|member| not_better(member) || is_gone(member));
     if unanimous && count >= turn.needed() {
         return Some(Reason::UnanimousCanvass);
     }
@@ -166,7 +168,9 @@ pub(crate) fn nominate_tick(mut nominate: Nominate, turn: &mut StepContext<'_>) 
         .max(heard.unwrap_or(-1));
     let spent = common.candidate_term.max(common.promise);
     // In a leadership transfer, use the term that the former leader voted in, if still possible.
-    nominate.called = (nominate.called).filter(|call| call.term > spent && call.term >= highest);
+    nominate.called = nominate
+        .called
+        .filter(|call| call.term > spent && call.term >= highest);
     let wanted = nominate.called.map(|call| call.term);
     let Some(next) = wanted.or_else(|| highest.checked_add(1)) else {
         // The term number would overflow, which only a damaged file can cause.

@@ -263,7 +263,11 @@ fn consider(
     if is_writing || !turn.may_follow(leader, message.leadership_term_id) || !turn.may_try() {
         return state;
     }
-    if (turn.common.seed_term).is_some_and(|seed| has_log_before(message, seed)) {
+    if turn
+        .common
+        .seed_term
+        .is_some_and(|seed| has_log_before(message, seed))
+    {
         let leader = message.leader_member_id;
         return turn.stop(code, Fatal::LeaderNotSeeded { leader });
     }

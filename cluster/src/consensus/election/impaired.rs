@@ -79,7 +79,9 @@ impl StepContext<'_> {
     /// roster cannot have: it syncs its votes, and its stamp holds the term of its last leader
     /// (09 §19.4 K 1).
     fn with_lost_promise(&self) -> Option<Impaired> {
-        (self.common.impaired).filter(|_| self.common.stamp().is_none())
+        self.common
+            .impaired
+            .filter(|_| self.common.stamp().is_none())
     }
 
     /// Returns whether this node may follow `leader` yet. A node that has lost state first waits to

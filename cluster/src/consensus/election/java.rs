@@ -106,7 +106,7 @@ impl StepContext<'_> {
         common.members[member].protocol_version = protocol_version;
         let version_of = |at: usize| common.members[at].protocol_version;
         let java_seen = common.others().any(|at| version_of(at) == PROTOCOL_JAVA);
-        let is_all_ours = (common.others()).all(|at| version_of(at) == PROTOCOL_TARANIS);
+        let is_all_ours = common.others().all(|at| version_of(at) == PROTOCOL_TARANIS);
         let is_first = java_seen && !common.java_seen;
         common.java_seen = java_seen;
         let id = common.members[member].id;

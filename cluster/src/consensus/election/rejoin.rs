@@ -392,9 +392,10 @@ impl StepContext<'_> {
     /// only when it consumes that term's event (09 §5.3).
     pub(crate) fn report_term(&self, following: &Following, flags: u8) -> i64 {
         match self.rules() {
-            Rules::Aeron if flags == APPEND_POSITION_FLAG_CATCHUP => {
-                (self.common.consumed_term).min(self.common.term_history.last_term())
-            }
+            Rules::Aeron if flags == APPEND_POSITION_FLAG_CATCHUP => self
+                .common
+                .consumed_term
+                .min(self.common.term_history.last_term()),
             Rules::Aeron | Rules::Mixed | Rules::Strict => following.term,
         }
     }

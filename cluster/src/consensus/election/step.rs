@@ -138,7 +138,8 @@ impl StepContext<'_> {
     /// a term to the operator, unless an equal or greater one was reported before.
     fn is_out_of_reach(&mut self, term: i64) -> bool {
         let common = &mut *self.common;
-        let known = (common.promise)
+        let known = common
+            .promise
             .max(common.candidate_term)
             .max(common.leadership_term_id);
         if term <= known.saturating_add(GAP_MAX) {

@@ -183,7 +183,9 @@ impl Common {
         }
         let mut count = self.count_without(self.roles.non_voters, question);
         if let Some(next) = self.roles.next_non_voters {
-            count.position = (count.position).min(self.count_without(next, question).position);
+            count.position = count
+                .position
+                .min(self.count_without(next, question).position);
         }
         count
     }
@@ -222,10 +224,16 @@ pub(super) fn on_input(state: State, turn: &mut StepContext<'_>, input: RosterIn
             common.roles.next_non_voters = voters.map(others);
         }
         RosterInput::Wiped(ids) => {
-            (common.members.iter_mut()).for_each(|it| it.is_wiped = ids.contains(&it.id));
+            common
+                .members
+                .iter_mut()
+                .for_each(|it| it.is_wiped = ids.contains(&it.id));
         }
         RosterInput::LeastRank(rank) => {
-            (common.impaired.iter_mut()).for_each(|it| it.least_rank = rank);
+            common
+                .impaired
+                .iter_mut()
+                .for_each(|it| it.least_rank = rank);
         }
     }
     state

@@ -71,7 +71,9 @@ impl<'a> View<'a> {
 
     /// Returns the ids of the voters other than this member.
     pub(super) fn other_voters(&self) -> impl Iterator<Item = i32> {
-        (self.common.other_voters()).map(|index| self.common.members[index].id)
+        self.common
+            .other_voters()
+            .map(|index| self.common.members[index].id)
     }
 
     /// Returns the id of the leader, which may be this member.

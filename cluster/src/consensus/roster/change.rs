@@ -85,7 +85,10 @@ impl FromStr for Change {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let (verb, rest) = text.split_once(' ').unwrap_or((text, ""));
-        let id = || (rest.parse()).map_err(|_| format!("`{rest}` is not a member id"));
+        let id = || {
+            rest.parse()
+                .map_err(|_| format!("`{rest}` is not a member id"))
+        };
         match verb {
             "add-learner" => member_of(rest).map(Self::AddLearner),
             "add-voter" => member_of(rest).map(Self::AddVoter),
@@ -165,7 +168,11 @@ pub(super) fn apply(
 fn keep_unreplaced_voters(next: &mut Roster, changes: &[Change], before: &Roster) {
     let promotions = |it: &Roster| it.entries.iter().filter(|it| it.awaits_promotion()).count();
     if promotions(next) < promotions(before) {
-        let is_named = |id| (changes.iter()).any(|it| it.id() == id && it.wanted().is_some());
+        let is_named = |id| {
+            changes
+                .iter()
+                .any(|it| it.id() == id && it.wanted().is_some())
+        };
         let departing = next.entries.iter_mut().filter(|it| it.awaits_demotion());
         for entry in departing.filter(|it| !is_named(it.id())) {
             entry.wanted = Wanted::Voter;

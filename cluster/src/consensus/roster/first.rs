@@ -37,7 +37,9 @@ pub(crate) enum Unready {
 impl StaticCluster<'_> {
     /// Returns the first roster of the leader of `term`, or what it waits for.
     pub(super) fn first_roster(&self, term: i64) -> Result<Roster, Unready> {
-        (self.members.iter()).try_for_each(|member| self.incarnation_of(member.id).map(drop))?;
+        self.members
+            .iter()
+            .try_for_each(|member| self.incarnation_of(member.id).map(drop))?;
         let identity = self.identity.ok_or(Unready::NoIdentity)?;
         let entries = self.members.iter();
         let entries = entries.map(|it| Ok(Entry::voter(it.clone(), self.incarnation_of(it.id)?)));

@@ -57,7 +57,10 @@ impl Founding {
 
     pub(super) fn on_hello(&mut self, id: i32, sender: Sender, now_ns: i64) {
         self.blank.retain(|(other, _)| *other != id);
-        let is_listed = (self.proposal.as_ref()).is_some_and(|it| it.entry(id).is_some());
+        let is_listed = self
+            .proposal
+            .as_ref()
+            .is_some_and(|it| it.entry(id).is_some());
         if is_listed && sender.stamp.is_none() && self.existing.is_none() {
             self.blank.push((id, now_ns));
         }

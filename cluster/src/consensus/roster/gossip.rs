@@ -51,7 +51,8 @@ impl Gossip {
             (link.contact.is_member, link.is_owed) = (false, true);
             link.expires_ns.get_or_insert(expires_ns);
         }
-        (self.links).extend(contacts.into_iter().map(|it| Link::new(it, None)));
+        self.links
+            .extend(contacts.into_iter().map(|it| Link::new(it, None)));
         self.has_changed = true;
     }
 
@@ -82,7 +83,8 @@ impl Gossip {
     /// Forgets the guests that have fallen silent, and reports any change of the contacts.
     pub(super) fn expire(&mut self, now_ns: i64, out: &mut VecDeque<Action>) {
         let before = self.links.len();
-        (self.links).retain(|link| link.expires_ns.is_none_or(|at_ns| now_ns < at_ns));
+        self.links
+            .retain(|link| link.expires_ns.is_none_or(|at_ns| now_ns < at_ns));
         if std::mem::take(&mut self.has_changed) || self.links.len() < before {
             out.push_back(Action::Connect);
         }

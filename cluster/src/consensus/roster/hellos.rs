@@ -47,7 +47,8 @@ impl Hellos {
     }
 
     pub(super) fn expire(&mut self, now_ns: i64) {
-        (self.seekers).retain(|it| now_ns - it.last_ns < self.timeout_ns);
+        self.seekers
+            .retain(|it| now_ns - it.last_ns < self.timeout_ns);
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &Seeker> {

@@ -72,7 +72,11 @@ impl History {
     }
 
     fn record(&mut self, roster: &Roster) {
-        if (self.last.as_ref()).is_some_and(|last| last.stamp == roster.stamp) {
+        if self
+            .last
+            .as_ref()
+            .is_some_and(|last| last.stamp == roster.stamp)
+        {
             return;
         }
         let (last, version) = (

@@ -110,7 +110,10 @@ impl Leader {
         }
         if let Some((next, until_ns)) = self.preparing.take() {
             // A process that is being admitted may have ended, or its member may be back.
-            let mut named = (next.entries.iter()).filter_map(|it| Some((it.id(), it.incarnation?)));
+            let mut named = next
+                .entries
+                .iter()
+                .filter_map(|it| Some((it.id(), it.incarnation?)));
             let is_current = named.all(|it| roster.names(it.0, it.1) || arrivals.contains(&it));
             if is_current
                 && next.has_majority(|id| view.has_reported(id, |it| it.position >= view.commit))

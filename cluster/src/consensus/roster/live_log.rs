@@ -32,14 +32,18 @@ impl LiveLog {
     pub(super) fn poll(&mut self, facts: Facts<'_>) -> bool {
         let (roster, view, options) = (facts.roster, facts.view, facts.options);
         let is_alone = roster.voters().count() == 1;
-        let pending = (roster.entries.iter())
+        let pending = roster
+            .entries
+            .iter()
             .filter(|entry| is_alone && entry.awaits_promotion())
             .map(Entry::id);
         let position_of = |id| Some(view.reports.iter().find(|it| it.id == id)?.position);
         let is_near = |position: i64| view.commit.saturating_sub(position) <= options.lag_max;
-        let lagging = (pending.clone())
+        let lagging = pending
+            .clone()
             .filter_map(|id| Some((id, position_of(id).filter(|it| !is_near(*it))?)));
-        (self.lagging).retain(|old| lagging.clone().any(|it| it == (old.id, old.position)));
+        self.lagging
+            .retain(|old| lagging.clone().any(|it| it == (old.id, old.position)));
         for (id, position) in lagging {
             if self.lagging.iter().all(|it| it.id != id) {
                 self.lagging.push(Lagging {

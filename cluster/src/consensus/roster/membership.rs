@@ -127,7 +127,9 @@ impl Membership {
 
     /// Returns whether this node, if it leads, may make a member a destination of its log.
     pub(crate) fn receives_log(&self, id: i32) -> bool {
-        (self.leader.as_ref()).is_none_or(|it| !it.excluded().contains(&id))
+        self.leader
+            .as_ref()
+            .is_none_or(|it| !it.excluded().contains(&id))
     }
 
     /// Takes the next action. The node calls this after every step, until there is none.
@@ -167,7 +169,9 @@ impl Membership {
             self.trailers.are_named_by(roster),
             "a process outside the roster counts as a member"
         );
-        (self.leader.iter()).for_each(|it| it.check_invariants(roster, own_id));
+        self.leader
+            .iter()
+            .for_each(|it| it.check_invariants(roster, own_id));
     }
 
     /// Sets the identity that the node has confirmed or is configured with.
@@ -223,7 +227,9 @@ impl Membership {
 
     /// Notes that the sender of a `Hello` or of a roster belongs to a cluster (K 12).
     pub(crate) fn on_cluster(&mut self, identity: Identity, now_ns: i64) {
-        (self.founding.iter_mut()).for_each(|it| it.on_cluster(identity, now_ns));
+        self.founding
+            .iter_mut()
+            .for_each(|it| it.on_cluster(identity, now_ns));
     }
 
     /// Handles a `Hello` from a node that knows no leader. Its log has committed data up to
@@ -236,14 +242,17 @@ impl Membership {
         view: &View,
     ) {
         let id = member.id;
-        (self.founding.iter_mut()).for_each(|it| it.on_hello(id, sender, view.now_ns));
+        self.founding
+            .iter_mut()
+            .for_each(|it| it.on_hello(id, sender, view.now_ns));
         let (listed, is_named) = match &self.stored.standing {
             _ if id == self.options.own.id => return,
             Standing::Known(roster) => {
                 let entry = roster.entry(id);
                 let is_owed =
                     sender.stamp < Some(roster.stamp) || entry.is_none() && self.leader.is_some();
-                (self.gossip).on_hello(member, is_owed, view.now_ns + self.options.timeout_ns);
+                self.gossip
+                    .on_hello(member, is_owed, view.now_ns + self.options.timeout_ns);
                 (
                     entry.map(|it| &it.member),
                     roster.names(id, sender.incarnation),
@@ -323,7 +332,8 @@ impl Membership {
         wiped.sort_unstable();
         if repeats_wiped || wiped != self.wiped {
             self.wiped.clone_from(&wiped);
-            (self.actions).push_back(Action::Input(RosterInput::Wiped(wiped)));
+            self.actions
+                .push_back(Action::Input(RosterInput::Wiped(wiped)));
         }
         if view.is_impaired {
             self.set_least_rank(self.required_rank(view.now_ns));
@@ -344,7 +354,8 @@ impl Membership {
 
     fn set_least_rank(&mut self, rank: Option<Rank>) {
         if std::mem::replace(&mut self.least_rank, rank) != rank {
-            (self.actions).push_back(Action::Input(RosterInput::LeastRank(rank)));
+            self.actions
+                .push_back(Action::Input(RosterInput::LeastRank(rank)));
         }
     }
 
@@ -451,7 +462,8 @@ impl Membership {
         }
         self.stored = stored.clone();
         self.update_contacts(now_ns);
-        (self.actions).push_back(Action::Input(RosterInput::InForce(stored)));
+        self.actions
+            .push_back(Action::Input(RosterInput::InForce(stored)));
     }
 
     fn update_contacts(&mut self, now_ns: i64) {
@@ -516,7 +528,8 @@ impl Membership {
         if let Some(roster) = self.stored.roster() {
             let is_settled = self.leader.as_ref().is_some_and(|it| it.is_settled(roster));
             let facts = (view, &self.trailers, &self.options);
-            (self.gossip).spread((roster, is_settled), facts, &mut self.actions);
+            self.gossip
+                .spread((roster, is_settled), facts, &mut self.actions);
             if self.removed_by == Some(roster.stamp) && !self.is_storing {
                 self.removed_by = None;
                 self.actions.push_back(Action::Leave);

@@ -34,17 +34,20 @@ impl Facts<'_> {
     pub(super) fn next_step(&self, arrivals: &[(i32, Incarnation)]) -> Option<Step> {
         let (entries, own_id) = (&self.roster.entries, self.view.own_id());
         let silent_ns = self.view.now_ns - self.options.timeout_ns;
-        let admitted = (arrivals.iter())
+        let admitted = arrivals
+            .iter()
             .filter(|(id, _)| *id != own_id && self.trailers.is_silent(*id, silent_ns))
             .map(|&(id, incarnation)| {
                 self.with(id, |it| {
                     (it.incarnation, it.is_voter) = (Some(incarnation), false)
                 })
             });
-        let dropped = (entries.iter())
+        let dropped = entries
+            .iter()
             .filter(|entry| !entry.is_voter && entry.wanted == Wanted::Gone)
             .map(|entry| self.with(entry.id(), |_| {}));
-        let promoted = (entries.iter())
+        let promoted = entries
+            .iter()
             .filter(|entry| self.is_ready(entry) && self.may_promote())
             .map(|entry| self.with(entry.id(), |it| it.is_voter = true));
         // Unreachable voters go first, because each of the others is needed for a majority.
@@ -64,7 +67,8 @@ impl Facts<'_> {
     fn with(&self, id: i32, change: impl FnOnce(&mut Entry)) -> Roster {
         let mut next = self.roster.clone();
         next.entry_mut(id).map(change);
-        (next.entries).retain(|it| it.id() != id || it.is_voter || it.wanted != Wanted::Gone);
+        next.entries
+            .retain(|it| it.id() != id || it.is_voter || it.wanted != Wanted::Gone);
         next
     }
 
@@ -83,7 +87,9 @@ impl Facts<'_> {
     fn surplus(&self) -> impl Iterator<Item = &Entry> {
         let entries = &self.roster.entries;
         let may_shrink = !entries.iter().any(Entry::awaits_promotion);
-        (entries.iter()).filter(move |it| may_shrink && it.awaits_demotion())
+        entries
+            .iter()
+            .filter(move |it| may_shrink && it.awaits_demotion())
     }
 
     fn is_ready(&self, entry: &Entry) -> bool {
@@ -109,8 +115,9 @@ impl Facts<'_> {
         }
         let (id, commit) = (entry.id(), self.view.commit);
         let Some((report, sender)) = self.view.report(id).zip(self.trailers.sender(id)) else {
-            let is_silent =
-                (self.trailers).is_silent(id, self.view.now_ns - self.options.timeout_ns);
+            let is_silent = self
+                .trailers
+                .is_silent(id, self.view.now_ns - self.options.timeout_ns);
             return Some(if is_silent {
                 Lack::Answer
             } else {

@@ -169,7 +169,9 @@ fn a_leader_that_has_forgotten_a_change_refuses_the_requests_from_before_it() {
     let mut refused_from = None;
     for id in 10..100 {
         roster.entries.truncate(2);
-        (roster.entries).push(Entry::added(member(id), Wanted::Learner));
+        roster
+            .entries
+            .push(Entry::added(member(id), Wanted::Learner));
         roster.stamp.version += 1;
         // A tool of an older release is never intercepted.
         assert_eq!(history.intercept(&request, None, &roster), None);

@@ -62,7 +62,8 @@ impl View {
         is_leaving: bool,
         now_ns: i64,
     ) {
-        let contact_ns = (settings.leader_heartbeat_interval_ns)
+        let contact_ns = settings
+            .leader_heartbeat_interval_ns
             .saturating_mul(CONTACT_INTERVALS)
             .min(settings.leader_heartbeat_timeout_ns);
         (self.now_ns, self.contact_since_ns) = (now_ns, now_ns.saturating_sub(contact_ns));

@@ -102,8 +102,9 @@ impl Termination {
     fn advance(&mut self, needs: &mut TerminatorNeeds<'_>) -> Result<bool, ModuleError> {
         let leads = needs.election.leads();
         let (now_ns, place) = (needs.now.mono_ns, self.log_position);
-        let is_due =
-            (self.told_ns).is_none_or(|told_ns| now_ns >= told_ns.saturating_add(AGAIN_NS));
+        let is_due = self
+            .told_ns
+            .is_none_or(|told_ns| now_ns >= told_ns.saturating_add(AGAIN_NS));
         if leads && is_due {
             let wanted = TerminationPosition {
                 leadership_term_id: self.leadership_term_id,

@@ -286,7 +286,9 @@ impl Transfers {
     /// Tells the clients that this member has stopped leading, and what it has committed.
     fn take_leave(&self, needs: &mut TransfersNeeds<'_>) {
         let are_answers_pending = self.0.as_ref().is_some_and(|it| it.are_answers_pending);
-        (needs.sessions).take_leave(needs.log.time(*needs.now), are_answers_pending);
+        needs
+            .sessions
+            .take_leave(needs.log.time(*needs.now), are_answers_pending);
     }
 }
 
@@ -330,7 +332,9 @@ pub(super) fn objection(
 }
 
 fn hears_others(election: &Election, now_ns: i64) -> bool {
-    (election.other_voters()).any(|id| election.is_heard(id, now_ns))
+    election
+        .other_voters()
+        .any(|id| election.is_heard(id, now_ns))
 }
 
 #[cfg(test)]

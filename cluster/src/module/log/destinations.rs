@@ -45,7 +45,9 @@ impl Destinations {
 
     /// Makes `channels` the wanted destinations. The next poll removes all others.
     pub(crate) fn update(&mut self, channels: Vec<(i32, String)>) {
-        let channels = (channels.into_iter()).map(|(member, it)| (member, following_name(it)));
+        let channels = channels
+            .into_iter()
+            .map(|(member, it)| (member, following_name(it)));
         let mut channels: Vec<_> = channels.collect();
         self.0.retain_mut(|old| {
             let is_it =
@@ -90,7 +92,8 @@ impl Destinations {
                 faults.report(error);
             }
         }
-        (self.0).retain(|it| it.is_wanted || !matches!(it.state, State::Missing(_)));
+        self.0
+            .retain(|it| it.is_wanted || !matches!(it.state, State::Missing(_)));
     }
 }
 

@@ -24,7 +24,8 @@ pub(crate) enum Mode {
 impl Setting for Mode {
     fn parse(text: &str) -> Option<Self> {
         let all = [Self::Static, Self::Roster];
-        (all.into_iter()).find(|mode| mode.show().eq_ignore_ascii_case(text.trim()))
+        all.into_iter()
+            .find(|mode| mode.show().eq_ignore_ascii_case(text.trim()))
     }
 
     fn show(&self) -> String {

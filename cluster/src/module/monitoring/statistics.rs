@@ -212,7 +212,8 @@ impl Statistics {
                 .into_iter()
                 .chain(role)
         });
-        (self.counters).extend(quantities.filter_map(|it| add(it, all)));
+        self.counters
+            .extend(quantities.filter_map(|it| add(it, all)));
         self.others = others().collect();
     }
 

@@ -110,12 +110,14 @@ impl Component for BackupQueries {
                     (Some(member), RequestKind::Backup { up_to }) => {
                         answer_member(member, request.correlation_id, *up_to, needs)?;
                     }
-                    _ => (needs.sessions)
+                    _ => needs
+                        .sessions
                         .on_node_request(request.clone(), needs.log.time(*needs.now)),
                 }
             }
             Event::Proof(proof) => {
-                (needs.sessions)
+                needs
+                    .sessions
                     .on_challenge_response(&proof.message(), needs.log.time(*needs.now));
             }
             _ => {}

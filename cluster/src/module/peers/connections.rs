@@ -48,7 +48,9 @@ impl Component for Connections {
         let since_ns = now_ns.saturating_sub(election.settings().leader_heartbeat_timeout_ns);
         let is_isolated = !election.is_closed() && !election.hears_quorum_since(since_ns);
         let is_urgent = |member| is_isolated || is_there(member);
-        (needs.peers).connect(needs.aeron, now_ns, is_urgent, needs.faults, needs.notices);
+        needs
+            .peers
+            .connect(needs.aeron, now_ns, is_urgent, needs.faults, needs.notices);
         needs.peers.send_again(needs.log.catchup_endpoint())?;
         needs.log.settle_changes(needs.faults);
         needs

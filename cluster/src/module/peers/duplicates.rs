@@ -102,7 +102,9 @@ impl Component for DuplicateWatch {
             let is_one_node = has_names && address_in(&one) == address_in(&other);
             (!is_one_node).then_some((both[0].member_id, one, other))
         });
-        let problem = (found.as_ref()).map(|(id, ..)| Cause::DuplicateMember.with(*id));
+        let problem = found
+            .as_ref()
+            .map(|(id, ..)| Cause::DuplicateMember.with(*id));
         if self.0.show(problem, needs.counters, needs.now.mono_ns)
             && let Some((id, one, other)) = found
         {

@@ -134,7 +134,8 @@ impl IdentityFilter {
             return true;
         }
         if let Some(theirs) = identity {
-            (self.agreement).hear(member_id, Claim::Confirmed(theirs), self.now_ns);
+            self.agreement
+                .hear(member_id, Claim::Confirmed(theirs), self.now_ns);
         }
         if let Some(introduction) = introduction {
             self.on_introduction(member_id, identity, introduction, faults);

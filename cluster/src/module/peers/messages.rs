@@ -110,9 +110,11 @@ pub(super) fn roster_event(
             let event = |it| RosterEvent::hello(it, (sender, identity), hello);
             Some(roster::member_of(hello.member).map(event))
         }
-        &PeerMessage::RosterMessage(RosterMessage { is_settled, roster }) => {
-            Some((roster.parse()).map(|roster| RosterEvent::Roster { roster, is_settled }))
-        }
+        &PeerMessage::RosterMessage(RosterMessage { is_settled, roster }) => Some(
+            roster
+                .parse()
+                .map(|roster| RosterEvent::Roster { roster, is_settled }),
+        ),
         _ => None,
     }
 }

@@ -263,7 +263,10 @@ impl Peers {
             let trailer = Trailer::of(fragment.payload);
             // A stale name can lead this member's stream to another one back to itself.
             if trailer.is_some_and(|it| it.member_id == own_id)
-                && (self.peers.iter()).any(|it| it.sends_with(fragment.header.session_id))
+                && self
+                    .peers
+                    .iter()
+                    .any(|it| it.sends_with(fragment.header.session_id))
             {
                 return;
             }
@@ -271,7 +274,8 @@ impl Peers {
                 return;
             }
             if let Some(trailer) = trailer.filter(|_| !is_query) {
-                (self.senders).hear(trailer.member_id, fragment.header.session_id, now_ns);
+                self.senders
+                    .hear(trailer.member_id, fragment.header.session_id, now_ns);
             }
             if let Some(membership) = membership.as_mut().filter(|_| !is_query) {
                 match decoded

@@ -63,7 +63,8 @@ impl Pipeline {
     }
 
     pub(super) fn on_message(&mut self, message: &ReadMessage, needs: &mut ReadsNeeds<'_>) {
-        (self.protocol).on_message(message, &needs.view(), &mut self.outputs);
+        self.protocol
+            .on_message(message, &needs.view(), &mut self.outputs);
         self.perform(needs);
     }
 
@@ -190,6 +191,8 @@ fn offer(to: i32, message: &impl Message, needs: &mut ReadsNeeds<'_>) {
     let mut buffer = [0; MESSAGE_MAX];
     let length = message.encode(&mut buffer);
     let length = length.expect("the messages of a read have at most 64 bytes");
-    let sent = (needs.peers).send_bytes(To::Member(to), buffer.split_at(length).0);
+    let sent = needs
+        .peers
+        .send_bytes(To::Member(to), buffer.split_at(length).0);
     needs.faults.check(sent);
 }

@@ -32,7 +32,9 @@ impl Component for ServiceClosings {
         let time = needs.log.time(*needs.now);
         let mut work = 0;
         while let Some(id) = needs.services.next_closing() {
-            (needs.sessions).on_service_close(id, needs.leader_log.session_role(may_append), time);
+            needs
+                .sessions
+                .on_service_close(id, needs.leader_log.session_role(may_append), time);
             work += 1;
         }
         Ok(work)

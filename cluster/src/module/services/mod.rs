@@ -291,7 +291,9 @@ impl Services {
         }
         self.next_look_ns = now_ns.saturating_add(LOOK_NS);
         let position_of = |client_id| read_by(self.aeron.counters(), client_id, &self.log_streams);
-        let read: Option<Vec<i64>> = (self.acks.clients())
+        let read: Option<Vec<i64>> = self
+            .acks
+            .clients()
             .map(|client_id| client_id.and_then(position_of))
             .collect();
         self.read = read.and_then(|read| read.into_iter().min());

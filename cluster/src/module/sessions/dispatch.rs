@@ -99,7 +99,8 @@ impl Sessions {
 
     /// Handles a request from a backup or standby node.
     pub(in crate::module) fn on_node_request(&mut self, request: NodeRequest, time: Time) {
-        (self.nodes).on_request(request, &mut self.authentication, &mut self.messenger, time);
+        self.nodes
+            .on_request(request, &mut self.authentication, &mut self.messenger, time);
     }
 
     /// Handles a challenge response from a backup or standby node on the consensus stream.
@@ -109,7 +110,8 @@ impl Sessions {
         time: Time,
     ) {
         let requests = self.nodes.iter_mut();
-        (self.authentication).on_challenge_response(requests, None, response, time);
+        self.authentication
+            .on_challenge_response(requests, None, response, time);
     }
 
     /// Returns whether a request of a backup or standby node is being served.
@@ -124,7 +126,8 @@ impl Sessions {
         time: Time,
         answer: impl Fn(i64, i64) -> Vec<u8>,
     ) -> usize {
-        (self.nodes).poll(&mut self.authentication, &mut self.messenger, time, answer)
+        self.nodes
+            .poll(&mut self.authentication, &mut self.messenger, time, answer)
     }
 
     /// Enables snapshot notifications from standby nodes.
@@ -157,7 +160,8 @@ impl Sessions {
     /// See [`Handover::take_leave`].
     pub(in crate::module) fn take_leave(&mut self, time: Time, are_answers_pending: bool) {
         let term = self.messenger.leadership_term_id();
-        (self.handover).take_leave(&mut self.open, term, are_answers_pending, time.mono_ns);
+        self.handover
+            .take_leave(&mut self.open, term, are_answers_pending, time.mono_ns);
     }
 
     /// See [`Handover::retry_notices`].
@@ -167,7 +171,8 @@ impl Sessions {
 
     /// See [`Handover::get_ready`].
     pub(super) fn get_ready(&mut self, registration_id: Option<i64>) {
-        (self.handover).get_ready(&mut self.open, &self.messenger, registration_id);
+        self.handover
+            .get_ready(&mut self.open, &self.messenger, registration_id);
     }
 
     /// See [`Handover::invite`].

@@ -62,7 +62,7 @@ impl Messenger {
         let (source, stream_id) = (image.source_identity(), request.response_stream_id);
         let admits_ipc = self.member_streams.admits_ipc(source, stream_id);
         let refined = self.settings.refine(request.response_channel, admits_ipc)?;
-        (self.member_streams).check(&refined, stream_id)?;
+        self.member_streams.check(&refined, stream_id)?;
         let channel = queries::keep_alias(request.response_channel, refined)?;
         Ok(image.origin().pin(channel))
     }

@@ -117,7 +117,8 @@ impl Sessions {
                     session.egress.disconnect();
                     self.callers.on_client_close(id);
                     let (open, messenger) = (&mut self.open, &mut self.messenger);
-                    (self.upkeep).append_close((id, reason), open, messenger, log, time);
+                    self.upkeep
+                        .append_close((id, reason), open, messenger, log, time);
                 }
             }
             (FromClient::AdminRequest(request), SessionRole::Leader(log))
@@ -187,7 +188,7 @@ impl Sessions {
         let expected = self.callers.table.next_number(id);
         if let Some(expected) = expected.filter(|expected| *expected != number) {
             self.upkeep.close(session, CloseReason::ClientAction);
-            (self.messenger).report(SessionFault::OutOfOrder {
+            self.messenger.report(SessionFault::OutOfOrder {
                 id,
                 number,
                 expected,
@@ -197,7 +198,9 @@ impl Sessions {
         match log.append_message(id, time.timestamp, message.payload) {
             Ok(end) => {
                 if expected.is_some() {
-                    (self.callers.table).on_appended(start..end, Change::Message(id));
+                    self.callers
+                        .table
+                        .on_appended(start..end, Change::Message(id));
                 }
                 session.heard_ns = time.mono_ns;
                 session.taken = taken;

@@ -193,7 +193,9 @@ impl Sessions {
         if let Some(session) = self.open.get_mut(header.cluster_session_id) {
             session.time_of_last_activity = header.timestamp;
         }
-        (self.callers.table).apply(&Change::Message(header.cluster_session_id));
+        self.callers
+            .table
+            .apply(&Change::Message(header.cluster_session_id));
     }
 
     /// Loads a session from a snapshot. A record with a close reason is loaded as closing.
@@ -257,7 +259,8 @@ impl Sessions {
         if let Some(next) = self.open.sweep(committed.position()) {
             self.ids.on_committed(next);
             self.upkeep.begin_pass();
-            (self.upkeep).send_events(&mut self.open, &mut self.messenger, &self.handover);
+            self.upkeep
+                .send_events(&mut self.open, &mut self.messenger, &self.handover);
         }
     }
 
@@ -271,7 +274,8 @@ impl Sessions {
         self.upkeep.close(session, reason);
         if let SessionRole::Leader(log) = post {
             let (open, messenger) = (&mut self.open, &mut self.messenger);
-            (self.upkeep).append_close((cluster_session_id, reason), open, messenger, log, time);
+            self.upkeep
+                .append_close((cluster_session_id, reason), open, messenger, log, time);
         }
     }
 
@@ -282,10 +286,14 @@ impl Sessions {
     /// to lead.
     pub fn prepare_for_election(&mut self, log_position: i64) {
         let keeps_egress = self.handover.expects_to_lead();
-        if let Some(next) = (self.open).roll_back(log_position, keeps_egress, &self.messenger) {
+        if let Some(next) = self
+            .open
+            .roll_back(log_position, keeps_egress, &self.messenger)
+        {
             self.ids.on_committed(next);
         }
-        (self.connecting).close_all(&mut self.authentication, &self.messenger);
+        self.connecting
+            .close_all(&mut self.authentication, &self.messenger);
         self.upkeep.stop();
         self.messenger.forget_leader();
     }

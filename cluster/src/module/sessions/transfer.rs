@@ -144,8 +144,11 @@ impl Handover {
             let Some(session) = open.get_mut(*id) else {
                 return false;
             };
-            match (session.egress).poll(messenger.aeron(), &session.response, *id) {
-                Ok(Progress::Connected) => (ahead.registration_id).is_some_and(|it| {
+            match session
+                .egress
+                .poll(messenger.aeron(), &session.response, *id)
+            {
+                Ok(Progress::Connected) => ahead.registration_id.is_some_and(|it| {
                     let word = invitation(*id, None, it, messenger.settings().member_id);
                     !session.egress.send(&word)
                 }),
@@ -163,7 +166,9 @@ impl Handover {
         if let Some(it) = self.ahead.as_ref().and_then(|ahead| ahead.registration_id) {
             let term = Some(messenger.leadership_term_id());
             let member_id = messenger.settings().member_id;
-            (session.egress).send(&invitation(session.id, term, it, member_id));
+            session
+                .egress
+                .send(&invitation(session.id, term, it, member_id));
         }
     }
 

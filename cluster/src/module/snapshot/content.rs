@@ -151,5 +151,8 @@ pub(crate) fn load(
         }
     }
     sessions.load_next_session_id(next_session_id);
-    (requests.messages.iter()).try_for_each(|messages| messages.check_loaded())
+    requests
+        .messages
+        .iter()
+        .try_for_each(|messages| messages.check_loaded())
 }

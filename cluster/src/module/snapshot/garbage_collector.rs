@@ -49,7 +49,9 @@ impl Component for Collector {
         let may_delete = needs.may_delete();
         let files = &mut *needs.files;
         self.0 = needs.now.mono_ns;
-        let polled = (files.garbage).poll(needs.archive, (&files.log, may_delete), self.0);
+        let polled = files
+            .garbage
+            .poll(needs.archive, (&files.log, may_delete), self.0);
         needs.faults.check(polled);
         Ok(0)
     }

@@ -485,7 +485,8 @@ impl Starting {
             append,
             snapshot: snapshot.map_or(0, |newest| newest.log_position),
             snapshot_term: snapshot.map_or(-1, |newest| newest.leadership_term_id),
-            doubtful_from: (recovering.log)
+            doubtful_from: recovering
+                .log
                 .filter(|_| files.may_have_lost_data())
                 .map(|log| log.forced()),
         };

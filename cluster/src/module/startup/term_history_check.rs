@@ -80,7 +80,7 @@ impl Component for HistoryCheck {
         };
         self.0 = None;
         let recording_id = needs.recording.id().unwrap_or(-1);
-        (needs.files).replace_term_history(
+        needs.files.replace_term_history(
             ticket,
             term_history,
             recording_id,

@@ -65,7 +65,8 @@ impl Purger {
     fn begin(&mut self) {
         let world = &mut self.world;
         world.context.purge_delay.0 = 0;
-        (self.retention).begin(&self.log, (1, 0), world.context.minimum_age(world.now));
+        self.retention
+            .begin(&self.log, (1, 0), world.context.minimum_age(world.now));
     }
 
     /// Runs `TURNS` duty cycles, and returns each new start position of the log that the member

@@ -60,7 +60,9 @@ fn announce_replay(world: &mut World, from: i64) -> AnnouncedReplay {
 fn find(world: &mut World, told: &AnnouncedReplay) -> (Subscription, Image) {
     let stream_id = world.context.replay_stream_id;
     let handlers = ImageHandlers::default();
-    let subscription = (world.aeron).async_add_subscription(&told.channel, stream_id, handlers);
+    let subscription = world
+        .aeron
+        .async_add_subscription(&told.channel, stream_id, handlers);
     let mut subscription = world.turns.wait(subscription.unwrap());
     for _ in 0..CYCLES_MAX {
         if let Some(image) = subscription.take_image_by_session_id(told.session_id) {

@@ -66,7 +66,8 @@ impl ClusterClock {
     /// Returns whether the step to `offset_ns` is still to be ignored. A further step restarts that.
     #[cold]
     fn holds(&mut self, offset_ns: i64, now_ns: i64) -> bool {
-        (self.step).take_if(|(before_ns, _)| offset_ns - *before_ns > TOLERANCE_NS);
+        self.step
+            .take_if(|(before_ns, _)| offset_ns - *before_ns > TOLERANCE_NS);
         let (_, since_ns) = *self.step.get_or_insert((offset_ns, now_ns));
         now_ns - since_ns < HOLD_NS
     }

@@ -173,7 +173,11 @@ fn mtu_of_log(settings: &NodeSettings) -> Option<u64> {
     let entries = fs::read(settings.cluster.context.dir.join(layout::FILE_NAME)).ok()?;
     let entries = layout::entries(&entries).ok()?;
     let term = entries.iter().rfind(|entry| entry.is_valid_term())?;
-    let path = (settings.archive.storage.dir).join(catalog::layout::FILE_NAME);
+    let path = settings
+        .archive
+        .storage
+        .dir
+        .join(catalog::layout::FILE_NAME);
     let catalog = Catalog::decode(&fs::read(path).ok()?, None).ok()?;
     u64::try_from(catalog.get(term.recording_id)?.mtu_length).ok()
 }

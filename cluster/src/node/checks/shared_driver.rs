@@ -151,7 +151,10 @@ impl Claim {
             claims.push(Self::of_ipc(key, stream_id, None));
         }
         // A driver binds an endpoint once for all of its clients, so a port in use is no error.
-        let own = (context.members.as_ref()).and_then(|all| all.get(context.member_id));
+        let own = context
+            .members
+            .as_ref()
+            .and_then(|all| all.get(context.member_id));
         if let Some(own) = own {
             let ingress = (&*context.ingress_channel, context.ingress_stream_id);
             claims.extend(Self::of_udp("ingress", &own.ingress, ingress));
@@ -293,11 +296,15 @@ fn probe(
     let deadline_ns = time.now().mono_ns + PROBE_TIMEOUT_NS;
     let mut probes = Vec::new();
     for stream_id in stream_ids {
-        let mut pending = (client.aeron()).async_add_exclusive_publication(PROBE, stream_id)?;
+        let mut pending = client
+            .aeron()
+            .async_add_exclusive_publication(PROBE, stream_id)?;
         let added = time.until(|now| {
             client.invoke();
             let is_late = now.mono_ns >= deadline_ns;
-            (pending.poll()).map(|added| (added.is_some() || is_late).then_some(added))
+            pending
+                .poll()
+                .map(|added| (added.is_some() || is_late).then_some(added))
         })?;
         probes.extend(added);
     }
@@ -306,7 +313,9 @@ fn probe(
 
 /// Returns the time of a client's last heartbeat, or `None` if the client is gone.
 fn heartbeat_of(counters: &CountersReader, client_id: i64) -> Option<i64> {
-    let mut heartbeats = (counters.iter()).filter(|it| it.type_id() == type_id::CLIENT_HEARTBEAT);
+    let mut heartbeats = counters
+        .iter()
+        .filter(|it| it.type_id() == type_id::CLIENT_HEARTBEAT);
     let found = heartbeats.find(|it| heartbeat_client_id(&it.key()) == client_id);
     found.map(|counter| counter.value())
 }

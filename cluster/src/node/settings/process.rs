@@ -358,7 +358,9 @@ impl Process {
         let mut agents: Vec<_> = agents.into_iter().map(Some).collect();
         let group = |placement: Placement| AgentGroup {
             thread: placement.spec,
-            agents: (placement.agents.into_iter())
+            agents: placement
+                .agents
+                .into_iter()
                 .filter_map(|at| agents[at].take())
                 .collect(),
         };

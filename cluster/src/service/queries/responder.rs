@@ -158,7 +158,11 @@ impl Exchange<'_> {
     /// Answers the single query of a client that knows only session messages and events (Q 5).
     fn answer_plain(&mut self, batch: &Batch, answer: &mut Vec<u8>) -> Progress {
         let query = Entries(&batch.entries).next().unwrap_or_default();
-        let answer_max = (self.sink.limits().1).saturating_sub(SessionMessageHeader::LENGTH);
+        let answer_max = self
+            .sink
+            .limits()
+            .1
+            .saturating_sub(SessionMessageHeader::LENGTH);
         let is_sent = if self.call(query, answer, answer_max) == AnswerCode::Answered {
             let header = encoded(&SessionMessageHeader {
                 leadership_term_id: self.leadership_term_id,

@@ -258,7 +258,7 @@ impl ServiceState {
         let name = self
             .answers
             .on_offer(self.standing.log_position, to, message);
-        (self.kept).on_offer(
+        self.kept.on_offer(
             session_id,
             self.standing.log_position,
             AnswerKind::Message,
@@ -314,8 +314,9 @@ impl ServiceState {
     }
 
     pub(super) fn send_to_cluster(&mut self, message: &[u8]) -> Result<i64, NotSent> {
-        let name =
-            (self.answers).on_offer(self.standing.log_position, Destination::Cluster, message);
+        let name = self
+            .answers
+            .on_offer(self.standing.log_position, Destination::Cluster, message);
         let header = SessionMessageHeader {
             leadership_term_id: self.standing.leadership_term_id,
             cluster_session_id: i64::from(self.context.service_id),

@@ -102,7 +102,8 @@ impl ServiceState {
             return Ok(());
         };
         let (position, kind) = (self.standing.log_position, AnswerKind::Rejection);
-        (self.kept).on_offer(sender.id(), position, kind, reason.as_bytes());
+        self.kept
+            .on_offer(sender.id(), position, kind, reason.as_bytes());
         sender
             .send_error(&mut Cluster::new(self, peers), TIMEOUT, &reason)
             .map_err(|Stopping| CallbackFailure::Stopped)

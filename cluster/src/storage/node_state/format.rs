@@ -31,7 +31,8 @@ impl Format {
 
     pub(super) fn of(version: i32) -> Option<Self> {
         let all = [Self::Static, Self::Roster];
-        (all.into_iter()).find(|format| format.version() >> 16 == version >> 16)
+        all.into_iter()
+            .find(|format| format.version() >> 16 == version >> 16)
     }
 
     /// Changes the format of the existing file in a cluster directory. This function blocks.

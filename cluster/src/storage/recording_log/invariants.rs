@@ -10,7 +10,9 @@ pub(super) fn check_invariants(content: &Content, planned: &PlannedHistory) {
     let entries = &content.entries;
     assert!(
         entries.is_sorted_by(|first, second| first.at < second.at && first.index < second.index)
-            && (entries.last()).is_none_or(|it| it.at < content.end && it.index < content.count),
+            && entries
+                .last()
+                .is_none_or(|it| it.at < content.end && it.index < content.count),
         "the entries overlap: {content:?}"
     );
     let terms = entries.iter().filter(|entry| entry.is_valid_term());

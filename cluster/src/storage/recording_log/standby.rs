@@ -31,7 +31,9 @@ impl StandbyEntries<'_> {
         own: Option<i64>,
         set_of: impl Fn(&Entry) -> Option<SnapshotSet>,
     ) -> Vec<(String, SnapshotSet)> {
-        let mut sets: Vec<(String, SnapshotSet)> = (self.0.iter())
+        let mut sets: Vec<(String, SnapshotSet)> = self
+            .0
+            .iter()
             .filter(|entry| entry.service_id == NO_SERVICE && Some(entry.log_position) > own)
             .filter_map(|module| match &module.kind {
                 Kind::StandbySnapshot { endpoint } => Some((endpoint.clone(), set_of(module)?)),

@@ -98,7 +98,9 @@ impl ClusteredService for Auction {
     fn on_start(&mut self, cluster: &mut Cluster<'_>) -> Result<(), ServiceError> {
         let key = [cluster.cluster_id(), cluster.service_id()].map(i32::to_le_bytes);
         for (type_id, label) in COUNTERS {
-            let counter = (cluster.aeron()).async_add_counter(type_id, &key.concat(), label)?;
+            let counter = cluster
+                .aeron()
+                .async_add_counter(type_id, &key.concat(), label)?;
             self.counters.push(cluster.wait(counter)?);
         }
         Ok(())

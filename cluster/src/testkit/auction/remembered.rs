@@ -35,7 +35,7 @@ impl RecentBids {
             self.forget_oldest();
         }
         self.numbers.insert(name, number);
-        if (self.pages.back()).is_none_or(|page| page.len() == PAGE_BIDS) {
+        if self.pages.back().is_none_or(|page| page.len() == PAGE_BIDS) {
             let page = Vec::with_capacity(PAGE_BIDS);
             self.pages.push_back(Arc::new(page));
         }

@@ -133,7 +133,11 @@ impl<'a> Load<'a> {
         let deadline_ns = Now::read().mono_ns + SETTLE_NS;
         let acknowledged = i64::try_from(self.bids.acknowledged()).unwrap_or(i64::MAX);
         self.work_until("the members' counters", |load| {
-            let members: Vec<_> = (load.supervisor.members.clone().into_iter())
+            let members: Vec<_> = load
+                .supervisor
+                .members
+                .clone()
+                .into_iter()
                 .map(|member| load.supervisor.read_counters(member).service)
                 .collect();
             let first = members.first().copied().flatten();

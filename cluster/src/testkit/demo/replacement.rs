@@ -53,5 +53,6 @@ pub(super) fn replace_follower(load: &mut Load<'_>, spare: Member) -> Result<(),
     load.work_until("the replaced node to exit", |load| {
         (!load.supervisor.nodes.is_running(old)).then_some(())
     })?;
-    (load.supervisor).print_event(&format!("node {old} learned of its removal and exited"))
+    load.supervisor
+        .print_event(&format!("node {old} learned of its removal and exited"))
 }

@@ -210,7 +210,9 @@ impl World {
         }
         let id = self.members[index].settings.member_id;
         let known = source.process.iter().flat_map(|it| &it.common.members);
-        let replays = (known.into_iter()).any(|it| it.id == id && it.catchup == Catchup::Replaying);
+        let replays = known
+            .into_iter()
+            .any(|it| it.id == id && it.catchup == Catchup::Replaying);
         if let Some((ticket, position)) = reading.joining
             && (!reading.catchup || replays)
         {

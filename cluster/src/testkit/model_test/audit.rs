@@ -74,7 +74,8 @@ impl Audit {
             return;
         };
         let term = leading.term;
-        let counted: Vec<CountedPosition> = (members.iter())
+        let counted: Vec<CountedPosition> = members
+            .iter()
             .filter_map(|member| counted(leader, term, member))
             .collect();
         let log = leader.disk.log.blocks.iter();
@@ -231,7 +232,8 @@ mod tests {
                 });
             }
             let effect = Effect::Commit(Committed::read_by_service(position));
-            (self.audit).on_effect(&self.world.members, self.leader, &effect);
+            self.audit
+                .on_effect(&self.world.members, self.leader, &effect);
             self.audit.explain(&self.world.history)
         }
 

@@ -244,7 +244,8 @@ impl Walk {
         let is_settled = role.is_some() && !process.common.is_impaired();
         let next = match self.rule {
             Rule::Agreed | Rule::NothingDropped | Rule::ArchivesServeAll => {
-                (node.agreement).next(node.claim, is_settled, now_ns, || world.rng.next())
+                node.agreement
+                    .next(node.claim, is_settled, now_ns, || world.rng.next())
             }
             Rule::LeaderDraws => (node.claim == Claim::None && matches!(role, Some((_, true))))
                 .then(|| Claim::Confirmed(Identity::drawn(world.rng.next()))),

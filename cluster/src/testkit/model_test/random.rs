@@ -213,7 +213,10 @@ const MOVE_ONE_IN: u64 = 60;
 fn move_one(plan: &Plan, world: &mut World) {
     let index = world.rng.index(plan.members);
     let run_java = |member: &super::member::Member| member.settings.rules == Rules::Aeron;
-    let others = (world.members.iter()).filter(|member| member.index != index && run_java(member));
+    let others = world
+        .members
+        .iter()
+        .filter(|member| member.index != index && run_java(member));
     let has_room = others.count() < plan.java.most();
     let becomes_java = !run_java(&world.members[index]);
     if becomes_java && !has_room {

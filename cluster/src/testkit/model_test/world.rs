@@ -386,7 +386,9 @@ impl World {
         process.bound = process.bound.max(position);
         if let State::Closed(Closed::Leader(leading)) = &process.state {
             let (log, services) = (&disk.log, &mut process.services);
-            let asked = (self.history).committed(id, log, position, leading.term, services);
+            let asked = self
+                .history
+                .committed(id, log, position, leading.term, services);
             process.asked = asked.or(process.asked);
             process.applied = process.applied.max(position);
         }
@@ -598,7 +600,7 @@ impl World {
             let (id, term) = (settings.member_id, process.common.leadership_term_id);
             process.applied = block.end;
             let (log, services) = (&disk.log, &mut process.services);
-            let asked = (self.history).committed(id, log, block.end, term, services);
+            let asked = self.history.committed(id, log, block.end, term, services);
             process.asked = asked.or(process.asked);
             if let Some(event) = block.event {
                 self.step(index, Input::TermEvent(event));

@@ -166,7 +166,9 @@ impl Observer {
                 digest: handles.digest.get().cast_unsigned(),
                 position: handles.position.get(),
             },
-            timer_workload: (handles.timer_workload.as_ref())
+            timer_workload: handles
+                .timer_workload
+                .as_ref()
                 .map_or_else(TimerWorkloadState::default, TimerWorkloadCounters::shown),
             snapshots: handles.snapshots.get(),
         })

@@ -189,7 +189,9 @@ impl Agent for Relay {
             if let Ok(answer) = ChangeAnswer::decode(message.payload) {
                 let text = String::from_utf8_lossy(answer.text).into_owned();
                 // The operator outlives every process.
-                let _ = (self.answers).send((answer.correlation_id, answer.verdict, text));
+                let _ = self
+                    .answers
+                    .send((answer.correlation_id, answer.verdict, text));
             }
         });
         Ok(WorkStatus::Worked(sent + received))

@@ -79,7 +79,9 @@ impl TestCluster {
         let cluster_client = ClusterClient::new(self.client_context())
             .map_err(|error| self.usage(error.to_string()))?;
         let querier = Box::new(Querier::new(&self.testbed.client_context));
-        (self.testbed.clients).command(Command::Connect(Box::new(set(cluster_client)), querier));
+        self.testbed
+            .clients
+            .command(Command::Connect(Box::new(set(cluster_client)), querier));
         self.settle()?;
         Ok(client)
     }
@@ -103,7 +105,9 @@ impl TestCluster {
         let (request, testbed) = (request.as_ref(), &mut self.testbed);
         let text = quoted(request, 0);
         testbed.log(&format!("client {} requests {text}", client.0));
-        (testbed.clients).command(Command::Request(client.0, request.to_vec()));
+        testbed
+            .clients
+            .command(Command::Request(client.0, request.to_vec()));
         let response = testbed.wait("a response", |it| it.clients.take_response(client))?;
         if testbed.has_majority() {
             self.catch_up()?;
@@ -141,7 +145,9 @@ impl TestCluster {
         let (query, testbed) = (query.as_ref(), &mut self.testbed);
         let text = quoted(query, 0);
         testbed.log(&format!("client {} queries {text}", client.0));
-        (testbed.clients).command(Command::Query(client.0, options, query.to_vec()));
+        testbed
+            .clients
+            .command(Command::Query(client.0, options, query.to_vec()));
         let answer = testbed.wait("an answer", |it| it.clients.take_answer())?;
         answer.map_err(|error| {
             let what = format!("the query {text} failed: {error}");
@@ -159,7 +165,9 @@ impl TestCluster {
         let message = message.as_ref().to_vec();
         let step = format!("client {} sends {}", client.0, quoted(&message, 0));
         self.testbed.log(&step);
-        (self.testbed.clients).command(Command::Send(client.0, message));
+        self.testbed
+            .clients
+            .command(Command::Send(client.0, message));
         self.has_traffic = true;
         Ok(())
     }

@@ -101,7 +101,8 @@ impl Link {
         } else if let Ok(it) = ChangeOutcome::decode(message)
             && it.token == self.token
         {
-            (self.change_outcomes).push_back((it.command_id, it.verdict, it.text.to_vec()));
+            self.change_outcomes
+                .push_back((it.command_id, it.verdict, it.text.to_vec()));
         }
     }
 
@@ -117,7 +118,10 @@ impl Link {
         now_ns: i64,
     ) -> Result<(), ClientError> {
         self.answer.take_if(|(_, at_ns)| now_ns - *at_ns > STALE_NS);
-        self.is_late = (self.answer.as_ref()).is_some_and(|(_, at_ns)| now_ns - at_ns > LATE_NS);
+        self.is_late = self
+            .answer
+            .as_ref()
+            .is_some_and(|(_, at_ns)| now_ns - at_ns > LATE_NS);
         if now_ns < self.next_ns {
             return Ok(());
         }

@@ -170,7 +170,9 @@ impl Links {
     }
 
     pub(super) fn status(&self) -> ClusterStatus {
-        let sightings: Vec<_> = (self.members.iter())
+        let sightings: Vec<_> = self
+            .members
+            .iter()
             .map(|Listed { id, endpoint, role }| {
                 let link = self.index_of(*id).map(|index| &self.links[index]);
                 Sighting {

@@ -318,8 +318,9 @@ impl Remote {
                     }
                 };
             }
-            let is_new_session =
-                (link.report()).is_some_and(|it| it.challenge != command.challenge);
+            let is_new_session = link
+                .report()
+                .is_some_and(|it| it.challenge != command.challenge);
             if is_new_session || result.is_over() {
                 return Err(failed(format!(
                     "{} was sent, but its result is unknown; the leader's log shows whether it ran",

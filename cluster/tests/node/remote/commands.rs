@@ -86,7 +86,7 @@ fn an_admin_commands_the_cluster_through_any_member_and_the_leader_logs_it() {
             &format!("transfer --from {from} --to {to}"),
         );
         let output = transfer.output().unwrap();
-        (output.status.success()).then(|| {
+        output.status.success().then(|| {
             assert_eq!(output.stdout, format!("member {to} leads\n").as_bytes());
             assert_eq!(nodes.await_first_leader(), to);
         })

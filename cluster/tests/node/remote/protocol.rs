@@ -43,7 +43,8 @@ impl Tool<'_> {
         let channel = format!("aeron:udp?endpoint={endpoint}|term-length={term_length}");
         let requests = self.client.add_exclusive_publication(&channel, STREAM);
         let requests = requests.unwrap();
-        (self.nodes).until("it connects", || requests.is_connected().then_some(()));
+        self.nodes
+            .until("it connects", || requests.is_connected().then_some(()));
         requests
     }
 

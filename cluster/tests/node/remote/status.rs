@@ -37,7 +37,8 @@ fn one_member_leads_to_all_while_a_disk_is_replaced_and_without_a_majority() {
     let rows = await_status(&nodes, follower, "all are healthy", |rows| {
         let is_known = |row: &Value| row["last_contact_ms"].is_i64() && row["lag_bytes"] == 0;
         let has_snapshot = |row: &Value| row["snapshot_position"].as_i64() > Some(0);
-        (rows.iter()).all(|row| row["health"] == "ok" && is_known(row) && has_snapshot(row))
+        rows.iter()
+            .all(|row| row["health"] == "ok" && is_known(row) && has_snapshot(row))
     });
     let roles = [leader, follower, other].map(|id| &rows[id]["role"]);
     assert_eq!(roles, ["LEADER", "FOLLOWER", "FOLLOWER"]);

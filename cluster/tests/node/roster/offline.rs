@@ -216,7 +216,9 @@ fn a_forgotten_init_is_named_and_made_up_for_and_a_founder_names_whom_it_awaits(
     let roster = cluster.nodes.cluster_dir(1).join("roster.dat");
     fs::remove_file(&roster).unwrap();
     cluster.nodes.start_node(1);
-    (cluster.nodes).until("it is blank", || roster.exists().then_some(()));
+    cluster
+        .nodes
+        .until("it is blank", || roster.exists().then_some(()));
     cluster.nodes.kill(1);
     cluster.expect(cluster.offline(1, "init"), 1, "founded only once");
 }

@@ -60,8 +60,10 @@ impl LookupQueue {
             let awaited = self.lookups.iter_mut().filter(|it| !it.requests.is_empty());
             let oldest = awaited.min_by_key(|it| it.is_known);
             let dropped = oldest.and_then(|it| it.requests.pop_front());
-            (self.answers).extend(dropped.map(|it| (it, failure(libc::EAGAIN))));
-            (self.lookups).retain(|it| it.is_running || !it.requests.is_empty());
+            self.answers
+                .extend(dropped.map(|it| (it, failure(libc::EAGAIN))));
+            self.lookups
+                .retain(|it| it.is_running || !it.requests.is_empty());
         }
     }
 
@@ -77,7 +79,11 @@ impl LookupQueue {
         let takes_any = running().filter(|it| !it.is_known).count() < unreserved;
         let mut all = self.lookups.iter();
         let known = all.position(|it| !it.is_running && it.is_known);
-        let newest = || (self.lookups.iter()).rposition(|it| takes_any && !it.is_running);
+        let newest = || {
+            self.lookups
+                .iter()
+                .rposition(|it| takes_any && !it.is_running)
+        };
         let at = known.or_else(newest)?;
         let lookup = &mut self.lookups[at];
         lookup.is_running = true;
@@ -102,14 +108,16 @@ impl LookupQueue {
             Outcome::Failed(cause) => Outcome::Failed(*cause),
             _ => failure(libc::EIO),
         };
-        (self.answers).extend(lookup.requests.into_iter().map(|it| (it, copy())));
+        self.answers
+            .extend(lookup.requests.into_iter().map(|it| (it, copy())));
     }
 
     /// Fails the requests whose lookups have not started.
     pub(super) fn cancel_waiting(&mut self) {
         let waiting = self.lookups.extract_if(.., |it| !it.is_running);
         let requests = waiting.flat_map(|it| it.requests);
-        (self.answers).extend(requests.map(|it| (it, failure(libc::ECANCELED))));
+        self.answers
+            .extend(requests.map(|it| (it, failure(libc::ECANCELED))));
     }
 
     /// Takes the oldest answer to a request.

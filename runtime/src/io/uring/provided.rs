@@ -56,7 +56,11 @@ impl ProvidedBuffers {
         let (address, count) = (entries.as_mut_ptr() as u64, PROVIDED_BUFFERS as u16);
         // SAFETY: the mapping is page-aligned and holds `count` entries. It lives in the returned
         // value, which the backend drops only after the `io_uring` instance.
-        unsafe { (uring.submitter()).register_buf_ring_with_flags(address, count, GROUP, 0) }?;
+        unsafe {
+            uring
+                .submitter()
+                .register_buf_ring_with_flags(address, count, GROUP, 0)
+        }?;
         // SAFETY: all zeros are a valid msghdr.
         let mut layout: libc::msghdr = unsafe { std::mem::zeroed() };
         layout.msg_namelen = ADDRESS_BYTES as _;

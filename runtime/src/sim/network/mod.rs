@@ -221,7 +221,9 @@ impl Network {
         self.ports.entry((host, port)).or_default().push(id);
         let handle = SocketHandle::new(id, self.dropped.0.clone());
         // As on Linux, a connected socket reports the source address of the route to its peer.
-        let source = (options.connect).and_then(|to| self.source_ip(host, ip, to.ip()).ok());
+        let source = options
+            .connect
+            .and_then(|to| self.source_ip(host, ip, to.ip()).ok());
         Ok((handle, SocketAddr::new(source.unwrap_or(ip), port), granted))
     }
 

@@ -31,7 +31,10 @@ fn flooded(source: fn(u64) -> SocketAddr) -> (Drivers, Line) {
     let first = wire.iter().find(|it| it.kind() == 0x83).unwrap();
     for number in 0..10_000 {
         let route = (source(number), first.to);
-        (drivers.world.simulation).inject(number * 50_000, route, &first.bytes);
+        drivers
+            .world
+            .simulation
+            .inject(number * 50_000, route, &first.bytes);
     }
     drivers.world.run_for(50 * MS);
     assert!(drivers.count(1, type_id::HANDSHAKES_DROPPED) > 0);
@@ -75,7 +78,10 @@ fn a_cookie_lets_a_real_peer_through_a_flood_from_forged_addresses() {
 
     // The cookie is worth nothing at another address.
     let elsewhere = stranger(60_000);
-    (drivers.world.simulation).inject(0, (elsewhere, proven.to), &proven.bytes);
+    drivers
+        .world
+        .simulation
+        .inject(0, (elsewhere, proven.to), &proven.bytes);
     drivers.world.run_for(MS);
     let mut answers = drivers.take_wire();
     answers.retain(|it| it.to == elsewhere);
@@ -102,7 +108,10 @@ fn stray_datagrams_on_a_group_do_not_keep_a_sender_out() {
         for (second, tag) in (0..3).flat_map(|it| (0..300_u16).map(move |tag| (it, tag))) {
             let stray = [&[0, 0, 0, 0, 0x82, 3][..], &tag.to_le_bytes(), &[0; 16]].concat();
             let after_ns = second * SECOND + u64::from(tag) * 20_000;
-            (drivers.world.simulation).inject(after_ns, (source, group), &stray);
+            drivers
+                .world
+                .simulation
+                .inject(after_ns, (source, group), &stray);
         }
         drivers.world.run_for(10 * MS);
         assert!(drivers.count(1, type_id::HANDSHAKES_DROPPED) > 0);

@@ -35,7 +35,9 @@ impl Reading {
         let lengths = entries.filter(|(state, _)| *state != RecordingState::Deleted);
         let lengths = lengths.map(|(_, recording)| {
             // A recording without a stop position counts as empty.
-            let length = (recording.stop_position).saturating_sub(recording.start_position);
+            let length = recording
+                .stop_position
+                .saturating_sub(recording.start_position);
             let length = u64::try_from(length).unwrap_or(0);
             let segment = u64::from(recording.segment_file_length.unsigned_abs());
             if all_segments {

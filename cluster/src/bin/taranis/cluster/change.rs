@@ -115,7 +115,8 @@ impl Ids {
 impl Replace {
     pub(super) fn run(self) -> Result<ExitCode, NodeError> {
         self.files.prepare(&self.new)?;
-        (self.via).remove(all(self.new, MemberChanges::add_voter), &self.old)
+        self.via
+            .remove(all(self.new, MemberChanges::add_voter), &self.old)
     }
 }
 

@@ -109,8 +109,10 @@ impl<'a> NewNode<'a> {
             ))
         })?;
         // The model's list may name former members, whose ids or addresses are now taken again.
-        let is_replaced =
-            |old: &Member| (new.iter()).any(|it| it.id == old.id || it.consensus == old.consensus);
+        let is_replaced = |old: &Member| {
+            new.iter()
+                .any(|it| it.id == old.id || it.consensus == old.consensus)
+        };
         let listed = original
             .cluster
             .context
@@ -140,7 +142,10 @@ impl<'a> NewNode<'a> {
     }
 
     fn value(&self, section: &str, key: &str) -> Option<&str> {
-        let line = (self.lines.iter()).find(|it| it.section == section && it.key == key)?;
+        let line = self
+            .lines
+            .iter()
+            .find(|it| it.section == section && it.key == key)?;
         Some(line.value.trim_matches('"'))
     }
 

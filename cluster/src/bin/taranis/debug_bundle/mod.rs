@@ -60,7 +60,9 @@ impl DebugBundle {
             "taranis-debug-{}",
             time.replace(['-', ':'], "").replace(' ', "-")
         );
-        let path = (self.output).unwrap_or_else(|| PathBuf::from(format!("{folder}.tar")));
+        let path = self
+            .output
+            .unwrap_or_else(|| PathBuf::from(format!("{folder}.tar")));
 
         let mut secrets = Secrets::default();
         let (mut files, mut missing) = (Vec::new(), String::new());
@@ -110,11 +112,13 @@ fn collect(settings: &NodeSettings, secrets: &mut Secrets) -> Vec<Item> {
         ("environment.txt", Ok(environment(secrets))),
         (
             "health.txt",
-            (driver.clone()).map(|(sample, _)| health::report(sample, &[]).0.to_text()),
+            driver
+                .clone()
+                .map(|(sample, _)| health::report(sample, &[]).0.to_text()),
         ),
         (
             "counters.txt",
-            (driver.clone()).map(|(sample, stat)| stat.report_of(sample)),
+            driver.clone().map(|(sample, stat)| stat.report_of(sample)),
         ),
         (
             "errors-driver.txt",

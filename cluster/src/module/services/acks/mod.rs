@@ -263,8 +263,10 @@ impl Acks {
     pub(super) fn is_unambiguous(&self, log_position: i64, reads: impl Fn(i64) -> bool) -> bool {
         self.services.iter().all(|service| {
             let begun_there = service.joins.iter().filter(|(at, _)| *at == log_position);
-            let says_which =
-                (service.acks.front()).is_none_or(|ack| ack.relevant_id != NO_RELEVANT_ID);
+            let says_which = service
+                .acks
+                .front()
+                .is_none_or(|ack| ack.relevant_id != NO_RELEVANT_ID);
             says_which || begun_there.count() < 2 || service.client_id.is_some_and(&reads)
         })
     }

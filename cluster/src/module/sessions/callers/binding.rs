@@ -61,7 +61,8 @@ impl Component for CallerBinding {
         let (time, rules) = (needs.log.time(*needs.now), needs.context.rules);
         let Sessions { callers, open, .. } = &mut *needs.sessions;
         if !callers.table.is_empty() {
-            (self.departures).poll(callers, open, needs.election.leads(), time.mono_ns);
+            self.departures
+                .poll(callers, open, needs.election.leads(), time.mono_ns);
         }
         let mut work = 0;
         if self.can_append(needs)
@@ -81,7 +82,9 @@ impl Component for CallerBinding {
     /// Clients bind again in the next term, and a caller that was not forgotten times out.
     fn on_election(&mut self, log_position: i64, needs: &mut CallerBindingNeeds<'_>) {
         let callers = &mut needs.sessions.callers;
-        (callers.table).roll_back(log_position.max(needs.log.applied()));
+        callers
+            .table
+            .roll_back(log_position.max(needs.log.applied()));
         callers.binds.clear();
         callers.gone.clear();
         (self.replies, self.last_entry_end) = (Replies::default(), None);
@@ -155,9 +158,9 @@ impl CallerBinding {
         let mut half = || ids.draw_token().unwrap_or_default();
         let (principal, max) = (session.encoded_principal(), callers.settings.max_callers);
         let judged = match rules {
-            Rules::Strict => {
-                (callers.table).judge(bind, principal, max, || CallerId(half(), half()))
-            }
+            Rules::Strict => callers
+                .table
+                .judge(bind, principal, max, || CallerId(half(), half())),
             Rules::Mixed | Rules::Aeron => Err(BindCode::NotStrict),
         };
         let grant = match judged {
@@ -167,7 +170,10 @@ impl CallerBinding {
                 return true;
             }
         };
-        if (grant.former_session).is_some_and(|former| !close(former, sessions, log, time)) {
+        if grant
+            .former_session
+            .is_some_and(|former| !close(former, sessions, log, time))
+        {
             return false;
         }
         let entry = grant.entry(bind);
@@ -241,5 +247,7 @@ fn close(id: i64, sessions: &mut Sessions, log: &mut LogPublisher, time: Time) -
     };
     sessions.upkeep.close(session, reason);
     let (open, messenger) = (&mut sessions.open, &mut sessions.messenger);
-    (sessions.upkeep).append_close((id, reason), open, messenger, log, time)
+    sessions
+        .upkeep
+        .append_close((id, reason), open, messenger, log, time)
 }

@@ -33,7 +33,8 @@ impl Departures {
         self.next_visit_ns = Some(now_ns.saturating_add(timeout_ns / VISITS));
         let table = &callers.table;
         let is_closed = |session: i64| open.get(session).is_none();
-        (self.since_ns).retain(|it, _| is_closed(it) && table.caller_of(it).is_some());
+        self.since_ns
+            .retain(|it, _| is_closed(it) && table.caller_of(it).is_some());
         for session in table.sessions().filter(|it| is_closed(*it)) {
             let since_ns = *self.since_ns.get_or_insert_with(session, || now_ns);
             if leads && now_ns.saturating_sub(since_ns) >= timeout_ns {

@@ -57,7 +57,9 @@ impl Replies {
 
     #[inline]
     pub(super) fn has_committed(&self, committed: i64) -> bool {
-        (self.uncommitted.front()).is_some_and(|reply| reply.position <= committed)
+        self.uncommitted
+            .front()
+            .is_some_and(|reply| reply.position <= committed)
     }
 
     pub(super) fn has_unsent(&self) -> bool {

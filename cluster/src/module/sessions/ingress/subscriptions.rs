@@ -106,7 +106,9 @@ impl Component for ClientIngress {
         let polled = sessions.poll_ingress(ingress, role, time);
         // An authorised client requests a snapshot as an operator would.
         for request in sessions.take_snapshot_requests() {
-            let is_taken = (needs.counters).swap_toggle(Toggle::Neutral, Toggle::Snapshot);
+            let is_taken = needs
+                .counters
+                .swap_toggle(Toggle::Neutral, Toggle::Snapshot);
             sessions.answer_snapshot_request(request, is_taken);
         }
         Ok(work + changes + polled)

@@ -170,7 +170,10 @@ impl ConnectRequest {
             parts.upkeep.count_timeout();
             return false;
         }
-        match (parts.messenger).poll(&mut self.egress, &self.response, self.id) {
+        match parts
+            .messenger
+            .poll(&mut self.egress, &self.response, self.id)
+        {
             Progress::Added => self.since_ns = Some(time.mono_ns),
             Progress::NotConnected if self.was_connected => return false,
             Progress::Connected => {

@@ -74,7 +74,7 @@ fn another_major_version_and_one_session_too_many_are_refused_in_aerons_words() 
     });
     let mut heard = world.until("two answers", |world| {
         world.lead();
-        (world.sessions.answers.is_empty()).then(|| world.heard())
+        world.sessions.answers.is_empty().then(|| world.heard())
     });
     heard.sort();
     assert_eq!(heard.len(), 2);
@@ -231,7 +231,9 @@ fn a_message_on_its_way_into_the_log_allocates_nothing() {
         let count = taranis_runtime::testing::allocations(|| {
             while polled < 20 {
                 let post = SessionRole::Leader(&mut world.log);
-                polled += (world.sessions).poll_ingress(&mut world.ingress, post, world.time);
+                polled += world
+                    .sessions
+                    .poll_ingress(&mut world.ingress, post, world.time);
             }
             world.sessions.check(&mut world.log, world.time);
             world.sessions.send_answers(world.time);

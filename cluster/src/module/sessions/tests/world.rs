@@ -163,7 +163,7 @@ impl World {
 
     /// Runs one duty cycle of the leader: the ingress poll and the periodic work on sessions.
     pub(super) fn lead(&mut self) -> usize {
-        let polled = (self.sessions).poll_ingress(
+        let polled = self.sessions.poll_ingress(
             &mut self.ingress,
             SessionRole::Leader(&mut self.log),
             self.time,
@@ -178,7 +178,8 @@ impl World {
     }
 
     pub(super) fn follow(&mut self) {
-        (self.sessions).poll_ingress(&mut self.ingress, SessionRole::Follower, self.time);
+        self.sessions
+            .poll_ingress(&mut self.ingress, SessionRole::Follower, self.time);
         self.sessions.send_answers(self.time);
     }
 

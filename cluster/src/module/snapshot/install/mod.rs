@@ -134,7 +134,8 @@ impl Component for SnapshotInstaller {
     }
 
     fn poll(&mut self, needs: &mut SnapshotInstallerNeeds<'_>) -> Result<usize, ModuleError> {
-        (self.begun).check(needs.archive, &mut needs.files.snapshot_install);
+        self.begun
+            .check(needs.archive, &mut needs.files.snapshot_install);
         let Some(mut install) = self.under_way.take() else {
             let is_unneeded = self.is_unneeded(needs);
             if is_unneeded {
@@ -149,7 +150,9 @@ impl Component for SnapshotInstaller {
             Err(error) => {
                 self.begun.on_failure(&error);
                 needs.faults.report(error);
-                (needs.outbox).submit(Input::Done(install.ticket, Outcome::Failed));
+                needs
+                    .outbox
+                    .submit(Input::Done(install.ticket, Outcome::Failed));
                 return Ok(1);
             }
         }
@@ -157,7 +160,9 @@ impl Component for SnapshotInstaller {
         needs
             .control
             .set(Activity::FilesReplaced, install.has_named());
-        (needs.control).set(Activity::Installed, matches!(install.step, Step::Done));
+        needs
+            .control
+            .set(Activity::Installed, matches!(install.step, Step::Done));
         self.under_way = Some(install);
         Ok(has_advanced.into())
     }

@@ -45,7 +45,7 @@ impl PartialCopy {
 
     /// Returns the source snapshot, if the copy can be resumed.
     pub(super) fn source(&self) -> Option<Source> {
-        (self.note.source).filter(|_| self.refusals < REFUSALS_MAX)
+        self.note.source.filter(|_| self.refusals < REFUSALS_MAX)
     }
 
     /// Returns the id of the local copy of a source recording.

@@ -260,7 +260,9 @@ fn ended_by_itself(member: usize, status: ExitStatus, output: &Path) -> DemoErro
 /// Returns the resident anonymous memory of a process in bytes, or 0 if it has exited.
 fn own_memory(pid: u32) -> u64 {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
-    let line = (status.lines()).find_map(|line| line.strip_prefix("RssAnon:"));
+    let line = status
+        .lines()
+        .find_map(|line| line.strip_prefix("RssAnon:"));
     let kilobytes = line.and_then(|rest| rest.split_whitespace().next()?.parse().ok());
     kilobytes.map_or(0, |kilobytes: u64| kilobytes << 10)
 }

@@ -123,8 +123,12 @@ impl Member {
             ..Self::default()
         };
         if has_records {
-            (self.table.snapshot()).for_each(|record| member.table.load(&record));
-            (self.kept.snapshot()).for_each(|record| member.kept.load(&record));
+            self.table
+                .snapshot()
+                .for_each(|record| member.table.load(&record));
+            self.kept
+                .snapshot()
+                .for_each(|record| member.kept.load(&record));
         }
         member
     }

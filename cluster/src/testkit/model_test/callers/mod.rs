@@ -100,7 +100,9 @@ impl Walk {
     fn finish(&mut self) -> Result<(), String> {
         let calmed = self.calm_down();
         self.cluster.check_applied_once()?;
-        (self.clients.iter()).try_for_each(|client| client.check(&self.cluster))?;
+        self.clients
+            .iter()
+            .try_for_each(|client| client.check(&self.cluster))?;
         self.misled.clone().and(calmed)?;
         self.cluster.check_members_agree()
     }

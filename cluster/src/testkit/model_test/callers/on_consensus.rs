@@ -36,7 +36,10 @@ impl Callers {
     /// Follows what has happened in the last round, and lets the clients act.
     pub(crate) fn work(&mut self, world: &mut World) {
         let term = |it: &Member| it.is_settled().filter(|(_, leads)| *leads);
-        let leaders = (world.members.iter()).filter_map(|it| Some((term(it)?.0, it.index)));
+        let leaders = world
+            .members
+            .iter()
+            .filter_map(|it| Some((term(it)?.0, it.index)));
         match leaders.max() {
             Some(leader) if Some(leader) == self.leader => self.append(&world.members[leader.1]),
             Some(leader) if Some(leader) > self.leader => self.elect(leader, world),

@@ -55,7 +55,11 @@ impl Deposal {
             .map(|it| next.holds(it, world))
             .collect();
         for (from, from_inside) in is_inside.iter().enumerate() {
-            for (to, _) in (is_inside.iter().enumerate()).filter(|(_, it)| *it != from_inside) {
+            for (to, _) in is_inside
+                .iter()
+                .enumerate()
+                .filter(|(_, it)| *it != from_inside)
+            {
                 world.network.cut(from, to, true);
             }
         }

@@ -209,7 +209,9 @@ impl Reads {
             let member = &world.members[index];
             let reader = reads.readers[index].take();
             if member.process.is_none() {
-                (reads.flying).retain(|flight| flight.to != index || flight.due > world.round);
+                reads
+                    .flying
+                    .retain(|flight| flight.to != index || flight.due > world.round);
                 continue;
             }
             let reader = reader.filter(|reader| reader.life == member.life);
@@ -302,7 +304,11 @@ impl Reads {
     }
 
     fn send(&mut self, world: &World, from: usize, id: i32, message: ReadMessage) {
-        let Some(to) = (world.members.iter()).position(|it| it.settings.member_id == id) else {
+        let Some(to) = world
+            .members
+            .iter()
+            .position(|it| it.settings.member_id == id)
+        else {
             return;
         };
         if !world.network.is_up(from, to) || self.rng.one_in(world.network.loss) {
@@ -363,7 +369,11 @@ impl Reader {
             Output::Send(_, ReadMessage::Confirm(confirm)) => self.round = confirm.round,
             Output::Send(_, ReadMessage::Echo(_) | ReadMessage::Grant(_)) => {}
             Output::Release { through, index } => {
-                for read in (self.pending.iter_mut()).take_while(|read| read.number <= through) {
+                for read in self
+                    .pending
+                    .iter_mut()
+                    .take_while(|read| read.number <= through)
+                {
                     read.index.get_or_insert(index);
                 }
             }

@@ -212,7 +212,9 @@ fn partition(world: &mut World, leader: usize, roster: &Roster) {
     let is_inside = |member: &Member| side.contains(&member.settings.member_id);
     for from in &world.members {
         for to in &world.members {
-            (world.network).cut(from.index, to.index, is_inside(from) != is_inside(to));
+            world
+                .network
+                .cut(from.index, to.index, is_inside(from) != is_inside(to));
         }
     }
     world.note(leader, &format!("is partitioned with {side:?}"));

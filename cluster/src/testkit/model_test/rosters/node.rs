@@ -234,7 +234,7 @@ fn observed(world: &mut World, index: usize) -> Option<&mut RosterProcess> {
     let process = member.process.as_mut()?;
     let roster = process.roster.as_mut()?;
     let election = (&process.common, &process.state, &member.settings);
-    (roster.view).update(
+    roster.view.update(
         election,
         member.disk.recorded(),
         process.handing_over.is_some(),
@@ -261,7 +261,9 @@ fn receive(world: &mut World, flight: Flight) {
     match flight.message {
         RosterMessage::Hello(sender, _) if ignores_old_disks && sender.stamp.is_some() => {}
         RosterMessage::Hello(sender, committed) => {
-            (process.hellos).retain(|it| (it.0, it.1.incarnation) != (id, sender.incarnation));
+            process
+                .hellos
+                .retain(|it| (it.0, it.1.incarnation) != (id, sender.incarnation));
             process.hellos.push((id, sender, now_ns));
             membership.on_hello(&member(id), sender, committed, &process.view);
         }
@@ -296,7 +298,9 @@ fn write(world: &mut World, index: usize) {
             process.membership.on_stored(write.stored.clone(), now_ns);
         }
     }
-    (process.writes).retain(|write| write.on_disk_at.or(write.completed_at).is_some());
+    process
+        .writes
+        .retain(|write| write.on_disk_at.or(write.completed_at).is_some());
     perform_all(world, index);
 }
 
@@ -346,16 +350,28 @@ fn silent_newcomer(world: &World, index: usize, next: &Roster) -> Option<i32> {
     (leader.is_settled() == Some((next.stamp.term, true))).then_some(())?;
     let hellos = &leader.process.as_ref()?.roster.as_ref()?.hellos;
     let since_ns = world.now_ns() - leader.settings.leader_heartbeat_timeout_ns;
-    let is_heard = |new| (hellos.iter()).any(|it| it.1.incarnation == new && it.2 >= since_ns);
-    let mut named = (next.entries.iter()).filter_map(|it| Some((it.id(), it.incarnation?)));
+    let is_heard = |new| {
+        hellos
+            .iter()
+            .any(|it| it.1.incarnation == new && it.2 >= since_ns)
+    };
+    let mut named = next
+        .entries
+        .iter()
+        .filter_map(|it| Some((it.id(), it.incarnation?)));
     let silent = named.find(|(id, new)| !old.names(*id, *new) && !is_heard(*new));
     silent.map(|(id, _)| id)
 }
 
 fn store(world: &mut World, index: usize, mut stored: Stored) {
-    if let Some(member) = (stored.roster()).and_then(|next| silent_newcomer(world, index, next)) {
+    if let Some(member) = stored
+        .roster()
+        .and_then(|next| silent_newcomer(world, index, next))
+    {
         let leader = world.members[index].settings.member_id;
-        (world.history).broken(Violation::SilentAdmitted { leader, member });
+        world
+            .history
+            .broken(Violation::SilentAdmitted { leader, member });
     }
     let (own_id, process_of) = (
         world.members[index].settings.member_id,
@@ -375,7 +391,10 @@ fn store(world: &mut World, index: usize, mut stored: Stored) {
         if let Some(second) = second.filter(|_| has_flaw(world, Flaw::TwoVotersAtOnce)) {
             second.is_voter = grows;
         }
-        (world.rosters.iter_mut()).for_each(|it| it.changed.push((index, next.clone())));
+        world
+            .rosters
+            .iter_mut()
+            .for_each(|it| it.changed.push((index, next.clone())));
     }
     let stalls = world.rosters.as_ref().map_or(0, |it| it.stalls);
     let longest = if world.rng.one_in(stalls) {

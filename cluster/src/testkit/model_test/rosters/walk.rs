@@ -79,7 +79,9 @@ pub fn run(plan: &RosterPlan, first: u64, walks: u64) -> RosterReport {
     for seed in first..first + walks {
         walk(plan, seed, &mut report, None);
         if let Some(flaw) = plan.flaw {
-            (report.broken).retain(|(_, violation)| flaw.explains(violation));
+            report
+                .broken
+                .retain(|(_, violation)| flaw.explains(violation));
             if !report.broken.is_empty() {
                 break;
             }
@@ -149,7 +151,9 @@ fn walk(
     report.wipes += tally.wipes;
     report.power_failures += tally.power_failures;
     report.departures += world.rosters.map_or(0, |it| it.departures);
-    (report.broken).extend(world.history.violation.map(|it| (seed, it)));
+    report
+        .broken
+        .extend(world.history.violation.map(|it| (seed, it)));
     world.trace
 }
 

@@ -38,7 +38,11 @@ pub(super) fn use_hostnames(settings: &mut NodeSettings) {
         "aeron:udp?endpoint=node{}:0",
         settings.cluster.context.member_id
     );
-    (settings.archive.server.replication_channel).clone_from(&channel);
+    settings
+        .archive
+        .server
+        .replication_channel
+        .clone_from(&channel);
     settings.cluster.context.replication_channel = channel;
 }
 

@@ -22,7 +22,9 @@ pub(super) fn step(scenario: &mut Scenario<'_>, bids: usize) -> Result<(), SimEr
     let until_ns = scenario.simulation.now_ns() + wrong_ns;
     scenario.observer.rules.keep_leader();
     scenario.simulation.act(Act::StepEpoch(host, by_ns));
-    (scenario.simulation).plan(wrong_ns, Act::StepEpoch(host, -by_ns));
+    scenario
+        .simulation
+        .plan(wrong_ns, Act::StepEpoch(host, -by_ns));
     scenario.serve("bids while a clock is wrong", bids)?;
     scenario.pass_until(until_ns)?;
     scenario.wait("the timers from while a clock was wrong", |scenario| {

@@ -244,7 +244,8 @@ impl<'o> Scenario<'o> {
         if let Some(bug) = bug {
             bug.plant(&mut simulation, &machines);
         }
-        let services = (machines.iter())
+        let services = machines
+            .iter()
             .filter(|_| features.has(Feature::ServiceProcesses))
             .map(ServiceProcess::beside)
             .collect();

@@ -111,7 +111,7 @@ impl ServiceProcess {
             simulation.act(Act::Kill(process));
         }
         settings.cluster.parts.module = ModuleChoice::None;
-        (self.0).start(simulation, &settings, |builder| {
+        self.0.start(simulation, &settings, |builder| {
             builder.add_service(&settings, service)
         })
     }

@@ -144,7 +144,8 @@ pub(super) fn conclude(scenario: &mut Scenario<'_>) -> Result<(), SimError> {
 fn latest_snapshot(simulation: &Simulation, host: HostId) -> Option<i64> {
     let path = Path::new(DATA_DIR).join("cluster").join(layout::FILE_NAME);
     let entries = layout::entries(&simulation.read_file(host, &path).ok()?).ok()?;
-    let snapshots =
-        (entries.iter()).filter(|it| it.is_valid_snapshot() && it.service_id == NO_SERVICE);
+    let snapshots = entries
+        .iter()
+        .filter(|it| it.is_valid_snapshot() && it.service_id == NO_SERVICE);
     snapshots.map(|it| it.log_position).max()
 }

@@ -29,7 +29,8 @@ impl ClusteredService for Timing {
         message: &[u8],
     ) -> Result<(), ServiceError> {
         cluster.schedule_timer(1, timestamp + 200)?;
-        (self.0).on_session_message(cluster, session, timestamp, message)
+        self.0
+            .on_session_message(cluster, session, timestamp, message)
     }
 
     fn on_timer_event(&mut self, _: &mut Cluster<'_>, _: i64, _: i64) -> Result<(), ServiceError> {

@@ -141,7 +141,9 @@ fn a_reconnector_continues_on_a_new_aeron_client() {
         reconnections: Shared::default(),
         answered: Shared::default(),
     };
-    (mover.cluster_client).begin(&[0; 8], stage.simulation.now_of(machine.host));
+    mover
+        .cluster_client
+        .begin(&[0; 8], stage.simulation.now_of(machine.host));
     let (reconnections, answered) = (mover.reconnections.clone(), mover.answered.clone());
     let settings = configs::driver();
     let started = machine.start(&mut stage.simulation, &settings, |builder| {

@@ -192,7 +192,9 @@ fn commit_positions_are_rare_at_a_thousand_messages_per_second() {
     };
     quiet.stage.simulation.set_wire(Some(Box::new(wire)));
     load.unsent.set(MESSAGES);
-    (quiet.stage).until("all is answered", |_| load.answered.get() == MESSAGES);
+    quiet
+        .stage
+        .until("all is answered", |_| load.answered.get() == MESSAGES);
     let (datagrams, (leader, follower)) = (datagrams.get(), quiet.cycles());
     println!(
         "{datagrams} datagrams; {leader} and {follower} duty cycles; {}ns",

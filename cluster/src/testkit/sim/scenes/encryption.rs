@@ -384,7 +384,9 @@ fn a_client_does_not_choose_where_the_leader_writes_or_what_it_binds() {
         stage.simulation.run_for(SECOND_NS / 10);
     }
     let counters = stage.counters(leader);
-    let limits = (counters.iter()).filter(|it| it.type_id() == type_id::PUBLISHER_LIMIT);
+    let limits = counters
+        .iter()
+        .filter(|it| it.type_id() == type_id::PUBLISHER_LIMIT);
     let labels = limits.map(|it| it.label());
     let labels: Vec<_> = labels.filter(|it| it.contains("alias=ann")).collect();
     let expected = format!("{egress}|alias=ann|peers=ann|ats=true");

@@ -20,7 +20,9 @@ fn a_suspension_is_pending_until_it_is_committed() {
 
     stage.simulation.set_wire(Some(Box::new(|_| Fate::Lose)));
     let counters = stage.counters(leader);
-    let toggle = (counters.iter()).find(|it| it.type_id() == CLUSTER_CONTROL_TOGGLE);
+    let toggle = counters
+        .iter()
+        .find(|it| it.type_id() == CLUSTER_CONTROL_TOGGLE);
     let toggle = counters.atomic(toggle.unwrap().id()).unwrap();
     assert!(toggle.compare_and_set(NEUTRAL, SUSPEND));
     stage.until("it is appended", |stage| {

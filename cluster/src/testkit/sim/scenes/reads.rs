@@ -91,14 +91,17 @@ fn a_read_on_a_follower_waits_neither_for_a_held_commit_position_nor_for_a_skipp
         assert!(stage.simulation.now_ns() - began_ns < 10 * MS);
     }
     // For the followers, the log now ends with an event of a later release.
-    (stage.simulation).set_wire(Some(Box::new(|datagram: &mut OnWire<'_>| {
-        if datagram.to.port() == LOG_PORT
-            && let Some(template @ [1, 0]) = datagram.bytes.get_mut(TEMPLATE_AT..TEMPLATE_AT + 2)
-        {
-            template.copy_from_slice(&1_999_u16.to_le_bytes());
-        }
-        Fate::Pass
-    })));
+    stage
+        .simulation
+        .set_wire(Some(Box::new(|datagram: &mut OnWire<'_>| {
+            if datagram.to.port() == LOG_PORT
+                && let Some(template @ [1, 0]) =
+                    datagram.bytes.get_mut(TEMPLATE_AT..TEMPLATE_AT + 2)
+            {
+                template.copy_from_slice(&1_999_u16.to_le_bytes());
+            }
+            Fate::Pass
+        })));
     client.write(&mut stage);
     let read = client.ask(&mut stage, on(follower), b"").unwrap();
     let end = committed(&stage)[leader];

@@ -93,13 +93,17 @@ fn an_echo_from_before_an_election_confirms_no_later_read() {
 /// `FOLLOWER_CATCHUP` for as long as the log grows.
 fn start_in_catch_up(stage: &mut Stage, member: usize) {
     let header = StopCatchup::HEADER.to_bytes();
-    (stage.simulation).set_wire(Some(Box::new(move |datagram: &mut OnWire<'_>| {
-        let frames = datagram.bytes.chunks_exact_mut(32);
-        for block in frames.filter(|it| datagram.to.port() == CONSENSUS_PORT && it[..8] == header) {
-            block[2..4].copy_from_slice(&1_999_u16.to_le_bytes());
-        }
-        Fate::Pass
-    })));
+    stage
+        .simulation
+        .set_wire(Some(Box::new(move |datagram: &mut OnWire<'_>| {
+            let frames = datagram.bytes.chunks_exact_mut(32);
+            for block in
+                frames.filter(|it| datagram.to.port() == CONSENSUS_PORT && it[..8] == header)
+            {
+                block[2..4].copy_from_slice(&1_999_u16.to_le_bytes());
+            }
+            Fate::Pass
+        })));
     stage.start(member);
     stage.until("it catches up", |it| {
         is_in(it, member, Code::FollowerCatchup)

@@ -171,7 +171,8 @@ impl Bidder {
     fn read(&mut self, session: &mut ClusterSession, now: Now) -> Result<usize, ClusterError> {
         // The scenario may already have ended and dropped the receiver.
         let report = |event| drop(self.events.send(event));
-        (self.reader).work((session, &mut self.order), self.bids.is_none(), now, report)
+        self.reader
+            .work((session, &mut self.order), self.bids.is_none(), now, report)
     }
 
     fn on_open(&mut self, session: ClusterSession, now: Now) {

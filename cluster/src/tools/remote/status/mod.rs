@@ -169,7 +169,9 @@ impl ClusterStatus {
         Self {
             members: sightings.iter().map(member).collect(),
             leader,
-            is_complete: (sightings.iter()).all(|it| it.report.is_some() || it.problem.is_some()),
+            is_complete: sightings
+                .iter()
+                .all(|it| it.report.is_some() || it.problem.is_some()),
         }
     }
 
@@ -196,7 +198,9 @@ impl ClusterStatus {
 
     /// Returns whether the member has reported on itself.
     pub(super) fn has_report_of(&self, id: i32) -> bool {
-        (self.members.iter()).any(|it| it.id == id && it.version.is_some())
+        self.members
+            .iter()
+            .any(|it| it.id == id && it.version.is_some())
     }
 
     pub(super) fn check_member(&self, id: i32) -> Result<(), OperatorError> {

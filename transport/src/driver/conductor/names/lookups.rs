@@ -148,7 +148,8 @@ impl LookUps {
         let (at, outcome) = all.find_map(|(at, one)| Some((at, completions.take(one.ticket)?)))?;
         let ended = self.in_progress.remove(at);
         self.took(ended.asked_ns, now_ns);
-        (self.pauses).push((ended.host.clone(), ended.next_after(now_ns)));
+        self.pauses
+            .push((ended.host.clone(), ended.next_after(now_ns)));
         Some((ended.host, outcome))
     }
 

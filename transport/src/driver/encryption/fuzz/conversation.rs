@@ -262,7 +262,7 @@ impl Network {
             segment: segment.min(bytes.len()),
         });
         while let Some(run) = rest {
-            let (taken, opened) = (end.links).receive(&mut end.held.net, run, &mut self.scratch);
+            let (taken, opened) = end.links.receive(&mut end.held.net, run, &mut self.scratch);
             assert!(taken > 0 || bytes.is_empty(), "a run is not used up");
             if let Some(opened) = opened {
                 end.peer = Binding(opened.peer);

@@ -173,7 +173,8 @@ impl Handshakes {
 
     fn initiate(&mut self, shared: &Shared, (route, index): (Route, Index), demand: Demand) {
         let is_renewal = shared.table.is_linked(route);
-        (self.initiations).begin(route, index, (demand, is_renewal), shared.now_ns);
+        self.initiations
+            .begin(route, index, (demand, is_renewal), shared.now_ns);
         let group = shared.sockets.get(route.0).and_then(|socket| socket.group);
         let task = Task::Initiate(self.side, group.map_or(Index::NONE, |it| it.tag));
         let lane = shared.lane(route.0, demand == Demand::Once);
@@ -257,7 +258,8 @@ impl Handshakes {
         let index = self.unused_index(&shared.table);
         self.responses.begin(index, greeting, claim, now_ns);
         let lane = shared.lane(socket, matches!(class, Class::Stranger | Class::Group));
-        (self.worker).submit((index, source), Task::Respond(*hello.body), lane);
+        self.worker
+            .submit((index, source), Task::Respond(*hello.body), lane);
     }
 
     pub(super) fn on_cookie(&mut self, socket: Socket, index: Index, cookie: u32) {

@@ -210,7 +210,8 @@ impl KeyWorker {
     /// Computes the next task, and returns whether there was one.
     pub(crate) fn run_next_task(&mut self) -> bool {
         for job in self.submitted.1.try_iter() {
-            (self.waiting).push((job.agent, job.lane), job.lane.is_preferred, job);
+            self.waiting
+                .push((job.agent, job.lane), job.lane.is_preferred, job);
         }
         let Some(job) = self.waiting.pop() else {
             return false;

@@ -13,7 +13,9 @@ fn a_paused_learner_that_awaits_its_promotion_does_not_stall_an_only_voter() {
     // The learner waits for member 2, without which the number of voters would be even.
     let mut stage = RosterStage::founded(1, &[0]);
     stage.start(1);
-    (stage.operator).begin(&[1, 2].map(|at| Change::AddVoter(member(at))));
+    stage
+        .operator
+        .begin(&[1, 2].map(|at| Change::AddVoter(member(at))));
     stage.until("the learner follows the live log", |stage| {
         stage.operator.poll(stage.simulation.now_ns());
         stage.observer.are_settled(0..2)

@@ -225,9 +225,12 @@ fn a_member_of_another_cluster_at_a_members_address_is_ignored_and_named() {
     let host = stage.machines[2].host;
     let mut stored = stored_on(&stage.simulation, host).unwrap();
     if let Standing::Known(roster) = &mut stored.standing {
-        (roster.entries).extend([0, 1].map(|at| Entry::added(member(at), Wanted::Voter)));
+        roster
+            .entries
+            .extend([0, 1].map(|at| Entry::added(member(at), Wanted::Voter)));
     }
-    (stage.simulation)
+    stage
+        .simulation
         .write_file(host, &roster_file(), &stored.encode())
         .unwrap();
     stage.start(2);

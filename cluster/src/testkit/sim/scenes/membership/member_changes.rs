@@ -299,7 +299,10 @@ fn begin_waiting(stage: &mut RosterStage, changes: &[Change]) {
     stage.operator.begin(changes);
     stage.until("the answer names the newcomer", |stage| {
         assert_eq!(stage.operator.poll(stage.simulation.now_ns()), None);
-        (stage.operator.text).contains("member 3 has never been in contact")
+        stage
+            .operator
+            .text
+            .contains("member 3 has never been in contact")
     });
 }
 

@@ -139,7 +139,9 @@ fn members_that_restart_with_each_others_addresses_meet_once_the_names_are_right
     let pairs = [(0, 1), (1, 2), (2, 0)];
     cluster.exchange(&pairs);
     for member in 0..MEMBERS {
-        (cluster.simulation).set_name(&name(member), &[address(member)]);
+        cluster
+            .simulation
+            .set_name(&name(member), &[address(member)]);
     }
     for (member, other) in pairs {
         // A container knows its own address at once.
@@ -156,7 +158,9 @@ fn members_that_restart_with_each_others_addresses_meet_once_the_names_are_right
     }
     cluster.simulation.run_for(3 * SECOND_NS);
     for (member, other) in pairs {
-        (cluster.simulation).set_name(&name(member), &[address(other)]);
+        cluster
+            .simulation
+            .set_name(&name(member), &[address(other)]);
     }
     let (_, took_ns) = cluster.settle(&[0, 1, 2]);
     assert!(took_ns < 10 * SECOND_NS, "{took_ns}");
@@ -181,7 +185,9 @@ fn a_stale_name_does_not_make_one_node_look_like_two() {
     let (absent, heir) = ((leader + 1) % MEMBERS, (leader + 2) % MEMBERS);
     let messages = Messages::capture();
     cluster.exchange(&[(absent, 7), (heir, absent)]);
-    (cluster.simulation).set_name(&name(absent), &[address(absent)]);
+    cluster
+        .simulation
+        .set_name(&name(absent), &[address(absent)]);
     cluster.start_member(heir);
     cluster.settle(&[leader, heir]);
     cluster.simulation.run_for(5 * SECOND_NS);
@@ -218,7 +224,9 @@ fn members_meet_soon_after_the_name_server_has_recovered() {
     }
     cluster.simulation.run_for(11 * SECOND_NS);
     for member in 0..MEMBERS {
-        (cluster.simulation).set_name(&name(member), &[address(member)]);
+        cluster
+            .simulation
+            .set_name(&name(member), &[address(member)]);
     }
     let (_, took_ns) = cluster.settle(&[0, 1, 2]);
     assert!(took_ns < 15 * SECOND_NS, "{took_ns}");

@@ -145,7 +145,9 @@ fn leave_only_a_moved_member(stage: &mut RosterStage) {
     stage.change(&[Change::Move(moved())]).unwrap();
     for (at, number) in [(6, 66), (2, machine_of(6))] {
         let host = stage.machines[at].host;
-        (stage.simulation).move_host(host, &[[10, 0, 0, number].into()]);
+        stage
+            .simulation
+            .move_host(host, &[[10, 0, 0, number].into()]);
     }
     let mut settings = stage.settings(6);
     settings.cluster.context.member_id = moved().id;

@@ -57,7 +57,10 @@ fn a_leader_forgets_a_process_that_ran_on_empty_directories_for_a_moment() {
     stage.kill(leader);
     stage.start(at);
     stage.until("the two elect a leader", |stage| {
-        (stage.observer.leader()).is_some_and(|it| followers.contains(&it))
+        stage
+            .observer
+            .leader()
+            .is_some_and(|it| followers.contains(&it))
     });
 }
 

@@ -117,7 +117,7 @@ fn it_begins_anew_with_another_snapshot_and_with_another_leader() {
     scene.break_after(MOST);
     let next = scene.others[1];
     scene.stage.observer.order_transfer(Some(next as i32));
-    (scene.stage).until("the other leads", |stage| {
+    scene.stage.until("the other leads", |stage| {
         stage.observer.leader() == Some(next)
     });
     assert!(scene.heal() > SNAPSHOT);

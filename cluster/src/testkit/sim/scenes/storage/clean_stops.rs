@@ -21,7 +21,9 @@ fn record_stop(stage: &mut Stage, member: usize) {
 }
 
 fn cut_power(stage: &mut Stage, member: usize) {
-    (stage.simulation).act(Act::CutPower(stage.machines[member].host));
+    stage
+        .simulation
+        .act(Act::CutPower(stage.machines[member].host));
     stage.observer.on_kill(member);
 }
 
