@@ -55,10 +55,10 @@ impl Rig {
             None => {
                 let place = ScratchDir::make()?;
                 let node = driver(settings.channel, settings.idle()?, place.0.path());
-                let mut parts = NodeBuilder::without_signals();
-                parts.add_driver(&node)?;
+                let mut builder = NodeBuilder::without_signals();
+                builder.add_driver(&node)?;
                 let dir = node.aeron_dir();
-                (Some(parts.run(&node.process)?), Some(place), dir)
+                (Some(builder.run(&node.process)?), Some(place), dir)
             }
         };
         let channel = match settings.channel {

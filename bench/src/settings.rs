@@ -117,14 +117,14 @@ impl Settings {
     /// Returns [`BenchError::Core`] if a requested core is not available.
     pub fn pins(&self) -> Result<Option<[Core; 2]>, BenchError> {
         let allowed = pin::allowed_cores();
-        let Some(asked) = self.cores else {
+        let Some(requested) = self.cores else {
             return Ok(match pin::present_cores()[..] {
                 [near, far, ..] => Some([near, far]),
                 _ => None,
             });
         };
-        match asked.iter().find(|core| !allowed.contains(core)) {
-            None => Ok(Some(asked)),
+        match requested.iter().find(|core| !allowed.contains(core)) {
+            None => Ok(Some(requested)),
             Some(core) => Err(CoreRefused {
                 core: core.0,
                 allowed: allowed.iter().map(|core| core.0).collect(),

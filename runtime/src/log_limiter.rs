@@ -16,14 +16,14 @@ const REMEMBERED: usize = 16;
 /// ```
 /// use taranis_runtime::log_limiter::LogLimiter;
 ///
-/// let (mut said, mut told) = (LogLimiter::default(), Vec::new());
+/// let (mut limiter, mut logged) = (LogLimiter::default(), Vec::new());
 /// for (id, now_ns) in [(7, 0), (8, 1), (9, 2), (10, 10_000_000_000)] {
 ///     let warning = format!("replication {id} failed");
-///     if let Some(again) = said.admit(&warning, now_ns) {
-///         told.push(format!("{warning}{again}"));
+///     if let Some(again) = limiter.admit(&warning, now_ns) {
+///         logged.push(format!("{warning}{again}"));
 ///     }
 /// }
-/// assert_eq!(told, ["replication 7 failed", "replication 10 failed (3 times in 10 s)"]);
+/// assert_eq!(logged, ["replication 7 failed", "replication 10 failed (3 times in 10 s)"]);
 /// ```
 #[derive(Debug, Default)]
 pub struct LogLimiter(VecDeque<Entry>);

@@ -95,7 +95,7 @@ impl SignalAgent {
             let first_ns = Arc::clone(&first_ns);
             // SAFETY: the handler is async-signal-safe. It reads the clocks, accesses one atomic,
             // and may exit without running destructors or exit handlers.
-            unsafe { low_level::register(signal, move || end_if_asked_again(&first_ns)) }?;
+            unsafe { low_level::register(signal, move || exit_on_repeated_signal(&first_ns)) }?;
             signals.register(signal)?;
         }
         Ok(Self { signals, halt })
@@ -116,7 +116,7 @@ const NEVER: i64 = i64::MIN;
 /// the child's process group.
 const ONE_REQUEST_NS: i64 = 1_000_000_000;
 
-fn end_if_asked_again(first_ns: &AtomicI64) {
+fn exit_on_repeated_signal(first_ns: &AtomicI64) {
     let now_ns = Now::read().mono_ns;
     // Relaxed: the time publishes no other data.
     let first = first_ns.compare_exchange(NEVER, now_ns, Ordering::Relaxed, Ordering::Relaxed);

@@ -77,7 +77,7 @@ impl ConductorState {
             aeron,
             now,
             store: CatalogStore::new(setup.catalog, file),
-            sessions: Sessions::new(setup.guards, setup.owner),
+            sessions: Sessions::new(setup.access_control, setup.owner),
             health: Health::new(setup.mark, archive_id, now),
         };
         let mut segments = Segments::new(&services.context.dir);

@@ -61,7 +61,7 @@ impl ConductorState {
                 Err(refusal) => self.recordings.refuse_image(id, *image, &refusal, services),
             },
             Edit::Channel {
-                asked,
+                client_request,
                 id,
                 original,
                 stripped,
@@ -70,8 +70,8 @@ impl ConductorState {
                 match room.and_then(|()| {
                     store.edit(|catalog| catalog.channel_updated(id, &original, &stripped))
                 }) {
-                    Ok(mark) => services.sessions.ok_once_written(mark, asked, 0),
-                    Err(refusal) => services.sessions.refuse(asked, &refusal),
+                    Ok(mark) => services.sessions.ok_once_written(mark, client_request, 0),
+                    Err(refusal) => services.sessions.refuse(client_request, &refusal),
                 }
             }
             Edit::PrepareDestination {

@@ -42,8 +42,8 @@ struct Listing {
 }
 
 impl Listings {
-    fn must_not_be_listing(&self, asked: ClientRequest) -> Result<(), Refusal> {
-        if self.listings.contains_key(&asked.session_id) {
+    fn must_not_be_listing(&self, client_request: ClientRequest) -> Result<(), Refusal> {
+        if self.listings.contains_key(&client_request.session_id) {
             return Err(Refusal::new(
                 ErrorCode::ActiveListing,
                 "active listing already in progress",
@@ -56,19 +56,19 @@ impl Listings {
     /// part of the channel.
     pub(super) fn start(
         &mut self,
-        asked: ClientRequest,
+        client_request: ClientRequest,
         from: i64,
         count: i32,
         filter: Option<(i32, String)>,
     ) -> Result<(), Refusal> {
-        self.must_not_be_listing(asked)?;
+        self.must_not_be_listing(client_request)?;
         let listing = Listing {
-            correlation_id: asked.correlation_id,
+            correlation_id: client_request.correlation_id,
             next: from,
             left: count,
             filter,
         };
-        self.listings.insert(asked.session_id, listing);
+        self.listings.insert(client_request.session_id, listing);
         Ok(())
     }
 
@@ -76,13 +76,13 @@ impl Listings {
     /// each is a subscription in the driver and there are few of them.
     pub(super) fn list_subscriptions(
         &self,
-        asked: ClientRequest,
+        client_request: ClientRequest,
         request: &ListRecordingSubscriptionsRequest<'_>,
         subscriptions: &Subscriptions,
         sessions: &mut Sessions,
     ) -> Result<(), Refusal> {
-        self.must_not_be_listing(asked)?;
-        let Some(session) = sessions.get_mut(asked.session_id) else {
+        self.must_not_be_listing(client_request)?;
+        let Some(session) = sessions.get_mut(client_request.session_id) else {
             return Ok(());
         };
         let count = usize::try_from(request.subscription_count).unwrap_or(0);
@@ -94,8 +94,8 @@ impl Listings {
         let mut sent = 0;
         for subscription in listed.take(count) {
             let descriptor = RecordingSubscriptionDescriptor {
-                control_session_id: asked.session_id,
-                correlation_id: asked.correlation_id,
+                control_session_id: client_request.session_id,
+                correlation_id: client_request.correlation_id,
                 subscription_id: subscription.registration_id(),
                 stream_id: subscription.stream_id(),
                 stripped_channel: subscription.channel(),
@@ -104,7 +104,7 @@ impl Listings {
             sent += 1;
         }
         if sent < count.max(1) {
-            session.subscription_unknown(asked.correlation_id);
+            session.subscription_unknown(client_request.correlation_id);
         }
         Ok(())
     }
@@ -112,19 +112,19 @@ impl Listings {
     /// Queues the catalog edit that changes a recording's channel.
     pub(super) fn update_channel(
         &self,
-        asked: ClientRequest,
+        client_request: ClientRequest,
         id: i64,
         channel: &str,
         store: &mut CatalogStore,
         sessions: &mut Sessions,
     ) -> Result<(), Refusal> {
-        self.must_not_be_listing(asked)?;
+        self.must_not_be_listing(client_request)?;
         if store.catalog().get(id).is_none() {
-            sessions.recording_unknown(asked, id);
+            sessions.recording_unknown(client_request, id);
             return Ok(());
         }
         store.queue_edit(Edit::Channel {
-            asked,
+            client_request,
             id,
             original: channel.to_owned(),
             stripped: stripped(&ChannelUri::parse(channel)?)?.to_string(),
@@ -185,11 +185,16 @@ impl Listing {
 }
 
 /// Sends the descriptor of one recording. This is allowed during a listing.
-pub(super) fn list_one(asked: ClientRequest, id: i64, catalog: &Catalog, sessions: &mut Sessions) {
-    if let Some(session) = sessions.get_mut(asked.session_id)
-        && !describe(catalog, id, session, asked.correlation_id)
+pub(super) fn list_one(
+    client_request: ClientRequest,
+    id: i64,
+    catalog: &Catalog,
+    sessions: &mut Sessions,
+) {
+    if let Some(session) = sessions.get_mut(client_request.session_id)
+        && !describe(catalog, id, session, client_request.correlation_id)
     {
-        session.recording_unknown(asked.correlation_id, id);
+        session.recording_unknown(client_request.correlation_id, id);
     }
 }
 

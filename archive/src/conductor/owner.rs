@@ -40,7 +40,7 @@ pub(super) fn pass_on(control_channel: &str, response_channel: String) -> Result
 
 /// Returns the reason for refusing a connect request whose response channel names an owner other
 /// than this archive's `owner`, or `None` if the request may proceed.
-pub(super) fn objection(owner: Option<&str>, response_channel: &str) -> Option<String> {
+pub(super) fn refusal_reason(owner: Option<&str>, response_channel: &str) -> Option<String> {
     let owner = owner?;
     let channel = ChannelUri::parse(response_channel).ok()?;
     let expected = expected_by(&channel).filter(|expected| *expected != owner)?;
@@ -61,13 +61,13 @@ mod tests {
         let mut control = ChannelUri::parse("aeron:udp?endpoint=a:1|alias=mine").unwrap();
         let response = |control: &ChannelUri| pass_on(&control.to_string(), RESPONSE.into());
         assert_eq!(response(&control).unwrap(), RESPONSE);
-        assert_eq!(objection(Some("ann"), RESPONSE), None);
+        assert_eq!(refusal_reason(Some("ann"), RESPONSE), None);
         expect_owner(&mut control, "ann").unwrap();
         let response = response(&control).unwrap();
-        assert_eq!(objection(Some("ann"), &response), None);
-        assert_eq!(objection(None, &response), None);
+        assert_eq!(refusal_reason(Some("ann"), &response), None);
+        assert_eq!(refusal_reason(None, &response), None);
         assert_eq!(
-            objection(Some("bob"), &response).unwrap(),
+            refusal_reason(Some("bob"), &response).unwrap(),
             "it is for an archive of ann, and this archive belongs to bob"
         );
     }

@@ -41,7 +41,7 @@ impl Replications {
     /// Starts a replication, and returns its id.
     pub(super) fn start(
         &mut self,
-        asked: ClientRequest,
+        client_request: ClientRequest,
         request: &ReplicateRequest2<'_>,
         services: &Services,
         recordings: &Recordings,
@@ -49,7 +49,7 @@ impl Replications {
     ) -> Result<i64, Refusal> {
         let text = match request.replication_channel {
             "" => services.settings.replication_channel.as_str(),
-            asked => asked,
+            requested => requested,
         };
         let channel = ChannelUri::parse(text)?;
         check_supported(request, &channel)?;
@@ -78,7 +78,7 @@ impl Replications {
         let now = services.now;
         let connect = Connect::new(context, &services.aeron, now).map_err(Refusal::generic)?;
         let connect = connect.with_credentials(request.encoded_credentials.to_vec());
-        let session = ReplicationSession::new((id, asked.session_id), order, connect, now);
+        let session = ReplicationSession::new((id, client_request.session_id), order, connect, now);
         self.replications.push(Replication(session));
         Ok(id)
     }
@@ -216,8 +216,8 @@ impl Replication {
                     location: SourceLocation::Remote,
                     auto_stop: true,
                 };
-                let (asked, dst) = (asked_of(&self.0), copying.dst_recording_id);
-                let id = recordings.extend(asked, dst, &stream, services, segments)?;
+                let (client_request, dst) = (client_request_of(&self.0), copying.dst_recording_id);
+                let id = recordings.extend(client_request, dst, &stream, services, segments)?;
                 self.0.extended((copying, live), id, services.now);
             }
             // The recording continues from the live stream, so its subscription stays.
@@ -308,7 +308,9 @@ impl Replication {
     fn fail(&mut self, refusal: &Refusal, services: &mut Services, recordings: &mut Recordings) {
         let text = format!("replication {} failed: {}", self.0.id, refusal.words);
         services.health.warn(&text);
-        services.sessions.refuse(asked_of(&self.0), refusal);
+        services
+            .sessions
+            .refuse(client_request_of(&self.0), refusal);
         self.end(None, &mut services.sessions, recordings);
     }
 
@@ -426,7 +428,7 @@ fn active_destination(id: i64) -> Refusal {
     )
 }
 
-fn asked_of(session: &ReplicationSession) -> ClientRequest {
+fn client_request_of(session: &ReplicationSession) -> ClientRequest {
     ClientRequest {
         session_id: session.control_session_id,
         correlation_id: session.id,
@@ -457,7 +459,7 @@ fn source_context(
 ) -> Result<ArchiveContext, Refusal> {
     let response_channel = match request.src_response_channel {
         "" => response_channel(settings)?,
-        asked => asked.to_owned(),
+        requested => requested.to_owned(),
     };
     let response_channel = super::owner::pass_on(request.src_control_channel, response_channel)?;
     Ok(ArchiveContext {

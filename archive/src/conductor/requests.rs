@@ -114,7 +114,9 @@ impl ConductorState {
     /// Handles a request other than connect, close or challenge response. It must have a valid
     /// replay token, or arrive on the image that its session connected on. Otherwise it is dropped.
     fn on_session_request(&mut self, request: &ControlRequest<'_>, image_id: i64) {
-        let Some(asked) = asked(request) else { return };
+        let Some(client_request) = client_request_of(request) else {
+            return;
+        };
         let (sessions, now_ns) = (&mut self.services.sessions, self.services.now.mono_ns);
         if let Some((mut params, token)) = replay_by_token(request) {
             let session_id = self.tokens.session_of(token, params.recording_id, now_ns);
@@ -123,14 +125,16 @@ impl ConductorState {
                     "Unknown session or token timeout for replayToken={token}"
                 ));
             };
-            let asked = ClientRequest {
+            let client_request = ClientRequest {
                 session_id,
-                ..asked
+                ..client_request
             };
             params.answers_image = Some(image_id);
-            return self.if_allowed(asked, request, |core| core.replay(asked, &params));
+            return self.if_allowed(client_request, request, |core| {
+                core.replay(client_request, &params)
+            });
         }
-        let id = asked.session_id;
+        let id = client_request.session_id;
         let Some(session) = sessions.get_mut(id) else {
             return self.warn(&format!(
                 "control request for unknown session: controlSessionId={id}"
@@ -139,7 +143,9 @@ impl ConductorState {
         if session.request_image_id != image_id {
             self.warn_unauthorised(id, request);
         } else if session.activate() {
-            self.if_allowed(asked, request, |core| core.execute(asked, request));
+            self.if_allowed(client_request, request, |core| {
+                core.execute(client_request, request)
+            });
         }
     }
 
@@ -152,22 +158,22 @@ impl ConductorState {
 
     fn if_allowed(
         &mut self,
-        asked: ClientRequest,
+        client_request: ClientRequest,
         request: &ControlRequest<'_>,
         execute: impl FnOnce(&mut Self) -> Result<Reply, Refusal>,
     ) {
         let sessions = &mut self.services.sessions;
-        let reply = if sessions.is_authorised(asked.session_id, request) {
+        let reply = if sessions.is_authorised(client_request.session_id, request) {
             execute(self)
         } else {
-            self.warn_unauthorised(asked.session_id, request);
+            self.warn_unauthorised(client_request.session_id, request);
             let code = ErrorCode::UnauthorisedAction;
             Err(Refusal::new(code, "unauthorised action"))
         };
         match reply {
-            Ok(Reply::Ok(relevant_id)) => self.services.sessions.ok(asked, relevant_id),
+            Ok(Reply::Ok(relevant_id)) => self.services.sessions.ok(client_request, relevant_id),
             Ok(Reply::Delegated) => {}
-            Err(refusal) => self.services.sessions.refuse(asked, &refusal),
+            Err(refusal) => self.services.sessions.refuse(client_request, &refusal),
         }
     }
 
@@ -175,7 +181,7 @@ impl ConductorState {
     /// on all others.
     fn execute(
         &mut self,
-        asked: ClientRequest,
+        client_request: ClientRequest,
         request: &ControlRequest<'_>,
     ) -> Result<Reply, Refusal> {
         let Self {
@@ -187,18 +193,30 @@ impl ConductorState {
         } = self;
         match request {
             ControlRequest::StartRecordingRequest(one) => {
-                recordings.start(asked, &stream_of!(one, false), services)?;
+                recordings.start(client_request, &stream_of!(one, false), services)?;
             }
             ControlRequest::StartRecordingRequest2(one) => {
-                recordings.start(asked, &stream_of!(one, one.auto_stop), services)?;
+                recordings.start(client_request, &stream_of!(one, one.auto_stop), services)?;
             }
             ControlRequest::ExtendRecordingRequest(one) => {
                 let stream = stream_of!(one, false);
-                recordings.extend(asked, one.recording_id, &stream, services, segments)?;
+                recordings.extend(
+                    client_request,
+                    one.recording_id,
+                    &stream,
+                    services,
+                    segments,
+                )?;
             }
             ControlRequest::ExtendRecordingRequest2(one) => {
                 let stream = stream_of!(one, one.auto_stop);
-                recordings.extend(asked, one.recording_id, &stream, services, segments)?;
+                recordings.extend(
+                    client_request,
+                    one.recording_id,
+                    &stream,
+                    services,
+                    segments,
+                )?;
             }
             ControlRequest::StopRecordingRequest(one) => {
                 recordings.stop_by_channel(one.channel, one.stream_id)?;
@@ -214,66 +232,75 @@ impl ConductorState {
                 return Ok(Reply::Ok(recordings.stop_by_identity(id).into()));
             }
             ControlRequest::ReplayRequest(one) => {
-                return self.replay(asked, &ReplayParams::of(one));
+                return self.replay(client_request, &ReplayParams::of(one));
             }
             ControlRequest::BoundedReplayRequest(one) => {
-                return self.replay(asked, &ReplayParams::of_bounded(one));
+                return self.replay(client_request, &ReplayParams::of_bounded(one));
             }
             ControlRequest::StopReplayRequest(one) => {
                 let is_it = |id, _| id == one.replay_session_id;
-                replays.stop_where(asked, &mut services.sessions, is_it);
+                replays.stop_where(client_request, &mut services.sessions, is_it);
             }
             ControlRequest::StopAllReplaysRequest(one) => {
                 let is_it = |_, id| [NULL, id].contains(&one.recording_id);
-                replays.stop_where(asked, &mut services.sessions, is_it);
+                replays.stop_where(client_request, &mut services.sessions, is_it);
             }
             ControlRequest::ReplayTokenRequest(one) => {
                 let (id, now_ns) = (one.recording_id, services.now.mono_ns);
                 let timeout_ns = services.settings.connect_timeout.0;
-                let token = self.tokens.issue(asked.session_id, id, now_ns, timeout_ns);
+                let token = self
+                    .tokens
+                    .issue(client_request.session_id, id, now_ns, timeout_ns);
                 return token.map(Reply::Ok);
             }
-            ControlRequest::ReplicateRequest(one) => return self.replicate(asked, &of_plain(one)),
-            ControlRequest::TaggedReplicateRequest(one) => {
-                return self.replicate(asked, &of_tagged(one));
+            ControlRequest::ReplicateRequest(one) => {
+                return self.replicate(client_request, &of_plain(one));
             }
-            ControlRequest::ReplicateRequest2(one) => return self.replicate(asked, one),
+            ControlRequest::TaggedReplicateRequest(one) => {
+                return self.replicate(client_request, &of_tagged(one));
+            }
+            ControlRequest::ReplicateRequest2(one) => return self.replicate(client_request, one),
             ControlRequest::StopReplicationRequest(one) => {
                 self.replications.stop(one.replication_id)?;
                 return Ok(Reply::Ok(0));
             }
-            other => return self.query(asked, other),
+            other => return self.query(client_request, other),
         }
         Ok(Reply::Delegated)
     }
 
     fn replay(
         &mut self,
-        asked: ClientRequest,
+        client_request: ClientRequest,
         params: &ReplayParams<'_>,
     ) -> Result<Reply, Refusal> {
         let is_being_cut = self.segments.is_being_cut(params.recording_id);
         let recorders = self.recordings.recorders();
-        self.replays
-            .start(asked, params, is_being_cut, &self.services, recorders)?;
+        self.replays.start(
+            client_request,
+            params,
+            is_being_cut,
+            &self.services,
+            recorders,
+        )?;
         Ok(Reply::Delegated)
     }
 
     fn replicate(
         &mut self,
-        asked: ClientRequest,
+        client_request: ClientRequest,
         request: &ReplicateRequest2<'_>,
     ) -> Result<Reply, Refusal> {
         let (services, recordings, tokens) = (&self.services, &self.recordings, &mut self.tokens);
         self.replications
-            .start(asked, request, services, recordings, tokens)
+            .start(client_request, request, services, recordings, tokens)
             .map(Reply::Ok)
     }
 
     /// Dispatches the requests for a single id or position, and passes on all others.
     fn query(
         &mut self,
-        asked: ClientRequest,
+        client_request: ClientRequest,
         request: &ControlRequest<'_>,
     ) -> Result<Reply, Refusal> {
         let (store, recorders) = (&self.services.store, self.recordings.recorders());
@@ -295,7 +322,11 @@ impl ConductorState {
                 recorders.max_position(store.recording(one.recording_id)?)
             }
             ControlRequest::ArchiveIdRequest(_) => Some(self.services.archive_id),
-            other => return self.maintain(asked, other).map(|()| Reply::Delegated),
+            other => {
+                return self
+                    .maintain(client_request, other)
+                    .map(|()| Reply::Delegated);
+            }
         };
         Ok(Reply::Ok(found.unwrap_or(NULL)))
     }
@@ -303,7 +334,7 @@ impl ConductorState {
     /// Dispatches the requests that list or modify recordings.
     fn maintain(
         &mut self,
-        asked: ClientRequest,
+        client_request: ClientRequest,
         request: &ControlRequest<'_>,
     ) -> Result<(), Refusal> {
         let (listings, segments) = (&mut self.listings, &mut self.segments);
@@ -314,48 +345,66 @@ impl ConductorState {
         };
         let (store, sessions) = (&mut self.services.store, &mut self.services.sessions);
         match request {
-            ControlRequest::ListRecordingsRequest(one) => {
-                listings.start(asked, one.from_recording_id, one.record_count, None)
-            }
+            ControlRequest::ListRecordingsRequest(one) => listings.start(
+                client_request,
+                one.from_recording_id,
+                one.record_count,
+                None,
+            ),
             ControlRequest::ListRecordingsForUriRequest(one) => {
                 let filter = Some((one.stream_id, one.channel.to_owned()));
-                listings.start(asked, one.from_recording_id, one.record_count, filter)
+                listings.start(
+                    client_request,
+                    one.from_recording_id,
+                    one.record_count,
+                    filter,
+                )
             }
             ControlRequest::ListRecordingRequest(one) => {
-                list_one(asked, one.recording_id, store.catalog(), sessions);
+                list_one(client_request, one.recording_id, store.catalog(), sessions);
                 Ok(())
             }
             ControlRequest::ListRecordingSubscriptionsRequest(one) => {
-                listings.list_subscriptions(asked, one, subscriptions, sessions)
+                listings.list_subscriptions(client_request, one, subscriptions, sessions)
             }
-            ControlRequest::UpdateChannelRequest(one) => {
-                listings.update_channel(asked, one.recording_id, one.channel, store, sessions)
-            }
+            ControlRequest::UpdateChannelRequest(one) => listings.update_channel(
+                client_request,
+                one.recording_id,
+                one.channel,
+                store,
+                sessions,
+            ),
             ControlRequest::TruncateRecordingRequest(one) => {
                 let services = &mut self.services;
-                segments.truncate(asked, one.recording_id, one.position, services, users)
+                segments.truncate(
+                    client_request,
+                    one.recording_id,
+                    one.position,
+                    services,
+                    users,
+                )
             }
             ControlRequest::PurgeRecordingRequest(one) => {
-                segments.purge(asked, one.recording_id, store, users)
+                segments.purge(client_request, one.recording_id, store, users)
             }
             ControlRequest::DetachSegmentsRequest(one) => {
                 segments.detach(one.recording_id, one.new_start_position, store, users)?;
-                sessions.ok_once_written(store.mark(), asked, 0);
+                sessions.ok_once_written(store.mark(), client_request, 0);
                 Ok(())
             }
             ControlRequest::PurgeSegmentsRequest(one) => {
                 let new_start = one.new_start_position;
-                segments.purge_segments(asked, one.recording_id, new_start, store, users)
+                segments.purge_segments(client_request, one.recording_id, new_start, store, users)
             }
             ControlRequest::DeleteDetachedSegmentsRequest(one) => {
-                segments.delete_detached(asked, one.recording_id, store)
+                segments.delete_detached(client_request, one.recording_id, store)
             }
             ControlRequest::AttachSegmentsRequest(one) => {
-                segments.attach(asked, one.recording_id, store)
+                segments.attach(client_request, one.recording_id, store)
             }
             ControlRequest::MigrateSegmentsRequest(one) => {
                 let (src, dst) = (one.src_recording_id, one.dst_recording_id);
-                segments.migrate(asked, src, dst, store, subscriptions)
+                segments.migrate(client_request, src, dst, store, subscriptions)
             }
             // A keep-alive needs no handling, since its arrival has already activated the session.
             _ => Ok(()),
@@ -363,7 +412,7 @@ impl ConductorState {
     }
 }
 
-macro_rules! asked_of {
+macro_rules! client_request_of {
     ($request:expr; $($variant:ident),* $(,)?) => {
         match $request {
             $(ControlRequest::$variant(one) => {
@@ -377,8 +426,8 @@ macro_rules! asked_of {
     };
 }
 
-fn asked(request: &ControlRequest<'_>) -> Option<ClientRequest> {
-    asked_of!(
+fn client_request_of(request: &ControlRequest<'_>) -> Option<ClientRequest> {
+    client_request_of!(
         request;
         StartRecordingRequest, StopRecordingRequest, ReplayRequest, StopReplayRequest, ListRecordingsRequest,
         ListRecordingsForUriRequest, ListRecordingRequest, ExtendRecordingRequest, RecordingPositionRequest,

@@ -17,7 +17,7 @@ use taranis_transport::{
 
 use super::{
     counters::session_counter,
-    owner::objection,
+    owner::refusal_reason,
     refusal::Refusal,
     remote_channels::{allowed_response, pinned},
     setup::ArchiveSettings,
@@ -54,7 +54,7 @@ pub(crate) struct Sessions {
     /// Responses that are held back until the catalog writes that they depend on have completed.
     /// Each entry holds the last write to wait for, the request, and the response's relevant id.
     held: VecDeque<(Mark, ClientRequest, i64)>,
-    guards: AccessControl,
+    access_control: AccessControl,
     owner: Option<String>,
 }
 
@@ -72,7 +72,7 @@ pub(crate) struct NewSession<'a> {
 }
 
 impl Sessions {
-    pub(super) fn new(guards: AccessControl, owner: Option<String>) -> Self {
+    pub(super) fn new(access_control: AccessControl, owner: Option<String>) -> Self {
         Self {
             sessions: IdMap::new(),
             schedule: BTreeSet::new(),
@@ -80,7 +80,7 @@ impl Sessions {
             due: Vec::new(),
             checks: 0,
             held: VecDeque::new(),
-            guards,
+            access_control,
             owner,
         }
     }
@@ -108,7 +108,7 @@ impl Sessions {
         (aeron, archive_id): (&Aeron, i64),
         now: Now,
     ) -> Result<(), String> {
-        objection(self.owner.as_deref(), request.response_channel).map_or(Ok(()), Err)?;
+        refusal_reason(self.owner.as_deref(), request.response_channel).map_or(Ok(()), Err)?;
         let term_length = settings.control_term_buffer_length.0;
         let (mtu, is_sparse) = (
             settings.control_mtu_length.0,
@@ -132,7 +132,7 @@ impl Sessions {
         };
         let counter = session_counter(aeron, archive_id, id, request.client_info, image);
         let mut session = ControlSession::new(connecting, publication, counter, now.mono_ns);
-        if let Some(authenticator) = &mut self.guards.authenticator {
+        if let Some(authenticator) = &mut self.access_control.authenticator {
             session.introduce(request.encoded_credentials, &mut **authenticator, now);
         }
         let due_ns = i64::MAX;
@@ -168,7 +168,7 @@ impl Sessions {
         let found = self.sessions.get_mut(response.control_session_id);
         if let Some(Scheduled { session, .. }) = found
             && session.request_image_id == image_id
-            && let Some(authenticator) = &mut self.guards.authenticator
+            && let Some(authenticator) = &mut self.access_control.authenticator
         {
             session.answer_challenge(response, &mut **authenticator, now);
         }
@@ -176,9 +176,10 @@ impl Sessions {
 
     /// Returns whether the session's client is authorised to make this request (06 §5.6).
     pub(super) fn is_authorised(&mut self, id: i64, request: &ControlRequest<'_>) -> bool {
-        let (Some(authorisation), Some(one)) =
-            (&mut self.guards.authorisation, self.sessions.get(id))
-        else {
+        let (Some(authorisation), Some(one)) = (
+            &mut self.access_control.authorisation,
+            self.sessions.get(id),
+        ) else {
             return true;
         };
         let (schema, template) = (ARCHIVE.id.into(), request.template_id().into());
@@ -186,27 +187,32 @@ impl Sessions {
     }
 
     /// Sends a response. Like all messages, it is dropped if the session has closed.
-    pub(super) fn ok(&mut self, asked: ClientRequest, relevant_id: i64) {
-        if let Some(session) = self.get_mut(asked.session_id) {
-            session.ok(asked.correlation_id, relevant_id);
+    pub(super) fn ok(&mut self, client_request: ClientRequest, relevant_id: i64) {
+        if let Some(session) = self.get_mut(client_request.session_id) {
+            session.ok(client_request.correlation_id, relevant_id);
         }
     }
 
     /// Responds once the catalog file has reached `mark`. The client may rely on the response, so a
     /// crash must not undo the change.
-    pub(super) fn ok_once_written(&mut self, mark: Mark, asked: ClientRequest, relevant_id: i64) {
-        self.held.push_back((mark, asked, relevant_id));
+    pub(super) fn ok_once_written(
+        &mut self,
+        mark: Mark,
+        client_request: ClientRequest,
+        relevant_id: i64,
+    ) {
+        self.held.push_back((mark, client_request, relevant_id));
     }
 
-    pub(super) fn refuse(&mut self, asked: ClientRequest, refusal: &Refusal) {
-        if let Some(session) = self.get_mut(asked.session_id) {
-            session.error(asked.correlation_id, refusal.code, &refusal.words);
+    pub(super) fn refuse(&mut self, client_request: ClientRequest, refusal: &Refusal) {
+        if let Some(session) = self.get_mut(client_request.session_id) {
+            session.error(client_request.correlation_id, refusal.code, &refusal.words);
         }
     }
 
-    pub(super) fn recording_unknown(&mut self, asked: ClientRequest, recording_id: i64) {
-        if let Some(session) = self.get_mut(asked.session_id) {
-            session.recording_unknown(asked.correlation_id, recording_id);
+    pub(super) fn recording_unknown(&mut self, client_request: ClientRequest, recording_id: i64) {
+        if let Some(session) = self.get_mut(client_request.session_id) {
+            session.recording_unknown(client_request.correlation_id, recording_id);
         }
     }
 
@@ -219,11 +225,11 @@ impl Sessions {
     /// Queues the held responses whose catalog writes have completed, and returns their number.
     pub(super) fn release_held(&mut self, store: &CatalogStore) -> usize {
         let mut work = 0;
-        while let Some(&(mark, asked, relevant_id)) = self.held.front()
+        while let Some(&(mark, client_request, relevant_id)) = self.held.front()
             && store.is_written(mark)
         {
             self.held.pop_front();
-            self.ok(asked, relevant_id);
+            self.ok(client_request, relevant_id);
             work += 1;
         }
         work
@@ -279,8 +285,8 @@ impl Sessions {
             return 0;
         };
         session.show(counters);
-        let turned = session.turn(now, self.guards.authenticator.as_deref_mut());
-        if let Some(authenticator) = &mut self.guards.authenticator {
+        let turned = session.turn(now, self.access_control.authenticator.as_deref_mut());
+        if let Some(authenticator) = &mut self.access_control.authenticator {
             session.settle(turned.is_err(), &mut **authenticator);
         }
         match turned {

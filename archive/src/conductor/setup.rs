@@ -131,7 +131,7 @@ pub struct ArchiveSetup {
     /// The ids of the recordings that recovery has stopped.
     pub(super) repaired: Vec<i64>,
     pub(super) mark: ArchiveMark,
-    pub(super) guards: AccessControl,
+    pub(super) access_control: AccessControl,
     pub(super) owner: Option<String>,
     pub(super) names: RegionMapper,
     pub(super) recorder: Link<RecordingSession>,
@@ -212,7 +212,7 @@ impl ArchiveSetup {
                 progress,
                 repaired,
                 mark,
-                guards: AccessControl::default(),
+                access_control: AccessControl::default(),
                 owner: None,
                 names: RegionMapper::new(Arc::clone(names)),
                 recorder: Link::shared(),
@@ -232,8 +232,8 @@ impl ArchiveSetup {
     /// Enables authentication and authorisation of clients. This also applies to clients in the
     /// same node and to other archives.
     #[must_use]
-    pub fn with_access_control(mut self, guards: AccessControl) -> Self {
-        self.guards = guards;
+    pub fn with_access_control(mut self, access_control: AccessControl) -> Self {
+        self.access_control = access_control;
         self
     }
 

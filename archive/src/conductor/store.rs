@@ -26,7 +26,7 @@ pub(crate) enum Edit {
     },
     /// Changes the channel of a recording.
     Channel {
-        asked: ClientRequest,
+        client_request: ClientRequest,
         id: i64,
         original: String,
         stripped: String,

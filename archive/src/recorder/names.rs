@@ -45,8 +45,8 @@ impl DirectorySync {
         if !self.has_work() {
             return 0;
         }
-        let asked = blocking_ops.ask(BlockingOp::sync_name(newest()));
-        self.under_way = asked.ok().map(|ticket| (ticket, self.unsynced));
+        let submitted = blocking_ops.ask(BlockingOp::sync_name(newest()));
+        self.under_way = submitted.ok().map(|ticket| (ticket, self.unsynced));
         usize::from(self.under_way.is_some())
     }
 

@@ -111,7 +111,7 @@ impl RecordingSession {
             })
     }
 
-    fn is_asked_to_stop(&self) -> bool {
+    fn is_stop_requested(&self) -> bool {
         self.words.stop.load_acquire() != 0
     }
 
@@ -182,7 +182,7 @@ impl Session for RecordingSession {
         self.is_pending
             || self.has_data()
             || self.pause_ns.is_some_and(|at| now_ns >= at)
-            || self.is_asked_to_stop()
+            || self.is_stop_requested()
             || self.is_at_end()
     }
 
@@ -200,7 +200,7 @@ impl Session for RecordingSession {
         if self.writer.next_position() == acknowledged {
             self.writing_since_ns = now_ns;
         }
-        let mut work = self.stop_if(self.is_asked_to_stop()) + self.write(cycle);
+        let mut work = self.stop_if(self.is_stop_requested()) + self.write(cycle);
         let written = self.writer.recorded().position() - acknowledged;
         if written > 0 {
             writes.add(written, now_ns - self.writing_since_ns);

@@ -61,8 +61,8 @@ impl Destinations {
     /// Removes the replay destination, without waiting for the driver's response.
     fn remove_replay(&mut self, subscription: &Subscription) -> Result<(), Failure> {
         if let Some(destination) = self.replay.take() {
-            let asked = subscription.async_remove_destination(&destination);
-            drop(asked.map_err(Failure::error)?);
+            let pending = subscription.async_remove_destination(&destination);
+            drop(pending.map_err(Failure::error)?);
         }
         Ok(())
     }
@@ -74,16 +74,19 @@ impl Connected {
         &mut self,
         order: &ReplicationOrder,
         copying: CopyParams,
-        asked: Option<i64>,
+        correlation_id: Option<i64>,
         is_late: bool,
     ) -> Result<Replicating, Failure> {
-        let Some(asked) = asked else {
-            let asked = self.ask_position(order)?;
-            self.step = Step::Positioning { copying, asked };
+        let Some(correlation_id) = correlation_id else {
+            let correlation_id = self.ask_position(order)?;
+            self.step = Step::Positioning {
+                copying,
+                correlation_id,
+            };
             let words = "failed to send recording position request";
-            return late(asked.is_some().into(), is_late, words);
+            return late(correlation_id.is_some().into(), is_late, words);
         };
-        let Some(position) = self.source.answer(asked)? else {
+        let Some(position) = self.source.answer(correlation_id)? else {
             return late(0, is_late, "failed to get recording position");
         };
         self.step = Step::Extending {
@@ -112,7 +115,7 @@ impl Connected {
                 copying,
                 to,
                 replay_id,
-                asked: None,
+                correlation_id: None,
                 is_added: false,
                 attempts_left: ATTEMPTS,
             };
@@ -130,8 +133,8 @@ impl Connected {
         is_late: bool,
     ) -> Result<Replicating, Failure> {
         let sent = self.ask_position(order)?;
-        if let Step::Joining { asked, .. } = &mut self.step {
-            *asked = sent;
+        if let Step::Joining { correlation_id, .. } = &mut self.step {
+            *correlation_id = sent;
         }
         let words = "failed to send recording position request";
         late(sent.is_some().into(), is_late, words)
@@ -149,7 +152,7 @@ impl Connected {
         let answer = self.source.answer(correlation_id)?;
         let image = local.image.ok_or_else(closed)?;
         let Step::Joining {
-            asked,
+            correlation_id: pending_id,
             is_added,
             attempts_left,
             ..
@@ -165,11 +168,11 @@ impl Connected {
                 return Ok(Replicating::Worked(0));
             }
             *attempts_left = attempts_left.saturating_sub(1);
-            *asked = None;
+            *pending_id = None;
             let is_last = *attempts_left == 0;
             return late((!is_last).into(), true, "failed to get recording position");
         };
-        (*asked, *attempts_left) = (None, ATTEMPTS);
+        (*pending_id, *attempts_left) = (None, ATTEMPTS);
         let ahead = active(position)? - image.position;
         let window = i64::from(image.term_length / 4).min(LIVE_ADD_WINDOW_MAX);
         let (Some(subscription), Some(live)) = (local.subscription, &order.live_destination) else {

@@ -193,7 +193,7 @@ impl ReplicationSession {
             copying,
             live,
             to: subscription_id,
-            asked: None,
+            correlation_id: None,
         };
         self.enter(step, now);
     }

@@ -18,18 +18,18 @@ pub(super) struct Connected {
     pub(super) destinations: Destinations,
 }
 
-/// The current step of a replication. `to` is the id of the recording subscription, and `asked` is
-/// the correlation id of the outstanding request.
+/// The current step of a replication. `to` is the id of the recording subscription, and
+/// `correlation_id` is that of the outstanding request.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Step {
     /// Requesting the recording's descriptor from the source.
-    Describing { asked: Option<i64> },
+    Describing { correlation_id: Option<i64> },
     /// Waiting for the destination to be in the catalog file, before any client learns of it.
     DestinationPrepared { copying: CopyParams, known: Mark },
     /// Requesting the source's recorded position, before a live merge.
     Positioning {
         copying: CopyParams,
-        asked: Option<i64>,
+        correlation_id: Option<i64>,
     },
     /// Extending the destination. `live` is the source's recorded position, for a live merge.
     Extending {
@@ -41,7 +41,7 @@ pub(super) enum Step {
         copying: CopyParams,
         live: Option<i64>,
         to: i64,
-        asked: Option<i64>,
+        correlation_id: Option<i64>,
     },
     AwaitingImage {
         copying: CopyParams,
@@ -66,7 +66,7 @@ pub(super) enum Step {
         copying: CopyParams,
         to: i64,
         replay_id: i64,
-        asked: Option<i64>,
+        correlation_id: Option<i64>,
         is_added: bool,
         attempts_left: u8,
     },
@@ -127,10 +127,18 @@ impl Step {
     fn awaits_answer(self) -> bool {
         matches!(
             self,
-            Self::Describing { asked: Some(_) }
-                | Self::Positioning { asked: Some(_), .. }
-                | Self::Replaying { asked: Some(_), .. }
-                | Self::Joining { asked: Some(_), .. }
+            Self::Describing {
+                correlation_id: Some(_)
+            } | Self::Positioning {
+                correlation_id: Some(_),
+                ..
+            } | Self::Replaying {
+                correlation_id: Some(_),
+                ..
+            } | Self::Joining {
+                correlation_id: Some(_),
+                ..
+            }
         )
     }
 }
@@ -139,7 +147,9 @@ impl Connected {
     pub(super) fn new(source: Source) -> Self {
         Self {
             source,
-            step: Step::Describing { asked: None },
+            step: Step::Describing {
+                correlation_id: None,
+            },
             destinations: Destinations::default(),
         }
     }
@@ -152,12 +162,12 @@ impl Connected {
     ) -> Result<Replicating, Failure> {
         self.destinations.poll()?;
         match self.step {
-            Step::Describing { asked } => self.describe(order, asked, is_late),
+            Step::Describing { correlation_id } => self.describe(order, correlation_id, is_late),
             Step::DestinationPrepared { copying, .. } if local.is_written => {
                 self.step = match order.live_destination {
                     Some(_) => Step::Positioning {
                         copying,
-                        asked: None,
+                        correlation_id: None,
                     },
                     None => Step::Extending {
                         copying,
@@ -167,7 +177,10 @@ impl Connected {
                 Ok(Replicating::DestinationPrepared(copying))
             }
             Step::DestinationPrepared { .. } => Ok(Replicating::Worked(0)),
-            Step::Positioning { copying, asked } => self.position(order, copying, asked, is_late),
+            Step::Positioning {
+                copying,
+                correlation_id,
+            } => self.position(order, copying, correlation_id, is_late),
             Step::Extending { copying, live } => {
                 let channel = order.recording_channel(copying.session_id);
                 let channel = channel.map_err(Failure::error)?;
@@ -177,17 +190,25 @@ impl Connected {
                     channel,
                 })
             }
-            Step::Replaying { asked: None, .. } => self.ask_for_replay(order, local, is_late),
             Step::Replaying {
-                asked: Some(asked), ..
-            } => self.await_replay(order, asked, is_late),
+                correlation_id: None,
+                ..
+            } => self.ask_for_replay(order, local, is_late),
+            Step::Replaying {
+                correlation_id: Some(correlation_id),
+                ..
+            } => self.await_replay(order, correlation_id, is_late),
             Step::AwaitingImage { .. } => self.await_image(local, is_late),
             Step::Replicating { copying, .. } => Ok(replicate(order, copying, local.image)),
             Step::CatchingUp { .. } => self.catch_up(local.image),
-            Step::Joining { asked: None, .. } => self.query_source_position(order, is_late),
             Step::Joining {
-                asked: Some(asked), ..
-            } => self.join(order, asked, local, is_late),
+                correlation_id: None,
+                ..
+            } => self.query_source_position(order, is_late),
+            Step::Joining {
+                correlation_id: Some(correlation_id),
+                ..
+            } => self.join(order, correlation_id, local, is_late),
         }
     }
 
@@ -202,14 +223,14 @@ impl Connected {
     fn describe(
         &mut self,
         order: &ReplicationOrder,
-        asked: Option<i64>,
+        correlation_id: Option<i64>,
         is_late: bool,
     ) -> Result<Replicating, Failure> {
         let id = order.src_recording_id;
-        let Some(correlation_id) = asked else {
-            let asked = self.source.ask(|session| session.list_recording(id))?;
-            self.step = Step::Describing { asked };
-            let sent = usize::from(asked.is_some());
+        let Some(correlation_id) = correlation_id else {
+            let correlation_id = self.source.ask(|session| session.list_recording(id))?;
+            self.step = Step::Describing { correlation_id };
+            let sent = usize::from(correlation_id.is_some());
             return late(sent, is_late, "failed to list remote recording descriptor");
         };
         match self.source.described(correlation_id)? {
@@ -256,7 +277,7 @@ impl Connected {
             limit_counter_id: None,
         };
         let most = order.file_io_max_length;
-        let asked = if order.channel.has_control_mode_response() {
+        let correlation_id = if order.channel.has_control_mode_response() {
             self.source.ask_for_response(to, &replay, most)?
         } else {
             self.source
@@ -266,10 +287,10 @@ impl Connected {
             copying,
             live,
             to,
-            asked,
+            correlation_id,
         };
         late(
-            asked.is_some().into(),
+            correlation_id.is_some().into(),
             is_late,
             "failed to send replay request",
         )
@@ -294,10 +315,10 @@ impl Connected {
     fn await_replay(
         &mut self,
         order: &ReplicationOrder,
-        asked: i64,
+        correlation_id: i64,
         is_late: bool,
     ) -> Result<Replicating, Failure> {
-        let Some(replay_id) = self.source.answer(asked)? else {
+        let Some(replay_id) = self.source.answer(correlation_id)? else {
             let channel = &order.channel;
             let words = format_args!("failed get acknowledgement of replay request to: {channel}");
             return late(0, is_late, words);
@@ -369,10 +390,10 @@ fn replicate(
         return Replicating::Ended { synced: None };
     };
     let synced = copying.synced(image);
-    let is_where_asked = order
+    let is_at_stop_position = order
         .stop_position
         .is_some_and(|stop| image.position >= stop);
-    if synced.is_some() || is_where_asked || image.is_over {
+    if synced.is_some() || is_at_stop_position || image.is_over {
         return Replicating::Ended { synced };
     }
     Replicating::Worked(0)

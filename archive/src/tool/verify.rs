@@ -54,7 +54,7 @@ pub enum Finding {
 
 /// The options and directory state that all recordings are verified against.
 struct VerifyContext {
-    asked: Verification,
+    verification: Verification,
     files: SegmentFiles,
     evidence: Evidence,
     is_live: bool,
@@ -69,19 +69,19 @@ impl ArchiveTool<'_> {
     /// never marks a recording as invalid.
     pub fn verify(
         &mut self,
-        asked: Verification,
+        verification: Verification,
         now_ms: i64,
     ) -> Result<Vec<(i64, Finding)>, ToolError> {
-        self.catalog.use_checksum(asked.checksum);
+        self.catalog.use_checksum(verification.checksum);
         let verify_context = VerifyContext {
-            asked,
+            verification,
             files: self.reader().segment_files()?,
             evidence: self.reader().evidence(),
             is_live: !self.may_write && self.mark().is_ok_and(|mark| mark.is_active(now_ms)),
             now_ms,
         };
         let mut findings = Vec::new();
-        for id in self.ids(asked.recording_id)? {
+        for id in self.ids(verification.recording_id)? {
             let finding = match self.verify_one(id, &verify_context) {
                 Err(ToolError::Damaged { problem, .. }) => {
                     self.mark_invalid(id)?;
@@ -173,12 +173,12 @@ impl ArchiveTool<'_> {
             return Ok(Finding::Skipped("being recorded"));
         }
         let rules = Rules {
-            torn_tail: if verify_context.asked.cut_torn_tail {
+            torn_tail: if verify_context.verification.cut_torn_tail {
                 TornTail::Cut
             } else {
                 TornTail::Refuse
             },
-            checksum: verify_context.asked.checksum,
+            checksum: verify_context.verification.checksum,
             now_ms: verify_context.now_ms,
         };
         match plan(
@@ -240,7 +240,7 @@ impl ArchiveTool<'_> {
             if !files.any(|(base, _)| base == segment.base) {
                 return Err(damaged(recording.id, format!("{segment} is missing")));
             }
-            if !verify_context.asked.all_segments
+            if !verify_context.verification.all_segments
                 && recording.geometry.next_base(segment.base) < stop
             {
                 continue;
@@ -255,7 +255,7 @@ impl ArchiveTool<'_> {
                      ..
                  },
                  payload| match verify_context
-                    .asked
+                    .verification
                     .checksum
                     .map(|checksum| checksum.of(payload))
                 {

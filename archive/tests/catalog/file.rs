@@ -357,7 +357,7 @@ struct Editor {
     directory: std::path::PathBuf,
     catalog: Catalog,
     edits: std::slice::Iter<'static, (RoomOf, Edit)>,
-    asked: Option<Ticket>,
+    pending: Option<Ticket>,
     file: Option<CatalogFile>,
 }
 
@@ -372,7 +372,7 @@ impl Agent for Editor {
             access: FileAccess::Buffered,
             opening: Opening::Existing,
         };
-        self.asked = Some(cycle.chores.ask(blocking_op).map_err(Fault::stop)?);
+        self.pending = Some(cycle.chores.ask(blocking_op).map_err(Fault::stop)?);
         Ok(())
     }
 
@@ -423,7 +423,7 @@ fn a_rewrite_replaces_the_file_and_later_writes_go_to_the_new_one() {
         directory: directory.path().to_owned(),
         catalog: catalog.clone(),
         edits: EDITS.iter(),
-        asked: None,
+        pending: None,
         file: None,
     }));
     for (_, edit) in EDITS {

@@ -64,7 +64,7 @@ pub(crate) fn record(plan: &Plan) -> (Catalog, ExpectedContent, i64) {
         state: State::New,
         catalog,
         file: None,
-        asked: None,
+        pending: None,
         result_sender,
     };
     run(Box::new(agent));
@@ -95,7 +95,7 @@ struct Recorder {
     state: State,
     catalog: Catalog,
     file: Option<CatalogFile>,
-    asked: Option<Ticket>,
+    pending: Option<Ticket>,
     result_sender: mpsc::Sender<(Catalog, ExpectedContent, i64)>,
 }
 
@@ -121,7 +121,7 @@ impl Recorder {
             access: FileAccess::Buffered,
             opening: Opening::Existing,
         };
-        self.asked = Some(cycle.chores.ask(blocking_op).unwrap());
+        self.pending = Some(cycle.chores.ask(blocking_op).unwrap());
         self.state = State::Opening;
     }
 
@@ -166,8 +166,8 @@ impl Agent for Recorder {
     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         let completions: Vec<_> = cycle.mail.take_completions().collect();
         for completion in completions {
-            if self.asked == Some(completion.ticket) {
-                self.asked = None;
+            if self.pending == Some(completion.ticket) {
+                self.pending = None;
                 self.opened(completion.outcome, cycle);
                 continue;
             }

@@ -84,8 +84,8 @@ fn a_java_archive_replays_a_trimmed_recording_from_a_compacted_catalog() {
         let id = archive.await_recorded(session_id, 0).unwrap();
         archive.stop_recording(subscription_id).unwrap();
         until("the recording stops", || archive.stop_position(id).unwrap());
-        let asked = archive.session().purge_recording(id).unwrap();
-        archive.wait("the purge", asked).unwrap();
+        let correlation_id = archive.session().purge_recording(id).unwrap();
+        archive.wait("the purge", correlation_id).unwrap();
     }
     until("the catalog is compacted", || {
         let file = fs::read(node.archive_dir().join("archive.catalog")).unwrap();

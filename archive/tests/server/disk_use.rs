@@ -31,8 +31,8 @@ fn append(node: &OurNode, stop: i64, numbers: std::ops::Range<usize>) -> i64 {
         archive.start_recording(&channel, STREAM, source)
     } else {
         let session = archive.session();
-        let asked = session.extend_recording(0, (&channel, STREAM), source, false);
-        archive.wait("the extension", asked.unwrap())
+        let correlation_id = session.extend_recording(0, (&channel, STREAM), source, false);
+        archive.wait("the extension", correlation_id.unwrap())
     };
     let publication = application.add_exclusive_publication(&channel, STREAM);
     let mut publication = publication.unwrap();

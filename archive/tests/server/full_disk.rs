@@ -67,7 +67,7 @@ fn child_with_a_mapped_recording() {
     segment.set_len(256 << 10).unwrap();
     take_the_rest(disk);
     let recorded = (20..400).find(|number| !paced.record(*number)).unwrap();
-    must_be_full(archive.wait("the recording's end", paced.asked));
+    must_be_full(archive.wait("the recording's end", paced.correlation_id));
     let stop = until("it has stopped", || archive.stop_position(0).unwrap());
     replay(&mut archive, 0, stop, recorded);
 }
@@ -219,11 +219,11 @@ fn take_the_rest(disk: &Path) {
 
 /// Records until the disk is full, and returns the recording id.
 fn fill(archive: &mut Archive<'_>, application: &mut Client) -> i64 {
-    let asked = archive
+    let correlation_id = archive
         .session()
         .start_recording(CHANNEL, FILLING, SourceLocation::Local, false)
         .unwrap();
-    archive.wait("recording", asked).unwrap();
+    archive.wait("recording", correlation_id).unwrap();
     let mut publication = application
         .add_exclusive_publication(CHANNEL, FILLING)
         .unwrap();
@@ -233,7 +233,7 @@ fn fill(archive: &mut Archive<'_>, application: &mut Client) -> i64 {
         let mut refused = None;
         let heard = archive.session().poll(|incoming| match incoming {
             Incoming::Signal(signal) => ended = Some(signal.recording_id),
-            Incoming::Response(response) if response.correlation_id == asked => {
+            Incoming::Response(response) if response.correlation_id == correlation_id => {
                 refused = Some(response.into_result());
             }
             _ => {}
@@ -255,8 +255,8 @@ fn update_channel(
     recording_id: i64,
     channel: &str,
 ) -> Result<i64, ArchiveError> {
-    let asked = archive.session().update_channel(recording_id, channel)?;
-    archive.wait("the channel's update", asked)
+    let correlation_id = archive.session().update_channel(recording_id, channel)?;
+    archive.wait("the channel's update", correlation_id)
 }
 
 fn must_be_full(answer: Result<i64, ArchiveError>) {

@@ -101,10 +101,13 @@ impl OurNode {
     }
 
     /// Restarts the archive with this access control.
-    pub(crate) fn guard(&mut self, guards: AccessControl) {
+    pub(crate) fn guard(&mut self, access_control: AccessControl) {
         self.stop_archive();
         let setup = set_up(&self.driver_dir, self.settings.clone(), false).unwrap();
-        self.archive = Some(run_setup(setup.with_access_control(guards), plain()));
+        self.archive = Some(run_setup(
+            setup.with_access_control(access_control),
+            plain(),
+        ));
     }
 
     /// Restarts the archive so that it records and replays with this checksum.

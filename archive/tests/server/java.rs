@@ -55,8 +55,8 @@ fn run_java_client(direction: &str, encryption: Option<Encryption>) {
     };
     let bytes = loop {
         let line = peer.line(TIMEOUT * 2).unwrap();
-        if let Some(told) = line.strip_prefix("DONE ") {
-            break told.parse::<u64>().unwrap();
+        if let Some(reported) = line.strip_prefix("DONE ") {
+            break reported.parse::<u64>().unwrap();
         }
         assert!(line.starts_with("OK "), "{line}");
     };

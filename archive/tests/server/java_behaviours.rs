@@ -16,7 +16,7 @@ use taranis_transport::driver::DriverSettings;
 
 use crate::{
     harness::{OurNode, TIMEOUT},
-    logins::guards,
+    logins::access_control,
 };
 
 /// Starts a node that ends streams quickly and tolerates slow clients.
@@ -63,7 +63,7 @@ fn check_behaviours(program: &str, count: usize) {
         driver.incoming_interceptors = Some("loss".to_owned());
         driver.loss_args = Some("rate=0.05|seed=1|recv-msg-mask=0x2".to_owned());
     });
-    lossy.guard(guards());
+    lossy.guard(access_control());
     let hasty = node("behaviours-hasty", |_, archive| {
         archive.connect_timeout = ArchiveSettings::default().connect_timeout;
     });

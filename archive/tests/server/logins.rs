@@ -61,7 +61,7 @@ impl AuthorisationService for TestAuthorisation {
     }
 }
 
-pub(crate) fn guards() -> AccessControl {
+pub(crate) fn access_control() -> AccessControl {
     AccessControl {
         authenticator: Some(Box::<TestAuthenticator>::default()),
         authorisation: Some(Box::new(TestAuthorisation)),
@@ -70,7 +70,7 @@ pub(crate) fn guards() -> AccessControl {
 
 fn guarded(test: &str) -> OurNode {
     let mut node = OurNode::start(test);
-    node.guard(guards());
+    node.guard(access_control());
     node
 }
 
@@ -82,7 +82,7 @@ fn java_clients_are_taken_challenged_and_refused() {
         return;
     };
     java.ready(TIMEOUT).unwrap();
-    for (shown, told) in [
+    for (shown, expected) in [
         ("ann:secret -", "unknown recording id: 7"),
         ("ann:guess -", "authentication rejected"),
         ("bob bob:", "unauthorised action"),
@@ -90,7 +90,7 @@ fn java_clients_are_taken_challenged_and_refused() {
     ] {
         java.send(shown).unwrap();
         let line = java.line(TIMEOUT).unwrap();
-        assert!(line.contains(told), "{shown}: {line}");
+        assert!(line.contains(expected), "{shown}: {line}");
     }
 }
 
@@ -175,6 +175,6 @@ fn a_client_of_another_version_gets_no_session_by_speaking_on() {
     });
     let only = heard
         .iter()
-        .all(|told| told.contains("invalid client version"));
+        .all(|text| text.contains("invalid client version"));
     assert!(only, "{heard:?}");
 }

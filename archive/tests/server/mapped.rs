@@ -30,22 +30,22 @@ pub(crate) struct Paced {
     publication: ExclusivePublication,
     counter: RecPos,
     /// The correlation id of the request that started the recording.
-    pub(crate) asked: i64,
+    pub(crate) correlation_id: i64,
 }
 
 impl Paced {
     pub(crate) fn start(archive: &mut Archive<'_>, application: &mut Client) -> Self {
         let (session, source) = (archive.session(), SourceLocation::Local);
         let archive_id = session.archive_id();
-        let asked = session.start_recording(CHANNEL, STREAM, source, false);
-        let asked = asked.unwrap();
-        archive.wait("recording", asked).unwrap();
+        let correlation_id = session.start_recording(CHANNEL, STREAM, source, false);
+        let correlation_id = correlation_id.unwrap();
+        archive.wait("recording", correlation_id).unwrap();
         let publication = application.add_exclusive_publication(CHANNEL, STREAM);
         let counters = application.aeron().counters();
         Self {
             publication: publication.unwrap(),
             counter: until("the counter", || RecPos::find(counters, archive_id, 0)),
-            asked,
+            correlation_id,
         }
     }
 

@@ -159,10 +159,13 @@ fn both_ours_an_extension_counts_against_the_recording_limit() {
             .unwrap()
     });
     let source = SourceLocation::Local;
-    let asked = archive
-        .session()
-        .extend_recording(recording_id, (CHANNEL, STREAM), source, false);
-    let refused = archive.wait("extending", asked.unwrap()).unwrap_err();
+    let correlation_id =
+        archive
+            .session()
+            .extend_recording(recording_id, (CHANNEL, STREAM), source, false);
+    let refused = archive
+        .wait("extending", correlation_id.unwrap())
+        .unwrap_err();
     let refused = refused.to_string();
     assert!(
         refused.contains("max concurrent recordings reached at 1 (code 8)"),

@@ -32,7 +32,7 @@ impl ReplicationEvents {
         options: &ReplicationOptions<'_>,
     ) -> Self {
         let session = archive.session();
-        let asked = session.replicate_with(replication, options).unwrap();
+        let correlation_id = session.replicate_with(replication, options).unwrap();
         let mut events = Self {
             id: -1,
             signals: Vec::new(),
@@ -43,7 +43,7 @@ impl ReplicationEvents {
             let answer = events
                 .responses
                 .iter()
-                .find(|one| one.correlation_id == asked)?;
+                .find(|one| one.correlation_id == correlation_id)?;
             assert_eq!(answer.code, ControlResponseCode::Ok, "{answer:?}");
             Some(answer.relevant_id)
         });

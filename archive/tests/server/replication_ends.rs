@@ -83,8 +83,11 @@ fn both_ours_the_copying_archive_is_closed_on_the_way() {
             dst_recording_id: dst,
             ..order(&source.control_channel, src)
         };
-        let asked = archive.session().replicate(&again).unwrap();
-        let refused = archive.wait("replicate", asked).unwrap_err().to_string();
+        let correlation_id = archive.session().replicate(&again).unwrap();
+        let refused = archive
+            .wait("replicate", correlation_id)
+            .unwrap_err()
+            .to_string();
         let words = format!("cannot replicate to active recording {dst} (code 2)");
         assert!(refused.contains(&words), "{refused}");
         dst
@@ -183,8 +186,11 @@ fn both_ours_what_can_not_be_replicated_is_refused_by_name() {
             "response channels can't be used with live destinations (code 0)",
         ),
     ] {
-        let asked = archive.session().replicate(&replication).unwrap();
-        let refused = archive.wait("replicate", asked).unwrap_err().to_string();
+        let correlation_id = archive.session().replicate(&replication).unwrap();
+        let refused = archive
+            .wait("replicate", correlation_id)
+            .unwrap_err()
+            .to_string();
         assert!(refused.contains(words), "{refused}");
     }
     archive.close();
@@ -286,8 +292,11 @@ fn both_ours_a_replication_on_what_is_no_channel_is_refused_with_the_reason() {
         replication_channel: "aeron:smoke?endpoint=127.0.0.1:0",
         ..order(&copier.control_channel, 0)
     };
-    let asked = archive.session().replicate(&wrong).unwrap();
-    let refused = archive.wait("replicate", asked).unwrap_err().to_string();
+    let correlation_id = archive.session().replicate(&wrong).unwrap();
+    let refused = archive
+        .wait("replicate", correlation_id)
+        .unwrap_err()
+        .to_string();
     assert!(refused.contains("smoke"), "{refused}");
     archive.close();
 }

@@ -84,11 +84,11 @@ fn record(driver: &Path, from: Option<i64>) -> i64 {
         .unwrap();
     let (channel, source) = (channel.to_string(), SourceLocation::Local);
     let session = archive.session();
-    let asked = match from {
+    let correlation_id = match from {
         None => session.start_recording(&channel, STREAM, source, false),
         Some(_) => session.extend_recording(0, (&channel, STREAM), source, false),
     };
-    let subscription_id = archive.wait("recording", asked.unwrap()).unwrap();
+    let subscription_id = archive.wait("recording", correlation_id.unwrap()).unwrap();
     let mut publication = application
         .add_exclusive_publication(&channel, STREAM)
         .unwrap();
@@ -143,9 +143,9 @@ fn record_under_strace(mode: &str) -> Option<SegmentTrace> {
         .env(MODE, mode)
         .output()
         .unwrap();
-    let said = String::from_utf8_lossy(&child.stdout);
+    let stdout = String::from_utf8_lossy(&child.stdout);
     assert!(
-        child.status.success() && said.contains("1 passed"),
+        child.status.success() && stdout.contains("1 passed"),
         "{child:?}"
     );
     Some(read(&fs::read_to_string(log).unwrap()))

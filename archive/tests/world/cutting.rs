@@ -129,7 +129,12 @@ fn nothing_is_built_on_an_end_that_is_being_cut() {
             .extend_recording(id, (CHANNEL, STREAM), SourceLocation::Local, false),
         world.session.replay(&replay),
     ];
-    let refused = refused.map(|asked| world.answer(asked.unwrap()).unwrap_err().to_string());
+    let refused = refused.map(|correlation_id| {
+        world
+            .answer(correlation_id.unwrap())
+            .unwrap_err()
+            .to_string()
+    });
     let delete = format!("another delete operation in progress for recording id: {id}");
     let outstanding = format!("recording {id} due to an outstanding delete operation");
     for (refused, words) in refused
@@ -240,12 +245,12 @@ fn two_streams_do_not_extend_one_recording() {
         world.wait(pending.unwrap())
     });
     let source = SourceLocation::Local;
-    let asked = world
+    let correlation_id = world
         .session
         .extend_recording(id, (&channel, STREAM), source, false)
         .unwrap();
-    world.answer(asked).unwrap();
-    let refused = world.answer(asked).unwrap_err().to_string();
+    world.answer(correlation_id).unwrap();
+    let refused = world.answer(correlation_id).unwrap_err().to_string();
     let words = format!("cannot extend active recording {id}");
     assert!(refused.contains(&words), "{refused}");
     assert_eq!(world.signal(RecordingSignal::Extend), end);
@@ -284,10 +289,10 @@ fn a_purge_leaves_no_file_and_says_so_when_it_is_true() {
         .ask(|session| session.detach_segments(id, 2 * TERM))
         .unwrap();
     assert_eq!(world.files(id).0.len(), 4);
-    let asked = world.session.purge_recording(id).unwrap();
+    let correlation_id = world.session.purge_recording(id).unwrap();
     world.signal(RecordingSignal::Delete);
     assert_eq!(world.files(id).0, Vec::<String>::new());
-    assert_eq!(world.answer(asked).unwrap(), 4);
+    assert_eq!(world.answer(correlation_id).unwrap(), 4);
 }
 
 /// A long purge must not delay a recorder's next segment file, although deleting and creating files

@@ -40,8 +40,8 @@ fn message(stream_id: i32, number: usize) -> Vec<u8> {
 }
 
 impl World {
-    fn begin(&mut self, asked: i64, stream_id: i32, position: i64) -> ActiveRecording {
-        let subscription_id = self.answer(asked).unwrap();
+    fn begin(&mut self, correlation_id: i64, stream_id: i32, position: i64) -> ActiveRecording {
+        let subscription_id = self.answer(correlation_id).unwrap();
         let channel = channel_from(position).to_string();
         let pending = self
             .aeron
@@ -109,16 +109,16 @@ impl World {
     fn mismatch_error(&mut self, recording_id: i64, channel: &ChannelUri) -> String {
         let channel = channel.to_string();
         let stream = (channel.as_str(), STREAMS[0]);
-        let asked = self
+        let correlation_id = self
             .session
             .extend_recording(recording_id, stream, SOURCE, true);
-        let asked = asked.unwrap();
-        self.answer(asked).unwrap();
+        let correlation_id = correlation_id.unwrap();
+        self.answer(correlation_id).unwrap();
         let pending = self
             .aeron
             .async_add_exclusive_publication(&channel, STREAMS[0]);
         let _publication = self.wait(pending.unwrap());
-        match self.answer(asked).unwrap_err() {
+        match self.answer(correlation_id).unwrap_err() {
             ArchiveError::Refused { code, message, .. } => {
                 assert_eq!(code, ErrorCode::InvalidExtension.relevant_id());
                 message
@@ -132,10 +132,10 @@ impl World {
 fn two_streams_of_one_channel_are_extended_side_by_side() {
     let mut world = World::new(1);
     let started = STREAMS.map(|stream| {
-        let asked = world
+        let correlation_id = world
             .session
             .start_recording(ENDPOINT, stream, SOURCE, false);
-        world.begin(asked.unwrap(), stream, 0)
+        world.begin(correlation_id.unwrap(), stream, 0)
     });
     let mut streams = STREAMS.into_iter();
     let stopped = started.map(|live| world.end(live, streams.next().unwrap(), 0));
@@ -143,10 +143,10 @@ fn two_streams_of_one_channel_are_extended_side_by_side() {
     let mut streams = STREAMS.into_iter();
     let extended = stopped.map(|(id, end)| {
         let stream = streams.next().unwrap();
-        let asked = world
+        let correlation_id = world
             .session
             .extend_recording(id, (ENDPOINT, stream), SOURCE, false);
-        let live = world.begin(asked.unwrap(), stream, end);
+        let live = world.begin(correlation_id.unwrap(), stream, end);
         assert_eq!(live.recording_id, id);
         assert_eq!(world.signal(RecordingSignal::Extend), end);
         live

@@ -28,7 +28,8 @@ fn small_world() -> World {
 fn must_be_full<T: std::fmt::Debug>(answer: Result<T, ArchiveError>) {
     let code = ErrorCode::StorageSpace.relevant_id();
     let refused = answer.unwrap_err();
-    let is_full = matches!(refused, ArchiveError::Refused { code: told, .. } if told == code);
+    let is_full =
+        matches!(refused, ArchiveError::Refused { code: reported, .. } if reported == code);
     assert!(is_full, "{refused}");
 }
 
@@ -37,14 +38,14 @@ impl World {
     /// error, and that the stream continues unrecorded instead of being back pressured (D-72).
     fn record_in_vain(&mut self) {
         let source = SourceLocation::Local;
-        let asked = self
+        let correlation_id = self
             .session
             .start_recording(CHANNEL, STREAM, source, false)
             .unwrap();
-        let subscription_id = self.answer(asked).unwrap();
+        let subscription_id = self.answer(correlation_id).unwrap();
         let pending = self.aeron.async_add_exclusive_publication(CHANNEL, STREAM);
         let mut publication = self.wait(pending.unwrap());
-        must_be_full(self.answer(asked));
+        must_be_full(self.answer(correlation_id));
         self.publish(&mut publication, [MESSAGE; 300]);
         self.ask(|session| session.stop_recording(subscription_id))
             .unwrap();

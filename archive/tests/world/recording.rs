@@ -100,12 +100,12 @@ fn a_recording_without_a_counter_ends_with_an_error_and_a_stop_position() {
     counters.pop();
     world.run_for(REUSE_NS);
     let source = SourceLocation::Local;
-    let asked = world
+    let correlation_id = world
         .session
         .start_recording(CHANNEL, STREAM, source, false)
         .unwrap();
-    world.answer(asked).unwrap();
-    let refused = world.answer(asked).unwrap_err().to_string();
+    world.answer(correlation_id).unwrap();
+    let refused = world.answer(correlation_id).unwrap_err().to_string();
     assert!(refused.contains("unable to allocate counter"), "{refused}");
     assert_eq!(world.signals, []);
     assert_eq!(

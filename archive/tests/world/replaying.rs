@@ -95,8 +95,8 @@ fn a_replay_that_ends_inside_a_frame_sends_all_of_it_and_ends() {
 fn a_replay_from_inside_a_frame_is_refused() {
     let mut world = World::new(2);
     let (id, _) = world.record_all([MESSAGE; 100]);
-    let asked = world.ask(|session| session.replay(&replay_of(id, FRAME + 32, 96)));
-    let ArchiveError::Refused { code, message, .. } = asked.unwrap_err() else {
+    let response = world.ask(|session| session.replay(&replay_of(id, FRAME + 32, 96)));
+    let ArchiveError::Refused { code, message, .. } = response.unwrap_err() else {
         panic!("not the archive's");
     };
     assert_eq!(code, 16, "{message}");
@@ -224,10 +224,10 @@ fn a_replay_of_a_segment_that_is_too_short_ends_with_an_error() {
         let left = 5 * FRAME as usize;
         world.put_file(Path::new(&names[0]), &bytes[..left + rest]);
         let mut subscription = world.listen();
-        let asked = world.session.replay(&replay_of(id, 0, -1)).unwrap();
-        world.answer(asked).unwrap();
+        let correlation_id = world.session.replay(&replay_of(id, 0, -1)).unwrap();
+        world.answer(correlation_id).unwrap();
         world.read_until(&mut subscription, 5 * FRAME);
-        let refused = world.answer(asked).unwrap_err().to_string();
+        let refused = world.answer(correlation_id).unwrap_err().to_string();
         let words = format!("unexpected end of recording at position={left}");
         assert!(refused.contains(&words), "{refused}");
     }
@@ -276,9 +276,9 @@ fn no_frame_with_a_wrong_checksum_is_published() {
         });
     }
     for from in [0, FRAME] {
-        let asked = world.session.replay(&replay_of(id, from, -1)).unwrap();
-        world.answer(asked).unwrap();
-        let words = world.refusal(|_| Ok(asked));
+        let correlation_id = world.session.replay(&replay_of(id, from, -1)).unwrap();
+        world.answer(correlation_id).unwrap();
+        let words = world.refusal(|_| Ok(correlation_id));
         assert!(
             words.starts_with("CRC checksum mismatch at position=1024 ("),
             "{words}"

@@ -20,12 +20,12 @@ fn a_session_takes_requests_from_its_own_image_alone() {
     let pending = world
         .aeron
         .async_add_exclusive_publication(CONTROL, CONTROL_STREAM);
-    let mut stranger = world.wait(pending.unwrap());
+    let mut other_publication = world.wait(pending.unwrap());
     let close = CloseSessionRequest {
         control_session_id: world.session.control_session_id(),
     };
     world.until("the other publication's request is sent", |_| {
-        stranger.offer(&close.to_vec()).ok()
+        other_publication.offer(&close.to_vec()).ok()
     });
     world.run_for(100 * MS);
     assert_eq!(world.ask(|session| session.stop_position(id)).unwrap(), end);

@@ -31,11 +31,11 @@ fn a_copy_into_a_stopped_recording_ends_while_it_still_looks_for_its_source() {
     world
         .ask(|session| session.replicate_with(&replication, &options))
         .unwrap();
-    let asked_ns = world.simulation.now_ns();
+    let requested_ns = world.simulation.now_ns();
     let stopped = world.ask(|session| session.stop_recording_by_identity(id));
     assert_eq!(stopped.unwrap(), 0, "nothing was recorded");
     world.signal(RecordingSignal::ReplicateEnd);
-    let took_ns = world.simulation.now_ns() - asked_ns;
+    let took_ns = world.simulation.now_ns() - requested_ns;
     assert!(took_ns < 1_000 * MS, "it ended by its time-out");
 }
 

@@ -95,12 +95,12 @@ impl World {
     }
 
     fn verified(&mut self, all_segments: bool, checksum: Option<Checksum>) -> Vec<String> {
-        let asked = Verification {
+        let verification = Verification {
             all_segments,
             checksum,
             ..Verification::default()
         };
-        let findings = self.tool(|tool| tool.verify(asked, 0));
+        let findings = self.tool(|tool| tool.verify(verification, 0));
         findings
             .into_iter()
             .map(|(_, finding)| match finding {
@@ -177,12 +177,12 @@ fn a_last_frame_that_may_be_torn_is_cut_off_only_when_asked() {
     world.kill_archive_after(0);
     world.run_for(10_000 * MS);
     assert!(world.verified(true, None)[0].starts_with("Torn"));
-    let asked = Verification {
+    let verification = Verification {
         cut_torn_tail: true,
         ..Verification::default()
     };
     assert_eq!(
-        world.tool(|tool| tool.verify(asked, 0)),
+        world.tool(|tool| tool.verify(verification, 0)),
         [(id, Finding::Stopped(3072))]
     );
     assert_eq!(world.verified(true, None), ["Sound"]);

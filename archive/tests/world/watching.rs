@@ -62,9 +62,9 @@ fn events_tell_of_start_progress_and_stop() {
     });
     let mut subscription = world.subscribe(CONTROL, 30);
     let (id, end) = world.record_all([992; 100]);
-    let mut told = Vec::new();
+    let mut received = Vec::new();
     subscription.poll(1_000, |message| {
-        told.push(match RecordingEvent::decode(message.payload).unwrap() {
+        received.push(match RecordingEvent::decode(message.payload).unwrap() {
             RecordingEvent::RecordingStarted(one) => {
                 ("started", one.recording_id, one.start_position)
             }
@@ -75,12 +75,15 @@ fn events_tell_of_start_progress_and_stop() {
             other => panic!("{other:?}"),
         });
     });
-    assert_eq!(told.pop(), Some(("stopped", id, end)));
+    assert_eq!(received.pop(), Some(("stopped", id, end)));
     assert_eq!(
-        [told[0], told[told.len() - 1]],
+        [received[0], received[received.len() - 1]],
         [("started", id, 0), ("progress", id, end)]
     );
-    assert!(told.is_sorted_by(|one, next| one.2 < next.2), "{told:?}");
+    assert!(
+        received.is_sorted_by(|one, next| one.2 < next.2),
+        "{received:?}"
+    );
 }
 
 #[test]
@@ -132,8 +135,8 @@ fn errors_name_the_replay_and_the_file_and_outlive_the_archive() {
         b"/marks"
     );
     let (id, _) = world.record_all([992; 100]);
-    let asked = world.session.replay(&whole(id, "aeron:ipc")).unwrap();
-    let replay_id = world.answer(asked).unwrap();
+    let correlation_id = world.session.replay(&whole(id, "aeron:ipc")).unwrap();
+    let replay_id = world.answer(correlation_id).unwrap();
     let words = world.refusal(|session| session.detach_segments(id, TERM));
     let expected = format!(
         "invalid detach: replay in progress -  state=INIT newStartPosition=65536 upperBound=0 sessionId={} streamId=77 channel=aeron:ipc?",
@@ -146,7 +149,7 @@ fn errors_name_the_replay_and_the_file_and_outlive_the_archive() {
     let expected = format!(
         "recording segment not found, recordingId=0, replaySessionId={replay_id}, segmentFile=0-0.rec"
     );
-    assert_eq!(world.refusal(|_| Ok(asked)), expected);
+    assert_eq!(world.refusal(|_| Ok(correlation_id)), expected);
     assert_eq!(world.counted(type_id::ARCHIVE_ERRORS), [1]);
 
     for _ in 0..2 {

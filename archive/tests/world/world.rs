@@ -254,14 +254,17 @@ impl World {
         &mut self,
         request: impl FnOnce(&mut Session) -> Result<i64, ArchiveError>,
     ) -> Result<i64, ArchiveError> {
-        let asked = request(&mut self.session).unwrap();
-        self.answer(asked)
+        let correlation_id = request(&mut self.session).unwrap();
+        self.answer(correlation_id)
     }
 
-    /// Waits for the answer to the request with the correlation id `asked`.
-    pub(crate) fn answer(&mut self, asked: i64) -> Result<i64, ArchiveError> {
+    /// Waits for the answer to the request with `correlation_id`.
+    pub(crate) fn answer(&mut self, correlation_id: i64) -> Result<i64, ArchiveError> {
         self.until("an answer", |world| {
-            let at = world.answers.iter().position(|(id, _)| *id == asked)?;
+            let at = world
+                .answers
+                .iter()
+                .position(|(id, _)| *id == correlation_id)?;
             Some(world.answers.remove(at).1)
         })
     }
@@ -313,10 +316,10 @@ impl World {
     }
 
     pub(crate) fn record_on(&mut self, channel: &str) -> (ExclusivePublication, i64, i64) {
-        let asked = self
-            .session
-            .start_recording(channel, STREAM, SourceLocation::Local, false);
-        let subscription_id = self.answer(asked.unwrap()).unwrap();
+        let correlation_id =
+            self.session
+                .start_recording(channel, STREAM, SourceLocation::Local, false);
+        let subscription_id = self.answer(correlation_id.unwrap()).unwrap();
         let pending = self.aeron.async_add_exclusive_publication(channel, STREAM);
         let publication = self.wait(pending.unwrap());
         let (session_id, archive_id) = (publication.session_id(), self.session.archive_id());

@@ -86,7 +86,7 @@ impl<'a> Session<'a> {
         let mut all = Vec::new();
         for stage in STAGES {
             let rows = ROWS.iter().filter(|row| row.stage == stage);
-            let rows = rows.filter(|row| self.is_asked_for(row) || self.is_only_for_targets(row));
+            let rows = rows.filter(|row| self.is_selected(row) || self.is_only_for_targets(row));
             let mut outcomes: Vec<_> = rows.map(Outcome::new).collect();
             match stage {
                 Stage::Drivers | Stage::Archives => self.side_by_side(stage, &mut outcomes)?,
@@ -97,16 +97,16 @@ impl<'a> Session<'a> {
         Ok((all, self.profiles))
     }
 
-    fn is_asked_for(&self, row: &Row) -> bool {
-        let asked = &self.options.rows;
-        asked.is_empty() || asked.iter().any(|name| name == row.name)
+    fn is_selected(&self, row: &Row) -> bool {
+        let selected = &self.options.rows;
+        selected.is_empty() || selected.iter().any(|name| name == row.name)
     }
 
     /// Returns whether a scenario runs only because of its targets. What they do not need is then
     /// left out, to save time.
     fn is_only_for_targets(&self, row: &Row) -> bool {
         let wants_targets = self.options.rows.iter().any(|name| name == TARGETS);
-        wants_targets && !row.targets.is_empty() && !self.is_asked_for(row)
+        wants_targets && !row.targets.is_empty() && !self.is_selected(row)
     }
 
     /// Keeps all systems running. Each sleeps while another is being measured.

@@ -127,8 +127,8 @@ mod tests {
             .output()
             .unwrap();
         assert_eq!(output.status.signal(), Some(libc::SIGBUS), "{output:?}");
-        let told = String::from_utf8(output.stderr).unwrap();
-        assert!(told.contains("no space left"), "{told}");
+        let stderr = String::from_utf8(output.stderr).unwrap();
+        assert!(stderr.contains("no space left"), "{stderr}");
     }
 
     #[test]

@@ -90,15 +90,18 @@ impl AgentGroup {
             return cycled;
         }
         let ParkCheck { cycled, may_wait } = self.look(halt, on_fault);
-        let has_strangers = halt.wakers().has_strangers();
-        if self.wait_policy.note(cycled) && self.activity != Activity::Completion && has_strangers {
+        let has_polled_clients = halt.wakers().has_polled_clients();
+        if self.wait_policy.note(cycled)
+            && self.activity != Activity::Completion
+            && has_polled_clients
+        {
             self.wait_policy.start_polling();
         }
         if may_wait {
             let all_have_deadlines = self.all_have_deadlines();
             let longest_ns = match self.listens {
                 Listener::Helper => LONGEST_OF_HELPERS_NS,
-                _ if has_strangers => LONGEST_POLLING_NS,
+                _ if has_polled_clients => LONGEST_POLLING_NS,
                 _ if all_have_deadlines => LONGEST_NS,
                 _ => LONGEST_WITHOUT_DEADLINE_NS,
             };

@@ -9,7 +9,7 @@ pub(super) const RECEIVES_PER_SOCKET: usize = 16;
 #[derive(Default)]
 pub(crate) struct Burst {
     turn: usize,
-    asked: usize,
+    requested: usize,
     filled: usize,
 }
 
@@ -20,18 +20,18 @@ impl Burst {
     pub(super) fn next(&mut self, turn: usize) -> usize {
         let next = match self.filled {
             _ if self.turn.wrapping_add(1) != turn => 0,
-            filled if filled == self.asked => filled * 2,
+            filled if filled == self.requested => filled * 2,
             filled => filled,
         };
         self.turn = turn;
         self.filled = 0;
-        self.asked = next.clamp(1, RECEIVES_PER_SOCKET);
-        self.asked
+        self.requested = next.clamp(1, RECEIVES_PER_SOCKET);
+        self.requested
     }
 
     /// Returns whether a receive of the last batch found no datagram.
     pub(super) fn has_emptied_socket(&self) -> bool {
-        self.filled < self.asked
+        self.filled < self.requested
     }
 
     /// Forgets the last batch, because the socket is polled from now on.

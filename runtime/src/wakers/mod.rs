@@ -192,9 +192,9 @@ impl Wakers {
         }
     }
 
-    pub(crate) fn has_strangers(&self) -> bool {
+    pub(crate) fn has_polled_clients(&self) -> bool {
         let shared = self.shared.as_ref();
-        shared.is_none_or(|shared| shared.clients.may_have_strangers())
+        shared.is_none_or(|shared| shared.clients.may_need_polling())
     }
 
     /// Wakes all parked threads, for example because the node is stopping.

@@ -35,10 +35,10 @@ pub(super) struct Clients {
     known: [AtomicI64; CLIENTS_MAX],
     /// The threads that run clients, one bit each.
     pub(super) threads: AtomicU64,
-    strangers: AtomicU64,
+    polled: AtomicU64,
 }
 
-/// The values of [`Clients::strangers`]: whether no client or some client sends no wake-ups. The
+/// The values of [`Clients::polled`]: whether no client or some client sends no wake-ups. The
 /// initial value 0 means unknown.
 const NONE: u64 = 1;
 const SOME: u64 = 2;
@@ -89,14 +89,14 @@ impl WakerRegistry {
     /// Records whether the driver has clients that send no wake-ups.
     pub fn expect_strangers(&self, are_there: bool) {
         if let Some(clients) = self.clients() {
-            let said = if are_there { SOME } else { NONE };
-            clients.strangers.store(said, Ordering::Relaxed);
+            let state = if are_there { SOME } else { NONE };
+            clients.polled.store(state, Ordering::Relaxed);
         }
     }
 
     /// Returns whether a client may write to shared memory without sending a wake-up.
     pub fn has_strangers(&self) -> bool {
-        self.clients().is_none_or(Clients::may_have_strangers)
+        self.clients().is_none_or(Clients::may_need_polling)
     }
 
     /// Wakes the threads for blocking work, after an agent has put a request into a queue that an
@@ -115,8 +115,8 @@ impl WakerRegistry {
 }
 
 impl Clients {
-    pub(super) fn may_have_strangers(&self) -> bool {
-        self.strangers.load(Ordering::Relaxed) != NONE
+    pub(super) fn may_need_polling(&self) -> bool {
+        self.polled.load(Ordering::Relaxed) != NONE
     }
 }
 

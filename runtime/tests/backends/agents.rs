@@ -29,7 +29,7 @@ pub(crate) enum AgentEvent {
 pub(crate) struct Datagrams {
     count: u32,
     report: Sender<AgentEvent>,
-    asked: Vec<Ticket>,
+    tickets: Vec<Ticket>,
     sockets: Vec<(Socket, SocketAddr)>,
     region: Region,
     staged: u32,
@@ -44,7 +44,7 @@ impl Datagrams {
         let agent = Self {
             count,
             report,
-            asked: Vec::new(),
+            tickets: Vec::new(),
             sockets: Vec::new(),
             region,
             staged: 0,
@@ -64,7 +64,7 @@ impl Datagrams {
         for completion in cycle.mail.take_completions() {
             match completion.outcome {
                 Outcome::Socket(token) => {
-                    assert!(self.asked.contains(&completion.ticket));
+                    assert!(self.tickets.contains(&completion.ticket));
                     let address = token.local_address();
                     let socket = cycle.net.adopt(token, Interest::Receive).expect("room");
                     self.sockets.push((socket, address));
@@ -94,7 +94,7 @@ impl Agent for Datagrams {
                 local,
                 options: SocketOptions::UNICAST,
             };
-            self.asked
+            self.tickets
                 .push(cycle.chores.ask(blocking_op).map_err(Fault::stop)?);
         }
         Ok(())

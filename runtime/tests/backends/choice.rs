@@ -44,7 +44,7 @@ fn where_seccomp_refuses_the_ring_there_are_plain_calls_and_one_warning() {
         let text = refused.to_string();
         assert!(text.starts_with("io_uring_setup: EPERM; "), "{text}");
 
-        let (report, told) = unbounded();
+        let (report, reports) = unbounded();
         tracing::subscriber::with_default(Warnings { report }, || {
             let backends = Backends::choose(BackendChoice::Auto).unwrap();
             assert_eq!(backends.kind(), "plain");
@@ -55,7 +55,7 @@ fn where_seccomp_refuses_the_ring_there_are_plain_calls_and_one_warning() {
                 assert_eq!((work.ring_entries, work.datagrams_sent), (0, 1_000));
             }
         });
-        let warnings: Vec<_> = told.try_iter().collect();
+        let warnings: Vec<_> = reports.try_iter().collect();
         assert_eq!(warnings, [format!("{text}; running on plain system calls")]);
     });
 }
@@ -72,14 +72,14 @@ fn a_later_ring_that_is_refused_falls_back_with_one_warning_unless_rings_are_req
             .maker(RegionMapper::of_files(), None)
             .err()
             .unwrap();
-        let (report, told) = unbounded();
+        let (report, reports) = unbounded();
         tracing::subscriber::with_default(Warnings { report }, || {
             for backends in [&auto.clone(), &auto] {
                 let maker = backends.maker(RegionMapper::of_files(), None).unwrap();
                 assert_eq!(maker().kind(), "plain");
             }
         });
-        let warnings: Vec<_> = told.try_iter().collect();
+        let warnings: Vec<_> = reports.try_iter().collect();
         let expected = format!("{refused}; running on plain system calls");
         assert_eq!(warnings, [expected]);
         assert_eq!((auto.kind(), auto.refusal()), ("plain", Some(&refused)));

@@ -37,7 +37,7 @@ fn writes_and_reads_back_buffered_and_direct() {
 
 #[test]
 fn does_what_is_asked_for_at_the_end() {
-    conformance::blocking::does_what_is_asked_for_at_the_end(make);
+    conformance::blocking::completes_requests_at_shutdown(make);
 }
 
 #[test]

@@ -250,7 +250,7 @@ fn does_what_is_asked_for_at_the_end() {
     if !is_here() {
         return;
     }
-    conformance::blocking::does_what_is_asked_for_at_the_end(make);
+    conformance::blocking::completes_requests_at_shutdown(make);
 }
 
 #[test]

@@ -320,7 +320,7 @@ impl Agent for BlockedAgent {
 /// server.
 #[test]
 fn a_node_ends_while_a_thread_that_may_be_left_is_in_a_call() {
-    let (report, asked) = bounded(1);
+    let (report, reports) = bounded(1);
     let (_silent, answer) = bounded(0);
     let halt = Halt::new();
     let mut runners = Runners::new(halt.clone());
@@ -328,7 +328,7 @@ fn a_node_ends_while_a_thread_that_may_be_left_is_in_a_call() {
     runners
         .start(plan("asks"), invoker(vec![agent], &halt))
         .unwrap();
-    asked.recv().unwrap();
+    reports.recv().unwrap();
     assert_eq!(runners.stop("test", "enough").unwrap().by, "test");
 }
 
@@ -560,7 +560,7 @@ impl Agent for RequestingAgent {
 #[test]
 fn on_a_whole_nodes_thread_what_is_done_at_once_is_heard_of_in_one_more_turn_of_that_cycle() {
     for (is_whole_node, expected) in [(true, &[0, 1][..]), (false, &[0])] {
-        let (report, told) = unbounded();
+        let (report, reports) = unbounded();
         let mut invoker = invoker(
             vec![Box::new(RequestingAgent {
                 is_whole_node,
@@ -571,6 +571,6 @@ fn on_a_whole_nodes_thread_what_is_done_at_once_is_heard_of_in_one_more_turn_of_
         // The first cycle only starts the agent.
         invoker.cycle().unwrap();
         invoker.cycle().unwrap();
-        assert_eq!(told.try_iter().collect::<Vec<_>>(), expected);
+        assert_eq!(reports.try_iter().collect::<Vec<_>>(), expected);
     }
 }

@@ -164,7 +164,7 @@ fn what_the_last_holder_of_the_lock_left_is_taken_over_at_once() {
     let first = MarkFile::create(region.clone(), Kind::Archive, OWNER, 0).unwrap();
     first.signal_ready(OWNER.start_ms + 500);
     let now_ms = OWNER.start_ms + 600;
-    for stranger in [
+    for other_owner in [
         Owner { pid: 40, ..OWNER },
         Owner {
             start_ms: OWNER.start_ms - 1,
@@ -174,7 +174,7 @@ fn what_the_last_holder_of_the_lock_left_is_taken_over_at_once() {
         let refused = MarkFile::activate(
             region.clone(),
             Kind::Archive,
-            activation(now_ms, Some(stranger)),
+            activation(now_ms, Some(other_owner)),
         );
         assert!(matches!(refused, Err(MarkFileError::Active { .. })));
     }

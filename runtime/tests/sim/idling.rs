@@ -41,9 +41,9 @@ fn idler(
 
 /// Returns an agent that receives datagrams on host 1. It shares the idling agent's thread.
 fn receiver(tx: Sender<u8>) -> Box<dyn Agent> {
-    let mut asked = false;
+    let mut is_submitted = false;
     Script::agent(move |cycle| {
-        if !std::mem::replace(&mut asked, true) {
+        if !std::mem::replace(&mut is_submitted, true) {
             cycle.chores.ask(bind(at(1, 7))).unwrap();
         }
         for completion in cycle.mail.take_completions() {
@@ -60,9 +60,9 @@ fn receiver(tx: Sender<u8>) -> Box<dyn Agent> {
 
 /// Sends a datagram every millisecond from host 2.
 fn ticker() -> Box<dyn Agent> {
-    let (mut asked, mut socket, mut next_ns) = (false, None, 0);
+    let (mut is_submitted, mut socket, mut next_ns) = (false, None, 0);
     Script::agent(move |cycle| {
-        if !std::mem::replace(&mut asked, true) {
+        if !std::mem::replace(&mut is_submitted, true) {
             cycle.chores.ask(bind(at(2, 7))).unwrap();
         }
         for completion in cycle.mail.take_completions() {

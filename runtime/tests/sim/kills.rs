@@ -114,9 +114,9 @@ fn a_full_disk_has_no_room_for_a_file_until_it_is_mended() {
 /// Syncs `/data` by creating a preallocated file in it, as happens with the real backends.
 fn sync_directory(simulation: &mut Simulation, host: HostId) {
     let agent = Script::agent({
-        let mut asked = false;
+        let mut is_submitted = false;
         move |cycle| {
-            if !std::mem::replace(&mut asked, true) {
+            if !std::mem::replace(&mut is_submitted, true) {
                 cycle.chores.ask(open("/data/other", 0)).unwrap();
             }
             let done = cycle.mail.take_completions().count() > 0;
@@ -210,9 +210,9 @@ fn write_once(
     region: Region,
     tx: Sender<()>,
 ) -> impl FnMut(&mut Cycle<'_>) -> Result<WorkStatus, Fault> + Send {
-    let mut asked = false;
+    let mut is_submitted = false;
     move |cycle| {
-        if !std::mem::replace(&mut asked, true) {
+        if !std::mem::replace(&mut is_submitted, true) {
             cycle
                 .chores
                 .ask(open("/file", WRITE_LENGTH as u64))
@@ -309,9 +309,9 @@ fn a_kill_may_come_between_two_operations_of_one_turn() {
 }
 
 fn receive_all(tx: Sender<u8>) -> impl FnMut(&mut Cycle<'_>) -> Result<WorkStatus, Fault> + Send {
-    let mut asked = false;
+    let mut is_submitted = false;
     move |cycle| {
-        if !std::mem::replace(&mut asked, true) {
+        if !std::mem::replace(&mut is_submitted, true) {
             cycle.chores.ask(bind(at(2, 7))).map_err(Fault::stop)?;
         }
         for completion in cycle.mail.take_completions() {
@@ -330,9 +330,9 @@ fn receive_all(tx: Sender<u8>) -> impl FnMut(&mut Cycle<'_>) -> Result<WorkStatu
 }
 
 fn send_four() -> impl FnMut(&mut Cycle<'_>) -> Result<WorkStatus, Fault> + Send {
-    let mut asked = false;
+    let mut is_submitted = false;
     move |cycle| {
-        if !std::mem::replace(&mut asked, true) {
+        if !std::mem::replace(&mut is_submitted, true) {
             cycle.chores.ask(bind(at(1, 7))).map_err(Fault::stop)?;
         }
         for completion in cycle.mail.take_completions() {

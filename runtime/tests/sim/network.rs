@@ -162,9 +162,9 @@ fn a_socket_that_was_dropped_or_released_frees_its_port() {
     });
     assert_eq!(all(&net.listen(1, 7)), [SocketEvent::Bound(at(1, 7))]);
     let dropping = Script::agent({
-        let mut asked = false;
+        let mut is_submitted = false;
         move |cycle| {
-            if !std::mem::replace(&mut asked, true) {
+            if !std::mem::replace(&mut is_submitted, true) {
                 cycle.chores.ask(crate::script::bind(at(1, 8))).unwrap();
             }
             // Dropping the token closes the socket.
@@ -308,7 +308,7 @@ fn a_group_is_heard_by_its_members_on_all_hosts() {
         .into_iter()
         .map(|host| net.endpoint(host, to, &options(host), |_, _| {}))
         .collect();
-    let stranger = net.listen(3, 7);
+    let non_member = net.listen(3, 7);
     net.endpoint(
         1,
         at(1, 9),
@@ -324,7 +324,7 @@ fn a_group_is_heard_by_its_members_on_all_hosts() {
         ];
         assert_eq!(all(member), expected);
     }
-    assert_eq!(payloads(&stranger), Vec::<Vec<u8>>::new());
+    assert_eq!(payloads(&non_member), Vec::<Vec<u8>>::new());
 }
 
 /// As on Linux, multicast group membership is per interface, so a datagram sent to a group over

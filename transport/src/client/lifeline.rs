@@ -121,7 +121,7 @@ impl Signals {
     }
 
     /// Returns whether a close was requested that the conductor has not started yet.
-    pub(super) fn is_asked_to_close(&self) -> bool {
+    pub(super) fn is_close_requested(&self) -> bool {
         self.phase.load_acquire() == CLOSING
     }
 

@@ -103,7 +103,7 @@ impl Agent for PasswordWorker {
 pub struct UserAuthenticator {
     users: Arc<Users>,
     worker: PasswordQueue,
-    asked: IdMap<CheckState>,
+    checks: IdMap<CheckState>,
     reply: Sender<(i64, Verdict)>,
     replies: Receiver<(i64, Verdict)>,
 }
@@ -134,7 +134,7 @@ impl UserAuthenticator {
         Self {
             users: Arc::new(users),
             worker,
-            asked: IdMap::new(),
+            checks: IdMap::new(),
             reply,
             replies,
         }
@@ -144,19 +144,19 @@ impl UserAuthenticator {
 impl Authenticator for UserAuthenticator {
     fn on_connect_request(&mut self, session_id: i64, encoded_credentials: &[u8], _now_ms: i64) {
         let waiting = CheckState::Waiting(encoded_credentials.to_vec());
-        self.asked.insert(session_id, waiting);
+        self.checks.insert(session_id, waiting);
     }
 
     fn on_connected_session(&mut self, session_id: i64, _now_ms: i64) -> Verdict {
         for (id, verdict) in self.replies.try_iter() {
-            if let Some(asked) = self.asked.get_mut(id) {
-                *asked = CheckState::Known(verdict);
+            if let Some(check) = self.checks.get_mut(id) {
+                *check = CheckState::Known(verdict);
             }
         }
-        let Some(asked) = self.asked.get_mut(session_id) else {
+        let Some(check) = self.checks.get_mut(session_id) else {
             return Verdict::Rejected;
         };
-        match asked {
+        match check {
             CheckState::Known(verdict) => return verdict.clone(),
             CheckState::Submitted(_) => {}
             CheckState::Waiting(encoded_credentials) => {
@@ -168,7 +168,7 @@ impl Authenticator for UserAuthenticator {
                     interest: Arc::downgrade(&interest),
                     reply: self.reply.clone(),
                 };
-                *asked = match self.worker.requests.try_send(request) {
+                *check = match self.worker.requests.try_send(request) {
                     Ok(()) => CheckState::Submitted(interest),
                     Err(TrySendError::Full(request) | TrySendError::Disconnected(request)) => {
                         CheckState::Waiting(request.encoded_credentials)
@@ -180,7 +180,7 @@ impl Authenticator for UserAuthenticator {
     }
 
     fn on_decided_session(&mut self, session_id: i64) {
-        self.asked.remove(session_id);
+        self.checks.remove(session_id);
     }
 }
 

@@ -82,7 +82,7 @@ impl UntetheredTimeouts {
         let window_limit_ns = uri
             .duration_ns(keys::UNTETHERED_WINDOW_LIMIT_TIMEOUT)?
             .unwrap_or(self.window_limit_ns);
-        let asked = uri
+        let requested_ns = uri
             .duration_ns(keys::UNTETHERED_LINGER_TIMEOUT)?
             .filter(|&linger_ns| linger_ns > 0);
         let resting_ns = uri
@@ -90,7 +90,7 @@ impl UntetheredTimeouts {
             .unwrap_or(self.resting_ns);
         Ok(Self {
             window_limit_ns,
-            linger_ns: asked.or(self.linger_ns).or(Some(window_limit_ns)),
+            linger_ns: requested_ns.or(self.linger_ns).or(Some(window_limit_ns)),
             resting_ns,
         })
     }

@@ -65,12 +65,12 @@ impl Agent for Pinger {
 
     fn do_work(&mut self, _: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         match &mut self.stage {
-            Stage::Asking(asked_publication, asked_subscription, publication, subscription) => {
+            Stage::Asking(pending_publication, pending_subscription, publication, subscription) => {
                 if publication.is_none() {
-                    *publication = asked_publication.poll().map_err(Fault::stop)?;
+                    *publication = pending_publication.poll().map_err(Fault::stop)?;
                 }
                 if subscription.is_none() {
-                    *subscription = asked_subscription.poll().map_err(Fault::stop)?;
+                    *subscription = pending_subscription.poll().map_err(Fault::stop)?;
                 }
                 if let (Some(_), Some(_)) = (&publication, &subscription) {
                     let (publication, subscription) = (publication.take(), subscription.take());
@@ -112,7 +112,7 @@ impl Agent for Pinger {
 
 /// An agent that echoes messages from an image that it has taken out of its subscription.
 struct Echo {
-    asked: Option<Pending<Subscription>>,
+    pending: Option<Pending<Subscription>>,
     subscription: Option<Subscription>,
     image: Option<taranis_transport::client::Image>,
     back: Arc<Publication>,
@@ -124,13 +124,13 @@ impl Agent for Echo {
     }
 
     fn do_work(&mut self, _: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
-        if let Some(asked) = &mut self.asked {
-            let Some(mut subscription) = asked.poll().map_err(Fault::stop)? else {
+        if let Some(pending) = &mut self.pending {
+            let Some(mut subscription) = pending.poll().map_err(Fault::stop)? else {
                 return Ok(WorkStatus::Worked(0));
             };
             subscription.track_images();
             self.subscription = Some(subscription);
-            self.asked = None;
+            self.pending = None;
         }
         let Some(subscription) = &mut self.subscription else {
             return Ok(WorkStatus::Worked(0));
@@ -174,7 +174,7 @@ fn two_agents_and_their_clients_conductor_share_a_thread() {
     });
     let (event_tx, events) = channel();
     let echo = Echo {
-        asked: Some(
+        pending: Some(
             aeron
                 .async_add_subscription(CHANNEL, 1, ImageHandlers::default())
                 .unwrap(),

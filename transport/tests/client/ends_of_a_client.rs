@@ -262,7 +262,7 @@ fn closing_tells_the_driver_and_answers_who_still_waits() {
     assert!(
         world
             .driver
-            .asked
+            .received
             .last()
             .unwrap()
             .contains("correlation_id: -1, body: ClientClose")
@@ -285,7 +285,7 @@ fn a_publication_revoked_right_before_the_close_is_revoked() {
             .complete(&mut world.conductor, pending.unwrap());
         let exclusive = exclusive.unwrap();
         let id = exclusive.registration_id();
-        world.driver.asked.clear();
+        world.driver.received.clear();
         if is_ring_full {
             world.driver.fill_ring();
         }
@@ -297,10 +297,10 @@ fn a_publication_revoked_right_before_the_close_is_revoked() {
         world.driver.ignore();
         world.run_to_end();
         world.driver.ignore();
-        let asked = &world.driver.asked[world.driver.asked.len() - 2..];
+        let last_two = &world.driver.received[world.driver.received.len() - 2..];
         let revoked = format!("RemovePublication {{ registration_id: {id}, revoke: true }}");
-        assert!(asked[0].contains(&revoked), "{asked:?}");
-        assert!(asked[1].contains("ClientClose"), "{asked:?}");
+        assert!(last_two[0].contains(&revoked), "{last_two:?}");
+        assert!(last_two[1].contains("ClientClose"), "{last_two:?}");
     }
 }
 
@@ -451,14 +451,14 @@ fn a_handler_can_ask_but_not_wait() {
             // Running another client's duty cycle here must not make the first client forget that
             // it is inside a handler, where waiting is rejected.
             others_conductor.do_cycle(now, &names);
-            let asked = inner
+            let pending = inner
                 .get()
                 .unwrap()
                 .async_add_counter(1000, &[], "from a handler")
                 .unwrap();
             event_tx
                 .send(
-                    asked
+                    pending
                         .wait(|| panic!("not reached"))
                         .unwrap_err()
                         .to_string(),
@@ -482,9 +482,9 @@ fn a_handler_can_ask_but_not_wait() {
     );
     assert!(
         driver
-            .asked
+            .received
             .iter()
-            .any(|asked| asked.contains("AddCounter"))
+            .any(|command| command.contains("AddCounter"))
     );
 }
 

@@ -90,7 +90,10 @@ fn what_is_not_answered_in_time_is_given_back_when_it_comes() {
     ] {
         let removal = format!("{kind} {{ registration_id: {pending}");
         assert!(
-            driver.asked.iter().any(|asked| asked.contains(&removal)),
+            driver
+                .received
+                .iter()
+                .any(|command| command.contains(&removal)),
             "{removal}"
         );
     }
@@ -109,9 +112,12 @@ fn what_nobody_waits_for_any_more_is_given_back() {
     let removal =
         format!("RemovePublication {{ registration_id: {registration_id}, revoke: false }}");
     assert!(
-        driver.asked.iter().any(|asked| asked.contains(&removal)),
+        driver
+            .received
+            .iter()
+            .any(|command| command.contains(&removal)),
         "{:?}",
-        driver.asked
+        driver.received
     );
 }
 
@@ -129,7 +135,7 @@ fn requests_wait_for_room_in_the_ring_and_none_is_lost() {
     }
     let first = driver.ignore();
     assert!((7..=8).contains(&first), "{first}");
-    driver.asked.clear();
+    driver.received.clear();
     driver.settle(&mut conductor);
     let arrived = pending
         .iter_mut()
@@ -148,7 +154,7 @@ fn the_driver_is_asked_in_the_order_of_the_calls() {
     let add = || aeron.async_add_subscription(CHANNEL, 7, ImageHandlers::default());
     let first = driver.complete(&mut conductor, add().unwrap()).unwrap();
     let second = driver.complete(&mut conductor, add().unwrap()).unwrap();
-    driver.asked.clear();
+    driver.received.clear();
 
     let _third = add().unwrap();
     drop(first);
@@ -157,11 +163,11 @@ fn the_driver_is_asked_in_the_order_of_the_calls() {
     driver.turn(&mut conductor);
     driver.ignore();
     let adds: Vec<bool> = driver
-        .asked
+        .received
         .iter()
-        .map(|asked| asked.contains("AddSubscription"))
+        .map(|command| command.contains("AddSubscription"))
         .collect();
-    assert_eq!(adds, [true, false, true, false], "{:?}", driver.asked);
+    assert_eq!(adds, [true, false, true, false], "{:?}", driver.received);
 }
 
 #[test]
@@ -286,7 +292,11 @@ fn events_that_no_driver_sends_harm_nobody() {
         driver.turn(&mut conductor);
         driver.ignore();
         assert!(
-            driver.asked.last().unwrap().contains("RemovePublication"),
+            driver
+                .received
+                .last()
+                .unwrap()
+                .contains("RemovePublication"),
             "the driver is to take it back"
         );
     }
@@ -321,19 +331,19 @@ fn listeners_hear_of_all_counters_until_they_are_removed() {
     assert_eq!(aeron.counters().get(counter_id).unwrap().value(), 8);
     drop(counter);
     driver.settle(&mut conductor);
-    let told_of: Vec<_> = events.try_iter().collect();
-    assert!(told_of.contains(&CounterEvent::Available {
+    let reported: Vec<_> = events.try_iter().collect();
+    assert!(reported.contains(&CounterEvent::Available {
         registration_id,
         counter_id
     }));
     assert_eq!(
-        told_of.last(),
+        reported.last(),
         Some(&CounterEvent::Unavailable {
             registration_id,
             counter_id
         })
     );
-    assert_eq!(told_of.len(), 3, "the heartbeat counter too: {told_of:?}");
+    assert_eq!(reported.len(), 3, "the heartbeat counter too: {reported:?}");
 
     aeron.remove_counter_listener(listener).unwrap();
     let pending = aeron
@@ -346,10 +356,10 @@ fn listeners_hear_of_all_counters_until_they_are_removed() {
     let second = driver.complete(&mut conductor, pending).unwrap();
     assert_eq!(first.id(), second.id());
     assert!(first.is_static() && first.registration_id() == 77);
-    driver.asked.clear();
+    driver.received.clear();
     drop((first, second));
     driver.settle(&mut conductor);
-    assert_eq!(driver.asked, [""; 0], "a static counter is not removed");
+    assert_eq!(driver.received, [""; 0], "a static counter is not removed");
     assert_eq!(events.try_iter().count(), 0);
 }
 
@@ -377,9 +387,12 @@ fn a_closed_publication_is_removed_and_the_other_handles_go_on() {
     driver.settle(&mut conductor);
     let revoked = format!("RemovePublication {{ registration_id: {id}, revoke: true }}");
     assert!(
-        driver.asked.iter().any(|asked| asked.contains(&revoked)),
+        driver
+            .received
+            .iter()
+            .any(|command| command.contains(&revoked)),
         "{:?}",
-        driver.asked
+        driver.received
     );
     assert!(!aeron.has_active_commands());
 }

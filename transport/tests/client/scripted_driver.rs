@@ -77,7 +77,7 @@ pub(crate) struct ScriptedDriver {
     events: Transmitter,
     pub(crate) counters: CountersManager,
     /// The commands received so far, in order, for tests to inspect.
-    pub(crate) asked: Vec<String>,
+    pub(crate) received: Vec<String>,
     publications: BTreeMap<i64, ServedPublication>,
     subscriptions: BTreeMap<i64, ServedSubscription>,
     linked: BTreeSet<(i64, i64)>,
@@ -133,7 +133,7 @@ impl ScriptedDriver {
             commands,
             events,
             counters,
-            asked: Vec::new(),
+            received: Vec::new(),
             publications: BTreeMap::new(),
             subscriptions: BTreeMap::new(),
             linked: BTreeSet::new(),
@@ -194,7 +194,7 @@ impl ScriptedDriver {
                 return Ok(answer);
             }
         }
-        panic!("no answer; asked: {:?}", self.asked);
+        panic!("no answer; asked: {:?}", self.received);
     }
 
     /// Runs the client conductor and serves its commands for enough rounds to finish pending work.
@@ -208,10 +208,10 @@ impl ScriptedDriver {
 
     /// Reads the queued commands without responding, and returns their number.
     pub(crate) fn ignore(&mut self) -> usize {
-        let asked = &mut self.asked;
+        let received = &mut self.received;
         self.commands
             .read(usize::MAX, |type_id, message| {
-                asked.push(format!("{:?}", Command::decode(type_id, message).unwrap()));
+                received.push(format!("{:?}", Command::decode(type_id, message).unwrap()));
             })
             .unwrap()
     }
@@ -240,7 +240,7 @@ impl ScriptedDriver {
             .unwrap();
         for (type_id, message) in messages {
             let command = Command::decode(type_id, &message).unwrap();
-            self.asked.push(format!("{command:?}"));
+            self.received.push(format!("{command:?}"));
             self.answer(command);
         }
     }

@@ -19,7 +19,7 @@ const UDP: &str = "aeron:udp?endpoint=127.0.0.1:0|term-length=1m";
 /// A multi-destination channel in manual control mode. The tests add two destinations, so each
 /// datagram travels over two paths.
 const MANUAL: &str = "aeron:udp?control-mode=manual|term-length=1m";
-const WAY: &str = "aeron:udp?endpoint=127.0.0.1:0";
+const DESTINATION: &str = "aeron:udp?endpoint=127.0.0.1:0";
 
 /// Starts a Java driver in its own directory, with a Java client attached.
 pub(crate) fn java_driver(fresh: &FreshDir) -> Option<Peer> {
@@ -104,13 +104,13 @@ fn our_driver_sends_over_two_ways_what_a_java_driver_receives_once() {
     let mut client = driver.client();
     let count = row.count;
     java.send(&format!(
-        "subscribe {MANUAL} 1001 {count} {SEED} {WAY},{WAY}"
+        "subscribe {MANUAL} 1001 {count} {SEED} {DESTINATION},{DESTINATION}"
     ))
     .unwrap();
-    let ways = answer(&mut java, "SUBSCRIBED");
+    let destinations = answer(&mut java, "SUBSCRIBED");
     let mut publication = client.add_exclusive_publication(MANUAL, 1001).unwrap();
-    for way in ways.split(',') {
-        let added = publication.async_add_destination(way).unwrap();
+    for destination in destinations.split(',') {
+        let added = publication.async_add_destination(destination).unwrap();
         client.wait(added).unwrap();
     }
     let bytes = row.send(|message| publication.offer(message));
@@ -130,15 +130,19 @@ fn our_driver_receives_once_what_a_java_driver_sends_over_two_ways() {
     let mut client = driver.client();
     let mut subscription = client.add_subscription(MANUAL, 1001).unwrap();
     for _ in 0..2 {
-        let added = subscription.async_add_destination(WAY).unwrap();
+        let added = subscription.async_add_destination(DESTINATION).unwrap();
         client.wait(added).unwrap();
     }
-    let ways = subscription.local_socket_addresses().into_iter();
-    let ways: Vec<_> = ways.map(|at| format!("aeron:udp?endpoint={at}")).collect();
-    assert_eq!(ways.len(), 2);
-    let (count, ways) = (row.count, ways.join(","));
-    java.send(&format!("publish {MANUAL} 1001 {count} {SEED} {ways}"))
-        .unwrap();
+    let destinations = subscription.local_socket_addresses().into_iter();
+    let destinations: Vec<_> = destinations
+        .map(|at| format!("aeron:udp?endpoint={at}"))
+        .collect();
+    assert_eq!(destinations.len(), 2);
+    let (count, destinations) = (row.count, destinations.join(","));
+    java.send(&format!(
+        "publish {MANUAL} 1001 {count} {SEED} {destinations}"
+    ))
+    .unwrap();
     let bytes = row.read(&mut subscription);
     assert_eq!(subscription.images().len(), 1);
     assert_eq!(answer(&mut java, "PUBLISHED"), format!("{count} {bytes}"));

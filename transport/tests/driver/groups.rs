@@ -208,17 +208,20 @@ fn the_last_messages_wait_for_a_group_that_is_too_small() {
 /// (03 §4.12).
 #[test]
 fn a_stream_over_two_lossy_ways_is_one_stream() {
-    let ways = [
+    let destinations = [
         "aeron:udp?endpoint=10.0.0.2:20000",
         "aeron:udp?endpoint=10.0.0.2:20001",
     ];
     let world = World::new(Settings::seeded(412), 2, |_| {});
     let manual = "aeron:udp?control-mode=manual";
     let mut line = StreamFixture::open(world, &format!("{manual}|linger=0"), manual);
-    for way in ways {
-        let added = line.subscription.async_add_destination(way).unwrap();
+    for destination in destinations {
+        let added = line
+            .subscription
+            .async_add_destination(destination)
+            .unwrap();
         line.world.answer(added);
-        let added = line.publication.async_add_destination(way).unwrap();
+        let added = line.publication.async_add_destination(destination).unwrap();
         line.world.answer(added);
     }
     line.connected();
@@ -245,22 +248,31 @@ fn a_stream_over_two_lossy_ways_is_one_stream() {
 /// delivered nothing (03 §4.12).
 #[test]
 fn an_added_way_keeps_a_stream_from_ending_until_it_is_removed() {
-    let ways = [
+    let destinations = [
         "aeron:udp?endpoint=10.0.0.2:20000",
         "aeron:udp?endpoint=10.0.0.2:20001",
     ];
     let world = World::new(Settings::seeded(413), 2, |_| {});
-    let mut line = StreamFixture::open(world, ways[0], "aeron:udp?control-mode=manual");
-    let first = line.subscription.async_add_destination(ways[0]).unwrap();
+    let mut line = StreamFixture::open(world, destinations[0], "aeron:udp?control-mode=manual");
+    let first = line
+        .subscription
+        .async_add_destination(destinations[0])
+        .unwrap();
     line.world.answer(first);
     line.connected();
-    let second = line.subscription.async_add_destination(ways[1]).unwrap();
+    let second = line
+        .subscription
+        .async_add_destination(destinations[1])
+        .unwrap();
     line.world.answer(second);
     line.exchange(10);
     line.publication.close();
     line.world.run_for(4 * SECOND);
     assert_eq!(line.subscription.images().len(), 1);
-    let removed = line.subscription.async_remove_destination(ways[1]).unwrap();
+    let removed = line
+        .subscription
+        .async_remove_destination(destinations[1])
+        .unwrap();
     line.world.answer(removed);
     line.world.run_for(4 * SECOND);
     assert!(line.subscription.images().is_empty());
@@ -269,10 +281,17 @@ fn an_added_way_keeps_a_stream_from_ending_until_it_is_removed() {
 /// A destination's socket buffer sizes come from the subscription's channel (03 §4.12).
 #[test]
 fn a_window_beyond_the_default_buffer_serves_all_destinations() {
-    let way = "aeron:udp?endpoint=10.0.0.2:20000";
+    let destination = "aeron:udp?endpoint=10.0.0.2:20000";
     let wide = "aeron:udp?control-mode=manual|so-rcvbuf=1m|rcv-wnd=1m";
-    let mut line = StreamFixture::open(World::new(Settings::seeded(414), 2, |_| {}), way, wide);
-    let added = line.subscription.async_add_destination(way).unwrap();
+    let mut line = StreamFixture::open(
+        World::new(Settings::seeded(414), 2, |_| {}),
+        destination,
+        wide,
+    );
+    let added = line
+        .subscription
+        .async_add_destination(destination)
+        .unwrap();
     line.world.answer(added);
     line.connected();
 }
@@ -293,11 +312,11 @@ fn a_destination_within_the_driver_has_options_of_its_own() {
             world.answer(publication.unwrap())
         })
     });
-    for way in [
+    for destination in [
         "aeron:ipc?session-id=7",
         &format!("aeron-spy:{udp}|session-id=8"),
     ] {
-        let added = subscription.async_add_destination(way).unwrap();
+        let added = subscription.async_add_destination(destination).unwrap();
         world.answer(added);
     }
     world.run_for(SECOND);

@@ -440,8 +440,8 @@ fn random_datagrams_end_nothing() {
 /// Asserts that the sender retransmitted only for the real receiver's NAKs, and that the
 /// subscription still has one image.
 fn assert_is_unharmed(line: &mut StreamFixture) {
-    let asked = line.got(SystemCounter::NakMessagesSent);
-    assert!(line.sent(SystemCounter::RetransmitsSent) <= asked);
+    let naks_sent = line.got(SystemCounter::NakMessagesSent);
+    assert!(line.sent(SystemCounter::RetransmitsSent) <= naks_sent);
     assert_eq!(line.subscription.images().len(), 1);
 }
 

@@ -12,7 +12,7 @@ pub(crate) const UDP: &str = "aeron:udp?endpoint=127.0.0.1:0|term-length=1m";
 /// A multi-destination channel in manual control mode. With the two destinations in `TWO_WAYS`,
 /// each datagram travels over two paths.
 const MANUAL: &str = "aeron:udp?control-mode=manual|term-length=1m";
-const TWO_WAYS: &str = "aeron:udp?endpoint=127.0.0.1:0,aeron:udp?endpoint=127.0.0.1:0";
+const TWO_DESTINATIONS: &str = "aeron:udp?endpoint=127.0.0.1:0,aeron:udp?endpoint=127.0.0.1:0";
 
 #[test]
 fn java_to_ours_over_ipc_on_our_driver() {
@@ -42,7 +42,7 @@ fn java_to_java_over_udp_on_our_driver() {
 /// The Java client can add both send and receive destinations (04 §2.12).
 #[test]
 fn java_to_java_over_two_ways_on_our_driver() {
-    Ends::on(&OurDriver::start("java-two-ways")).java_to_java_over_two_ways();
+    Ends::on(&OurDriver::start("java-two-ways")).java_to_java_over_two_destinations();
 }
 
 /// The drivers of a run's publisher and subscriber. Each run returns its number of bytes, or `None`
@@ -72,11 +72,12 @@ impl<'a> Ends<'a> {
         Some(bytes)
     }
 
-    pub(crate) fn java_to_java_over_two_ways(&self) -> Option<u64> {
+    pub(crate) fn java_to_java_over_two_destinations(&self) -> Option<u64> {
         let row = InteropRun::begin(10_000);
         let count = row.count;
-        let subscribe = format!("subscribe {MANUAL} 1001 {count} {SEED} {TWO_WAYS}");
-        let publish = |ways: &str| format!("publish {MANUAL} 1001 {count} {SEED} {ways}");
+        let subscribe = format!("subscribe {MANUAL} 1001 {count} {SEED} {TWO_DESTINATIONS}");
+        let publish =
+            |destinations: &str| format!("publish {MANUAL} 1001 {count} {SEED} {destinations}");
         let bytes = self.between_java_clients(&subscribe, publish)?;
         row.end(self.peer, "java-to-java-two-ways", "udp", bytes);
         Some(bytes)

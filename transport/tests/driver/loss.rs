@@ -314,17 +314,17 @@ fn an_unreliable_stream_misses_what_was_lost_and_no_more() {
     lose_at_random(&mut line, 150, 3_000, &lost);
     let (count, mut offered, mut seen) = (SOME, 0_u64, Vec::new());
     let (publication, subscription) = (&mut line.publication, &mut line.subscription);
-    let mut asked_at = Vec::new();
+    let mut offered_ns = Vec::new();
     let mut worst = 0;
     line.world.until("what was not lost arrived", |nodes| {
         let now = nodes[0].now_ns();
         let mut message = [0; 130];
         message[..8].copy_from_slice(&offered.to_le_bytes());
         // Offer a message every 50 microseconds, which is 20,000 a second.
-        if offered < count && asked_at.last().is_none_or(|last| now >= last + 50_000) {
+        if offered < count && offered_ns.last().is_none_or(|last| now >= last + 50_000) {
             match publication.offer(&message) {
                 Ok(_) => {
-                    asked_at.push(now);
+                    offered_ns.push(now);
                     offered += 1;
                 }
                 Err(refused) => assert!(refused.is_temporary(), "{refused}"),
@@ -332,7 +332,7 @@ fn an_unreliable_stream_misses_what_was_lost_and_no_more() {
         }
         subscription.poll(64, |fragment| {
             let number = u64::from_le_bytes(fragment.payload[..8].try_into().unwrap());
-            worst = worst.max(now - asked_at[number as usize]);
+            worst = worst.max(now - offered_ns[number as usize]);
             seen.push(number);
         });
         let all = seen.len() as u64 + *lost.borrow() == count;

@@ -96,12 +96,15 @@ fn few_of_many_members_ask_for_what_all_have_lost() {
     };
     group.world.simulation.set_wire(Some(Box::new(wire)));
     group.exchange(2_000, &[0, 1, 2, 3, 4, 5, 6, 7]);
-    let asked: i64 = (1..9)
+    let naks_sent: i64 = (1..9)
         .map(|driver| group.world.counter(driver, SystemCounter::NakMessagesSent))
         .sum();
     let lost: i64 = *lost.borrow();
-    assert!(lost > 0 && asked > 0);
-    assert!(asked < 8 * lost / 2, "{asked} NAKs of 8 for {lost} losses");
+    assert!(lost > 0 && naks_sent > 0);
+    assert!(
+        naks_sent < 8 * lost / 2,
+        "{naks_sent} NAKs of 8 for {lost} losses"
+    );
 }
 
 /// Status messages go to the multicast control address, which is the data address plus one
@@ -129,12 +132,12 @@ fn members_answer_to_the_group_behind_the_senders() {
 fn groups_that_share_a_port_are_streams_apart() {
     let other = "aeron:udp?endpoint=224.20.30.41:40456";
     let mut line = StreamFixture::open(world(Settings::seeded(75), 2), FOUR, FOUR);
-    let stranger = line.world.drivers[1].aeron.clone();
-    let stranger = stranger.async_add_subscription(other, STREAM, ImageHandlers::default());
-    let mut stranger = line.world.answer(stranger.unwrap());
+    let non_member = line.world.drivers[1].aeron.clone();
+    let non_member = non_member.async_add_subscription(other, STREAM, ImageHandlers::default());
+    let mut non_member = line.world.answer(non_member.unwrap());
     line.connected();
     line.exchange(100);
-    assert!(stranger.images().is_empty());
+    assert!(non_member.images().is_empty());
 }
 
 /// Spies and multi-destination subscriptions can read a multicast stream (04 §2.9, 03 §4.12).

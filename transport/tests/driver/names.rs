@@ -246,9 +246,9 @@ fn a_lost_name_is_reported_once_and_holds_nobody_up() {
         // A slow lookup of the unresolvable name is in progress most of the time, but must not
         // delay other publications.
         for _ in 0..4 {
-            let asked_ns = world.drivers[0].now_ns();
+            let requested_ns = world.drivers[0].now_ns();
             let _again = publish(&mut world, 0, other);
-            let took_ns = world.drivers[0].now_ns() - asked_ns;
+            let took_ns = world.drivers[0].now_ns() - requested_ns;
             assert!(took_ns < SECOND, "{took_ns}");
             world.run_for(7 * SECOND);
         }
@@ -399,8 +399,8 @@ fn a_publication_leaves_a_receiver_that_has_taken_over_the_address_of_its_own() 
         let host = world.drivers[driver].host;
         world.simulation.move_host(host, addresses);
     }
-    let mut stranger = subscribe(&mut world, 3, "aeron:udp?endpoint=10.0.0.2:20000");
-    pass(&mut world, &mut publication, &mut stranger);
+    let mut other_subscription = subscribe(&mut world, 3, "aeron:udp?endpoint=10.0.0.2:20000");
+    pass(&mut world, &mut publication, &mut other_subscription);
     follows_soon(&mut world, &mut publication, &mut moved);
 }
 

@@ -67,12 +67,15 @@ fn granted(world: &World) -> Vec<i64> {
 fn a_slow_name_holds_up_only_what_needs_it() {
     let mut world = slow_names();
     add_publication(&world, SLOW);
-    let asked: Vec<_> = (0..3).map(|_| world.command(0, CLIENT, COUNTER)).collect();
+    let correlation_ids: Vec<_> = (0..3).map(|_| world.command(0, CLIENT, COUNTER)).collect();
     add_publication(&world, HERE);
     publish(&mut world, 0, HERE);
     world.run_for(50 * MS);
     assert!(world.drivers[0].now_ns() < 200 * MS);
-    assert_eq!((granted(&world), world.log_buffers(0)), (asked, 2));
+    assert_eq!(
+        (granted(&world), world.log_buffers(0)),
+        (correlation_ids, 2)
+    );
     world.run_for(SECOND);
     assert_eq!(world.counter(0, SystemCounter::Errors), 1);
     assert_eq!(world.counter(0, SystemCounter::FreeFails), 0);
@@ -159,11 +162,11 @@ fn more_commands_than_are_set_aside_keep_their_order() {
     let mut world = slow_blocking_ops();
     add_publication(&world, "aeron:ipc?term-length=64k");
     let add = |_| world.command(0, CLIENT, COUNTER);
-    let asked: Vec<_> = (0..1_100).map(add).collect();
+    let correlation_ids: Vec<_> = (0..1_100).map(add).collect();
     world.run_for(100 * MS);
     assert_eq!(granted(&world), [0_i64; 0]);
     world.run_for(2 * SECOND);
-    assert_eq!(granted(&world), asked);
+    assert_eq!(granted(&world), correlation_ids);
 }
 
 fn slow_blocking_ops() -> World {
@@ -199,14 +202,14 @@ fn clients_that_ask_for_the_same_at_once_share_it() {
         "aeron:udp?endpoint=here.test:20000",
     ] {
         let mut world = slow_blocking_ops();
-        let asked = [0, 1].map(|client| {
+        let pending = [0, 1].map(|client| {
             let aeron = &world.drivers[client].aeron;
             let publication = aeron.async_add_publication(channel, STREAM);
             let subscription =
                 aeron.async_add_subscription(channel, STREAM, ImageHandlers::default());
             (publication.unwrap(), subscription.unwrap())
         });
-        let [first, second] = asked.map(|both| (world.answer(both.0), world.answer(both.1)));
+        let [first, second] = pending.map(|both| (world.answer(both.0), world.answer(both.1)));
         assert_eq!(first.0.session_id(), second.0.session_id(), "{channel}");
         assert_eq!(world.counter(0, SystemCounter::Errors), 0, "{channel}");
     }
@@ -254,10 +257,10 @@ fn a_socket_stays_for_a_publication_whose_log_is_being_made() {
     let mut world = World::new(settings, 1, |it| it.timer_interval.0 = 10 * MS as i64);
     let channel = format!("{CHANNEL}|linger=0");
     publish(&mut world, 0, &channel).close();
-    let asked_ns = world.simulation.now_ns();
+    let requested_ns = world.simulation.now_ns();
     publish(&mut world, 0, &channel);
     assert!(
-        world.simulation.now_ns() - asked_ns < 300 * MS,
+        world.simulation.now_ns() - requested_ns < 300 * MS,
         "one blocking operation"
     );
 }

@@ -172,10 +172,10 @@ fn images_that_went_before_anybody_polled_do_not_stay_mapped() {
 fn a_client_may_be_dropped_in_its_own_handler() {
     let driver = OurDriver::start("own-handler");
     let (give, given) = channel::<Client>();
-    let (tell, told) = channel();
+    let (event_tx, event_rx) = channel();
     let handlers = Handlers {
         available_image: Some(Box::new(move |_| drop(given.recv().unwrap()))),
-        close: Some(Box::new(move || tell.send("closed").unwrap())),
+        close: Some(Box::new(move || event_tx.send("closed").unwrap())),
         ..Handlers::default()
     };
     let mut client = Client::launch(driver.context(), handlers).unwrap();
@@ -183,7 +183,7 @@ fn a_client_may_be_dropped_in_its_own_handler() {
     give.send(client).unwrap();
     let mut other = driver.client();
     let _publication = other.add_publication("aeron:ipc", 1001).unwrap();
-    assert_eq!(told.recv(), Ok("closed"));
+    assert_eq!(event_rx.recv(), Ok("closed"));
     assert!(subscription.is_closed());
     drop(other);
     driver.stop();

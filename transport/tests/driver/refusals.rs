@@ -32,7 +32,7 @@ fn options_of_images_are_refused_before_there_is_one() {
 /// Sends a raw command, which our client might never send, and returns the driver's error response.
 pub(crate) fn refusal(world: &mut World, body: CommandBody<'_>) -> (ErrorCode, String) {
     let mut events = Receiver::open(world.cnc(0).to_clients().clone()).unwrap();
-    let asked = world.command(0, 77, body);
+    let request_id = world.command(0, 77, body);
     world.until("a refusal", |_| {
         let mut answer = None;
         let read =
@@ -42,7 +42,7 @@ pub(crate) fn refusal(world: &mut World, body: CommandBody<'_>) -> (ErrorCode, S
                         correlation_id,
                         code,
                         text,
-                    }) if correlation_id == asked => {
+                    }) if correlation_id == request_id => {
                         answer = Some((code, String::from_utf8(text.to_vec()).unwrap()));
                     }
                     _ => {}
@@ -113,8 +113,8 @@ fn malformed_channels_are_refused_and_leave_nothing() {
     for (count, (channel, expected)) in (1..).zip(malformed) {
         for (code, text) in refusals(&mut world, channel) {
             assert_eq!(code, expected, "{text}");
-            let said = &channel[..channel.len().min(4_095)];
-            let names_it = text.contains(said) || text.contains("sparse=maybe");
+            let truncated = &channel[..channel.len().min(4_095)];
+            let names_it = text.contains(truncated) || text.contains("sparse=maybe");
             assert!(names_it, "{text}");
         }
         assert_eq!(world.counter(0, SystemCounter::Errors), 2 * count);

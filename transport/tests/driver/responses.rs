@@ -250,8 +250,8 @@ fn publications_are_shared_only_where_they_name_the_same() {
         let callers = [0, 0].map(|driver| server.caller(driver, ""));
         let aeron = server.world.drivers[0].aeron.clone();
         let [first, again, second] = [0, 0, 1].map(|at| {
-            let asked = aeron.async_add_publication(&callers[at].channel, RESPONSES);
-            server.world.answer(asked.unwrap())
+            let pending = aeron.async_add_publication(&callers[at].channel, RESPONSES);
+            server.world.answer(pending.unwrap())
         });
         assert_eq!(first.session_id(), again.session_id());
         assert_ne!(first.session_id(), second.session_id());
@@ -268,11 +268,11 @@ fn a_subscription_that_names_a_session_takes_no_other() {
         let mut wrong = server.caller(0, "|session-id=8");
         wrong.channel += "|session-id=9";
         let aeron = &server.world.drivers[0].aeron;
-        let mut asked = aeron
+        let mut pending = aeron
             .async_add_publication(&wrong.channel, RESPONSES)
             .unwrap();
         server.world.run_for(SECOND);
-        assert_eq!(asked.poll().is_err(), channels == IPC);
+        assert_eq!(pending.poll().is_err(), channels == IPC);
         assert!(!wrong.responses.is_connected());
         let errors = recorded(&server.world, 0);
         let words = "does not match `session-id=9` of the response publication";

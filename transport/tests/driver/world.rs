@@ -159,8 +159,8 @@ impl World {
         stream_id: i32,
     ) -> ExclusivePublication {
         let aeron = &self.drivers[driver].aeron;
-        let asked = aeron.async_add_exclusive_publication(channel, stream_id);
-        self.answer(asked.unwrap())
+        let pending = aeron.async_add_exclusive_publication(channel, stream_id);
+        self.answer(pending.unwrap())
     }
 
     pub(crate) fn subscribe(
@@ -170,8 +170,8 @@ impl World {
         stream_id: i32,
     ) -> Subscription {
         let aeron = &self.drivers[driver].aeron;
-        let asked = aeron.async_add_subscription(channel, stream_id, ImageHandlers::default());
-        self.answer(asked.unwrap())
+        let pending = aeron.async_add_subscription(channel, stream_id, ImageHandlers::default());
+        self.answer(pending.unwrap())
     }
 
     /// Runs the simulation and the clients for `ns` of virtual time.

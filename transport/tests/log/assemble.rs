@@ -101,8 +101,8 @@ fn fragments_that_do_not_follow_are_dropped() {
 fn the_same_offset_a_term_later_does_not_follow() {
     let mut assembler = Assembler::default();
     let first = part(1, FLAG_BEGIN, 0, &[1; 32]);
-    let stranger = part(1, FLAG_END, TERM + 64, &[2; 32]);
-    assert_eq!(deliver(&mut assembler, &[first, stranger]), []);
+    let unrelated = part(1, FLAG_END, TERM + 64, &[2; 32]);
+    assert_eq!(deliver(&mut assembler, &[first, unrelated]), []);
 }
 
 /// A message that continues in the next term is dropped. Publishers never let a message span terms,

@@ -66,7 +66,7 @@ impl Recordings {
 
     pub(super) fn start(
         &mut self,
-        asked: ClientRequest,
+        client_request: ClientRequest,
         stream: &RecordedStream<'_>,
         services: &Services,
     ) -> Result<(), Refusal> {
@@ -76,14 +76,16 @@ impl Recordings {
             return Err(Refusal::new(ErrorCode::MaxRecordings, reason));
         }
         self.must_have_storage(services)?;
-        let added = self.subscriptions.add(asked, stream, None, &services.aeron);
+        let added = self
+            .subscriptions
+            .add(client_request, stream, None, &services.aeron);
         added.map(drop)
     }
 
     /// Starts extending a recording, and returns the id of the recording subscription.
     pub(super) fn extend(
         &mut self,
-        asked: ClientRequest,
+        client_request: ClientRequest,
         id: i64,
         stream: &RecordedStream<'_>,
         services: &Services,
@@ -105,7 +107,7 @@ impl Recordings {
         self.must_be_extensible(id, segments)?;
         self.must_have_storage(services)?;
         self.subscriptions
-            .add(asked, stream, Some(id), &services.aeron)
+            .add(client_request, stream, Some(id), &services.aeron)
     }
 
     /// Fails if free disk space is at or below the threshold. Succeeds if it cannot be determined.
@@ -270,8 +272,8 @@ impl Recordings {
             return;
         };
         let by = Extension {
-            control_session_id: order.asked.session_id,
-            correlation_id: order.asked.correlation_id,
+            control_session_id: order.client_request.session_id,
+            correlation_id: order.client_request.correlation_id,
             session_id: image.info().session_id(),
         };
         let checked = self.check_extension(id, &image, services, segments);
@@ -302,7 +304,7 @@ impl Recordings {
                     known,
                     signal,
                     subscription_id,
-                    asked: order.asked,
+                    client_request: order.client_request,
                 };
                 self.recorders.begin(&start, image, services);
             }
@@ -326,7 +328,7 @@ impl Recordings {
         } else {
             services.health.count_warning(&refusal.words);
         }
-        services.sessions.refuse(order.asked, refusal);
+        services.sessions.refuse(order.client_request, refusal);
         self.release_image(subscription_id, image);
     }
 

@@ -49,7 +49,7 @@ pub(crate) struct RecordingStart<'a> {
     /// The signal that tells the client of the start.
     pub(crate) signal: RecordingSignal,
     pub(crate) subscription_id: i64,
-    pub(crate) asked: ClientRequest,
+    pub(crate) client_request: ClientRequest,
 }
 
 /// A recording that has ended, and the image that it no longer reads.
@@ -65,7 +65,7 @@ struct Recorder {
     recording_id: i64,
     words: RecordingAtomics,
     subscription_id: i64,
-    asked: ClientRequest,
+    client_request: ClientRequest,
     image: ImageInfo,
     counter: CounterState,
     /// The image and its file writer, until they are handed to the recorder.
@@ -135,7 +135,7 @@ impl Recorder {
     /// Builds a recording signal for the client.
     fn signalling(&self, signal: RecordingSignal, position: i64) -> Signal {
         Signal {
-            correlation_id: self.asked.correlation_id,
+            correlation_id: self.client_request.correlation_id,
             recording_id: self.recording_id,
             subscription_id: self.subscription_id,
             position,
@@ -269,7 +269,7 @@ impl Recorders {
             recording_id: recording.id,
             words: session.words.clone(),
             subscription_id: start.subscription_id,
-            asked: start.asked,
+            client_request: start.client_request,
             image: session.image.info().clone(),
             counter: match counter {
                 Ok(pending) => CounterState::Adding(pending),
@@ -356,7 +356,9 @@ impl Recorders {
                         self.link.hand_over(session);
                     }
                     let signal = recorder.signalling(recorder.signal, recorder.join_position);
-                    services.sessions.signal(recorder.asked.session_id, signal);
+                    services
+                        .sessions
+                        .signal(recorder.client_request.session_id, signal);
                     if let Some(events) = &mut self.events
                         && let Some(order) = subscriptions.order(recorder.subscription_id)
                     {
@@ -398,7 +400,7 @@ impl Recorders {
         }
         if let Some(refusal) = recorder.refusal(&session.writer) {
             services.health.count_error(&refusal.words);
-            services.sessions.refuse(recorder.asked, &refusal);
+            services.sessions.refuse(recorder.client_request, &refusal);
         }
         if matches!(recorder.counter, CounterState::Added) {
             if let Some(events) = &mut self.events {
@@ -409,7 +411,9 @@ impl Recorders {
                 });
             }
             let signal = recorder.signalling(RecordingSignal::Stop, position);
-            services.sessions.signal(recorder.asked.session_id, signal);
+            services
+                .sessions
+                .signal(recorder.client_request.session_id, signal);
         }
         let RecordingSession { slot, image, .. } = *session;
         self.slots_to_free.extend(slot.map(|slot| (known, slot)));

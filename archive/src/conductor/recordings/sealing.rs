@@ -245,7 +245,7 @@ impl Job {
     /// Submits the current step. Returns `None` if its queue is full.
     fn submit(&self, directory: &Path, cycle: &mut Cycle<'_>) -> Option<Ticket> {
         let (name, keep) = self.segments.front()?;
-        let asked = match self.step {
+        let submitted = match self.step {
             Step::SyncDirectory => cycle
                 .chores
                 .ask(BlockingOp::sync_name(directory.join(FILE_NAME))),
@@ -255,7 +255,7 @@ impl Job {
             Step::Sync(file) => cycle.files.sync_and_trim(file, keep.clone()),
             Step::Failed(_) | Step::GivenUp => return None,
         };
-        asked.ok()
+        submitted.ok()
     }
 
     fn ended(&mut self, outcome: Outcome, files: &mut FileOps) {

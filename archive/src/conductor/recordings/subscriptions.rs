@@ -26,7 +26,7 @@ pub(crate) struct RecordedStream<'a> {
 /// The request for which a subscription was added.
 #[derive(Debug)]
 pub(crate) struct RecordingOrder {
-    pub(crate) asked: ClientRequest,
+    pub(crate) client_request: ClientRequest,
     /// The channel as given in the request.
     pub(crate) original: String,
     pub(crate) stripped: String,
@@ -95,12 +95,12 @@ impl Entry {
             Ok(None) => return 0,
             Ok(Some(subscription)) => {
                 self.state = State::Added(Box::new(subscription));
-                sessions.ok(self.order.asked, id);
+                sessions.ok(self.order.client_request, id);
             }
             Err(error) => {
                 self.state = State::Failed;
                 self.is_stopped = true;
-                sessions.refuse(self.order.asked, &error.into());
+                sessions.refuse(self.order.client_request, &error.into());
             }
         }
         1
@@ -122,7 +122,7 @@ impl Subscriptions {
     /// driver has responded.
     pub(crate) fn add(
         &mut self,
-        asked: ClientRequest,
+        client_request: ClientRequest,
         stream: &RecordedStream<'_>,
         extends: Option<i64>,
         aeron: &Aeron,
@@ -140,7 +140,7 @@ impl Subscriptions {
         let id = pending.registration_id();
         let entry = Entry {
             order: RecordingOrder {
-                asked,
+                client_request,
                 original: text.to_owned(),
                 stripped: channel::stripped(&uri)?.to_string(),
                 extends,

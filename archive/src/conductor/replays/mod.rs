@@ -40,7 +40,7 @@ struct Replay {
     id: i64,
     recording: Recording,
     words: ReplayAtomics,
-    asked: ClientRequest,
+    client_request: ClientRequest,
     stream: (String, i32),
     preparing: Option<Preparing>,
     /// The stop requests that are waiting for this replay to end.
@@ -57,13 +57,13 @@ struct Preparing {
 }
 
 impl Replay {
-    fn new(asked: ClientRequest, recording: Recording, preparing: Preparing) -> Self {
+    fn new(client_request: ClientRequest, recording: Recording, preparing: Preparing) -> Self {
         let settings = &preparing.settings;
         Self {
             id: -1,
             recording,
             words: ReplayAtomics::new(settings.position),
-            asked,
+            client_request,
             stream: (settings.channel.clone(), settings.stream_id),
             preparing: Some(preparing),
             stoppers: Vec::new(),
@@ -169,7 +169,7 @@ impl Replays {
     /// to move.
     pub(super) fn start(
         &mut self,
-        asked: ClientRequest,
+        client_request: ClientRequest,
         params: &ReplayParams<'_>,
         is_being_cut: bool,
         services: &Services,
@@ -194,7 +194,7 @@ impl Replays {
             settings,
         };
         self.replays
-            .push(Replay::new(asked, recording.clone(), preparing));
+            .push(Replay::new(client_request, recording.clone(), preparing));
         Ok(())
     }
 
@@ -203,21 +203,25 @@ impl Replays {
     /// their publications are closed.
     pub(super) fn stop_where(
         &mut self,
-        asked: ClientRequest,
+        client_request: ClientRequest,
         sessions: &mut Sessions,
         is_it: impl Fn(i64, i64) -> bool,
     ) {
         let replays = self.replays.iter_mut();
         for replay in replays.filter(|one| is_it(one.id, one.recording.id)) {
             replay.words.abort();
-            replay.stoppers.push(asked);
+            replay.stoppers.push(client_request);
         }
-        self.answer_stopper(asked, sessions);
+        self.answer_stopper(client_request, sessions);
     }
 
-    fn answer_stopper(&self, asked: ClientRequest, sessions: &mut Sessions) {
-        if !self.replays.iter().any(|one| one.stoppers.contains(&asked)) {
-            sessions.ok(asked, 0);
+    fn answer_stopper(&self, client_request: ClientRequest, sessions: &mut Sessions) {
+        if !self
+            .replays
+            .iter()
+            .any(|one| one.stoppers.contains(&client_request))
+        {
+            sessions.ok(client_request, 0);
         }
     }
 
@@ -316,7 +320,7 @@ impl Replays {
         let (recording, words) = (replay.recording.clone(), replay.words.clone());
         let session = ReplaySession::new(replay.id, recording, settings, publication, words);
         self.link.hand_over(Box::new(session));
-        sessions.ok(replay.asked, replay.id);
+        sessions.ok(replay.client_request, replay.id);
     }
 
     fn end(&mut self, at: usize, how: ReplayEnd, services: &mut Services, files: &mut FileOps) {
@@ -339,10 +343,10 @@ impl Replays {
                 services.health.warn(&text);
             }
             let refusal = Refusal::new(code, words);
-            services.sessions.refuse(replay.asked, &refusal);
+            services.sessions.refuse(replay.client_request, &refusal);
         }
-        for asked in replay.stoppers {
-            self.answer_stopper(asked, &mut services.sessions);
+        for client_request in replay.stoppers {
+            self.answer_stopper(client_request, &mut services.sessions);
         }
     }
 }

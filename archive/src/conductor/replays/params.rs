@@ -209,10 +209,10 @@ fn read_length(
     let configured = usize::try_from(configured)
         .unwrap_or(READ_MAX)
         .min(READ_MAX);
-    let asked = usize::try_from(ask.file_io_max_length)
+    let requested = usize::try_from(ask.file_io_max_length)
         .ok()
         .filter(|length| *length > 0);
-    Ok(asked
+    Ok(requested
         .unwrap_or(configured)
         .min(configured)
         .max(usize::try_from(mtu).unwrap_or(0)))
@@ -221,23 +221,23 @@ fn read_length(
 /// Builds the replay channel from the requested one, with the recording's term length, MTU and
 /// initial position (07 §7.2).
 fn replay_channel(
-    asked: &ChannelUri,
+    requested: &ChannelUri,
     recording: &Recording,
     begin: i64,
     linger_ns: i64,
 ) -> Result<ChannelUri, taranis_transport::uri::UriError> {
-    let mut channel = channel::stripped(asked)?;
+    let mut channel = channel::stripped(requested)?;
     let shape = recording.geometry.shape();
     let term_length = shape.term_length();
     channel.set_initial_position(begin, shape.initial_term_id(), term_length)?;
     channel.put(keys::MTU, &recording.mtu_length.to_string())?;
     // Only a local client's request still has `ats` and `peers`.
     for key in [keys::EOS, keys::SPARSE, keys::ATS, keys::PEERS] {
-        if let Some(value) = asked.get(key) {
+        if let Some(value) = requested.get(key) {
             channel.put(key, value)?;
         }
     }
     let linger = linger_ns.to_string();
-    channel.put(keys::LINGER, asked.get(keys::LINGER).unwrap_or(&linger))?;
+    channel.put(keys::LINGER, requested.get(keys::LINGER).unwrap_or(&linger))?;
     Ok(channel)
 }

@@ -29,7 +29,7 @@ pub(crate) struct Attachments {
 /// one by one, going backwards, and moves the start to include each.
 #[derive(Debug)]
 struct Attachment {
-    asked: ClientRequest,
+    client_request: ClientRequest,
     recording: Recording,
     files: SegmentFiles,
     buffer: Region,
@@ -62,8 +62,9 @@ enum FrameSearch {
 }
 
 impl Attachments {
-    pub(crate) fn add(&mut self, asked: ClientRequest, recording: Recording) {
-        self.attachments.push(Attachment::new(asked, recording));
+    pub(crate) fn add(&mut self, client_request: ClientRequest, recording: Recording) {
+        self.attachments
+            .push(Attachment::new(client_request, recording));
     }
 
     pub(super) fn involve(&self, id: i64) -> bool {
@@ -94,9 +95,9 @@ impl Attachments {
 }
 
 impl Attachment {
-    fn new(asked: ClientRequest, recording: Recording) -> Self {
+    fn new(client_request: ClientRequest, recording: Recording) -> Self {
         Self {
-            asked,
+            client_request,
             files: SegmentFiles::default(),
             buffer: Region::heap(PIECE),
             base: recording.start_position,
@@ -220,7 +221,7 @@ impl Attachment {
             }
             State::Failed(words) => {
                 let refusal = Refusal::generic(words);
-                services.sessions.refuse(self.asked, &refusal);
+                services.sessions.refuse(self.client_request, &refusal);
                 return true;
             }
             State::List(Some(_)) | State::Open(Some(_)) | State::Read(_, Some(_)) => {}
@@ -255,7 +256,7 @@ impl Attachment {
         };
         self.attached += 1;
         if let Err(refusal) = services.store.move_start(id, base + offset as i64) {
-            services.sessions.refuse(self.asked, &refusal);
+            services.sessions.refuse(self.client_request, &refusal);
             return true;
         }
         if offset > 0 {
@@ -270,7 +271,7 @@ impl Attachment {
         let mark = services.store.mark();
         services
             .sessions
-            .ok_once_written(mark, self.asked, self.attached);
+            .ok_once_written(mark, self.client_request, self.attached);
     }
 }
 

@@ -36,7 +36,7 @@ pub(crate) struct Migrations {
 /// A segment migration in progress. Each step starts when the previous one is durable.
 #[derive(Debug)]
 pub(crate) struct Migration {
-    asked: ClientRequest,
+    client_request: ClientRequest,
     what: Move,
     /// Whether the source is appended to the destination, rather than prepended.
     is_append: bool,
@@ -73,14 +73,14 @@ enum Step {
 impl Migrations {
     /// Checks that the recordings can be joined, and returns the migration that would join them.
     pub(crate) fn plan(
-        asked: ClientRequest,
+        client_request: ClientRequest,
         src: &Recording,
         dst: &Recording,
     ) -> Result<Migration, Refusal> {
         let stop = src.stop.ok_or_else(|| still_active(src.id))?;
         must_be_alike(src, dst)?;
         Ok(Migration {
-            asked,
+            client_request,
             what: Move {
                 src: src.id,
                 dst: dst.id,
@@ -153,7 +153,7 @@ impl Migrations {
     ) -> usize {
         let Some(at) = self.current() else { return 0 };
         let migration = &mut self.migrations[at];
-        let (asked, Move { src, dst, .. }) = (migration.asked, migration.what);
+        let (client_request, Move { src, dst, .. }) = (migration.client_request, migration.what);
         // Pending deletions must finish first, or their files would be mistaken for conflicting
         // segments.
         let is_changing = |id| removals.involve(id) || sealer.is_trimming(id);
@@ -170,13 +170,13 @@ impl Migrations {
         match stepped {
             Ok(()) if migration.steps.is_empty() => {
                 sealer.add(dst, &services.store, services.now.mono_ns);
-                services.sessions.ok(asked, migration.moved);
-                signal_deleted(&mut services.sessions, asked, src);
+                services.sessions.ok(client_request, migration.moved);
+                signal_deleted(&mut services.sessions, client_request, src);
                 self.migrations.remove(at);
             }
             Ok(()) => {}
             Err(refusal) => {
-                services.sessions.refuse(asked, &refusal);
+                services.sessions.refuse(client_request, &refusal);
                 if migration.phase == MigrationPhase::IntentWritten {
                     services.health.report_error(&format!(
                         "segment migration failed; the next startup will complete it: {}",
@@ -203,7 +203,7 @@ impl Migration {
         cycle: &mut Cycle<'_>,
     ) -> Result<(), Refusal> {
         let (directory, access) = (&services.context.dir, FileAccess::Buffered);
-        let asked = match &self.steps[0] {
+        let submitted = match &self.steps[0] {
             Step::List => cycle.chores.ask(BlockingOp::ReadDirectory {
                 path: directory.clone(),
             }),
@@ -224,7 +224,7 @@ impl Migration {
                 return Ok(());
             }
         };
-        self.ticket = asked.ok();
+        self.ticket = submitted.ok();
         Ok(())
     }
 

@@ -94,7 +94,7 @@ impl Segments {
 
     pub(super) fn truncate(
         &mut self,
-        asked: ClientRequest,
+        client_request: ClientRequest,
         id: i64,
         position: i64,
         services: &mut Services,
@@ -118,10 +118,10 @@ impl Segments {
         self.check_no_file_operation(id)?;
         if [recording.segment_base(position), start, stop.position].contains(&position) {
             let store = &mut services.store;
-            return self.cut(asked, &recording, position, store, users.replays);
+            return self.cut(client_request, &recording, position, store, users.replays);
         }
         self.truncations
-            .add(asked, recording, position, &services.context.dir);
+            .add(client_request, recording, position, &services.context.dir);
         Ok(())
     }
 
@@ -129,7 +129,7 @@ impl Segments {
     /// unchanged, to remove data left by a crash.
     fn cut(
         &mut self,
-        asked: ClientRequest,
+        client_request: ClientRequest,
         recording: &Recording,
         position: i64,
         store: &mut CatalogStore,
@@ -144,13 +144,13 @@ impl Segments {
             RemovalScope::behind(recording, position)
         };
         self.removals
-            .add(id, scope, known, RemovalWaiter::Cut(asked));
+            .add(id, scope, known, RemovalWaiter::Cut(client_request));
         Ok(())
     }
 
     pub(super) fn purge(
         &mut self,
-        asked: ClientRequest,
+        client_request: ClientRequest,
         id: i64,
         store: &mut CatalogStore,
         users: FileUsers<'_>,
@@ -166,7 +166,7 @@ impl Segments {
         }
         self.check_no_file_operation(id)?;
         let known = store.edit(|catalog| catalog.purged(id))?;
-        let then = RemovalWaiter::Purged(asked);
+        let then = RemovalWaiter::Purged(client_request);
         self.removals.add(id, RemovalScope::EVERYTHING, known, then);
         Ok(())
     }
@@ -189,21 +189,21 @@ impl Segments {
 
     pub(super) fn purge_segments(
         &mut self,
-        asked: ClientRequest,
+        client_request: ClientRequest,
         id: i64,
         new_start: i64,
         store: &mut CatalogStore,
         users: FileUsers<'_>,
     ) -> Result<(), Refusal> {
         let scope = self.detach(id, new_start, store, users)?;
-        let then = RemovalWaiter::Purged(asked);
+        let then = RemovalWaiter::Purged(client_request);
         self.removals.add(id, scope, store.mark(), then);
         Ok(())
     }
 
     pub(super) fn delete_detached(
         &mut self,
-        asked: ClientRequest,
+        client_request: ClientRequest,
         id: i64,
         store: &CatalogStore,
     ) -> Result<(), Refusal> {
@@ -211,14 +211,14 @@ impl Segments {
         let start = recording.segment_base(recording.start_position);
         self.check_no_file_operation(id)?;
         let scope = RemovalScope::segments(i64::MIN..start);
-        let then = RemovalWaiter::Purged(asked);
+        let then = RemovalWaiter::Purged(client_request);
         self.removals.add(id, scope, store.mark(), then);
         Ok(())
     }
 
     pub(super) fn attach(
         &mut self,
-        asked: ClientRequest,
+        client_request: ClientRequest,
         id: i64,
         store: &CatalogStore,
     ) -> Result<(), Refusal> {
@@ -227,13 +227,13 @@ impl Segments {
         if self.removals.involve(id) {
             return Err(in_progress("delete", id));
         }
-        self.attachments.add(asked, recording.clone());
+        self.attachments.add(client_request, recording.clone());
         Ok(())
     }
 
     pub(super) fn migrate(
         &mut self,
-        asked: ClientRequest,
+        client_request: ClientRequest,
         src_id: i64,
         dst_id: i64,
         store: &mut CatalogStore,
@@ -243,7 +243,7 @@ impl Segments {
         if self.is_being_extended(src_id, subscriptions) {
             return Err(still_active(src_id));
         }
-        let migration = Migrations::plan(asked, src, dst)?;
+        let migration = Migrations::plan(client_request, src, dst)?;
         if migration.is_append() && self.is_being_extended(dst_id, subscriptions) {
             return Err(still_active(dst_id));
         }
@@ -338,10 +338,18 @@ impl Segments {
     ) -> usize {
         let mut work = 0;
         while let Some((checked, verdict)) = self.truncations.poll(cycle) {
-            let (asked, store) = (checked.asked, &mut services.store);
-            let cut = |()| self.cut(asked, &checked.recording, checked.position, store, replays);
+            let (client_request, store) = (checked.client_request, &mut services.store);
+            let cut = |()| {
+                self.cut(
+                    client_request,
+                    &checked.recording,
+                    checked.position,
+                    store,
+                    replays,
+                )
+            };
             if let Err(refusal) = verdict.and_then(cut) {
-                services.sessions.refuse(asked, &refusal);
+                services.sessions.refuse(client_request, &refusal);
             }
             work += 1;
         }

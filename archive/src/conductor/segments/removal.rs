@@ -393,8 +393,10 @@ impl Removals {
             match removal.turn(may_begin, blocking_ops) {
                 RemovalStatus::Worked(done) => work += done,
                 RemovalStatus::Counted => {
-                    if let RemovalWaiter::Cut(asked) | RemovalWaiter::Purged(asked) = removal.then {
-                        services.sessions.ok(asked, removal.count);
+                    if let RemovalWaiter::Cut(client_request)
+                    | RemovalWaiter::Purged(client_request) = removal.then
+                    {
+                        services.sessions.ok(client_request, removal.count);
                     }
                     work += 1;
                 }
@@ -463,23 +465,27 @@ impl Removals {
                 image: *image,
                 failure,
             }),
-            RemovalWaiter::Cut(asked) | RemovalWaiter::Purged(asked) => {
+            RemovalWaiter::Cut(client_request) | RemovalWaiter::Purged(client_request) => {
                 if let Some(refusal) = failure {
-                    services.sessions.refuse(asked, &refusal);
+                    services.sessions.refuse(client_request, &refusal);
                 }
-                signal_deleted(&mut services.sessions, asked, id);
+                signal_deleted(&mut services.sessions, client_request, id);
             }
         }
     }
 }
 
-pub(super) fn signal_deleted(sessions: &mut Sessions, asked: ClientRequest, recording_id: i64) {
+pub(super) fn signal_deleted(
+    sessions: &mut Sessions,
+    client_request: ClientRequest,
+    recording_id: i64,
+) {
     let signal = Signal {
-        correlation_id: asked.correlation_id,
+        correlation_id: client_request.correlation_id,
         recording_id,
         subscription_id: -1,
         position: -1,
         signal: RecordingSignal::Delete,
     };
-    sessions.signal(asked.session_id, signal);
+    sessions.signal(client_request.session_id, signal);
 }

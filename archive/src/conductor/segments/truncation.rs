@@ -16,7 +16,7 @@ use crate::{
 /// A request to truncate a recording.
 #[derive(Debug)]
 pub(crate) struct Truncation {
-    pub(crate) asked: ClientRequest,
+    pub(crate) client_request: ClientRequest,
     pub(crate) recording: Recording,
     pub(crate) position: i64,
 }
@@ -31,14 +31,14 @@ pub(crate) struct Truncations {
 impl Truncations {
     pub(crate) fn add(
         &mut self,
-        asked: ClientRequest,
+        client_request: ClientRequest,
         recording: Recording,
         position: i64,
         directory: &Path,
     ) {
         let check = FrameCheck::new(directory, &recording, position);
         let truncation = Truncation {
-            asked,
+            client_request,
             recording,
             position,
         };

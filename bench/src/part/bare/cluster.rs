@@ -123,7 +123,7 @@ struct Caller {
     sockets: Sockets,
     members: Vec<Member>,
     /// The indexes of the members that run before each look for a response, in rotation.
-    ways: &'static [&'static [usize]],
+    schedule: &'static [&'static [usize]],
     looks: usize,
 }
 
@@ -136,7 +136,7 @@ impl Pinger for Caller {
 
     fn poll(&mut self, take: impl FnMut(&[u8])) -> Result<usize, BenchError> {
         self.looks += 1;
-        for member in self.ways[self.looks % self.ways.len()] {
+        for member in self.schedule[self.looks % self.schedule.len()] {
             self.members[*member].answer()?;
         }
         let response = self.sockets.receive()?;
@@ -145,13 +145,13 @@ impl Pinger for Caller {
 }
 
 /// Creates a client with all three members, which spin.
-fn spinning(disk: &Path, ways: &'static [&'static [usize]]) -> Result<Caller, BenchError> {
+fn spinning(disk: &Path, schedule: &'static [&'static [usize]]) -> Result<Caller, BenchError> {
     let endpoints = free_endpoints(CLIENT + 1)?;
     let member = |place| Member::new(Sockets::open(place, &endpoints, true)?, disk, false);
     Ok(Caller {
         sockets: Sockets::open(CLIENT, &endpoints, true)?,
         members: (0..CLIENT).map(member).collect::<Result<_, _>>()?,
-        ways,
+        schedule,
         looks: 0,
     })
 }

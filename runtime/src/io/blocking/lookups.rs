@@ -202,13 +202,13 @@ mod tests {
         let mut requester = Requester::new();
         let running = requester.ask("running");
         assert_eq!(requester.started(1), [running]);
-        let asked = (0..REQUESTS_MAX).map(|number| requester.ask(&format!("slow{number}")));
-        let asked: Vec<_> = asked.collect();
+        let tickets = (0..REQUESTS_MAX).map(|number| requester.ask(&format!("slow{number}")));
+        let tickets: Vec<_> = tickets.collect();
         assert_eq!(requester.answered(), [running]);
         assert_eq!(requester.started(1), []);
         requester.queue.cancel_waiting();
         requester.queue.finish(running, &found());
-        assert_eq!(requester.answered(), asked);
+        assert_eq!(requester.answered(), tickets);
         assert!(requester.queue.is_empty());
     }
 }

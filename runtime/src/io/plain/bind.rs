@@ -65,8 +65,8 @@ pub(crate) fn bind(local: SocketAddr, options: &SocketOptions) -> io::Result<Soc
 
 /// Returns the granted buffer size. Linux reports twice an explicitly set size, to allow for its
 /// bookkeeping, but reports the default size unchanged.
-fn granted(asked: usize, reported: usize) -> usize {
-    match asked {
+fn granted(requested: usize, reported: usize) -> usize {
+    match requested {
         0 => reported,
         _ => reported / 2,
     }

@@ -68,7 +68,7 @@ struct AdoptedFile {
 
 #[derive(Clone, Copy)]
 enum Closing {
-    Asked(Ticket),
+    Requested(Ticket),
     /// The file's agent has finished, so no completion is needed.
     Orphaned,
 }
@@ -165,7 +165,7 @@ impl Files {
                 FileOp::Release { ticket, file } => {
                     let at = self.place(file, held);
                     held.0[usize::from(file.slot)] = None;
-                    self.close(at, Closing::Asked(ticket), ring, work, post);
+                    self.close(at, Closing::Requested(ticket), ring, work, post);
                 }
             }
         }
@@ -374,7 +374,7 @@ impl Files {
         }
         ring.unregister(open.target);
         let file = self.open[at].take().map(|open| open.file);
-        if let (Closing::Asked(ticket), Some(file)) = (closing, file) {
+        if let (Closing::Requested(ticket), Some(file)) = (closing, file) {
             // Close through the same path as the file's plain system calls, so that those finish
             // first.
             let act = FileAction::Close;

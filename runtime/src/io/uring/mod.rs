@@ -105,7 +105,7 @@ struct AgentIo {
     files: AgentFiles,
     /// The number of this agent's receives in the round (the batch of ring operations) that is
     /// being prepared.
-    asked: usize,
+    pending_receives: usize,
 }
 
 impl RingBackend {
@@ -169,7 +169,7 @@ impl RingBackend {
             blocking_ops_ended: 0,
             sockets: AgentSockets::default(),
             files: AgentFiles::default(),
-            asked: 0,
+            pending_receives: 0,
         });
         self.agents.len() - 1
     }
@@ -296,7 +296,7 @@ impl RingBackend {
                     return false;
                 }
             }
-            self.agents[at].asked += 1;
+            self.agents[at].pending_receives += 1;
             let SharedWithKernel { ring, receives, .. } = &mut *self.shared;
             receives.ask(at, slot, target, ring);
         }
@@ -309,7 +309,8 @@ impl RingBackend {
 
     fn may_ask(&self, at: usize) -> bool {
         let io = &self.agents[at];
-        io.inbox.receives() + io.asked < RECEIVES_PER_AGENT && self.shared.receives.has_room()
+        io.inbox.receives() + io.pending_receives < RECEIVES_PER_AGENT
+            && self.shared.receives.has_room()
     }
 
     fn finish_receives(&mut self) {
@@ -323,23 +324,23 @@ impl RingBackend {
         if receives.is_empty() {
             return;
         }
-        receives.finish(ring, |asked, result, message| {
+        receives.finish(ring, |pending, result, message| {
             // An error means that the socket is empty, or that the peer's host rejected an earlier
             // send. The socket stays usable.
             let (Ok(len), Ok((from, segment))) = (usize::try_from(result), message.arrived())
             else {
-                return Some(asked.buffer);
+                return Some(pending.buffer);
             };
-            let io = &mut agents[asked.agent];
-            let Some(socket) = io.sockets.filled(asked.slot) else {
-                return Some(asked.buffer);
+            let io = &mut agents[pending.agent];
+            let Some(socket) = io.sockets.filled(pending.slot) else {
+                return Some(pending.buffer);
             };
             work.receives += 1;
             work.ring_receives += 1;
             io.inbox.push_datagram(Received {
                 socket,
                 from,
-                buffer: asked.buffer,
+                buffer: pending.buffer,
                 payload: 0..len,
                 segment,
                 arrived_ns: message.arrived_ns(),
@@ -347,7 +348,7 @@ impl RingBackend {
             None
         });
         for io in agents {
-            io.asked = 0;
+            io.pending_receives = 0;
         }
     }
 }

@@ -23,7 +23,7 @@ use crate::io::{
 pub(super) struct Receives {
     pool: Vec<ReceiveBuffer>,
     messages: Box<[Message]>,
-    asked: Vec<PendingReceive>,
+    pending: Vec<PendingReceive>,
 }
 
 /// A receive that has been queued on the ring.
@@ -43,7 +43,7 @@ impl Receives {
         Self {
             pool,
             messages: (0..round_capacity).map(|_| Message::new()).collect(),
-            asked: Vec::with_capacity(round_capacity),
+            pending: Vec::with_capacity(round_capacity),
         }
     }
 
@@ -54,11 +54,11 @@ impl Receives {
 
     /// Returns whether another receive fits into this round.
     pub(super) fn has_room(&self) -> bool {
-        self.asked.len() < self.messages.len() && !self.pool.is_empty()
+        self.pending.len() < self.messages.len() && !self.pool.is_empty()
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.asked.is_empty()
+        self.pending.is_empty()
     }
 
     /// Queues a receive for one datagram or one coalesced batch.
@@ -66,17 +66,17 @@ impl Receives {
     /// # Panics
     /// Panics unless [`Self::has_room`] returns `true`.
     pub(super) fn ask(&mut self, agent: usize, slot: usize, target: Target, ring: &mut Ring) {
-        if self.asked.is_empty() {
+        if self.pending.is_empty() {
             ring.begin_round(0);
         }
-        let at = self.asked.len();
+        let at = self.pending.len();
         let buffer = self.pool.pop().expect("the caller checked for room");
-        self.asked.push(PendingReceive {
+        self.pending.push(PendingReceive {
             agent,
             slot,
             buffer,
         });
-        let header = self.messages[at].incoming(&mut self.asked[at].buffer);
+        let header = self.messages[at].incoming(&mut self.pending[at].buffer);
         let entry = entry!(target, fd => opcode::RecvMsg::new(fd, header).flags(RECEIVE_FLAGS as u32).build());
         // SAFETY: `MSG_DONTWAIT` makes the kernel receive inline. `self` owns the header and the
         // buffer and does not touch them until `finish`, which waits for the round. If that
@@ -92,8 +92,8 @@ impl Receives {
         mut take: impl FnMut(PendingReceive, i32, &mut Message) -> Option<ReceiveBuffer>,
     ) {
         ring.finish_round();
-        for (at, asked) in self.asked.drain(..).enumerate() {
-            let unused = take(asked, ring.result(at), &mut self.messages[at]);
+        for (at, pending) in self.pending.drain(..).enumerate() {
+            let unused = take(pending, ring.result(at), &mut self.messages[at]);
             self.pool.extend(unused);
         }
     }

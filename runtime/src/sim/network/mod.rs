@@ -406,10 +406,10 @@ impl Network {
         free.ok_or_else(|| errno(libc::EADDRINUSE))
     }
 
-    fn grant(&self, asked: usize) -> usize {
-        match asked {
+    fn grant(&self, requested: usize) -> usize {
+        match requested {
             0 => self.settings.default_buffer_bytes,
-            asked => asked.min(self.settings.largest_buffer_bytes),
+            requested => requested.min(self.settings.largest_buffer_bytes),
         }
     }
 }

@@ -95,7 +95,7 @@ pub(crate) fn no_blocking_op_is_lost_when_the_desk_ends(make: Make) {
 
 /// Operations that an agent requests in its last duty cycles are performed although no completion
 /// is delivered, even if its thread ends before the worker closes.
-pub(crate) fn does_what_is_asked_for_at_the_end(make: Make) {
+pub(crate) fn completes_requests_at_shutdown(make: Make) {
     for has_worker in [false, true] {
         let directory = directory("last-wish");
         let paths = ["last-turn", "closing"].map(|name| directory.path.join(name));

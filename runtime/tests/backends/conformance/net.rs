@@ -111,7 +111,7 @@ pub(crate) fn brings_a_group_to_its_members_alone(make: Make) {
         bound.unwrap().0
     };
     let members = [(); 2].map(|()| open(port, Some(group(39)), Interest::Receive));
-    let stranger = open(port, Some(group(41)), Interest::Receive);
+    let non_member = open(port, Some(group(41)), Interest::Receive);
     let from = open(0, None, Interest::SendOnly);
     seats.turn(0, move |cycle| {
         for (last, text) in [(39, b"ours"), (41, b"else")] {
@@ -128,7 +128,7 @@ pub(crate) fn brings_a_group_to_its_members_alone(make: Make) {
     let [one, two] = members;
     assert_eq!(
         came,
-        [(one, &b"ours"[..]), (two, b"ours"), (stranger, b"else")]
+        [(one, &b"ours"[..]), (two, b"ours"), (non_member, b"else")]
     );
 }
 

@@ -219,7 +219,7 @@ impl ClientConductor {
             }
             Phase::Ended => return WorkStatus::Finished,
         }
-        if self.core.link.signals.is_asked_to_close() {
+        if self.core.link.signals.is_close_requested() {
             return self.close();
         }
         match self.work(now, mapper) {
@@ -291,7 +291,7 @@ impl Agent for ClientConductor {
         self.events.has_message()
             || !core.outbox.is_empty()
             || signals.released() != core.released
-            || signals.is_asked_to_close()
+            || signals.is_close_requested()
             || core.phase != Phase::Running
             || !core.deferred.is_empty()
             || core.resources.has_backlog

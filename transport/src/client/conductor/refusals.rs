@@ -112,17 +112,17 @@ mod tests {
     /// error. Returns the number of requests made.
     fn asks(code: ErrorCode) -> usize {
         let mut refusals = ErrorBackoff::new();
-        let (mut count, mut asked) = (0, None);
+        let (mut count, mut outstanding) = (0, None);
         for now_ns in (0..10_000 * MS).step_by(MS as usize) {
             refusals.deliver_due(now_ns);
-            if asked
+            if outstanding
                 .as_mut()
                 .is_none_or(|one: &mut Pending<_>| one.poll().is_err())
             {
                 let (request, pending) = request();
                 let error = ClientError::registration(7, code, b"not now");
                 refusals.refuse(request, error, now_ns);
-                (count, asked) = (count + 1, Some(pending));
+                (count, outstanding) = (count + 1, Some(pending));
             }
         }
         count

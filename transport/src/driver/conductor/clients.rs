@@ -25,7 +25,7 @@ pub(crate) struct Clients {
     table: IdMap<Client>,
     rounds: Rounds,
     /// The clients that did not send wake-ups when they were last checked.
-    strangers: BTreeSet<i64>,
+    polled: BTreeSet<i64>,
 }
 
 /// A client, tracked from its first command that creates a resource.
@@ -309,18 +309,18 @@ impl Clients {
     /// Records whether a client wakes the driver when it has work for it.
     pub(super) fn check_waker(&mut self, wakers: &WakerRegistry, client_id: i64) {
         if self.contains(client_id) && !wakers.knows(client_id) {
-            self.strangers.insert(client_id);
+            self.polled.insert(client_id);
         } else {
-            self.strangers.remove(&client_id);
+            self.polled.remove(&client_id);
         }
     }
 
     /// Tells the driver's threads whether they must poll for a client that sends no wake-ups.
-    pub(super) fn report_strangers(&mut self, wakers: &WakerRegistry) {
-        while self.strangers.first().is_some_and(|id| wakers.knows(*id)) {
-            self.strangers.pop_first();
+    pub(super) fn report_polled(&mut self, wakers: &WakerRegistry) {
+        while self.polled.first().is_some_and(|id| wakers.knows(*id)) {
+            self.polled.pop_first();
         }
-        wakers.expect_strangers(!self.strangers.is_empty());
+        wakers.expect_strangers(!self.polled.is_empty());
     }
 }
 

@@ -284,7 +284,7 @@ impl Agent for DriverConductor {
         let (context, components) = (&mut self.context, &mut self.components);
         work += components.poll_names(context, cycle, &mut self.completions)?;
         if work > 0 {
-            components.clients().report_strangers(cycle.waker_registry);
+            components.clients().report_polled(cycle.waker_registry);
         }
         work += components.visit(context, cycle.probe());
         work += context.prefaults.poll(cycle.chores, &mut self.completions);

@@ -53,7 +53,7 @@ struct Linked {
     confirmed_ns: i64,
     heard_ns: i64,
     /// The time of the first frame that was sent since the peer was last heard.
-    asked_ns: Option<i64>,
+    unanswered_ns: Option<i64>,
     /// The time of the first frame that was received since anything was last sent.
     owed_ns: Option<i64>,
     counts: LinkCounts,
@@ -69,7 +69,8 @@ impl Linked {
     }
 
     fn is_unanswered(&self, now_ns: i64) -> bool {
-        self.asked_ns.is_some_and(|ns| now_ns - ns >= ANSWER_NS)
+        self.unanswered_ns
+            .is_some_and(|ns| now_ns - ns >= ANSWER_NS)
     }
 }
 
@@ -149,7 +150,7 @@ impl Table {
             if linked.replaced.len() > REPLACED_MAX {
                 self.links.remove(linked.replaced.remove(0).id());
             }
-            (linked.current, linked.asked_ns) = (index, None);
+            (linked.current, linked.unanswered_ns) = (index, None);
             // A multicast receiver may have shaken hands because it has lost the secrets.
             linked.membership.acknowledged = None;
             (linked.confirmed_ns, linked.heard_ns) = (now_ns, now_ns);
@@ -161,7 +162,7 @@ impl Table {
             replaced: Vec::new(),
             confirmed_ns: now_ns,
             heard_ns: now_ns,
-            asked_ns: None,
+            unanswered_ns: None,
             owed_ns: None,
             counts: counts.clone(),
             membership: Membership::default(),
@@ -185,7 +186,7 @@ impl Table {
         if !found.sealer.can_seal(datagrams) || (may_be_plain && linked.is_unanswered(now_ns)) {
             return None;
         }
-        linked.asked_ns.get_or_insert(now_ns);
+        linked.unanswered_ns.get_or_insert(now_ns);
         linked.owed_ns = None;
         linked.counts.datagrams.add_release(datagrams as i64);
         Some(linked.current)
@@ -204,7 +205,7 @@ impl Table {
             return;
         };
         if opening.datagrams > 0 {
-            (linked.heard_ns, linked.asked_ns) = (now_ns, None);
+            (linked.heard_ns, linked.unanswered_ns) = (now_ns, None);
         }
         if opening.length > 0 {
             linked.owed_ns.get_or_insert(now_ns);

@@ -21,7 +21,7 @@ pub(crate) struct Group {
     receivers: Vec<Receiver>,
     min_size: usize,
     timeout_ns: i64,
-    setup_was_asked: bool,
+    is_setup_requested: bool,
     /// The sender limit at the time when a new receiver was last sent the SETUP that it requested.
     /// The limit stays frozen there for the receiver timeout, so that the new receiver can join.
     held: Option<FrozenLimit>,
@@ -48,7 +48,7 @@ impl Group {
             receivers: Vec::with_capacity(RECEIVERS_RESERVED),
             min_size: usize::try_from(settings.group_min_size).unwrap_or(0),
             timeout_ns: settings.receiver_timeout_ns,
-            setup_was_asked: false,
+            is_setup_requested: false,
             held: None,
             events: StreamLog::default(),
         }
@@ -133,18 +133,18 @@ impl Group {
         self.slowest(now_ns)
     }
 
-    pub(super) fn on_setup_asked(&mut self) {
-        self.setup_was_asked = true;
+    pub(super) fn on_setup_requested(&mut self) {
+        self.is_setup_requested = true;
     }
 
     pub(super) fn on_setup_sent(&mut self, limit: i64, now_ns: i64) {
-        if self.setup_was_asked && !self.receivers.is_empty() {
+        if self.is_setup_requested && !self.receivers.is_empty() {
             self.held = Some(FrozenLimit {
                 limit,
                 since_ns: now_ns,
             });
         }
-        self.setup_was_asked = false;
+        self.is_setup_requested = false;
     }
 
     pub(super) fn on_error(&mut self, receiver_id: i64) {
@@ -263,7 +263,7 @@ mod tests {
     fn the_limit_is_held_while_a_newcomer_joins() {
         let mut group = group(0);
         group.on_status_message(&message(1, 0), (0, true), 0, 0);
-        group.on_setup_asked();
+        group.on_setup_requested();
         group.on_setup_sent(1_000, 10);
         assert_eq!(
             group.on_status_message(&message(1, 0), (900, true), 1_000, 11),

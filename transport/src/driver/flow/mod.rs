@@ -76,13 +76,13 @@ impl FlowControl {
     }
 
     /// Records that a receiver has requested a SETUP.
-    pub(crate) fn on_setup_asked(&mut self, message: &StatusMessage) {
+    pub(crate) fn on_setup_requested(&mut self, message: &StatusMessage) {
         match self {
             Self::Unicast | Self::Max => {}
-            Self::Min(group) => group.on_setup_asked(),
+            Self::Min(group) => group.on_setup_requested(),
             Self::Tagged { group, tag } => {
                 if message.group_tag == GroupTag::Present(*tag) {
-                    group.on_setup_asked();
+                    group.on_setup_requested();
                 }
             }
         }

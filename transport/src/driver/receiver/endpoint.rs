@@ -60,7 +60,7 @@ const PENDING_MAX: usize = 1024;
 struct PendingSetup {
     stream_id: i32,
     session_id: i32,
-    asked_ns: i64,
+    requested_ns: i64,
 }
 
 impl Endpoint {
@@ -108,7 +108,7 @@ impl Endpoint {
         self.pending.push(PendingSetup {
             stream_id,
             session_id,
-            asked_ns: now_ns,
+            requested_ns: now_ns,
         });
     }
 
@@ -129,13 +129,13 @@ impl Endpoint {
     pub(super) fn check_pending(&mut self, net: &mut Outlet<'_>, now_ns: i64) -> Option<i64> {
         let dispatcher = &mut self.dispatcher;
         self.pending.retain(|pending| {
-            let is_over = now_ns > pending.asked_ns + PENDING_SETUP_TIMEOUT_NS;
+            let is_over = now_ns > pending.requested_ns + PENDING_SETUP_TIMEOUT_NS;
             if is_over {
                 dispatcher.forget_pending(pending.stream_id, pending.session_id);
             }
             !is_over
         });
-        let mut oldest_ns = self.pending.first().map(|pending| pending.asked_ns);
+        let mut oldest_ns = self.pending.first().map(|pending| pending.requested_ns);
         if self.dispatcher.has_interest() {
             for at in 0..self.destinations.list.len() {
                 if now_ns > self.destinations.list[at].announced_ns + PENDING_SETUP_TIMEOUT_NS {

@@ -379,9 +379,10 @@ mod tests {
     #[test]
     fn a_session_whose_log_was_spoilt_may_be_set_up_again() {
         let (mut receiver, near, socket) = receiver();
-        let is_asked = || matches!(near.inbox.try_recv(), Ok(FromReceiver::CreateImage(_)));
+        let is_image_requested =
+            || matches!(near.inbox.try_recv(), Ok(FromReceiver::CreateImage(_)));
         receive_setup(&mut receiver, socket, 5);
-        assert!(is_asked());
+        assert!(is_image_requested());
         let (_, seed) = seed(Region::heap(1 << 20), &Region::heap(16), true);
         let stream_id = STREAM;
         receiver.add_image(ReceiverSeed { stream_id, ..seed }, 0);
@@ -391,7 +392,7 @@ mod tests {
             Ok(FromReceiver::Problem(_))
         ));
         receive_setup(&mut receiver, socket, 5);
-        assert!(is_asked());
+        assert!(is_image_requested());
     }
 
     /// Remote senders can invent sessions, so a SETUP that does not fit in the conductor's queue is
@@ -412,10 +413,10 @@ mod tests {
         for session_id in 0..count as i32 {
             receive_setup(&mut receiver, socket, session_id);
         }
-        let mut asked = near.inbox.try_iter().count();
+        let mut requests = near.inbox.try_iter().count();
         receiver.queues.outbox.flush();
-        asked += near.inbox.try_iter().count();
-        assert_eq!(asked, QUEUE_CAPACITY + 1);
+        requests += near.inbox.try_iter().count();
+        assert_eq!(requests, QUEUE_CAPACITY + 1);
 
         receive_setup(&mut receiver, socket, count as i32 - 1);
         assert_eq!(near.inbox.try_iter().count(), 1);

@@ -30,13 +30,13 @@ struct Missing {
     /// The time of the first NAK, or before that the time at which the gap was found.
     since_ns: i64,
     /// The time of the last NAK.
-    asked_ns: Option<i64>,
+    last_nak_ns: Option<i64>,
 }
 
 impl Missing {
     /// Records a NAK, and returns whether it is the first.
     fn ask(&mut self, now_ns: i64) -> bool {
-        let is_first = self.asked_ns.replace(now_ns).is_none();
+        let is_first = self.last_nak_ns.replace(now_ns).is_none();
         if is_first {
             self.since_ns = now_ns;
         }
@@ -84,7 +84,7 @@ impl Repairs {
                 begin: range.start,
                 end: range.end,
                 since_ns: now_ns,
-                asked_ns: None,
+                last_nak_ns: None,
             });
         }
     }
@@ -95,7 +95,7 @@ impl Repairs {
         let mut at = self.gaps.partition_point(|gap| gap.end <= data.start);
         while let Some(&gap) = self.gaps.get(at).filter(|gap| gap.begin < data.end) {
             // One sample per round of NAKs, so that a single outage cannot replace them all.
-            if gap.asked_ns.is_some() && gap.since_ns >= self.sampled_ns {
+            if gap.last_nak_ns.is_some() && gap.since_ns >= self.sampled_ns {
                 self.samples.rotate_right(1);
                 self.samples[0] = Some(now_ns - gap.since_ns);
                 self.sampled_ns = now_ns;
@@ -128,11 +128,10 @@ impl Repairs {
         let left = self.burst.1.checked_sub(1)?;
         let timeout_ns = self.timeout_ns().map(|ns| ns.max(BURST_NS));
         let mut later = self.gaps.iter_mut().filter(|gap| gap.begin >= from);
-        let gap = later.find(|gap| match gap.asked_ns {
+        let gap = later.find(|gap| match gap.last_nak_ns {
             None => now_ns - gap.since_ns >= self.delay_ns,
-            Some(asked_ns) => {
-                timeout_ns.is_some_and(|ns| now_ns - asked_ns >= ns.max(asked_ns - gap.since_ns))
-            }
+            Some(last_nak_ns) => timeout_ns
+                .is_some_and(|ns| now_ns - last_nak_ns >= ns.max(last_nak_ns - gap.since_ns)),
         })?;
         if self.burst.1 == self.burst_max {
             self.burst.0 = now_ns + BURST_NS;
@@ -149,9 +148,11 @@ impl Repairs {
             .filter(|(position, _)| *position == first.start);
         let stalled_ns = known.map_or(now_ns, |(_, since_ns)| since_ns);
         let tracked = self.gaps.first().filter(|gap| gap.begin == first.start);
-        let asked = tracked.and_then(|gap| gap.asked_ns).zip(self.timeout_ns());
+        let last_nak = tracked
+            .and_then(|gap| gap.last_nak_ns)
+            .zip(self.timeout_ns());
         let is_under_way =
-            asked.is_some_and(|(asked_ns, timeout_ns)| now_ns - asked_ns < timeout_ns);
+            last_nak.is_some_and(|(last_nak_ns, timeout_ns)| now_ns - last_nak_ns < timeout_ns);
         if is_under_way && now_ns - stalled_ns < STALL_MAX_NS {
             self.stalled = Some((first.start, stalled_ns));
             return false;
@@ -178,8 +179,8 @@ mod tests {
     }
 
     fn later(repairs: &mut Repairs, from: i64, now_ns: i64) -> Vec<(i64, i64)> {
-        let asked = std::iter::from_fn(|| repairs.next_later(from, now_ns));
-        asked.map(|(gap, _)| (gap.start, gap.end)).collect()
+        let naks = std::iter::from_fn(|| repairs.next_later(from, now_ns));
+        naks.map(|(gap, _)| (gap.start, gap.end)).collect()
     }
 
     #[test]

@@ -340,10 +340,10 @@ fn a_removed_publication_is_released_when_nothing_of_it_is_in_flight() {
     });
     bench.ask(ToSender::RemoveEndpoint(ENDPOINT));
     assert!(bench.events_within(COMPLETION / 2).is_empty());
-    let told = bench.events_within(2 * COMPLETION);
+    let events = bench.events_within(2 * COMPLETION);
     assert!(
         matches!(
-            told[..],
+            events[..],
             [
                 FromSender::PublicationReleased {
                     registration_id: PUBLICATION
@@ -351,7 +351,7 @@ fn a_removed_publication_is_released_when_nothing_of_it_is_in_flight() {
                 FromSender::EndpointClosed(ENDPOINT)
             ]
         ),
-        "{told:?}"
+        "{events:?}"
     );
     assert_eq!(bench.position.load_acquire(), 160);
 }
@@ -371,10 +371,10 @@ fn a_publication_whose_log_was_spoilt_is_released_when_it_is_removed() {
     bench.ask(ToSender::AddPublication(Box::new(seed)));
     let registration_id = 43;
     bench.ask(ToSender::RemovePublication { registration_id });
-    let told = bench.events_within(10 * MS);
+    let events = bench.events_within(10 * MS);
     assert!(
         matches!(
-            told[..],
+            events[..],
             [
                 FromSender::Problem(_),
                 FromSender::PublicationReleased {
@@ -382,7 +382,7 @@ fn a_publication_whose_log_was_spoilt_is_released_when_it_is_removed() {
                 }
             ]
         ),
-        "{told:?}"
+        "{events:?}"
     );
 }
 
@@ -416,9 +416,9 @@ fn an_error_of_a_live_receiver_is_reported_once() {
     bench.events_within(MS);
     bench.send_frame(|out| error(77).encode(out));
     bench.send_frame(|out| error(77).encode(out));
-    let told = bench.events_within(10 * MS);
-    let [FromSender::PublicationError(report)] = &told[..] else {
-        panic!("{told:?}");
+    let events = bench.events_within(10 * MS);
+    let [FromSender::PublicationError(report)] = &events[..] else {
+        panic!("{events:?}");
     };
     assert_eq!(
         (report.registration_id, report.receiver_id, report.group_tag),
@@ -443,8 +443,8 @@ fn errors_are_left_aside_while_the_conductor_has_enough_to_read() {
         }
     }
     bench.simulation.run_for(10 * MS);
-    let told = bench.events_within(0).len() + bench.events_within(MS).len();
-    assert_eq!(told, QUEUE_CAPACITY + 1);
+    let event_count = bench.events_within(0).len() + bench.events_within(MS).len();
+    assert_eq!(event_count, QUEUE_CAPACITY + 1);
 }
 
 /// A duty cycle that fills the send queue must report work, so that its thread does not idle under

@@ -140,12 +140,12 @@ fn a_stream_loses_nothing_in_floods_of_handshakes_and_hints_and_no_answer_amplif
     let find = |kind| wire.iter().find(|it| it.kind() == kind).unwrap().clone();
     let (first, third) = (find(0x83), find(0x85));
     let hint = [&[0, 0, 0, 0, 0x86], &third.bytes[5..8]].concat();
-    let stranger = |number| SocketAddr::from(([10, 0, 0, 3], 1_000 + number as u16));
+    let unknown_source = |number| SocketAddr::from(([10, 0, 0, 3], 1_000 + number as u16));
     // Each kind arrives 10,000 times a second.
     for number in 0..EACH {
         let (simulation, after_ns) = (&mut drivers.world.simulation, number * 100_000);
-        simulation.inject(after_ns, (stranger(number), first.to), &first.bytes);
-        simulation.inject(after_ns, (stranger(EACH), first.to), &[0x81; 24]);
+        simulation.inject(after_ns, (unknown_source(number), first.to), &first.bytes);
+        simulation.inject(after_ns, (unknown_source(EACH), first.to), &[0x81; 24]);
         simulation.inject(after_ns, (first.to, first.from), &hint);
     }
     for _ in 0..30 {
@@ -155,8 +155,9 @@ fn a_stream_loses_nothing_in_floods_of_handshakes_and_hints_and_no_answer_amplif
     assert_eq!(drivers.world.counter(1, SystemCounter::NakMessagesSent), 0);
     assert!((2..=5).contains(&drivers.count(0, type_id::HANDSHAKES)));
     let mut answers = drivers.take_wire();
-    answers.retain(|it| it.to.ip() == stranger(0).ip());
-    let (hints, seconds): (Vec<_>, Vec<_>) = answers.iter().partition(|it| it.to == stranger(EACH));
+    answers.retain(|it| it.to.ip() == unknown_source(0).ip());
+    let (hints, seconds): (Vec<_>, Vec<_>) =
+        answers.iter().partition(|it| it.to == unknown_source(EACH));
     assert!((1..=31).contains(&hints.len()) && hints.iter().all(|it| it.bytes.len() == 8));
     let (cookies, seconds): (Vec<&Sent>, Vec<_>) =
         seconds.into_iter().partition(|it| it.kind() == 0x87);

@@ -24,7 +24,7 @@ fn java_clients_exchange_messages_through_encrypted_drivers() {
     let later = [
         ends.ours_to_java("udp", UDP),
         ends.java_to_java(),
-        ends.java_to_java_over_two_ways(),
+        ends.java_to_java_over_two_destinations(),
     ];
     let client = to.client();
     let mut counters = client.aeron().counters().iter();

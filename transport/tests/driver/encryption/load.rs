@@ -12,11 +12,11 @@ use crate::world::{MS, SECOND};
 const OTHER: &str = "aeron:udp?endpoint=10.0.0.2:20001";
 
 /// The number of IP addresses of the host that floods.
-const STRANGERS: u64 = 1_000;
+const FLOOD_ADDRESSES: u64 = 1_000;
 
 /// Returns a different address of the host that floods for each number.
-fn stranger(number: u64) -> SocketAddr {
-    let [low, high, ..] = (number % STRANGERS).to_le_bytes();
+fn flood_source(number: u64) -> SocketAddr {
+    let [low, high, ..] = (number % FLOOD_ADDRESSES).to_le_bytes();
     SocketAddr::from(([10, 1, high, low], 1 + number as u16))
 }
 
@@ -24,7 +24,9 @@ fn stranger(number: u64) -> SocketAddr {
 /// that socket gets 20,000 copies of message 1 a second, from the addresses that `source` gives.
 fn flooded(source: fn(u64) -> SocketAddr) -> (Drivers, Line) {
     let mut drivers = Plan::of(3).start();
-    let addresses: Vec<_> = (0..STRANGERS).map(|it| stranger(it).ip()).collect();
+    let addresses: Vec<_> = (0..FLOOD_ADDRESSES)
+        .map(|it| flood_source(it).ip())
+        .collect();
     drivers.world.simulation.add_host("strangers", &addresses);
     let line = drivers.line((2, 1), UNICAST);
     let wire = drivers.take_wire();
@@ -61,7 +63,7 @@ fn lose_cookies(drivers: &mut Drivers) {
 fn a_flood_at_one_socket_delays_no_handshake_at_another() {
     // The second flood claims to come from the host that connects.
     let same_host = |number| SocketAddr::from(([10, 0, 0, 1], 1 + number as u16));
-    for source in [stranger, same_host] {
+    for source in [flood_source, same_host] {
         let (mut drivers, _line) = flooded(source);
         lose_cookies(&mut drivers);
         assert!(time_to_connect(&mut drivers, OTHER) < 20 * MS);
@@ -70,14 +72,14 @@ fn a_flood_at_one_socket_delays_no_handshake_at_another() {
 
 #[test]
 fn a_cookie_lets_a_real_peer_through_a_flood_from_forged_addresses() {
-    let (mut drivers, _line) = flooded(stranger);
+    let (mut drivers, _line) = flooded(flood_source);
     assert!(time_to_connect(&mut drivers, UNICAST) < 20 * MS);
     let wire = drivers.take_wire();
     let has_cookie = |bytes: &[u8]| bytes[4] == 0x83 && bytes[..4] != [0; 4];
     let proven = wire.iter().find(|it| has_cookie(&it.bytes)).unwrap();
 
     // The cookie is worth nothing at another address.
-    let elsewhere = stranger(60_000);
+    let elsewhere = flood_source(60_000);
     drivers
         .world
         .simulation
@@ -91,7 +93,7 @@ fn a_cookie_lets_a_real_peer_through_a_flood_from_forged_addresses() {
 
 #[test]
 fn a_peer_that_knows_no_cookies_connects_to_a_flooded_socket_when_there_is_room() {
-    let (mut drivers, _line) = flooded(stranger);
+    let (mut drivers, _line) = flooded(flood_source);
     lose_cookies(&mut drivers);
     assert!(time_to_connect(&mut drivers, UNICAST) < SECOND);
 }

@@ -110,13 +110,13 @@ fn data_replayed_to_a_new_receiver_is_refused_and_invented_senders_cost_little()
     });
     deliver(&mut drivers, invented);
     drivers.world.run_for(100 * MS);
-    let asked = drivers
+    let handshakes = drivers
         .take_wire()
         .iter()
         .filter(|it| it.kind() == 0x83)
         .count();
     // Each of the two receivers gives one host this share of its slots.
-    assert_eq!(asked, 2 * 52);
+    assert_eq!(handshakes, 2 * 52);
     line.subscriptions.push(newcomer);
     drivers.exchange(&mut line, 20, 1_000);
 }

@@ -172,10 +172,10 @@ impl Reply {
 
     /// Logs a warning if a socket got a smaller receive buffer than requested, which means that the
     /// host's limits should be raised.
-    pub(crate) fn note_buffer(&mut self, now_ms: i64, asked: i32, granted: i32) {
-        if granted < asked {
+    pub(crate) fn note_buffer(&mut self, now_ms: i64, requested: i32, granted: i32) {
+        if granted < requested {
             let text =
-                format!("Could not get desired SO_RCVBUF: attempted={asked}, actual={granted}");
+                format!("Could not get desired SO_RCVBUF: attempted={requested}, actual={granted}");
             self.warn(now_ms, &text);
         }
     }

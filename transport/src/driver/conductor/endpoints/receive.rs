@@ -172,27 +172,28 @@ impl ReceiveEndpoints {
         let stamps = ReceiveStamps::of(&channel.uri)?;
         let protection = context.policy.of_endpoint(&channel)?;
         let granted = socket.as_ref().map(buffer_of);
-        let buffer = sockets::asked_receive_buffer(&context.settings, &channel.uri)?.or(granted);
+        let buffer =
+            sockets::requested_receive_buffer(&context.settings, &channel.uri)?.or(granted);
         check_window(add, buffer)?;
         if let (Some(request), Some(granted)) = (buffer, granted) {
             context
                 .reply
                 .note_buffer(context.now.epoch_ms(), request, granted);
         }
-        let (uri, asked_id) = (&add.channel, add.registration_id);
+        let (uri, registration_id) = (&add.channel, add.registration_id);
         let bound = socket
             .as_ref()
             .map_or_else(String::new, |socket| socket.local_address().to_string());
         let mut batch = context.counters.batch(context.now.epoch_ms());
         let status = batch.add(|counters, now_ms| {
             let kind = (type_id::RECEIVE_CHANNEL_STATUS, "rcv-channel");
-            counters.channel(now_ms, kind, uri, &bound, asked_id)
+            counters.channel(now_ms, kind, uri, &bound, registration_id)
         })?;
         let opened = match socket {
             Some(socket) => {
                 let address = batch.add(|counters, now_ms| {
                     let name = "rcv-local-sockaddr";
-                    counters.local_address(now_ms, name, status.id, &bound, asked_id)
+                    counters.local_address(now_ms, name, status.id, &bound, registration_id)
                 })?;
                 Some((socket, address))
             }
@@ -204,7 +205,7 @@ impl ReceiveEndpoints {
             let (own, seed) = new_destination(
                 context,
                 &channel,
-                asked_id,
+                registration_id,
                 (socket, protection),
                 local_address,
             );

@@ -200,17 +200,17 @@ impl SendEndpoints {
         let protection = context.policy.of_endpoint(&channel)?;
         self.last_id += 1;
         let id = SendEndpointId(self.last_id);
-        let (uri, asked_id) = (&add.channel, request.correlation_id);
+        let (uri, registration_id) = (&add.channel, request.correlation_id);
         let (any, port) = (socket.local_address().ip(), socket.local_address().port());
         let bound = SocketAddr::new(source.unwrap_or(any), port).to_string();
         let mut batch = context.counters.batch(context.now.epoch_ms());
         let status = batch.add(|counters, now_ms| {
             let kind = (type_id::SEND_CHANNEL_STATUS, "snd-channel");
-            counters.channel(now_ms, kind, uri, &bound, asked_id)
+            counters.channel(now_ms, kind, uri, &bound, registration_id)
         })?;
         let local_address = batch.add(|counters, now_ms| {
             let name = "snd-local-sockaddr";
-            counters.local_address(now_ms, name, status.id, &bound, asked_id)
+            counters.local_address(now_ms, name, status.id, &bound, registration_id)
         })?;
         let target = match channel.control_mode {
             Some(ControlMode::Manual) => SendTarget::Manual,
@@ -234,7 +234,7 @@ impl SendEndpoints {
             SendTarget::Manual | SendTarget::Dynamic => {
                 let counter = batch.add(|counters, now_ms| {
                     let kind = (type_id::MDC_DESTINATIONS, "mdc-num-dest");
-                    counters.channel(now_ms, kind, uri, "", asked_id)
+                    counters.channel(now_ms, kind, uri, "", registration_id)
                 })?;
                 counter.word.store_release(0);
                 Some(counter)

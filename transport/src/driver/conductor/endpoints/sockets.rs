@@ -50,7 +50,7 @@ pub(super) fn bind_in_group(
 
 /// Returns the receive buffer size that a channel requests, in bytes, or `None` for the OS
 /// default.
-pub(super) fn asked_receive_buffer(
+pub(super) fn requested_receive_buffer(
     settings: &DriverSettings,
     uri: &ChannelUri,
 ) -> Result<Option<i32>, Refusal> {

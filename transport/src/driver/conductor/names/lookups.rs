@@ -38,7 +38,7 @@ pub(crate) struct LookUps {
 struct PendingLookup {
     host: String,
     ticket: Ticket,
-    asked_ns: i64,
+    requested_ns: i64,
     turn_ns: i64,
     /// The longest gap between conductor duty cycles during the lookup, minus the allowed sleep.
     stall_ns: i64,
@@ -49,7 +49,7 @@ impl PendingLookup {
         Self {
             host,
             ticket,
-            asked_ns: now_ns,
+            requested_ns: now_ns,
             turn_ns: now_ns,
             stall_ns: 0,
         }
@@ -65,7 +65,7 @@ impl PendingLookup {
     /// The pause leaves the resolver's thread to other names for half of the time. If lookups run
     /// on the conductor's thread, it also keeps them from monopolising that thread.
     fn next_after(&self, now_ns: i64) -> i64 {
-        let took_ns = now_ns - self.asked_ns;
+        let took_ns = now_ns - self.requested_ns;
         now_ns + took_ns + FREE_SHARE * self.stall_by(now_ns).max(0)
     }
 }
@@ -113,7 +113,7 @@ impl LookUps {
     /// Returns the next hostname to re-resolve, if one is due. A lookup starts beside another only
     /// once that has shown that it does not stall the conductor.
     pub(crate) fn next(&mut self, now_ns: i64) -> Option<String> {
-        let is_young = |one: &PendingLookup| now_ns - one.asked_ns < MAX_SLEEP_NS;
+        let is_young = |one: &PendingLookup| now_ns - one.requested_ns < MAX_SLEEP_NS;
         if now_ns < self.next_ns
             || self.in_progress.len() >= IN_PROGRESS_MAX
             || self.in_progress.iter().any(is_young)
@@ -147,15 +147,15 @@ impl LookUps {
         let mut all = self.in_progress.iter().enumerate();
         let (at, outcome) = all.find_map(|(at, one)| Some((at, completions.take(one.ticket)?)))?;
         let ended = self.in_progress.remove(at);
-        self.took(ended.asked_ns, now_ns);
+        self.took(ended.requested_ns, now_ns);
         self.pauses
             .push((ended.host.clone(), ended.next_after(now_ns)));
         Some((ended.host, outcome))
     }
 
     /// Records the duration of a finished lookup.
-    pub(super) fn took(&mut self, asked_ns: i64, now_ns: i64) {
-        self.time.start(asked_ns);
+    pub(super) fn took(&mut self, requested_ns: i64, now_ns: i64) {
+        self.time.start(requested_ns);
         self.time.measure(now_ns);
     }
 

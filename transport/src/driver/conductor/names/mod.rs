@@ -81,8 +81,8 @@ impl Names {
     }
 
     /// Records the duration of a command's lookup.
-    pub(super) fn took(&mut self, asked_ns: i64, now_ns: i64) {
-        self.look_ups.took(asked_ns, now_ns);
+    pub(super) fn took(&mut self, requested_ns: i64, now_ns: i64) {
+        self.look_ups.took(requested_ns, now_ns);
     }
 
     /// Returns whether `ticket` belongs to an abandoned lookup, and forgets the ticket.
@@ -164,16 +164,16 @@ impl Names {
     /// Handles a failed re-resolution of `host`. The last address stays in use. The failure is
     /// logged only if a peer is silent, and only once until the name resolves again.
     fn on_lost(&mut self, context: &mut Context, peers: &mut Peers<'_>, host: &str, why: &str) {
-        let (mut is_silent, mut was_said, mut refusal) = (false, false, None);
+        let (mut is_silent, mut was_reported, mut refusal) = (false, false, None);
         self.each_named(peers, host, |_, peer| is_silent |= peer.take_silence());
         if !is_silent {
             return;
         }
         self.each_named(peers, host, |_, peer| {
-            was_said |= peer.lose();
+            was_reported |= peer.lose();
             refusal.get_or_insert_with(|| peer.unknown_host(why));
         });
-        if let Some(refusal) = refusal.filter(|_| !was_said) {
+        if let Some(refusal) = refusal.filter(|_| !was_reported) {
             context.record(&refusal);
         }
     }

@@ -34,7 +34,7 @@ pub(crate) struct Resolve {
     names: UdpNames,
     resolved: Resolved,
     key: Key,
-    asked_ns: i64,
+    requested_ns: i64,
     /// The time at which the hostname's last known address is next looked for.
     late_ns: i64,
 }
@@ -229,7 +229,7 @@ impl Resolution<'_> {
             step.find_scope(interfaces)?;
             return self.next_name(step.purpose, step.names, step.resolved);
         }
-        self.names.took(step.asked_ns, self.context.now_ns());
+        self.names.took(step.requested_ns, self.context.now_ns());
         let host = step.host().unwrap_or_default();
         self.context
             .note(Code::Resolve, &format_args!("{host}: {outcome:?}"));
@@ -302,7 +302,7 @@ impl Resolution<'_> {
                 names,
                 resolved,
                 key,
-                asked_ns: self.context.now_ns(),
+                requested_ns: self.context.now_ns(),
                 late_ns: self.context.now_ns() + LATE_NS,
             };
             let Some(host) = step.host() else {

@@ -133,7 +133,7 @@ mod tests {
         let names: Vec<_> = rows.iter().map(|row| &row.name[..]).collect();
         assert_eq!(names, ["a", "b"]);
         let many = "a,b,c|".repeat(ROWS_MAX + 1);
-        for (text, said) in [
+        for (text, expected) in [
             ("a,10.0.0.1", "`a,10.0.0.1`"),
             ("a,b,c|a,b,c,d", "`a,b,c,d`"),
             ("a,,c", "`a,,c`"),
@@ -141,7 +141,7 @@ mod tests {
             (&many, "1025 rows"),
         ] {
             let refused = Row::parse_all(text).unwrap_err();
-            assert!(refused.contains(said), "{refused}");
+            assert!(refused.contains(expected), "{refused}");
         }
     }
 }

@@ -125,7 +125,7 @@ pub(crate) fn link(
 fn timeouts(
     context: &Context,
     published: Option<UntetheredTimeouts>,
-    asked: UntetheredTimeouts,
+    requested: UntetheredTimeouts,
 ) -> UntetheredTimeouts {
     let usual = context.settings.subscription_defaults().untethered;
     let all = |of: UntetheredTimeouts| {
@@ -136,8 +136,8 @@ fn timeouts(
         )
     };
     published
-        .filter(|_| all(asked) == all(usual))
-        .unwrap_or(asked)
+        .filter(|_| all(requested) == all(usual))
+        .unwrap_or(requested)
 }
 
 /// Unlinks one subscription from a source and notifies its client, if the two are linked.

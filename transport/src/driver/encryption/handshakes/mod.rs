@@ -55,12 +55,12 @@ impl Shared {
             .is_some_and(|it| it.group.is_some())
     }
 
-    fn lane(&self, socket: Socket, is_stranger: bool) -> Lane {
+    fn lane(&self, socket: Socket, is_unproven: bool) -> Lane {
         let peers = self.sockets.get(socket).map(|it| &it.protection.peers);
         Lane {
             socket,
             is_preferred: peers == Some(&self.sockets.defaults().peers),
-            is_stranger,
+            is_unproven,
         }
     }
 
@@ -233,7 +233,7 @@ impl Handshakes {
         } else if is_multicast {
             Class::Group
         } else {
-            Class::Stranger
+            Class::Unknown
         };
         let claim = Claim {
             socket,
@@ -257,7 +257,7 @@ impl Handshakes {
         }
         let index = self.unused_index(&shared.table);
         self.responses.begin(index, greeting, claim, now_ns);
-        let lane = shared.lane(socket, matches!(class, Class::Stranger | Class::Group));
+        let lane = shared.lane(socket, matches!(class, Class::Unknown | Class::Group));
         self.worker
             .submit((index, source), Task::Respond(*hello.body), lane);
     }

@@ -22,7 +22,7 @@ const FREE_PER_HELD: usize = 4;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Class {
     /// Nothing. Its address may be forged.
-    Stranger,
+    Unknown,
     /// Its address has a link already.
     Renewal,
     /// It has returned a cookie, so it receives at its address.
@@ -37,7 +37,7 @@ impl Class {
     fn displace_ns(self) -> i64 {
         match self {
             Self::Proven => SECOND,
-            Self::Stranger | Self::Renewal | Self::Group => 250 * MS,
+            Self::Unknown | Self::Renewal | Self::Group => 250 * MS,
         }
     }
 
@@ -210,21 +210,21 @@ mod tests {
         let (mut quotas, mut net) = (Quotas::default(), HeldNet::new());
         let socket = net.socket();
         let claims = [
-            (Class::Stranger, 1),
+            (Class::Unknown, 1),
             (Class::Renewal, 1),
             (Class::Proven, 1),
             (Class::Proven, 2),
         ];
         let filled = claims.map(|(class, host)| fill(&mut quotas, claim(socket, class, host)));
         assert_eq!(filled, [256, 256, 52, 41]);
-        let others = [(); 16].map(|()| fill(&mut quotas, claim(net.socket(), Class::Stranger, 1)));
+        let others = [(); 16].map(|()| fill(&mut quotas, claim(net.socket(), Class::Unknown, 1)));
         assert_eq!([others[0], others[15]], [SOCKET_MAX, GUARANTEED]);
     }
 
     #[test]
     fn only_an_old_handshake_that_may_go_is_displaced() {
         let mut quotas = Quotas::default();
-        let claim = claim(HeldNet::new().socket(), Class::Stranger, 1);
+        let claim = claim(HeldNet::new().socket(), Class::Unknown, 1);
         fill(&mut quotas, claim);
         let may_go = |index: Index| [3, 7].contains(&index.id());
         assert_eq!(quotas.room(claim, 249 * MS, may_go), Room::Full);
@@ -243,11 +243,8 @@ mod tests {
             let claim = claim(socket, class, host);
             (0..1_000).filter(|_| limits.admit(claim, now_ns)).count()
         };
-        assert_eq!(
-            [1, 2].map(|it| admitted(Class::Stranger, it, 0)),
-            [512, 512]
-        );
+        assert_eq!([1, 2].map(|it| admitted(Class::Unknown, it, 0)), [512, 512]);
         assert_eq!(admitted(Class::Proven, 1, 0), 512);
-        assert_eq!(admitted(Class::Stranger, 1, 10 * MS), 20);
+        assert_eq!(admitted(Class::Unknown, 1, 10 * MS), 20);
     }
 }

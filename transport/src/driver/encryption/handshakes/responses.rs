@@ -176,7 +176,7 @@ mod tests {
     fn half_open_handshakes_are_bounded_and_those_with_the_worker_stay() {
         let (mut responses, socket) = (Responses::default(), HeldNet::new().socket());
         let index = |number: u16| Index([number as u8, (number >> 8) as u8, 1]);
-        let (class, source) = (Class::Stranger, [10, 0, 0, 9].into());
+        let (class, source) = (Class::Unknown, [10, 0, 0, 9].into());
         let claim = Claim {
             socket,
             class,

@@ -71,7 +71,7 @@ pub(crate) struct Lane {
     /// Whether the socket admits just the driver's own `peers`, as the members' channels do.
     pub(super) is_preferred: bool,
     /// Whether the task's source has no link and has proved nothing.
-    pub(super) is_stranger: bool,
+    pub(super) is_unproven: bool,
 }
 
 struct Job {

@@ -80,7 +80,7 @@ pub(super) struct Stream {
     pub(super) outstanding: usize,
     receivers: Receivers,
     pub(super) was_connected: bool,
-    setup_is_asked: bool,
+    is_setup_requested: bool,
     last_setup_ns: i64,
     begun_ns: i64,
     /// The time until which a multicast or multi-destination publication keeps sending SETUPs, even
@@ -154,7 +154,7 @@ impl Stream {
             outstanding: 0,
             receivers: Receivers::new(),
             was_connected: false,
-            setup_is_asked: false,
+            is_setup_requested: false,
             // The first duty cycle sends a SETUP.
             last_setup_ns: now_ns - SETUP_INTERVAL_NS - 1,
             begun_ns: now_ns,
@@ -228,7 +228,7 @@ impl Stream {
     }
 
     fn wants_setup(&self) -> bool {
-        (!self.was_connected || self.setup_is_asked || self.gathers())
+        (!self.was_connected || self.is_setup_requested || self.gathers())
             && self.audience != Audience::Nobody
     }
 
@@ -253,12 +253,12 @@ impl Stream {
     /// it to. After signalling the end it waits for the receivers to leave, because they may still
     /// NAK.
     pub(super) fn is_over(&self) -> bool {
-        let has_told = if self.settings.signal_eos {
+        let is_drained = if self.settings.signal_eos {
             self.is_eos_sent && self.receivers.is_empty()
         } else {
             self.is_all_sent()
         };
-        self.is_removed || !self.was_connected || has_told
+        self.is_removed || !self.was_connected || is_drained
     }
 
     fn is_all_sent(&self) -> bool {
@@ -327,14 +327,14 @@ impl Stream {
         };
         let mut frame = [0; Setup::LENGTH];
         if setup.encode(&mut frame).is_ok() {
-            if self.setup_is_asked {
+            if self.is_setup_requested {
                 self.flow.on_setup_sent(self.limit, now_ns);
             }
             self.send_frame(endpoint, out, &frame, SendKind::Other, now_ns)?;
         }
         self.last_setup_ns = now_ns;
         if !self.receivers.is_empty() {
-            self.setup_is_asked = false;
+            self.is_setup_requested = false;
         }
         Ok(())
     }
@@ -562,8 +562,8 @@ impl Stream {
     ) {
         if message.asks_for_setup() {
             if !self.state.is_end_of_stream() {
-                self.setup_is_asked = true;
-                self.flow.on_setup_asked(message);
+                self.is_setup_requested = true;
+                self.flow.on_setup_requested(message);
             }
             return;
         }
