@@ -126,8 +126,8 @@ impl Copy {
         archive.check(&self.order)?;
         let own = self.recording.id();
         let wanted = (self.recording_id, self.to.unwrap_or(-1));
-        let asked = self.origin.ask(&mut self.order, wanted, own, archive)?;
-        if let Some(replication_id) = asked {
+        let started = self.origin.ask(&mut self.order, wanted, own, archive)?;
+        if let Some(replication_id) = started {
             for signal in archive.take_signals_of(replication_id, self.origin.member_id) {
                 if signal.recording_id >= 0 {
                     self.recording.attach_to(counters, signal.recording_id);

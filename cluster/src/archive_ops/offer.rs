@@ -114,7 +114,7 @@ impl BackupInfo {
 mod tests {
     use super::*;
 
-    fn told(parts: &[(i32, i64, i64)], base: i64) -> BackupInfo {
+    fn backup_info(parts: &[(i32, i64, i64)], base: i64) -> BackupInfo {
         let snapshot = |&(service_id, recording_id, log_position): &(i32, i64, i64)| Snapshot {
             recording_id,
             leadership_term_id: 2,
@@ -133,23 +133,23 @@ mod tests {
     #[test]
     fn a_leaders_newest_snapshot_is_taken_if_it_is_whole_and_has_what_is_committed_09_19_4_s() {
         // Aeron's nodes list services from the highest id down.
-        let two = told(&[(1, 4, 960), (0, 3, 960), (-1, 5, 960)], 96);
+        let two = backup_info(&[(1, 4, 960), (0, 3, 960), (-1, 5, 960)], 96);
         let offer = two.clone().into_offer(2, 960).unwrap();
         let recordings: Vec<i64> = offer.parts.iter().map(|part| part.recording_id).collect();
         assert_eq!(recordings, [3, 4, 5]);
         assert_eq!(two.clone().into_offer(1, 0).unwrap().parts.len(), 2);
-        for (told, services, committed) in [
+        for (info, services, committed) in [
             (two.clone(), 3, 0),
             (two, 2, 961),
-            (told(&[], 96), 0, 0),
-            (told(&[(0, 3, 960)], 96), 1, 0),
-            (told(&[(0, 3, 800), (-1, 5, 960)], 96), 1, 0),
-            (told(&[(0, -1, 960), (-1, 5, 960)], 96), 1, 0),
-            (told(&[(-1, 5, 960)], 961), 0, 0),
-            (told(&[(-1, 5, 960)], -1), 0, 0),
+            (backup_info(&[], 96), 0, 0),
+            (backup_info(&[(0, 3, 960)], 96), 1, 0),
+            (backup_info(&[(0, 3, 800), (-1, 5, 960)], 96), 1, 0),
+            (backup_info(&[(0, -1, 960), (-1, 5, 960)], 96), 1, 0),
+            (backup_info(&[(-1, 5, 960)], 961), 0, 0),
+            (backup_info(&[(-1, 5, 960)], -1), 0, 0),
         ] {
-            let shown = format!("{told:?}");
-            let refused = told.into_offer(services, committed);
+            let shown = format!("{info:?}");
+            let refused = info.into_offer(services, committed);
             assert!(refused.is_err(), "{services} {committed} {shown}");
         }
     }

@@ -45,7 +45,7 @@ struct Entry {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
     /// The archive has not responded yet.
-    Asked,
+    Requested,
     /// The archive has started the operation under this id.
     Granted(i64),
     /// The stop request has been sent.
@@ -71,7 +71,7 @@ impl Orders {
             kind,
             correlation_id,
             holder: Arc::downgrade(&held),
-            stage: Stage::Asked,
+            stage: Stage::Requested,
             refusal: None,
         });
         held
@@ -134,7 +134,7 @@ impl Orders {
         let entry = entries.find(|entry| entry.correlation_id == correlation_id)?;
         match entry.stage {
             Stage::Granted(id) => Some(id),
-            Stage::Asked | Stage::Stopping { .. } | Stage::Over => None,
+            Stage::Requested | Stage::Stopping { .. } | Stage::Over => None,
         }
     }
 
@@ -171,7 +171,7 @@ impl Entry {
                 stopping == correlation_id
                     || (self.kind == Kind::Replication && id == correlation_id)
             }
-            Stage::Asked | Stage::Over => false,
+            Stage::Requested | Stage::Over => false,
         };
         by_itself || self.correlation_id == correlation_id
     }
@@ -180,8 +180,8 @@ impl Entry {
         let about = response.correlation_id;
         let result = response.into_result();
         match (self.stage, result) {
-            (Stage::Asked, Ok(id)) => self.stage = Stage::Granted(id),
-            (Stage::Asked, Err(refusal)) => {
+            (Stage::Requested, Ok(id)) => self.stage = Stage::Granted(id),
+            (Stage::Requested, Err(refusal)) => {
                 self.refusal = Some(refusal);
                 self.stage = Stage::Over;
             }
@@ -211,12 +211,12 @@ impl Entry {
         let Stage::Granted(id) = self.stage else {
             return Ok(());
         };
-        let asked = match self.kind {
+        let sent = match self.kind {
             Kind::Recording => session.stop_recording(id),
             Kind::Replay => session.stop_replay(id),
             Kind::Replication => session.stop_replication(id),
         };
-        match asked {
+        match sent {
             Ok(correlation_id) => self.stage = Stage::Stopping { id, correlation_id },
             Err(ArchiveError::Send { cause, .. }) if cause.is_temporary() => {}
             Err(error) => return Err(error),

@@ -44,8 +44,8 @@ impl Purging {
         if !self.backoff.is_due(now_ns) {
             return Ok(false);
         }
-        let asked = archive.ask(&mut self.request, |session| session.purge_recording(id));
-        match asked {
+        let response = archive.ask(&mut self.request, |session| session.purge_recording(id));
+        match response {
             Ok(None) => return Ok(false),
             Ok(Some(_)) => {}
             Err(error) if error.is_refusal(ErrorCode::UnknownRecording) => {}

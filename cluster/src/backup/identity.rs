@@ -34,10 +34,10 @@ impl BackupIdentity {
     /// carries becomes this node's own. A response without an identity is accepted.
     pub(super) fn check(
         &mut self,
-        told: Option<Identity>,
+        reported: Option<Identity>,
         endpoint: &str,
     ) -> Result<(), BackupError> {
-        let Some(theirs) = told else {
+        let Some(theirs) = reported else {
             return Ok(());
         };
         let ours = *self.identity.get_or_insert(theirs);

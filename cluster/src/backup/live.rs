@@ -240,10 +240,10 @@ impl Live {
             step @ Step::Stop(..) if ctx.archive.may_write() => step,
             Step::Stop(theirs, start, mut request) => {
                 let id = self.wanted.recording_id.unwrap_or(-1);
-                let asked = ctx.archive.ask(&mut request, |session| {
+                let response = ctx.archive.ask(&mut request, |session| {
                     session.stop_recording_by_identity(id)
                 });
-                match asked {
+                match response {
                     Ok(None) => Step::Stop(theirs, start, request),
                     // Continue even after an error. If the recording is missing, the next step
                     // reports that.

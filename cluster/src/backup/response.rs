@@ -21,32 +21,32 @@ pub(super) struct Source {
 }
 
 /// Validates a backup response. Returns the source member and its snapshot, if it has one.
-pub(super) fn read(told: BackupInfo) -> Result<(Source, Option<Offer>), String> {
-    let member_id = told
+pub(super) fn read(info: BackupInfo) -> Result<(Source, Option<Offer>), String> {
+    let member_id = info
         .member_id
         .ok_or("it has no member id; Aeron 1.46 or later is required")?;
-    let members = Members::from_str(&told.cluster_members)
+    let members = Members::from_str(&info.cluster_members)
         .map_err(|bad| format!("its member list is invalid: {bad}"))?;
     let member = members
         .get(member_id)
         .ok_or_else(|| format!("member {member_id} is not in its own list of members"))?;
-    if told.log_recording_id < 0 || told.commit_position_counter_id < 0 {
+    if info.log_recording_id < 0 || info.commit_position_counter_id < 0 {
         return Err("it has no log".to_owned());
     }
     let source = Source {
         member: member.clone(),
-        leader_member_id: told.leader_member_id,
-        log_recording_id: told.log_recording_id,
-        last_term: told.last_term,
-        commit_position_counter_id: told.commit_position_counter_id,
+        leader_member_id: info.leader_member_id,
+        log_recording_id: info.log_recording_id,
+        last_term: info.last_term,
+        commit_position_counter_id: info.commit_position_counter_id,
     };
-    if told.snapshots.is_empty() {
+    if info.snapshots.is_empty() {
         return Ok((source, None));
     }
     let is_service =
         |one: &&crate::consensus::codecs::backup::Snapshot| one.service_id != NO_SERVICE;
-    let services = told.snapshots.iter().filter(is_service).count();
-    let offer = told.into_offer(services, 0);
+    let services = info.snapshots.iter().filter(is_service).count();
+    let offer = info.into_offer(services, 0);
     let offer = offer.map_err(|what| format!("its snapshot is invalid: {what}"))?;
     Ok((source, Some(offer)))
 }

@@ -248,10 +248,11 @@ impl Backup {
                 .sources
                 .ask(aeron, contexts, &mut self.identity, now_ns)?
             {
-                Some(told) => {
+                Some(response) => {
                     let endpoint = self.sources.endpoint();
-                    let told = read(told).map_err(|why| BackupError::Answer { endpoint, why })?;
-                    self.choose(told, cycle)?
+                    let response =
+                        read(response).map_err(|why| BackupError::Answer { endpoint, why })?;
+                    self.choose(response, cycle)?
                 }
                 None => Step::Query,
             },

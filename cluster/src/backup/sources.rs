@@ -133,8 +133,8 @@ impl Sources {
         if self.refresh_ns.is_none_or(|at_ns| now_ns < at_ns) {
             return Ok(());
         }
-        let asked = self.ask(aeron, contexts, identity, now_ns);
-        asked.map(drop).inspect_err(|_| {
+        let polled = self.ask(aeron, contexts, identity, now_ns);
+        polled.map(drop).inspect_err(|_| {
             self.next_member();
             self.refresh_ns = Some(now_ns.saturating_add(REFRESH_NS));
         })
@@ -165,17 +165,17 @@ impl Sources {
                 .take_if(|message| publication.offer(message).is_ok());
         }
         let waited_ns = now_ns.saturating_sub(pending_query.since_ns);
-        let told = pending_query.poll_response(&mut self.answers, aeron);
-        let told = told.map_err(|why| BackupError::Refused {
+        let answer = pending_query.poll_response(&mut self.answers, aeron);
+        let answer = answer.map_err(|why| BackupError::Refused {
             endpoint: self.endpoint(),
             why,
         })?;
-        if told.is_some() {
+        if answer.is_some() {
             self.pending_query = None;
         } else if waited_ns > contexts.backup.response_timeout.0 {
             self.next_member();
         }
-        Ok(told)
+        Ok(answer)
     }
 
     fn begin(
@@ -216,28 +216,28 @@ impl PendingQuery {
         answers: &mut Subscription,
         aeron: &Aeron,
     ) -> Result<Option<Answer>, String> {
-        let (asked, mut told, mut refusal) = (self.correlation_id, None, None);
+        let (query_id, mut answer, mut refusal) = (self.correlation_id, None, None);
         answers.poll(FRAGMENT_LIMIT, |message| {
             if let Ok(ConsensusMessage::BackupResponse(response)) =
                 ConsensusMessage::decode(message.payload)
             {
-                if response.correlation_id == asked {
-                    told = Some((BackupInfo::of(&response), Trailer::of(message.payload)));
+                if response.correlation_id == query_id {
+                    answer = Some((BackupInfo::of(&response), Trailer::of(message.payload)));
                 }
                 return;
             }
             match EgressMessage::decode(message.payload) {
-                Ok(EgressMessage::SessionEvent(event)) if event.correlation_id == asked => {
+                Ok(EgressMessage::SessionEvent(event)) if event.correlation_id == query_id => {
                     refusal = refusal_of(&event);
                 }
-                Ok(EgressMessage::Challenge(challenge)) if challenge.correlation_id == asked => {
+                Ok(EgressMessage::Challenge(challenge)) if challenge.correlation_id == query_id => {
                     refusal = self.answer_challenge(&challenge, aeron).err();
                 }
                 // Ignore responses to abandoned queries and messages for other nodes.
                 Ok(_) | Err(_) => {}
             }
         });
-        refusal.map_or(Ok(told), Err)
+        refusal.map_or(Ok(answer), Err)
     }
 
     fn answer_challenge(&mut self, challenge: &Challenge<'_>, aeron: &Aeron) -> Result<(), String> {

@@ -50,8 +50,8 @@ impl CliOutput {
             error.kind(),
             ErrorKind::DisplayHelp | ErrorKind::DisplayVersion
         ) {
-            let said = self.print(&format!("{}\n", error.to_string().trim_end()));
-            return self.report_result(said.map(|()| ExitCode::SUCCESS), |_| false);
+            let printed = self.print(&format!("{}\n", error.to_string().trim_end()));
+            return self.report_result(printed.map(|()| ExitCode::SUCCESS), |_| false);
         }
         self.print_error(&fault(error));
         if let Some(suggestion) = suggestion(error) {

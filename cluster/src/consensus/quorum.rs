@@ -40,7 +40,7 @@ const _: fn(i64) -> Committed = Committed::read_by_service;
 
 impl Committed {
     /// Returns a follower's commit position: the leader's, capped at the locally recorded position.
-    pub(crate) fn told(by_leader: i64, recorded: Recorded) -> Self {
+    pub(crate) fn from_leader(by_leader: i64, recorded: Recorded) -> Self {
         Self(by_leader.min(recorded.position()))
     }
 

@@ -21,7 +21,7 @@ use super::{
     error::ModuleError,
     files::ModuleFiles,
     leadership::departure::{Departure, DepartureRunner},
-    member::Member,
+    member::RunningMember,
     startup::stages::Starting,
     wake::SOON_NS,
 };
@@ -73,7 +73,7 @@ pub struct ConsensusModule {
 
 enum Stage {
     Starting(Box<Starting>),
-    Member(Box<Member>),
+    Member(Box<RunningMember>),
     /// The consensus module's final state is being written to its files.
     Closing(Box<ModuleFiles>),
     Ended,
@@ -147,9 +147,9 @@ impl ConsensusModule {
 
     /// Sets how clients are authenticated and authorised.
     #[must_use]
-    pub fn with_access_control(mut self, guards: AccessControl) -> Self {
+    pub fn with_access_control(mut self, access_control: AccessControl) -> Self {
         if let Stage::Starting(starting) = &mut self.stage {
-            starting.guards = guards;
+            starting.access_control = access_control;
         }
         self
     }

@@ -142,7 +142,7 @@ impl Election {
     /// Returns whether this leader has a commit position that its followers have not been sent.
     pub(super) fn holds_commit(&self) -> bool {
         self.leading()
-            .is_some_and(|it| it.told < self.common.commit())
+            .is_some_and(|it| it.announced_commit < self.common.commit())
     }
 
     /// Returns whether anything but the time has changed since the last tick.

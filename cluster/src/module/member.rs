@@ -26,7 +26,7 @@ use crate::consensus::{
 };
 
 /// A running cluster member, which exists once recovery has finished.
-pub(crate) struct Member {
+pub(crate) struct RunningMember {
     pub(crate) all: Resources,
     pub(super) components: Components,
     pub(super) pacing: Pacing,
@@ -48,7 +48,7 @@ pub(crate) struct Member {
     work: usize,
 }
 
-impl Member {
+impl RunningMember {
     /// `faults` are the errors from startup that have not been reported yet.
     pub(crate) fn new(mut all: Resources, faults: VecDeque<String>) -> Self {
         all.counters.on_election();

@@ -5,7 +5,7 @@ use super::{
     channels,
     error::ModuleError,
     events::Event,
-    member::Member,
+    member::RunningMember,
     sessions::{NotAppended, TermBeginning},
     tasks,
 };
@@ -15,7 +15,7 @@ use crate::consensus::{
     term_history::Change,
 };
 
-impl Member {
+impl RunningMember {
     pub(super) fn perform(&mut self, effect: Effect) -> Result<(), ModuleError> {
         let all = &mut self.all;
 

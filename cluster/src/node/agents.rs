@@ -155,7 +155,7 @@ pub(crate) fn driver(
 pub(crate) fn archive(
     settings: &NodeSettings,
     environment: &mut Environment,
-    (before, guards): (Predecessors, AccessControl),
+    (before, access_control): (Predecessors, AccessControl),
 ) -> Result<(Agents, MarkRelay), NodeError> {
     let section = &settings.archive;
     check_network(
@@ -191,7 +191,10 @@ pub(crate) fn archive(
         setup = setup.with_mapped_recording(&mut *environment.disk)?;
     }
     let relay = setup.relay_mark();
-    Ok((setup.with_access_control(guards).into_agents(), relay))
+    Ok((
+        setup.with_access_control(access_control).into_agents(),
+        relay,
+    ))
 }
 
 /// Builds a consensus module's agent, preceded by its client conductor. `before` identifies the
@@ -200,7 +203,7 @@ pub(crate) fn module(
     settings: &NodeSettings,
     environment: &mut Environment,
     (aeron, conductor): Connected,
-    (files, before, guards): (ModuleFiles, Predecessors, AccessControl),
+    (files, before, access_control): (ModuleFiles, Predecessors, AccessControl),
     (halt, departure): (Halt, Departure),
     credential_overrides: &CredentialOverrides,
 ) -> Result<(Agents, MarkRelay), NodeError> {
@@ -225,7 +228,7 @@ pub(crate) fn module(
         .with_halt(halt)
         .departing(departure)
         .with_callers(settings.callers.clone())
-        .with_access_control(guards);
+        .with_access_control(access_control);
     let agents: Agents = vec![
         ("consensus-client", Box::new(conductor)),
         (MODULE_ROLE, Box::new(module)),

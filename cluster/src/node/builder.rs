@@ -99,18 +99,18 @@ impl NodeBuilder {
             cause,
         };
         bus_error::explain().map_err(refused)?;
-        let mut parts = Self::without_signals();
-        let signals = SignalAgent::new(parts.halt()).map_err(refused)?;
-        parts.signals = Some(signals.signals());
-        parts.add("signals", Box::new(signals));
-        Ok(parts)
+        let mut builder = Self::without_signals();
+        let signals = SignalAgent::new(builder.halt()).map_err(refused)?;
+        builder.signals = Some(signals.signals());
+        builder.add("signals", Box::new(signals));
+        Ok(builder)
     }
 
     /// Creates a builder without components, for an application that handles signals itself.
     pub fn without_signals() -> Self {
-        let mut parts = Self::within(Environment::of_system(), Halt::new());
-        parts.serves_admin = true;
-        parts
+        let mut builder = Self::within(Environment::of_system(), Halt::new());
+        builder.serves_admin = true;
+        builder
     }
 
     /// Creates a builder for a complete cluster member: a driver, an archive, a consensus module
@@ -227,10 +227,10 @@ impl NodeBuilder {
         self.archive_directory = Some(settings.archive.storage.dir.clone());
         self.components.push(Component::archive(settings));
         self.add_flushes();
-        let guards =
+        let access_control =
             self.security
                 .take_archive(settings, &mut self.environment, &mut self.agents)?;
-        let its = (before, guards);
+        let its = (before, access_control);
         let made = agents::archive(&settings.filled(), &mut self.environment, its)?;
         self.add_marked(made);
         Ok(())
@@ -281,15 +281,15 @@ impl NodeBuilder {
     ///     }
     /// }
     ///
-    /// # fn guard(parts: &mut NodeBuilder) {
-    /// parts.set_cluster_access_control(AccessControl {
+    /// # fn guard(builder: &mut NodeBuilder) {
+    /// builder.set_cluster_access_control(AccessControl {
     ///     authenticator: Some(Box::new(Word::default())),
     ///     ..AccessControl::default()
     /// });
     /// # }
     /// ```
-    pub fn set_cluster_access_control(&mut self, guards: AccessControl) {
-        self.security.cluster = guards;
+    pub fn set_cluster_access_control(&mut self, access_control: AccessControl) {
+        self.security.cluster = access_control;
     }
 
     /// Sets the access control of the archive that [`Self::add_archive`] adds later.
@@ -297,8 +297,8 @@ impl NodeBuilder {
     /// The archive's clients include the node's own components and the archives of other members,
     /// which present `archive.credentials`. An authenticator that is set here takes precedence over
     /// the file in `archive.users`.
-    pub fn set_archive_access_control(&mut self, guards: AccessControl) {
-        self.security.archive = guards;
+    pub fn set_archive_access_control(&mut self, access_control: AccessControl) {
+        self.security.archive = access_control;
     }
 
     /// Sets the credentials that components added from now on present to their own archive and to
@@ -362,7 +362,7 @@ impl NodeBuilder {
         let name = settings.cluster.context.name();
         let connected = self.connect(settings, &name)?;
         let admin = super::admin::agent(self, settings, &connected.0)?;
-        let guards =
+        let access_control =
             self.security
                 .take_cluster(settings, &mut self.environment, &mut self.agents)?;
         let archive_directory = self.archive_directory.as_deref();
@@ -375,7 +375,7 @@ impl NodeBuilder {
             settings,
             &mut self.environment,
             connected,
-            (files, before, guards),
+            (files, before, access_control),
             (self.halt.clone(), self.departure.clone()),
             &self.security.credentials,
         )?;
@@ -444,10 +444,10 @@ impl NodeBuilder {
     ///
     /// ```no_run
     /// # use taranis_cluster::{node::{NodeError, NodeSettings, NodeBuilder}, service::ClusteredService};
-    /// # fn add(parts: &mut NodeBuilder, settings: &NodeSettings, [orders, prices, audit]: [Box<dyn ClusteredService>; 3]) -> Result<(), NodeError> {
-    /// parts.add_member(settings, Some(orders))?; // whose cluster.service_count is 3
-    /// parts.add_service_as(settings, 1, prices)?;
-    /// parts.add_service_as(settings, 2, audit)?;
+    /// # fn add(builder: &mut NodeBuilder, settings: &NodeSettings, [orders, prices, audit]: [Box<dyn ClusteredService>; 3]) -> Result<(), NodeError> {
+    /// builder.add_member(settings, Some(orders))?; // whose cluster.service_count is 3
+    /// builder.add_service_as(settings, 1, prices)?;
+    /// builder.add_service_as(settings, 2, audit)?;
     /// # Ok(())
     /// # }
     /// ```

@@ -22,12 +22,12 @@ fn clients_find_the_driver_alive_however_long_the_process_takes_to_open() {
             epoch_ns: now.epoch_ns + added_ns.get(),
         }
     });
-    let mut parts = NodeBuilder::within(environment, Halt::new());
+    let mut builder = NodeBuilder::within(environment, Halt::new());
     let mut settings = NodeSettings::default();
     settings.driver.dir = Some(fresh.join("driver"));
-    parts.add_driver(&settings).unwrap();
+    builder.add_driver(&settings).unwrap();
     late_ns.set(60_000_000_000);
-    parts.connect(&settings, "late").unwrap();
+    builder.connect(&settings, "late").unwrap();
 }
 
 struct RejectsAll;
@@ -47,12 +47,12 @@ fn the_admin_agent_does_not_refuse_settings_that_work_without_it() {
     let fresh = FreshDir::in_shm("parts-admin");
     let mut settings = NodeSettings::default();
     settings.driver.dir = Some(fresh.join("driver"));
-    let mut parts = NodeBuilder::without_signals();
-    parts.add_driver(&settings).unwrap();
-    let (aeron, _conductor) = parts.connect(&settings, "admin").unwrap();
-    let mut count_agents = |settings: &NodeSettings, guards: AccessControl| {
-        parts.set_cluster_access_control(guards);
-        let agents = admin::agent(&mut parts, settings, &aeron);
+    let mut builder = NodeBuilder::without_signals();
+    builder.add_driver(&settings).unwrap();
+    let (aeron, _conductor) = builder.connect(&settings, "admin").unwrap();
+    let mut count_agents = |settings: &NodeSettings, access_control: AccessControl| {
+        builder.set_cluster_access_control(access_control);
+        let agents = admin::agent(&mut builder, settings, &aeron);
         agents.ok().map(|agents| agents.len())
     };
     let none = AccessControl::default;

@@ -51,8 +51,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// ```compile_fail
 /// # use taranis_cluster::node::{NodeError, NodeBuilder, Process};
 /// #[deny(unused_must_use)]
-/// fn start(parts: NodeBuilder, process: &Process) -> Result<(), NodeError> {
-///     parts.run(process)?;
+/// fn start(builder: NodeBuilder, process: &Process) -> Result<(), NodeError> {
+///     builder.run(process)?;
 ///     Ok(())
 /// }
 /// ```
@@ -150,12 +150,12 @@ impl NodeBuilder {
     ///
     /// # fn my_own_work() -> usize { 0 }
     /// let settings = NodeSettings::load(&["node.toml".into()], system_environment, &[])?;
-    /// let mut parts = NodeBuilder::new()?;
-    /// parts.add_driver(&settings)?;
-    /// parts.add_archive(&settings)?;
-    /// parts.add_member(&settings, None)?;
+    /// let mut builder = NodeBuilder::new()?;
+    /// builder.add_driver(&settings)?;
+    /// builder.add_archive(&settings)?;
+    /// builder.add_member(&settings, None)?;
     ///
-    /// let mut node = parts.invoke(&settings.process, &["consensus*"])?;
+    /// let mut node = builder.invoke(&settings.process, &["consensus*"])?;
     /// while let CycleStatus::Worked(work) = node.cycle()? {
     ///     if work + my_own_work() == 0 {
     ///         std::hint::spin_loop();
@@ -334,7 +334,7 @@ impl Running {
     /// [`NodeError::Fault`] if an error stopped the node or prevented an orderly shutdown.
     /// [`NodeError::Directory`] if the driver's directory cannot be removed.
     pub fn wait(mut self) -> Result<HaltReason, NodeError> {
-        let reason = self.stop_when_asked();
+        let reason = self.stop_on_request();
         let kind = self.ending.as_ref().map_or(Ending::Failure, |it| it.kind);
         let is_requested = kind != Ending::Failure;
         if let (Some(stop), true, None) = (&self.clean_stop, is_requested, self.unclean.get()) {
@@ -388,7 +388,7 @@ impl Running {
         Ok((layer, invoker))
     }
 
-    fn stop_when_asked(&mut self) -> HaltReason {
+    fn stop_on_request(&mut self) -> HaltReason {
         loop {
             if let Some(reason) = self.reason()
                 && !self.awaits_departure()

@@ -30,9 +30,11 @@ fn a_fault_and_a_panic_are_told_while_nobody_waits_for_the_end() {
     let fault: fn() -> Result<WorkStatus, Fault> = || Err(Fault::stop("out of counters"));
     let panic: fn() -> Result<WorkStatus, Fault> = || panic!("a bug");
     for (failure, why) in [(fault, "out of counters"), (panic, "panicked: a bug")] {
-        let mut parts = NodeBuilder::without_signals();
-        parts.agents.push(("conductor", Box::new(Failing(failure))));
-        let running = parts.run(&Process::default()).unwrap();
+        let mut builder = NodeBuilder::without_signals();
+        builder
+            .agents
+            .push(("conductor", Box::new(Failing(failure))));
+        let running = builder.run(&Process::default()).unwrap();
         let mut looks = 0;
         let reason = loop {
             if let Some(reason) = running.reason() {
@@ -72,10 +74,10 @@ impl Agent for FailingAtTheEnd {
 
 #[test]
 fn an_end_that_was_wished_and_went_wrong_is_told_as_a_fault() {
-    let mut parts = NodeBuilder::without_signals();
-    let agent = Box::new(FailingAtTheEnd(parts.halt()));
-    parts.agents.push(("archive-conductor", agent));
-    let running = parts.run(&Process::default()).unwrap();
+    let mut builder = NodeBuilder::without_signals();
+    let agent = Box::new(FailingAtTheEnd(builder.halt()));
+    builder.agents.push(("archive-conductor", agent));
+    let running = builder.run(&Process::default()).unwrap();
     let ended = running.wait().unwrap_err().to_string();
     assert!(ended.contains("the disk is gone"), "{ended}");
 }

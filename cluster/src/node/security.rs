@@ -35,12 +35,12 @@ impl Security {
         environment: &mut Environment,
         agents: &mut Agents,
     ) -> Result<AccessControl, NodeError> {
-        let mut guards = mem::take(&mut self.archive);
-        if guards.authenticator.is_none() {
+        let mut access_control = mem::take(&mut self.archive);
+        if access_control.authenticator.is_none() {
             let file = settings.archive.access.users.as_deref();
-            guards.authenticator = self.users("archive", file, environment, agents)?;
+            access_control.authenticator = self.users("archive", file, environment, agents)?;
         }
-        Ok(guards)
+        Ok(access_control)
     }
 
     /// Removes and returns a consensus module's access control. `cluster.users` applies unless the
@@ -51,12 +51,12 @@ impl Security {
         environment: &mut Environment,
         agents: &mut Agents,
     ) -> Result<AccessControl, NodeError> {
-        let mut guards = mem::take(&mut self.cluster);
-        if guards.authenticator.is_none() {
+        let mut access_control = mem::take(&mut self.cluster);
+        if access_control.authenticator.is_none() {
             let file = settings.cluster.parts.users.as_deref();
-            guards.authenticator = self.users("cluster", file, environment, agents)?;
+            access_control.authenticator = self.users("cluster", file, environment, agents)?;
         }
-        Ok(guards)
+        Ok(access_control)
     }
 
     /// Returns an authenticator for the users in `file`, if there is one. The first file adds the

@@ -175,7 +175,7 @@ impl Members {
     }
 
     /// Returns the reason, if any, why the queried member cannot transfer the leadership to `to`.
-    pub(super) fn objection(&self, to: Option<i32>) -> Option<String> {
+    pub(super) fn transfer_refusal(&self, to: Option<i32>) -> Option<String> {
         let own = i64::from(self.member_id);
         let ids = || self.table.numbers(ID);
         let voters = || {
@@ -208,19 +208,19 @@ impl Members {
         let rows = (self.table.numbers(ID))
             .zip(self.table.numbers(LOG_POSITION))
             .zip(self.table.numbers(SILENT_MS));
-        let is_asked = |id: i64| match to {
+        let is_involved = |id: i64| match to {
             Some(to) => id == i64::from(to) || id == i64::from(self.member_id),
             None => true,
         };
-        let told = rows
-            .filter(|((id, _), _)| is_asked(*id))
-            .map(|((id, position), silent_ms)| match silent_ms {
-                -1 => format!("member {id} has never reported its position"),
-                _ => format!(
-                    "member {id} is at log position {position}, reported {silent_ms} ms ago"
-                ),
-            });
-        told.collect::<Vec<_>>().join(", ")
+        let descriptions =
+            rows.filter(|((id, _), _)| is_involved(*id))
+                .map(|((id, position), silent_ms)| match silent_ms {
+                    -1 => format!("member {id} has never reported its position"),
+                    _ => format!(
+                        "member {id} is at log position {position}, reported {silent_ms} ms ago"
+                    ),
+                });
+        descriptions.collect::<Vec<_>>().join(", ")
     }
 
     pub(crate) fn of(answer: &ClusterMembersExtendedResponse<'_>) -> Self {

@@ -75,7 +75,7 @@ impl PendingTransfer {
         members: &Members,
     ) -> Result<Self, OperatorError> {
         leader.check_state(TRANSFER, ACTIVE)?;
-        if let Some(why) = members.objection(to) {
+        if let Some(why) = members.transfer_refusal(to) {
             return Err(OperatorError::NotTransferred { to, why });
         }
         if !leader.view.set_toggle(NEUTRAL, transfer_toggle(to)) {

@@ -159,8 +159,8 @@ impl ModuleProxy {
     }
 
     /// Sends a timer request followed by the service's log position
-    /// ([`asked_at`](crate::consensus::codecs::service::asked_at)). The consensus module needs that position
-    /// to tell whether the timer has already fired.
+    /// ([`service_position`](crate::consensus::codecs::service::service_position)). The consensus
+    /// module needs that position to tell whether the timer has already fired.
     pub(super) fn send_at_position(
         &self,
         log_position: i64,

@@ -121,9 +121,9 @@ fn its_commands_look_at_any_time_and_change_only_what_no_archive_uses() {
         let mut arguments: Vec<&str> = ["archive"].into_iter().chain(words.split(' ')).collect();
         arguments.insert(2, disk.path().to_str().unwrap());
         let done = output(&arguments);
-        let said = text(&done.stdout) + &text(&done.stderr);
-        assert_eq!(done.status.code(), Some(status), "{words}: {said}");
-        said
+        let printed = text(&done.stdout) + &text(&done.stderr);
+        assert_eq!(done.status.code(), Some(status), "{words}: {printed}");
+        printed
     };
     let json = |words: &str, status| -> serde_json::Value {
         tool(&format!("{words} --json"), status).parse().unwrap()

@@ -21,18 +21,27 @@ fn it_shows_a_node_and_its_files_and_has_it_end() {
     let mut node = node.stdout(Stdio::null()).spawn().unwrap();
     let run = |arguments: &[&str]| {
         let shown = output(&[&["cluster"], arguments, &["--dir", driver]].concat());
-        let said = (text(&shown.stdout), text(&shown.stderr));
-        (shown.status.code(), format!("{}{}", said.0, said.1))
+        let printed = (text(&shown.stdout), text(&shown.stderr));
+        (shown.status.code(), format!("{}{}", printed.0, printed.1))
     };
     until("the node leads", || {
         let (status, leader) = run(&["leader"]);
         (status == Some(0)).then(|| assert_eq!(leader, "0\n"))
     });
-    let (status, told) = run(&["describe"]);
-    assert_eq!(status, Some(0), "{told}");
-    assert!(told.starts_with("role    state   election"), "{told}");
-    assert!(told.contains("\nLEADER  ACTIVE  CLOSED"), "{told}");
-    assert!(told.contains("\n\nservice_id  log_position"), "{told}");
+    let (status, description) = run(&["describe"]);
+    assert_eq!(status, Some(0), "{description}");
+    assert!(
+        description.starts_with("role    state   election"),
+        "{description}"
+    );
+    assert!(
+        description.contains("\nLEADER  ACTIVE  CLOSED"),
+        "{description}"
+    );
+    assert!(
+        description.contains("\n\nservice_id  log_position"),
+        "{description}"
+    );
     let (status, members) = run(&["members", "--json"]);
     assert_eq!(status, Some(0), "{members}");
     let first = "[\n  {\"id\": 0, \"leads\": true, \"leadership_term_id\": 0, ";

@@ -139,8 +139,8 @@ fn a_killed_demo_leaves_no_process_behind() {
 #[test]
 fn a_run_of_ten_bids_has_one_left_for_the_new_leader() {
     let done = output(&["demo", "--messages", "10"]);
-    let (said, complaint) = (text(&done.stdout), text(&done.stderr));
-    assert_eq!(done.status.code(), Some(0), "{said}\n{complaint}");
+    let (stdout, complaint) = (text(&done.stdout), text(&done.stderr));
+    assert_eq!(done.status.code(), Some(0), "{stdout}\n{complaint}");
 }
 
 #[test]
@@ -168,8 +168,8 @@ fn it_kills_a_leader_and_verifies_that_nothing_was_lost() {
     let flags = ["--messages", "4000", "--rate", "4000"];
     let places = ["--dir", kept, "--json", file];
     let done = output(&[&["demo"], &flags[..], &places[..]].concat());
-    let (said, complaint) = (text(&done.stdout), text(&done.stderr));
-    assert_eq!(done.status.code(), Some(0), "{said}\n{complaint}");
+    let (stdout, complaint) = (text(&done.stdout), text(&done.stderr));
+    assert_eq!(done.status.code(), Some(0), "{stdout}\n{complaint}");
     let result = std::fs::read_to_string(&json).unwrap();
     let begin = "{\"nodes\":3,\"messages\":4000,\"acknowledged\":4000,\"lost\":0,\"duplicated\":0,\"digest_equal\":true,\"election_ms\":";
     assert!(result.starts_with(begin), "{result}");
@@ -184,7 +184,7 @@ fn it_kills_a_leader_and_verifies_that_nothing_was_lost() {
         "shut down cleanly",
         "verified",
     ] {
-        assert!(said.contains(line), "{line}\n{said}");
+        assert!(stdout.contains(line), "{line}\n{stdout}");
     }
     for node in 0..4 {
         assert!(

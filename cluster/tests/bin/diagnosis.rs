@@ -36,9 +36,9 @@ fn the_doctor_checks_this_host_against_the_settings_and_leaves_nothing_behind() 
     for row in found.values() {
         assert_eq!(row["status"] == "ok", row["advice"].is_null(), "{row}");
     }
-    let said = |check: &str| found[check]["found"].as_str().unwrap();
-    assert!(said("mtu").contains("1436 bytes fit"), "{found:?}");
-    assert!(said("fsync").contains("bin-doctor"), "{found:?}");
+    let finding = |check: &str| found[check]["found"].as_str().unwrap();
+    assert!(finding("mtu").contains("1436 bytes fit"), "{found:?}");
+    assert!(finding("fsync").contains("bin-doctor"), "{found:?}");
     let files = |dir: &FreshDir| fs::read_dir(dir.path()).unwrap().count();
     assert_eq!((files(&disk), files(&shm)), (1, 0));
     // No thread is pinned, which is a warning on every host.

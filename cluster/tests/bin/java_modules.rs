@@ -25,12 +25,12 @@ fn with_java_consensus_modules_the_demo_kills_a_leader_and_verifies() {
     let mut output = Vec::new();
     let result = demo::run(&options, &auction(), &mut output);
     let output = String::from_utf8(output).unwrap();
-    let said: Vec<_> = (0..3)
+    let module_logs: Vec<_> = (0..3)
         .map(|node| {
             fs::read_to_string(dir.join(format!("node-{node}/module.log"))).unwrap_or_default()
         })
         .collect();
-    let report = result.unwrap_or_else(|error| panic!("{error}\n{output}\n{said:?}"));
+    let report = result.unwrap_or_else(|error| panic!("{error}\n{output}\n{module_logs:?}"));
     assert!(report.verdict.holds(), "{}\n{output}", report.to_text());
     assert_eq!(report.verdict.acknowledged, u64::from(BIDS));
     assert_ne!(report.first_leader, report.second_leader);

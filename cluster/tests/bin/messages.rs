@@ -227,9 +227,9 @@ fn what_cannot_be_sent_is_explained() {
     ] {
         let arguments: Vec<_> = arguments.split(' ').collect();
         let refused = finish(start(&driver.dir, &arguments), input);
-        let said = text(&refused.stderr);
-        assert!(said.contains(complaint), "{arguments:?}: {said}");
-        assert_eq!(refused.status.code(), Some(status), "{said}");
+        let stderr = text(&refused.stderr);
+        assert!(stderr.contains(complaint), "{arguments:?}: {stderr}");
+        assert_eq!(refused.status.code(), Some(status), "{stderr}");
     }
 }
 

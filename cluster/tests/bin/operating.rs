@@ -179,8 +179,9 @@ fn a_member_without_a_majority_is_not_healthy_and_says_whom_it_waits_for() {
         disk.path().display()
     );
     until("it canvasses", || {
-        let (status, told) = look(node.dir(), "health");
-        told.contains("electing (CANVASS)")
+        let (status, health) = look(node.dir(), "health");
+        health
+            .contains("electing (CANVASS)")
             .then(|| assert_eq!(status, 1))
     });
     // The member retries the rejected publication at intervals of at least a second. After four

@@ -141,10 +141,10 @@ fn init_config_overwrites_nothing_and_refuses_hosts_that_cannot_work() {
         ("--hosts a,a --port 65500", "member 1 would need port 65600"),
     ] {
         let refused = output(&[&init[..], &flags.split(' ').collect::<Vec<_>>()].concat());
-        let said = text(&refused.stderr);
+        let stderr = text(&refused.stderr);
         assert!(
-            refused.status.code() == Some(2) && said.contains(complaint),
-            "{said}"
+            refused.status.code() == Some(2) && stderr.contains(complaint),
+            "{stderr}"
         );
         assert_eq!(fs::read_dir(disk.path()).unwrap().count(), 1);
     }
@@ -245,8 +245,8 @@ fn a_local_cluster_works_as_printed_survives_a_kill_and_ends_with_ctrl_c() {
     assert!(dev.paste(" cluster describe ").contains("role"));
     let all = dev.await_text("export ");
     let export = all.lines().find(|line| line.contains("export ")).unwrap();
-    let said = pasted(&format!("{export}; taranis auction bid"), disk.path());
-    assert!(said.starts_with("bid 5: "), "{said}");
+    let stdout = pasted(&format!("{export}; taranis auction bid"), disk.path());
+    assert!(stdout.starts_with("bid 5: "), "{stdout}");
 
     assert!(dev.paste(" cluster transfer ").ends_with(" leads\n"));
     dev.paste(" cluster demote ");
@@ -282,10 +282,10 @@ fn a_local_cluster_works_as_printed_survives_a_kill_and_ends_with_ctrl_c() {
     let refused = taranis(&["dev", "--port", &port_block(1)])
         .output()
         .unwrap();
-    let said = text(&refused.stderr);
+    let stderr = text(&refused.stderr);
     assert!(
-        refused.status.code() == Some(1) && said.contains("taranis dev --port 0"),
-        "{said}"
+        refused.status.code() == Some(1) && stderr.contains("taranis dev --port 0"),
+        "{stderr}"
     );
 
     signal("KILL", &dev.nodes()[1].1);

@@ -49,15 +49,15 @@ fn fails(command: &str, settings: &[&str], status: i32, parts: &[&str]) {
     ];
     arguments.extend(settings.iter().flat_map(|setting| ["--set", setting]));
     let refused = output(&arguments);
-    let said = text(&refused.stderr);
+    let stderr = text(&refused.stderr);
     assert!(
-        parts.iter().all(|part| said.contains(part)),
-        "{settings:?}: {said}"
+        parts.iter().all(|part| stderr.contains(part)),
+        "{settings:?}: {stderr}"
     );
     assert_eq!(
-        (refused.status.code(), said.lines().count()),
+        (refused.status.code(), stderr.lines().count()),
         (Some(status), 1),
-        "{said}"
+        "{stderr}"
     );
 }
 
@@ -222,19 +222,20 @@ fn nodes_come_and_go_on(dir: &str) {
             assert_eq!(running.0.try_wait().unwrap(), None);
             (look(dir, "health --expect leader").0 == 0).then_some(())
         });
-        let (status, said) = look(
+        let (status, printed) = look(
             dir,
             &format!("auction bid --ingress-endpoints 0=127.0.0.1:{port}"),
         );
         assert!(
-            status == 0 && said.starts_with(&format!("bid {number}: ")),
-            "{said}"
+            status == 0 && printed.starts_with(&format!("bid {number}: ")),
+            "{printed}"
         );
         terminate(&mut running.0).unwrap();
         assert!(until("it ends", || running.0.try_wait().unwrap()).success());
         until("only the driver is left", || {
-            let (status, said) = look(dir, "health");
-            (status == 0 && !said.contains("member") && !said.contains("archive")).then_some(())
+            let (status, printed) = look(dir, "health");
+            (status == 0 && !printed.contains("member") && !printed.contains("archive"))
+                .then_some(())
         });
     }
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
@@ -243,11 +244,11 @@ fn nodes_come_and_go_on(dir: &str) {
         "cluster.members=0,127.0.0.1:0,{taken}{}",
         ",127.0.0.1:0".repeat(3)
     );
-    let said = text(&output(&[&node[..], &[&members]].concat()).stderr);
+    let stderr = text(&output(&[&node[..], &[&members]].concat()).stderr);
     let named = format!("cluster.members, consensus endpoint `{taken}` of member 0: ");
     assert!(
-        said.contains(&named) && !said.contains("taranis: ,"),
-        "{said}"
+        stderr.contains(&named) && !stderr.contains("taranis: ,"),
+        "{stderr}"
     );
 }
 

@@ -220,17 +220,17 @@ impl Bidder {
             .map(|(id, number)| (*number, id))
             .collect();
         by_number.sort_unstable();
-        let mut told = 0;
+        let mut running_digest = 0;
         for (expected, (number, id)) in (1..).zip(&by_number) {
             assert_eq!(
                 *number, expected,
                 "bid {id}: numbers are given once, without a gap"
             );
-            told = digest(told, *number, bid_id(*id), &bid(*id, self.sizes));
+            running_digest = digest(running_digest, *number, bid_id(*id), &bid(*id, self.sizes));
         }
         Auction {
             count: by_number.len() as i64,
-            digest: told.cast_signed(),
+            digest: running_digest.cast_signed(),
             position: 0,
         }
     }

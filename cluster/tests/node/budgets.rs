@@ -37,9 +37,9 @@ const BIDS: i64 = 301;
 fn invoked(nodes: &Nodes, id: usize, scheduler: CountingScheduler) -> Invoked {
     let files = [nodes.config(id).to_owned()];
     let settings = NodeSettings::load(&files, |_| None, &[]).unwrap();
-    let mut parts = NodeBuilder::for_member(&settings, Auction::new()).unwrap();
-    parts.set_scheduler(move || scheduler.clone());
-    parts.invoke(&settings.process, &ROLES).unwrap()
+    let mut builder = NodeBuilder::for_member(&settings, Auction::new()).unwrap();
+    builder.set_scheduler(move || scheduler.clone());
+    builder.invoke(&settings.process, &ROLES).unwrap()
 }
 
 /// Starts a client whose driver runs on the members' thread, so that a bid waits for no other
@@ -47,9 +47,9 @@ fn invoked(nodes: &Nodes, id: usize, scheduler: CountingScheduler) -> Invoked {
 fn client_beside(members: &mut Vec<Invoked>, dir: &Path) -> Client {
     let mut settings = NodeSettings::default();
     settings.driver.dir = Some(dir.to_owned());
-    let mut parts = NodeBuilder::without_signals();
-    parts.add_driver(&settings).unwrap();
-    members.push(parts.invoke(&settings.process, &ROLES[..3]).unwrap());
+    let mut builder = NodeBuilder::without_signals();
+    builder.add_driver(&settings).unwrap();
+    members.push(builder.invoke(&settings.process, &ROLES[..3]).unwrap());
     thread::scope(|scope| {
         let launch = scope.spawn(|| Client::launch(Context::new(dir), Handlers::default()));
         turn_until(members, || launch.is_finished().then_some(()));

@@ -58,8 +58,8 @@ fn ask(
     let mut cluster =
         AeronCluster::with_client(client, ClusterContext::new(ingress_endpoints).with_env()?)?;
     let mut answers = Vec::new();
-    for said in words {
-        let answer = cluster.request(said.as_bytes())?;
+    for word in words {
+        let answer = cluster.request(word.as_bytes())?;
         answers.push(String::from_utf8_lossy(answer).into_owned());
     }
     cluster.close();
@@ -72,8 +72,8 @@ fn child_that_is_a_node() {
     let settings = env::var(SETTINGS).unwrap();
     let flags = settings.lines().map(|text| Flag::parse(text).unwrap());
     let settings = NodeSettings::load(&[], |_| None, &flags.collect::<Vec<_>>()).unwrap();
-    let parts = NodeBuilder::for_member(&settings, Dictionary::default()).unwrap();
-    let node = parts.invoke(&settings.process, &["consensus*"]).unwrap();
+    let builder = NodeBuilder::for_member(&settings, Dictionary::default()).unwrap();
+    let node = builder.invoke(&settings.process, &["consensus*"]).unwrap();
     let reason = node.wait().unwrap();
     println!("ended by {} {}", reason.by, reason.why);
 }
@@ -136,9 +136,9 @@ fn a_dictionary_answers_ends_when_asked_and_knows_its_words_when_it_is_back() {
         assert!(matches!(refused, Err(OperatorError::SnapshotFailed)));
         signals::terminate(&mut node).unwrap();
         let output = node.wait_with_output().unwrap();
-        let told = String::from_utf8(output.stdout).unwrap();
-        assert!(output.status.success(), "{told}");
-        assert!(told.contains("ended by signals SIGTERM"), "{told}");
+        let stdout = String::from_utf8(output.stdout).unwrap();
+        assert!(output.status.success(), "{stdout}");
+        assert!(stdout.contains("ended by signals SIGTERM"), "{stdout}");
     }
 }
 
@@ -152,12 +152,12 @@ fn a_whole_node_has_its_turns_in_the_loop_of_a_program() {
     let flags: Vec<_> = flags.collect();
     let mut settings = NodeSettings::load(&[], |_| None, &flags).unwrap();
     settings.fill_from_members();
-    let mut parts = NodeBuilder::without_signals();
-    parts.add_driver(&settings).unwrap();
-    parts.add_archive(&settings).unwrap();
+    let mut builder = NodeBuilder::without_signals();
+    builder.add_driver(&settings).unwrap();
+    builder.add_archive(&settings).unwrap();
     let service = Box::new(Dictionary::default());
-    parts.add_member(&settings, Some(service)).unwrap();
-    let mut node = parts.invoke(&settings.process, &["*"]).unwrap();
+    builder.add_member(&settings, Some(service)).unwrap();
+    let mut node = builder.invoke(&settings.process, &["*"]).unwrap();
     thread::scope(|scope| {
         let asking = scope.spawn(|| place.ask(&["colour=red", "colour"]));
         while let CycleStatus::Worked(work) = node.cycle().unwrap() {

@@ -101,12 +101,12 @@ impl Directories {
         let texts = texts.chain(more.iter().copied());
         let flags: Vec<_> = texts.map(|text| Flag::parse(text).unwrap()).collect();
         let settings = NodeSettings::load(&[], |_| None, &flags).unwrap();
-        let mut parts = NodeBuilder::without_signals();
-        parts.add_driver(&settings).unwrap();
-        parts.add_archive(&settings).unwrap();
+        let mut builder = NodeBuilder::without_signals();
+        builder.add_driver(&settings).unwrap();
+        builder.add_archive(&settings).unwrap();
         let service = Box::new(service);
-        parts.add_member(&settings, Some(service)).unwrap();
-        parts.run(&settings.process).unwrap()
+        builder.add_member(&settings, Some(service)).unwrap();
+        builder.run(&settings.process).unwrap()
     }
 }
 

@@ -89,11 +89,11 @@ fn child_that_is_a_node() -> Result<(), ServiceError> {
         state: Arc::new(vec![7; number("STATE_MIB", 0) << 20]),
         timers: number("TIMERS", 0) as i64,
     };
-    let mut parts = NodeBuilder::new()?;
-    parts.add_driver(&settings)?;
-    parts.add_archive(&settings)?;
-    parts.add_member(&settings, Some(Box::new(echo)))?;
-    parts.run(&settings.process)?.wait()?;
+    let mut builder = NodeBuilder::new()?;
+    builder.add_driver(&settings)?;
+    builder.add_archive(&settings)?;
+    builder.add_member(&settings, Some(Box::new(echo)))?;
+    builder.run(&settings.process)?.wait()?;
     Ok(())
 }
 

@@ -118,9 +118,9 @@ fn a_leader_outlives_a_file_system_that_stands_still() {
         Ok(output) => output,
         Err(error) => return left_out(&format!("there is no unshare: {error}")),
     };
-    let told = String::from_utf8_lossy(&output.stderr);
-    if told.starts_with("unshare: ") {
-        return left_out(&format!("there are no mount namespaces: {told}"));
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    if stderr.starts_with("unshare: ") {
+        return left_out(&format!("there are no mount namespaces: {stderr}"));
     }
-    assert!(output.status.success(), "{told}");
+    assert!(output.status.success(), "{stderr}");
 }

@@ -27,10 +27,10 @@ impl Login {
         Some(Self(peer))
     }
 
-    fn expect_reply(&mut self, login: &str, told: &str) {
+    fn expect_reply(&mut self, login: &str, expected: &str) {
         self.0.send(login).unwrap();
         let line = self.0.line(TIMEOUT).unwrap();
-        assert!(line.starts_with(told), "{login}: {line}");
+        assert!(line.starts_with(expected), "{login}: {line}");
     }
 }
 
@@ -153,13 +153,13 @@ fn a_java_client_answers_the_challenge_of_a_program_s_own_authenticator() {
     let flags = flags.map(|text| Flag::parse(&text).unwrap());
     let files = [nodes.config(0).to_owned()];
     let settings = NodeSettings::load(&files, |_| None, &flags).unwrap();
-    let mut parts = NodeBuilder::without_signals();
-    parts.set_cluster_access_control(AccessControl {
+    let mut builder = NodeBuilder::without_signals();
+    builder.set_cluster_access_control(AccessControl {
         authenticator: Some(Box::<TestAuthenticator>::default()),
         authorisation: Some(Box::new(TestAuthorisation)),
     });
-    parts.add_member(&settings, None).unwrap();
-    let module = parts.run(&settings.process).unwrap();
+    builder.add_member(&settings, None).unwrap();
+    let module = builder.run(&settings.process).unwrap();
     nodes.await_leader();
     if let Some(mut java) = Login::start(&nodes) {
         java.expect_reply("bob bob:", "OPEN");

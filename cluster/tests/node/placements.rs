@@ -49,9 +49,9 @@ fn module_of(nodes: &Nodes, id: usize) -> Invoked {
     let flags = flags.map(|text| Flag::parse(&text).unwrap());
     let files = [nodes.config(id).to_owned()];
     let settings = NodeSettings::load(&files, |_| None, &flags).unwrap();
-    let mut parts = NodeBuilder::new().unwrap();
-    parts.add_member(&settings, None).unwrap();
-    parts.invoke(&settings.process, &["consensus*"]).unwrap()
+    let mut builder = NodeBuilder::new().unwrap();
+    builder.add_member(&settings, None).unwrap();
+    builder.invoke(&settings.process, &["consensus*"]).unwrap()
 }
 
 fn turn(module: &mut Invoked) -> usize {
@@ -94,8 +94,8 @@ impl Drop for SetOnDrop<'_> {
 /// consensus modules.
 #[test]
 fn consensus_modules_that_a_test_invokes_on_its_own_thread_survive_a_killed_leader() {
-    let told = tracing_subscriber::fmt().with_test_writer().finish();
-    let _told = tracing::subscriber::set_default(told);
+    let subscriber = tracing_subscriber::fmt().with_test_writer().finish();
+    let _subscriber_guard = tracing::subscriber::set_default(subscriber);
     let alone = [("cluster", "module = \"none\"")];
     let mut nodes = Nodes::start("node-invoked", 3, &alone);
     let mut modules: Vec<_> = (0..3).map(|id| Some(module_of(&nodes, id))).collect();
@@ -119,9 +119,9 @@ fn consensus_modules_that_a_test_invokes_on_its_own_thread_survive_a_killed_lead
 
 #[test]
 fn a_role_that_no_agent_has_is_refused_with_those_there_are() {
-    let parts = NodeBuilder::new().unwrap();
+    let builder = NodeBuilder::new().unwrap();
     let settings = NodeSettings::default();
-    let refused = parts.invoke(&settings.process, &["consensus*", "chores"]);
+    let refused = builder.invoke(&settings.process, &["consensus*", "chores"]);
     let text = refused.err().unwrap().to_string();
     let expected =
         "lists role `consensus*`, which is not one of [\"chores\", \"resolver\", \"signals\"]";

@@ -76,17 +76,17 @@ fn a_silent_client_is_closed_one_that_keeps_alive_is_kept_and_one_too_many_is_re
         keep_alive(&mut lively, Duration::from_millis(100));
         (nodes.counter(leader, CLUSTER_CLIENT_TIMEOUTS) == Some(1)).then_some(())
     });
-    let mut told = None;
+    let mut session_event = None;
     until("the silent client is notified", || {
         let polled = silent.poll(Now::read(), |egress| {
             if let Egress::Session { code, detail, .. } = egress {
-                told = Some((code, detail.to_owned()));
+                session_event = Some((code, detail.to_owned()));
             }
         });
         keep_alive(&mut lively, Duration::from_millis(10));
         (polled.is_err() || matches!(silent.state(), State::Closed { .. })).then_some(())
     });
-    let (code, _) = told.expect("an event before the end");
+    let (code, _) = session_event.expect("an event before the end");
     assert_eq!(code, EventCode::Closed);
 
     // The active session is still open, and there is room for a new one.

@@ -84,15 +84,15 @@ fn hold(test: &str, threading_mode: &str) -> BlockedNode {
     let settings = NodeSettings::load(&[], |_| None, &flags).unwrap();
     let ((event_sender, event_receiver), (release_sender, release_receiver)) =
         (channel(), channel());
-    let mut parts = NodeBuilder::without_signals();
-    parts.add_driver(&settings).unwrap();
-    parts.add_archive(&settings).unwrap();
+    let mut builder = NodeBuilder::without_signals();
+    builder.add_driver(&settings).unwrap();
+    builder.add_archive(&settings).unwrap();
     let service = Box::new(BlockingService {
         event_sender,
         release_receiver,
     });
-    parts.add_member(&settings, Some(service)).unwrap();
-    let halt = parts.halt();
+    builder.add_member(&settings, Some(service)).unwrap();
+    let halt = builder.halt();
     let context = Context {
         driver_timeout: Millis(LIVENESS_MS as i64),
         ..Context::new(shm.join("driver"))
@@ -102,7 +102,7 @@ fn hold(test: &str, threading_mode: &str) -> BlockedNode {
     let mut stranger = Client::invoked(context, Handlers::default()).unwrap();
     let counter = stranger.aeron().async_add_counter(1_001, &[], "stranger");
     stranger.invoke();
-    let running = parts.run(&settings.process).unwrap();
+    let running = builder.run(&settings.process).unwrap();
     stranger.wait(counter.unwrap()).unwrap();
     let called = until("the service is called", || event_receiver.try_recv().ok());
     assert_eq!(called, "called");

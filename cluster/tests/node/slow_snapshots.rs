@@ -97,13 +97,13 @@ fn child_that_is_a_service() {
     let (is_at_once, settings) = settings.split_once('\n').unwrap();
     let flags = settings.lines().map(|text| Flag::parse(text).unwrap());
     let settings = NodeSettings::load(&[], |_| None, &flags.collect::<Vec<_>>()).unwrap();
-    let mut parts = NodeBuilder::new().unwrap();
+    let mut builder = NodeBuilder::new().unwrap();
     let service = LargeSnapshotService {
         auction: Auction::new(),
         is_at_once: is_at_once == "true",
     };
-    parts.add_service(&settings, Box::new(service)).unwrap();
-    parts.run(&settings.process).unwrap().wait().unwrap();
+    builder.add_service(&settings, Box::new(service)).unwrap();
+    builder.run(&settings.process).unwrap().wait().unwrap();
 }
 
 /// A service process. Dropping it kills the process.

@@ -76,12 +76,12 @@ fn child_that_is_a_service() {
     let settings = env::var(SETTINGS).unwrap();
     let flags = settings.lines().map(|text| Flag::parse(text).unwrap());
     let settings = NodeSettings::load(&[], |_| None, &flags.collect::<Vec<_>>()).unwrap();
-    let mut parts = NodeBuilder::new().unwrap();
+    let mut builder = NodeBuilder::new().unwrap();
     let service = Box::<TimerService>::default();
-    parts
+    builder
         .add_service_as(&settings, SERVICE_ID, service)
         .unwrap();
-    parts.run(&settings.process).unwrap().wait().unwrap();
+    builder.run(&settings.process).unwrap().wait().unwrap();
 }
 
 /// The service fails if a timer fires twice, fires early or was never scheduled.

@@ -27,10 +27,10 @@ pub(crate) fn be_a_service(set: impl Fn(TimerWorkload) -> TimerWorkload) {
     let settings = env::var(SETTINGS).unwrap();
     let flags = settings.lines().map(|text| Flag::parse(text).unwrap());
     let settings = NodeSettings::load(&[], |_| None, &flags.collect::<Vec<_>>()).unwrap();
-    let mut parts = NodeBuilder::new().unwrap();
+    let mut builder = NodeBuilder::new().unwrap();
     let service = set(TimerWorkload::around(Box::new(Auction::new())));
-    parts.add_service(&settings, Box::new(service)).unwrap();
-    parts.run(&settings.process).unwrap().wait().unwrap();
+    builder.add_service(&settings, Box::new(service)).unwrap();
+    builder.run(&settings.process).unwrap().wait().unwrap();
 }
 
 /// Nodes whose services run in separate processes.

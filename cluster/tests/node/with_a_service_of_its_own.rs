@@ -22,11 +22,11 @@ fn child_that_is_a_service() {
         .with_aeron_dir(aeron_dir)
         .with_cluster_dir(cluster_dir);
     let settings = settings.with_env().unwrap();
-    let mut parts = NodeBuilder::new().unwrap();
-    parts
+    let mut builder = NodeBuilder::new().unwrap();
+    builder
         .add_service(&settings, Box::new(Auction::new()))
         .unwrap();
-    let reason = parts.run(&settings.process).unwrap().wait().unwrap();
+    let reason = builder.run(&settings.process).unwrap().wait().unwrap();
     println!("ended by {} {}", reason.by, reason.why);
 }
 
@@ -40,8 +40,8 @@ fn start(nodes: &Nodes) -> Child {
 /// Waits for the service process. Returns whether it exited successfully, and its output.
 fn ended(service: Child) -> (bool, String) {
     let output = service.wait_with_output().unwrap();
-    let told = String::from_utf8(output.stdout).unwrap();
-    (output.status.success(), told)
+    let stdout = String::from_utf8(output.stdout).unwrap();
+    (output.status.success(), stdout)
 }
 
 #[test]
@@ -53,8 +53,8 @@ fn a_service_beside_its_node_ends_with_it_and_tells_a_good_end_from_a_bad_one() 
     bidder.await_more(&nodes, 500);
     bidder.hold_and_compare(&nodes);
     nodes.terminate(0);
-    let (is_good, told) = ended(service);
-    assert!(is_good && told.contains("ended the service"), "{told}");
+    let (is_good, stdout) = ended(service);
+    assert!(is_good && stdout.contains("ended the service"), "{stdout}");
 
     nodes.start_node(0);
     let service = start(&nodes);
@@ -62,14 +62,14 @@ fn a_service_beside_its_node_ends_with_it_and_tells_a_good_end_from_a_bad_one() 
     bidder.await_more(&nodes, 500);
     bidder.hold_and_compare(&nodes);
     nodes.kill(0);
-    let (is_good, told) = ended(service);
-    assert!(!is_good, "{told}");
+    let (is_good, stdout) = ended(service);
+    assert!(!is_good, "{stdout}");
 
     nodes.start_node(0);
     let service = start(&nodes);
     nodes.await_leader();
     run_admin_command(&nodes, "shutdown", &nodes.driver_dir(0)).unwrap();
     nodes.await_good_end(0);
-    let (is_good, told) = ended(service);
-    assert!(is_good && told.contains("ended the service"), "{told}");
+    let (is_good, stdout) = ended(service);
+    assert!(is_good && stdout.contains("ended the service"), "{stdout}");
 }

@@ -88,11 +88,11 @@ fn clients_are_served_while_another_service_stands_still_and_it_misses_nothing()
         free_ports(5),
     );
     let settings = settings(&shm, &disk, &ports);
-    let mut parts = NodeBuilder::without_signals();
-    parts.add_driver(&settings).unwrap();
-    parts.add_archive(&settings).unwrap();
+    let mut builder = NodeBuilder::without_signals();
+    builder.add_driver(&settings).unwrap();
+    builder.add_archive(&settings).unwrap();
     let auction = Tally::new(Some(Box::new(Auction::new())), Default::default());
-    parts
+    builder
         .add_member(&settings, Some(Box::new(auction)))
         .unwrap();
     for (id, allowed) in [
@@ -100,7 +100,7 @@ fn clients_are_served_while_another_service_stands_still_and_it_misses_nothing()
         (2, "less than service_count=`2`"),
     ] {
         let refused = Box::new(Tally::new(None, Default::default()));
-        let refused = parts.add_service_as(&settings, id, refused).unwrap_err();
+        let refused = builder.add_service_as(&settings, id, refused).unwrap_err();
         let text = refused.to_string();
         assert!(
             text.starts_with(&format!("cluster.service_id=`{id}`")),
@@ -109,10 +109,10 @@ fn clients_are_served_while_another_service_stands_still_and_it_misses_nothing()
         assert!(text.contains(allowed), "{text}");
     }
     let second = Tally::new(None, Default::default());
-    parts
+    builder
         .add_service_as(&settings, 1, Box::new(second))
         .unwrap();
-    let mut node = parts.invoke(&settings.process, &["service-1"]).unwrap();
+    let mut node = builder.invoke(&settings.process, &["service-1"]).unwrap();
 
     let answered = AtomicUsize::new(0);
     thread::scope(|scope| {

@@ -29,23 +29,25 @@ fn a_member_that_lost_only_its_archive_or_only_its_own_files_says_so_and_heals()
     let log = cluster.join("recording.log");
     let both = [archive.display().to_string(), log.display().to_string()];
 
-    let told = lose(&mut nodes, &bidder, id, || {
+    let node_log = lose(&mut nodes, &bidder, id, || {
         fs::remove_dir_all(&archive).unwrap();
     });
-    let line = told.lines().find(|line| line.contains("has lost its log"));
-    let line = line.unwrap_or_else(|| panic!("{told}"));
+    let line = node_log
+        .lines()
+        .find(|line| line.contains("has lost its log"));
+    let line = line.unwrap_or_else(|| panic!("{node_log}"));
     assert!(both.iter().all(|path| line.contains(path)), "{line}");
 
-    let told = lose(&mut nodes, &bidder, id, || fs::remove_file(&log).unwrap());
-    let line = told
+    let node_log = lose(&mut nodes, &bidder, id, || fs::remove_file(&log).unwrap());
+    let line = node_log
         .lines()
         .find(|line| line.contains("lost its own files"));
-    let line = line.unwrap_or_else(|| panic!("{told}"));
+    let line = line.unwrap_or_else(|| panic!("{node_log}"));
     assert!(both.iter().all(|path| line.contains(path)), "{line}");
 
     // The member restarts from the data that it replicated, and reports no further loss.
-    let told = lose(&mut nodes, &bidder, id, || {});
-    assert_eq!(told.matches("has lost its").count(), 2, "{told}");
+    let node_log = lose(&mut nodes, &bidder, id, || {});
+    assert_eq!(node_log.matches("has lost its").count(), 2, "{node_log}");
 
     // Lose the archive again. The log's recording id is not 0 now, but it will be 0 in the new
     // archive. The recording log must not end up with both ids.

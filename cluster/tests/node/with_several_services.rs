@@ -57,15 +57,15 @@ fn child_that_has_services() -> Result<(), NodeError> {
     let (ids, flags) = settings.split_once('\n').unwrap();
     let flags = flags.lines().map(|text| Flag::parse(text).unwrap());
     let settings = NodeSettings::load(&[], |_| None, &flags.collect::<Vec<_>>()).unwrap();
-    let mut parts = NodeBuilder::new().unwrap();
+    let mut builder = NodeBuilder::new().unwrap();
     for id in ids.split(' ') {
         let (id, service): (i32, _) = match id.strip_prefix('!') {
             Some(id) => (id.parse().unwrap(), Box::new(FailingService) as _),
             None => (id.parse().unwrap(), service(id.parse().unwrap())),
         };
-        parts.add_service_as(&settings, id, service).unwrap();
+        builder.add_service_as(&settings, id, service).unwrap();
     }
-    parts.run(&settings.process)?.wait().map(drop)
+    builder.run(&settings.process)?.wait().map(drop)
 }
 
 /// Starts one process with a node's services. `ids` lists their ids, separated by spaces, and a `!`
@@ -184,11 +184,11 @@ fn three_services_of_each_node_see_the_same_whoever_is_killed_and_start_from_the
     for (node, services) in services.0.iter_mut().enumerate() {
         nodes.await_good_end(node);
         let output = services.take().unwrap().wait_with_output().unwrap();
-        let told = String::from_utf8_lossy(&output.stdout);
+        let stdout = String::from_utf8_lossy(&output.stdout);
         let status = output.status;
         assert!(
             status.success(),
-            "services of node {node}: {status}: {told}"
+            "services of node {node}: {status}: {stdout}"
         );
     }
 }

@@ -274,18 +274,18 @@ impl ScriptedModule {
     }
 
     /// Waits for the service's next message that is not an ack.
-    pub(crate) fn asked(&mut self) -> Vec<u8> {
+    pub(crate) fn await_request(&mut self) -> Vec<u8> {
         until("the service asks for something", || {
-            let mut asked = None;
+            let mut request = None;
             self.acks.poll(1, |message| {
                 if !matches!(
                     ModuleControl::decode(message.payload),
                     Ok(ModuleControl::ServiceAck(_))
                 ) {
-                    asked = Some(message.payload.to_vec());
+                    request = Some(message.payload.to_vec());
                 }
             });
-            asked
+            request
         })
     }
 

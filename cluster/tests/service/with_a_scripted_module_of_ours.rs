@@ -120,11 +120,17 @@ fn a_timer_fires_and_its_service_asks_for_the_next_08_1_5() {
         deadline: 4_500,
     };
     // After the fields that Aeron reads, the request carries the log position at which it was made.
-    let asked_at = fired.to_le_bytes();
-    assert_eq!(module.asked(), [&schedule.to_vec()[..], &asked_at].concat());
+    let requested_at = fired.to_le_bytes();
+    assert_eq!(
+        module.await_request(),
+        [&schedule.to_vec()[..], &requested_at].concat()
+    );
     let cancel = CancelTimer { correlation_id: 9 };
-    assert_eq!(module.asked(), [&cancel.to_vec()[..], &asked_at].concat());
-    let message = module.asked();
+    assert_eq!(
+        module.await_request(),
+        [&cancel.to_vec()[..], &requested_at].concat()
+    );
+    let message = module.await_request();
     let Ok(ModuleControl::SessionMessage(message)) = ModuleControl::decode(&message) else {
         panic!("{message:?}");
     };

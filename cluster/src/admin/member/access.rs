@@ -70,7 +70,7 @@ impl Access {
     }
 
     /// Returns the reason, if any, why a session may not send commands.
-    pub(super) fn objection(&self, login: Login) -> Option<&'static str> {
+    pub(super) fn refusal(&self, login: Login) -> Option<&'static str> {
         match (login, &self.admins) {
             (Login::Admin, _) => None,
             (_, Some(_)) => Some("admin commands need the password of a user in admin.users"),

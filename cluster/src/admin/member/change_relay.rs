@@ -36,18 +36,18 @@ impl Request {
 }
 
 impl ChangeRelay {
-    /// Takes a request or its repetition. `objection` is the reason to refuse it, if any.
+    /// Takes a request or its repetition. `refusal` is the reason to refuse it, if any.
     pub(super) fn take(
         &mut self,
         command: &ChangeCommand<'_>,
         sender: &str,
-        objection: Option<&str>,
+        refusal: Option<&str>,
     ) {
         let (command_id, is_first) = (command.command_id, self.0.is_none());
         if self.0.as_ref().is_none_or(|it| it.command_id < command_id) {
             let changes = command.changes.replace('\n', "; ");
             let title = format!("admin command CHANGE {changes:?} from {sender}");
-            match objection {
+            match refusal {
                 None => tracing::info!(target: NOTICE, "{title}: received"),
                 // A session that may not send commands writes only one line to the log.
                 Some(why) if is_first => tracing::warn!("{title}: refused: {why}"),
@@ -59,7 +59,7 @@ impl ChangeRelay {
                 title,
                 correlation_id: None,
                 unsent: None,
-                answer: objection.map(|why| (ChangeVerdict::Refused, why.into())),
+                answer: refusal.map(|why| (ChangeVerdict::Refused, why.into())),
                 owes_answer: false,
             });
         }

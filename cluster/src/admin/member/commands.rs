@@ -68,11 +68,11 @@ impl Commands {
         last.is_some_and(|last| !matches!(last.step, Step::Ended(_)))
     }
 
-    /// Takes a command, unless it is a repetition. `objection` is the reason to refuse it, if any.
+    /// Takes a command, unless it is a repetition. `refusal` is the reason to refuse it, if any.
     ///
     /// A session can send a second command only after the first found that this member does not
     /// lead. That also limits what a refused session can write to the log.
-    pub(super) fn take(&mut self, command: &Command, objection: Option<&str>, now_ns: i64) {
+    pub(super) fn take(&mut self, command: &Command, refusal: Option<&str>, now_ns: i64) {
         let is_new = self.last.as_ref().is_none_or(|last| {
             matches!(&last.step, Step::Ended(it) if it.verdict == Verdict::NotLeader)
                 && command.command_id > last.id
@@ -83,13 +83,13 @@ impl Commands {
         let action = Action::of(command);
         let name = action.map_or("UNKNOWN", Action::name);
         let sender = &self.sender;
-        let step = match action.filter(|_| objection.is_none()) {
+        let step = match action.filter(|_| refusal.is_none()) {
             Some(action) => {
                 tracing::info!(target: NOTICE, "admin command {name} from {sender}: accepted");
                 Step::New(action)
             }
             None => {
-                let why = objection.unwrap_or("this release does not know the command");
+                let why = refusal.unwrap_or("this release does not know the command");
                 tracing::warn!("admin command {name} from {sender}: refused: {why}");
                 Step::ended(Verdict::Failed, &format!("{name} is refused: {why}"))
             }

@@ -82,25 +82,26 @@ impl Local {
         self.membership.poll(&self.aeron, demand, cycle.now.mono_ns);
     }
 
-    /// Returns what a report that was requested at `asked_ns` needs from the consensus module.
-    pub(super) const fn demand_of_report(asked_ns: i64) -> Demand {
+    /// Returns what a report that was requested at `requested_ns` needs from the consensus module.
+    pub(super) const fn demand_of_report(requested_ns: i64) -> Demand {
         Demand {
-            since_ns: asked_ns - membership::INTERVAL_NS,
+            since_ns: requested_ns - membership::INTERVAL_NS,
             is_for_command: false,
         }
     }
 
-    /// Returns the encoded report that was requested at `asked_ns`, or `None` if it is not ready.
+    /// Returns the encoded report that was requested at `requested_ns`, or `None` if it is not
+    /// ready.
     pub(super) fn report(
         &self,
         (token, challenge): (i64, i64),
-        asked_ns: i64,
+        requested_ns: i64,
         now: Now,
     ) -> Option<Vec<u8>> {
-        let since_ns = Self::demand_of_report(asked_ns).since_ns;
+        let since_ns = Self::demand_of_report(requested_ns).since_ns;
         let answer = self.membership.answer_since(since_ns);
         let is_complete = answer.is_some() && !self.snapshot.is_reading();
-        if !is_complete && now.mono_ns - asked_ns < REPORT_WAIT_NS {
+        if !is_complete && now.mono_ns - requested_ns < REPORT_WAIT_NS {
             return None;
         }
         let context = &self.context;

@@ -42,7 +42,7 @@ pub(super) struct Membership {
     /// The streams, which are open only while the agent has sessions.
     streams: Option<(Adding<Publication>, Adding<Subscription>)>,
     /// The correlation id and the time of the unanswered query.
-    asked: Option<(i64, i64)>,
+    pending_query: Option<(i64, i64)>,
     next_query_ns: i64,
     /// The last answer, and the time of its query.
     answer: Option<(Vec<u8>, i64)>,
@@ -55,7 +55,7 @@ impl Membership {
         Self {
             control,
             streams: None,
-            asked: None,
+            pending_query: None,
             next_query_ns: i64::MIN,
             answer: None,
             change_answers: VecDeque::new(),
@@ -94,7 +94,7 @@ impl Membership {
 
     pub(super) fn release(&mut self) {
         self.change_answers.clear();
-        (self.streams, self.asked, self.answer) = (None, None, None);
+        (self.streams, self.pending_query, self.answer) = (None, None, None);
     }
 
     pub(super) fn poll(&mut self, aeron: &Aeron, demand: Option<Demand>, now_ns: i64) {
@@ -126,12 +126,12 @@ impl Membership {
             return Ok(());
         };
         answers.poll(16, |message| {
-            if let Some((correlation_id, asked_ns)) = self.asked
+            if let Some((correlation_id, requested_ns)) = self.pending_query
                 && ClusterMembersExtendedResponse::decode(message.payload)
                     .is_ok_and(|answer| answer.correlation_id == correlation_id)
             {
-                self.answer = Some((message.payload.to_vec(), asked_ns));
-                (self.asked, self.next_query_ns) = (None, asked_ns + INTERVAL_NS);
+                self.answer = Some((message.payload.to_vec(), requested_ns));
+                (self.pending_query, self.next_query_ns) = (None, requested_ns + INTERVAL_NS);
             } else if let Ok(answer) = ChangeAnswer::decode(message.payload) {
                 if self.change_answers.len() == CHANGE_ANSWERS_MAX {
                     self.change_answers.pop_front();
@@ -155,7 +155,7 @@ impl Membership {
             if (demand.is_for_command || !has_slow_reader(aeron, answers))
                 && queries.offer(&query.to_vec()).is_ok()
             {
-                self.asked = Some((query.correlation_id, now_ns));
+                self.pending_query = Some((query.correlation_id, now_ns));
             }
         }
         Ok(())

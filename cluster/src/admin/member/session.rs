@@ -37,7 +37,7 @@ pub(super) struct Session {
     heard_ns: i64,
     next_answer_ns: i64,
     /// The time of the oldest unanswered query.
-    asked_ns: Option<i64>,
+    requested_ns: Option<i64>,
     owes_outcome: bool,
     is_refusal_logged: bool,
     commands: Commands,
@@ -65,7 +65,7 @@ impl Session {
             replies: None,
             heard_ns: now_ns,
             next_answer_ns: now_ns,
-            asked_ns: Some(now_ns),
+            requested_ns: Some(now_ns),
             owes_outcome: false,
             is_refusal_logged: false,
             commands: Commands::new(format!("{} at {source}", user_of(query.credentials))),
@@ -74,7 +74,7 @@ impl Session {
     }
 
     pub(super) fn on_query(&mut self, now_ns: i64) {
-        self.asked_ns.get_or_insert(now_ns);
+        self.requested_ns.get_or_insert(now_ns);
         if self.is_connected() {
             self.heard_ns = now_ns;
         }
@@ -82,17 +82,16 @@ impl Session {
 
     pub(super) fn on_command(&mut self, command: &Command, access: &Access, now_ns: i64) {
         if command.challenge == self.challenge {
-            let objection = access.objection(self.login);
-            self.commands.take(command, objection, now_ns);
+            let refusal = access.refusal(self.login);
+            self.commands.take(command, refusal, now_ns);
             (self.owes_outcome, self.heard_ns) = (true, now_ns);
         }
     }
 
     pub(super) fn on_change(&mut self, command: &ChangeCommand<'_>, access: &Access, now_ns: i64) {
         if command.challenge == self.challenge {
-            let objection = access.objection(self.login);
-            self.changes
-                .take(command, self.commands.sender(), objection);
+            let refusal = access.refusal(self.login);
+            self.changes.take(command, self.commands.sender(), refusal);
             self.heard_ns = now_ns;
         }
     }
@@ -113,7 +112,7 @@ impl Session {
 
     /// Returns whether the session waits for something that wakes no agent.
     pub(super) fn is_busy(&self) -> bool {
-        self.asked_ns.is_some()
+        self.requested_ns.is_some()
             || self.owes_outcome
             || self.commands.is_running()
             || self.changes.is_busy()
@@ -122,8 +121,8 @@ impl Session {
     /// Returns what the session needs from the consensus module.
     pub(super) fn demand(&self) -> Option<Demand> {
         let may_read = matches!(self.login, Login::Admin | Login::Reader) && self.is_connected();
-        let asked_ns = self.asked_ns.filter(|_| may_read);
-        let of_report = asked_ns.map(Local::demand_of_report);
+        let requested_ns = self.requested_ns.filter(|_| may_read);
+        let of_report = requested_ns.map(Local::demand_of_report);
         self.commands
             .demand()
             .or(of_report)
@@ -165,11 +164,11 @@ impl Session {
             sent += self.send(&outcome);
         }
         if let Some(answer) = self
-            .asked_ns
+            .requested_ns
             .and_then(|at| self.answer_to_query(at, local, now))
         {
             sent += self.send(&answer);
-            self.asked_ns = None;
+            self.requested_ns = None;
         }
         if sent > 0 {
             self.next_answer_ns = now.mono_ns + ANSWER_INTERVAL_NS;
@@ -177,11 +176,13 @@ impl Session {
         sent
     }
 
-    fn answer_to_query(&mut self, asked_ns: i64, local: &Local, now: Now) -> Option<Vec<u8>> {
+    fn answer_to_query(&mut self, requested_ns: i64, local: &Local, now: Now) -> Option<Vec<u8>> {
         let token = self.token;
         match self.login {
             Login::CheckingAdmins | Login::CheckingReaders => None,
-            Login::Admin | Login::Reader => local.report((token, self.challenge), asked_ns, now),
+            Login::Admin | Login::Reader => {
+                local.report((token, self.challenge), requested_ns, now)
+            }
             Login::Refused(why) => {
                 if !std::mem::replace(&mut self.is_refusal_logged, true) {
                     tracing::warn!(

@@ -88,9 +88,9 @@ impl SnapshotRecording {
                     channel.put(Owner::PARAMETER, &owner.to_string())?;
                 }
                 let (channel, stream_id) = (channel.to_string(), publication.stream_id());
-                let asked =
+                let sent =
                     session.start_recording(&channel, stream_id, SourceLocation::Local, true);
-                match asked {
+                match sent {
                     Ok(correlation_id) => Archive::Requested(session, correlation_id),
                     Err(error) if is_temporary(&error) => Archive::Ready(session),
                     Err(error) => return Err(error.into()),

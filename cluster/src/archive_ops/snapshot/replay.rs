@@ -114,8 +114,8 @@ impl SnapshotReplay {
                 Step::Describe(session, None)
             }
             Step::Describe(mut session, None) => {
-                let asked = unless_busy(session.list_recording(self.recording_id))?;
-                Step::Describe(session, asked)
+                let sent = unless_busy(session.list_recording(self.recording_id))?;
+                Step::Describe(session, sent)
             }
             Step::Describe(mut session, Some(correlation_id)) => {
                 match self.described(&mut session, correlation_id)? {

@@ -117,8 +117,8 @@ impl Replaying {
 }
 
 /// Returns the correlation id of a request, or `None` if sending it must be retried.
-pub(super) fn unless_busy(asked: Result<i64, ArchiveError>) -> Result<Option<i64>, SnapshotError> {
-    match asked {
+pub(super) fn unless_busy(sent: Result<i64, ArchiveError>) -> Result<Option<i64>, SnapshotError> {
+    match sent {
         Ok(correlation_id) => Ok(Some(correlation_id)),
         Err(error) if is_temporary(&error) => Ok(None),
         Err(error) => Err(error.into()),

@@ -37,12 +37,12 @@ impl Archive {
         let Some(settings) = self.settings.load(ProcessRole::Archive)? else {
             return Ok(ExitCode::SUCCESS);
         };
-        let mut parts = NodeBuilder::new()?;
+        let mut builder = NodeBuilder::new()?;
         if !self.no_driver {
-            parts.add_driver(&settings)?;
+            builder.add_driver(&settings)?;
         }
-        parts.add_archive(&settings)?;
-        let running = parts.run(&settings.process)?;
+        builder.add_archive(&settings)?;
+        let running = builder.run(&settings.process)?;
         crate::CLI.print_info(&format!(
             "archive in {} on {}: {}, {}\n",
             settings.archive.storage.dir.display(),

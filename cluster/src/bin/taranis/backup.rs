@@ -34,11 +34,11 @@ impl Backup {
         let Some(settings) = self.settings.load(ProcessRole::Backup)? else {
             return Ok(ExitCode::SUCCESS);
         };
-        let mut parts = NodeBuilder::new()?;
-        parts.add_driver(&settings)?;
-        parts.add_archive(&settings)?;
-        parts.add_backup(&settings)?;
-        let running = parts.run(&settings.process)?;
+        let mut builder = NodeBuilder::new()?;
+        builder.add_driver(&settings)?;
+        builder.add_archive(&settings)?;
+        builder.add_backup(&settings)?;
+        let running = builder.run(&settings.process)?;
         crate::CLI.print_info(&format!(
             "backup in {} and {} on {}: {}, {}\n",
             settings.cluster.context.dir.display(),

@@ -52,9 +52,9 @@ impl Driver {
         let Some(settings) = self.settings.load(ProcessRole::Driver)? else {
             return Ok(ExitCode::SUCCESS);
         };
-        let mut parts = NodeBuilder::new()?;
-        parts.add_driver(&settings)?;
-        let running = parts.run(&settings.process)?;
+        let mut builder = NodeBuilder::new()?;
+        builder.add_driver(&settings)?;
+        let running = builder.run(&settings.process)?;
         crate::CLI.print_info(&format!(
             "media driver in {}: {}, {}\n",
             settings.aeron_dir().display(),

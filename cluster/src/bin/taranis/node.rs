@@ -43,7 +43,7 @@ impl Node {
             );
         }
         let HaltReason { by, why } = Supervisor::new()?
-            .run(|parts| run_once(parts, &settings, self.no_driver))
+            .run(|builder| run_once(builder, &settings, self.no_driver))
             .map_err(|error| error.naming_setting(&settings))?;
         crate::CLI.print_info(&format!("node ended: {by} {why}\n"));
         Ok(ExitCode::SUCCESS)
@@ -52,7 +52,7 @@ impl Node {
 
 /// Starts a node, waits until it stops, and returns the reason.
 fn run_once(
-    mut parts: NodeBuilder,
+    mut builder: NodeBuilder,
     settings: &NodeSettings,
     no_driver: bool,
 ) -> Result<HaltReason, NodeError> {
@@ -61,11 +61,11 @@ fn run_once(
         ServiceChoice::None => None,
     };
     if !no_driver {
-        parts.add_driver(settings)?;
+        builder.add_driver(settings)?;
     }
-    parts.add_archive(settings)?;
-    parts.add_member(settings, service)?;
-    let running = parts.run(&settings.process)?;
+    builder.add_archive(settings)?;
+    builder.add_member(settings, service)?;
+    let running = builder.run(&settings.process)?;
     crate::CLI.print_info(&format!(
         "node {} on {}: {}, {}\n",
         settings.cluster.context.member_id,

@@ -18,7 +18,7 @@ const ANY_MEMBER: i32 = -1;
 pub(crate) struct Contacts {
     /// The first of these to connect receives a request, and the others are dropped.
     sought: Vec<Sought>,
-    asked: Vec<Asked>,
+    contacted: Vec<Contact>,
     /// The second endpoints of members that may be reachable at either.
     alternatives: Endpoints,
 }
@@ -30,7 +30,7 @@ struct Sought {
 }
 
 #[derive(Debug)]
-struct Asked {
+struct Contact {
     member_id: i32,
     publication: ExclusivePublication,
     needs_request: bool,
@@ -59,7 +59,7 @@ impl Contacts {
     /// Seeks a member too, unless it is sought or has been asked.
     fn add(&mut self, member_id: i32) {
         let mut sought = self.sought.iter();
-        if self.is_asked(member_id) || sought.any(|it| it.ingress.member_id == member_id) {
+        if self.is_contacted(member_id) || sought.any(|it| it.ingress.member_id == member_id) {
             return;
         }
         let has_two = self.alternatives.ids().any(|id| id == member_id);
@@ -78,9 +78,9 @@ impl Contacts {
 
     /// Makes a request due for each member that was asked and still listens, and for one other.
     pub(super) fn ask_again(&mut self, endpoints: &Endpoints) {
-        self.asked.retain(|it| it.publication.is_connected());
-        for asked in &mut self.asked {
-            asked.needs_request = asked.unsent.is_empty();
+        self.contacted.retain(|it| it.publication.is_connected());
+        for contact in &mut self.contacted {
+            contact.needs_request = contact.unsent.is_empty();
         }
         self.seek_any(endpoints);
     }
@@ -95,7 +95,7 @@ impl Contacts {
         (context, endpoints): (&ClusterContext, &Endpoints),
     ) -> Result<(), ClusterError> {
         let usable = self.sought.iter().filter(|it| !it.ingress.is_refused());
-        let mut left = usable.count() + self.asked.len();
+        let mut left = usable.count() + self.contacted.len();
         for Sought {
             ingress: sought,
             is_alternative,
@@ -119,7 +119,7 @@ impl Contacts {
         if let Some(reached) = sought.find(|it| it.is_connected())
             && let Some(publication) = reached.take()
         {
-            self.asked.push(Asked {
+            self.contacted.push(Contact {
                 member_id: reached.member_id,
                 publication,
                 needs_request: true,
@@ -131,21 +131,21 @@ impl Contacts {
     }
 
     pub(super) fn needs_request(&self) -> bool {
-        self.asked.iter().any(|it| it.needs_request)
+        self.contacted.iter().any(|it| it.needs_request)
     }
 
     /// Queues the request for one member that needs it.
     pub(super) fn queue_request(&mut self, request: Vec<u8>) {
-        if let Some(asked) = self.asked.iter_mut().find(|it| it.needs_request) {
-            asked.needs_request = false;
-            asked.unsent.push_back(request);
+        if let Some(contact) = self.contacted.iter_mut().find(|it| it.needs_request) {
+            contact.needs_request = false;
+            contact.unsent.push_back(request);
         }
     }
 
     /// Queues the response to a challenge, which does not name its sender. Only the sender uses it.
     pub(super) fn queue_for_all(&mut self, message: &[u8]) {
-        for asked in &mut self.asked {
-            asked.unsent.push_back(message.to_vec());
+        for contact in &mut self.contacted {
+            contact.unsent.push_back(message.to_vec());
         }
     }
 
@@ -154,10 +154,10 @@ impl Contacts {
     /// # Errors
     /// Fails if a message is too long. Any other refusal leaves the message queued.
     pub(crate) fn send(&mut self) -> Result<(), Refused> {
-        for asked in &mut self.asked {
-            while let Some(message) = asked.unsent.front() {
-                match asked.publication.offer(message) {
-                    Ok(_) => drop(asked.unsent.pop_front()),
+        for contact in &mut self.contacted {
+            while let Some(message) = contact.unsent.front() {
+                match contact.publication.offer(message) {
+                    Ok(_) => drop(contact.unsent.pop_front()),
                     Err(refused @ Refused::MessageTooLong { .. }) => return Err(refused),
                     Err(_) => break,
                 }
@@ -167,30 +167,30 @@ impl Contacts {
     }
 
     /// Closes the publications on which requests were sent.
-    pub(super) fn close_asked(&mut self) {
-        self.asked.clear();
+    pub(super) fn close_contacted(&mut self) {
+        self.contacted.clear();
     }
 
     /// Takes the publication to the leader that has opened the session. If that leader was never
     /// asked, it has inherited the session and announces itself next, so any publication will do.
     pub(crate) fn take(&mut self, leader_member_id: i32) -> Option<ExclusivePublication> {
-        let mut asked = self.asked.iter();
-        let at = asked.position(|it| it.member_id == leader_member_id);
-        let at = at.or_else(|| self.asked.len().checked_sub(1))?;
-        let taken = self.asked.swap_remove(at);
+        let mut contacted = self.contacted.iter();
+        let at = contacted.position(|it| it.member_id == leader_member_id);
+        let at = at.or_else(|| self.contacted.len().checked_sub(1))?;
+        let taken = self.contacted.swap_remove(at);
         *self = Self::default();
         Some(taken.publication)
     }
 
-    pub(super) fn has_asked(&self) -> bool {
-        !self.asked.is_empty()
+    pub(super) fn has_contacted(&self) -> bool {
+        !self.contacted.is_empty()
     }
 
     pub(super) fn has_refusal(&self) -> bool {
         self.sought.iter().any(|it| it.ingress.is_refused())
     }
 
-    fn is_asked(&self, member_id: i32) -> bool {
-        self.asked.iter().any(|it| it.member_id == member_id)
+    fn is_contacted(&self, member_id: i32) -> bool {
+        self.contacted.iter().any(|it| it.member_id == member_id)
     }
 }

@@ -202,7 +202,7 @@ impl Connect {
         now: Now,
     ) -> Result<Option<SessionInfo>, ClusterError> {
         if let Some(correlation_id) = self.correlation_id
-            && self.contacts.has_asked()
+            && self.contacts.has_contacted()
             && let Some(answer) = poll_answer(egress, correlation_id)?
         {
             return self.on_answer(answer, correlation_id, now);
@@ -301,7 +301,7 @@ impl Connect {
     fn settle_request(&mut self) {
         self.unanswered = self.unanswered.saturating_sub(1);
         if self.unanswered == 0 {
-            self.contacts.close_asked();
+            self.contacts.close_contacted();
         }
     }
 
@@ -312,7 +312,7 @@ impl Connect {
         }
         let waiting_for = match self.step {
             Step::Egress(_) => "adding the egress subscription",
-            _ if self.contacts.has_asked() => "waiting for the session event",
+            _ if self.contacts.has_contacted() => "waiting for the session event",
             _ if self.contacts.has_refusal() => {
                 "waiting for a member to listen; the media driver refused the publication to \
                  another, and this client's log says why"

@@ -27,7 +27,7 @@ struct ScriptedLeader {
 
 impl ScriptedLeader {
     /// Returns a leader that has received the same connect request twice.
-    fn asked_twice(test: &str) -> Self {
+    fn with_repeated_request(test: &str) -> Self {
         let fresh = FreshDir::in_shm(test);
         let (mut driver, aeron) = TestDriver::start(&fresh);
         let ingress = aeron.async_add_subscription(IPC, 101, ImageHandlers::default());
@@ -99,7 +99,7 @@ impl ScriptedLeader {
 
 #[test]
 fn the_spare_session_of_a_repeated_request_is_closed() {
-    let mut leader = ScriptedLeader::asked_twice("connect-spare");
+    let mut leader = ScriptedLeader::with_repeated_request("connect-spare");
     leader.respond(1, EventCode::Ok, "");
     let mut session = leader.await_session();
     assert_eq!(session.cluster_session_id(), 1);
@@ -118,7 +118,7 @@ fn the_spare_session_of_a_repeated_request_is_closed() {
 
 #[test]
 fn a_client_is_not_refused_because_its_own_first_request_has_the_last_place() {
-    let mut leader = ScriptedLeader::asked_twice("connect-limit");
+    let mut leader = ScriptedLeader::with_repeated_request("connect-limit");
     leader.respond(2, EventCode::Error, SESSION_LIMIT);
     leader.respond(1, EventCode::Ok, "");
     assert_eq!(leader.await_session().cluster_session_id(), 1);
@@ -126,7 +126,7 @@ fn a_client_is_not_refused_because_its_own_first_request_has_the_last_place() {
 
 #[test]
 fn a_full_cluster_is_reported_even_if_the_first_request_was_lost() {
-    let mut leader = ScriptedLeader::asked_twice("connect-full");
+    let mut leader = ScriptedLeader::with_repeated_request("connect-full");
     leader.respond(2, EventCode::Error, SESSION_LIMIT);
     leader.now.mono_ns += 5 * SECOND_NS;
     let error = leader.poll().unwrap_err().to_string();

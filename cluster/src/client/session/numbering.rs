@@ -32,7 +32,7 @@ pub(crate) struct Numbering {
     /// The length of the longest message that the log accepts.
     max_length: usize,
     /// When the current leader was first asked to bind, unless it has responded since.
-    asked_ns: Option<i64>,
+    requested_ns: Option<i64>,
     ask_again_ns: Option<i64>,
     /// The term and the id of a new leader, until the application is told of it.
     new_leader: Option<(i64, i32)>,
@@ -116,7 +116,7 @@ impl Numbering {
         self.has_lost |= carried.is_none() && self.carried > 0;
         self.carried = carried.unwrap_or(0);
         self.caller.unbind();
-        (self.asked_ns, self.ask_again_ns) = (None, None);
+        (self.requested_ns, self.ask_again_ns) = (None, None);
     }
 
     /// Takes a message from the egress that the session itself does not know.
@@ -138,7 +138,7 @@ impl Numbering {
         let Some(settlement) = self.caller.on_bound(bound) else {
             return;
         };
-        self.asked_ns = None;
+        self.requested_ns = None;
         self.max_length = usize::try_from(bound.max_message_length).unwrap_or(0);
         self.has_lost |= settlement.has_lost_offers;
         self.fate = self.fate.or(settlement.request);
@@ -170,7 +170,7 @@ impl Numbering {
         if self.caller.is_request_applied() {
             return Some(ClusterError::AppliedUnanswered);
         }
-        let is_unsent = self.asked_ns.is_some() && !self.caller.has_request();
+        let is_unsent = self.requested_ns.is_some() && !self.caller.has_request();
         is_unsent.then(|| self.unavailable(SILENT))
     }
 
@@ -226,9 +226,9 @@ fn ask(session: &mut ClusterSession, now: Now) {
         return;
     };
     numbering.ask_again_ns = Some(now.mono_ns.saturating_add(REPEAT_NS));
-    let asked_ns = numbering.asked_ns.get_or_insert(now.mono_ns);
-    if now.mono_ns.saturating_sub(*asked_ns) >= patience_ns {
-        *asked_ns = now.mono_ns;
+    let requested_ns = numbering.requested_ns.get_or_insert(now.mono_ns);
+    if now.mono_ns.saturating_sub(*requested_ns) >= patience_ns {
+        *requested_ns = now.mono_ns;
         numbering.trouble = Some(Trouble::Unavailable(SILENT));
     }
 }

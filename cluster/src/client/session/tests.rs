@@ -118,7 +118,7 @@ impl World {
     /// Polls until the egress is empty, and returns the term ids of the new leader events
     /// delivered.
     fn poll(&mut self) -> Vec<i64> {
-        let mut told = Vec::new();
+        let mut term_ids = Vec::new();
         loop {
             self.turns.turn();
             let polled = self.requester.session().poll(Now::read(), |egress| {
@@ -126,11 +126,11 @@ impl World {
                     leadership_term_id, ..
                 } = egress
                 {
-                    told.push(leadership_term_id);
+                    term_ids.push(leadership_term_id);
                 }
             });
             if matches!(polled, Ok(0) | Err(_)) {
-                return told;
+                return term_ids;
             }
         }
     }
@@ -183,11 +183,11 @@ fn of_two_new_leaders_the_later_one_is_followed_in_whatever_order_they_are_heard
         let mut world = World::new("client-leaders", 3);
         world.lead(first, 5);
         world.lead(second, 6);
-        let told = world.poll();
+        let term_ids = world.poll();
         let session = world.requester.session();
         let followed = (session.leadership_term_id(), session.leader_member_id());
-        assert_eq!(followed, (6, second as i32), "{told:?}");
-        assert!(told.is_sorted(), "{told:?}");
+        assert_eq!(followed, (6, second as i32), "{term_ids:?}");
+        assert!(term_ids.is_sorted(), "{term_ids:?}");
     }
 }
 
@@ -278,13 +278,14 @@ fn the_handler_of_a_leader_change_learns_whether_messages_may_be_lost() {
             world.say(0, &final_notice);
         }
         world.lead(1, 5);
-        let mut told = Vec::new();
+        let mut loss_flags = Vec::new();
         for _ in 0..3 {
             let session = world.requester.session();
-            let polled = session.poll_events(Now::read(), |event| told.push(event.may_have_lost()));
+            let polled =
+                session.poll_events(Now::read(), |event| loss_flags.push(event.may_have_lost()));
             polled.unwrap();
         }
-        assert_eq!(told, [!is_transfer]);
+        assert_eq!(loss_flags, [!is_transfer]);
     }
 }
 

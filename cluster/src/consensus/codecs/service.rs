@@ -143,7 +143,7 @@ sbe::dispatch! {
 /// Returns the log position that a service had reached when it sent a fixed-length message. Taranis
 /// services append it after the message, where Aeron's consensus module ignores it. Returns `None`
 /// for Aeron's services, which do not send it.
-pub(crate) fn asked_at(message: &[u8]) -> Option<i64> {
+pub(crate) fn service_position(message: &[u8]) -> Option<i64> {
     let (header, body) = MessageHeader::decode(message).ok()?;
     let behind = body.get(header.block_length.into()..)?;
     Some(i64::from_le_bytes(behind.try_into().ok()?))

@@ -34,7 +34,7 @@ impl StepContext<'_> {
             opening,
             announced_ns: None,
             committed_ns: None,
-            told: 0,
+            announced_commit: 0,
             held: None,
         }
     }
@@ -93,27 +93,28 @@ impl StepContext<'_> {
         let interval_ns = self.facts.settings.leader_heartbeat_interval_ns;
         let is_shut = self.rules().ours() && !leading.gate_open;
         let position = if is_shut {
-            leading.told
+            leading.announced_commit
         } else {
             count.position
         };
         let since_ns = leading.held.map_or(self.facts.now_ns, |held| held.since_ns);
-        leading.held = (position > leading.told).then_some(HeldCommit { position, since_ns });
+        leading.held =
+            (position > leading.announced_commit).then_some(HeldCommit { position, since_ns });
         if (pacing.deadline_ns(leading)).is_some_and(|due_ns| self.now() >= due_ns) {
             leading.committed_ns = None;
         }
-        if position < leading.told && self.rules() == Rules::Aeron
+        if position < leading.announced_commit && self.rules() == Rules::Aeron
             || !passed(&mut leading.committed_ns, self.now(), interval_ns)
         {
             return;
         }
-        leading.told = position.max(leading.told);
+        leading.announced_commit = position.max(leading.announced_commit);
         leading.held = None;
         for member in self.common.others() {
             let log_position = if is_shut {
                 self.commit_for(leading, member, count)
             } else {
-                leading.told
+                leading.announced_commit
             };
             let message = CommitPosition {
                 leadership_term_id: leading.term,

@@ -47,7 +47,7 @@ impl CommitPacing {
         let Some(sent_ns) = leading.committed_ns else {
             return Some(held.since_ns);
         };
-        let is_small = held.position - leading.told < HELD_BYTES_MAX;
+        let is_small = held.position - leading.announced_commit < HELD_BYTES_MAX;
         let hold_ns = if is_small { self.hold_ns } else { 0 };
         Some((sent_ns + self.gap_ns).max(held.since_ns + hold_ns))
     }

@@ -48,7 +48,7 @@ pub struct Recovered {
 /// This node's view of one member. The member's reported log position is kept separately, in a
 /// [`FollowerProgress`].
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Member {
+pub(crate) struct MemberRecord {
     pub(crate) id: i32,
     /// The member's vote: the term, and whether the vote was granted.
     pub(crate) vote: Option<(i64, bool)>,
@@ -63,7 +63,7 @@ pub(crate) struct Member {
     pub(crate) sent_ns: Option<i64>,
     /// Whether the member has sent any message that carries a term since this node started. A node
     /// that may have lost its state waits for that from every member.
-    pub(crate) told: bool,
+    pub(crate) has_reported_term: bool,
     /// The term in which the member claims to be the leader.
     pub(crate) leads: Option<i64>,
     /// The time since which the member has canvassed with a greater term than the one that this
@@ -89,7 +89,7 @@ pub(crate) struct Member {
 /// positions that it reports refer to this leader's log, until it canvasses again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Catchup {
-    NotAsked,
+    NotRequested,
     /// The replay is running.
     Replaying,
     /// The replay has ended, because the member is close enough to join the live log.
@@ -110,7 +110,7 @@ pub(crate) enum Startup {
 #[derive(Debug)]
 pub struct Common {
     pub(crate) own: usize,
-    pub(crate) members: Vec<Member>,
+    pub(crate) members: Vec<MemberRecord>,
     pub(super) roles: Roles,
     /// The progress of a standby's replay.
     pub(super) replay_progress: Progress,
@@ -238,7 +238,7 @@ impl Common {
             members: settings
                 .members
                 .iter()
-                .map(|&id| Member::unknown(id))
+                .map(|&id| MemberRecord::unknown(id))
                 .collect(),
             roles: Roles::default(),
             replay_progress: Progress {
@@ -376,7 +376,7 @@ impl Common {
 
     pub(crate) fn index_of(&self, id: i32) -> Option<usize> {
         let index = self.members.iter().position(|member| member.id == id);
-        index.filter(|_| id != Member::VACANT)
+        index.filter(|_| id != MemberRecord::VACANT)
     }
 
     /// Returns the latest log position report from member `id` since `CANVASS` was last entered.
@@ -429,7 +429,7 @@ const fn backoff(settings: &Settings) -> RetryBackoff {
     }
 }
 
-impl Member {
+impl MemberRecord {
     /// The id at an index that belongs to no member.
     pub(super) const VACANT: i32 = -1;
 
@@ -441,10 +441,10 @@ impl Member {
             reported_ns: None,
             paused_since_report_ns: 0,
             sent_ns: None,
-            told: false,
+            has_reported_term: false,
             leads: None,
             fenced_since_ns: None,
-            catchup: Catchup::NotAsked,
+            catchup: Catchup::NotRequested,
             misdirected_since_ns: None,
             catchup_end: None,
             protocol_version: 0,

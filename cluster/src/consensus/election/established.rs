@@ -30,8 +30,8 @@ pub(crate) fn ready_tick(mut following: Following, turn: &mut StepContext<'_>) -
 pub(crate) fn follower_tick(mut following: Following, turn: &mut StepContext<'_>) -> State {
     turn.report(&mut following, 0);
     turn.consume();
-    if let Some(told) = following.told {
-        turn.clear_impaired_if_recovered(following.term, told);
+    if let Some(leader_commit) = following.leader_commit {
+        turn.clear_impaired_if_recovered(following.term, leader_commit);
     }
     store_commit(turn);
     let readable = turn.append().position().min(turn.common.notified);

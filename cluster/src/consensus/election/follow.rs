@@ -153,7 +153,7 @@ pub(crate) fn new_leadership_term(
         | State::FollowerLogAwait(_)
         | State::FollowerReady(_)
         | State::Closed(Closed::Follower(_)) => {
-            told(state, turn, leader, term, message.commit_position)
+            on_leader_commit(state, turn, leader, term, message.commit_position)
         }
     }
 }
@@ -188,7 +188,7 @@ fn leave_term(turn: &mut StepContext<'_>, term: i64) -> State {
 }
 
 /// Records a commit position from the current leader, which also counts as a heartbeat.
-fn told(
+fn on_leader_commit(
     mut state: State,
     turn: &mut StepContext<'_>,
     leader: usize,
@@ -206,7 +206,7 @@ fn told(
         return state;
     }
     following.heard_ns = now;
-    following.told = following.told.max(Some(commit));
+    following.leader_commit = following.leader_commit.max(Some(commit));
     turn.common.notified = turn.common.notified.max(commit);
     if let State::FollowerLogReplication(copy) = &mut state {
         copy.deadline_ns = now + extension_ns;
@@ -249,7 +249,7 @@ pub(crate) fn commit_position(
     {
         return leave_term(turn, term);
     }
-    told(state, turn, leader, term, message.log_position)
+    on_leader_commit(state, turn, leader, term, message.log_position)
 }
 
 fn consider(
@@ -372,7 +372,7 @@ fn adopt(turn: &mut StepContext<'_>, leader: usize, message: &NewLeadershipTerm)
         heard_ns: turn.now(),
         reported: -1,
         reported_ns: None,
-        told: Some(message.commit_position),
+        leader_commit: Some(message.commit_position),
     }
 }
 

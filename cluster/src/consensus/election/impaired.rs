@@ -193,20 +193,20 @@ impl StepContext<'_> {
 
     /// Starts recording in `node-state.dat` that this node is no longer impaired, once `term` is on
     /// disk and the log has reached a commit position from that term's leader (09 §19.4 D 4). The
-    /// position, `told`, counts only if it is above the term's base, which shows that a quorum had
-    /// adopted the term.
-    pub(crate) fn clear_impaired_if_recovered(&mut self, term: i64, told: i64) {
+    /// position, `leader_commit`, counts only if it is above the term's base, which shows that a
+    /// quorum had adopted the term.
+    pub(crate) fn clear_impaired_if_recovered(&mut self, term: i64, leader_commit: i64) {
         let Some(impaired) = self.common.impaired else {
             return;
         };
         let Some(proof) = self.common.term_history.proof(term) else {
             return;
         };
-        if impaired.clearing_flag.is_some() || told <= proof.base() {
+        if impaired.clearing_flag.is_some() || leader_commit <= proof.base() {
             return;
         }
         let goal = impaired.goal.filter(|(of, _)| *of == term);
-        let goal = goal.unwrap_or((term, told));
+        let goal = goal.unwrap_or((term, leader_commit));
         if self.append().position() < goal.1 {
             self.common.impaired = Some(Impaired {
                 goal: Some(goal),
@@ -252,7 +252,7 @@ impl StepContext<'_> {
     /// A blank node in a member's place has no term to report (09 §19.4 K 12).
     fn all_reported_terms(&self) -> bool {
         let mut others = self.common.others().map(|at| &self.common.members[at]);
-        others.all(|member| member.told || member.is_wiped)
+        others.all(|member| member.has_reported_term || member.is_wiped)
     }
 
     /// Records that `member` has reported `term`. A node that has lost state raises its own
@@ -265,7 +265,7 @@ impl StepContext<'_> {
     }
 
     pub(crate) fn note_term_reported(&mut self, member: usize) {
-        self.common.members[member].told = true;
+        self.common.members[member].has_reported_term = true;
     }
 
     pub(crate) fn note_leader(&mut self, member: usize, term: i64) {

@@ -393,7 +393,7 @@ pub(crate) fn canvass_position(
         }
     }
     turn.end_catchup(member);
-    turn.common.members[member].catchup = Catchup::NotAsked;
+    turn.common.members[member].catchup = Catchup::NotRequested;
     if pause::is_unconfirmed(&state, turn) {
         return pause::reject_joining_member(state, turn);
     }
@@ -452,7 +452,7 @@ pub(crate) fn append_position(
     }
     let is_catchup = message.flags & APPEND_POSITION_FLAG_CATCHUP != 0;
     let catchup = turn.common.members[member].catchup;
-    let reports_older_term = is_catchup && term < leading.term && catchup != Catchup::NotAsked;
+    let reports_older_term = is_catchup && term < leading.term && catchup != Catchup::NotRequested;
     let (kind, position) = if reports_older_term {
         (
             Kind::Catchup,

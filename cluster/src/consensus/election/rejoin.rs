@@ -428,7 +428,7 @@ impl StepContext<'_> {
     /// Lets the follower consume the log as far as it is both committed and locally recorded.
     pub(crate) fn consume(&mut self) {
         let committed =
-            crate::consensus::quorum::Committed::told(self.common.notified, self.append());
+            crate::consensus::quorum::Committed::from_leader(self.common.notified, self.append());
         if committed.position() > self.common.commit {
             self.common.commit = committed.position();
             self.out.push(Effect::Commit(committed));

@@ -253,7 +253,7 @@ pub struct Leading {
     pub(crate) opening: Ticket,
     pub(crate) announced_ns: Option<i64>,
     pub(crate) committed_ns: Option<i64>,
-    pub(crate) told: i64,
+    pub(crate) announced_commit: i64,
     pub(super) held: Option<HeldCommit>,
 }
 
@@ -304,7 +304,7 @@ pub struct Following {
     pub(crate) reported: i64,
     pub(crate) reported_ns: Option<i64>,
     /// The highest commit position received from the leader in this term.
-    pub(crate) told: Option<i64>,
+    pub(crate) leader_commit: Option<i64>,
 }
 
 /// A pending write of a `TERM` entry to the recording log. A node that may have lost its state

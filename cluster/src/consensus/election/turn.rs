@@ -183,7 +183,7 @@ impl StepContext<'_> {
         for member in &mut self.common.members {
             member.vote = None;
             member.fenced_since_ns = None;
-            member.catchup = Catchup::NotAsked;
+            member.catchup = Catchup::NotRequested;
             member.catchup_end = None;
             member.is_wiped = false;
         }

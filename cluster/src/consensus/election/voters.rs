@@ -2,7 +2,7 @@
 //! 09 §19.4 K 4 to K 8). Without a roster, every member is a voter and nothing here has any effect.
 
 use super::{
-    common::{Catchup, Common, Member},
+    common::{Catchup, Common, MemberRecord},
     edges::Code,
     effect::Effect,
     reason::Reason,
@@ -294,7 +294,10 @@ fn release_indices(turn: &mut StepContext<'_>, entries: &[Entry]) -> Indices {
     };
     let gone = Indices::of(common.others().filter(is_gone));
     for index in common.others().filter(|index| gone.contains(*index)) {
-        let member = std::mem::replace(&mut common.members[index], Member::unknown(Member::VACANT));
+        let member = std::mem::replace(
+            &mut common.members[index],
+            MemberRecord::unknown(MemberRecord::VACANT),
+        );
         if member.catchup == Catchup::Replaying {
             turn.out.push(Effect::StopCatchup { member: member.id });
         }
@@ -310,9 +313,11 @@ fn assign_indices(common: &mut Common, entries: &[Entry], stamp: Option<Stamp>) 
     let own_id = common.members[common.own].id;
     for entry in entries.iter().filter(|entry| entry.id() != own_id) {
         let position_of = |id| common.members.iter().position(|it| it.id == id);
-        let found = position_of(entry.id()).or_else(|| position_of(Member::VACANT));
+        let found = position_of(entry.id()).or_else(|| position_of(MemberRecord::VACANT));
         let index = found.unwrap_or_else(|| {
-            common.members.push(Member::unknown(Member::VACANT));
+            common
+                .members
+                .push(MemberRecord::unknown(MemberRecord::VACANT));
             common.evidence.push(None);
             common.members.len() - 1
         });

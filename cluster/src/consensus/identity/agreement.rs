@@ -44,7 +44,7 @@ pub(crate) struct Agreement {
 struct Other {
     id: i32,
     /// The member's latest claim, and when it was received.
-    told: Option<(Claim, i64)>,
+    last_claim: Option<(Claim, i64)>,
 }
 
 impl Agreement {
@@ -52,7 +52,12 @@ impl Agreement {
         let others = members.iter().filter(|id| **id != own_id);
         Self {
             own_id,
-            others: others.map(|&id| Other { id, told: None }).collect(),
+            others: others
+                .map(|&id| Other {
+                    id,
+                    last_claim: None,
+                })
+                .collect(),
             timeout_ns,
         }
     }
@@ -66,7 +71,9 @@ impl Agreement {
     /// Records a member's on-disk claim. Returns `false` if the id is not that of another member.
     pub(crate) fn hear(&mut self, member_id: i32, claim: Claim, now_ns: i64) -> bool {
         let other = self.others.iter_mut().find(|other| other.id == member_id);
-        other.map(|it| it.told = Some((claim, now_ns))).is_some()
+        other
+            .map(|it| it.last_claim = Some((claim, now_ns)))
+            .is_some()
     }
 
     /// Returns a confirmed identity that differs from `theirs`: this member's own, or, if it has
@@ -92,7 +99,7 @@ impl Agreement {
             // Until this member is settled, forget reports of having no identity. If it is the
             // proposer (rule 1) and has lost its disk, its earlier proposal may still have been in
             // flight to the member that reported.
-            other.told.take_if(|(claim, heard_ns)| {
+            other.last_claim.take_if(|(claim, heard_ns)| {
                 let is_early = *claim == Claim::None && !is_settled;
                 is_early || now_ns.saturating_sub(*heard_ns) > self.timeout_ns
             });
@@ -121,7 +128,9 @@ impl Agreement {
     }
 
     fn claims(&self) -> impl Iterator<Item = Claim> {
-        self.others.iter().filter_map(|other| Some(other.told?.0))
+        self.others
+            .iter()
+            .filter_map(|other| Some(other.last_claim?.0))
     }
 
     fn confirmed(&self) -> impl Iterator<Item = Identity> {
@@ -129,7 +138,10 @@ impl Agreement {
     }
 
     fn all_claim(&self, claim: Claim) -> bool {
-        self.claims().filter(|told| *told == claim).count() == self.others.len()
+        self.claims()
+            .filter(|other_claim| *other_claim == claim)
+            .count()
+            == self.others.len()
     }
 
     /// Returns the identity that a majority of the members, or every other member, has confirmed.

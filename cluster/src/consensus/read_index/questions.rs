@@ -19,7 +19,7 @@ pub(super) struct Questions {
     settled: u64,
     /// The unanswered questions, oldest first: the nonce, and the last query that came before it.
     open: VecDeque<(i64, u64)>,
-    asked_ns: i64,
+    sent_ns: i64,
 }
 
 impl Questions {
@@ -30,7 +30,7 @@ impl Questions {
             arrived: 0,
             settled: 0,
             open: VecDeque::new(),
-            asked_ns: 0,
+            sent_ns: 0,
         }
     }
 
@@ -52,7 +52,7 @@ impl Questions {
         } else if self.open.is_empty() {
             Some(i64::MIN)
         } else {
-            Some(self.asked_ns.saturating_add(self.retry_ns))
+            Some(self.sent_ns.saturating_add(self.retry_ns))
         }
     }
 
@@ -68,7 +68,7 @@ impl Questions {
             self.open.pop_front();
         }
         self.open.push_back((nonce, self.arrived));
-        self.asked_ns = view.now_ns;
+        self.sent_ns = view.now_ns;
         Some((view.leader()?, ReadIndex { nonce, member_id }))
     }
 

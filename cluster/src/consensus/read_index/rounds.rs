@@ -30,7 +30,7 @@ pub(super) struct Rounds {
 
 #[derive(Clone, Copy, Debug)]
 struct Question {
-    asked: ReadIndex,
+    request: ReadIndex,
     /// The first round that began after the question arrived, and the read index at that moment.
     confirming: Option<(i64, i64)>,
 }
@@ -57,7 +57,7 @@ impl Rounds {
         }
     }
 
-    pub(super) fn on_question(&mut self, asked: &ReadIndex, view: &View<'_>) {
+    pub(super) fn on_question(&mut self, request: &ReadIndex, view: &View<'_>) {
         let Standing::Leader { term, .. } = view.standing else {
             return;
         };
@@ -69,7 +69,7 @@ impl Rounds {
             self.questions.pop_front();
         }
         self.questions.push_back(Question {
-            asked: *asked,
+            request: *request,
             confirming: None,
         });
     }
@@ -132,7 +132,7 @@ impl Rounds {
     /// Removes the oldest question if it is confirmed, and returns its asker's id and the grant.
     pub(super) fn next_grant(&mut self, view: &View<'_>) -> Option<(i32, Grant)> {
         let log_position = self.confirmed(view)?;
-        let ReadIndex { nonce, member_id } = self.questions.pop_front()?.asked;
+        let ReadIndex { nonce, member_id } = self.questions.pop_front()?.request;
         let grant = Grant {
             nonce,
             leadership_term_id: self.term,

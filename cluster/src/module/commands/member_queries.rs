@@ -98,7 +98,7 @@ impl ToolQueriesNeeds<'_> {
             && member.id == self.election.leader()
         {
             // A leader sends its followers no log position, only its commit position.
-            let position = following.told.unwrap_or(following.base);
+            let position = following.leader_commit.unwrap_or(following.base);
             (following.term, position, Some(following.heard_ns))
         } else {
             let heard = self.election.common().evidence_of(member.id);

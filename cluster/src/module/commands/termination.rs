@@ -56,7 +56,7 @@ struct Termination {
     /// The members whose ack the leader has not received.
     missing: Vec<i32>,
     step: Step,
-    told_ns: Option<i64>,
+    sent_ns: Option<i64>,
     /// Whether this member was the leader that accepted the `SHUTDOWN` or `ABORT` command.
     is_own: bool,
     /// Whether the shutdown's snapshot has failed.
@@ -81,7 +81,7 @@ impl Termination {
             log_position,
             missing,
             step: Step::Come,
-            told_ns: None,
+            sent_ns: None,
             is_own: false,
             lacks_snapshot: false,
         }
@@ -103,8 +103,8 @@ impl Termination {
         let leads = needs.election.leads();
         let (now_ns, place) = (needs.now.mono_ns, self.log_position);
         let is_due = self
-            .told_ns
-            .is_none_or(|told_ns| now_ns >= told_ns.saturating_add(AGAIN_NS));
+            .sent_ns
+            .is_none_or(|sent_ns| now_ns >= sent_ns.saturating_add(AGAIN_NS));
         if leads && is_due {
             let wanted = TerminationPosition {
                 leadership_term_id: self.leadership_term_id,
@@ -113,7 +113,7 @@ impl Termination {
             for id in &self.missing {
                 needs.peers.send_message(To::Member(*id), &wanted)?;
             }
-            self.told_ns = Some(now_ns);
+            self.sent_ns = Some(now_ns);
         }
         match self.step {
             Step::Come => {
@@ -144,7 +144,7 @@ impl Termination {
                 }
                 let leader = needs.election.leader();
                 if is_due {
-                    self.told_ns = Some(now_ns);
+                    self.sent_ns = Some(now_ns);
                     let ack = TerminationAck {
                         leadership_term_id: self.leadership_term_id,
                         log_position: place,
@@ -248,7 +248,7 @@ impl Terminator {
             }
             // The leader has repeated its request, so any ack sent so far has not reached it. Allow
             // the ack to be sent again at once.
-            (TerminationMessage::Wanted(_), Some(termination)) => termination.told_ns = None,
+            (TerminationMessage::Wanted(_), Some(termination)) => termination.sent_ns = None,
             (TerminationMessage::Reached(ack), Some(termination)) => {
                 if ack.leadership_term_id == termination.leadership_term_id {
                     termination.missing.retain(|id| *id != ack.member_id);

@@ -9,7 +9,7 @@
 
 use taranis_runtime::{cycle::Cycle, mem::Word64};
 
-use crate::module::{error::ModuleError, member::Member, monitoring::counters::ModuleState};
+use crate::module::{error::ModuleError, member::RunningMember, monitoring::counters::ModuleState};
 
 /// Each duty cycle of a leader postpones the shutdown until this much later. If the leader's thread
 /// is blocked, the shutdown is therefore delayed by at most this time.
@@ -75,19 +75,19 @@ impl DepartureRunner {
 
     /// Returns whether the departure is requested or under way.
     #[inline]
-    pub(crate) fn has_work(&self, member: &Member) -> bool {
+    pub(crate) fn has_work(&self, member: &RunningMember) -> bool {
         self.step != Step::Staying || self.must_leave(member)
     }
 
     #[inline]
-    fn must_leave(&self, member: &Member) -> bool {
+    fn must_leave(&self, member: &RunningMember) -> bool {
         self.departure.is_requested.load_acquire() != 0 && member.all.election.leads()
     }
 
     /// Runs one duty cycle of the member.
     pub(crate) fn work(
         &mut self,
-        member: &mut Member,
+        member: &mut RunningMember,
         cycle: &mut Cycle<'_>,
     ) -> Result<usize, ModuleError> {
         let now_ns = cycle.now.mono_ns;
@@ -108,7 +108,7 @@ impl DepartureRunner {
         Ok(work)
     }
 
-    fn next_step(&self, member: &mut Member, now_ns: i64) -> Step {
+    fn next_step(&self, member: &mut RunningMember, now_ns: i64) -> Step {
         let is_snapshotting = member.all.control.state() == ModuleState::Snapshot;
         match self.step {
             Step::Staying if self.must_leave(member) => {

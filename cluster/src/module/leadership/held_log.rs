@@ -3,7 +3,7 @@
 //! The leader's services read the live log, so one that stops reading eventually stops all appends.
 //! Another member can then continue as the leader.
 
-use super::transfer::objection;
+use super::transfer::transfer_refusal;
 use crate::module::{
     component::{Component, Due, needs},
     control::Activity,
@@ -56,7 +56,7 @@ impl Component for HeldLog {
         let (_, since_ns) = *self.0.insert(held.unwrap_or((end, now_ns)));
         let waited_ns = now_ns.saturating_sub(since_ns);
         if waited_ns < election.settings().leader_heartbeat_timeout_ns
-            || objection(None, election, needs.control, now_ns).is_some()
+            || transfer_refusal(None, election, needs.control, now_ns).is_some()
         {
             return Ok(0);
         }

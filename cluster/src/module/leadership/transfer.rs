@@ -121,10 +121,10 @@ impl Component for Transfers {
 
     fn poll(&mut self, needs: &mut TransfersNeeds<'_>) -> Result<usize, ModuleError> {
         let was_under_way = self.0.is_some();
-        let asked =
+        let requested =
             wanted(needs.counters.toggle()).filter(|_| needs.election.leads() && !was_under_way);
-        if let Some(to) = asked {
-            match needs.objection(to) {
+        if let Some(to) = requested {
+            match needs.transfer_refusal(to) {
                 None => self.begin_planned(to, needs),
                 Some(why) => self.refuse(to, why.to_owned(), needs),
             }
@@ -132,7 +132,7 @@ impl Component for Transfers {
         self.advance(needs);
         self.show(needs.control);
         Ok(usize::from(
-            asked.is_some() || was_under_way != self.0.is_some(),
+            requested.is_some() || was_under_way != self.0.is_some(),
         ))
     }
 
@@ -150,7 +150,9 @@ impl Component for Transfers {
         match event {
             Event::LogBlocked => self.begin(None, needs),
             &Event::Demoted { successor }
-                if leads && self.0.is_none() && needs.objection(Some(successor)).is_none() =>
+                if leads
+                    && self.0.is_none()
+                    && needs.transfer_refusal(Some(successor)).is_none() =>
             {
                 self.begin_planned(Some(successor), needs);
             }
@@ -170,7 +172,7 @@ impl Component for Transfers {
             Event::Closing
                 if leads
                     && !needs.control.has(Activity::Leaving)
-                    && needs.objection(None).is_none() =>
+                    && needs.transfer_refusal(None).is_none() =>
             {
                 needs.control.set(Activity::Leaving, true);
                 self.begin(None, needs);
@@ -260,7 +262,8 @@ impl Transfers {
             return;
         }
         transfer.are_answers_pending = behind.is_some() && transfer.draining.is_some();
-        let is_alone = needs.control.has(Activity::Leaving) && needs.objection(None).is_some();
+        let is_alone =
+            needs.control.has(Activity::Leaving) && needs.transfer_refusal(None).is_some();
         if is_alone && needs.log.applied() >= log_position {
             self.take_leave(needs);
             self.0 = None;
@@ -293,14 +296,14 @@ impl Transfers {
 }
 
 impl TransfersNeeds<'_> {
-    fn objection(&self, to: Option<i32>) -> Option<&'static str> {
-        objection(to, self.election, self.control, self.now.mono_ns)
+    fn transfer_refusal(&self, to: Option<i32>) -> Option<&'static str> {
+        transfer_refusal(to, self.election, self.control, self.now.mono_ns)
     }
 
     /// Returns the eligible Taranis member with the highest log position.
     fn favourite(&self) -> Option<i32> {
         let members = self.election.other_voters();
-        let heard = members.filter(|id| self.objection(Some(*id)).is_none());
+        let heard = members.filter(|id| self.transfer_refusal(Some(*id)).is_none());
         let known = heard.filter_map(|id| Some((id, self.election.common().evidence_of(id)?)));
         let ours = known.filter(|(_, evidence)| evidence.protocol_version != PROTOCOL_JAVA);
         Some(ours.max_by_key(|(_, evidence)| evidence.position)?.0)
@@ -308,7 +311,7 @@ impl TransfersNeeds<'_> {
 }
 
 /// Returns the reason why a transfer to member `to`, or to any member, cannot be attempted.
-pub(super) fn objection(
+pub(super) fn transfer_refusal(
     to: Option<i32>,
     election: &Election,
     control: &Control,

@@ -119,11 +119,11 @@ impl Destination {
         now_ns: i64,
         is_there: bool,
     ) -> Result<(), ModuleError> {
-        let (asked_ns, answer) = match &mut self.state {
+        let (requested_ns, answer) = match &mut self.state {
             State::Missing(retry) if is_there && retry.is_due(now_ns, is_there) => {
                 let since_ns = now_ns;
-                let asked = publication.async_add_destination(&self.channel);
-                let adding = asked.map(|pending| Some(State::Adding { since_ns, pending }));
+                let submitted = publication.async_add_destination(&self.channel);
+                let adding = submitted.map(|pending| Some(State::Adding { since_ns, pending }));
                 (since_ns, adding)
             }
             State::Adding { since_ns, pending } => {
@@ -131,8 +131,11 @@ impl Destination {
                 (*since_ns, added)
             }
             State::Added if !self.is_wanted => {
-                let asked = publication.async_remove_destination(&self.channel);
-                (now_ns, asked.map(|pending| Some(State::Removing(pending))))
+                let submitted = publication.async_remove_destination(&self.channel);
+                (
+                    now_ns,
+                    submitted.map(|pending| Some(State::Removing(pending))),
+                )
             }
             State::Removing(pending) => {
                 let missing = |()| State::Missing(Retry::AT_ONCE);
@@ -148,7 +151,7 @@ impl Destination {
                 Ok(())
             }
             Err(error) => {
-                self.state = State::Missing(Retry::after(asked_ns, now_ns));
+                self.state = State::Missing(Retry::after(requested_ns, now_ns));
                 Err(error.into())
             }
         }

@@ -24,9 +24,10 @@ impl Retry {
         of_present_ns: i64::MIN,
     };
 
-    /// Schedules the retry of a request that was made at `asked_ns` and rejected at `refused_ns`.
-    pub(crate) fn after(asked_ns: i64, refused_ns: i64) -> Self {
-        let took_ns = refused_ns.saturating_sub(asked_ns);
+    /// Schedules the retry of a request that was made at `requested_ns` and rejected at
+    /// `refused_ns`.
+    pub(crate) fn after(requested_ns: i64, refused_ns: i64) -> Self {
+        let took_ns = refused_ns.saturating_sub(requested_ns);
         let at = |pause_ns: i64| refused_ns.saturating_add(pause_ns.max(LEAST_NS));
         Self {
             of_absent_ns: at(took_ns.saturating_mul(LONG_PAUSE)),

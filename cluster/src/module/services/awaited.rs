@@ -96,17 +96,17 @@ mod tests {
     #[test]
     fn who_waits_for_long_says_so_again_and_again_and_who_does_not_any_more_is_quiet() {
         let mut awaited = ServiceWait::default();
-        let mut told = Vec::new();
+        let mut warnings = Vec::new();
         for second in 0..40 {
             // An election interrupts the wait for a moment.
             if second != 25 {
                 awaited.on_wait(Step::Join, 96);
             }
             let check = awaited.check(second * SECOND_NS, 2 * SECOND_NS);
-            told.extend(check.map(|(.., waited_ms)| (second, waited_ms)));
+            warnings.extend(check.map(|(.., waited_ms)| (second, waited_ms)));
         }
         assert_eq!(
-            told,
+            warnings,
             [
                 (2, 2_000),
                 (12, 12_000),

@@ -248,8 +248,8 @@ impl Services {
                     }
                     faults.check(requests.on_message(&message));
                 }
-                Ok(FromService::ServiceDigest(said)) if digests.len() < DIGESTS_MAX => {
-                    digests.push_back(said);
+                Ok(FromService::ServiceDigest(digest)) if digests.len() < DIGESTS_MAX => {
+                    digests.push_back(digest);
                 }
                 Ok(FromService::ServiceFailure(failure)) => keep_failure(failures, &failure),
                 Ok(FromService::SnapshotMarker(marker)) => acks.on_begun(&marker),
@@ -336,7 +336,7 @@ impl Services {
         let is_sent = self.send_with_trailer(join, behind)?;
         if is_sent {
             self.acks.on_join(join.log_position, join.log_channel);
-            self.unjoined.on_told();
+            self.unjoined.on_join_log_sent();
         }
         Ok(is_sent)
     }

@@ -38,7 +38,7 @@ struct OpenReplay {
 impl Replays {
     /// Records that services were told to join a log. `replay` is its handle if that log is a
     /// replay.
-    pub(crate) fn on_told(&mut self, session_id: i32, replay: Option<Order>) {
+    pub(crate) fn on_join_log_sent(&mut self, session_id: i32, replay: Option<Order>) {
         self.awaited = replay.as_ref().map(|_| session_id);
         let Some(order) = replay else {
             return;

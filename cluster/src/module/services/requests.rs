@@ -9,7 +9,7 @@ use crate::{
     consensus::codecs::{
         SessionMessage, SessionMessageHeader,
         log::TimerEvent,
-        service::{ScheduleTimer, asked_at},
+        service::{ScheduleTimer, service_position},
     },
     module::{
         error::ModuleError,
@@ -57,7 +57,7 @@ impl ServiceRequests {
                 what: "a timer with the deadline 9223372036854775807",
             });
         }
-        let at = asked_at(message);
+        let at = service_position(message);
         self.timers
             .schedule(timer.correlation_id, timer.deadline, at);
         Ok(())
@@ -190,13 +190,13 @@ mod tests {
             correlation_id: 7,
             deadline,
         };
-        let mut asked = ServiceRequests::of(1);
+        let mut requests = ServiceRequests::of(1);
         // A timer with this id fired at positions 640 and 704, before this member's service
         // scheduled it.
-        asked.timers.on_event(7, 1_000, 640);
-        asked.timers.on_event(7, 1_000, 704);
+        requests.timers.on_event(7, 1_000, 640);
+        requests.timers.on_event(7, 1_000, 704);
         let message = [&timer.to_vec(), behind].concat();
-        (asked.on_schedule(&timer, &message), asked)
+        (requests.on_schedule(&timer, &message), requests)
     }
 
     #[test]
@@ -209,21 +209,21 @@ mod tests {
             // send.
             (&[0; 16], true),
         ] {
-            let (scheduled, asked) = schedule(500, behind);
+            let (scheduled, requests) = schedule(500, behind);
             scheduled.unwrap();
-            assert_eq!(asked.timers.is_empty(), has_fired, "{behind:?}");
+            assert_eq!(requests.timers.is_empty(), has_fired, "{behind:?}");
         }
     }
 
     #[test]
     fn deadlines_of_the_past_are_due_and_the_one_that_stands_for_none_is_refused() {
-        let (scheduled, asked) = schedule(i64::MIN, &704_i64.to_le_bytes());
+        let (scheduled, requests) = schedule(i64::MIN, &704_i64.to_le_bytes());
         scheduled.unwrap();
-        assert_eq!(asked.timers.next_due(i64::MIN), Some(7));
-        let (scheduled, asked) = schedule(i64::MAX, &[]);
+        assert_eq!(requests.timers.next_due(i64::MIN), Some(7));
+        let (scheduled, requests) = schedule(i64::MAX, &[]);
         let refused = scheduled.unwrap_err();
         assert!(refused.to_string().contains(&i64::MAX.to_string()));
-        assert!(asked.timers.is_empty());
+        assert!(requests.timers.is_empty());
     }
 
     /// A message with an unknown service id is rejected. Aeron's Java module throws an index error

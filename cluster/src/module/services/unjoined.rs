@@ -27,7 +27,7 @@ struct ProgressSample {
 }
 
 impl Unjoined {
-    pub(crate) const fn on_told(&mut self) {
+    pub(crate) const fn on_join_log_sent(&mut self) {
         self.logs += 1;
     }
 
@@ -67,9 +67,9 @@ mod tests {
     #[test]
     fn a_service_may_be_slow_and_may_not_stand_still() {
         let mut unjoined = Unjoined::default();
-        unjoined.on_told();
+        unjoined.on_join_log_sent();
         assert!(!unjoined.has_superseded(), "that log is there");
-        unjoined.on_told();
+        unjoined.on_join_log_sent();
         assert!(unjoined.has_superseded());
         for (now_ns, position) in [(0, 96), (30, 128), (60, 128)] {
             assert_eq!(unjoined.check(now_ns, 30, position), None);

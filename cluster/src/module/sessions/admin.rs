@@ -30,14 +30,14 @@ impl AdminRequests {
         if request.request_type.is_none() && request.payload == PROBE {
             return;
         }
-        let asked = SnapshotRequest {
+        let snapshot_request = SnapshotRequest {
             cluster_session_id: request.cluster_session_id,
             correlation_id: request.correlation_id,
         };
-        let Some(session) = open.get(asked.cluster_session_id) else {
+        let Some(session) = open.get(snapshot_request.cluster_session_id) else {
             return;
         };
-        let request_type = request.request_type.map(|asked| asked as i32);
+        let request_type = request.request_type.map(|kind| kind as i32);
         let principal = &session.encoded_principal;
         let is_authorised =
             authentication.is_authorised(AdminRequest::TEMPLATE_ID, request_type, principal);
@@ -50,13 +50,13 @@ impl AdminRequests {
                 AdminResponseCode::UnauthorisedAccess,
                 format!("Execution of the {what} request was not authorised"),
             ),
-            Some(AdminRequestType::Snapshot) => return self.0.push(asked),
+            Some(AdminRequestType::Snapshot) => return self.0.push(snapshot_request),
             None => (
                 AdminResponseCode::Error,
                 format!("Unknown request type: {what}"),
             ),
         };
-        asked.respond(open, request.request_type, code, &message);
+        snapshot_request.respond(open, request.request_type, code, &message);
     }
 
     pub(super) fn take(&mut self) -> Vec<SnapshotRequest> {

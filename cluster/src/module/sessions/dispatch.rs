@@ -93,8 +93,8 @@ impl Sessions {
     }
 
     /// Responds to a snapshot request. `is_taken` is whether the snapshot will be taken.
-    pub(crate) fn answer_snapshot_request(&self, asked: SnapshotRequest, is_taken: bool) {
-        asked.answer(&self.open, is_taken);
+    pub(crate) fn answer_snapshot_request(&self, request: SnapshotRequest, is_taken: bool) {
+        request.answer(&self.open, is_taken);
     }
 
     /// Handles a request from a backup or standby node.

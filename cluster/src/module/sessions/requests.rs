@@ -37,13 +37,13 @@ impl Sessions {
     pub fn poll_ingress(
         &mut self,
         ingress: &mut Ingress,
-        mut post: SessionRole<'_>,
+        mut role: SessionRole<'_>,
         time: Time,
     ) -> usize {
-        if matches!(&post, SessionRole::Leader(log) if !log.has_begun()) {
+        if matches!(&role, SessionRole::Leader(log) if !log.has_begun()) {
             return 0;
         }
-        let is_leader = matches!(post, SessionRole::Leader(_));
+        let is_leader = matches!(role, SessionRole::Leader(_));
         ingress.track(|image| {
             self.answers.forget_image(image);
             self.connecting
@@ -54,7 +54,7 @@ impl Sessions {
         });
         let limit = self.messenger.settings().ingress_fragment_limit;
         ingress.poll(limit, |image, fragment| {
-            self.on_ingress(&fragment, image, &mut post, time)
+            self.on_ingress(&fragment, image, &mut role, time)
         })
     }
 
@@ -70,7 +70,7 @@ impl Sessions {
         &mut self,
         fragment: &Fragment<'_>,
         image: &ImageInfo,
-        post: &mut SessionRole<'_>,
+        role: &mut SessionRole<'_>,
         time: Time,
     ) -> Action {
         let taken = IngressPosition::from(&fragment.header);
@@ -81,19 +81,19 @@ impl Sessions {
                 return Action::Continue;
             }
         };
-        match (message, post) {
+        match (message, role) {
             (FromClient::SessionMessage(message), SessionRole::Leader(log)) => {
                 return self.on_message(&message, (image, taken), (log, time));
             }
-            (FromClient::SessionConnectRequest(request), post) => {
+            (FromClient::SessionConnectRequest(request), role) => {
                 self.on_connect(
                     &request,
                     image,
-                    (matches!(post, SessionRole::Leader(_)), time),
+                    (matches!(role, SessionRole::Leader(_)), time),
                 );
             }
-            (FromClient::Query(query), post) => {
-                let is_leader = matches!(post, SessionRole::Leader(_));
+            (FromClient::Query(query), role) => {
+                let is_leader = matches!(role, SessionRole::Leader(_));
                 return queries::on_query(self, &query, image, (is_leader, time));
             }
             (FromClient::SessionKeepAlive(sign), SessionRole::Leader(log))

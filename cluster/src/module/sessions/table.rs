@@ -108,8 +108,8 @@ impl Sessions {
     }
 
     /// Sets the authenticator and the authorisation service for all later requests.
-    pub fn guard(&mut self, guards: AccessControl) {
-        self.authentication.set_guards(guards);
+    pub fn guard(&mut self, access_control: AccessControl) {
+        self.authentication.set_access_control(access_control);
     }
 
     /// Returns the open or closing session with this id.
@@ -266,13 +266,13 @@ impl Sessions {
 
     /// Handles a service's request to close a session. Every member marks the session as closing,
     /// and the leader, in state ACTIVE, appends the close event.
-    pub fn on_service_close(&mut self, cluster_session_id: i64, post: SessionRole<'_>, time: Time) {
+    pub fn on_service_close(&mut self, cluster_session_id: i64, role: SessionRole<'_>, time: Time) {
         let Some(session) = self.open.get_mut(cluster_session_id) else {
             return;
         };
         let reason = CloseReason::ServiceAction;
         self.upkeep.close(session, reason);
-        if let SessionRole::Leader(log) = post {
+        if let SessionRole::Leader(log) = role {
             let (open, messenger) = (&mut self.open, &mut self.messenger);
             self.upkeep
                 .append_close((cluster_session_id, reason), open, messenger, log, time);

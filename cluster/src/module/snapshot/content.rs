@@ -70,7 +70,7 @@ impl Content {
     /// Encodes all records, from the begin marker to the end marker.
     ///
     /// Services must have acked the position or reported that they captured their state there.
-    /// `asked` holds their timers and messages up to that position.
+    /// `requests` holds their timers and messages up to that position.
     pub(super) fn encode(self, requests: &mut ServiceRequests, faults: &mut Faults) -> Pieces {
         for messages in &mut requests.messages {
             faults.check(messages.check_missed(i64::MAX));

@@ -6,7 +6,7 @@
 use crate::{
     consensus::codecs::{
         SessionMessage,
-        service::{CancelTimer, ScheduleTimer, asked_at},
+        service::{CancelTimer, ScheduleTimer, service_position},
     },
     module::services::{acks::Acks, requests::ServiceRequests},
 };
@@ -23,7 +23,8 @@ pub(crate) struct SnapshotRequests {
 }
 
 impl SnapshotRequests {
-    /// Copies `asked` at a committed position, before any later log event has been applied to it.
+    /// Copies `requests` at a committed position, before any later log event has been applied to
+    /// it.
     pub(crate) fn new(log_position: i64, requests: &ServiceRequests) -> Self {
         Self {
             log_position,
@@ -59,7 +60,7 @@ impl SnapshotRequests {
     }
 
     fn is_before(&self, message: &[u8]) -> bool {
-        asked_at(message).is_some_and(|at| at <= self.log_position)
+        service_position(message).is_some_and(|at| at <= self.log_position)
     }
 }
 

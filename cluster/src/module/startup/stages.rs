@@ -47,7 +47,7 @@ use crate::{
         faults::Faults,
         files::ModuleFiles,
         log::{Log, leader::LeaderLog},
-        member::Member,
+        member::RunningMember,
         member_list::MemberList,
         monitoring::{
             counters::{self, ModuleCounters},
@@ -83,7 +83,7 @@ pub(crate) struct Starting {
     /// The archive's directory, used only in error messages.
     pub(crate) archive_dir: PathBuf,
     /// The authentication and authorisation of client sessions.
-    pub(crate) guards: AccessControl,
+    pub(crate) access_control: AccessControl,
     pub(crate) callers: CallerSettings,
 }
 
@@ -161,7 +161,7 @@ impl Starting {
             stage: Stage::New,
             faults: VecDeque::new(),
             archive_dir: PathBuf::from("its own directory"),
-            guards: AccessControl::default(),
+            access_control: AccessControl::default(),
             callers: CallerSettings::default(),
         }
     }
@@ -170,7 +170,7 @@ impl Starting {
     pub(crate) fn work(
         &mut self,
         cycle: &mut Cycle<'_>,
-    ) -> Result<Option<Box<Member>>, ModuleError> {
+    ) -> Result<Option<Box<RunningMember>>, ModuleError> {
         let now = cycle.now;
         if let Some(files) = &mut self.files {
             files.work(cycle)?;
@@ -401,7 +401,7 @@ impl Starting {
                         let (archive_id, end) = (archive.archive_id(), log.stop_position);
                         let mut log = LogRecording::stopped(archive_id, recording_id, end);
                         let from = restored.set.at.log_position;
-                        let committed = Committed::told(from, log.recorded());
+                        let committed = Committed::from_leader(from, log.recorded());
                         recovering.counters.propose_commit(committed);
                     }
                     recovering.restored = restored;
@@ -461,7 +461,7 @@ impl Starting {
         mut recovering: Recovering,
         now: Now,
         rng: Rng,
-    ) -> Result<Box<Member>, ModuleError> {
+    ) -> Result<Box<RunningMember>, ModuleError> {
         let own: &members::Member =
             (self.members.get(self.context.member_id)).ok_or(ModuleError::AeronClosed)?;
         let mut files = self.files.take().ok_or(ModuleError::AeronClosed)?;
@@ -493,7 +493,7 @@ impl Starting {
         let mut sessions = Sessions::new(self.session_settings(), self.aeron.clone());
         sessions.protect_streams(&self.context, &self.archive.context, &self.members);
         sessions.set_time_unit(self.context.time_unit);
-        sessions.guard(mem::take(&mut self.guards));
+        sessions.guard(mem::take(&mut self.access_control));
         sessions.callers.settings = self.callers.clone();
         if self.context.accept_standby_snapshots {
             sessions.accept_standby_snapshots();
@@ -528,7 +528,7 @@ impl Starting {
             commit_pacing: CommitPacing::within(self.context.commit_position_interval.0),
         };
         let all = Resources {
-            bound: Committed::told(log.applied(), recording.recorded()),
+            bound: Committed::from_leader(log.applied(), recording.recorded()),
             notices: Notices::new(settings.member_id, &settings.members, now.mono_ns),
             election: Election::start(settings, recovered, options, now.mono_ns),
             aeron: self.aeron.clone(),
@@ -555,7 +555,10 @@ impl Starting {
             rng,
             outbox: Outbox::default(),
         };
-        Ok(Box::new(Member::new(all, mem::take(&mut self.faults))))
+        Ok(Box::new(RunningMember::new(
+            all,
+            mem::take(&mut self.faults),
+        )))
     }
 
     fn session_settings(&self) -> SessionSettings {

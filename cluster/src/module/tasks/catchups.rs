@@ -43,7 +43,7 @@ struct Catchup {
     backoff: RetryBackoff,
     /// When the follower requested the replay. A failed replay is retried for one heartbeat timeout
     /// from then, after which the follower requests another.
-    asked_ns: i64,
+    requested_ns: i64,
 }
 
 impl Component for Catchups {
@@ -69,7 +69,7 @@ impl Component for Catchups {
                 return true;
             };
             failed += 1;
-            if now_ns - catchup.asked_ns >= timeout_ns {
+            if now_ns - catchup.requested_ns >= timeout_ns {
                 needs.faults.report(error);
                 return false;
             }
@@ -130,7 +130,7 @@ impl Catchups {
             position,
             order: Order::new(Kind::Replay),
             backoff: BACKOFF,
-            asked_ns: needs.now.mono_ns,
+            requested_ns: needs.now.mono_ns,
         });
         Ok(())
     }

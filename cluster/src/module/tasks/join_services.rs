@@ -49,7 +49,9 @@ impl JoinServices {
             };
             if needs.services.join(&join, needs.recording.id())? {
                 self.requested_ns = Some(now_ns);
-                needs.replays.on_told(self.session_id, self.replay.take());
+                needs
+                    .replays
+                    .on_join_log_sent(self.session_id, self.replay.take());
             }
             return Ok(false);
         };

@@ -104,7 +104,7 @@ fn begin(effect: Effect, needs: &mut TaskNeeds<'_>) -> Option<(Ticket, Task)> {
         // The range counts as committed: either the leader has reported it as such, or this member
         // is about to lead from it.
         Effect::Replay { ticket, from, to } => {
-            let committed = Committed::told(to, needs.recording.recorded());
+            let committed = Committed::from_leader(to, needs.recording.recorded());
             *needs.bound = committed.max(*needs.bound);
             (ticket, Task::Replay(Replay::new(from, to)))
         }

@@ -22,7 +22,7 @@ fn restart_election(world: &mut World) -> Task {
 
 /// Asserts that no remaining request can write beyond the log end that this member has found.
 fn assert_quiet(world: &mut World) {
-    world.archive.write_what_was_asked(FOREIGN_END);
+    world.archive.extend_active_recording(FOREIGN_END);
     let recorded = world.recording.recorded().position();
     assert_eq!((recorded, world.archive.stop_position), (END, END));
 }

@@ -16,7 +16,7 @@ const TIMER: ScheduleTimer = ScheduleTimer {
     deadline: 1_000,
 };
 /// The log positions after the message that schedules the timer, and after the timer's event.
-const ASKED_AT: i64 = 64;
+const REQUESTED_AT: i64 = 64;
 const FIRED_AT: i64 = 128;
 
 /// A fixture with a member that has already read a timer's event from the log, and a service that
@@ -90,7 +90,7 @@ impl Scene {
 }
 
 fn request() -> Vec<u8> {
-    [TIMER.to_vec(), ASKED_AT.to_le_bytes().to_vec()].concat()
+    [TIMER.to_vec(), REQUESTED_AT.to_le_bytes().to_vec()].concat()
 }
 
 /// Makes the member check its service's position and poll the service's requests.

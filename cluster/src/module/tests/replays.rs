@@ -57,15 +57,15 @@ fn announce_replay(world: &mut World, from: i64) -> AnnouncedReplay {
 }
 
 /// Subscribes to the replay as the service would, and waits for its image.
-fn find(world: &mut World, told: &AnnouncedReplay) -> (Subscription, Image) {
+fn find(world: &mut World, announced: &AnnouncedReplay) -> (Subscription, Image) {
     let stream_id = world.context.replay_stream_id;
     let handlers = ImageHandlers::default();
     let subscription = world
         .aeron
-        .async_add_subscription(&told.channel, stream_id, handlers);
+        .async_add_subscription(&announced.channel, stream_id, handlers);
     let mut subscription = world.turns.wait(subscription.unwrap());
     for _ in 0..CYCLES_MAX {
-        if let Some(image) = subscription.take_image_by_session_id(told.session_id) {
+        if let Some(image) = subscription.take_image_by_session_id(announced.session_id) {
             return (subscription, image);
         }
         world.turns.turn();
@@ -74,18 +74,18 @@ fn find(world: &mut World, told: &AnnouncedReplay) -> (Subscription, Image) {
 }
 
 fn join(world: &mut World, from: i64) -> Joined {
-    let mut told = announce_replay(world, from);
-    let (subscription, image) = find(world, &told);
-    world.ack(from, &told.channel);
-    world.until(&mut told.task, |world| {
+    let mut announced = announce_replay(world, from);
+    let (subscription, image) = find(world, &announced);
+    world.ack(from, &announced.channel);
+    world.until(&mut announced.task, |world| {
         world
             .log
             .reading()
             .is_some_and(|reading| reading.end == END)
     });
     Joined {
-        task: told.task,
-        stream: told.stream,
+        task: announced.task,
+        stream: announced.stream,
         image,
         _subscription: subscription,
     }
@@ -118,7 +118,7 @@ fn leave_half_read(world: &mut World) -> Joined {
         .unwrap();
     world
         .log
-        .on_leader_commit(Committed::told(READ, world.recording.recorded()));
+        .on_leader_commit(Committed::from_leader(READ, world.recording.recorded()));
     give_up(world, &mut joined.task);
     joined
 }
@@ -177,12 +177,12 @@ fn a_log_is_cut_only_when_services_have_read_what_this_member_has() {
 #[test]
 fn a_log_is_cut_only_when_services_have_come_to_the_replay_that_they_were_told_of() {
     let mut world = World::new("replay-cut-late", END);
-    let mut told = announce_replay(&mut world, 0);
-    give_up(&mut world, &mut told.task);
+    let mut announced = announce_replay(&mut world, 0);
+    give_up(&mut world, &mut announced.task);
     let mut truncate = Task::Truncate(TruncateLog::new(READ));
     world.many_turns(&mut truncate);
     assert_eq!(world.archive.cuts, []);
-    let _there = find(&mut world, &told);
+    let _there = find(&mut world, &announced);
     assert_eq!(world.finish(&mut truncate), Outcome::Done);
 }
 

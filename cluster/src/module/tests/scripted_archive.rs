@@ -80,9 +80,9 @@ impl ScriptedArchive {
                 };
                 return (archive, session);
             }
-            let mut asked = None;
+            let mut response = None;
             requests.controlled_poll(1, |message| {
-                asked = match ControlRequest::decode(message.payload).unwrap() {
+                response = match ControlRequest::decode(message.payload).unwrap() {
                     ControlRequest::AuthConnectRequest(connect) => Some((
                         connect.correlation_id,
                         SESSION,
@@ -95,7 +95,7 @@ impl ScriptedArchive {
                 };
                 Action::Continue
             });
-            let Some((correlation_id, relevant_id, channel)) = asked else {
+            let Some((correlation_id, relevant_id, channel)) = response else {
                 continue;
             };
             if let Some(channel) = channel {
@@ -114,18 +114,18 @@ impl ScriptedArchive {
         if self.is_stalled {
             return;
         }
-        let mut asked = VecDeque::new();
+        let mut received = VecDeque::new();
         self.requests.controlled_poll(10, |message| {
-            asked.push_back(message.payload.to_vec());
+            received.push_back(message.payload.to_vec());
             Action::Continue
         });
-        for request in asked {
+        for request in received {
             self.take(&ControlRequest::decode(&request).unwrap());
         }
     }
 
     /// Extends the recording to `to` if any replication or recording is still active.
-    pub(super) fn write_what_was_asked(&mut self, to: i64) {
+    pub(super) fn extend_active_recording(&mut self, to: i64) {
         if !self.replications.is_empty() || !self.recordings.is_empty() {
             self.stop_position = to;
         }

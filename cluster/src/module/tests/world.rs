@@ -107,7 +107,7 @@ impl World {
             link: ArchiveLink::new(session),
             services,
             requests: ServiceRequests::of(context.service_count),
-            bound: Committed::told(0, recording.recorded()),
+            bound: Committed::from_leader(0, recording.recorded()),
             recording,
             leader_log: LeaderLog::default(),
             log: Log::new(&context, None),

@@ -51,11 +51,11 @@ struct Event {
 }
 
 impl Timers {
-    /// Schedules a timer, or reschedules the timer with this id. `asked_at` is the service's log
-    /// position when it made the request, if known.
-    pub fn schedule(&mut self, correlation_id: i64, deadline: i64, asked_at: Option<i64>) {
+    /// Schedules a timer, or reschedules the timer with this id. `requested_at` is the service's
+    /// log position when it made the request, if known.
+    pub fn schedule(&mut self, correlation_id: i64, deadline: i64, requested_at: Option<i64>) {
         if let Some(fired) = self.fired.get_mut(correlation_id) {
-            if fired.take(deadline, asked_at) {
+            if fired.take(deadline, requested_at) {
                 fired.deadline = Some(deadline);
                 self.pending.remove(correlation_id);
                 return;
@@ -185,14 +185,14 @@ impl Fired {
     /// Returns whether this event has already fired the timer that a service now schedules. That is
     /// so if the timer was due by then and the request was made before the event.
     ///
-    /// Aeron's services do not report their log position (`asked_at` is `None`). For them, each
+    /// Aeron's services do not report their log position (`requested_at` is `None`). For them, each
     /// event that arrived before its timer was scheduled is matched with one request.
-    fn take(&mut self, deadline: i64, asked_at: Option<i64>) -> bool {
+    fn take(&mut self, deadline: i64, requested_at: Option<i64>) -> bool {
         if deadline > self.timestamp {
             return false;
         }
-        match asked_at {
-            Some(asked_at) => asked_at < self.position,
+        match requested_at {
+            Some(requested_at) => requested_at < self.position,
             None => match self.early.checked_sub(1) {
                 Some(left) => {
                     self.early = left;

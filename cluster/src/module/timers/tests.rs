@@ -128,14 +128,14 @@ fn an_id_that_fired_twice_is_taken_back_one_event_at_a_time() {
 /// A service reads the log later than its consensus module. No timer may be lost or fire twice.
 #[test]
 fn what_a_slow_service_schedules_after_its_event_was_read_has_fired() {
-    for asked_at in [|at| Some(at), |_| None] {
+    for requested_at in [|at| Some(at), |_| None] {
         let mut timers = Timers::default();
         timers.on_event(1, 10, 1_000);
         timers.on_event(1, 20, 2_000);
-        timers.schedule(1, 10, asked_at(900));
-        timers.schedule(1, 20, asked_at(1_000));
+        timers.schedule(1, 10, requested_at(900));
+        timers.schedule(1, 20, requested_at(1_000));
         assert!(timers.is_empty());
-        timers.schedule(1, 20, asked_at(2_000));
+        timers.schedule(1, 20, requested_at(2_000));
         assert_eq!(pending(&timers), [(1, 20)], "after both events");
     }
 }

@@ -113,17 +113,17 @@ pub(super) fn add(metrics: &mut Metrics, sample: &Sample) {
     let modules = sample.of_type(type_id::CONSENSUS_MODULE_STATE);
     for key in modules.filter_map(|it| Key::decode(&it.key)) {
         let cluster_id = key.cluster_id;
-        Member { sample, cluster_id }.add_to(metrics);
+        MemberMetrics { sample, cluster_id }.add_to(metrics);
     }
 }
 
 /// The counters of one consensus module.
-struct Member<'a> {
+struct MemberMetrics<'a> {
     sample: &'a Sample,
     cluster_id: i32,
 }
 
-impl Member<'_> {
+impl MemberMetrics<'_> {
     fn add_to(&self, metrics: &mut Metrics) {
         let mut add = |name: &str, help, member_id: Option<i64>, value| {
             let labels = self.labels(member_id);

@@ -192,7 +192,7 @@ mod tests {
     #[test]
     fn the_number_of_sessions_is_taken_by_either_name() {
         for name in <[&str; 2]>::from(MAX_SESSIONS) {
-            let lookup = |asked: &str| (asked == name).then(|| "77".to_owned());
+            let lookup = |variable: &str| (variable == name).then(|| "77".to_owned());
             let settings = crate::node::NodeSettings::read(&[], lookup, &[]).unwrap();
             assert_eq!(settings.cluster.context.max_sessions, 77);
         }

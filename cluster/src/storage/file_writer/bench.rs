@@ -93,7 +93,7 @@ impl Bench {
         file: &mut dyn AsyncFile,
         crash_point: CrashPoint,
     ) -> Option<usize> {
-        let mut told = 0;
+        let mut completed = 0;
         loop {
             file.work(&mut self.queues.files, &mut self.queues.chores)
                 .unwrap();
@@ -107,7 +107,7 @@ impl Bench {
             if blocking_ops.is_empty() && ops.is_empty() {
                 return None;
             }
-            if told == crash_point.after {
+            if completed == crash_point.after {
                 return Some(ops.pop().map_or(0, |op| self.tear(&op, crash_point.torn)));
             }
             let (ticket, outcome) = match (blocking_ops.pop(), ops.pop()) {
@@ -121,7 +121,7 @@ impl Bench {
             } = &mut self.queues;
             let completion = Completion { ticket, outcome };
             assert!(file.take(completion, files, blocking_ops).is_none());
-            told += 1;
+            completed += 1;
         }
     }
 

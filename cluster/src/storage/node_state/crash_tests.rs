@@ -34,28 +34,31 @@ fn found(disk: &MemoryDisk) -> RecoveredState {
     recovered.map(|(proposed, entry)| (proposed.candidate_term(), entry))
 }
 
-/// Queues the `asked` writes and crashes at every point. The recovered state must be one of
+/// Queues `writes` and crashes at every point. The recovered state must be one of
 /// `states`, and no older than the last write that was reported as complete.
 fn crash_at_every_point(
     start: &MemoryDisk,
-    asked: &[&dyn Fn(&mut NodeState)],
+    writes: &[&dyn Fn(&mut NodeState)],
     states: &[RecoveredState],
 ) {
-    assert_eq!(states.len(), asked.len() + 1);
+    assert_eq!(states.len(), writes.len() + 1);
     assert_eq!(found(start), states[0]);
     let mut seen = vec![false; states.len()];
     for_each_crash_point(|crash_point| {
         let mut state = open(start);
-        for ask in asked {
-            ask(&mut state);
+        for write in writes {
+            write(&mut state);
         }
         let mut bench = Bench::new(start.clone(), FILE_NAME);
         let torn = bench.run_to(&mut state.writer, crash_point);
-        let said = std::iter::from_fn(|| state.next_done()).count();
+        let completed = std::iter::from_fn(|| state.next_done()).count();
         let left = found(&bench.disk);
         let at = states.iter().rposition(|state| *state == left);
         let at = at.unwrap_or_else(|| panic!("{crash_point:?}: {left:?} of {states:?}"));
-        assert!(at >= said, "{crash_point:?}: {said} said, {left:?}");
+        assert!(
+            at >= completed,
+            "{crash_point:?}: {completed} said, {left:?}"
+        );
         seen[at] = true;
         // A leftover temporary file must not prevent later writes.
         let mut again = open(&bench.disk);

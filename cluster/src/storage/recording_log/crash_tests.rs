@@ -214,14 +214,14 @@ fn changes_are_there_in_the_order_of_asking() {
         }
         let mut bench = Bench::new(start.clone(), FILE_NAME);
         let torn = bench.run_to(&mut log.writer, crash_point);
-        let said: Vec<_> = std::iter::from_fn(|| log.next_done()).collect();
-        let tickets: Vec<u32> = said.iter().map(|(ticket, _)| ticket.0).collect();
-        assert_eq!(tickets, (0..said.len() as u32).collect::<Vec<_>>());
+        let completed: Vec<_> = std::iter::from_fn(|| log.next_done()).collect();
+        let tickets: Vec<u32> = completed.iter().map(|(ticket, _)| ticket.0).collect();
+        assert_eq!(tickets, (0..completed.len() as u32).collect::<Vec<_>>());
         let last = last_term(&open(&mut bench.disk));
-        let told = after[said.len()];
+        let reported = after[completed.len()];
         assert!(
-            last >= told,
-            "{crash_point:?}: {last:?} on disk, {told:?} said"
+            last >= reported,
+            "{crash_point:?}: {last:?} on disk, {reported:?} said"
         );
         torn
     });

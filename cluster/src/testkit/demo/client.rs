@@ -31,9 +31,9 @@ impl Client {
         settings: &NodeSettings,
         signals: Option<Signals>,
     ) -> Result<Self, DemoError> {
-        let mut parts = NodeBuilder::without_signals();
-        parts.add_driver(settings)?;
-        let driver = parts.invoke(&settings.process, &INVOKED)?;
+        let mut builder = NodeBuilder::without_signals();
+        builder.add_driver(settings)?;
+        let driver = builder.invoke(&settings.process, &INVOKED)?;
         let context = client::Context {
             client_name: "demo".to_owned(),
             ..client::Context::new(settings.aeron_dir())

@@ -127,7 +127,7 @@ impl Load<'_> {
     pub(super) fn take_snapshot(&mut self) -> Result<(), DemoError> {
         let aeron_dir = self.supervisor.aeron_dir(self.leader());
         let node = operator::Member::find(aeron_dir, None)?;
-        let said = node.order(Order::Snapshot, SNAPSHOT_TIMEOUT)?;
-        self.supervisor.print_event(&said)
+        let outcome = node.order(Order::Snapshot, SNAPSHOT_TIMEOUT)?;
+        self.supervisor.print_event(&outcome)
     }
 }

@@ -3,7 +3,7 @@
 
 use super::{
     disk::Pull,
-    member::{LogSubscription, Member},
+    member::{LogSubscription, ModelMember},
     world::World,
 };
 use crate::consensus::election::{Catchup, Input, Outcome, Ticket};
@@ -263,7 +263,7 @@ impl World {
     }
 }
 
-impl Member {
+impl ModelMember {
     /// Returns whether this member's archive ignores a replication request from `destination`,
     /// because that member belongs to another cluster.
     pub(crate) fn refuses(&self, destination: &Self) -> bool {

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{history::History, member::Member};
+use super::{history::History, member::ModelMember};
 use crate::consensus::{
     election::{Effect, Message},
     evidence::{FollowerProgress, Kind},
@@ -64,7 +64,7 @@ pub(crate) struct Audit {
 
 impl Audit {
     /// Records the basis of the commit, if `effect` is a commit by a leader.
-    pub(crate) fn on_effect(&mut self, members: &[Member], index: usize, effect: &Effect) {
+    pub(crate) fn on_effect(&mut self, members: &[ModelMember], index: usize, effect: &Effect) {
         let leader = &members[index];
         let process = leader.process.as_ref();
         let Some(leading) = process.and_then(|process| process.state.leading()) else {
@@ -109,13 +109,13 @@ impl Audit {
     }
 }
 
-fn runs_java(member: &Member) -> bool {
+fn runs_java(member: &ModelMember) -> bool {
     member.settings.rules == Rules::Aeron
 }
 
 /// Returns the position that a leader commits with `effect`, if any. During its election, a Java
 /// leader commits by sending the position to its followers.
-fn committed_by(leader: &Member, effect: &Effect) -> Option<i64> {
+fn committed_by(leader: &ModelMember, effect: &Effect) -> Option<i64> {
     if let Effect::Commit(committed) = effect {
         return Some(committed.position());
     }
@@ -133,7 +133,7 @@ fn committed_by(leader: &Member, effect: &Effect) -> Option<i64> {
 }
 
 /// Returns the position that the leader of `term` counts for `member`, which may be the leader.
-fn counted(leader: &Member, term: i64, member: &Member) -> Option<CountedPosition> {
+fn counted(leader: &ModelMember, term: i64, member: &ModelMember) -> Option<CountedPosition> {
     let has_term = member.disk.term_history.last_term() >= term;
     let (position, flaw) = if member.index == leader.index {
         let flaw = (!has_term).then_some(Flaw::LeaderWithoutTerm);
@@ -191,7 +191,7 @@ mod tests {
             let mut world = World::new(3, Rules::Mixed, 1);
             (0..3).for_each(|index| world.start(index));
             (0..200).for_each(|_| world.run_round());
-            let leads = |member: &Member| match member.is_settled() {
+            let leads = |member: &ModelMember| match member.is_settled() {
                 Some((term, true)) => Some((member.index, term)),
                 Some((_, false)) | None => None,
             };
@@ -239,7 +239,7 @@ mod tests {
 
         /// Removes the `TERM` entries of the member whose index is `after` places past the
         /// leader's.
-        fn forget_terms(&mut self, after: usize) -> &mut Member {
+        fn forget_terms(&mut self, after: usize) -> &mut ModelMember {
             let member = &mut self.world.members[(self.leader + after) % 3];
             member
                 .disk

@@ -126,7 +126,7 @@ impl History {
         term: i64,
         services: &mut ServiceState,
     ) -> Option<Snapshot> {
-        let mut asked = None;
+        let mut requested = None;
         while let Some(block) = log
             .blocks
             .get(services.frames)
@@ -146,13 +146,13 @@ impl History {
             }
             services.apply(block);
             if block.asks_for_snapshot() {
-                asked = Some(Snapshot {
+                requested = Some(Snapshot {
                     position: block.end,
                     state: *services,
                 });
             }
         }
-        asked
+        requested
     }
 
     /// Returns whether applying the acknowledged log produces `snapshot`.

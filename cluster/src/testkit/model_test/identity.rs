@@ -49,7 +49,7 @@ enum Failure {
 }
 
 /// A member's identity state, which it has in addition to its consensus state.
-struct Node {
+struct IdentityNode {
     claim: Claim,
     /// A claim that is being written to disk, and the round in which the write completes.
     storing: Option<(Claim, u64)>,
@@ -71,7 +71,7 @@ struct ClaimedMessage {
 struct Walk {
     rule: Rule,
     world: World,
-    nodes: Vec<Node>,
+    nodes: Vec<IdentityNode>,
     flying: Vec<ClaimedMessage>,
     /// The member that runs on another cluster's disk.
     foreign: Option<usize>,
@@ -95,7 +95,7 @@ impl Walk {
             random::give_initial_logs(&mut world);
         }
         (0..plan.members).for_each(|index| world.start(index));
-        let nodes = (0..plan.members).map(|index| Node {
+        let nodes = (0..plan.members).map(|index| IdentityNode {
             claim: Claim::None,
             storing: None,
             agreement: agreement(&world, index),
@@ -130,7 +130,8 @@ impl Walk {
             self.nodes[index].is_upgraded = !is_upgraded;
             random::start(world, index);
         }
-        let is_protected = |node: &Node| node.is_upgraded && node.claim.confirmed().is_some();
+        let is_protected =
+            |node: &IdentityNode| node.is_upgraded && node.claim.confirmed().is_some();
         if self.foreign.is_some() && world.rng.one_in(80) {
             self.remove_foreign_disk();
         } else if self.foreign.is_none()
@@ -306,7 +307,8 @@ impl Walk {
         }
         random::end_faults(&mut self.world);
         let before = self.world.history.position();
-        let is_agreed = |nodes: &[Node]| nodes.iter().all(|it| it.claim.confirmed().is_some());
+        let is_agreed =
+            |nodes: &[IdentityNode]| nodes.iter().all(|it| it.claim.confirmed().is_some());
         for _ in 0..plan.calm_rounds {
             self.run_round()?;
             if is_agreed(&self.nodes) && random::has_converged(&self.world, before) {

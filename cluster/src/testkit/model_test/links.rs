@@ -4,7 +4,7 @@
 use taranis_runtime::config::Nanos;
 
 use super::{
-    member::{Member, Process},
+    member::{ModelMember, Process},
     world::{ROUND_NS, World},
 };
 use crate::{consensus::rules::Rules, module::ModuleContext};
@@ -56,7 +56,7 @@ pub fn longest_pause_with_timeouts(
 ) -> (u64, Vec<String>) {
     let mut world = World::new(MEMBERS, Rules::Strict, seed);
     let in_model = |duration: Nanos| duration.0 / round_ns * ROUND_NS;
-    for Member { settings, .. } in &mut world.members {
+    for ModelMember { settings, .. } in &mut world.members {
         settings.leader_heartbeat_timeout_ns = in_model(context.leader_heartbeat_timeout);
         settings.leader_heartbeat_interval_ns = in_model(context.leader_heartbeat_interval);
         settings.startup_canvass_timeout_ns = in_model(context.startup_canvass_timeout);
@@ -99,7 +99,7 @@ fn pause_in(mut world: World, cuts: &Cuts, leader: usize, rounds: u64) -> (u64, 
 }
 
 /// Returns whether `member` is an established leader or follower with intact state.
-fn is_in(member: &Member) -> bool {
+fn is_in(member: &ModelMember) -> bool {
     let is_whole = |process: &Process| !process.common.is_impaired();
     member.is_settled().is_some() && member.process.as_ref().is_some_and(is_whole)
 }

@@ -63,7 +63,7 @@ pub(crate) struct Process {
     /// acknowledged data.
     pub(crate) services: ServiceState,
     /// A snapshot that the log has requested and that is not being written yet.
-    pub(crate) asked: Option<Snapshot>,
+    pub(crate) requested_snapshot: Option<Snapshot>,
     pub(crate) writing: Vec<SnapshotWrite>,
     /// The session id of the member's own log publication.
     pub(crate) publishing: Option<i32>,
@@ -79,7 +79,7 @@ pub(crate) struct Process {
 }
 
 #[derive(Debug)]
-pub(crate) struct Member {
+pub(crate) struct ModelMember {
     pub(crate) index: usize,
     pub(crate) settings: Settings,
     /// The cluster that the member's archive belongs to. It copies only from the same cluster.
@@ -97,7 +97,7 @@ pub(crate) struct Member {
     pub(crate) hears_no_roster_until: u64,
 }
 
-impl Member {
+impl ModelMember {
     /// Creates a member that has an empty disk and has never run.
     pub(crate) fn new(index: usize, settings: Settings) -> Self {
         Self {
@@ -125,7 +125,7 @@ impl Member {
             applied: 0,
             bound: 0,
             services: ServiceState::NOTHING,
-            asked: None,
+            requested_snapshot: None,
             writing: Vec::new(),
             publishing: None,
             records_own: false,

@@ -7,7 +7,7 @@ use super::{
     archive::Planted,
     disk::{Disk, Log},
     history::Violation,
-    member::Member,
+    member::ModelMember,
     snapshot::{ServiceState, Snapshot},
     world::World,
 };
@@ -63,9 +63,9 @@ impl Purges {
     }
 
     fn is_copied_from(world: &World, source: usize) -> bool {
-        let copies = |member: &Member| member.copies.iter().any(|copy| copy.source == source);
+        let copies = |member: &ModelMember| member.copies.iter().any(|copy| copy.source == source);
         let id = world.members[source].settings.member_id;
-        let restores = |member: &Member| {
+        let restores = |member: &ModelMember| {
             let process = member.process.as_ref();
             let restoring = process.and_then(|process| process.restoring);
             restoring.is_some_and(|restoring| restoring.leader == id)
@@ -112,7 +112,7 @@ impl SnapshotInstall {
         let Some(restoring) = process.and_then(|process| process.restoring) else {
             return;
         };
-        let is_leader = |member: &Member| member.settings.member_id == restoring.leader;
+        let is_leader = |member: &ModelMember| member.settings.member_id == restoring.leader;
         let Some(source) = world.members.iter().position(is_leader) else {
             return;
         };

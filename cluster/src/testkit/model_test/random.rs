@@ -212,7 +212,7 @@ const MOVE_ONE_IN: u64 = 60;
 /// Stops a random member, and starts the other implementation on its files.
 fn move_one(plan: &Plan, world: &mut World) {
     let index = world.rng.index(plan.members);
-    let run_java = |member: &super::member::Member| member.settings.rules == Rules::Aeron;
+    let run_java = |member: &super::member::ModelMember| member.settings.rules == Rules::Aeron;
     let others = world
         .members
         .iter()
@@ -420,7 +420,7 @@ pub(super) fn wipe(world: &mut World, index: usize) {
 }
 
 pub(super) fn are_others_intact(world: &World, index: usize) -> bool {
-    let whole = |member: &super::member::Member| {
+    let whole = |member: &super::member::ModelMember| {
         let is_marked = member.disk.entry.is_some_and(|entry| entry.impaired)
             || member.disk.candidate.is_none()
             || member.disk.is_torn();
@@ -472,10 +472,10 @@ pub(super) fn has_converged(world: &World, before: i64) -> bool {
             .members
             .iter()
             .all(|member| member.is_settled().map(|(term, _)| term) == term);
-    let applied = |member: &super::member::Member| {
+    let applied = |member: &super::member::ModelMember| {
         member.process.as_ref().map_or(0, |process| process.applied)
     };
-    let is_whole = |member: &super::member::Member| {
+    let is_whole = |member: &super::member::ModelMember| {
         member
             .process
             .as_ref()

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use super::member::Member;
+use super::member::ModelMember;
 use crate::consensus::{
     election::{Effect, Packet, Report, Source, To, UnsentMessage},
     term_history::{Change, TermHistory},
@@ -184,7 +184,7 @@ pub(crate) fn term_history(term_history: &TermHistory) -> String {
 }
 
 /// Formats a member's role and log as one line.
-pub(crate) fn member(member: &Member) -> String {
+pub(crate) fn member(member: &ModelMember) -> String {
     let id = member.settings.member_id;
     let log = &member.disk.log;
     let from = if log.start > 0 {

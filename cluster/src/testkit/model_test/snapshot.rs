@@ -4,7 +4,7 @@
 use super::archive::Planted;
 use super::disk::Block;
 use super::history::Violation;
-use super::member::Member;
+use super::member::ModelMember;
 use super::world::World;
 
 /// The services' state: a digest of the frames that they have applied. It does not refer to the
@@ -60,7 +60,7 @@ impl World {
     pub(crate) fn take_snapshots(&mut self, index: usize) {
         let round = self.round;
         let planted = self.planted == Some(Planted::SnapshotsUncommitted);
-        let Member {
+        let ModelMember {
             process: Some(process),
             disk,
             ..
@@ -70,16 +70,16 @@ impl World {
         };
         let last = disk.log.blocks.last().filter(|_| planted);
         if let Some(last) = last.filter(|last| last.asks_for_snapshot()) {
-            process.asked = Some(Snapshot {
+            process.requested_snapshot = Some(Snapshot {
                 position: last.end,
                 state: ServiceState::of(disk.log.blocks.iter()),
             });
         }
-        if process.asked.is_none() {
+        if process.requested_snapshot.is_none() {
             return;
         }
         let delay = if self.rng.one_in(self.stalls) { 80 } else { 4 };
-        if let Some(snapshot) = process.asked.take() {
+        if let Some(snapshot) = process.requested_snapshot.take() {
             let due = round + delay;
             process.writing.push(SnapshotWrite { due, snapshot });
         }
@@ -88,7 +88,7 @@ impl World {
     /// Stores the snapshots whose writes are due. An unfinished snapshot is lost with its process.
     pub(crate) fn write_snapshots(&mut self, index: usize) {
         let round = self.round;
-        let Member {
+        let ModelMember {
             process: Some(process),
             disk,
             ..
@@ -104,7 +104,7 @@ impl World {
 
     /// Takes a snapshot immediately, for a script's `snapshot` command.
     pub(crate) fn keep_snapshot(&mut self, index: usize) {
-        let Member {
+        let ModelMember {
             process: Some(process),
             disk,
             ..

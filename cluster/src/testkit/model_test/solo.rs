@@ -20,7 +20,7 @@
 
 use super::{
     disk::{Disk, TERM_EVENT_LENGTH},
-    member::Member,
+    member::ModelMember,
     show,
     words::{Parsed, ScriptError, Words},
 };
@@ -56,7 +56,7 @@ pub fn play_core(script: &str) -> Result<String, ScriptError> {
 }
 
 struct SingleCoreRunner {
-    member: Member,
+    member: ModelMember,
     /// The ticket and stop position of the requested replication.
     replication: Option<(Ticket, i64)>,
     now_ms: i64,
@@ -70,7 +70,7 @@ struct SingleCoreRunner {
 impl SingleCoreRunner {
     fn new() -> Self {
         let settings = Settings::new(1, vec![1, 2, 3]);
-        let member = Member {
+        let member = ModelMember {
             archive_owner: None,
             index: 0,
             settings,
@@ -392,8 +392,8 @@ impl SingleCoreRunner {
             input.clone().into(),
             &mut self.effects,
         );
-        let asked: Vec<Effect> = self.effects.drain().collect();
-        for effect in asked {
+        let pending: Vec<Effect> = self.effects.drain().collect();
+        for effect in pending {
             self.show(&effect);
             if matches!(effect, Effect::Prepare { .. }) {
                 // `Prepare` is the clean-up at the start of an election. It stops any replay and
@@ -402,7 +402,7 @@ impl SingleCoreRunner {
                 self.blocking_ops
                     .retain(|blocking_op| !matches!(blocking_op, Effect::Replay { .. }));
             }
-            if Member::is_blocking_op(&effect) {
+            if ModelMember::is_blocking_op(&effect) {
                 self.blocking_ops.push(effect);
             } else {
                 self.take(&effect);

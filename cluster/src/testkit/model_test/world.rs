@@ -8,7 +8,7 @@ use super::{
     audit::Audit,
     disk::{Block, Disk, TERM_EVENT_LENGTH},
     history::History,
-    member::{BlockingOp, LogReplay, Member},
+    member::{BlockingOp, LogReplay, ModelMember},
     network::{InFlight, Network},
     purge::{Purges, SnapshotInstall},
     reads::Reads,
@@ -33,7 +33,7 @@ pub(crate) type Edge = (Code, Code);
 
 #[derive(Debug)]
 pub(crate) struct World {
-    pub(crate) members: Vec<Member>,
+    pub(crate) members: Vec<ModelMember>,
     pub(crate) network: Network,
     pub(crate) history: History,
     pub(crate) rng: Rng,
@@ -76,7 +76,7 @@ pub(crate) struct World {
     next_session: i32,
     effects: Effects,
     due: Vec<InFlight>,
-    asked: Vec<Effect>,
+    pending_effects: Vec<Effect>,
 }
 
 impl World {
@@ -92,7 +92,7 @@ impl World {
             live_join_window: 1 << 20,
             ..Settings::new(id, ids.clone())
         };
-        let member = |(index, &id): (usize, &i32)| Member::new(index, settings(id));
+        let member = |(index, &id): (usize, &i32)| ModelMember::new(index, settings(id));
         Self {
             members: ids.iter().enumerate().map(member).collect(),
             network: Network::new(members),
@@ -121,7 +121,7 @@ impl World {
             next_session: 0,
             effects: Effects::with_room_for(members),
             due: Vec::with_capacity(64),
-            asked: Vec::with_capacity(64),
+            pending_effects: Vec::with_capacity(64),
         }
     }
 
@@ -222,11 +222,11 @@ impl World {
         let random = self.rng.next();
         let mut effects = std::mem::take(&mut self.effects);
         self.members[index].step(now_ns, random, input.into(), &mut effects);
-        self.asked.clear();
-        self.asked.extend(effects.drain());
+        self.pending_effects.clear();
+        self.pending_effects.extend(effects.drain());
         self.effects = effects;
-        for at in 0..self.asked.len() {
-            let effect = self.asked[at];
+        for at in 0..self.pending_effects.len() {
+            let effect = self.pending_effects[at];
             self.take(index, effect);
         }
     }
@@ -236,7 +236,7 @@ impl World {
         if let Some(audit) = &mut self.audit {
             audit.on_effect(&self.members, index, &effect);
         }
-        if Member::is_blocking_op(&effect) {
+        if ModelMember::is_blocking_op(&effect) {
             let due = self.round + 1 + self.rng.below(self.blocking_op_delay.max(1));
             if let Some(process) = &mut self.members[index].process {
                 process.blocking_ops.push_back(BlockingOp { due, effect });
@@ -297,7 +297,7 @@ impl World {
             ticket, leader, to, ..
         } = *effect
         {
-            let is_leader = |member: &Member| member.settings.member_id == leader;
+            let is_leader = |member: &ModelMember| member.settings.member_id == leader;
             if let Some(source) = self.members.iter().position(is_leader) {
                 self.request_replication(index, ticket, source, to);
             }
@@ -375,7 +375,7 @@ impl World {
     /// apply it.
     fn commit(&mut self, index: usize, position: i64) {
         let id = self.members[index].settings.member_id;
-        let Member {
+        let ModelMember {
             process: Some(process),
             disk,
             ..
@@ -386,10 +386,10 @@ impl World {
         process.bound = process.bound.max(position);
         if let State::Closed(Closed::Leader(leading)) = &process.state {
             let (log, services) = (&disk.log, &mut process.services);
-            let asked = self
+            let requested = self
                 .history
                 .committed(id, log, position, leading.term, services);
-            process.asked = asked.or(process.asked);
+            process.requested_snapshot = requested.or(process.requested_snapshot);
             process.applied = process.applied.max(position);
         }
     }
@@ -443,7 +443,7 @@ impl World {
         else {
             return;
         };
-        let publishes = |member: &Member| {
+        let publishes = |member: &ModelMember| {
             member
                 .process
                 .as_ref()
@@ -490,7 +490,7 @@ impl World {
         let Some(session) = process.and_then(|process| process.publishing) else {
             return false;
         };
-        let reads = |member: &Member| {
+        let reads = |member: &ModelMember| {
             let reading = member.process.as_ref().and_then(|process| process.reading);
             reading.is_some_and(|reading| reading.joined && reading.log_session_id == session)
         };
@@ -580,7 +580,7 @@ impl World {
     /// more.
     fn apply(&mut self, index: usize, limit: i64, frames: u64) -> bool {
         for _ in 0..frames {
-            let Member {
+            let ModelMember {
                 process: Some(process),
                 disk,
                 settings,
@@ -600,8 +600,8 @@ impl World {
             let (id, term) = (settings.member_id, process.common.leadership_term_id);
             process.applied = block.end;
             let (log, services) = (&disk.log, &mut process.services);
-            let asked = self.history.committed(id, log, block.end, term, services);
-            process.asked = asked.or(process.asked);
+            let requested = self.history.committed(id, log, block.end, term, services);
+            process.requested_snapshot = requested.or(process.requested_snapshot);
             if let Some(event) = block.event {
                 self.step(index, Input::TermEvent(event));
             }

@@ -90,10 +90,10 @@ impl Machine {
             halt = Some(place.halt());
             let mut environment = environment(place, me, before);
             (self.adjust)(&mut environment);
-            let mut parts = NodeBuilder::within(environment, place.halt());
+            let mut builder = NodeBuilder::within(environment, place.halt());
             #[cfg(test)]
-            self.departure.clone_from(&parts.departure);
-            let threads = add(&mut parts).and_then(|()| threads(place, parts, settings));
+            self.departure.clone_from(&builder.departure);
+            let threads = add(&mut builder).and_then(|()| threads(place, builder, settings));
             threads.unwrap_or_else(|cause| {
                 refused = Some(cause);
                 Vec::new()
@@ -156,11 +156,11 @@ impl Machine {
 /// Adds the components of a member, as `taranis node` does: driver, archive, consensus module and
 /// service.
 pub(crate) fn add_member(
-    parts: &mut NodeBuilder,
+    builder: &mut NodeBuilder,
     settings: &NodeSettings,
     service: Box<dyn ClusteredService>,
 ) -> Result<(), NodeError> {
-    add_node(parts, settings, Some(service))
+    add_node(builder, settings, Some(service))
 }
 
 /// Like [`add_member`], but the service may run in another process.
@@ -176,12 +176,12 @@ pub(super) fn add_node(
 
 /// Adds the components of a backup node: driver, archive and cluster backup.
 pub(super) fn add_backup(
-    parts: &mut NodeBuilder,
+    builder: &mut NodeBuilder,
     settings: &NodeSettings,
 ) -> Result<(), NodeError> {
-    parts.add_driver(settings)?;
-    parts.add_archive(settings)?;
-    parts.add_backup(settings)
+    builder.add_driver(settings)?;
+    builder.add_archive(settings)?;
+    builder.add_backup(settings)
 }
 
 fn environment(place: &mut Place, me: Owner, before: Option<Owner>) -> Environment {
@@ -211,10 +211,10 @@ fn environment(place: &mut Place, me: Owner, before: Option<Owner>) -> Environme
 
 fn threads(
     place: &mut Place,
-    parts: NodeBuilder,
+    builder: NodeBuilder,
     settings: &NodeSettings,
 ) -> Result<Vec<Invoker>, NodeError> {
-    let groups = settings.process.place(parts.into_agents(), &[])?;
+    let groups = settings.process.place(builder.into_agents(), &[])?;
     let thread = groups.into_iter().map(|group| {
         let agents = group.agents.into_iter().map(|(_, agent)| agent).collect();
         let (backend, rng) = (place.backend(), place.rng());
@@ -239,7 +239,9 @@ mod tests {
         let mut machine = Machine::new(&mut simulation, "node", 1);
         let settings = configs::driver();
         let start = |machine: &mut Machine, simulation: &mut Simulation| {
-            machine.start(simulation, &settings, |parts| parts.add_driver(&settings))
+            machine.start(simulation, &settings, |builder| {
+                builder.add_driver(&settings)
+            })
         };
         start(&mut machine, &mut simulation).unwrap();
         for is_known in [true, false] {

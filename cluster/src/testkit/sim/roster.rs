@@ -95,10 +95,10 @@ impl Operator {
     /// Adds the agent that passes on requests and answers to a member's process.
     pub(super) fn attach(
         &mut self,
-        parts: &mut NodeBuilder,
+        builder: &mut NodeBuilder,
         settings: &NodeSettings,
     ) -> Result<(), NodeError> {
-        let (aeron, conductor) = parts.connect(settings, "operator")?;
+        let (aeron, conductor) = builder.connect(settings, "operator")?;
         let (context, (sender, requests)) = (&settings.cluster.context, channel());
         let (control, handlers) = (&context.control_channel, ImageHandlers::default());
         let publication = aeron.async_add_publication(control, context.consensus_module_stream_id);
@@ -112,8 +112,8 @@ impl Operator {
             answers: self.answers.0.clone(),
         };
         self.requests.push(sender);
-        parts.add(self.roles.0, Box::new(conductor));
-        parts.add(self.roles.1, Box::new(relay));
+        builder.add(self.roles.0, Box::new(conductor));
+        builder.add(self.roles.1, Box::new(relay));
         Ok(())
     }
 

@@ -21,10 +21,10 @@ const WAKE_NS: i64 = 1_000_000;
 
 /// Adds the agent to a process that has a driver and an archive.
 pub(super) fn add_recorder(
-    parts: &mut NodeBuilder,
+    builder: &mut NodeBuilder,
     settings: &NodeSettings,
 ) -> Result<(), NodeError> {
-    let (aeron, conductor) = parts.connect(settings, "stray")?;
+    let (aeron, conductor) = builder.connect(settings, "stray")?;
     let server = &settings.archive.server;
     let archive = ArchiveLogin::new(ArchiveContext {
         control_channel: server.local_control_channel.clone(),
@@ -38,8 +38,8 @@ pub(super) fn add_recorder(
         recording: None,
     };
     // Use the role names of an additional service, for which every threading mode has a thread.
-    parts.add("service-9-client", Box::new(conductor));
-    parts.add("service-9", Box::new(recorder));
+    builder.add("service-9-client", Box::new(conductor));
+    builder.add("service-9", Box::new(recorder));
     Ok(())
 }
 

@@ -32,7 +32,7 @@ struct SessionView {
 impl Clients {
     /// Also returns the other ends of the channels, for the agent that runs the clients.
     pub(super) fn new() -> (Self, (Receiver<Command>, Sender<News>)) {
-        let ((commands, commanded), (told, news)) = (channel(), channel());
+        let ((commands, commanded), (news_sender, news)) = (channel(), channel());
         let clients = Self {
             commands,
             news,
@@ -42,7 +42,7 @@ impl Clients {
             running: 0,
             response: None,
         };
-        (clients, (commanded, told))
+        (clients, (commanded, news_sender))
     }
 
     pub(super) fn command(&mut self, command: Command) {

@@ -55,8 +55,8 @@ pub fn start_with(
     settings.cluster.context.dir = place.disk.join("cluster");
     settings.cluster.context.members = Some(place.members.parse().unwrap());
     settings.cluster.context.log_channel = "aeron:udp?term-length=1m".to_owned();
-    let parts = NodeBuilder::for_member(&settings, service).unwrap();
-    let node = parts.run(&settings.process).unwrap();
+    let builder = NodeBuilder::for_member(&settings, service).unwrap();
+    let node = builder.run(&settings.process).unwrap();
     let client = SharedClient::launch(Context::new(settings.aeron_dir()), Handlers::default());
     (node, client.unwrap())
 }

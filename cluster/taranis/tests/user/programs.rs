@@ -82,8 +82,8 @@ impl Fixture {
 
 fn ends_saying(mut program: Child, expected: &str) {
     let status = until("the program ends", || program.try_wait().unwrap());
-    let said = String::from_utf8(program.wait_with_output().unwrap().stdout).unwrap();
-    assert!(status.success() && said.contains(expected), "{said}");
+    let stdout = String::from_utf8(program.wait_with_output().unwrap().stdout).unwrap();
+    assert!(status.success() && stdout.contains(expected), "{stdout}");
 }
 
 #[test]

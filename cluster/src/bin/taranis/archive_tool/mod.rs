@@ -181,7 +181,7 @@ impl Tool {
                 cut_torn_tail,
                 dry_run,
             } => {
-                let asked = Verification {
+                let verification = Verification {
                     recording_id: of.id,
                     all_segments,
                     checksum,
@@ -189,7 +189,7 @@ impl Tool {
                 };
                 of.place.read(!dry_run, |tool, reading| {
                     reading.begin("verifying", tool, of.id, all_segments)?;
-                    Ok(report::findings(&tool.verify(asked, now_ms)?))
+                    Ok(report::findings(&tool.verify(verification, now_ms)?))
                 })
             }
             Self::Checksum { of, checksum } => of.place.read(true, |tool, reading| {

@@ -13,13 +13,13 @@ use taranis_transport::{counters::type_id, tools::stat::Stat};
 
 use crate::member_files::refused;
 
-use super::Node;
+use super::NodeFlags;
 
 /// The flags of `taranis cluster describe`.
 #[derive(Debug, Args)]
 pub(super) struct Describe {
     #[command(flatten)]
-    node: Node,
+    node: NodeFlags,
     /// Print the output as JSON.
     #[arg(long)]
     json: bool,
@@ -29,7 +29,7 @@ pub(super) struct Describe {
 #[derive(Debug, Args)]
 pub(super) struct Members {
     #[command(flatten)]
-    pub(super) node: Node,
+    pub(super) node: NodeFlags,
     /// The node's cluster.control_channel.
     #[arg(long, value_name = "URI", default_value = "aeron:ipc?term-length=128k")]
     control_channel: String,

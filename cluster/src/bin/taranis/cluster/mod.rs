@@ -105,7 +105,7 @@ enum Sub {
 
 /// The flags that identify a running node by its driver.
 #[derive(Debug, Args)]
-struct Node {
+struct NodeFlags {
     /// The node's driver directory. Default: AERON_DIR, or else /dev/shm/aeron-$USER.
     #[arg(long = "aeron-dir", visible_alias = "dir", value_name = "DIR")]
     dir: Option<PathBuf>,
@@ -117,7 +117,7 @@ struct Node {
     timeout: u32,
 }
 
-impl Node {
+impl NodeFlags {
     fn dir(&self) -> Result<PathBuf, NodeError> {
         match &self.dir {
             Some(dir) => Ok(dir.clone()),

@@ -9,13 +9,13 @@ use taranis_cluster::{
     operator::{AdminCommand, Cell, Member, OperatorError},
 };
 
-use super::{Node, remote::RemoteFlags};
+use super::{NodeFlags, remote::RemoteFlags};
 
 /// The flags of subcommands that send an admin command to a node.
 #[derive(Debug, Args)]
 pub(super) struct CommandTarget {
     #[command(flatten)]
-    node: Node,
+    node: NodeFlags,
     /// Print the output as JSON.
     #[arg(long)]
     json: bool,

@@ -11,7 +11,7 @@ use taranis_cluster::{
 use taranis_runtime::{config::system_environment, signals::Signals};
 use taranis_transport::security::Secret;
 
-use super::Node;
+use super::NodeFlags;
 use crate::{
     cluster_flags::{ClusterFlags, ENDPOINTS_VARIABLE, Endpoint},
     member_files::refused,
@@ -34,7 +34,7 @@ pub(super) struct RemoteFlags {
 impl RemoteFlags {
     /// Returns whether the command goes over the network instead of through the node's driver. The
     /// variable counts only if the command could not go through a driver.
-    pub(super) fn is_used(&self, node: &Node) -> Result<bool, NodeError> {
+    pub(super) fn is_used(&self, node: &NodeFlags) -> Result<bool, NodeError> {
         let needs_network = self.cluster.has_user()
             || self.cluster.has_key()
             || self.reply_endpoint.is_some()

@@ -75,10 +75,10 @@ fn node_accepts_variable_or_property(key: &str, name: &str) -> bool {
     PROBES.iter().all(|value| {
         let (read, variables) = if name.contains('.') {
             let properties = Properties::load(&[format!("{name}={value}")], &[]).unwrap();
-            let read = NodeSettings::read(&[], |asked| properties.get(asked), &[]);
+            let read = NodeSettings::read(&[], |variable| properties.get(variable), &[]);
             (read, properties.variables().collect())
         } else {
-            let lookup = |asked: &str| (asked == name).then(|| (*value).to_owned());
+            let lookup = |variable: &str| (variable == name).then(|| (*value).to_owned());
             (NodeSettings::read(&[], lookup, &[]), vec![name.to_owned()])
         };
         unused_variables(variables).is_ok_and(|unused| unused.is_empty())
@@ -94,7 +94,7 @@ fn context_accepts<S: Settings + Default + PartialEq>(key: &str, name: &str) -> 
     }
     PROBES.iter().all(|value| {
         let (mut by_key, mut by_variable) = (S::default(), S::default());
-        let lookup = |asked: &str| (asked == name).then(|| (*value).to_owned());
+        let lookup = |variable: &str| (variable == name).then(|| (*value).to_owned());
         let errors = apply_env(&mut by_variable, lookup);
         by_key.set(key, value).is_ok() == errors.is_empty() && by_key == by_variable
     })

@@ -100,9 +100,9 @@ impl Acks {
         self.expect((log_position, None));
     }
 
-    fn expect(&mut self, told: (i64, Option<i64>)) {
+    fn expect(&mut self, join: (i64, Option<i64>)) {
         for service in &mut self.services {
-            service.joins.push_back(told);
+            service.joins.push_back(join);
             if service.joins.len() > ACKS_MAX {
                 service.joins.pop_front();
             }
@@ -322,13 +322,13 @@ impl Service {
                 // of a joined log.
                 NO_RELEVANT_ID if self.is_ours && wanted.is_some() => true,
                 NO_RELEVANT_ID => {
-                    let mut told = self.joins.iter();
-                    ack.log_position != log_position && told.any(|(at, _)| *at == ack.log_position)
+                    let mut joins = self.joins.iter();
+                    ack.log_position != log_position && joins.any(|(at, _)| *at == ack.log_position)
                 }
                 log => match wanted {
                     Some(wanted) => log != wanted,
-                    None => self.joins.iter().any(|(at, told)| match told {
-                        Some(told) => *told == log,
+                    None => self.joins.iter().any(|(at, log_id)| match log_id {
+                        Some(log_id) => *log_id == log,
                         // The ack holds the recording id of an abandoned snapshot.
                         None => *at == ack.log_position && *at != log_position,
                     }),

@@ -31,7 +31,7 @@ const TIMEOUT: usize = 8;
 pub(crate) struct Digests {
     rounds: VecDeque<Vec<ServiceDigest>>,
     /// The differences already reported, as member id, service id and kind.
-    told: Vec<(Option<i32>, i32, DigestKind)>,
+    reported: Vec<(Option<i32>, i32, DigestKind)>,
 }
 
 /// The kind of digest that is compared.
@@ -64,13 +64,13 @@ impl DigestKind {
 
     /// Returns the comparable digests of this kind in a round, each with its member id.
     fn of(self, round: &[ServiceDigest]) -> Vec<(i32, i64)> {
-        let values = round.iter().filter_map(|said| match self {
-            Self::Answers => Some((said.member_id, said.answers)),
-            Self::State => Some((said.member_id, said.state?)),
+        let values = round.iter().filter_map(|digest| match self {
+            Self::Answers => Some((digest.member_id, digest.answers)),
+            Self::State => Some((digest.member_id, digest.state?)),
         });
         // Some services respond only on the leader. That is not a divergence, so responses are not
         // compared in a round in which any member sent none.
-        let is_silent = |said: &ServiceDigest| said.sent == 0;
+        let is_silent = |digest: &ServiceDigest| digest.sent == 0;
         let are_comparable = self == Self::State || !round.iter().any(is_silent);
         values.filter(|_| are_comparable).collect()
     }
@@ -79,17 +79,20 @@ impl DigestKind {
 impl Digests {
     /// Adds a member's digest, and returns the differences not reported before. `members` is the
     /// cluster size.
-    pub(crate) fn take(&mut self, said: ServiceDigest, members: usize) -> Vec<Difference> {
-        let Some(round) = self.round_of(&said) else {
+    pub(crate) fn take(&mut self, digest: ServiceDigest, members: usize) -> Vec<Difference> {
+        let Some(round) = self.round_of(&digest) else {
             return Vec::new();
         };
-        if round.iter().any(|other| other.member_id == said.member_id) {
+        if round
+            .iter()
+            .any(|other| other.member_id == digest.member_id)
+        {
             return Vec::new();
         }
-        round.push(said);
+        round.push(digest);
         let mut new = differences(round, members);
         let its = |round: &&Vec<ServiceDigest>| {
-            round.first().map(|first| first.service_id) == Some(said.service_id)
+            round.first().map(|first| first.service_id) == Some(digest.service_id)
         };
         if let Some(old) = self.rounds.iter().rev().filter(its).nth(TIMEOUT) {
             // Stop waiting for members that have sent no digest for this old round.
@@ -101,9 +104,9 @@ impl Digests {
         }
         new.retain(|difference| {
             let name = (difference.member_id, difference.service_id, difference.what);
-            let is_new = !self.told.contains(&name);
+            let is_new = !self.reported.contains(&name);
             if is_new {
-                self.told.push(name);
+                self.reported.push(name);
             }
             is_new
         });
@@ -111,9 +114,10 @@ impl Digests {
     }
 
     /// Returns the round for the digest's service and log range, creating it if necessary.
-    fn round_of(&mut self, said: &ServiceDigest) -> Option<&mut Vec<ServiceDigest>> {
+    fn round_of(&mut self, digest: &ServiceDigest) -> Option<&mut Vec<ServiceDigest>> {
         let stretch = |it: &ServiceDigest| (it.service_id, it.from_position, it.to_position);
-        let is_its = |round: &Vec<ServiceDigest>| round.first().map(stretch) == Some(stretch(said));
+        let is_its =
+            |round: &Vec<ServiceDigest>| round.first().map(stretch) == Some(stretch(digest));
         let at = self.rounds.iter().position(is_its).unwrap_or_else(|| {
             if self.rounds.len() == ROUNDS_MAX {
                 self.rounds.pop_front();
@@ -151,8 +155,8 @@ fn differences_in(round: &[ServiceDigest], what: DigestKind, members: usize) -> 
         return differ.collect();
     }
     let other = values.iter().find(|(_, value)| value != one);
-    let all_have_said = values.len() == members;
-    let differ = other.filter(|_| all_have_said);
+    let all_have_reported = values.len() == members;
+    let differ = other.filter(|_| all_have_reported);
     differ
         .map(|(_, other)| difference(None, (*one, *other)))
         .into_iter()

@@ -2,7 +2,7 @@ use super::*;
 
 const MEMBERS: usize = 3;
 
-fn said(member_id: i32, answers: i64) -> ServiceDigest {
+fn service_digest(member_id: i32, answers: i64) -> ServiceDigest {
     ServiceDigest {
         from_position: 96,
         to_position: 4_096,
@@ -15,7 +15,7 @@ fn said(member_id: i32, answers: i64) -> ServiceDigest {
 }
 
 fn take(digests: &mut Digests, all: &[ServiceDigest]) -> Vec<Difference> {
-    let each = all.iter().map(|said| digests.take(*said, MEMBERS));
+    let each = all.iter().map(|digest| digests.take(*digest, MEMBERS));
     each.flatten().collect()
 }
 
@@ -24,7 +24,7 @@ fn who_differs_from_a_majority_is_named_once() {
     for order in [[0, 1, 2], [2, 1, 0], [1, 2, 0]] {
         let mut digests = Digests::default();
         let values = [5, 9, 5];
-        let all = order.map(|member| said(member, values[member as usize]));
+        let all = order.map(|member| service_digest(member, values[member as usize]));
         let expected = Difference {
             member_id: Some(1),
             service_id: 1,
@@ -33,9 +33,9 @@ fn who_differs_from_a_majority_is_named_once() {
             digests: (9, 5),
         };
         assert_eq!(take(&mut digests, &all), [expected]);
-        let later = all.map(|said| ServiceDigest {
+        let later = all.map(|digest| ServiceDigest {
             to_position: 8_192,
-            ..said
+            ..digest
         });
         assert_eq!(take(&mut digests, &later), []);
     }
@@ -44,18 +44,25 @@ fn who_differs_from_a_majority_is_named_once() {
 #[test]
 fn equal_members_and_missing_ones_say_nothing() {
     let mut digests = Digests::default();
-    let all = [0, 1, 2].map(|member| said(member, 5));
+    let all = [0, 1, 2].map(|member| service_digest(member, 5));
     assert_eq!(take(&mut digests, &all), []);
     let mut digests = Digests::default();
-    assert_eq!(take(&mut digests, &[said(0, 5), said(1, 6)]), []);
-    let again = [said(0, 5), said(0, 5), said(0, 6)];
+    assert_eq!(
+        take(&mut digests, &[service_digest(0, 5), service_digest(1, 6)]),
+        []
+    );
+    let again = [
+        service_digest(0, 5),
+        service_digest(0, 5),
+        service_digest(0, 6),
+    ];
     assert_eq!(take(&mut digests, &again), [], "one member has one voice");
 }
 
 #[test]
 fn where_all_differ_nobody_is_at_fault() {
     let mut digests = Digests::default();
-    let all = [0, 1, 2].map(|member| said(member, member.into()));
+    let all = [0, 1, 2].map(|member| service_digest(member, member.into()));
     let found = take(&mut digests, &all);
     assert_eq!(found.len(), 1);
     assert_eq!((found[0].member_id, found[0].digests), (None, (0, 1)));
@@ -69,7 +76,7 @@ fn two_that_differ_are_told_when_the_third_does_not_come() {
     for stretch in 0..20 {
         let all = [0, 1].map(|member| ServiceDigest {
             to_position: 4_096 + stretch,
-            ..said(member, member.into())
+            ..service_digest(member, member.into())
         });
         found.extend(take(&mut digests, &all));
     }
@@ -83,7 +90,7 @@ fn a_state_that_differs_behind_equal_answers_is_found() {
     let all = [Some(1), Some(1), Some(2)];
     let all = [0, 1, 2].map(|member| ServiceDigest {
         state: all[member as usize],
-        ..said(member, 5)
+        ..service_digest(member, 5)
     });
     let found = take(&mut digests, &all);
     assert_eq!(found.len(), 1);
@@ -97,7 +104,7 @@ fn a_state_that_differs_behind_equal_answers_is_found() {
 #[test]
 fn a_service_that_answers_only_where_it_leads_does_not_differ() {
     let mut digests = Digests::default();
-    let mut all = [0, 1, 2].map(|member| said(member, 0));
+    let mut all = [0, 1, 2].map(|member| service_digest(member, 0));
     for follower in &mut all[1..] {
         follower.sent = 0;
     }
@@ -109,11 +116,11 @@ fn a_service_that_answers_only_where_it_leads_does_not_differ() {
 fn stretches_that_nobody_completes_take_no_memory() {
     let mut digests = Digests::default();
     for to_position in 0..10_000 {
-        let said = ServiceDigest {
+        let digest = ServiceDigest {
             to_position,
-            ..said(1, 5)
+            ..service_digest(1, 5)
         };
-        digests.take(said, MEMBERS);
+        digests.take(digest, MEMBERS);
     }
     assert_eq!(digests.rounds.len(), ROUNDS_MAX);
 }

@@ -38,7 +38,7 @@ impl AuthState {
 /// The authenticator and the authorisation service of a member.
 #[derive(Debug)]
 pub(crate) struct Authentication {
-    guards: AccessControl,
+    access_control: AccessControl,
     /// The unit of [`Time::timestamp`], which is converted to milliseconds for the authenticator.
     time_unit: ClusterTimeUnit,
 }
@@ -47,13 +47,13 @@ impl Authentication {
     /// Creates an authentication that accepts every client.
     pub(crate) fn new() -> Self {
         Self {
-            guards: AccessControl::default(),
+            access_control: AccessControl::default(),
             time_unit: ClusterTimeUnit::Millis,
         }
     }
 
-    pub(crate) fn set_guards(&mut self, guards: AccessControl) {
-        self.guards = guards;
+    pub(crate) fn set_access_control(&mut self, access_control: AccessControl) {
+        self.access_control = access_control;
     }
 
     pub(crate) const fn set_time_unit(&mut self, time_unit: ClusterTimeUnit) {
@@ -62,7 +62,7 @@ impl Authentication {
 
     /// Returns whether clients must authenticate.
     pub(crate) const fn is_required(&self) -> bool {
-        self.guards.authenticator.is_some()
+        self.access_control.authenticator.is_some()
     }
 
     /// Returns whether the principal may send this message, or `None` if there is no authorisation
@@ -73,7 +73,7 @@ impl Authentication {
         request_type: Option<i32>,
         encoded_principal: &[u8],
     ) -> Option<bool> {
-        let service = self.guards.authorisation.as_mut()?;
+        let service = self.access_control.authorisation.as_mut()?;
         let (schema, template) = (CLUSTER.id.into(), template.into());
         Some(service.is_authorised(schema, template, request_type, encoded_principal))
     }
@@ -81,7 +81,7 @@ impl Authentication {
     /// Passes a client's credentials to the authenticator, and returns the initial authentication
     /// state.
     pub(crate) fn begin(&mut self, id: i64, encoded_credentials: &[u8], time: Time) -> AuthState {
-        match &mut self.guards.authenticator {
+        match &mut self.access_control.authenticator {
             None => AuthState::Authenticated(Box::default()),
             Some(authenticator) => {
                 authenticator.on_connect_request(
@@ -109,7 +109,9 @@ impl Authentication {
             (request.id, request.ingress_image) == (id, ingress_image)
                 && request.auth_state == AuthState::Challenged
         });
-        if let (Some(request), Some(authenticator)) = (challenged, &mut self.guards.authenticator) {
+        if let (Some(request), Some(authenticator)) =
+            (challenged, &mut self.access_control.authenticator)
+        {
             request.correlation_id = response.correlation_id;
             request.since_ns = Some(time.mono_ns);
             let credentials = response.encoded_credentials;
@@ -128,7 +130,7 @@ impl Authentication {
         messenger: &mut Messenger,
         time: Time,
     ) {
-        let Some(authenticator) = &mut self.guards.authenticator else {
+        let Some(authenticator) = &mut self.access_control.authenticator else {
             return;
         };
         let now_ms = self.time_unit.to_millis(time.timestamp);
@@ -167,7 +169,7 @@ impl Authentication {
 
     /// Notifies the authenticator that a request has ended, whatever the outcome.
     pub(crate) fn settle(&mut self, id: i64) {
-        if let Some(authenticator) = &mut self.guards.authenticator {
+        if let Some(authenticator) = &mut self.access_control.authenticator {
             authenticator.on_decided_session(id);
         }
     }

@@ -14,20 +14,24 @@ use crate::consensus::codecs::{
 /// overlong principal, and rejects everyone else.
 #[derive(Default)]
 pub(super) struct TestAuthenticator {
-    asked: Vec<(i64, Vec<u8>)>,
+    credentials: Vec<(i64, Vec<u8>)>,
 }
 
 impl TestAuthenticator {
     fn of(&self, id: i64) -> &[u8] {
-        let asked = self.asked.iter().find(|(asked, _)| *asked == id);
-        &asked.unwrap().1
+        let entry = self
+            .credentials
+            .iter()
+            .find(|(session_id, _)| *session_id == id);
+        &entry.unwrap().1
     }
 }
 
 impl Authenticator for TestAuthenticator {
     fn on_connect_request(&mut self, session_id: i64, encoded_credentials: &[u8], now_ms: i64) {
         assert!(now_ms >= 7_000);
-        self.asked.push((session_id, encoded_credentials.to_vec()));
+        self.credentials
+            .push((session_id, encoded_credentials.to_vec()));
     }
 
     fn on_connected_session(&mut self, session_id: i64, _now_ms: i64) -> Verdict {
@@ -41,8 +45,9 @@ impl Authenticator for TestAuthenticator {
     }
 
     fn on_challenge_response(&mut self, session_id: i64, encoded_credentials: &[u8], _: i64) {
-        self.asked.retain(|(id, _)| *id != session_id);
-        self.asked.push((session_id, encoded_credentials.to_vec()));
+        self.credentials.retain(|(id, _)| *id != session_id);
+        self.credentials
+            .push((session_id, encoded_credentials.to_vec()));
     }
 
     fn on_challenged_session(&mut self, session_id: i64, _now_ms: i64) -> Verdict {
@@ -55,7 +60,7 @@ impl Authenticator for TestAuthenticator {
 
     fn on_decided_session(&mut self, session_id: i64) {
         self.of(session_id);
-        self.asked.retain(|(id, _)| *id != session_id);
+        self.credentials.retain(|(id, _)| *id != session_id);
     }
 }
 
@@ -126,11 +131,11 @@ fn a_client_that_is_not_known_is_told_so_and_holds_nothing() {
     for (correlation_id, credentials) in [(7, &b""[..]), (8, b"mallory"), (9, b"max")] {
         ask(&mut world, correlation_id, credentials);
         let heard = answer(&mut world);
-        let told = format!("correlation_id: {correlation_id}");
+        let correlation_text = format!("correlation_id: {correlation_id}");
         assert!(
             heard.contains("code: AuthenticationRejected")
                 && heard.contains("session failed authentication")
-                && heard.contains(&told),
+                && heard.contains(&correlation_text),
             "{heard}"
         );
         assert_eq!((world.sessions.len(), world.sessions.pending()), (0, 0));
@@ -163,8 +168,11 @@ fn a_challenged_client_gets_its_session_by_the_right_answer_alone() {
             encoded_credentials: right,
         });
         let heard = answer(&mut world);
-        let told = format!("correlation_id: {}", id * 10 + 1);
-        assert!(heard.contains(code) && heard.contains(&told), "{heard}");
+        let correlation_text = format!("correlation_id: {}", id * 10 + 1);
+        assert!(
+            heard.contains(code) && heard.contains(&correlation_text),
+            "{heard}"
+        );
     }
     assert_eq!((world.sessions.len(), world.sessions.pending()), (1, 0));
 }
@@ -227,13 +235,13 @@ fn a_snapshot_is_for_clients_that_may_have_one() {
         world.lead();
         Some(world.sessions.take_snapshot_requests()).filter(|requests| !requests.is_empty())
     });
-    for (is_taken, said) in [(true, "response_code: Ok"), (false, "Failed to switch")] {
+    for (is_taken, expected) in [(true, "response_code: Ok"), (false, "Failed to switch")] {
         world
             .sessions
             .answer_snapshot_request(requests[0], is_taken);
         let heard = answer(&mut world);
         assert!(
-            heard.contains(said) && heard.contains("correlation_id: 71"),
+            heard.contains(expected) && heard.contains("correlation_id: 71"),
             "{heard}"
         );
     }

@@ -230,10 +230,10 @@ fn a_message_on_its_way_into_the_log_allocates_nothing() {
         let mut polled = 0;
         let count = taranis_runtime::testing::allocations(|| {
             while polled < 20 {
-                let post = SessionRole::Leader(&mut world.log);
+                let role = SessionRole::Leader(&mut world.log);
                 polled += world
                     .sessions
-                    .poll_ingress(&mut world.ingress, post, world.time);
+                    .poll_ingress(&mut world.ingress, role, world.time);
             }
             world.sessions.check(&mut world.log, world.time);
             world.sessions.send_answers(world.time);
@@ -277,8 +277,11 @@ fn a_client_is_told_that_its_message_is_too_long_for_the_log() {
     let expected = "a message of 8161 bytes from clusterSessionId=1 is too long for the log and \
                     was dropped; the limit is 8160";
     let heard = world.heard();
-    let is_told = |event: &str| event.contains("code: Error") && event.contains(expected);
-    assert!(matches!(&heard[..], [event] if is_told(event)), "{heard:?}");
+    let is_expected_error = |event: &str| event.contains("code: Error") && event.contains(expected);
+    assert!(
+        matches!(&heard[..], [event] if is_expected_error(event)),
+        "{heard:?}"
+    );
 }
 
 /// The client must not mistake the response to a later message for success of the dropped one.

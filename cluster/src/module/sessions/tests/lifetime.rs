@@ -77,8 +77,8 @@ fn a_client_that_closes_gets_no_event_and_a_service_that_closes_it_does() {
     world.lead();
     assert!(world.events()[0].1.contains("close_reason: ClientAction"));
     assert_eq!(world.heard(), NOTHING);
-    let (post, time) = (SessionRole::Leader(&mut world.log), world.time);
-    world.sessions.on_service_close(second, post, time);
+    let (role, time) = (SessionRole::Leader(&mut world.log), world.time);
+    world.sessions.on_service_close(second, role, time);
     assert!(world.events()[0].1.contains("close_reason: ServiceAction"));
     let heard = world.heard();
     assert!(heard[0].contains("detail: \"SERVICE_ACTION\""), "{heard:?}");

@@ -287,6 +287,6 @@ pub(super) fn connect_request(correlation_id: i64) -> SessionConnectRequest<'sta
 }
 
 fn subscribe(aeron: &Aeron, channel: &str, stream_id: i32) -> Pending<Subscription> {
-    let asked = aeron.async_add_subscription(channel, stream_id, ImageHandlers::default());
-    asked.unwrap()
+    let pending = aeron.async_add_subscription(channel, stream_id, ImageHandlers::default());
+    pending.unwrap()
 }

@@ -252,7 +252,7 @@ impl SnapshotInstaller {
             // archive. Otherwise one of them could be mistaken for a new copy.
             step @ Step::Ask(..) if !needs.files.garbage.is_checked() => step,
             step @ Step::Ask(..) if !self.begun.is_checked() => step,
-            Step::Ask(asked_ns, correlation_id) => {
+            Step::Ask(requested_ns, correlation_id) => {
                 let begun = self.begun.source();
                 match self.take_offer(install, correlation_id, needs)? {
                     Some(offer) if begun.is_none_or(|it| it == install.source_of(&offer)) => {
@@ -263,8 +263,8 @@ impl SnapshotInstaller {
                         self.discard_partial_copy(needs.files);
                         Step::Ask(0, None)
                     }
-                    None if correlation_id.is_some() && now_ns < asked_ns + AGAIN_NS => {
-                        Step::Ask(asked_ns, correlation_id)
+                    None if correlation_id.is_some() && now_ns < requested_ns + AGAIN_NS => {
+                        Step::Ask(requested_ns, correlation_id)
                     }
                     None => Step::Ask(now_ns, Some(self.ask_for_snapshots(install, needs)?)),
                 }

@@ -34,11 +34,11 @@ const LAST_LINES: usize = 12;
 #[derive(Debug)]
 pub(crate) struct Nodes {
     program: PathBuf,
-    nodes: Vec<Node>,
+    nodes: Vec<DemoNode>,
 }
 
 #[derive(Debug)]
-struct Node {
+struct DemoNode {
     config: PathBuf,
     output: PathBuf,
     child: Option<Child>,
@@ -61,7 +61,7 @@ impl Nodes {
             .map_err(DemoError::system(directory.display().to_string()))?;
         let path = directory.join("node.toml");
         fs::write(&path, config).map_err(DemoError::system(path.display().to_string()))?;
-        self.nodes.push(Node {
+        self.nodes.push(DemoNode {
             config: path,
             output: directory.join("output.log"),
             child: None,
@@ -78,13 +78,13 @@ impl Nodes {
     pub(super) fn start(&mut self, member: usize) -> Result<u32, DemoError> {
         let program = self.program.clone();
         let node = self.node(member);
-        let said = node.output.display().to_string();
+        let output_path = node.output.display().to_string();
         let output = fs::OpenOptions::new()
             .create(true)
             .append(true)
             .open(&node.output)
-            .map_err(DemoError::system(said.clone()))?;
-        let error_output = output.try_clone().map_err(DemoError::system(said))?;
+            .map_err(DemoError::system(output_path.clone()))?;
+        let error_output = output.try_clone().map_err(DemoError::system(output_path))?;
         let mut command = Command::new(&program);
         command
             .arg("node")
@@ -216,7 +216,7 @@ impl Nodes {
     }
 
     /// Returns the last lines of each node's output.
-    pub(super) fn said(&self) -> String {
+    pub(super) fn last_output(&self) -> String {
         let texts: Vec<_> = self
             .nodes
             .iter()
@@ -226,7 +226,7 @@ impl Nodes {
         texts.join("\n")
     }
 
-    fn node(&mut self, member: usize) -> &mut Node {
+    fn node(&mut self, member: usize) -> &mut DemoNode {
         self.nodes
             .get_mut(member)
             .expect("members are counted from 0 without gaps")

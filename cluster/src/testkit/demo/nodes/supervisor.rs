@@ -215,7 +215,7 @@ impl<'a> Supervisor<'a> {
         let mut seen: Vec<_> = (0..self.pids.len())
             .map(|member| format!("node {member}: {}", self.read_counters(member).describe()))
             .collect();
-        seen.push(self.nodes.said());
+        seen.push(self.nodes.last_output());
         seen.join("\n")
     }
 

@@ -21,7 +21,7 @@ pub(super) struct Client {
     /// A session that can be used once the log is committed up to this position.
     opening: Option<(Link, usize)>,
     /// The last `Bind` that was sent.
-    asked: Option<Bind>,
+    last_bind: Option<Bind>,
     last_id: i64,
     /// The id of the pending request.
     request: Option<i64>,
@@ -53,8 +53,8 @@ impl Client {
         let stream = cluster.ingress.entry(link).or_default();
         let bind = self.caller.bind(term, session);
         match self.caller.next_number() {
-            None if stream.is_empty() && (self.asked != Some(bind) || rng.u32(..8) == 0) => {
-                stream.push_back(Ingress::Bind(*self.asked.insert(bind)));
+            None if stream.is_empty() && (self.last_bind != Some(bind) || rng.u32(..8) == 0) => {
+                stream.push_back(Ingress::Bind(*self.last_bind.insert(bind)));
             }
             Some(number) if !self.caller.has_request() => {
                 self.last_id += 1;

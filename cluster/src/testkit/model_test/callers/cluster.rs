@@ -6,7 +6,7 @@ use taranis_runtime::cycle::Rng;
 
 use super::{
     Planted, Seen,
-    member::{Entry, Frame, Member, Output},
+    member::{CallersMember, Entry, Frame, Output},
 };
 use crate::consensus::codecs::callers::{Bind, BindCode, Bound, CallerBound, CallerId};
 
@@ -33,9 +33,9 @@ pub(super) struct Cluster {
     pub(super) committed: usize,
     pub(super) term: i64,
     leader: usize,
-    members: Vec<Member>,
+    members: Vec<CallersMember>,
     /// A member that has just started from the latest snapshot.
-    snapshot: Member,
+    snapshot: CallersMember,
     /// The sessions that are open at the end of the log.
     open: BTreeSet<i64>,
     /// The last id that was given to a session or a caller.
@@ -58,8 +58,8 @@ impl Cluster {
             committed: 0,
             term: 0,
             leader: 0,
-            members: vec![Member::default(); members],
-            snapshot: Member::default(),
+            members: vec![CallersMember::default(); members],
+            snapshot: CallersMember::default(),
             open: BTreeSet::new(),
             last_id: 0,
             unconfirmed: VecDeque::new(),

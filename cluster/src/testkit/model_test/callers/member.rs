@@ -31,7 +31,7 @@ pub(super) enum Output {
 }
 
 #[derive(Clone, Default)]
-pub(super) struct Member {
+pub(super) struct CallersMember {
     pub(super) table: Table,
     /// The position up to which the table has the log.
     pub(super) read: usize,
@@ -53,7 +53,7 @@ impl Entry {
     }
 }
 
-impl Member {
+impl CallersMember {
     /// Reads the rest of `log` as a follower. Returns how many torn entries it has completed.
     pub(super) fn follow(&mut self, log: &[Frame], planted: Option<Planted>) -> u64 {
         let mut completed = 0;

@@ -4,7 +4,9 @@
 //! accumulated since its last one. Those entries are committed, kept or lost with that frame.
 
 use super::Walk;
-use crate::testkit::model_test::{disk::Block, history::Violation, member::Member, world::World};
+use crate::testkit::model_test::{
+    disk::Block, history::Violation, member::ModelMember, world::World,
+};
 
 /// The number of steps that clients and services take in each round.
 const STEPS: usize = 3;
@@ -35,7 +37,7 @@ impl Callers {
 
     /// Follows what has happened in the last round, and lets the clients act.
     pub(crate) fn work(&mut self, world: &mut World) {
-        let term = |it: &Member| it.is_settled().filter(|(_, leads)| *leads);
+        let term = |it: &ModelMember| it.is_settled().filter(|(_, leads)| *leads);
         let leaders = world
             .members
             .iter()
@@ -76,7 +78,7 @@ impl Callers {
         self.frames.last().map_or(0, |(_, end)| *end)
     }
 
-    fn append(&mut self, leader: &Member) {
+    fn append(&mut self, leader: &ModelMember) {
         for block in leader.disk.log.blocks.iter().skip(self.frames.len()) {
             // A frame may end inside an entry.
             let end = self.walk.cluster.end();

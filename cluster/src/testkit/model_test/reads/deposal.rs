@@ -5,7 +5,7 @@
 //! only once in thousands of runs.
 
 use crate::testkit::model_test::{
-    member::Member,
+    member::ModelMember,
     random::{start, wipe},
     rng::Rng,
     world::World,
@@ -67,7 +67,7 @@ impl Deposal {
     }
 
     /// Returns whether a member is on the isolated side. The old leader keeps its learners.
-    fn holds(self, member: &Member, world: &World) -> bool {
+    fn holds(self, member: &ModelMember, world: &World) -> bool {
         let (isolated, id) = (&world.members[self.isolated], member.settings.member_id);
         let common = isolated.process.as_ref().map(|it| &it.common);
         let is_learner = common.is_some_and(|it| it.index_of(id).is_some() && !it.is_voter(id));
@@ -76,9 +76,9 @@ impl Deposal {
 
     /// Begins the second half, once a successor has applied more than the old leader.
     fn succeed(self, wipes: bool, rng: &mut Rng, world: &mut World) -> Option<Self> {
-        let applied = |member: &Member| member.process.as_ref().map(|it| it.applied);
+        let applied = |member: &ModelMember| member.process.as_ref().map(|it| it.applied);
         let old = applied(&world.members[self.isolated]);
-        let is_ahead = |member: &Member| leads(member) && applied(member) > old;
+        let is_ahead = |member: &ModelMember| leads(member) && applied(member) > old;
         let successor = world.members.iter().position(is_ahead)?;
         let is_other = |index: &usize| *index != successor && *index != self.isolated;
         let voter = (0..world.members.len()).find(is_other)?;
@@ -98,6 +98,6 @@ impl Deposal {
     }
 }
 
-fn leads(member: &Member) -> bool {
+fn leads(member: &ModelMember) -> bool {
     matches!(member.is_settled(), Some((_, true)))
 }

@@ -13,7 +13,7 @@ use std::collections::VecDeque;
 use self::deposal::Deposal;
 use super::{
     history::Violation,
-    member::Member,
+    member::ModelMember,
     network::InFlight,
     random::{self, Plan, Report},
     rng::Rng,
@@ -231,7 +231,7 @@ impl Reads {
         self.answered[0] + self.answered[1]
     }
 
-    fn set_timeout(&mut self, member: &mut Member) {
+    fn set_timeout(&mut self, member: &mut ModelMember) {
         let leads = matches!(member.is_settled(), Some((_, true)));
         let timeout_ns = &mut member.settings.leader_heartbeat_timeout_ns;
         let usual_ns = *self.timeout_ns.get_or_insert(*timeout_ns);
@@ -388,7 +388,7 @@ impl ReadFault {
         view: &mut View<'_>,
         message: Option<&mut ReadMessage>,
         reader: &Reader,
-        (world, member): (&World, &Member),
+        (world, member): (&World, &ModelMember),
     ) {
         match (self, message) {
             (Self::NoGate, _) => {
@@ -399,7 +399,7 @@ impl ReadFault {
             (Self::NoRound, _) => view.quorum_size = 1,
             (Self::LearnersEcho, _) => {
                 let own = member.process.as_ref().map(|it| &it.common);
-                let echoes = |other: &&Member| {
+                let echoes = |other: &&ModelMember| {
                     let id = other.settings.member_id;
                     own.is_some_and(|it| it.index_of(id).is_some() && !it.is_voter(id))
                         && world.network.is_up(other.index, member.index)
@@ -421,7 +421,7 @@ impl ReadFault {
     }
 }
 
-fn view_of(member: &Member, now_ns: i64) -> Option<View<'_>> {
+fn view_of(member: &ModelMember, now_ns: i64) -> Option<View<'_>> {
     let (process, settings) = (member.process.as_ref()?, &member.settings);
     let both = (&process.common, &process.state);
     Some(View::of(settings.member_id, settings.rules, both, now_ns))

@@ -11,7 +11,7 @@ fn established(members: usize) -> (World, usize) {
     let mut world = World::new(members, Rules::Strict, 1);
     (0..members).for_each(|index| world.start(index));
     (0..200).for_each(|_| world.run_round());
-    let leads = |member: &Member| matches!(member.is_settled(), Some((_, true)));
+    let leads = |member: &ModelMember| matches!(member.is_settled(), Some((_, true)));
     let leader = world.members.iter().position(leads).unwrap();
     (world, leader)
 }
@@ -66,7 +66,7 @@ fn only_a_quorum_of_distinct_voters_in_this_term_and_round_confirms() {
     let view = view_of(&world.members[leader], 0).unwrap();
     let mut protocol = ReadProtocol::new(0, RETRY_NS);
     protocol.on_query();
-    let asked = echoes(&step(&mut protocol, &view, None));
+    let requests = echoes(&step(&mut protocol, &view, None));
     let changes: [fn(&mut Echo); 4] = [
         |echo| echo.member_id = 99,
         |echo| echo.leadership_term_id -= 1,
@@ -74,16 +74,16 @@ fn only_a_quorum_of_distinct_voters_in_this_term_and_round_confirms() {
         |echo| echo.round += 1,
     ];
     let wrong = changes.map(|change| {
-        let mut echo = asked[1];
+        let mut echo = requests[1];
         change(&mut echo);
         echo
     });
-    for echo in [asked[0], asked[0]].into_iter().chain(wrong) {
+    for echo in [requests[0], requests[0]].into_iter().chain(wrong) {
         assert_eq!(step(&mut protocol, &view, Some(echo)), [], "{echo:?}");
     }
     let mut impaired = view;
     impaired.is_whole = false;
-    assert_eq!(step(&mut protocol, &impaired, Some(asked[1])), []);
+    assert_eq!(step(&mut protocol, &impaired, Some(requests[1])), []);
     assert_eq!(step(&mut protocol, &view, None).len(), 1);
 }
 
@@ -117,16 +117,16 @@ fn a_silent_voter_is_sent_few_rounds_and_is_asked_again_when_it_is_needed() {
     let (mut protocol, mut sent) = (ReadProtocol::new(0, RETRY_NS), 0);
     for _ in 0..1_000 {
         protocol.on_query();
-        let asked = echoes(&step(&mut protocol, &view, None));
-        sent += asked.len() - 1;
-        assert_eq!(step(&mut protocol, &view, Some(asked[0])).len(), 1);
+        let requests = echoes(&step(&mut protocol, &view, None));
+        sent += requests.len() - 1;
+        assert_eq!(step(&mut protocol, &view, Some(requests[0])).len(), 1);
     }
     assert_eq!(sent, 32);
     protocol.on_query();
     assert_eq!(step(&mut protocol, &view, None).len(), 1);
     view.now_ns = protocol.due_ns(&view).unwrap();
-    let asked = echoes(&step(&mut protocol, &view, None));
-    let outputs = step(&mut protocol, &view, Some(asked[1]));
+    let requests = echoes(&step(&mut protocol, &view, None));
+    let outputs = step(&mut protocol, &view, Some(requests[1]));
     assert!(
         matches!(outputs[..], [Output::Release { .. }]),
         "{outputs:?}"

@@ -9,7 +9,7 @@ use crate::{
         quorum::threshold,
         roster::{Answer, Change, Roster, Standing, Stored, Wanted},
     },
-    testkit::model_test::{member::Member, random::isolate, world::World},
+    testkit::model_test::{member::ModelMember, random::isolate, world::World},
 };
 
 /// The rates of one walk. Each event occurs once in that many rounds, or never if 0.
@@ -90,7 +90,7 @@ impl RosterFaults {
     }
 }
 
-pub(super) fn roster_of(member: &Member) -> Option<&Roster> {
+pub(super) fn roster_of(member: &ModelMember) -> Option<&Roster> {
     member.disk.roster.as_ref().and_then(Stored::roster)
 }
 
@@ -101,7 +101,7 @@ pub(super) fn newest(world: &World) -> Option<&Roster> {
 }
 
 /// Returns whether `roster` names the incarnation that a member has on its disk.
-pub(super) fn is_named(roster: &Roster, member: &Member) -> bool {
+pub(super) fn is_named(roster: &Roster, member: &ModelMember) -> bool {
     let stored = member.disk.roster.as_ref();
     stored.is_some_and(|it| roster.names(member.settings.member_id, it.incarnation))
 }
@@ -117,7 +117,7 @@ pub(super) fn has_roster(world: &World) -> bool {
 pub(super) fn can_spare(world: &World, index: usize) -> bool {
     let id = world.members[index].settings.member_id;
     let is_intact = |roster: &Roster| {
-        let is_sound = |member: &Member| match roster.entry(member.settings.member_id) {
+        let is_sound = |member: &ModelMember| match roster.entry(member.settings.member_id) {
             Some(_) if is_named(roster, member) => member.disk.entry.is_some_and(|it| !it.impaired),
             Some(entry) => !entry.is_voter,
             None => true,
@@ -209,7 +209,7 @@ fn partition(world: &mut World, leader: usize, roster: &Roster) {
         side.swap_remove(world.rng.index(side.len()));
     }
     side.push(own_id);
-    let is_inside = |member: &Member| side.contains(&member.settings.member_id);
+    let is_inside = |member: &ModelMember| side.contains(&member.settings.member_id);
     for from in &world.members {
         for to in &world.members {
             world

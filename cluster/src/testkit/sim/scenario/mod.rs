@@ -104,10 +104,10 @@ pub fn run_planted(
     trace: Option<Sink>,
 ) -> Result<Outcome, SimError> {
     // Unwinding is safe: all state of the run is dropped, except the caller's trace.
-    let told = catch_unwind(AssertUnwindSafe(|| {
+    let outcome = catch_unwind(AssertUnwindSafe(|| {
         run_scenario(Scenario::begin(options, bug, trace)?)
     }));
-    told.unwrap_or_else(|panic| Err(SimError::Panicked(text_of_panic(&*panic))))
+    outcome.unwrap_or_else(|panic| Err(SimError::Panicked(text_of_panic(&*panic))))
 }
 
 fn run_scenario(mut scenario: Scenario<'_>) -> Result<Outcome, SimError> {
@@ -253,7 +253,7 @@ impl<'o> Scenario<'o> {
         machines.push(Machine::new(&mut simulation, "client", CLIENT));
         let all = replicas.machines().chain(&mut machines).collect();
         let encrypted = nodes::set_up_network(&mut simulation, all, &features, options.seed, bug)?;
-        let (told, heard) = channel();
+        let (report_sender, heard) = channel();
         let (orders, ordered) = channel();
         let workload = Workload::new(options.application, SIZES).flipping(options.flipped);
         let mut scenario = Self {
@@ -298,21 +298,21 @@ impl<'o> Scenario<'o> {
         nodes::fit_network(&scenario, &mut settings);
         let (client, tally) = (options.members, requests::options(&scenario));
         scenario.let_send(plan.sent_before[0]);
-        scenario.machines[client].start(&mut scenario.simulation, &settings, |parts| {
-            parts.add_driver(&settings)?;
-            let (aeron, conductor) = parts.connect(&settings, "bidder")?;
+        scenario.machines[client].start(&mut scenario.simulation, &settings, |builder| {
+            builder.add_driver(&settings)?;
+            let (aeron, conductor) = builder.connect(&settings, "bidder")?;
             if let Some(conduct) = tally {
                 let (tally, control) = TallyClient::new(aeron.clone(), context.clone(), conduct);
-                parts.add("bidder", Box::new(tally));
+                builder.add("bidder", Box::new(tally));
                 scenario.tally = Some(control);
             }
-            let mut bidder = Bidder::new(aeron, context, work, plan, (told, ordered));
+            let mut bidder = Bidder::new(aeron, context, work, plan, (report_sender, ordered));
             // A read could reveal another bug before the check that this bug is meant for.
             if bug.is_none_or(|bug| bug == Bug::StaleReads) {
                 bidder.read_on(options.members);
             }
-            parts.add("client", Box::new(conductor));
-            parts.add("bidder", Box::new(bidder));
+            builder.add("client", Box::new(conductor));
+            builder.add("bidder", Box::new(bidder));
             Ok(())
         })?;
         Ok(scenario)
@@ -342,13 +342,13 @@ impl<'o> Scenario<'o> {
         let mut service = Some(service);
         let own_process = self.services.get_mut(member);
         let own_process = own_process.and_then(|process| Some((process, service.take()?)));
-        self.machines[member].start(&mut self.simulation, &settings, |parts| {
-            machine::add_node(parts, &settings, service)?;
+        self.machines[member].start(&mut self.simulation, &settings, |builder| {
+            machine::add_node(builder, &settings, service)?;
             for operator in &mut self.operators[..operators] {
-                operator.attach(parts, &settings)?;
+                operator.attach(builder, &settings)?;
             }
             if self.bug == Some(Bug::StrayRecordings) {
-                stray::add_recorder(parts, &settings)?;
+                stray::add_recorder(builder, &settings)?;
             }
             Ok(())
         })?;

@@ -128,9 +128,9 @@ impl Quiet {
                 pieces: 1,
             };
             let (machine, observed) = (&mut stage.machines[member], (&mut stage.observer, member));
-            machine.start_member(&mut stage.simulation, observed, &settings, |parts| {
-                add_member(parts, &settings, Box::new(service))?;
-                parts.wrap_module(|module| Box::new(Counted(module, cycles[member].clone())));
+            machine.start_member(&mut stage.simulation, observed, &settings, |builder| {
+                add_member(builder, &settings, Box::new(service))?;
+                builder.wrap_module(|module| Box::new(Counted(module, cycles[member].clone())));
                 Ok(())
             });
         }

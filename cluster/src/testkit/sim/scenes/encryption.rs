@@ -224,8 +224,8 @@ impl Agent for RawClient {
         self.received.add(polled as i64);
         let mut work = polled;
         if let Ok((channel, stream_id, message)) = self.letters.try_recv() {
-            let asked = self.aeron.async_add_publication(&channel, stream_id);
-            (self.sending, work) = (Some((asked.unwrap(), message)), work + 1);
+            let pending = self.aeron.async_add_publication(&channel, stream_id);
+            (self.sending, work) = (Some((pending.unwrap(), message)), work + 1);
         }
         if let Some(added) = self.sending.as_mut().and_then(|it| it.0.poll().unwrap()) {
             self.unsent = self.sending.take().map(|it| it.1);
@@ -249,9 +249,9 @@ fn start_raw(stage: &mut Stage, driver: usize) -> (mpsc::Sender<Letter>, String,
     require(&mut settings);
     let egress = format!("aeron:udp?endpoint=10.0.0.{number}:9000");
     let ((sender, letters), received) = (mpsc::channel(), Shared::default());
-    let started = machine.start(&mut stage.simulation, &settings, |parts| {
-        parts.add_driver(&settings)?;
-        let (aeron, conductor) = parts.connect(&settings, "raw")?;
+    let started = machine.start(&mut stage.simulation, &settings, |builder| {
+        builder.add_driver(&settings)?;
+        let (aeron, conductor) = builder.connect(&settings, "raw")?;
         let adding = aeron.async_add_subscription(&egress, 102, ImageHandlers::default())?;
         let client = RawClient {
             aeron,
@@ -263,8 +263,8 @@ fn start_raw(stage: &mut Stage, driver: usize) -> (mpsc::Sender<Letter>, String,
             egress: None,
             received: received.clone(),
         };
-        parts.add("client", Box::new(conductor));
-        parts.add("bidder", Box::new(client));
+        builder.add("client", Box::new(conductor));
+        builder.add("bidder", Box::new(client));
         Ok(())
     });
     started.unwrap();
@@ -311,7 +311,7 @@ fn a_client_reaches_neither_the_members_channels_nor_the_session_of_another() {
     let leader = stage.settle();
     stage.until("the client knows the new leader", |_| received.get() > 1);
     stage.simulation.run_for(SECOND_NS / 10);
-    let told = received.get();
+    let received_before = received.get();
     let header = SessionMessageHeader {
         leadership_term_id: stage.observer.shown(leader).unwrap().term,
         cluster_session_id: 1,
@@ -324,7 +324,7 @@ fn a_client_reaches_neither_the_members_channels_nor_the_session_of_another() {
         stage.simulation.run_for(SECOND_NS / 5);
         assert_eq!(stage.count(), count);
     }
-    assert_eq!((received.get(), plain.get()), (told + 1, 0));
+    assert_eq!((received.get(), plain.get()), (received_before + 1, 0));
 
     let mut entries = Vec::new();
     push_query(&mut entries, b"count");
@@ -341,7 +341,7 @@ fn a_client_reaches_neither_the_members_channels_nor_the_session_of_another() {
     for (client, answers) in [(&bob, 0), (&ann, 1)] {
         client.send(ingress(follower, query.to_vec())).unwrap();
         stage.simulation.run_for(SECOND_NS / 2);
-        assert_eq!(received.get(), told + 1 + answers);
+        assert_eq!(received.get(), received_before + 1 + answers);
     }
 }
 

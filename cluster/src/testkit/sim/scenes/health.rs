@@ -156,8 +156,8 @@ fn a_leader_names_the_service_that_has_let_the_log_fill() {
     let services = ALL.map(|member| {
         let settings = stage.settings(member);
         let mut process = stage.machines[member].another_process("service");
-        let started = process.start(&mut stage.simulation, &settings, |parts| {
-            parts.add_service_as(&settings, 1, Box::new(Passive))
+        let started = process.start(&mut stage.simulation, &settings, |builder| {
+            builder.add_service_as(&settings, 1, Box::new(Passive))
         });
         started.unwrap();
         process
@@ -265,10 +265,10 @@ fn a_leader_says_for_which_member_it_does_not_purge_and_stays_healthy() {
     stage.terminate(member);
     // Without its service, the member runs but never joins.
     let settings = stage.settings(member);
-    let started = stage.machines[member].start(&mut stage.simulation, &settings, |parts| {
-        parts.add_driver(&settings)?;
-        parts.add_archive(&settings)?;
-        parts.add_member(&settings, None)
+    let started = stage.machines[member].start(&mut stage.simulation, &settings, |builder| {
+        builder.add_driver(&settings)?;
+        builder.add_archive(&settings)?;
+        builder.add_member(&settings, None)
     });
     started.unwrap();
     let messages = Messages::capture();

@@ -74,19 +74,19 @@ pub(super) fn door(judge: fn(i64, &[u8]) -> Verdict) -> AccessControl {
 #[test]
 fn a_member_heals_and_a_challenged_backup_copies_where_archives_demand_a_token() {
     let mut stage = Stage::new(1);
-    stage.prepare = |parts| {
-        parts.set_archive_access_control(door(|_, shown| match shown {
+    stage.prepare = |builder| {
+        builder.set_archive_access_control(door(|_, shown| match shown {
             TOKEN => Verdict::Authenticated(Vec::new()),
             _ => Verdict::Rejected,
         }));
         // The session ids of backups are negative, unlike those of clients.
-        parts.set_cluster_access_control(door(|id, shown| match (id, shown) {
+        builder.set_cluster_access_control(door(|id, shown| match (id, shown) {
             (0.., _) => Verdict::Authenticated(Vec::new()),
             (_, TOKEN) => Verdict::Challenge(b"ab".to_vec()),
             _ => Verdict::Rejected,
         }));
-        parts.set_archive_credentials(Credentials::new(Tokens));
-        parts.set_backup_credentials(Credentials::new(Tokens));
+        builder.set_archive_credentials(Credentials::new(Tokens));
+        builder.set_backup_credentials(Credentials::new(Tokens));
     };
     let follower = (stage.start_all() + 1) % 3;
     stage.purge(&ALL);
@@ -140,8 +140,9 @@ impl Agent for Guesser {
 #[test]
 fn a_stranger_gets_into_no_session_before_or_after_a_change_of_leader() {
     let mut stage = Stage::new(2);
-    stage.prepare =
-        |parts| parts.set_cluster_access_control(door(|_, _| Verdict::Authenticated(Vec::new())));
+    stage.prepare = |builder| {
+        builder.set_cluster_access_control(door(|_, _| Verdict::Authenticated(Vec::new())))
+    };
     assert_stranger_is_kept_out(stage);
 }
 

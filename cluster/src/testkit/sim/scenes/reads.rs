@@ -239,8 +239,8 @@ fn queries_are_unsupported_without_on_query_and_under_rules_that_allow_java() {
 #[test]
 fn every_member_tells_its_service_the_principal_of_a_querys_session() {
     let mut stage = Stage::new(1);
-    stage.prepare = |parts| {
-        parts.set_cluster_access_control(door(|_, _| Verdict::Authenticated(b"ann".to_vec())));
+    stage.prepare = |builder| {
+        builder.set_cluster_access_control(door(|_, _| Verdict::Authenticated(b"ann".to_vec())));
     };
     let (mut stage, client, _) = started(stage);
     for member in ALL {
@@ -323,10 +323,10 @@ fn a_query_allocates_nothing_in_the_client_the_consensus_module_or_the_container
             pieces: 1,
         });
         let meter = |agent| -> Box<dyn Agent> { Box::new(Metered(agent, allocated.clone())) };
-        let add = |parts: &mut NodeBuilder| {
-            add_member(parts, &settings, Box::new(service))?;
-            parts.wrap_module(meter);
-            parts.wrap_role("service", meter);
+        let add = |builder: &mut NodeBuilder| {
+            add_member(builder, &settings, Box::new(service))?;
+            builder.wrap_module(meter);
+            builder.wrap_role("service", meter);
             Ok(())
         };
         let (machine, observed) = (&mut stage.machines[member], (&mut stage.observer, member));

@@ -75,8 +75,8 @@ fn a_leader_settles_while_the_name_of_an_absent_member_is_looked_up() {
             &format!("node{member}"),
             machine_of(member),
         );
-        let started = machine.start(&mut simulation, &settings, |parts| {
-            add_member(parts, &settings, Box::new(Idle))
+        let started = machine.start(&mut simulation, &settings, |builder| {
+            add_member(builder, &settings, Box::new(Idle))
         });
         started.unwrap();
         observer.on_start(member, &simulation.names(machine.host));

@@ -41,8 +41,8 @@ impl Authenticator for Door {
 #[test]
 fn later_sessions_have_the_same_credentials_and_the_principal_survives_a_snapshot() {
     let mut stage = stage();
-    stage.prepare = |parts| {
-        parts.set_cluster_access_control(AccessControl {
+    stage.prepare = |builder| {
+        builder.set_cluster_access_control(AccessControl {
             authenticator: Some(Box::new(Door::default())),
             ..AccessControl::default()
         });

@@ -154,8 +154,8 @@ fn change_leader_in_stall(stall_ns: u64, change_leader: fn(&mut Stage, usize)) -
             pieces: 1,
         };
         let mut process = stage.machines[member].another_process("service");
-        let started = process.start(&mut stage.simulation, &settings, |parts| {
-            parts.add_service_as(&settings, 1, Box::new(service))
+        let started = process.start(&mut stage.simulation, &settings, |builder| {
+            builder.add_service_as(&settings, 1, Box::new(service))
         });
         started.unwrap();
         process.process.unwrap()

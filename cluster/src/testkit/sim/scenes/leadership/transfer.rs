@@ -34,8 +34,8 @@ impl Cluster {
             let settings = configs::node(&all, member, mode);
             let mut machine = Machine::node(&mut cluster.simulation, member);
             let observed = (&mut cluster.observer, member);
-            machine.start_member(&mut cluster.simulation, observed, &settings, |parts| {
-                add_member(parts, &settings, Box::new(Idle))
+            machine.start_member(&mut cluster.simulation, observed, &settings, |builder| {
+                add_member(builder, &settings, Box::new(Idle))
             });
             cluster.machines.push(machine);
         }

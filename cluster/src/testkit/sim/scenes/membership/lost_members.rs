@@ -265,7 +265,7 @@ fn a_node_with_static_members_refuses_the_files_of_a_roster() {
     let (settings, host) = (stage.settings(0), stage.machines[0].host);
     for _ in 0..2 {
         let service = Box::new(crate::testkit::auction::Auction::new());
-        let start = |parts: &mut _| add_member(parts, &settings, service);
+        let start = |builder: &mut _| add_member(builder, &settings, service);
         let refusal = stage.machines[0].start(&mut stage.simulation, &settings, start);
         assert!(
             refusal

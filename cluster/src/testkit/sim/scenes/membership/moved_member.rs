@@ -77,8 +77,8 @@ impl Cluster {
 
     fn start_with(&mut self, member: usize, settings: &NodeSettings) {
         let observed = (&mut self.observer, member);
-        self.machines[member].start_member(&mut self.simulation, observed, settings, |parts| {
-            add_member(parts, settings, Box::new(Idle))
+        self.machines[member].start_member(&mut self.simulation, observed, settings, |builder| {
+            add_member(builder, settings, Box::new(Idle))
         });
     }
 

@@ -196,7 +196,7 @@ fn a_backup_goes_on_and_restarts_after_the_member_that_it_was_given_has_been_rep
     settings.backup.response_timeout = Nanos(500_000_000);
     settings.backup.progress_timeout = Nanos(2_000_000_000);
     let start_backup = |stage: &mut RosterStage| {
-        let add = |parts: &mut _| add_backup(parts, &settings);
+        let add = |builder: &mut _| add_backup(builder, &settings);
         (stage.machines[BACKUP].start(&mut stage.simulation, &settings, add)).unwrap();
     };
     let await_copy = |stage: &mut RosterStage, leader| {

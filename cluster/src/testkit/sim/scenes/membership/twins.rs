@@ -31,8 +31,8 @@ fn start_twin(stage: &mut Stage, member: usize) {
         member: 0,
         pieces: 1,
     });
-    let started = stage.machines[BACKUP].start(&mut stage.simulation, &settings, |parts| {
-        add_member(parts, &settings, service)
+    let started = stage.machines[BACKUP].start(&mut stage.simulation, &settings, |builder| {
+        add_member(builder, &settings, service)
     });
     started.unwrap();
 }

@@ -39,8 +39,8 @@ fn start(
         let name = format!("node{member}");
         let mut machine = Machine::new(&mut simulation, &name, machine_of(member));
         let service = service();
-        let started = machine.start(&mut simulation, &settings, |parts| {
-            add_member(parts, &settings, service)
+        let started = machine.start(&mut simulation, &settings, |builder| {
+            add_member(builder, &settings, service)
         });
         started.unwrap();
         observer.on_start(member, &simulation.names(machine.host));
@@ -96,7 +96,7 @@ impl ClusteredService for Ticking {
 /// their deadlines.
 #[test]
 fn a_thread_that_has_nothing_to_do_wakes_for_the_next_timer() {
-    let (late, told): (_, Receiver<i64>) = channel();
+    let (late, late_receiver): (_, Receiver<i64>) = channel();
     let (mut simulation, _) = start(1, type_id::CLUSTER_NODE_ROLE, || {
         Box::new(Ticking {
             deadline: 0,
@@ -104,7 +104,7 @@ fn a_thread_that_has_nothing_to_do_wakes_for_the_next_timer() {
         })
     });
     simulation.run_for(10 * SECOND_NS);
-    let late: Vec<i64> = told.try_iter().collect();
+    let late: Vec<i64> = late_receiver.try_iter().collect();
     assert!(late.len() > 100, "{}", late.len());
     assert!(late.iter().all(|late| *late == 0), "{late:?}");
 }

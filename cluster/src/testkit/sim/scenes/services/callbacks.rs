@@ -362,8 +362,8 @@ fn a_node_names_the_failure_of_its_service_in_another_process() {
         stage.simulation.run_for(SECOND_NS / 50);
         let settings = stage.settings(2);
         let mut process = stage.machines[2].another_process("service");
-        let started = process.start(&mut stage.simulation, &settings, |parts| {
-            parts.add_service_as(&settings, 1, Box::new(Failing(callback)))
+        let started = process.start(&mut stage.simulation, &settings, |builder| {
+            builder.add_service_as(&settings, 1, Box::new(Failing(callback)))
         });
         started.unwrap();
         if callback != "on_start" {

@@ -62,8 +62,8 @@ impl Flood {
         let services = ALL.map(|member| {
             let (settings, sessions) = (stage.settings(member), Shared::default());
             let mut process = stage.machines[member].another_process("service");
-            let started = process.start(&mut stage.simulation, &settings, |parts| {
-                parts.add_service_as(&settings, 1, Box::new(SessionCount(sessions.clone())))
+            let started = process.start(&mut stage.simulation, &settings, |builder| {
+                builder.add_service_as(&settings, 1, Box::new(SessionCount(sessions.clone())))
             });
             started.unwrap();
             (process, sessions)
@@ -131,11 +131,11 @@ fn a_session_opens_under_a_flood() {
     let connect = Connect::new(context, stage.simulation.now_of(machine.host)).unwrap();
     let (settings, calls) = (configs::driver(), stage.calls.clone());
     calls.left.set(1);
-    let started = machine.start(&mut stage.simulation, &settings, |parts| {
-        parts.add_driver(&settings)?;
-        let (aeron, conductor) = parts.connect(&settings, "caller")?;
-        parts.add("client", Box::new(conductor));
-        parts.add("bidder", Box::new(Caller::new(aeron, connect, calls)));
+    let started = machine.start(&mut stage.simulation, &settings, |builder| {
+        builder.add_driver(&settings)?;
+        let (aeron, conductor) = builder.connect(&settings, "caller")?;
+        builder.add("client", Box::new(conductor));
+        builder.add("bidder", Box::new(Caller::new(aeron, connect, calls)));
         Ok(())
     });
     started.unwrap();

@@ -86,8 +86,8 @@ fn faults_of(odd: usize, digest: fn(&Clockwork) -> Option<u64>) -> String {
             fired: 0,
             digest,
         };
-        let started = machine.start(&mut simulation, &settings, |parts| {
-            add_member(parts, &settings, Box::new(service))
+        let started = machine.start(&mut simulation, &settings, |builder| {
+            add_member(builder, &settings, Box::new(service))
         });
         started.unwrap();
         machines.push(machine);

@@ -185,7 +185,7 @@ struct World {
     observer: Observer,
     mode: ThreadingMode,
     report_sender: Sender<ProgressReport>,
-    told: Receiver<ProgressReport>,
+    reports: Receiver<ProgressReport>,
     /// The number of times a service has started from a snapshot.
     loaded: usize,
     seen: [[Progress; SERVICES]; MEMBERS],
@@ -196,7 +196,7 @@ impl World {
         let mut simulation = Simulation::new(configs::world(seed));
         let machines = (0..MEMBERS).map(|member| Machine::node(&mut simulation, member));
         let machines = machines.collect();
-        let (report_sender, told) = channel();
+        let (report_sender, reports) = channel();
         let mut world = Self {
             simulation,
             machines,
@@ -204,7 +204,7 @@ impl World {
             observer: Observer::new(MEMBERS, TYPES),
             mode,
             report_sender,
-            told,
+            reports,
             loaded: 0,
             seen: Default::default(),
         };
@@ -225,10 +225,10 @@ impl World {
             })
         };
         let observed = (&mut self.observer, member);
-        self.machines[member].start_member(&mut self.simulation, observed, &settings, |parts| {
-            add_member(parts, &settings, chain(0))?;
-            parts.add_service_as(&settings, 2, chain(2))?;
-            parts.add_service_as(&settings, 1, chain(1))
+        self.machines[member].start_member(&mut self.simulation, observed, &settings, |builder| {
+            add_member(builder, &settings, chain(0))?;
+            builder.add_service_as(&settings, 2, chain(2))?;
+            builder.add_service_as(&settings, 1, chain(1))
         });
     }
 
@@ -242,9 +242,9 @@ impl World {
         let until_ns = self.simulation.now_ns() + 120 * SECOND_NS;
         loop {
             self.simulation.run_for(SECOND_NS / 20);
-            for told in self.told.try_iter() {
-                self.seen[told.member][told.service] = told.seen;
-                self.loaded += usize::from(told.is_loaded);
+            for report in self.reports.try_iter() {
+                self.seen[report.member][report.service] = report.seen;
+                self.loaded += usize::from(report.is_loaded);
             }
             if holds(self) {
                 return;

@@ -112,8 +112,8 @@ impl Scene {
         let services = ALL.map(|member| {
             let settings = stage.settings(member);
             let mut process = stage.machines[member].another_process("service");
-            let started = process.start(&mut stage.simulation, &settings, |parts| {
-                parts.add_service_as(&settings, 1, Box::new(Tally::default()))
+            let started = process.start(&mut stage.simulation, &settings, |builder| {
+                builder.add_service_as(&settings, 1, Box::new(Tally::default()))
             });
             started.unwrap();
             process

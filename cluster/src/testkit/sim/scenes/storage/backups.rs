@@ -185,16 +185,16 @@ impl World {
     fn start_member(&mut self, at: usize, settings: NodeSettings) {
         let machine = &mut self.machines[at];
         let observed = (&mut self.observer, at);
-        machine.start_member(&mut self.simulation, observed, &settings, |parts| {
-            add_member(parts, &settings, Box::new(Ticking::default()))
+        machine.start_member(&mut self.simulation, observed, &settings, |builder| {
+            add_member(builder, &settings, Box::new(Ticking::default()))
         });
     }
 
     fn start_backup(&mut self) {
         let settings = backup_settings(&self.members);
         let machine = &mut self.machines[BACKUP];
-        let started = machine.start(&mut self.simulation, &settings, |parts| {
-            add_backup(parts, &settings)
+        let started = machine.start(&mut self.simulation, &settings, |builder| {
+            add_backup(builder, &settings)
         });
         started.unwrap();
     }

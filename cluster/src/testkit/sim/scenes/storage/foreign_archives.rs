@@ -31,8 +31,8 @@ fn start_other_cluster(stage: &mut Stage) {
             stage.machines[BACKUP].kill_after(&mut stage.simulation, 0);
             stage.until("it is dead", |stage| !stage.is_alive(BACKUP));
         }
-        let started = stage.machines[BACKUP].start(&mut stage.simulation, &settings, |parts| {
-            add_member(parts, &settings, Box::new(Idle))
+        let started = stage.machines[BACKUP].start(&mut stage.simulation, &settings, |builder| {
+            add_member(builder, &settings, Box::new(Idle))
         });
         started.unwrap();
         stage.simulation.run_for(SECOND_NS / 3);

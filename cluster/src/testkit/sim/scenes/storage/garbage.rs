@@ -183,11 +183,11 @@ fn a_member_deletes_the_unfinished_snapshot_of_a_service_on_another_stream() {
         member: 0,
         pieces: 1_000,
     });
-    let started = stage.machines[member].start(&mut stage.simulation, &settings, |parts| {
-        parts.add_driver(&settings)?;
-        parts.add_archive(&settings)?;
-        parts.add_member(&settings, None)?;
-        parts.add_service_as(&of_service, 0, service)
+    let started = stage.machines[member].start(&mut stage.simulation, &settings, |builder| {
+        builder.add_driver(&settings)?;
+        builder.add_archive(&settings)?;
+        builder.add_member(&settings, None)?;
+        builder.add_service_as(&of_service, 0, service)
     });
     started.unwrap();
     stage.simulation.run_for(SECOND_NS);

@@ -79,10 +79,10 @@ fn a_member_that_waits_for_its_service_at_the_start_holds_the_purge_back() {
     stage.purge(&ALL);
     stage.terminate(member);
     let settings = stage.settings(member);
-    let started = stage.machines[member].start(&mut stage.simulation, &settings, |parts| {
-        parts.add_driver(&settings)?;
-        parts.add_archive(&settings)?;
-        parts.add_member(&settings, None)
+    let started = stage.machines[member].start(&mut stage.simulation, &settings, |builder| {
+        builder.add_driver(&settings)?;
+        builder.add_archive(&settings)?;
+        builder.add_member(&settings, None)
     });
     started.unwrap();
     stage.simulation.run_for(6 * SECOND_NS);
