@@ -106,7 +106,7 @@ mod tests {
 
     /// Every error code converts to its relevant id and back (06 §4).
     #[test]
-    fn codes_and_relevant_ids_go_there_and_back() {
+    fn error_codes_round_trip_through_their_relevant_ids() {
         for (id, code) in (0..).zip(ErrorCode::ALL) {
             assert_eq!(code.relevant_id(), id);
             assert_eq!(ErrorCode::of(id), Some(code));

@@ -302,7 +302,7 @@ mod tests {
 
     /// The position arithmetic agrees with the reference implementation of 06 §3.2.
     #[test]
-    fn places_agree_with_division() {
+    fn segment_arithmetic_agrees_with_division() {
         let mut rng = fastrand::Rng::with_seed(7);
         for _ in 0..2_000 {
             let term = 1 << rng.i32(16..=20);
@@ -326,7 +326,7 @@ mod tests {
     /// Names that lack a `-` or start with one are ignored, and all other `.rec` names must be
     /// well-formed (06 §3.1).
     #[test]
-    fn names_go_there_and_back() {
+    fn segment_file_names_round_trip_and_malformed_ones_are_errors() {
         let name = SegmentName {
             recording_id: 12,
             base: 131_072,
@@ -372,7 +372,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses_lengths_no_segment_has() {
+    fn invalid_segment_lengths_are_refused() {
         let shape = Shape::new(1 << 20, 0).unwrap();
         for bad in [0, -1, 65_536, (1 << 20) - 1, 3 << 20, i32::MIN] {
             assert!(Geometry::new(shape, bad).is_err(), "{bad}");

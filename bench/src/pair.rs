@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn the_failure_of_one_ends_the_other_and_is_the_cause() {
+    fn a_failure_of_one_side_stops_the_other_and_is_the_reported_error() {
         let failing = |_: &mut Waiter| Err::<(), _>(BenchError::Settings("no".to_owned()));
         for result in [
             pair(&|| Ok(())).run(for_ever, failing),
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_watched_ends_both_and_is_the_cause() {
+    fn an_error_from_the_watch_callback_stops_both_sides_and_is_reported() {
         let watch = || Err(BenchError::Interrupted("SIGINT"));
         let ended = pair(&watch).run(for_ever, for_ever).unwrap_err();
         assert_eq!(ended.to_string(), "interrupted by SIGINT");

@@ -353,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn round_trips_are_held_against_the_floor_by_their_medians() {
+    fn round_trips_are_compared_with_the_floor_by_their_medians() {
         let report = report(Program::RoundTrip, trips(1_000), trips(500));
         let text = report.to_text();
         let floor = text
@@ -380,7 +380,7 @@ mod tests {
     }
 
     #[test]
-    fn throughput_is_held_against_the_floor_by_payload() {
+    fn throughput_is_compared_with_the_floor_by_payload() {
         let text = report(Program::Throughput, flow(5_000_000), flow(20_000_000)).to_text();
         assert!(text.contains("       1,000       5.0   1.00 s\n"), "{text}");
         assert!(
@@ -398,7 +398,7 @@ mod tests {
     }
 
     #[test]
-    fn files_of_the_floor_stand_beside_that_of_the_run() {
+    fn floor_files_are_named_after_the_file_of_the_run() {
         let at = |file: &str| beside(Path::new(file), "floor-x").display().to_string();
         assert_eq!(at("a/rtt.hgrm"), "a/rtt.floor-x.hgrm");
         assert_eq!(at("a/rtt"), "a/rtt.floor-x");

@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_message_out_of_order_or_cut_short_is_a_fault() {
+    fn a_reordered_truncated_or_corrupted_message_is_a_fault() {
         let mut message = Message::of(32);
         let mut order = SequenceChecker::new(32);
         assert_eq!(order.take(message.write(0, 77)), Some(77));

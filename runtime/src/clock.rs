@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_process_has_used_some_time_and_one_that_is_not_there_has_none() {
+    fn a_live_process_has_cpu_time_and_a_missing_one_has_none() {
         let before_ns = cpu_ns_of(std::process::id()).unwrap();
         assert!(before_ns > 0);
         thread::scope(|scope| scope.spawn(|| black_box((0..100_000).sum::<u64>())).join()).unwrap();

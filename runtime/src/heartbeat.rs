@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn signs_of_life_are_given_while_their_thread_is_held_up_and_only_then() {
+    fn heartbeats_are_written_for_a_thread_only_while_it_is_stalled() {
         let (heartbeats, mut agent) = Heartbeats::new();
         let (clock, beat) = (CycleClock::new(), Word64::alone(-1));
         heartbeats.watch(

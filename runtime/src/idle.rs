@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn a_thread_waits_long_until_it_meets_work_that_nobody_rings_for() {
+    fn a_thread_parks_long_until_it_finds_work_that_came_without_a_wake_up() {
         let mut wait_policy = WaitPolicy::default();
         assert!(!wait_policy.note(CycleStatus::Worked(3)));
         assert!(!wait_policy.may_wait(), "there may be more");
@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_rung_looks_for_work_before_it_announces_that_it_waits() {
+    fn a_signalled_thread_polls_for_work_before_it_waits_again() {
         let mut wait_policy = WaitPolicy::default();
         for (woken, may_wait) in [
             (WakeReason::Signal, false),
@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_rung_soon_looks_some_more_times_before_the_next_wait() {
+    fn a_thread_that_was_woken_soon_polls_a_few_more_times_before_the_next_wait() {
         let mut wait_policy = WaitPolicy::default();
         for (took_ns, tries) in [(QUICK_WAKE_NS - 1, TRIES), (QUICK_WAKE_NS, 0)] {
             wait_policy.waited(LONGEST_NS, WakeReason::Signal, took_ns);
@@ -344,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn who_expects_no_more_spares_the_cycle_before_its_look_unless_it_is_rung_soon() {
+    fn a_thread_that_expects_no_more_work_waits_at_once_unless_it_was_woken_soon() {
         for (took_ns, may_wait) in [(QUICK_WAKE_NS - 1, false), (QUICK_WAKE_NS, true)] {
             let mut wait_policy = WaitPolicy::default();
             wait_policy.waited(LONGEST_NS, WakeReason::Signal, took_ns);

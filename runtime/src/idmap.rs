@@ -442,7 +442,7 @@ mod tests {
     }
 
     #[test]
-    fn retain_that_removes_the_last_ends() {
+    fn retain_terminates_when_it_removes_the_last_entry() {
         let mut map = IdMap::new();
         for key in 0..10 {
             map.insert(key, ());

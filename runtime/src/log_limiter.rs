@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_same_is_told_once_in_a_while_with_its_count_and_another_at_once() {
+    fn a_repeated_warning_is_rate_limited_and_counted_and_a_different_one_is_logged_at_once() {
         let mut limiter = LogLimiter::default();
         let heard = [
             ("full at 96", 0),
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flood_of_different_warnings_is_remembered_in_part_alone() {
+    fn the_number_of_remembered_warnings_is_bounded() {
         let mut limiter = LogLimiter::default();
         for letter in 'a'..='z' {
             assert!(limiter.admit(&letter.to_string(), 0).is_some());

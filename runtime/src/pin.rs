@@ -153,7 +153,7 @@ mod tests {
     /// still use them.
     #[test]
     #[cfg_attr(miri, ignore = "asks the kernel")]
-    fn a_core_outside_the_present_mask_can_be_had() {
+    fn a_thread_can_be_pinned_to_a_core_outside_its_current_mask() {
         // Use a temporary thread, so that the test thread's affinity does not change.
         let narrowed = thread::Builder::new().spawn(|| {
             let all = ask_kernel();
@@ -169,7 +169,7 @@ mod tests {
 
     #[test]
     #[cfg_attr(miri, ignore = "asks the kernel")]
-    fn a_core_that_is_not_there_is_refused_with_those_that_are() {
+    fn an_unavailable_core_is_refused_with_the_list_of_allowed_cores() {
         for core in [
             SET_CORES - 1,
             SET_CORES,

@@ -94,13 +94,13 @@ mod tests {
     }
 
     #[test]
-    fn what_fails_again_and_again_is_tried_ever_more_rarely_down_to_a_least_rate() {
+    fn the_retry_delay_doubles_up_to_its_maximum() {
         let backoff = RetryBackoff::new(SECOND / 10, SECOND);
         assert_eq!(tries(backoff, 5 * SECOND), [0, 1, 3, 7, 15, 25, 35, 45]);
     }
 
     #[test]
-    fn one_failure_may_be_free_and_a_row_of_them_is_not() {
+    fn a_forgiving_backoff_retries_the_first_failure_at_once_and_delays_later_ones() {
         let mut backoff = RetryBackoff::forgiving(10, 100);
         backoff.failed(0);
         assert!(backoff.is_due(0));

@@ -276,7 +276,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_end_waits_longer_for_what_an_application_does_because_of_it() {
+    fn a_shutdown_waits_longer_for_a_callback_that_began_because_of_it() {
         let second = 1_000_000_000;
         for (held, waited, expected) in [
             (0, 100, false),

@@ -259,7 +259,7 @@ mod tests {
     /// GNU `timeout` sends its signal to the child, and then to the child's group.
     #[test]
     #[cfg_attr(miri, ignore = "starts a process")]
-    fn one_request_may_come_as_two_signals() {
+    fn two_signals_in_quick_succession_count_as_one_request() {
         assert_eq!(child("child_that_is_asked_by_two_signals"), Some(ALIVE));
     }
 

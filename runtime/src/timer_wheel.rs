@@ -474,7 +474,7 @@ mod tests {
     }
 
     #[test]
-    fn measures_that_are_no_powers_of_two_are_refused() {
+    fn dimensions_that_are_not_powers_of_two_are_refused() {
         assert_eq!(
             TimerWheel::new(0, 7, 8, 16).unwrap_err(),
             BadWheel::TickResolution(7)

@@ -47,7 +47,7 @@ mod tests {
 
     #[test]
     #[cfg_attr(miri, ignore = "asks the system")]
-    fn a_user_with_a_number_has_the_name_of_the_list() {
+    fn the_user_name_matches_the_passwd_entry_of_the_uid() {
         // SAFETY: no memory is passed.
         let uid = unsafe { libc::getuid() }.to_string();
         let Ok(list) = std::fs::read_to_string("/etc/passwd") else {

@@ -84,7 +84,7 @@ fn uses_unsafe(text: &str) -> bool {
 }
 
 #[test]
-fn unsafe_stands_only_where_it_is_allowed() {
+fn unsafe_code_appears_only_where_it_is_allowed() {
     assert!(uses_unsafe("let x = unsafe { y };"));
     assert!(!uses_unsafe("// unsafe { y }"));
     for crate_name in CRATES {
@@ -97,7 +97,7 @@ fn unsafe_stands_only_where_it_is_allowed() {
 }
 
 #[test]
-fn three_crates_forbid_unsafe_code_and_every_crate_has_its_page() {
+fn three_crates_forbid_unsafe_code_and_every_crate_has_a_crate_level_doc_comment() {
     for crate_name in CRATES {
         let text = fs::read_to_string(root().join(crate_name).join("src/lib.rs")).unwrap();
         assert!(
@@ -115,7 +115,7 @@ fn three_crates_forbid_unsafe_code_and_every_crate_has_its_page() {
 
 /// Only tests may use `log::testing`, which gives access to both sides of a log buffer.
 #[test]
-fn no_product_code_comes_in_by_the_door_for_tests() {
+fn no_product_code_uses_log_testing() {
     let uses = |text: &str| text.contains("log::testing");
     assert!(uses("taranis_transport::log::testing::attach(region)"));
     for (name, text) in CRATES.iter().flat_map(|crate_name| sources(crate_name)) {
@@ -164,7 +164,7 @@ fn both_ends_of_every_ordering_are_labelled() {
 }
 
 #[test]
-fn sources_leave_nothing_undone() {
+fn sources_contain_no_todo_or_fixme_markers() {
     for crate_name in CRATES {
         for (name, text) in sources(crate_name)
             .into_iter()

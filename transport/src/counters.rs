@@ -426,7 +426,7 @@ mod tests {
     }
 
     #[test]
-    fn system_counters_stand_at_their_own_ids() {
+    fn system_counters_have_their_fixed_ids() {
         for (at, counter) in SystemCounter::ALL.iter().enumerate() {
             assert_eq!(usize::try_from(counter.id()).unwrap(), at);
             assert_eq!(counter.key()[0..4], counter.id().to_le_bytes());

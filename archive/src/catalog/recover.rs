@@ -131,7 +131,7 @@ mod tests {
 
     /// Checks the verdict for every combination of last segment file and recorded position.
     #[test]
-    fn the_table_has_a_verdict_for_everything() {
+    fn recovery_has_a_verdict_for_every_last_segment_and_recorded_position() {
         let (first, second, third) = (TERM, 3 * TERM, 5 * TERM);
         let files = [None, Some(0), Some(first), Some(second), Some(third)];
         let words = [

@@ -57,7 +57,7 @@ mod tests {
     const RESPONSE: &str = "aeron:udp?endpoint=b:0";
 
     #[test]
-    fn only_an_archive_of_another_owner_objects() {
+    fn only_an_archive_of_another_owner_rejects_the_response_channel() {
         let mut control = ChannelUri::parse("aeron:udp?endpoint=a:1|alias=mine").unwrap();
         let response = |control: &ChannelUri| pass_on(&control.to_string(), RESPONSE.into());
         assert_eq!(response(&control).unwrap(), RESPONSE);

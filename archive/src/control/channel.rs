@@ -104,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_know_what_makes_a_channel_another_one() {
+    fn a_recording_key_holds_only_the_parameters_that_identify_a_channel() {
         let key = |text: &str| recording_key(&ChannelUri::parse(text).unwrap(), 7);
         assert_eq!(key("aeron:ipc"), "7:ipc");
         assert_eq!(

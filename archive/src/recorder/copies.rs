@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn made_up_lengths_end_it() {
+    fn an_invalid_frame_length_stops_checksumming() {
         for length in [-1_i32, 0, 31, i32::MAX, 4096] {
             let mut frames = frame(b"abc", 1);
             frames[..4].copy_from_slice(&length.to_le_bytes());

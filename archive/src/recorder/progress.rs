@@ -258,7 +258,7 @@ mod tests {
     /// A saved position is valid only until the next reboot, and only for the recording's start or
     /// extension that saved it (a deviation from 07 §9).
     #[test]
-    fn the_next_start_finds_what_was_left_behind() {
+    fn a_saved_position_is_valid_only_in_the_same_boot_and_for_the_same_start_or_extension() {
         let region = Region::heap(LENGTH);
         let boot = Some(7 << 64 | 9);
         let mut progress = Progress::over(&region, boot).unwrap();

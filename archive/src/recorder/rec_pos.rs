@@ -181,7 +181,7 @@ mod tests {
 
     /// Keys have Aeron's layout, and long source identities are truncated (06 §11).
     #[test]
-    fn keys_go_there_and_back_and_long_identities_are_cut_off() {
+    fn keys_round_trip_and_long_source_identities_are_truncated() {
         let bytes = key().encode();
         assert_eq!(bytes.len(), 16 + 9 + 8);
         assert_eq!(bytes[8..16], [0xFB, 0xFF, 0xFF, 0xFF, 9, 0, 0, 0]);

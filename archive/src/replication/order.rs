@@ -105,7 +105,7 @@ mod tests {
     /// The recording channel filters by session id, and the replay goes to the bound port
     /// (07 §8.2).
     #[test]
-    fn only_the_replays_session_is_recorded_and_it_is_sent_where_the_socket_is() {
+    fn the_recording_channel_filters_by_session_id_and_the_replay_goes_to_the_bound_port() {
         let order = order();
         let recorded = order.recording_channel(7).unwrap();
         let recorded = ChannelUri::parse(&recorded).unwrap();
@@ -123,7 +123,7 @@ mod tests {
 
     /// A live merge uses manual destinations and the recording's session id (07 §8.2).
     #[test]
-    fn a_live_merge_sets_destinations_by_hand_and_keeps_the_recordings_session() {
+    fn a_live_merge_uses_manual_destinations_and_the_session_id_of_the_recording() {
         let live = ReplicationOrder {
             live_destination: Some("aeron:udp?endpoint=b:1".to_owned()),
             tags: Some((3, 4)),

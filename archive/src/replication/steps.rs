@@ -431,7 +431,7 @@ mod tests {
     /// A copy that has reached the source's stop position is reported as in sync, whether or not
     /// the replay's image has already ended (07 §8.2, D-28).
     #[test]
-    fn a_copy_that_is_whole_is_in_sync_however_its_stream_ended() {
+    fn a_copy_that_reaches_the_stop_position_is_in_sync_even_if_its_image_has_ended() {
         let order = ReplicationOrder {
             src_recording_id: 0,
             dst_recording_id: None,

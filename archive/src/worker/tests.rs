@@ -74,7 +74,7 @@ fn play(scene: Scenario) {
 }
 
 #[test]
-fn one_that_closes_first_gives_all_back_and_the_conductor_does_its_work() {
+fn a_worker_that_closes_first_returns_all_its_work_to_the_conductor() {
     play(Scenario(|mut link, mut agent, cycle| {
         assert_eq!(agent.close_work(cycle).unwrap(), WorkStatus::Worked(0));
         cycle.now.mono_ns += 10 * SECOND_NS;
@@ -91,7 +91,7 @@ fn one_that_closes_first_gives_all_back_and_the_conductor_does_its_work() {
 }
 
 #[test]
-fn one_that_is_held_up_or_gone_is_not_waited_for() {
+fn a_stalled_or_dropped_worker_is_an_error() {
     play(Scenario(|mut link, agent, cycle| {
         link.check_closing(0).unwrap();
         link.check_closing(15 * SECOND_NS).unwrap_err();

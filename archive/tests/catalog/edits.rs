@@ -171,7 +171,7 @@ fn a_full_catalog_grows_by_half() {
 
 /// An edit of an unknown or purged recording is rejected and changes nothing (06 §3.1).
 #[test]
-fn edits_of_what_is_not_there_change_nothing() {
+fn edits_of_an_unknown_or_purged_recording_change_nothing() {
     let mut twin = CatalogAndFile::new(1 << 16, None);
     twin.add(named("aeron:ipc", 1));
     twin.edit(|catalog| catalog.purged(0));
@@ -237,7 +237,7 @@ fn lists_and_lookups_go_by_id() {
 
 /// The descriptor message includes the padding of the catalog entry (06 §2.4).
 #[test]
-fn a_descriptor_message_has_the_entrys_length_and_the_asking_sessions_ids() {
+fn a_descriptor_message_has_the_length_of_the_entry_and_the_ids_of_the_request() {
     let mut twin = CatalogAndFile::new(1 << 16, None);
     twin.add(named("aeron:ipc", 1));
     let length = twin.catalog.message_length(0).unwrap();

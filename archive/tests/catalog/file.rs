@@ -29,7 +29,7 @@ const DIRECTORY: &str = "/archive";
 /// A catalog is created with the configured capacity, and has at least that capacity when it is
 /// reopened (06 §3.1).
 #[test]
-fn a_catalog_is_created_once_and_opened_ever_after() {
+fn a_catalog_is_created_with_its_capacity_and_never_shrinks_when_reopened() {
     let mut disk = MemoryDisk::default();
     let directory = Path::new(DIRECTORY);
     let path = directory.join(FILE_NAME);
@@ -44,7 +44,7 @@ fn a_catalog_is_created_once_and_opened_ever_after() {
 
 /// An interrupted creation leaves an empty or zero-filled file, which is safe to overwrite.
 #[test]
-fn a_creation_that_was_cut_short_is_made_good() {
+fn an_interrupted_creation_is_repeated() {
     for left in [&b""[..], &[0; 4096]] {
         let mut disk = MemoryDisk::default();
         let directory = Path::new(DIRECTORY);
@@ -61,7 +61,7 @@ fn a_creation_that_was_cut_short_is_made_good() {
 /// A power cut can preserve a file's name but lose its content. An empty catalog must not make the
 /// archive forget recordings whose segment files exist.
 #[test]
-fn a_catalog_of_nothing_beside_segments_is_refused_by_name_and_not_touched() {
+fn a_missing_or_blank_catalog_beside_segment_files_is_refused_and_left_unchanged() {
     let directory = Path::new(DIRECTORY);
     let path = directory.join(FILE_NAME);
     for left in [None, Some(&b""[..]), Some(&[0; 4096])] {
@@ -85,7 +85,7 @@ fn a_catalog_of_nothing_beside_segments_is_refused_by_name_and_not_touched() {
 /// Even at sync level 0, the catalog writes that add, truncate or purge a recording are synced. The
 /// write that stops a recording is not.
 #[test]
-fn new_entries_and_new_files_are_forced_and_stops_are_not() {
+fn adding_truncating_and_purging_are_synced_but_stopping_is_not() {
     let (mut file, mut queues) = adopted_with(Durability::Taken);
     let mut catalog = Catalog::new(1 << 16, None);
     let mut forced = |changes: Changes, queues: &mut HeldQueues| {
@@ -190,7 +190,7 @@ fn deliver_completion(
 /// Each write starts only after the previous one has completed, so a crash leaves a prefix of the
 /// writes.
 #[test]
-fn writes_are_in_order_and_short_ones_go_on() {
+fn writes_are_sequential_and_a_short_write_is_resumed() {
     let (mut file, mut queues) = adopted();
     let mut catalog = Catalog::new(1 << 16, Some(Checksum::Crc32));
     let mut image = catalog.image();
@@ -214,7 +214,7 @@ fn writes_are_in_order_and_short_ones_go_on() {
 }
 
 #[test]
-fn a_failed_write_is_said_and_nothing_more_is_written() {
+fn a_failed_write_is_reported_and_nothing_more_is_written() {
     for outcome in [Outcome::Failed(IoFailure { errno: 28 }), Outcome::Moved(0)] {
         let (mut file, mut queues) = adopted();
         let mut catalog = Catalog::new(1 << 16, None);
@@ -239,7 +239,7 @@ fn a_failed_write_is_said_and_nothing_more_is_written() {
 /// A full disk is detected before the catalog changes, and the file stays usable (06 §3.1,
 /// deviation D-22).
 #[test]
-fn a_full_disk_refuses_room_and_breaks_nothing() {
+fn a_reservation_fails_on_a_full_disk_and_the_file_stays_usable() {
     let (mut file, mut queues) = adopted();
     let here = Room::Here { end: 4096 };
     let new_file = Room::NewFile { length: 8192 };

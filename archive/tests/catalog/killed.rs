@@ -241,7 +241,7 @@ fn check_nothing_behind(disk: &MemoryDisk, recording: &Recording, stop: i64) {
 
 /// Recovery is correct for any payload and any subset of the in-flight writes (07 §9, D-20).
 #[test]
-fn no_acknowledged_byte_is_cut_and_no_torn_one_kept() {
+fn recovery_keeps_every_acknowledged_byte_and_no_torn_one() {
     let outcomes: Vec<Outcome> = (0..60).flat_map(record_and_kill).collect();
     let moved = outcomes.iter().filter(|it| it.stop > 0).count();
     let in_flight = outcomes.iter().filter(|it| it.taken > it.stop).count();
@@ -256,7 +256,7 @@ fn no_acknowledged_byte_is_cut_and_no_torn_one_kept() {
 /// After a power cut the progress file is from an earlier boot. Such a file must yield no saved
 /// positions, and neither must a truncated or missing one.
 #[test]
-fn evidence_of_another_boot_is_none() {
+fn a_progress_file_of_another_boot_or_a_damaged_one_is_ignored() {
     let directory = FreshDir::in_shm("boot");
     let words = directory.join(progress::FILE_NAME);
     let mut progress = Progress::create(&FileRegions, &words, BOOT).unwrap();

@@ -23,7 +23,7 @@ fn fixture(mode: WriteMode, start: i64) -> RecorderFixture {
 
 /// The recorded position advances when a write completes, never when it is submitted.
 #[test]
-fn a_position_keeps_still_while_completions_are_withheld() {
+fn the_recorded_position_does_not_advance_while_completions_are_withheld() {
     for mode in MODES {
         let mut fixture = fixture(mode, 0);
         for _ in 0..20 {
@@ -67,7 +67,7 @@ fn a_write_that_completes_early_waits_for_those_before_it() {
 /// The last partial page is written from a buffer that is zeroed beyond the position, with one
 /// write per page at a time.
 #[test]
-fn direct_writes_are_whole_pages_zero_beyond_the_position() {
+fn direct_writes_are_whole_pages_zeroed_beyond_the_position() {
     let start = 5 * 1024;
     let mut fixture = fixture(WriteMode::Direct, start);
     fixture.stream.offer(&[3; 100]);
@@ -100,7 +100,7 @@ fn direct_writes_are_whole_pages_zero_beyond_the_position() {
 /// The next segment file is created only when the previous one is full and completely written
 /// (07 §4.2 step 5).
 #[test]
-fn a_segment_follows_when_the_one_before_is_written_whole() {
+fn the_next_segment_is_created_only_when_the_previous_one_is_completely_written() {
     for mode in MODES {
         let mut fixture = fixture(mode, 0);
         // A term holds 46 frames of 1,408 bytes. The 47th does not fit, so the term ends with
@@ -155,7 +155,7 @@ fn padding_is_a_header_and_zeros() {
 
 /// With a record checksum, the session id field of each data frame holds the checksum (06 §3.2).
 #[test]
-fn checksums_take_the_session_ids_place_in_the_file_alone() {
+fn a_checksum_replaces_the_session_id_only_in_the_file() {
     for mode in MODES {
         let settings = WriterSettings {
             checksum: Some(Checksum::Crc32c),
@@ -193,7 +193,7 @@ fn checksums_take_the_session_ids_place_in_the_file_alone() {
 
 /// A short write resumes where it stopped, or in direct mode at the start of that page.
 #[test]
-fn a_short_write_goes_on_with_its_rest() {
+fn a_short_write_is_resumed() {
     for (mode, moved, rest) in [
         (WriteMode::Buffered, 5000, 5000),
         (WriteMode::Direct, 5000, 4096),

@@ -133,7 +133,7 @@ pub(super) fn frames(base: i64, position: i64) -> Vec<u8> {
 /// An interrupted recording stops after its last frame, or at its start position if it has no
 /// frames (07 §9 steps 1, 2 and 5).
 #[test]
-fn a_recording_stops_behind_its_last_frame() {
+fn an_interrupted_recording_stops_after_its_last_frame() {
     let mut none = Case::new(4096);
     assert_eq!(none.repair(TornTail::Refuse).unwrap().stop, 4096);
 
@@ -190,7 +190,7 @@ fn a_recording_ends_before_the_first_file_that_is_too_short() {
 
 /// A recording id is not reused even if its catalog entry is lost and only its files remain.
 #[test]
-fn the_next_recording_has_no_id_of_which_there_are_files() {
+fn a_recording_id_is_not_reused_while_its_files_exist() {
     let mut case = Case::new(0);
     case.disk.create(&path("7-0.rec"), &[], 0).unwrap();
     case.disk.create(&path("9-0.rec.del"), &[], 0).unwrap();
@@ -201,7 +201,7 @@ fn the_next_recording_has_no_id_of_which_there_are_files() {
 /// After a forced unmount, or in a copy made while the archive ran, written data can be missing.
 /// The progress file is therefore trusted only if a frame ends at its position (D-20).
 #[test]
-fn evidence_that_the_files_do_not_bear_out_is_none() {
+fn a_saved_position_is_ignored_unless_a_frame_ends_there() {
     let mut lost = Case::new(0);
     lost.segment(0, &frames(0, 8192));
     assert_eq!(lost.repair_recorded(20_480).unwrap().stop, 8192);
@@ -268,7 +268,7 @@ fn a_last_frame_that_may_be_torn_is_refused_or_cut_off() {
 /// A last frame counts as intact if it lies in one page, has a non-zero byte in each later page, or
 /// is padding (07 §9 step 4).
 #[test]
-fn what_proves_a_last_frame_whole() {
+fn a_last_frame_is_intact_if_it_fits_one_page_has_data_in_each_page_or_is_padding() {
     let last = |payload: &[u8], at: i64| {
         let mut case = Case::new(0);
         let mut bytes = frames(0, at);
@@ -383,7 +383,7 @@ fn a_checksum_cuts_what_is_torn_and_leaves_other_damage_to_a_replay() {
 /// Bytes that are not a valid frame for their stream position end the recording, whatever length
 /// they claim (07 §9).
 #[test]
-fn bytes_that_are_no_frame_end_it() {
+fn an_invalid_frame_ends_the_recording() {
     for (at, value) in [(0, i32::MAX), (0, 31), (0, -5), (8, 4096), (20, 1)] {
         let mut case = Case::new(0);
         let mut bytes = frames(0, 4096);
@@ -399,7 +399,7 @@ fn bytes_that_are_no_frame_end_it() {
 
 /// Recovery leaves stopped, invalid and purged entries alone, and copes with 500 entries (07 §9).
 #[test]
-fn only_what_was_cut_off_is_repaired() {
+fn only_interrupted_recordings_are_repaired() {
     let mut case = Case::new(0);
     let mut catalog = Catalog::new(1 << 20, None);
     for session in 0..500 {

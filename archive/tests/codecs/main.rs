@@ -62,7 +62,7 @@ fn no_damage_panics_or_makes_a_message_that_cannot_be_written() {
 /// The decoders for requests, replies and recording events each accept their own messages and no
 /// others (06 §2.1, §2.2, §2.5).
 #[test]
-fn each_stream_knows_its_messages_and_no_others() {
+fn each_stream_decodes_only_its_own_messages() {
     for Vector { name, bytes, .. } in vectors() {
         let known = [
             !matches!(

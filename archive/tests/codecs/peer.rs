@@ -40,7 +40,7 @@ fn aeron() -> Option<Peer> {
     clippy::disallowed_methods,
     reason = "TARANIS_REWRITE asks a test to write its expectations anew"
 )]
-fn aeron_still_encodes_what_the_tests_take_for_its_encoding() {
+fn aeron_still_produces_the_stored_encodings() {
     let Some(mut aeron) = aeron() else { return };
     let now = messages::samples(&mut aeron, 0).unwrap();
     if std::env::var("TARANIS_REWRITE").is_ok() {
@@ -59,7 +59,7 @@ fn aeron_still_encodes_what_the_tests_take_for_its_encoding() {
 }
 
 #[test]
-fn aeron_reads_what_we_write_as_we_mean_it() {
+fn aeron_decodes_our_messages_to_the_same_values() {
     let Some(mut aeron) = aeron() else { return };
     messages::check_against(&mut aeron, &table(), &shared_vectors()).unwrap();
 }

@@ -199,7 +199,7 @@ fn records_lists_and_replays_with_a_java_archive() {
 }
 
 #[test]
-fn refusals_carry_the_archives_code_and_words() {
+fn refusals_carry_the_error_code_and_message_of_the_archive() {
     let Some(java) = JavaArchive::start("archive-refusals") else {
         return;
     };
@@ -234,7 +234,7 @@ impl CredentialsSupplier for FixedCredentials {
 /// A Java archive that requires authentication accepts correct credentials and challenge responses
 /// from our client, and rejects wrong ones (06 §7).
 #[test]
-fn a_java_archive_that_asks_who_we_are_takes_and_refuses_us() {
+fn a_java_archive_accepts_correct_credentials_and_rejects_wrong_ones() {
     let Some(java) = JavaArchive::start_with("archive-login", &["guarded"]) else {
         return;
     };

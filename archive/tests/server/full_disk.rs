@@ -75,12 +75,12 @@ fn child_with_a_mapped_recording() {
 /// On a full copy-on-write file system, a store to a mapped file needs space and would kill the
 /// process. The archive must keep running there, and restart.
 #[test]
-fn an_archive_outlives_a_full_disk_that_copies_on_write() {
+fn an_archive_survives_a_full_copy_on_write_file_system() {
     run_on(COPYING, &[], "child_on_a_disk_that_copies");
 }
 
 #[test]
-fn a_snapshot_is_recorded_where_nothing_goes_past_the_page_cache() {
+fn a_snapshot_is_recorded_on_a_file_system_without_direct_io() {
     run_on(
         CACHE_ALONE,
         &["--map-root-user"],

@@ -264,7 +264,7 @@ fn copy_as_response(
 /// replicates from the other. A persistent subscription also follows the Java archive's recording
 /// (06 §5.7, §10; 07 §8.2).
 #[test]
-fn over_response_channels_a_java_archive_is_asked_followed_and_copied_both_ways() {
+fn queries_replays_and_replications_work_with_a_java_archive_over_response_channels() {
     let Some(java) = JavaNode::start("responses-java") else {
         return;
     };

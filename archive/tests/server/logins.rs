@@ -107,7 +107,7 @@ impl CredentialsSupplier for Bob {
 }
 
 #[test]
-fn our_client_gets_in_as_who_it_is() {
+fn our_client_is_authenticated_and_authorised_by_its_credentials() {
     let node = guarded("archive-own-logins");
     let mut client = node.client();
     let purge = |archive: &mut Archive<'_>| {
@@ -133,7 +133,7 @@ fn our_client_gets_in_as_who_it_is() {
 
 /// A client rejected for its version has not been authenticated, so it must not get a session.
 #[test]
-fn a_client_of_another_version_gets_no_session_by_speaking_on() {
+fn a_client_rejected_for_its_version_gets_no_session_by_sending_further_requests() {
     let node = guarded("archive-version-logins");
     let mut client = node.client();
     let aeron = client.aeron().clone();

@@ -86,7 +86,7 @@ pub(crate) fn replay(archive: &mut Archive<'_>, recording_id: i64, end: i64, mes
 }
 
 #[test]
-fn both_ours_a_recording_is_replayed_also_after_a_restart() {
+fn a_recording_is_replayed_before_and_after_a_restart() {
     let mut node = OurNode::start("archive-own");
     let (mut application, mut client) = (node.client(), node.client());
     let mut archive = Archive::connect(&mut client, node.context()).unwrap();
@@ -108,7 +108,7 @@ fn both_ours_a_recording_is_replayed_also_after_a_restart() {
 /// A truncation inside a frame is rejected. One at a frame boundary succeeds and survives a restart
 /// (07 §5.2).
 #[test]
-fn both_ours_a_truncation_inside_a_term_cuts_between_frames_and_nowhere_else() {
+fn a_truncation_inside_a_term_is_allowed_only_at_a_frame_boundary() {
     let mut node = OurNode::start("archive-truncation");
     let (mut application, mut client) = (node.client(), node.client());
     let mut archive = Archive::connect(&mut client, node.context()).unwrap();
@@ -139,7 +139,7 @@ fn both_ours_a_truncation_inside_a_term_cuts_between_frames_and_nowhere_else() {
 
 /// An extension is rejected while the maximum number of concurrent recordings is active (07 §4.5).
 #[test]
-fn both_ours_an_extension_counts_against_the_recording_limit() {
+fn an_extension_counts_against_the_recording_limit() {
     let node = OurNode::start_with("archive-limit", |_, archive| {
         archive.max_concurrent_recordings = 1;
     });
@@ -176,7 +176,7 @@ fn both_ours_an_extension_counts_against_the_recording_limit() {
 /// A recording signal that arrives while the client waits for a listing is kept for `take_signals`
 /// (06 §8).
 #[test]
-fn both_ours_signals_that_come_before_a_listing_ends_are_kept() {
+fn signals_that_arrive_during_a_listing_are_kept() {
     let node = OurNode::start("archive-signals");
     let (mut application, mut client) = (node.client(), node.client());
     let mut archive = Archive::connect(&mut client, node.context()).unwrap();

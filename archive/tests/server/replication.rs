@@ -150,7 +150,7 @@ pub(crate) fn short_lived(test: &str) -> OurNode {
 /// A stopped recording is copied byte for byte, and the replication's signals arrive in the
 /// expected order (07 §8.2).
 #[test]
-fn both_ours_a_stopped_recording_is_copied_to_the_byte() {
+fn a_stopped_recording_is_replicated_byte_for_byte() {
     let (source, copier) = (
         OurNode::start("repl-whole-source"),
         OurNode::start("repl-whole-copy"),
@@ -205,7 +205,7 @@ fn both_ours_a_stopped_recording_is_copied_to_the_byte() {
 /// A recording that starts inside a segment is copied byte for byte, both into a new destination
 /// and into one that was truncated to nothing (07 §8.2).
 #[test]
-fn both_ours_a_recording_that_starts_inside_a_segment_is_copied_to_the_byte() {
+fn a_recording_that_starts_inside_a_segment_is_replicated_byte_for_byte() {
     let (source, copier) = (
         OurNode::start("repl-inside-source"),
         OurNode::start("repl-inside-copy"),
@@ -284,7 +284,7 @@ fn both_ours_a_recording_that_starts_inside_a_segment_is_copied_to_the_byte() {
 /// A replication that stops before the end of the source sends no `SYNC` signal, and an existing
 /// destination is extended from its stop position (07 §8.2).
 #[test]
-fn both_ours_a_copy_stops_where_it_is_told_and_goes_on_from_there() {
+fn a_replication_ends_at_its_stop_position_and_the_next_one_continues_from_there() {
     let (source, copier) = (
         OurNode::start("repl-on-source"),
         OurNode::start("repl-on-copy"),
@@ -342,7 +342,7 @@ fn both_ours_a_copy_stops_where_it_is_told_and_goes_on_from_there() {
 /// A replication with channel and subscription tags adds the replay's destination manually, and
 /// otherwise behaves like an untagged one (07 §8.2).
 #[test]
-fn both_ours_a_tagged_replication_is_as_any_other() {
+fn a_tagged_replication_behaves_like_an_untagged_one() {
     let (source, copier) = (
         OurNode::start("repl-tags-source"),
         OurNode::start("repl-tags-copy"),
@@ -441,7 +441,7 @@ pub(crate) fn merge(
 
 /// After a live merge ends the replication, the recording continues from the live stream (07 §8.2).
 #[test]
-fn both_ours_a_copy_merges_with_the_live_stream_and_goes_on() {
+fn a_replication_merges_with_the_live_stream_and_the_recording_continues() {
     let (source, copier) = (
         OurNode::start("repl-live-source"),
         OurNode::start("repl-live-copy"),

@@ -14,7 +14,7 @@ use crate::{
 /// Stopping a running replication ends it and its recording, and keeps the data copied so far. A
 /// second stop request is rejected (07 §8.2).
 #[test]
-fn both_ours_a_replication_is_stopped_on_its_way() {
+fn stopping_a_running_replication_keeps_the_data_copied_so_far() {
     let (source, copier) = (
         OurNode::start("repl-stop-source"),
         OurNode::start("repl-stop-copy"),
@@ -61,7 +61,7 @@ fn both_ours_a_replication_is_stopped_on_its_way() {
 /// If the destination archive restarts during a replication, the copy becomes an ordinary stopped
 /// recording that can be replayed (07 §8.2, close).
 #[test]
-fn both_ours_the_copying_archive_is_closed_on_the_way() {
+fn a_restart_of_the_destination_archive_leaves_the_copy_as_a_stopped_recording() {
     let (source, mut copier) = (
         OurNode::start("repl-closed-source"),
         OurNode::start("repl-closed-copy"),
@@ -105,7 +105,7 @@ fn both_ours_the_copying_archive_is_closed_on_the_way() {
 /// If the source archive dies, the replication ends, and the data copied so far can be replayed
 /// (07 §8.2).
 #[test]
-fn both_ours_the_source_dies_on_the_way() {
+fn a_replication_ends_if_the_source_archive_dies() {
     let (mut source, copier) = (
         short_lived("repl-dead-source"),
         short_lived("repl-dead-copy"),
@@ -154,7 +154,7 @@ fn both_ours_the_source_dies_on_the_way() {
 /// An unknown source or destination recording, or a live destination with a response channel, gets
 /// an error that names the problem (07 §8.1, §8.2).
 #[test]
-fn both_ours_what_can_not_be_replicated_is_refused_by_name() {
+fn an_invalid_replication_request_gets_an_error_that_names_the_problem() {
     let node = OurNode::start("repl-refused");
     let mut client = node.client();
     let mut archive = Archive::connect(&mut client, node.context()).unwrap();
@@ -199,7 +199,7 @@ fn both_ours_what_can_not_be_replicated_is_refused_by_name() {
 /// Errors that depend on the source's responses or on the channel are reported after the OK
 /// response (07 §8.2).
 #[test]
-fn both_ours_what_turns_out_to_be_impossible_ends_with_an_error() {
+fn a_replication_that_fails_after_the_ok_response_ends_with_an_error() {
     let (source, copier) = (
         short_lived("repl-fails-source"),
         short_lived("repl-fails-copy"),
@@ -284,7 +284,7 @@ fn both_ours_what_turns_out_to_be_impossible_ends_with_an_error() {
 /// A replication with an invalid channel URI is rejected with an error that names the invalid part
 /// (deviation D-28).
 #[test]
-fn both_ours_a_replication_on_what_is_no_channel_is_refused_with_the_reason() {
+fn a_replication_with_an_invalid_channel_is_refused_with_the_reason() {
     let copier = OurNode::start("repl-no-channel");
     let mut client = copier.client();
     let mut archive = Archive::connect(&mut client, copier.context()).unwrap();

@@ -35,7 +35,7 @@ fn must_be_cut(world: &World, id: i64, before: &[u8]) {
 /// After a kill at any step, every byte below the catalog's stop position exists, and repeating the
 /// truncation completes it.
 #[test]
-fn a_truncation_that_is_killed_loses_no_byte_below_the_stop_and_can_be_done_again() {
+fn a_killed_truncation_loses_no_byte_below_the_stop_position_and_can_be_repeated() {
     let mut stops = Vec::new();
     for steps in (0..48).step_by(2) {
         let mut world = World::new(steps);
@@ -64,7 +64,7 @@ fn a_truncation_that_is_killed_loses_no_byte_below_the_stop_and_can_be_done_agai
 /// would take the old frames after the stop position for new ones, and the old segment files would
 /// collide with the extension's new ones.
 #[test]
-fn an_extension_finds_nothing_of_a_truncation_that_was_killed() {
+fn an_extension_removes_the_leftovers_of_a_killed_truncation() {
     let mut left_behind = 0;
     for steps in (0..48).step_by(2) {
         let mut world = World::new(steps);
@@ -89,7 +89,7 @@ fn an_extension_finds_nothing_of_a_truncation_that_was_killed() {
 
 /// After an orderly shutdown, the catalog and the segment files are consistent.
 #[test]
-fn an_archive_that_is_asked_to_end_ends_its_truncations_first() {
+fn an_orderly_shutdown_completes_running_truncations_first() {
     let mut done = 0;
     for seed in 0..12 {
         let mut world = World::new(seed);
@@ -110,7 +110,7 @@ fn an_archive_that_is_asked_to_end_ends_its_truncations_first() {
 /// While a truncation is in progress, requests to truncate, purge, extend or replay the recording
 /// are rejected (07 §4.5, §5.2, §7.1).
 #[test]
-fn nothing_is_built_on_an_end_that_is_being_cut() {
+fn requests_to_change_or_replay_a_recording_are_refused_during_its_truncation() {
     let mut world = World::new(1);
     let (id, _, before) = cut(&mut world);
     let replay = Replay {
@@ -190,7 +190,7 @@ fn an_extension_does_not_wait_for_purged_segments() {
 
 /// An extension that is stopped while it waits for a truncation does not block the next extension.
 #[test]
-fn a_stopped_extension_makes_way_for_the_next() {
+fn an_extension_stopped_during_a_truncation_does_not_block_the_next_one() {
     let mut settings = Settings::seeded(7);
     settings.chore = Delay::between(10 * MS, 10 * MS);
     let mut world = World::with(settings, |_| {});
@@ -214,7 +214,7 @@ fn a_stopped_extension_makes_way_for_the_next() {
 /// Once a detach is answered, the client may move the detached files away, so the new start
 /// position must survive a kill.
 #[test]
-fn segments_are_detached_for_good_once_that_is_answered() {
+fn an_acknowledged_detach_of_segments_survives_a_kill() {
     for seed in 0..4 {
         let mut settings = Settings::seeded(seed);
         settings.disk.buffered_write = Delay::between(1, 1_000 * MS);
@@ -260,7 +260,7 @@ fn two_streams_do_not_extend_one_recording() {
 
 /// A kill during a purge leaves files that belong to no recording. The next start removes them.
 #[test]
-fn a_purge_that_is_killed_is_ended_by_the_next_start() {
+fn a_killed_purge_is_completed_at_the_next_start() {
     let mut left_behind = 0;
     for steps in (0..60).step_by(4) {
         let mut world = World::new(steps);
@@ -282,7 +282,7 @@ fn a_purge_that_is_killed_is_ended_by_the_next_start() {
 
 /// A purge also deletes detached segments, and signals only when no file is left (07 §5.1, §5.3).
 #[test]
-fn a_purge_leaves_no_file_and_says_so_when_it_is_true() {
+fn a_purge_is_signalled_only_when_no_file_is_left() {
     let mut world = World::new(2);
     let (id, _) = world.record_all([MESSAGE; 200]);
     world
@@ -298,7 +298,7 @@ fn a_purge_leaves_no_file_and_says_so_when_it_is_true() {
 /// A long purge must not delay a recorder's next segment file, although deleting and creating files
 /// share one queue of blocking operations.
 #[test]
-fn a_recorder_does_not_wait_for_all_that_is_being_purged() {
+fn a_long_purge_does_not_delay_a_recorder() {
     let mut settings = Settings::seeded(8);
     settings.chore = Delay::between(10 * MS, 10 * MS);
     let mut world = World::with(settings, |_| {});

@@ -80,7 +80,7 @@ fn more_recordings_begin_and_end_at_once_than_the_queues_hold() {
 }
 
 #[test]
-fn what_a_follower_has_read_outlives_a_stop_or_a_kill() {
+fn data_that_a_live_replay_has_delivered_survives_a_stop_or_a_kill() {
     for seed in 0..6 {
         let mut world = dedicated(seed);
         let (mut publication, id, _) = world.record();

@@ -140,7 +140,7 @@ fn a_replay_merges_with_a_stream_that_goes_on() {
 }
 
 #[test]
-fn a_merge_says_why_it_cannot_be() {
+fn a_failed_replay_merge_reports_its_cause() {
     let mut world = World::new(1);
     let mut stream = Stream::recorded(&mut world, CAST);
     let refused = merge(&mut world, &stream, "aeron:ipc").unwrap_err();
@@ -195,7 +195,7 @@ fn a_persistent_reader_that_is_dropped_from_the_live_stream_misses_nothing() {
 }
 
 #[test]
-fn a_persistent_reader_begins_where_it_is_told() {
+fn a_persistent_subscription_starts_at_the_given_position_or_at_the_live_stream() {
     let mut world = World::new(1);
     let mut stream = Stream::recorded(&mut world, CAST);
     let start = StartFrom::Position(stream.publication.position());

@@ -87,7 +87,7 @@ fn a_full_disk_refuses_what_needs_room_in_the_catalog_and_the_archive_goes_on() 
 /// A recording that fills the disk stops at the end of its last segment file, and its stream
 /// continues (07 §4.2, D-72).
 #[test]
-fn a_recording_ends_where_the_disk_does() {
+fn a_recording_that_fills_the_disk_stops_at_the_end_of_its_last_segment() {
     let mut world = small_world();
     let (mut publication, id, _) = world.record();
     world.publish(&mut publication, [MESSAGE; 10]);

@@ -14,7 +14,7 @@ impl World {
 }
 
 #[test]
-fn the_mark_is_fresh_until_the_archive_ends_and_a_killed_ones_is_taken_over_at_once() {
+fn the_mark_file_is_live_until_the_archive_stops_and_is_taken_over_at_once_after_a_kill() {
     let mut world = World::new(1);
     for _ in 0..5 {
         assert!(world.is_marked_live());

@@ -47,7 +47,7 @@ impl World {
 }
 
 #[test]
-fn segments_go_before_a_recording_that_is_active() {
+fn segments_can_be_migrated_to_the_start_of_an_active_recording() {
     let mut world = World::new(1);
     world.record_all([MESSAGE; 192]);
     let (mut publication, dst, subscription_id) = world.record_on(FROM_SEAM);
@@ -74,7 +74,7 @@ fn segments_go_before_a_recording_that_is_active() {
 }
 
 #[test]
-fn what_does_not_fit_is_refused_in_aerons_words_and_changes_nothing() {
+fn an_invalid_migration_is_refused_with_aerons_error_text_and_changes_nothing() {
     let mut world = World::with_halves(2);
     world.record_all_on(&format!("{CHANNEL}|mtu=2048"), [MESSAGE]);
     world.record_all([MESSAGE]);
@@ -109,7 +109,7 @@ fn what_does_not_fit_is_refused_in_aerons_words_and_changes_nothing() {
 /// migration, so the last files of the joined recording may lose bytes. The files before `SEAM`,
 /// where the two recordings meet, must not.
 #[test]
-fn a_power_cut_at_any_point_leaves_it_done_or_not_begun() {
+fn a_power_cut_at_any_point_leaves_a_migration_complete_or_not_started() {
     for (src, dst) in [(0, 1), (1, 0)] {
         let (mut undone, mut finished_at_start) = (0, 0);
         for round in 0.. {

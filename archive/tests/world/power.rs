@@ -123,7 +123,7 @@ impl World {
 /// file must be fsynced before it is renamed, or a power cut could keep the rename and lose the
 /// content.
 #[test]
-fn a_longer_channel_costs_no_recording() {
+fn a_power_cut_after_an_update_to_a_longer_channel_loses_no_recording() {
     for seed in 0..8 {
         let mut world = World::on_disk(seed, 0, |_| {});
         let mut recorded = world.begin_recording();
@@ -165,7 +165,7 @@ fn full_segments_are_synced_before_the_next_if_so_set_and_else_when_the_recordin
 /// Recovery must cut the recording there, even though the file system reports the page as written
 /// and it is not in the last segment.
 #[test]
-fn a_page_that_came_to_the_disk_half_full_is_found_at_the_start() {
+fn recovery_finds_a_page_of_which_only_half_reached_the_disk() {
     for is_stopped in [false, true] {
         let mut world = World::on_disk(1, 0, |_| {});
         let mut recorded = world.begin_recording();
@@ -185,7 +185,7 @@ fn a_page_that_came_to_the_disk_half_full_is_found_at_the_start() {
 }
 
 #[test]
-fn a_power_cut_takes_nothing_after_an_orderly_shutdown_or_some_seconds_after_a_stop() {
+fn a_power_cut_loses_nothing_after_an_orderly_shutdown_or_some_seconds_after_a_stop() {
     for seed in 0..12 {
         let mode = [WriteMode::Buffered, WriteMode::Direct][seed as usize % 2];
         let mut settings = Settings::seeded(seed);
@@ -298,7 +298,7 @@ fn a_hole_before_the_end_is_found_at_the_start() {
 /// A segment file that a truncation unlinked without an fsync may reappear after a power cut. It
 /// must not become the end of the recording, at any sync level.
 #[test]
-fn what_was_cut_off_stays_away() {
+fn truncated_data_does_not_reappear_after_a_power_cut() {
     for seed in 0..10 {
         let mut world = World::on_disk(seed, seed as u32 % 2, |_| {});
         let mut recorded = world.begin_recording();
@@ -330,7 +330,7 @@ fn what_was_cut_off_stays_away() {
 /// A recording id is never reused, because the old recording's files would collide with the new
 /// one's.
 #[test]
-fn ids_do_not_come_back() {
+fn recording_ids_are_not_reused_after_a_power_cut() {
     for seed in 0..12 {
         let mut world = World::on_disk(seed, 0, |_| {});
         let mut last = -1;

@@ -17,7 +17,7 @@ const MESSAGE: usize = 992;
 /// The recording position counter must advance when a write completes, never when it is submitted
 /// to the kernel.
 #[test]
-fn the_counter_keeps_still_while_completions_are_withheld() {
+fn the_position_counter_does_not_advance_while_completions_are_withheld() {
     for mode in [WriteMode::Buffered, WriteMode::Direct] {
         let mut settings = Settings::seeded(1);
         let withheld = 1_000 * MS;
@@ -135,7 +135,7 @@ fn the_counter_of_a_dead_archive_is_not_taken_for_that_of_the_next() {
 }
 
 #[test]
-fn a_snapshot_has_one_piece_at_a_time_on_its_way_to_the_disk() {
+fn a_snapshot_recording_has_one_write_in_flight_unless_writes_are_direct() {
     for (write_mode, pieces) in [(WriteMode::Buffered, 1), (WriteMode::Direct, 2)] {
         let mut settings = Settings::seeded(1);
         let withheld = 1_000 * MS;

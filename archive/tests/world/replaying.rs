@@ -109,7 +109,7 @@ fn a_replay_from_inside_a_frame_is_refused() {
 /// A bounded replay ends at the last value of its limit counter once that is closed, even if a
 /// counter with a greater value reuses the id.
 #[test]
-fn a_bounded_replay_ends_at_its_bound_when_the_counter_goes() {
+fn a_bounded_replay_ends_at_the_last_limit_when_its_counter_is_closed() {
     for is_reused in [false, true] {
         let mut world = World::new(3);
         let (id, _) = world.record_all([MESSAGE; 100]);
@@ -184,7 +184,7 @@ fn a_replay_that_is_stopped_is_revoked() {
 /// A replay of an active recording waits at the end of a segment, whether or not the next file
 /// exists.
 #[test]
-fn a_follower_at_the_end_of_a_segment_opens_no_file_before_its_bytes_are_there() {
+fn a_live_replay_waits_at_the_end_of_a_segment_until_more_is_recorded() {
     let mut world = World::new(5);
     let (mut publication, id, subscription_id) = world.record();
     let end = world.publish(&mut publication, [MESSAGE; 64]);
@@ -236,7 +236,7 @@ fn a_replay_of_a_segment_that_is_too_short_ends_with_an_error() {
 /// A second replay to the same endpoint succeeds while the driver is still closing that endpoint.
 /// The driver rejects the publication at first, so the archive has to retry (07 §7.2).
 #[test]
-fn a_replay_goes_where_the_one_before_is_being_closed() {
+fn a_replay_succeeds_while_the_endpoint_of_the_previous_one_is_closing() {
     let mut settings = Settings::seeded(7);
     settings.sockets.completion = Delay::between(500 * MS, 500 * MS);
     let mut world = World::with(settings, |_| {});

@@ -13,7 +13,7 @@ const REMOTE: &str = "aeron:udp?endpoint=10.0.0.1:8010";
 const IPC_RESPONSE: &str = "aeron:ipc?control-mode=response";
 
 #[test]
-fn answers_and_replays_come_back_the_way_that_requests_took() {
+fn responses_and_replays_arrive_over_response_channels() {
     for (control, response) in [
         (CONTROL, IPC_RESPONSE),
         (
@@ -37,7 +37,7 @@ fn answers_and_replays_come_back_the_way_that_requests_took() {
 }
 
 #[test]
-fn a_token_holds_for_its_recording_for_a_while_and_as_long_as_its_session() {
+fn a_replay_token_is_valid_only_for_its_recording_until_it_expires_or_its_session_ends() {
     let mut world = World::with_long_idle(1);
     let pending = world
         .aeron

@@ -12,7 +12,7 @@ use crate::world::{CHANNEL, MS, STREAM, World};
 /// client that requested the replication may be dead, and a new client cannot know the replication
 /// id.
 #[test]
-fn a_copy_into_a_stopped_recording_ends_while_it_still_looks_for_its_source() {
+fn stopping_a_recording_ends_a_replication_into_it_that_is_still_connecting() {
     let mut world = World::new(4);
     let (id, _) = world.record_all([100; 10]);
     let replication = Replication {
@@ -40,7 +40,7 @@ fn a_copy_into_a_stopped_recording_ends_while_it_still_looks_for_its_source() {
 }
 
 #[test]
-fn an_extension_that_still_waits_for_its_stream_is_over_with_the_recording() {
+fn stopping_a_recording_cancels_an_extension_that_waits_for_its_stream() {
     let mut world = World::new(5);
     let (id, _) = world.record_all([100; 10]);
     let source = SourceLocation::Local;
@@ -60,7 +60,7 @@ fn an_extension_that_still_waits_for_its_stream_is_over_with_the_recording() {
 /// After an orderly shutdown of the archive, its clients see the disconnection at once, without
 /// waiting for the driver to time the archive out.
 #[test]
-fn the_clients_of_an_archive_that_ends_in_order_hear_of_it_at_once() {
+fn clients_notice_an_orderly_shutdown_of_the_archive_at_once() {
     let mut world = World::new(6);
     world.stop_archive_after(0);
     let ended_ns = world.simulation.now_ns();

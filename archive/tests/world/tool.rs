@@ -168,7 +168,7 @@ fn checksums_that_were_added_later_find_a_changed_byte() {
 }
 
 #[test]
-fn a_last_frame_that_may_be_torn_is_cut_off_only_when_asked() {
+fn a_last_frame_that_may_be_torn_is_truncated_only_on_request() {
     let mut world = World::with_long_idle(1);
     let (mut publication, id, _) = world.record();
     // The last frame has only zeros in its second page, so it looks like a torn write.
@@ -212,7 +212,7 @@ fn orphans_are_the_files_outside_their_recordings() {
 }
 
 #[test]
-fn a_power_cut_at_any_point_of_compacting_costs_no_recording_and_brings_no_id_back() {
+fn a_power_cut_at_any_point_of_a_compaction_loses_no_recording_and_reuses_no_id() {
     for changes in 0.. {
         let mut world = World::with_three(changes as u64);
         world.ask(|session| session.purge_recording(0)).unwrap();
@@ -234,7 +234,7 @@ fn a_power_cut_at_any_point_of_compacting_costs_no_recording_and_brings_no_id_ba
 }
 
 #[test]
-fn a_dump_goes_through_all_files_and_ends_when_it_is_told() {
+fn a_dump_covers_all_segments_and_ends_when_the_callback_breaks() {
     let mut world = World::with_three(1);
     world.stop_archive_after(0);
     for (limit, count) in [(3, 3), (99, 70)] {

@@ -55,7 +55,7 @@ fn subscriptions_are_listed_by_index_stream_and_channel_until_they_are_stopped()
 }
 
 #[test]
-fn events_tell_of_start_progress_and_stop() {
+fn recording_events_report_start_progress_and_stop() {
     let mut world = world_with(|settings| {
         settings.recording_events_enabled = true;
         settings.recording_events_channel = CONTROL.to_owned();

@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_system_says_how_much_memory_is_to_be_had() {
+    fn available_memory_is_parsed_from_meminfo() {
         let text = "MemTotal:       24563724 kB\nMemAvailable:   23012345 kB\n";
         assert_eq!(available(text), Some(23_012_345 * 1_024));
         assert_eq!(available("MemTotal: 1 kB"), None);

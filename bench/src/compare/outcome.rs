@@ -235,7 +235,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_median_stands_in_the_middle_and_nothing_has_none() {
+    fn a_spread_has_median_and_extremes_and_an_empty_input_has_no_spread() {
         let spread = Spread::of([4.0, 1.0, 2.0, 3.0]).unwrap();
         assert_eq!(
             (spread.median, spread.least, spread.greatest),
@@ -246,7 +246,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn ours_stands_beside_the_better_of_a_column() {
+    fn ratios_use_the_best_entry_of_a_column() {
         let outcome = Outcome {
             row: &super::super::rows::ROWS[0],
             failures: Vec::new(),

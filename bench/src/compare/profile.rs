@@ -137,7 +137,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn samples_are_told_apart_by_process_and_by_whose_code_it_is() {
+    fn samples_are_grouped_by_process_and_by_kernel_or_user_code() {
         let samples = " 7  ffffffff81001234 copy\n".repeat(3)
             + " 8      55d0c0ffee00 a::b::<impl a::term::Term>::zero\n\n 9  ffff8a001000 poll\n";
         let profile = Profile::parse("Flow", &samples, 9, 2_000_000);

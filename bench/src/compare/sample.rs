@@ -119,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_clients_say_is_read_and_nothing_else() {
+    fn result_lines_of_clients_are_parsed_and_other_lines_are_refused() {
         let flow = Sample::parse(
             "x",
             "DONE messages=500 bytes=16000 elapsed_ns=500000000 total=700",

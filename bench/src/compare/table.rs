@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn tables_say_who_reached_what_and_at_which_cost() {
+    fn tables_show_the_results_and_costs_of_each_contender() {
         let table = figures(&outcomes());
         let lines: Vec<_> = table.lines().collect();
         assert!(lines[0].starts_with("| work       | taranis"), "{table}");
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn machines_get_every_measurement() {
+    fn the_json_output_has_every_measurement() {
         let json = json(&outcomes(), &[]);
         assert!(json.starts_with("{\"rows\":{\"flow\":{\"taranis\":{\"messages_per_s\":[5000.0],\"bytes_per_s\":[160000.0],"));
         assert!(json.contains("\"client_cpu_ns\":null,\"system_calls_per_1000\":1.50}"));

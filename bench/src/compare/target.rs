@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn throughput_is_held_against_the_faster_peer() {
+    fn throughput_is_compared_with_the_faster_peer() {
         let flow = |column, messages| {
             let line = format!("DONE messages={messages} bytes=1 elapsed_ns=1 total=1");
             entry(column, "", &[&line])

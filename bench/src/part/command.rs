@@ -260,7 +260,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_says_all_there_is_to_measure() {
+    fn a_command_line_is_parsed_into_a_plan_and_an_invalid_one_is_refused() {
         let line = "rtt channel=aeron:udp?endpoint=127.0.0.1:0 size=32..1376 warmup_ms=1 steady_ms=2 rate=5 cores=0,3";
         let command = Command::parse(line).unwrap();
         assert_eq!(command.program, Program::RoundTrip);

@@ -86,7 +86,7 @@ fn an_archive_records_and_replays() {
 }
 
 #[test]
-fn clusters_answer_at_a_rate_in_a_flood_and_after_a_kill() {
+fn clusters_are_measured_at_a_fixed_rate_under_a_flood_and_after_a_kill() {
     let fresh = FreshDir::on_disk("compare-cluster");
     let rows = [
         "cluster-1000",
@@ -163,7 +163,7 @@ fn encryption_is_measured_beside_this_build_without_it() {
 }
 
 #[test]
-fn other_makes_stand_beside_ours() {
+fn other_drivers_are_measured_beside_ours() {
     let fresh = FreshDir::on_disk("compare-peers");
     let (tables, json) = compared(&fresh, &["udp-32", "udp-rtt"], true);
     if !json.contains("Java driver, Java client") {
@@ -207,7 +207,7 @@ fn verdict(json: &str, row: &str) -> String {
 }
 
 #[test]
-fn invoked_drivers_and_members_are_held_against_their_floors() {
+fn invoked_drivers_and_members_are_compared_with_their_floors() {
     let fresh = FreshDir::on_disk("compare-invoked");
     let rows = [
         "udp-rtt-invoked",

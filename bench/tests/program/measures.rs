@@ -53,7 +53,7 @@ fn total_count(file: &Path) -> u64 {
 }
 
 #[test]
-fn round_trips_over_ipc_stand_beside_the_cache_line() {
+fn round_trips_over_ipc_are_compared_with_the_cache_line_floor() {
     let fresh = FreshDir::on_disk("bench-rtt-ipc");
     let (hgrm, svg) = (fresh.join("rtt.hgrm"), fresh.join("rtt.svg"));
     let (table, json) = measured(
@@ -85,7 +85,7 @@ fn round_trips_over_ipc_stand_beside_the_cache_line() {
 }
 
 #[test]
-fn round_trips_over_udp_at_a_rate_stand_beside_the_socket() {
+fn round_trips_over_udp_at_a_fixed_rate_are_compared_with_the_socket_floor() {
     let fresh = FreshDir::on_disk("bench-rtt-udp");
     let hgrm = fresh.join("rtt.hgrm");
     let hgrm_text = hgrm.to_str().unwrap();
@@ -117,7 +117,7 @@ fn round_trips_over_udp_at_a_rate_stand_beside_the_socket() {
 }
 
 #[test]
-fn throughput_over_both_channels_stands_beside_its_floor() {
+fn throughput_over_ipc_and_udp_is_compared_with_its_floors() {
     let fresh = FreshDir::on_disk("bench-throughput");
     for (channel, floors) in [("ipc", 1), ("udp", 3)] {
         let flags = ["throughput", "--channel", channel, "--floor"];

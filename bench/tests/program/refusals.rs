@@ -14,7 +14,7 @@ fn refused(arguments: &[&str], expected: &str) {
 }
 
 #[test]
-fn flags_that_cannot_be_taken_are_named_with_what_is_allowed() {
+fn invalid_flags_are_reported_with_the_allowed_values() {
     refused(&[], "[subcommands: rtt, throughput, compare");
     refused(&["compare", "udp"], "udp: expected one of udp-1344, ");
     refused(&["compare", "--set", "driver.mtu_lenght=8k"], "mtu_length");
@@ -40,7 +40,7 @@ fn flags_that_cannot_be_taken_are_named_with_what_is_allowed() {
 }
 
 #[test]
-fn what_belongs_to_round_trips_is_refused_for_throughput() {
+fn round_trip_flags_are_refused_for_throughput() {
     refused(&["throughput", "--rate", "5"], "'--rate'");
     refused(&["throughput", "--hgrm", "x"], "'--hgrm'");
 }

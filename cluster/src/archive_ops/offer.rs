@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leaders_newest_snapshot_is_taken_if_it_is_whole_and_has_what_is_committed_09_19_4_s() {
+    fn a_leaders_snapshot_is_accepted_only_if_complete_and_not_behind_the_commit_09_19_4_s() {
         // Aeron's nodes list services from the highest id down.
         let two = backup_info(&[(1, 4, 960), (0, 3, 960), (-1, 5, 960)], 96);
         let offer = two.clone().into_offer(2, 960).unwrap();

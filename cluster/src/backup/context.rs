@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn a_follower_is_who_does_not_lead_also_where_nobody_does_09_18() {
+    fn the_follower_source_type_accepts_any_non_leader_even_without_a_leader_09_18() {
         let accepting = |leader| {
             let all = [SourceType::Any, SourceType::Leader, SourceType::Follower];
             all.map(|source| source.accepts(1, leader))

@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn says_what_is_wrong() {
+    fn a_parse_error_names_the_text_and_the_rule() {
         for (text, rule) in [
             ("0", "id=host:port"),
             ("x=a:1", "32-bit number"),

@@ -24,7 +24,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_number_out_of_range_is_told_the_range() {
+    fn the_error_for_a_number_out_of_range_names_the_range() {
         let parse = number::<u32>(10..=1_000_000);
         assert_eq!([parse("10"), parse("1000000")], [Ok(10), Ok(1_000_000)]);
         for bad in ["9", "1000001", "-1", "ten", ""] {

@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_flag_is_named_with_what_to_try() {
+    fn a_wrong_flag_is_reported_with_a_suggestion() {
         for (arguments, fault, suggestion) in [
             (
                 &["song", "--lod"][..],
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_that_is_gone_is_no_reason_to_stop_and_a_full_disk_is() {
+    fn a_broken_pipe_is_ignored_but_a_full_disk_is_an_error() {
         write_and_flush(&mut Refusing(io::ErrorKind::BrokenPipe), "x").unwrap();
         let full = write_and_flush(&mut Refusing(io::ErrorKind::StorageFull), "x").unwrap_err();
         assert!(full.to_string().starts_with("output: "));

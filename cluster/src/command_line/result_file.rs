@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn an_earlier_result_stays_until_there_is_another() {
+    fn an_earlier_result_file_is_kept_until_a_new_result_is_written() {
         let dir = FreshDir::on_disk("result-file");
         let path = dir.join("r.json");
         fs::write(&path, "earlier").unwrap();
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn a_place_that_cannot_be_written_to_is_found_before_the_work() {
+    fn an_unwritable_path_is_detected_before_the_work_starts() {
         let dir = FreshDir::on_disk("result-file-nowhere");
         assert!(ResultFile::prepare(&dir.join("no/r.json")).is_err());
         assert!(ResultFile::prepare(dir.path()).is_err());
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_link_stays_a_link_and_a_device_a_device() {
+    fn writing_a_result_does_not_replace_a_symlink_or_a_device() {
         let dir = FreshDir::on_disk("result-file-link");
         let (file, link) = (dir.join("file"), dir.join("link"));
         fs::write(&file, "").unwrap();

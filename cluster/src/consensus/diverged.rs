@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_value_has_a_name_that_is_read_again() {
+    fn each_value_round_trips_through_its_name() {
         for (value, name) in StopDiverged::ALL {
             assert_eq!(
                 (StopDiverged::parse(name), value.show()),

@@ -231,7 +231,7 @@ mod tests {
     /// A member list in Aeron's format is parsed and printed back unchanged, and gives the ingress
     /// endpoints that clients use (08 §3.4, §3.5).
     #[test]
-    fn aerons_form_goes_there_and_back() {
+    fn a_member_list_in_aerons_format_round_trips() {
         let members = Members::from_str(THREE).unwrap();
         assert_eq!(members.to_string(), THREE);
         assert_eq!(members.ingress_endpoints(), "0=a:1,1=b:1,7=[::1]:1");
@@ -246,14 +246,14 @@ mod tests {
     }
 
     #[test]
-    fn blanks_between_values_are_nobodys_fault() {
+    fn whitespace_between_values_is_ignored() {
         let spread = Members::from_str(" 0, a:1, a:2, a:3, a:0, a:5 | 1, b:1, b:2, b:3, b:0, b:5 ");
         let dense = "0,a:1,a:2,a:3,a:0,a:5|1,b:1,b:2,b:3,b:0,b:5";
         assert_eq!(spread.unwrap().to_string(), dense);
     }
 
     #[test]
-    fn what_is_no_list_of_members_is_refused_by_the_value_that_is_wrong() {
+    fn an_invalid_member_list_is_refused_with_the_value_that_is_wrong() {
         for (bad, fault) in [
             ("", "`` has 1 values, not 6 to 8"),
             ("|", "`` has 1 values, not 6 to 8"),

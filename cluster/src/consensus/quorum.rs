@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn quorum_equals_its_slow_twin_for_every_pair_of_reports_09_19_4_c() {
+    fn quorum_matches_the_reference_implementation_for_every_pair_of_reports_09_19_4_c() {
         let reports = reports();
         for rules in [Rules::Aeron, Rules::Mixed, Rules::Strict] {
             for own_term in [None, Some(on_disk())] {
@@ -334,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn quorum_equals_its_slow_twin_for_drawn_clusters_of_any_size() {
+    fn quorum_matches_the_reference_implementation_for_random_clusters_of_any_size() {
         let reports = reports();
         let mut state = 1_u64;
         let mut draw = |below: usize| {

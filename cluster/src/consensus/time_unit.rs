@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_unit_is_read_as_people_and_aerons_properties_name_it() {
+    fn a_time_unit_is_parsed_from_its_name_or_from_aerons_clock_class() {
         for (text, per_second) in [
             ("io.aeron.cluster.MillisecondClusterClock", 1_000),
             (" Micros", 1_000_000),

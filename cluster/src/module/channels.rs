@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn a_recorded_log_goes_on_where_it_ends_with_its_own_shape_09_13_1() {
+    fn a_recorded_log_continues_at_its_end_with_its_own_term_length_and_mtu_09_13_1() {
         let context = ModuleContext {
             log_channel: "aeron:udp?endpoint=224.0.1.1:9|mtu=8k".into(),
             ..ModuleContext::default()

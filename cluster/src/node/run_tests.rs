@@ -26,7 +26,7 @@ impl Agent for Failing {
 
 /// An application that embeds a node does not call `wait` at once, but must learn of failures.
 #[test]
-fn a_fault_and_a_panic_are_told_while_nobody_waits_for_the_end() {
+fn a_fault_and_a_panic_are_reported_before_wait_is_called() {
     let fault: fn() -> Result<WorkStatus, Fault> = || Err(Fault::stop("out of counters"));
     let panic: fn() -> Result<WorkStatus, Fault> = || panic!("a bug");
     for (failure, why) in [(fault, "out of counters"), (panic, "panicked: a bug")] {
@@ -73,7 +73,7 @@ impl Agent for FailingAtTheEnd {
 }
 
 #[test]
-fn an_end_that_was_wished_and_went_wrong_is_told_as_a_fault() {
+fn a_requested_shutdown_that_fails_is_reported_as_a_fault() {
     let mut builder = NodeBuilder::without_signals();
     let agent = Box::new(FailingAtTheEnd(builder.halt()));
     builder.agents.push(("archive-conductor", agent));

@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_restarts_until_it_is_told_to_stop_even_while_it_restarts() {
+    fn a_node_restarts_until_it_is_stopped_even_during_a_restart() {
         for last in 1..=3 {
             let ended = lives(|supervisor, life| {
                 if life == last {

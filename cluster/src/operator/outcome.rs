@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn the_commit_of_other_messages_does_not_complete_an_order() {
+    fn the_commit_of_other_messages_does_not_complete_an_admin_command() {
         for (order, state) in [
             (AdminCommand::Suspend, SUSPENDED),
             (AdminCommand::Resume, ACTIVE),
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn another_snapshot_does_not_stand_in_for_one_that_failed() {
+    fn a_failed_snapshot_command_is_reported_as_failed() {
         let verdict = succeeds(AdminCommand::Snapshot, OrderOutcome::Failed, |_| {});
         assert_eq!(verdict, Some(false));
     }

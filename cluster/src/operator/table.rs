@@ -167,7 +167,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_row_may_have_a_table_of_its_own() {
+    fn a_row_may_contain_a_nested_table() {
         let mut services = Table::new(&["service_id"]);
         for id in [0, 1] {
             services.add(vec![Cell::Number(id)]);
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn rows_are_for_people_or_for_machines() {
+    fn a_table_is_rendered_as_text_or_as_json() {
         let mut table = Table::new(&["id", "endpoint", "leads"]);
         let row = |id, endpoint: &str, leads| {
             vec![

@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_differs_makes_another_digest() {
+    fn any_difference_in_position_destination_or_content_changes_the_digest() {
         let all: [&[(i64, Destination, &[u8])]; 9] = [
             &[],
             &[(128, Destination::Session(1), b"bid")],
@@ -189,7 +189,7 @@ mod tests {
     /// Only the leader sends, so only its offers can be refused. Its service retries them, to one
     /// client or to several in turn, and must still get the same digest as a follower.
     #[test]
-    fn what_is_offered_again_counts_once() {
+    fn a_retried_offer_counts_once() {
         let (first, second) = (
             (128, Destination::Session(1), b"a"),
             (128, Destination::Session(2), b"b"),
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn stretches_begin_at_the_same_events_whenever_a_service_has_come() {
+    fn digest_intervals_begin_at_the_same_events_whenever_a_service_has_joined() {
         let mut early = wanted();
         let mut late = OutputDigest {
             is_enabled: true,
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stretch_lasts_a_second_in_every_time_unit() {
+    fn a_digest_interval_lasts_a_second_in_every_time_unit() {
         for (unit, second) in [
             (Millis, 1_000),
             (Micros, 1_000_000),

@@ -324,7 +324,7 @@ mod tests {
     /// A link to a mark file in another directory blocks a new owner while that file's owner is
     /// alive, and is removed once that owner has terminated (08 §2.3).
     #[test]
-    fn an_owner_is_found_by_its_link_which_goes_once_it_has_ended() {
+    fn a_link_to_a_live_mark_file_blocks_a_new_owner_and_is_removed_after_termination() {
         let [own, elsewhere] = ["cluster-link", "cluster-linked"].map(FreshDir::on_disk);
         let former = create(&elsewhere.join("cluster-mark.dat")).unwrap();
         former.signal_ready(Now::read());

@@ -17,7 +17,7 @@ use crate::{
 };
 
 #[test]
-fn files_go_over_definitions_and_those_over_variables() {
+fn properties_files_override_definitions_and_definitions_override_variables() {
     let fresh = FreshDir::in_shm("bin-properties");
     let file = fresh.join("my.properties");
     let lines = "# a comment \\\naeron.mtu.length = 8k \r\n! another\n\naeron.socket.so_rcvbuf:2m\nagrona.any=true\n\
@@ -99,7 +99,7 @@ fn a_properties_file_that_is_given_to_config_gets_a_hint() {
 }
 
 #[test]
-fn what_could_not_work_is_refused_at_the_start() {
+fn invalid_or_contradictory_settings_are_refused_at_start_up() {
     let fresh = FreshDir::in_shm("bin-contradictions");
     let (dir, file) = (fresh.join("driver"), fresh.join("my.properties"));
     fs::write(&file, "\naeron.mtu.length=1000\n").unwrap();
@@ -141,7 +141,7 @@ fn what_could_not_work_is_refused_at_the_start() {
 /// Started with the properties that Aeron's system tests pass, the driver has the counter labels
 /// that they expect and prints no error (04 §4.5).
 #[test]
-fn started_as_aerons_tests_do_it_has_their_labels_and_no_complaint() {
+fn with_the_properties_of_aerons_tests_the_driver_has_their_labels_and_prints_no_error() {
     let mut driver = DriverProcess::start(
         "bin-harness",
         &[
@@ -182,7 +182,7 @@ fn started_as_aerons_tests_do_it_has_their_labels_and_no_complaint() {
 }
 
 #[test]
-fn the_event_log_goes_into_files_of_a_length() {
+fn the_event_log_rolls_over_at_the_maximum_file_length() {
     let fresh = FreshDir::in_shm("bin-event-files");
     let file = format!(
         "-Daeron.event.log.filename={}",

@@ -69,7 +69,7 @@ fn record(process: &DriverProcess) -> i64 {
 
 /// A new archive takes over a killed archive's directory and recordings immediately.
 #[test]
-fn it_records_and_its_directory_is_its_own_until_it_dies() {
+fn an_archive_locks_its_directory_and_a_new_one_takes_over_after_a_kill() {
     let disk = FreshDir::on_disk("bin-archive");
     let mut first = start("bin-archive", &disk);
     let end = record(&first);
@@ -103,7 +103,7 @@ fn it_records_and_its_directory_is_its_own_until_it_dies() {
 }
 
 #[test]
-fn it_needs_a_control_channel() {
+fn an_archive_needs_a_control_channel() {
     let refused = output(&["archive"]);
     assert_eq!(refused.status.code(), Some(2));
     assert_eq!(
@@ -115,7 +115,7 @@ fn it_needs_a_control_channel() {
 /// Subcommands that only read work while the archive runs. Those that change its files are refused
 /// until it has stopped (07 §10).
 #[test]
-fn its_commands_look_at_any_time_and_change_only_what_no_archive_uses() {
+fn read_only_commands_work_at_any_time_and_changes_need_a_stopped_archive() {
     let disk = FreshDir::on_disk("bin-archive-tool");
     let tool = |words: &str, status: i32| {
         let mut arguments: Vec<&str> = ["archive"].into_iter().chain(words.split(' ')).collect();
@@ -189,7 +189,7 @@ fn verify_shows_its_progress_on_a_terminal_and_erases_it_before_the_result() {
 }
 
 #[test]
-fn a_dedicated_archive_has_two_more_threads_and_ends_in_order() {
+fn a_dedicated_archive_has_two_more_threads_and_shuts_down_cleanly() {
     let disk = FreshDir::on_disk("bin-archive-dedicated");
     let common = arguments(&disk);
     let modes = "--set process.threading_mode=ONE_CORE --set archive.threading_mode=DEDICATED";
@@ -206,7 +206,7 @@ fn a_dedicated_archive_has_two_more_threads_and_ends_in_order() {
 }
 
 #[test]
-fn an_old_format_is_refused_with_the_way_to_convert_it() {
+fn an_old_format_is_refused_with_the_command_that_converts_it() {
     let disk = FreshDir::on_disk("bin-archive-old");
     let common = arguments(&disk);
     let driver = disk.join("no-driver");

@@ -10,7 +10,7 @@ use crate::{
 };
 
 #[test]
-fn it_shows_a_node_and_its_files_and_has_it_end() {
+fn the_cluster_command_shows_a_node_and_its_files_and_shuts_it_down() {
     let (disk, shm) = (
         FreshDir::on_disk("bin-cluster"),
         FreshDir::in_shm("bin-cluster"),
@@ -68,7 +68,7 @@ fn it_shows_a_node_and_its_files_and_has_it_end() {
 }
 
 #[test]
-fn it_says_where_it_looked_for_a_node_in_vain() {
+fn the_error_for_a_missing_node_names_the_directory() {
     for order in ["snapshot", "describe", "members"] {
         let shown = output(&["cluster", order, "--dir", "/dev/shm/taranis-nobody"]);
         assert_eq!(shown.status.code(), Some(1));

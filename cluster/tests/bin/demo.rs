@@ -159,7 +159,7 @@ fn a_node_that_dies_ends_the_demo_and_leaves_nothing_behind() {
 /// Runs the complete demo with only Taranis components. The demo must kill a leader and verify that
 /// no message was lost.
 #[test]
-fn it_kills_a_leader_and_verifies_that_nothing_was_lost() {
+fn the_demo_kills_a_leader_and_verifies_that_nothing_was_lost() {
     let temporary = FreshDir::on_disk("bin-demo-whole");
     // `--json` must accept a result file inside the directory that `--dir` names.
     let dir = temporary.join("kept");
@@ -195,7 +195,7 @@ fn it_kills_a_leader_and_verifies_that_nothing_was_lost() {
 }
 
 #[test]
-fn a_run_that_comes_to_nothing_leaves_an_earlier_result_as_it_was() {
+fn a_refused_run_leaves_an_earlier_result_file_unchanged() {
     let temporary = FreshDir::on_disk("bin-demo-earlier");
     let json = temporary.join("result.json");
     std::fs::write(&json, "earlier").unwrap();
@@ -207,7 +207,7 @@ fn a_run_that_comes_to_nothing_leaves_an_earlier_result_as_it_was() {
 }
 
 #[test]
-fn a_signal_in_the_middle_of_it_leaves_nothing_behind_either() {
+fn a_signal_in_the_middle_of_the_demo_leaves_nothing_behind() {
     let mut demo = Demo::start("bin-demo-middle");
     let mut line = String::new();
     while !line.contains("was elected leader after") {

@@ -99,7 +99,7 @@ fn clients_exchange_messages_in_every_threading_mode() {
 /// 02 §1.7: a stopping driver marks its heartbeat as inactive. By default its directory remains,
 /// without log buffers. 04 §3.3: it exits with the signal's number.
 #[test]
-fn a_signal_ends_it_in_order() {
+fn a_signal_shuts_the_driver_down_cleanly() {
     for (signal, number) in [("TERM", 15), ("INT", 2)] {
         let mut driver = DriverProcess::start("bin-signal", &[]);
         // Leave a UDP publication lingering after its client has gone. The driver must still remove
@@ -118,7 +118,7 @@ fn a_signal_ends_it_in_order() {
 }
 
 #[test]
-fn its_directory_is_removed_at_the_end_when_asked() {
+fn the_directory_is_deleted_on_shutdown_if_configured() {
     let arguments = ["--set", "driver.dir_delete_on_shutdown=true"];
     let mut driver = DriverProcess::start("bin-delete", &arguments);
     driver.signal("TERM");
@@ -129,7 +129,7 @@ fn its_directory_is_removed_at_the_end_when_asked() {
 /// A client's termination request stops the driver only if the termination validator allows it
 /// (02 §1.8).
 #[test]
-fn a_client_may_end_it_where_that_is_allowed() {
+fn a_client_can_terminate_the_driver_only_if_the_validator_allows_it() {
     let allow = ["--set", "driver.termination_validator=allow"];
     let mut driver = DriverProcess::start("bin-terminate", &allow);
     assert!(request_driver_termination(&RegionMapper::of_files(), &driver.dir, b"any").unwrap());
@@ -221,7 +221,7 @@ fn it_serves_more_endpoints_than_its_soft_limit_of_open_files() {
 }
 
 #[test]
-fn its_directory_has_no_named_pipe_unless_one_is_asked_for() {
+fn the_directory_has_a_named_pipe_only_if_configured() {
     for (arguments, has_pipe) in [(&[][..], false), (&["--set=process.named_bell=true"], true)] {
         let driver = DriverProcess::start("bin-pipe", arguments);
         a_message_goes_through(&driver, IPC);
@@ -240,7 +240,7 @@ fn wake_up_slots(driver: &DriverProcess) -> BTreeSet<i64> {
 }
 
 #[test]
-fn the_wake_up_slots_of_killed_clients_go_to_living_ones() {
+fn the_wake_up_slots_of_killed_clients_are_freed_for_live_ones() {
     let driver = DriverProcess::start("bin-slots", &["--set=driver.timer_interval=100ms"]);
     a_message_goes_through(&driver, IPC);
     for client_id in 1_000..1_128 {
@@ -259,7 +259,7 @@ fn the_wake_up_slots_of_killed_clients_go_to_living_ones() {
 
 /// A Java client reads a counter of the driver, and its messages reach a Taranis client.
 #[test]
-fn a_java_client_uses_it() {
+fn a_java_client_uses_the_driver() {
     const MESSAGES: usize = 1_000;
     let driver = DriverProcess::start("bin-java", &[]);
     let program = "../transport/tests/peers/DriverPeer.java";

@@ -117,7 +117,7 @@ fn own_key(files: &FreshDir) -> [String; 2] {
 }
 
 #[test]
-fn a_process_that_requires_encryption_refuses_a_running_driver_that_promises_less() {
+fn a_process_that_requires_encryption_refuses_a_running_driver_with_weaker_settings() {
     let files = FreshDir::on_disk("keys-weaker");
     let ([key, trusted], config) = (own_key(&files), config(&files));
     let require = "--set=encryption.mode=require";

@@ -113,7 +113,7 @@ fn check_leader(leader: &Served, ingress: &str, dead: usize) {
 }
 
 #[test]
-fn members_get_ready_together_and_the_leader_measures_the_cluster() {
+fn members_become_ready_together_and_the_leader_exports_cluster_metrics() {
     let at: Vec<_> = (free_ports(12)
         .iter()
         .map(|port| format!("127.0.0.1:{port}")))
@@ -205,7 +205,7 @@ fn an_elected_member_is_not_ready_while_it_lags_is_impaired_or_stalls() {
 }
 
 #[test]
-fn an_archive_gets_ready_and_a_node_without_its_module_does_not() {
+fn an_archive_becomes_ready_and_a_node_without_its_module_does_not() {
     let channel = "archive.control_channel=aeron:udp?endpoint=127.0.0.1:0".to_owned();
     Served::start("archive", &[channel]).await_ready();
     let members = format!("cluster.members={}", crate::node::MEMBERS);
@@ -282,7 +282,7 @@ fn every_metric_has_help_and_a_type_and_deprecated_names_stay() {
 }
 
 #[test]
-fn bad_requests_are_told_what_is_expected() {
+fn a_bad_http_request_gets_a_response_that_says_what_is_expected() {
     let served = Served::start("driver", &[]);
     let endless = format!("GET /{}", "x".repeat(8_192 - 5));
     for (request, status, body) in [

@@ -38,7 +38,7 @@ fn the_printed_configuration_has_no_passwords() {
 }
 
 #[test]
-fn it_prints_a_configuration_that_it_takes() {
+fn the_printed_configuration_can_be_loaded_again() {
     let disk = FreshDir::on_disk("bin-print");
     let printed = output(&["node", "--print-config"]);
     assert_eq!(printed.status.code(), Some(0));
@@ -93,7 +93,7 @@ fn unknown_and_bad_keys_name_file_key_value_and_what_is_allowed() {
 /// In each threading mode, the components run on the expected threads, a second node on the same
 /// directories fails with the first node's pid, and SIGTERM causes a clean exit with status 0.
 #[test]
-fn its_parts_go_where_the_layout_says_and_a_signal_ends_it() {
+fn components_run_on_the_threads_of_the_layout_and_a_signal_stops_the_node() {
     for (mode, threads) in [
         (
             "DEDICATED",
@@ -183,7 +183,7 @@ fn an_operator_finds_both_toggles_neutral() {
     clippy::disallowed_types,
     reason = "a child's standard error is a file"
 )]
-fn a_node_outlives_its_log() {
+fn a_node_keeps_running_if_standard_error_cannot_be_written() {
     let (full, (unread, writer)) = (
         fs::File::options().write(true).open("/dev/full").unwrap(),
         std::io::pipe().unwrap(),

@@ -81,7 +81,7 @@ fn counters_are_scraped_while_other_scrapers_stall() {
 }
 
 #[test]
-fn an_endpoint_that_is_none_or_is_taken_is_named() {
+fn a_metrics_endpoint_that_is_invalid_or_in_use_is_reported() {
     let (fresh, taken) = (
         FreshDir::in_shm("bin-no-metrics"),
         TcpListener::bind("127.0.0.1:0").unwrap(),

@@ -32,7 +32,7 @@ fn a_bad_flag_is_named() {
 }
 
 #[test]
-fn a_bad_setting_is_named_by_the_spelling_it_had() {
+fn a_bad_setting_is_reported_with_the_spelling_that_the_user_gave() {
     refused(
         &["driver", "--set", "driver.mtu_length=1000"],
         "--set driver.mtu_length: `1000` is invalid; expected a multiple of 32 from 64 to 65504",

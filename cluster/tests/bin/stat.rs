@@ -8,7 +8,7 @@ use taranis_cluster::node::{StatView, show_counters};
 use crate::harness::{DriverProcess, output, taranis, text, until};
 
 #[test]
-fn it_shows_the_counters_of_a_running_driver() {
+fn stat_shows_the_counters_of_a_running_driver() {
     let driver = DriverProcess::start("bin-stat", &[]);
     let mut client = driver.client();
     let _publication = client.add_publication("aeron:ipc", 4711).unwrap();
@@ -31,7 +31,7 @@ fn it_shows_the_counters_of_a_running_driver() {
 }
 
 #[test]
-fn it_shows_them_again_when_it_watches() {
+fn stat_watch_redraws_the_counters() {
     let driver = DriverProcess::start("bin-watch", &[]);
     let mut command = taranis(&["stat", "--watch", "--dir", driver.dir()]);
     let mut watching = command.stdout(Stdio::piped()).spawn().unwrap();
@@ -48,7 +48,7 @@ fn it_shows_them_again_when_it_watches() {
 }
 
 #[test]
-fn it_says_where_it_looked_for_a_driver_in_vain() {
+fn the_error_for_a_missing_driver_names_the_path() {
     let shown = output(&["stat", "--dir", "/dev/shm/taranis-nobody"]);
     assert_eq!(shown.status.code(), Some(1));
     assert_eq!(
@@ -58,7 +58,7 @@ fn it_says_where_it_looked_for_a_driver_in_vain() {
 }
 
 #[test]
-fn errors_of_a_driver_are_told_and_checked_for() {
+fn the_errors_command_lists_errors_and_its_check_fails_on_them() {
     let driver = DriverProcess::start("bin-errors", &[]);
     let none = output(&["errors", "--check", "--dir", driver.dir()]);
     assert_eq!(none.status.code(), Some(0), "{}", text(&none.stderr));

@@ -106,7 +106,7 @@ fn the_slow_subscriber_is_named(dir: &str) {
 }
 
 #[test]
-fn streams_of_our_driver_are_shown_and_a_killed_one_is_no_success() {
+fn streams_of_our_driver_are_shown_and_commands_fail_once_it_is_killed() {
     let mut driver = DriverProcess::start("bin-streams", &[]);
     the_slow_subscriber_is_named(driver.dir());
     let mut client = driver.client();
@@ -139,7 +139,7 @@ fn streams_of_a_java_driver_are_shown() {
 /// Gaps, full windows and slow senders are transient on a real network, so the test creates the
 /// counters that show them.
 #[test]
-fn gaps_full_windows_and_slow_senders_are_told_apart() {
+fn gaps_full_windows_and_slow_senders_are_distinguished() {
     use type_id::{
         PUBLISHER_POSITION, RECEIVER_HWM, RECEIVER_POSITION, SENDER_LIMIT, SENDER_POSITION,
     };
@@ -220,7 +220,7 @@ fn errors_are_filtered_before_they_are_checked_for() {
 }
 
 #[test]
-fn a_log_shows_fragments_and_claims_and_passes_over_damage() {
+fn the_log_command_shows_fragments_and_claims_and_skips_damage() {
     let driver = DriverProcess::start("bin-log-file", &[]);
     let mut client = driver.client();
     let _subscription = client.add_subscription("aeron:ipc", 1).unwrap();
@@ -259,7 +259,7 @@ fn a_log_shows_fragments_and_claims_and_passes_over_damage() {
 }
 
 #[test]
-fn top_gives_its_terminal_back_however_it_ends() {
+fn top_restores_the_terminal_however_it_exits() {
     let driver = DriverProcess::start("bin-top", &[]);
     let line = r#"stty -g; sh -c 'echo $$; exec "$TOP" top'; echo; stty -g"#;
     for end in ["q", "\x03", "TERM"] {

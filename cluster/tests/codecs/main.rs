@@ -87,7 +87,7 @@ fn no_damage_panics_or_makes_a_message_that_cannot_be_written() {
 
 /// Each entry of `node-state.dat` has a 16-byte header (08 §2.4).
 #[test]
-fn aerons_node_state_entries_have_headers_as_ours() {
+fn aerons_node_state_entries_have_the_same_headers_as_ours() {
     for vector in messages::vectors(include_str!("aeron.txt")) {
         if is_node_state(&vector) {
             let header = EntryHeader::decode_body(EntryHeader::ACTING, &vector.bytes).unwrap();

@@ -32,7 +32,7 @@ fn aeron_with_all_messages() -> Option<Peer> {
     clippy::disallowed_methods,
     reason = "TARANIS_REWRITE asks a test to write its expectations anew"
 )]
-fn aeron_still_encodes_what_the_tests_take_for_its_encoding() {
+fn aeron_still_produces_the_stored_encodings() {
     let Some(mut aeron) = aeron_with_all_messages() else {
         return;
     };
@@ -50,7 +50,7 @@ fn aeron_still_encodes_what_the_tests_take_for_its_encoding() {
 }
 
 #[test]
-fn aeron_reads_what_we_write_as_we_mean_it() {
+fn aeron_decodes_our_messages_to_the_same_values() {
     let Some(mut aeron) = aeron_with_all_messages() else {
         return;
     };

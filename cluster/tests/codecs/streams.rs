@@ -25,7 +25,7 @@ fn streams(bytes: &[u8]) -> Vec<&'static str> {
 }
 
 #[test]
-fn each_message_is_known_on_its_streams_alone() {
+fn each_message_is_decoded_only_on_its_own_streams() {
     let mut carried = 0;
     for vector in vectors() {
         let (header, _) = MessageHeader::decode(&vector.bytes).unwrap();
@@ -57,7 +57,7 @@ fn each_message_is_known_on_its_streams_alone() {
 /// A message with an unknown template id must decode as `Unknown`, so that it can be ignored. A
 /// message of another schema must be an error, which the caller handles (08 §1.1, §1.9).
 #[test]
-fn unknown_templates_are_told_from_other_schemas() {
+fn an_unknown_template_decodes_as_unknown_and_another_schema_is_an_error() {
     let mut bytes = messages::bytes("100005006f0010000100000000000000");
     bytes.extend([2, 0, 0, 0, 0, 0, 0, 0]);
     let keep_alive = SessionKeepAlive {
@@ -87,7 +87,7 @@ fn unknown_templates_are_told_from_other_schemas() {
 
 /// The payload starts at offset 32 and extends to the end of the message (08 §1.1, §1.3).
 #[test]
-fn an_application_message_stands_right_behind_its_header() {
+fn the_payload_of_an_application_message_directly_follows_its_header() {
     let message = SessionMessage {
         header: SessionMessageHeader {
             leadership_term_id: 1,

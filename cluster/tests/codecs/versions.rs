@@ -217,7 +217,7 @@ fn a_backup_response_keeps_its_snapshots_and_may_lack_the_member() {
 
 /// Null decodes as `None` in the fields where it has a meaning (08 §1.3, §1.8, §1.9).
 #[test]
-fn null_is_kept_where_it_means_something() {
+fn null_decodes_as_none_in_optional_fields() {
     let session = ClusterSession {
         cluster_session_id: 1,
         correlation_id: 2,

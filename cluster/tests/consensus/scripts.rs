@@ -87,7 +87,7 @@ fn every_legal_edge_is_taken_by_a_script_09_11_1() {
 }
 
 #[test]
-fn the_rules_keep_what_aeron_loses_09_19_5() {
+fn our_rules_keep_the_data_that_aerons_rules_lose_09_19_5() {
     check("rules", |path, commands| {
         taranis_cluster::model_test::play(commands)
             .unwrap_or_else(|error| panic!("{}: {error}", path.display()))

@@ -68,12 +68,12 @@ fn assert_no_violation(plan: &Plan) {
 }
 
 #[test]
-fn three_members_lose_nothing_and_come_to_rest_09_19_4() {
+fn three_members_lose_nothing_and_converge_09_19_4() {
     assert_no_violation(&Plan::new(3, Rules::Strict));
 }
 
 #[test]
-fn five_members_lose_nothing_and_come_to_rest_09_19_4() {
+fn five_members_lose_nothing_and_converge_09_19_4() {
     assert_no_violation(&Plan::new(5, Rules::Strict));
 }
 
@@ -188,7 +188,7 @@ fn mixed_rules_lose_nothing_once_no_member_runs_java_09_19_4() {
 /// purges must cover only committed data. The test plants a breach of each rule, which the checker
 /// must find.
 #[test]
-fn an_archive_that_goes_on_in_the_next_election_and_a_hasty_snapshot_are_found_09_19_4_f() {
+fn archive_writes_during_an_election_and_snapshots_of_uncommitted_data_are_found_09_19_4_f() {
     for planted in [
         Planted::ForgetsReplication,
         Planted::ForgetsRecording,
@@ -238,7 +238,7 @@ const UNWALKED: [&str; 15] = [
 /// Random runs take every legal transition except those in `UNWALKED`. The step function itself
 /// asserts that no illegal transition is taken.
 #[test]
-fn every_legal_edge_but_a_known_few_is_taken_and_no_other_09_11_1() {
+fn all_legal_transitions_but_a_known_few_are_taken_and_no_illegal_one_09_11_1() {
     let mut taken = BTreeSet::new();
     let plans = [
         Plan {
@@ -280,7 +280,7 @@ fn every_legal_edge_but_a_known_few_is_taken_and_no_other_09_11_1() {
 /// A leader can serve only with a quorum that it reaches in both directions. While two members can
 /// still talk both ways, service must resume, whichever one or two links are cut.
 #[test]
-fn two_members_that_talk_both_ways_serve_whatever_other_links_are_cut_09_19_4_g() {
+fn two_members_connected_in_both_directions_serve_whatever_other_links_are_cut_09_19_4_g() {
     const ROUNDS: u64 = 1_500;
     /// The longest allowed pause in service, in rounds. It is ten heartbeat timeouts, which are so
     /// short here that an election alone takes more than two.

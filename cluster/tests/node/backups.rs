@@ -39,7 +39,7 @@ pub(crate) fn committed(nodes: &Nodes) -> i64 {
 }
 
 #[test]
-fn a_cluster_that_has_lost_everything_goes_on_from_its_backup() {
+fn a_cluster_that_has_lost_everything_is_restored_from_its_backup() {
     let mut nodes = Nodes::start("backup-all", 3, &[]);
     nodes.await_first_leader();
     let bidder = Bidder::start("backup-all", &nodes, SIZES);
@@ -111,7 +111,7 @@ fn a_member_starts_from_a_backup_that_was_killed_again_and_again() {
 /// If the members purge log that a stopped backup still needs, the backup starts over from their
 /// next snapshot. The backup also purges its own log.
 #[test]
-fn a_backup_that_is_behind_a_purge_begins_anew_and_follows_whoever_leads() {
+fn a_backup_that_is_behind_a_purge_starts_over_and_follows_the_current_leader() {
     let mut nodes = Nodes::start("backup-purged", 3, purged_logs::SETTINGS);
     nodes.await_first_leader();
     let bidder = Bidder::start("backup-purged", &nodes, SIZES);
@@ -166,7 +166,7 @@ fn a_backup_that_is_behind_a_purge_begins_anew_and_follows_whoever_leads() {
 }
 
 #[test]
-fn members_that_have_users_are_copied_by_these_alone() {
+fn only_an_authenticated_backup_can_copy_members_that_have_users() {
     let fresh = FreshDir::on_disk("backup-users-file");
     let file = fresh.join("users");
     fs::write(&file, USERS).unwrap();
@@ -208,7 +208,7 @@ fn members_that_have_users_are_copied_by_these_alone() {
 /// A cluster may be restored from an older backup than the latest one. The running backup must
 /// notice that the cluster no longer continues its copy, and start a new copy.
 #[test]
-fn a_backup_begins_anew_where_its_cluster_was_started_from_an_older_one() {
+fn a_backup_starts_over_if_its_cluster_was_restored_from_an_older_backup() {
     let mut nodes = Nodes::start("backup-older", 3, &LONG_TIMEOUTS);
     nodes.await_first_leader();
     let bidder = Bidder::start("backup-older", &nodes, SIZES);

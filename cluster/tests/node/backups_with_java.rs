@@ -29,7 +29,7 @@ fn consensus_endpoints(members: &str) -> String {
 }
 
 #[test]
-fn a_cluster_of_ours_goes_on_from_the_backup_that_aerons_has_taken() {
+fn our_cluster_is_restored_from_a_backup_that_aeron_has_taken() {
     let mut nodes = Nodes::start("backup-by-java", 3, &[("responses", "")]);
     nodes.await_first_leader();
     let theirs = nodes.config(0).with_file_name("theirs");
@@ -84,7 +84,7 @@ fn bid(endpoints: &str, driver: &Path) -> String {
 }
 
 #[test]
-fn members_of_aerons_and_of_ours_start_from_our_backup_of_aerons_cluster() {
+fn aeron_and_taranis_members_start_from_our_backup_of_an_aeron_cluster() {
     let fresh = FreshDir::on_disk("backup-of-java");
     // This Taranis member stays down until it is restored from the backup, at the end of the test.
     let mut nodes = Nodes::start("backup-of-java", 1, &[("cluster", "service = \"none\"")]);

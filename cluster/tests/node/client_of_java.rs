@@ -169,7 +169,7 @@ impl CredentialsSupplier for FixedCredentials {
 /// A Java cluster with an authenticator accepts correct credentials and challenge responses, and
 /// refuses wrong ones (08 §4.3).
 #[test]
-fn a_java_cluster_that_asks_who_we_are_takes_and_refuses_us() {
+fn a_java_cluster_accepts_correct_credentials_and_rejects_wrong_ones() {
     let Some(java) = JavaCluster::start_with("cluster-login", &["guarded"]) else {
         return;
     };

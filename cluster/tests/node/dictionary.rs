@@ -124,7 +124,7 @@ impl NodeLayout {
 }
 
 #[test]
-fn a_dictionary_answers_ends_when_asked_and_knows_its_words_when_it_is_back() {
+fn a_dictionary_answers_stops_on_sigterm_and_has_its_words_after_a_restart() {
     let place = NodeLayout::new("dictionary");
     for words in [["colour=red", "colour"], ["colour", "colour"]] {
         let mut node = start_child("dictionary::child_that_is_a_node", &place.settings());
@@ -145,7 +145,7 @@ fn a_dictionary_answers_ends_when_asked_and_knows_its_words_when_it_is_back() {
 /// The driver, archive, consensus module and service have no threads: one loop runs all their duty
 /// cycles.
 #[test]
-fn a_whole_node_has_its_turns_in_the_loop_of_a_program() {
+fn a_whole_node_runs_its_duty_cycles_in_the_loop_of_the_application() {
     let place = NodeLayout::new("dictionary-loop");
     let flags = place.settings();
     let flags = flags.lines().map(|text| Flag::parse(text).unwrap());

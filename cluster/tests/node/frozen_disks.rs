@@ -101,7 +101,7 @@ fn outlives_a_pause(nodes: &Nodes, disk: &Path) {
 }
 
 #[test]
-fn a_leader_outlives_a_file_system_that_stands_still() {
+fn a_leader_survives_a_frozen_file_system() {
     let fresh = FreshDir::in_shm("node-frozen-image");
     let image = fresh.join("disk");
     let file = std::fs::File::create(&image).unwrap();

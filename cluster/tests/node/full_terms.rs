@@ -51,7 +51,7 @@ fn kill_at(nodes: &mut Nodes, end: i64) {
 /// padding, while its term base position is before the padding. The next start must still find the
 /// event.
 #[test]
-fn a_term_whose_first_event_did_not_fit_where_it_begins_is_found_by_the_next_start() {
+fn a_term_whose_first_event_follows_padding_is_found_after_a_restart() {
     let short = [("cluster", "log_channel = \"aeron:udp?term-length=64k\"")];
     let mut nodes = Nodes::start("node-full-term", 1, &short);
     nodes.await_first_leader();

@@ -24,7 +24,7 @@ const BIDS: Auction = Auction {
 };
 
 #[test]
-fn a_cluster_of_the_first_release_goes_on_with_all_of_its_bids() {
+fn a_cluster_of_the_first_release_recovers_all_of_its_bids() {
     let settings = [
         ("archive", "segment_file_length = \"64k\""),
         ("cluster", "log_channel = \"aeron:udp?term-length=64k\""),

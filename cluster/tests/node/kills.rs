@@ -45,7 +45,7 @@ fn kill_two(nodes: &mut Nodes, bidder: &Bidder, (first, second): (usize, usize))
 /// The hostname of a member may fail to resolve while the member is down. The other members must
 /// still elect a leader and serve.
 #[test]
-fn a_member_whose_name_does_not_resolve_holds_up_nobody() {
+fn a_member_whose_name_does_not_resolve_does_not_block_the_others() {
     let settings = [
         ("absent", "nowhere.invalid"),
         ("cluster", "bootstrap = true"),
@@ -60,7 +60,7 @@ fn a_member_whose_name_does_not_resolve_holds_up_nobody() {
 /// A leader that gets SIGTERM must transfer its leadership first, so that the followers need not
 /// wait for a heartbeat timeout.
 #[test]
-fn a_leader_that_ends_in_order_is_followed_by_another_at_once() {
+fn a_leader_that_shuts_down_cleanly_is_replaced_at_once() {
     let long = [
         ("cluster", "leader_heartbeat_timeout = \"20s\""),
         ("cluster", "startup_canvass_timeout = \"40s\""),

@@ -37,7 +37,7 @@ impl Login {
 const REJECTED: &str = "AuthenticationException ERROR - session failed authentication";
 
 #[test]
-fn a_cluster_with_users_takes_them_alone_and_its_members_copy_from_each_other() {
+fn a_cluster_with_users_admits_only_them_and_its_members_replicate_from_each_other() {
     let fresh = FreshDir::on_disk("node-users-file");
     let file = fresh.join("users");
     fs::write(&file, USERS).unwrap();
@@ -142,7 +142,7 @@ impl Authenticator for TestAuthenticator {
 }
 
 #[test]
-fn a_java_client_answers_the_challenge_of_a_program_s_own_authenticator() {
+fn a_java_client_answers_the_challenge_of_a_custom_authenticator() {
     let nodes = Nodes::start("node-challenge", 1, &[("cluster", "module = \"none\"")]);
     nodes.until("the node's driver is there", || nodes.counter(0, 0));
     let directory = nodes.cluster_dir(0).with_extension("module");

@@ -30,7 +30,7 @@ fn loopback_carries_group(port: u16) -> io::Result<usize> {
 }
 
 #[test]
-fn java_sessions_on_one_egress_endpoint_reach_whoever_leads_by_multicast() {
+fn java_sessions_on_one_egress_endpoint_reach_the_current_leader_by_multicast() {
     let ports = free_ports(2);
     if let Err(why) = loopback_carries_group(ports[0]) {
         return left_out(&format!("loopback carries no {GROUP}: {why}"));

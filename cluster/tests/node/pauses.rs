@@ -54,7 +54,7 @@ fn pauses(test: &str, how_long: Duration) {
 }
 
 #[test]
-fn a_cluster_whose_nodes_stand_still_now_and_then_loses_nothing_and_goes_on() {
+fn a_cluster_whose_nodes_are_paused_repeatedly_loses_nothing_and_keeps_serving() {
     pauses("node-pauses", Duration::from_secs(10));
 }
 

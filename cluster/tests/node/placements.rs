@@ -118,7 +118,7 @@ fn consensus_modules_that_a_test_invokes_on_its_own_thread_survive_a_killed_lead
 }
 
 #[test]
-fn a_role_that_no_agent_has_is_refused_with_those_there_are() {
+fn an_unknown_role_is_refused_with_the_list_of_known_roles() {
     let builder = NodeBuilder::new().unwrap();
     let settings = NodeSettings::default();
     let refused = builder.invoke(&settings.process, &["consensus*", "chores"]);

@@ -15,7 +15,7 @@ const LONG: Duration = Duration::from_secs(5);
 
 /// A client that polls late still finds the new leader.
 #[test]
-fn a_client_that_polls_nothing_over_a_change_of_leader_goes_on_with_the_new_one() {
+fn a_client_that_does_not_poll_during_a_change_of_leader_finds_the_new_one() {
     let mut nodes = Nodes::start("node-looks-away", 3, &[]);
     let leader = nodes.await_first_leader();
     let driver = ClientDriver::start("node-looks-away");

@@ -155,7 +155,7 @@ fn a_node_on_one_thread_outlives_a_callback_that_is_longer_than_all_time_outs() 
 /// A node must stop even if a callback never returns, because its supervisor would eventually kill
 /// it otherwise. It must report the thread that prevented a clean shutdown.
 #[test]
-fn a_node_ends_though_a_callback_never_returns_and_says_which_thread_it_left() {
+fn a_node_stops_though_a_callback_never_returns_and_reports_the_abandoned_thread() {
     for (threading_mode, thread) in [("DEDICATED", "thread service"), ("ONE_CORE", "thread node")] {
         let held = hold("slow-for-ever", threading_mode);
         held.halt.request("test", "does not wait");

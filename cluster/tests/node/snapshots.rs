@@ -150,7 +150,7 @@ fn a_cluster_that_is_killed_starts_from_its_snapshot_and_applies_only_what_came_
 }
 
 #[test]
-fn a_node_that_was_down_takes_the_snapshots_when_it_comes_by() {
+fn a_node_that_was_down_takes_the_missed_snapshots_while_it_catches_up() {
     let mut nodes = Nodes::start("node-snapshot-down", 3, &[]);
     nodes.await_first_leader();
     let bidder = Bidder::start("node-snapshot-down", &nodes, SIZES);
@@ -182,7 +182,7 @@ fn a_node_that_was_down_takes_the_snapshots_when_it_comes_by() {
 /// At file sync level 0, a power cut can preserve a snapshot's recording log entry but lose the end
 /// of its recording. The node must then start from the snapshot before it.
 #[test]
-fn a_torn_snapshot_is_passed_over_for_the_one_before() {
+fn a_node_skips_a_torn_snapshot_and_starts_from_the_previous_one() {
     let mut nodes = Nodes::start("node-snapshot-torn", 1, &[]);
     nodes.await_leader();
     let bidder = Bidder::start("node-snapshot-torn", &nodes, SIZES);
@@ -241,7 +241,7 @@ fn a_cluster_that_was_shut_down_starts_from_its_end() {
 /// An isolated leader appends a suspend action to its log and is deposed. The next leader's log
 /// decides whether the suspension takes effect, and all members must agree on that (09 §12.2).
 #[test]
-fn a_suspension_that_meets_an_election_is_of_all_members_or_of_none() {
+fn a_suspension_during_an_election_applies_to_all_members_or_to_none() {
     let nodes = Nodes::start("node-suspend-alone", 3, &[]);
     let leader = nodes.await_first_leader();
     let bidder = Bidder::start("node-suspend-alone", &nodes, SIZES);
@@ -268,7 +268,7 @@ fn a_suspension_that_meets_an_election_is_of_all_members_or_of_none() {
 /// A shutdown does not wait forever for an absent member, and that member catches up after the
 /// restart.
 #[test]
-fn a_member_that_is_away_does_not_hold_up_the_end_of_its_cluster() {
+fn an_absent_member_does_not_block_the_shutdown_of_its_cluster() {
     let mut nodes = Nodes::start("node-shutdown-away", 3, &[]);
     nodes.await_first_leader();
     let bidder = Bidder::start("node-shutdown-away", &nodes, SIZES);
@@ -327,7 +327,7 @@ fn a_suspended_cluster_takes_no_bids_until_it_is_resumed() {
 }
 
 #[test]
-fn a_log_that_has_grown_is_followed_by_a_snapshot_and_one_that_has_not_by_none() {
+fn snapshots_are_taken_automatically_as_the_log_grows() {
     let settings = [
         ("cluster", "snapshot_log_length = \"64k\""),
         ("cluster", "snapshot_interval = \"1s\""),

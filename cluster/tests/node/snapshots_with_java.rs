@@ -32,7 +32,7 @@ pub(crate) fn hand_over((archive, cluster): (&Path, &Path), to: (&Path, &Path)) 
 /// The module's snapshot holds the sessions, timers and service messages, which must survive each
 /// change of implementation. The Java service detects a timer that fires twice or never.
 #[test]
-fn a_node_of_ours_becomes_aerons_and_ours_again_each_time_from_its_last_snapshot() {
+fn a_node_switches_to_aeron_and_back_and_starts_from_its_last_snapshot_each_time() {
     let own = [("cluster", "service = \"none\"")];
     let mut nodes = Nodes::start("node-snapshot-java", 1, &own);
     nodes.until("there is a driver", || nodes.counter(0, 0));

@@ -103,7 +103,7 @@ impl Drop for Cluster {
 }
 
 #[test]
-fn every_timer_fires_once_and_every_message_comes_once_whoever_is_killed() {
+fn every_timer_fires_once_and_every_message_arrives_once_across_kills() {
     let mut cluster = Cluster::start("node-errands");
     cluster.nodes.await_first_leader();
     let bidder = Bidder::start("node-errands", &cluster.nodes, (32, 288));

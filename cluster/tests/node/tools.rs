@@ -114,7 +114,7 @@ fn compare_changes(java: &mut Java, dir: &Path) {
 }
 
 #[test]
-fn files_are_read_and_changed_as_by_aerons_tool_and_never_under_a_node() {
+fn files_are_read_and_changed_as_by_aerons_tool_but_not_changed_while_a_node_runs() {
     let mut nodes = Nodes::start("node-tools", 1, &LONG_TIMEOUTS);
     let dir = nodes.cluster_dir(0);
     let archive = format!("--json --archive-dir {}", nodes.archive_dir(0).display());
@@ -186,7 +186,7 @@ fn files_are_read_and_changed_as_by_aerons_tool_and_never_under_a_node() {
 }
 
 #[test]
-fn a_seeded_cluster_goes_on_with_its_state_in_a_log_of_another_term_length() {
+fn a_seeded_cluster_keeps_its_state_in_a_log_of_another_term_length() {
     let mut nodes = Nodes::start("node-seeded", 3, &LONG_TIMEOUTS);
     nodes.await_first_leader();
     let bidder = Bidder::start("node-seeded", &nodes, SIZES);

@@ -29,7 +29,7 @@ pub(crate) fn transfer(nodes: &Nodes, at: usize, to: &str) -> (bool, String) {
 }
 
 #[test]
-fn the_leadership_goes_round_under_load_and_no_answered_bid_is_lost() {
+fn repeated_leadership_transfers_under_load_lose_no_answered_bid() {
     let nodes = Nodes::start("node-transfers", 3, &[]);
     nodes.await_first_leader();
     let bidder = Bidder::start("node-transfers", &nodes, SIZES);
@@ -67,7 +67,7 @@ fn the_leadership_goes_round_under_load_and_no_answered_bid_is_lost() {
 
 /// The absent target cannot catch up, so the leader stays and reports which member it waited for.
 #[test]
-fn a_leader_leads_on_where_the_named_member_is_away() {
+fn a_leader_stays_if_the_transfer_target_is_down() {
     let mut nodes = Nodes::start("node-no-transfer", 3, &[]);
     let leader = nodes.await_first_leader();
     let bidder = Bidder::start("node-no-transfer", &nodes, SIZES);

@@ -38,7 +38,7 @@ pub(crate) fn await_own(java: &mut Peer, messages: usize) {
 }
 
 #[test]
-fn a_java_service_is_fed_by_a_module_of_ours_and_again_from_its_log_after_a_restart() {
+fn our_module_feeds_a_java_service_and_replays_the_log_to_it_after_a_restart() {
     let mut nodes = Nodes::start("node-java-service", 1, &[("cluster", "service = \"none\"")]);
     nodes.until("there is a driver", || nodes.counter(0, 0));
     let Some(mut java) = service(&nodes) else {

@@ -45,7 +45,7 @@ fn ended(service: Child) -> (bool, String) {
 }
 
 #[test]
-fn a_service_beside_its_node_ends_with_it_and_tells_a_good_end_from_a_bad_one() {
+fn a_separate_service_stops_with_its_node_and_reports_whether_the_stop_was_clean() {
     let mut nodes = Nodes::start("node-own-service", 1, &[("cluster", "service = \"none\"")]);
     let service = start(&nodes);
     assert_eq!(nodes.await_leader(), 0);

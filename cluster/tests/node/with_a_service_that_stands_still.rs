@@ -80,7 +80,7 @@ fn bid(driver: &FreshDir, ports: &[u16], answered: &AtomicUsize) {
 }
 
 #[test]
-fn clients_are_served_while_another_service_stands_still_and_it_misses_nothing() {
+fn clients_are_served_while_another_service_is_stalled_and_it_catches_up_later() {
     let test = "node-still-service";
     let (shm, disk, ports) = (
         FreshDir::in_shm(test),

@@ -235,14 +235,14 @@ fn row(bidder: &Bidder, test: &str) {
 }
 
 #[test]
-fn one_java_member_and_two_of_ours_lose_nothing_whoever_leads_and_is_killed() {
+fn one_java_member_and_two_of_ours_lose_nothing_whichever_leader_is_killed() {
     let kinds = [Kind::Java, Kind::Ours, Kind::Ours];
     let order = [Kind::Java, Kind::Ours];
     lose_nothing("one-and-two-of-ours", kinds, order, Service::Beside);
 }
 
 #[test]
-fn two_java_members_and_one_of_ours_lose_nothing_whoever_leads_and_is_killed() {
+fn two_java_members_and_one_of_ours_lose_nothing_whichever_leader_is_killed() {
     let kinds = [Kind::Java, Kind::Ours, Kind::Java];
     let order = [Kind::Ours, Kind::Java];
     lose_nothing("two-and-one-of-ours", kinds, order, Service::Within);
@@ -251,7 +251,7 @@ fn two_java_members_and_one_of_ours_lose_nothing_whoever_leads_and_is_killed() {
 /// Members are replaced one at a time. In each direction, the later ones start from a snapshot that
 /// all members took at the same position.
 #[test]
-fn a_java_cluster_moves_over_to_ours_under_load_and_back() {
+fn a_java_cluster_migrates_to_taranis_under_load_and_back() {
     let test = "moved-to-ours-and-back";
     let all = [Kind::Java; MEMBERS];
     let Some(mut cluster) = MixedCluster::start(test, all, Kind::Java, Service::Within) else {

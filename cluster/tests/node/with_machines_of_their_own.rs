@@ -10,7 +10,7 @@ const SOME: usize = 300;
 /// Members must be able to replicate from each other's archives. The response address that one
 /// archive gives another must be reachable from the other host, which `localhost` is not.
 #[test]
-fn members_on_machines_of_their_own_come_back_from_a_kill_a_missed_term_and_a_lost_disk() {
+fn members_on_separate_hosts_recover_from_a_kill_a_missed_term_and_a_lost_disk() {
     let Some(hosts) = Hosts::make("hosts", 4) else {
         return;
     };
@@ -39,7 +39,7 @@ fn members_on_machines_of_their_own_come_back_from_a_kill_a_missed_term_and_a_lo
 /// A recreated container keeps its hostname but gets a new IP address. Such a member must rejoin
 /// within 15 seconds.
 #[test]
-fn a_member_that_comes_back_with_another_address_is_back_soon() {
+fn a_member_that_restarts_with_another_address_rejoins_within_15_seconds() {
     let Some(hosts) = Hosts::make("moved", 4) else {
         return;
     };

@@ -132,7 +132,7 @@ fn compare(nodes: &Nodes, bidder: &Bidder) {
 }
 
 #[test]
-fn three_services_of_each_node_see_the_same_whoever_is_killed_and_start_from_their_snapshots() {
+fn three_services_per_node_agree_across_kills_and_start_from_their_snapshots() {
     let more = ["service = \"none\"", "service_count = 3"].map(|line| ("cluster", line));
     let mut nodes = Nodes::start("node-three-services", 3, &more);
     let mut services = Services::start(&nodes);
@@ -223,7 +223,7 @@ fn a_service_that_fails_to_start_or_dies_is_named_and_ends_its_node() {
 
 /// The snapshot has no state for the new service, so the node must replay the whole log.
 #[test]
-fn a_service_that_is_new_has_the_log_from_its_beginning() {
+fn a_new_service_replays_the_log_from_the_beginning() {
     let mut nodes = Nodes::start("node-new-service", 1, &[]);
     nodes.await_leader();
     let bidder = Bidder::start("node-new-service", &nodes, (32, 288));

@@ -63,7 +63,7 @@ fn await_all(nodes: &Nodes, bidder: &Bidder) {
 }
 
 #[test]
-fn a_new_leader_serves_without_a_service_that_stands_still() {
+fn a_new_leader_serves_while_one_service_is_stalled() {
     let test = "node-stopped-service";
     let (mut nodes, mut second) = start(test, &[]);
     let bidder = Bidder::start(test, &nodes, (32, 288));
@@ -85,7 +85,7 @@ fn a_new_leader_serves_without_a_service_that_stands_still() {
 }
 
 #[test]
-fn a_leader_purges_nothing_that_a_member_lacks_which_it_hears() {
+fn a_leader_does_not_purge_log_that_a_live_member_lacks() {
     let test = "node-purge-waits";
     let settings = purging("log_channel = \"aeron:udp?term-length=64k\"");
     let (mut nodes, mut second) = start(test, &[&settings[..], &LONG_TIMEOUTS].concat());

@@ -235,7 +235,7 @@ impl ClusteredService for WithoutSnapshots {
 }
 
 #[test]
-fn a_cluster_goes_on_after_a_snapshot_that_the_service_refuses_and_ends_by_abort() {
+fn a_cluster_continues_after_the_service_refuses_a_snapshot_and_stops_on_abort() {
     let Some(mut java) = JavaModules::start("auction-snapshot", 1) else {
         return;
     };

@@ -109,7 +109,7 @@ fn a_new_leader_joins_the_next_log_where_the_last_ended_and_answers_09_14_3() {
 }
 
 #[test]
-fn a_timer_fires_and_its_service_asks_for_the_next_08_1_5() {
+fn a_timer_fires_and_its_service_schedules_the_next_08_1_5() {
     let mut module = ScriptedModule::start("service-timer");
     let (container, events) = module.started(Behaviour::default());
     module.joined(0, FOLLOWER);
@@ -154,7 +154,7 @@ fn a_timer_fires_and_its_service_asks_for_the_next_08_1_5() {
 /// A leader can die before its services have found its log. The next `JoinLog` then replaces the
 /// first, and the ack refers to the new log.
 #[test]
-fn a_log_that_never_comes_is_given_up_for_the_next_one() {
+fn a_log_that_never_appears_is_abandoned_for_the_next_one() {
     let mut module = ScriptedModule::start("service-next-log");
     let (container, events) = module.started(Behaviour::default());
     module.join_nothing(0);
@@ -168,7 +168,7 @@ fn a_log_that_never_comes_is_given_up_for_the_next_one() {
 }
 
 #[test]
-fn a_message_whose_fragments_lie_in_two_logs_comes_whole_09_13_4() {
+fn a_message_whose_fragments_span_two_logs_is_reassembled_09_13_4() {
     let mut module = ScriptedModule::start("service-fragments");
     let (container, events) = module.started(Behaviour::default());
     module.joined(0, FOLLOWER);
@@ -224,7 +224,7 @@ fn greetings_sent_in_the_open_callback_precede_all_answers() {
 /// A new leader needs the egress publications of all sessions at once, but an Aeron client limits
 /// its pending requests. Every session must still get its answer.
 #[test]
-fn a_new_leader_answers_more_sessions_than_requests_can_wait_09_14_3() {
+fn a_new_leader_answers_more_sessions_than_the_limit_of_pending_requests_09_14_3() {
     const SESSIONS: i64 = 400;
     let mut module = ScriptedModule::start("service-many");
     let (container, _heard) = module.started(Behaviour::default());
@@ -249,7 +249,7 @@ fn a_new_leader_answers_more_sessions_than_requests_can_wait_09_14_3() {
 /// The send timeout must count only the wait for the client, not the service's own delay. A new
 /// session's egress publication needs a few duty cycles to connect.
 #[test]
-fn a_service_that_thinks_for_longer_than_it_waits_closes_no_client_that_listens() {
+fn the_delay_of_a_slow_service_does_not_count_towards_the_send_timeout() {
     let mut module = ScriptedModule::start("service-slow");
     let (container, events) = module.started(Behaviour {
         greetings: 1,
@@ -270,7 +270,7 @@ fn a_service_that_thinks_for_longer_than_it_waits_closes_no_client_that_listens(
 /// A client that reads no answers must be closed. A callback that waited for it forever would block
 /// the answers to all other clients, and also the event that closes the session (09 §20.4).
 #[test]
-fn a_client_that_takes_no_answers_is_closed_and_holds_up_nobody() {
+fn a_client_that_reads_no_answers_is_closed_and_blocks_nobody() {
     let mut module = ScriptedModule::start("service-deaf");
     let (container, events) = module.started(Behaviour {
         timeout: Some(Duration::from_millis(50)),
@@ -371,7 +371,7 @@ fn a_module_whose_commit_counter_is_gone_ends_the_service_09_14_2() {
 }
 
 #[test]
-fn a_callback_that_fails_stops_the_node_and_is_the_last() {
+fn a_failing_callback_stops_the_node_and_no_further_callback_runs() {
     let mut module = ScriptedModule::start("service-fails");
     let (container, events) = module.started(Behaviour {
         fails_in: "message",
@@ -406,7 +406,7 @@ fn idling(module: &mut ScriptedModule) -> (OurContainer, Receiver<String>) {
 }
 
 #[test]
-fn a_callback_that_idles_ends_with_its_driver_and_its_process_with_it() {
+fn an_idling_callback_ends_and_stops_the_container_when_the_driver_closes() {
     let mut module = ScriptedModule::start("service-no-driver");
     let (container, _) = idling(&mut module);
     drop(module);
@@ -415,7 +415,7 @@ fn a_callback_that_idles_ends_with_its_driver_and_its_process_with_it() {
 }
 
 #[test]
-fn a_callback_that_idles_ends_with_its_node_and_is_no_failure() {
+fn an_idling_callback_ends_without_a_fault_when_its_node_stops() {
     let mut module = ScriptedModule::start("service-hangs");
     let (container, events) = idling(&mut module);
     let faults = container.stop_for_faults();
@@ -427,7 +427,7 @@ fn a_callback_that_idles_ends_with_its_node_and_is_no_failure() {
 }
 
 #[test]
-fn a_service_that_does_not_start_says_so_to_its_module_08_1_7() {
+fn a_service_that_fails_to_start_reports_it_to_its_module_08_1_7() {
     let mut module = ScriptedModule::start("service-no-start");
     let (container, _) = module.container(Behaviour {
         fails_in: "start",
@@ -456,7 +456,7 @@ fn a_start_from_a_snapshot_that_has_no_part_of_the_service_is_refused() {
 }
 
 #[test]
-fn a_log_that_does_not_go_on_where_the_service_is_stops_the_node_09_14_3() {
+fn a_log_that_does_not_start_at_the_position_of_the_service_stops_the_node_09_14_3() {
     let mut module = ScriptedModule::start("service-gap");
     let (container, _) = module.started(Behaviour::default());
     module.join(1_024, FOLLOWER, false);
@@ -478,7 +478,7 @@ fn a_log_of_another_major_version_of_the_application_stops_the_node_09_14_4() {
 }
 
 #[test]
-fn sessions_the_log_can_not_mean_are_reported_and_passed_over_09_14_4() {
+fn a_duplicate_session_open_and_an_unknown_session_close_are_reported_and_skipped_09_14_4() {
     let mut module = ScriptedModule::start("service-clash");
     let (container, events) = module.started(Behaviour::default());
     module.joined(0, FOLLOWER);
@@ -498,7 +498,7 @@ fn sessions_the_log_can_not_mean_are_reported_and_passed_over_09_14_4() {
 }
 
 #[test]
-fn a_leader_whose_log_ends_is_a_follower_09_14_2() {
+fn a_leader_becomes_a_follower_when_its_log_ends_09_14_2() {
     let mut module = ScriptedModule::start("service-log-end");
     let (container, events) = module.started(Behaviour::default());
     module.joined(0, LEADER);

@@ -48,7 +48,7 @@ fn shown(observer: &Client, count: i64) -> TallyCounts {
 }
 
 #[test]
-fn two_services_have_the_same_and_start_from_a_snapshot_each() {
+fn two_services_agree_and_each_starts_from_its_own_snapshot() {
     let java = JavaModules::start_with(FreshDir::on_disk("two-on-java"), (1, 2));
     let Some(mut java) = java else {
         return;

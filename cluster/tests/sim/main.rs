@@ -99,7 +99,7 @@ fn a_member_that_is_wiped_after_a_purge_takes_the_leaders_snapshot() {
 /// With this seed the client stops reading responses for a while. The service must see back
 /// pressure, and the run must still finish.
 #[test]
-fn a_seed_with_dedicated_threads_and_a_deaf_client_finishes() {
+fn a_seed_with_dedicated_threads_and_a_client_that_stops_reading_finishes() {
     let sim_output = sim_output("--members 1 --bids 700 --seed 5 --quiet");
     let held_up = sim_output.split_once(" sent again, ").unwrap().1;
     let held_up = held_up.split_once(" answers held up").unwrap().0;
@@ -107,7 +107,7 @@ fn a_seed_with_dedicated_threads_and_a_deaf_client_finishes() {
 }
 
 #[test]
-fn a_bit_of_a_bid_that_is_not_sent_is_refused() {
+fn a_flip_of_a_bid_beyond_the_last_one_is_refused() {
     let output = taranis_sim("--bids 60 --flip 60 --quiet");
     let complaint = String::from_utf8(output.stderr).unwrap();
     assert_eq!(output.status.code(), Some(2), "{complaint}");

@@ -180,12 +180,12 @@ fn a_network_that_changes_bids_is_found() {
 }
 
 #[test]
-fn a_network_that_changes_them_for_all_members_is_found() {
+fn a_network_that_changes_bids_for_all_members_is_found() {
     found_in_the_world(Bug::FlippedBids, 2, "but the responses give");
 }
 
 #[test]
-fn a_network_that_changes_timer_workload_is_found() {
+fn a_network_that_changes_the_timer_workload_is_found() {
     found_in_the_world(Bug::FlippedTimers, 2, "twice or too early");
     found_in_the_world(Bug::FlippedTimes, 2, "errands, where another had");
     found_in_the_world(Bug::FlippedErrands, 2, "the message of errand");
@@ -217,7 +217,7 @@ fn a_member_that_never_comes_back_is_found() {
 }
 
 #[test]
-fn a_recording_that_nothing_names_is_found() {
+fn a_leaked_recording_is_found() {
     found_in_the_world(Bug::StrayRecordings, 2, "has leaked recording");
 }
 
@@ -329,7 +329,7 @@ fn a_leader_that_lacks_what_was_committed_is_found() {
 /// A follower falsely claims to lead a later term at bid 45. By then the first leader has been
 /// killed, and the run requires its successor to stay leader.
 #[test]
-fn whoever_deposes_a_healthy_leader_is_found() {
+fn a_member_that_deposes_a_healthy_leader_is_found() {
     let service = || {
         meddling(|cluster, bids| {
             if bids == 45 {
@@ -342,7 +342,7 @@ fn whoever_deposes_a_healthy_leader_is_found() {
 }
 
 #[test]
-fn counters_that_nobody_watches_are_found() {
+fn more_counters_than_the_simulator_watches_are_found() {
     let service = || {
         meddling(|cluster, bids| {
             for _ in 0..if bids == 1 { 768 } else { 0 } {
@@ -356,7 +356,7 @@ fn counters_that_nobody_watches_are_found() {
 }
 
 #[test]
-fn a_panic_of_an_agent_is_a_finding_of_its_run() {
+fn a_panic_of_an_agent_is_reported_as_the_error_of_its_run() {
     let service = || altering(|_, bids, _| assert!(bids < 3, "a third bid"));
     let found = found(3, service);
     let SimError::Panicked(text) = found else {
@@ -394,7 +394,7 @@ fn ends_a_member(service: fn() -> Box<dyn ClusteredService>, expected: &str) {
 }
 
 #[test]
-fn a_timer_that_fires_and_was_not_to_is_found() {
+fn an_unexpected_timer_is_found() {
     let service = || {
         meddling(|cluster, bids| {
             if bids == 3 {
@@ -407,7 +407,7 @@ fn a_timer_that_fires_and_was_not_to_is_found() {
 }
 
 #[test]
-fn a_message_of_the_services_that_comes_out_of_turn_is_found() {
+fn an_out_of_order_service_message_is_found() {
     let service = || {
         meddling(|cluster, bids| {
             if bids == 3 {

@@ -120,7 +120,7 @@ mod tests {
 
     #[test]
     #[cfg_attr(miri, ignore = "starts a process")]
-    fn who_dies_of_it_says_why() {
+    fn a_process_that_dies_of_sigbus_prints_the_cause() {
         let output = Command::new(std::env::current_exe().unwrap())
             .args(["--exact", "bus_error::tests::child_without_room"])
             .args(["--ignored", "--nocapture"])

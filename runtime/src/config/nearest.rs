@@ -17,7 +17,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn finds_the_word_that_was_meant() {
+    fn the_nearest_word_is_found_for_a_misspelling() {
         assert_eq!(
             nearest("mtu_lenght", ["term_length", "mtu_length", "mode"]),
             Some("mtu_length")

@@ -211,7 +211,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sizes_and_durations_go_there_and_back() {
+    fn sizes_and_durations_round_trip_through_text() {
         for (text, bytes) in [
             ("0", 0),
             ("1408", 1408),
@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn they_convert_as_the_standard_types_do() {
+    fn sizes_and_durations_convert_to_and_from_the_standard_types() {
         assert_eq!("16MB".parse(), Ok(Bytes::from(16 << 20)));
         assert_eq!(
             "250 millis".parse(),

@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bare_number_that_may_mean_seconds_is_taken_only_where_aeron_takes_it() {
+    fn a_bare_number_that_may_mean_seconds_is_accepted_only_where_aeron_accepts_it() {
         let mut sample = Sample::default();
         sample.set("linger", "3600").unwrap();
         assert_eq!(sample.linger, Nanos(3_600));

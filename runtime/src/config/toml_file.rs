@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_is_read_as_editors_and_people_save_it() {
+    fn a_byte_order_mark_crlf_and_all_number_formats_are_accepted() {
         for text in [
             "\u{feff}[node]\r\nlength = 4096\r\n",
             "[ node ]\n\tlength\t=\t'4 KB'",
@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_toml_is_refused_with_its_likely_cause() {
+    fn invalid_toml_is_refused_with_its_likely_cause() {
         for (line, cause) in [
             ("length = “4k”", "U+201C"),
             ("length\u{a0}= 4096", "U+00A0"),

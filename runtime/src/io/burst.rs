@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_burst_grows_while_all_comes_and_falls_back_at_once() {
+    fn a_burst_grows_while_it_is_filled_and_shrinks_at_once() {
         let (mut burst, mut turn) = (Burst::default(), 0);
         let mut next = |came: usize, turns: usize| {
             (0..came).for_each(|_| burst.came());

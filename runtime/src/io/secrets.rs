@@ -140,7 +140,7 @@ mod tests {
 
     #[test]
     #[cfg_attr(miri, ignore = "filters system calls")]
-    fn random_bytes_come_from_the_kernel_or_not_at_all() {
+    fn random_bytes_come_from_getrandom_and_its_failure_is_an_error() {
         let draw = || {
             let mut bytes = [0; 32];
             OsSecrets.fill_random(&mut bytes).map(|()| bytes)

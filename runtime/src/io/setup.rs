@@ -500,7 +500,7 @@ mod tests {
     /// extends the log's recording and waits for this check, so it must be fast.
     #[test]
     #[cfg_attr(miri, ignore = "creates files")]
-    fn a_look_behind_the_end_does_not_read_what_was_only_allocated() {
+    fn is_zero_from_does_not_read_blocks_that_were_only_allocated() {
         const LENGTH: u64 = 64 << 20;
         let directory = FreshDir::on_disk("zero-from");
         let path = directory.join("segment");
@@ -538,7 +538,7 @@ mod tests {
     /// `zero_from` must zero the rest of a file without reading it. The test makes every read fail.
     #[test]
     #[cfg_attr(miri, ignore = "creates files")]
-    fn zeros_need_no_look_at_what_was_there() {
+    fn zero_from_does_not_read_the_file() {
         let directory = FreshDir::on_disk("zeros");
         let path = directory.join("file");
         OsDisk.create(&path, &[7; 3 << 12], 3 << 12).unwrap();

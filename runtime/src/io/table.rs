@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_slot_comes_back_with_a_new_generation() {
+    fn a_reused_slot_has_a_new_generation() {
         let mut slots = Slots::new("sockets", 2);
         let first = slots.take().unwrap();
         let second = slots.take().unwrap();

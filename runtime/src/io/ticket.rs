@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bits_give_the_ticket_back_and_lanes_differ() {
+    fn a_ticket_round_trips_through_its_bits_and_lanes_differ() {
         let agent = AgentId {
             slot: 513,
             generation: 65_535,

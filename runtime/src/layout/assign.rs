@@ -248,7 +248,7 @@ mod tests {
     /// In SHARED mode the order is sender, receiver, conductor, and blocking operations run on
     /// another thread (01 §13.1).
     #[test]
-    fn shared_keeps_aerons_order_of_turns() {
+    fn shared_mode_runs_the_agents_in_aerons_order() {
         let layout = Layout::named("SHARED", IdleStrategy::BACKOFF).unwrap();
         let driver = ["conductor", "sender", "receiver", "chores"];
         let order = ["sender", "receiver", "conductor"]
@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn says_all_that_does_not_fit() {
+    fn all_errors_of_a_layout_are_reported() {
         let mut layout = Layout::named("shared", IdleStrategy::BACKOFF).unwrap();
         let node = layout.threads.iter_mut().find(|spec| spec.name == "node");
         node.unwrap().roles = vec!["sender".to_owned(), "sendr".to_owned()];

@@ -347,7 +347,7 @@ mod tests {
 
     /// Compares with a plain copy, for every alignment and for lengths around each loop boundary.
     #[test]
-    fn copies_and_clears_what_it_is_given_and_nothing_beside_it() {
+    fn copy_and_clear_touch_only_the_given_range() {
         let source: Vec<u8> = (0..200).map(|at| at as u8 ^ 0x5A).collect();
         for begin in 0..5 {
             for count in (0..45).step_by(if cfg!(miri) { 11 } else { 1 }) {
@@ -376,7 +376,7 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "as many bytes as words")]
-    fn refuses_bytes_that_are_no_words() {
+    fn a_length_that_is_not_a_multiple_of_the_word_size_is_refused() {
         store(&words(2), &[0; 7]);
     }
 }

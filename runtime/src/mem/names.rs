@@ -323,7 +323,7 @@ mod tests {
 
     #[test]
     #[cfg_attr(miri, ignore = "maps files")]
-    fn a_copy_shows_what_was_written_out_and_where_it_was() {
+    fn a_copy_reaches_its_file_only_when_written_out_and_at_the_same_offset() {
         let directory = FreshDir::on_disk("copy");
         let path = directory.join("object");
         let copy = create_copy(&path, 8192).unwrap();
@@ -357,7 +357,7 @@ mod tests {
     /// The kernel reports a full file system as EFAULT when it populates a mapping.
     #[test]
     #[cfg_attr(miri, ignore = "maps files")]
-    fn a_full_file_system_is_no_bad_address() {
+    fn a_full_file_system_is_reported_as_enospc_instead_of_efault() {
         let directory = FreshDir::in_shm("full");
         let path = directory.join("object");
         let create = || FileRegions.create(&path, 4096, Pages::Populated);

@@ -148,7 +148,7 @@ mod tests {
 
     #[test]
     #[cfg_attr(miri, ignore = "asks the kernel")]
-    fn a_file_system_has_some_room_and_an_absent_path_none() {
+    fn free_bytes_are_positive_and_a_missing_path_is_an_error() {
         assert!(free_bytes(&std::env::temp_dir()).unwrap() > 0);
         let absent = free_bytes(Path::new("/no/such/place")).unwrap_err();
         assert_eq!(absent.kind(), io::ErrorKind::NotFound);

@@ -153,7 +153,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn raises_only_upwards() {
+    fn propose_max_only_increases_the_value() {
         let word = Word64::alone(0);
         assert!(word.propose_max_release(5));
         assert!(!word.propose_max_release(5));

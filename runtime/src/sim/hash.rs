@@ -59,7 +59,7 @@ mod tests {
     }
 
     #[test]
-    fn every_flipped_bit_and_every_length_shows() {
+    fn every_flipped_bit_and_every_length_changes_the_hash() {
         let bytes: Vec<u8> = (0..100).collect();
         let whole = hash_of(&bytes);
         for at in 0..bytes.len() * 8 {

@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn chances_are_kept() {
+    fn events_occur_with_their_configured_probability() {
         let mut rng = Rng::with_seed(3);
         let hits = (0..100_000).filter(|_| happens(&mut rng, 10_000)).count();
         assert!((800..1_200).contains(&hits), "{hits} of about 1,000");

@@ -96,7 +96,7 @@ mod tests {
 
     #[test]
     #[cfg_attr(miri, ignore = "creates directories")]
-    fn no_two_are_the_same() {
+    fn two_directories_with_the_same_name_have_different_paths() {
         let (first, second) = (FreshDir::in_shm("same"), FreshDir::in_shm("same"));
         assert_ne!(first.path(), second.path());
     }

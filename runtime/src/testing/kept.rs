@@ -154,7 +154,7 @@ mod tests {
 
     #[test]
     #[cfg_attr(miri, ignore = "creates files")]
-    fn what_was_packed_is_the_same_again() {
+    fn a_directory_round_trips_through_pack_and_unpack() {
         let (from, to) = (FreshDir::on_disk("pack"), FreshDir::on_disk("unpack"));
         let mixed: Vec<u8> = (0..3000_u32)
             .flat_map(|at| vec![at as u8; (at % 40) as usize])

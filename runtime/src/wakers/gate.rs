@@ -340,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_wakes_who_waits_and_nobody_else() {
+    fn a_client_wakes_only_waiting_workers() {
         let directory = FreshDir::in_shm("gate");
         let wakers = Wakers::new();
         wakers.open_gate(directory.path()).unwrap();
@@ -362,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_within_the_machine_wakes_threads_that_read() {
+    fn an_ipc_message_wakes_only_threads_that_have_clients() {
         let directory = FreshDir::in_shm("gate-readers");
         let wakers = Wakers::new();
         wakers.open_gate(directory.path()).unwrap();
@@ -379,7 +379,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_that_knocks_is_no_stranger_as_long_as_it_is_there() {
+    fn a_client_with_a_remote_waker_is_known_until_it_drops_it() {
         let directory = FreshDir::in_shm("gate-guests");
         let wakers = Wakers::new();
         wakers.open_gate(directory.path()).unwrap();
@@ -411,7 +411,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_at_home_leaves_it_to_its_thread() {
+    fn a_client_on_a_thread_of_the_driver_leaves_the_wake_up_to_that_thread() {
         let directory = FreshDir::in_shm("gate-home");
         let (wakers, others) = (Wakers::new(), Wakers::new());
         wakers.open_gate(directory.path()).unwrap();
@@ -428,7 +428,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pipe_that_is_full_is_emptied() {
+    fn a_full_pipe_is_drained_before_it_is_signalled() {
         let directory = FreshDir::in_shm("gate-full");
         let pipe = Pipe::make(&directory.join(PIPE)).unwrap();
         let mut file = &pipe.file;
@@ -438,7 +438,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_driver_of_ours_there_is_no_gate() {
+    fn there_is_no_remote_waker_without_a_taranis_driver() {
         let directory = FreshDir::in_shm("gate-none");
         assert!(remote_waker(directory.path(), 7).is_none());
         std::fs::write(directory.join(WAITING), [0; PAGE]).unwrap();
@@ -447,7 +447,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_with_a_gate_has_only_files_that_can_be_copied() {
+    fn a_directory_with_a_gate_holds_only_regular_files() {
         let directory = FreshDir::in_shm("gate-copy");
         let wakers = Wakers::new();
         wakers.open_gate(directory.path()).unwrap();
@@ -461,7 +461,7 @@ mod tests {
     }
 
     #[test]
-    fn where_the_address_leads_to_another_pipe_only_a_name_helps() {
+    fn if_the_descriptor_refers_to_another_pipe_only_a_named_pipe_is_found() {
         for is_named in [false, true] {
             let directory = FreshDir::in_shm("gate-elsewhere");
             let gate = Gate::make(directory.path(), is_named).unwrap();

@@ -125,7 +125,7 @@ mod tests {
     use crate::wakers::Wakers;
 
     #[test]
-    fn strangers_are_those_that_nobody_welcomed() {
+    fn the_registry_knows_only_registered_clients_and_tracks_whether_there_are_others() {
         let waker_registry = Wakers::new().waker_registry();
         assert!(waker_registry.has_strangers(), "nobody knows");
         waker_registry.welcome(7);
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn without_wakers_there_may_always_be_strangers() {
+    fn without_wakers_unknown_clients_are_always_assumed() {
         let waker_registry = Wakers::none().waker_registry();
         waker_registry.welcome(7);
         waker_registry.expect_strangers(false);

@@ -38,7 +38,7 @@ mod tests {
     use crate::wakers::{Listener, Wakers};
 
     #[test]
-    fn all_helpers_are_woken_until_it_is_known_which_one_is_meant() {
+    fn all_helpers_are_woken_until_the_target_is_known() {
         let (wakers, wake_target) = (Wakers::new(), WakeTarget::default());
         let worker = wakers.register(Listener::Worker).unwrap();
         let helpers = [Listener::Helper; 3].map(|listener| wakers.register(listener).unwrap());

@@ -18,7 +18,7 @@ use tracing::{
 use crate::conformance;
 
 #[test]
-fn a_thread_gets_what_was_chosen() {
+fn a_thread_gets_the_chosen_backend() {
     let ring = skip::ring(RingSizes::default()).is_some();
     let mut choices = vec![(BackendChoice::Plain, "plain")];
     if ring {

@@ -95,7 +95,7 @@ fn a_few_single_datagrams_bypass_the_ring() {
 /// Each duty cycle sends more datagrams than an agent can receive in one, so the sockets stay busy.
 /// Every socket must still be read.
 #[test]
-fn no_socket_starves_when_more_are_busy_than_a_turn_can_serve() {
+fn no_socket_starves_when_more_are_busy_than_a_duty_cycle_can_serve() {
     const SOCKETS: usize = 200;
     if !is_here() {
         return;
@@ -121,7 +121,7 @@ fn no_socket_starves_when_more_are_busy_than_a_turn_can_serve() {
 /// The kernel cancels the sends that are linked after a failed one. Each failure must not cause all
 /// remaining sends to be resubmitted.
 #[test]
-fn sends_that_fail_cost_no_more_than_themselves() {
+fn a_failed_send_does_not_cause_all_later_sends_to_be_resubmitted() {
     if !is_here() {
         return;
     }

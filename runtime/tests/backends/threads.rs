@@ -169,7 +169,7 @@ impl Agent for ImmediateWakeAgent {
 }
 
 #[test]
-fn an_agent_that_is_gone_keeps_no_thread_awake() {
+fn a_finished_agent_keeps_no_thread_awake() {
     let (log, _lines) = unbounded();
     let agents = vec![probe("quiet", goes_on, &log), Box::new(ImmediateWakeAgent)];
     let mut invoker = invoker(agents, &Halt::new());
@@ -240,7 +240,7 @@ fn goes_on() -> Result<WorkStatus, Fault> {
 }
 
 #[test]
-fn the_last_agent_closes_first_and_may_take_several_turns() {
+fn the_last_agent_closes_first_and_may_take_several_duty_cycles() {
     let (log, lines) = unbounded();
     let halt = Halt::new();
     let mut runners = Runners::new(halt.clone());
@@ -319,7 +319,7 @@ impl Agent for BlockedAgent {
 /// The node must stop even though one thread is blocked, as in a lookup at an unresponsive DNS
 /// server.
 #[test]
-fn a_node_ends_while_a_thread_that_may_be_left_is_in_a_call() {
+fn a_node_stops_while_an_abandonable_thread_is_blocked_in_a_call() {
     let (report, reports) = bounded(1);
     let (_silent, answer) = bounded(0);
     let halt = Halt::new();
@@ -366,7 +366,7 @@ fn a_panic_stops_the_node_and_closes_nothing_on_its_thread() {
 /// Blocking operations must still be performed after a panic on the thread of the worker agent that
 /// performs them, because other threads may need them for an orderly shutdown.
 #[test]
-fn a_panic_beside_the_blocking_op_agent_leaves_no_blocking_op_undone() {
+fn blocking_ops_are_still_performed_after_a_panic_on_their_thread() {
     let (queues, counter) = BlockingWorker::new();
     let backend =
         Box::new(|| Box::new(PlainBackend::new(RegionMapper::of_files(), Some(counter))) as _);
@@ -510,7 +510,7 @@ impl Agent for NamedAgent {
 }
 
 #[test]
-fn a_sender_and_then_conductors_have_the_last_turns_only_beside_a_service() {
+fn the_sender_and_then_conductors_run_last_only_on_a_thread_with_a_service() {
     for (third, expected) in [
         ("service", ["receiver", "service", "sender", "client"]),
         ("archive", ["client", "sender", "receiver", "archive"]),
@@ -558,7 +558,7 @@ impl Agent for RequestingAgent {
 }
 
 #[test]
-fn on_a_whole_nodes_thread_what_is_done_at_once_is_heard_of_in_one_more_turn_of_that_cycle() {
+fn on_a_whole_node_thread_an_immediate_completion_is_delivered_in_the_same_cycle() {
     for (is_whole_node, expected) in [(true, &[0, 1][..]), (false, &[0])] {
         let (report, reports) = unbounded();
         let mut invoker = invoker(

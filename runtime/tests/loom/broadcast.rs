@@ -15,7 +15,7 @@ use crate::explore;
 /// transmitter's or the receiver's fence is removed, if the tail is relaxed, or if the receiver
 /// does not validate its copy.
 #[test]
-fn messages_are_whole_and_in_order_or_the_receiver_is_told() {
+fn messages_are_intact_and_in_order_or_the_receiver_is_lapped() {
     explore(3, || {
         let region = Region::heap(32 + TRAILER_LEN);
         let mut receiver = Receiver::open(region.clone()).unwrap();

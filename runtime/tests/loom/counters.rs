@@ -41,7 +41,7 @@ fn an_allocated_counter_is_complete() {
 /// Fails if the registration id is not reset, if it is reset after the value, or if the value's
 /// reset is relaxed.
 #[test]
-fn a_reused_id_is_never_taken_for_its_last_counter() {
+fn a_reused_id_is_never_mistaken_for_its_previous_counter() {
     explore(3, || {
         let mut manager = manager();
         let reader = manager.reader();
@@ -71,7 +71,7 @@ fn a_reused_id_is_never_taken_for_its_last_counter() {
 ///
 /// Fails if the value is accessed with relaxed ordering.
 #[test]
-fn a_value_brings_what_was_stored_before_it() {
+fn a_reader_of_a_value_sees_what_was_stored_before_it() {
     explore(3, || {
         let mut manager = manager();
         let reader = manager.reader();

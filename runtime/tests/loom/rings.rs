@@ -103,7 +103,7 @@ fn space_is_zero_when_it_is_claimed_again() {
 /// Fails without the fence after the claim's negative length, without the backward scan, or if the
 /// loads of either scan are relaxed.
 #[test]
-fn unblocking_never_takes_a_message_for_a_header() {
+fn unblocking_never_mistakes_message_bytes_for_a_header() {
     explore(3, || {
         let region = region(64);
         let mut consumer = mpsc::Consumer::open(region.clone()).unwrap();
@@ -125,7 +125,7 @@ fn unblocking_never_takes_a_message_for_a_header() {
 ///
 /// Fails if `unblock` does not scan backward to confirm that the space it pads is still zero.
 #[test]
-fn unblocking_gives_up_a_dead_claim_up_to_the_next_record() {
+fn unblocking_pads_a_dead_claim_up_to_the_next_record() {
     explore(3, || {
         let region = region(64);
         let mut consumer = mpsc::Consumer::open(region.clone()).unwrap();
@@ -150,7 +150,7 @@ fn unblocking_gives_up_a_dead_claim_up_to_the_next_record() {
 ///
 /// Fails if `unblock` does not also scan from index 0.
 #[test]
-fn unblocking_gives_up_a_dead_claim_on_both_sides_of_the_end() {
+fn unblocking_pads_a_dead_claim_that_wraps_around_the_end() {
     explore(3, || {
         let region = region(64);
         // Everything up to the last 8 bytes was consumed. A 16-byte record then claimed those 8

@@ -30,7 +30,7 @@ fn trailer(region: &Region) -> [i64; 3] {
 }
 
 #[test]
-fn records_and_trailer_stand_where_aeron_has_them() {
+fn records_and_trailer_have_aerons_layout() {
     // A record's header and the buffer's trailer have Aeron's layout (01 §4.1).
     let (region, mut transmitter, _) = pair(1024);
     transmitter.transmit(7, b"hello").unwrap();
@@ -96,7 +96,7 @@ fn a_new_receiver_begins_with_the_last_message_sent() {
 }
 
 #[test]
-fn a_slow_receiver_is_told_and_goes_on_with_what_comes() {
+fn a_lapped_receiver_gets_an_error_and_continues_with_new_messages() {
     // A lapped receiver gets one error, and then only messages that are sent later (01 §4.3).
     let (_, mut transmitter, mut receiver) = pair(128);
     for n in 1..=9 {
@@ -171,7 +171,7 @@ proptest! {
     #![proptest_config(crate::config())]
 
     #[test]
-    fn who_keeps_up_gets_everything(sizes in prop::collection::vec(0_usize..33, 1..200)) {
+    fn a_receiver_that_keeps_up_gets_every_message(sizes in prop::collection::vec(0_usize..33, 1..200)) {
         let (_, mut transmitter, mut receiver) = pair(256);
         for (number, size) in sizes.iter().enumerate() {
             let message: Vec<u8> = (0..*size).map(|n| (n + number) as u8).collect();
@@ -183,7 +183,7 @@ proptest! {
     }
 
     #[test]
-    fn no_bytes_make_a_receiver_panic(
+    fn arbitrary_bytes_do_not_make_a_receiver_panic(
         words in prop::collection::vec(any::<i32>(), 16),
         positions in prop::array::uniform3(prop_oneof![any::<i64>(), 0..256_i64]),
         small in any::<bool>(),

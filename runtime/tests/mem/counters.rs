@@ -18,7 +18,7 @@ fn manager(ids: usize) -> CountersManager {
 }
 
 #[test]
-fn fields_stand_where_aeron_has_them() {
+fn values_and_metadata_have_aerons_layout() {
     // A counter's value and metadata have Aeron's layout (01 §5.1).
     let (values, metadata) = regions(4);
     let mut manager = CountersManager::new(values.clone(), metadata.clone(), 0).unwrap();
@@ -83,7 +83,7 @@ fn labels_are_replaced_and_appended_to() {
 }
 
 #[test]
-fn a_freed_counter_rests_and_keeps_its_value_until_reuse() {
+fn a_freed_counter_keeps_its_value_and_its_id_is_reused_only_after_a_timeout() {
     // A freed counter keeps its value, and its id is reused only after a timeout (01 §5.3, check
     // 10).
     let (values, metadata) = regions(2);
@@ -115,7 +115,7 @@ fn a_freed_counter_rests_and_keeps_its_value_until_reuse() {
 }
 
 #[test]
-fn freeing_twice_or_what_was_never_given_out_is_refused() {
+fn freeing_a_counter_that_is_not_allocated_is_refused() {
     // Only a counter that is currently allocated can be freed (01 §5.3).
     let mut manager = manager(4);
     let id = manager.allocate(0, 1, b"", "").unwrap();
@@ -161,7 +161,7 @@ fn a_reader_iterates_up_to_the_first_unused_id_and_finds_by_type_and_registratio
 }
 
 #[test]
-fn a_readable_counter_notices_that_its_id_is_anothers_now() {
+fn a_readable_counter_detects_that_its_id_was_reused() {
     // A handle detects that its counter id was reused, because the registration id differs
     // (01 §5.3).
     let mut manager = manager(1);
@@ -183,7 +183,7 @@ fn a_readable_counter_notices_that_its_id_is_anothers_now() {
 }
 
 #[test]
-fn values_are_changed_as_their_handles_say() {
+fn owned_and_atomic_handles_update_the_same_value() {
     // The single-writer handle and the atomic handle both update the same value (01 §5.4).
     let mut manager = manager(1);
     let id = manager.allocate(0, 1, b"", "").unwrap();
@@ -243,7 +243,7 @@ proptest! {
     #![proptest_config(crate::config())]
 
     #[test]
-    fn ids_are_given_out_as_by_the_obvious_allocator(
+    fn ids_are_allocated_as_by_the_reference_allocator(
         steps in prop::collection::vec((0..3_u8, 0..8_i32, 0..700_i64), 0..100),
     ) {
         let mut manager = manager(6);
@@ -263,7 +263,7 @@ proptest! {
     }
 
     #[test]
-    fn no_bytes_make_a_reader_panic(
+    fn arbitrary_bytes_do_not_make_a_reader_panic(
         words in prop::collection::vec((any::<bool>(), any::<i32>()), 128 * 3),
     ) {
         let (values, metadata) = regions(3);

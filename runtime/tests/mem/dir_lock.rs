@@ -50,7 +50,7 @@ fn a_second_owner_is_refused_by_name_until_the_first_lets_go() {
 /// when a holder calls `settle` to record that it has taken over the directory's files.
 #[test]
 #[cfg_attr(miri, ignore = "locks files")]
-fn all_holders_since_the_files_were_taken_over_are_known() {
+fn the_lock_file_lists_all_holders_since_the_last_takeover() {
     let directory = FreshDir::on_disk("lock-heirs");
     let owner = |pid| Owner {
         pid,
@@ -76,7 +76,7 @@ fn all_holders_since_the_files_were_taken_over_are_known() {
 
 #[test]
 #[cfg_attr(miri, ignore = "locks files")]
-fn a_deleted_lock_file_is_not_taken_for_the_new_one() {
+fn a_deleted_lock_file_is_not_mistaken_for_the_new_one() {
     let directory = FreshDir::in_shm("lock-deleted");
     let old = DirectoryLock::acquire(directory.path(), OWNER).unwrap();
     fs::remove_file(old.path()).unwrap();
@@ -88,7 +88,7 @@ fn a_deleted_lock_file_is_not_taken_for_the_new_one() {
 
 #[test]
 #[cfg_attr(miri, ignore = "locks files")]
-fn whatever_the_file_holds_the_lock_is_what_counts() {
+fn a_lock_file_with_invalid_content_can_be_acquired() {
     for content in [&b""[..], b"garbage", b"pid=1 start_ms=", &[0xFF; 200]] {
         let directory = FreshDir::on_disk("lock-garbage");
         fs::write(directory.join(LOCK_FILE_NAME), content).unwrap();

@@ -26,7 +26,7 @@ fn read(region: &Region, since_ms: i64) -> Vec<(i32, i64, i64, String)> {
 }
 
 #[test]
-fn a_record_has_its_fields_where_aeron_has_them() {
+fn a_record_has_aerons_layout() {
     // An error record has Aeron's layout (01 §6.1).
     let (region, mut log) = log(256);
     assert!(!ErrorLogReader::new(region.clone()).has_errors());
@@ -72,7 +72,7 @@ fn an_error_whose_text_extends_a_known_one_of_the_same_code_is_the_same() {
 }
 
 #[test]
-fn errors_are_read_from_a_time_on() {
+fn a_reader_skips_errors_last_seen_before_a_given_time() {
     // A reader can skip the errors that were last seen before a given time (01 §6.3).
     let (region, mut log) = log(1024);
     log.record(1, 1, "a").unwrap();
@@ -83,7 +83,7 @@ fn errors_are_read_from_a_time_on() {
 }
 
 #[test]
-fn a_full_log_still_counts_what_it_knows() {
+fn a_full_log_still_counts_known_errors() {
     // A new error that does not fit is rejected, but repeats of known errors are still counted
     // (01 §6.2, check 15).
     let (region, mut log) = log(64);
@@ -107,7 +107,7 @@ fn a_full_log_still_counts_what_it_knows() {
 }
 
 #[test]
-fn a_new_log_ends_where_it_ends_over_an_old_one() {
+fn a_new_log_over_an_old_one_shows_none_of_the_old_errors() {
     let (region, mut old) = log(1024);
     for n in 0..10 {
         old.record(1, n, "an error of the last run").unwrap();
@@ -131,7 +131,7 @@ proptest! {
     #![proptest_config(crate::config())]
 
     #[test]
-    fn no_bytes_make_a_reader_panic_or_read_for_ever(
+    fn arbitrary_bytes_do_not_make_a_reader_panic_or_loop(
         words in prop::collection::vec(prop_oneof![any::<i32>(), 0..60_i32], 32),
         len in 1..129_usize,
     ) {

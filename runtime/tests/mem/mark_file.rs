@@ -38,7 +38,7 @@ fn i64_at(region: &Region, offset: usize) -> i64 {
 }
 
 #[test]
-fn an_archives_fields_stand_where_aeron_has_them() {
+fn an_archive_mark_file_has_aerons_layout() {
     // An archive's mark file has Aeron's layout (01 §7.2, check 30).
     let region = region();
     let mark = MarkFile::create(region.clone(), Kind::Archive, OWNER, 4096).unwrap();
@@ -68,7 +68,7 @@ fn an_archives_fields_stand_where_aeron_has_them() {
 }
 
 #[test]
-fn a_clusters_fields_stand_where_aeron_has_them() {
+fn a_cluster_mark_file_has_aerons_layout() {
     // A cluster's mark file has Aeron's layout (01 §7.2, check 30).
     let region = region();
     let mark = MarkFile::create(region.clone(), Kind::Cluster, OWNER, 4096).unwrap();
@@ -98,7 +98,7 @@ fn a_clusters_fields_stand_where_aeron_has_them() {
 }
 
 #[test]
-fn readers_see_how_far_the_owner_is() {
+fn readers_see_whether_the_owner_is_starting_active_or_stopped() {
     // A reader can tell whether the file's owner is still starting, is active or has stopped
     // (01 §7.1).
     let region = region();
@@ -157,7 +157,7 @@ fn a_file_is_taken_over_when_its_timestamp_is_old_or_its_owner_ended() {
 }
 
 #[test]
-fn what_the_last_holder_of_the_lock_left_is_taken_over_at_once() {
+fn a_file_of_the_previous_lock_holder_is_taken_over_at_once() {
     // If the file's owner was the previous holder of the directory lock, it is known to be dead, so
     // the takeover need not wait for a timeout. Aeron has no such lock.
     let region = region();
@@ -261,7 +261,7 @@ proptest! {
     #![proptest_config(crate::config())]
 
     #[test]
-    fn no_bytes_make_a_reader_panic(
+    fn arbitrary_bytes_do_not_make_a_reader_panic(
         words in prop::collection::vec(prop_oneof![any::<i32>(), 0..9000_i32], 40),
         sbe in any::<bool>(),
         len in 24..300_usize,

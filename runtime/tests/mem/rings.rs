@@ -62,7 +62,7 @@ fn a_record_has_its_length_type_and_message_at_their_offsets() {
 }
 
 #[test]
-fn the_trailer_words_stand_where_aeron_has_them() {
+fn the_trailer_has_aerons_layout() {
     // The ring buffer's trailer has Aeron's layout (01 §3.1).
     let (region, producer, mut consumer) = many(64);
     producer.write(1, b"").unwrap();
@@ -167,7 +167,7 @@ fn an_exact_fit_at_the_end_needs_no_padding() {
 }
 
 #[test]
-fn the_smallest_rings_move_on() {
+fn the_smallest_rings_make_progress() {
     // 01 §3.2: the end is padded even if there is no space at the start, so that an empty ring
     // buffer always makes progress.
     for capacity in [16, 32, 64] {
@@ -340,7 +340,7 @@ fn unblocks_a_claim_that_reaches_the_physical_end() {
 }
 
 #[test]
-fn unblocks_a_claim_that_was_to_go_on_at_the_start() {
+fn unblocks_a_claim_that_wraps_to_the_start() {
     // A producer's claim wraps to index 0, and the producer dies before padding the end of the
     // buffer (01 §3.5). `unblock` must skip the claim, although Aeron's ring buffer stays blocked
     // in this case.
@@ -430,7 +430,7 @@ proptest! {
     }
 
     #[test]
-    fn no_bytes_make_a_ring_panic(
+    fn arbitrary_bytes_do_not_make_a_ring_panic(
         words in prop::collection::vec(any::<i32>(), 16),
         positions in prop::array::uniform3(prop_oneof![any::<i64>(), 0..256_i64]),
         small in any::<bool>(),

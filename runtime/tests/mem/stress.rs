@@ -80,7 +80,7 @@ fn many_producers_lose_and_damage_nothing() {
 }
 
 #[test]
-fn receivers_get_whole_messages_in_order_or_are_told() {
+fn receivers_get_intact_messages_in_order_or_are_lapped() {
     let rounds = rounds();
     let region = Region::heap(4096 + broadcast::TRAILER_LEN);
     let mut transmitter = broadcast::Transmitter::open(region.clone()).unwrap();

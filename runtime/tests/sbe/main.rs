@@ -89,7 +89,7 @@ fn encoded(message: &impl Message) -> Vec<u8> {
 }
 
 #[test]
-fn bytes_stand_in_the_order_of_the_declaration() {
+fn fields_are_encoded_in_declaration_order() {
     let bytes = encoded(&PLAY);
     let expected = [
         &[21, 0, 1, 0, 7, 0, 3, 0][..],
@@ -174,7 +174,7 @@ fn padding_is_written_as_zeroes() {
 }
 
 #[test]
-fn values_without_a_meaning_are_refused_by_name() {
+fn invalid_values_are_refused_with_the_field_name() {
     let mut bytes = encoded(&PLAY);
     bytes[16] = 2;
     let error = PlayRequest::decode(&bytes).unwrap_err();

@@ -103,7 +103,7 @@ fn world(seed: u64, enough: usize) -> World {
 }
 
 #[test]
-fn other_hosts_and_the_own_threads_agents_work_and_time_passes() {
+fn other_agents_run_and_time_passes_while_a_callback_idles() {
     for seed in 0..10 {
         let mut world = world(seed, 20);
         let ended = |_: &mut Simulation| !world.ended.is_empty();
@@ -148,7 +148,7 @@ fn a_callback_that_never_comes_back_is_named() {
 }
 
 #[test]
-fn an_agent_that_may_idle_has_no_turn_beneath_another() {
+fn an_agent_that_may_idle_is_not_run_inside_the_idle_call_of_another() {
     for seed in 0..20 {
         let mut simulation = Simulation::new(Settings::seeded(seed));
         let host = simulation.add_host("host", &[]);

@@ -32,7 +32,7 @@ fn kill_and_count(scenario: &mut Scenario, store: usize, steps: u64) -> (u32, u3
 }
 
 #[test]
-fn a_keeper_killed_at_any_step_has_what_it_acknowledged() {
+fn a_store_killed_at_any_step_keeps_what_it_acknowledged() {
     for seed in 0..10 {
         let mut scenario = Scenario::new(settings(seed), Durability::Taken, None);
         let mut rng = fastrand::Rng::with_seed(seed);
@@ -62,7 +62,7 @@ fn survives_a_power_cut(seed: u64, durability: Durability) -> bool {
 }
 
 #[test]
-fn a_power_cut_takes_what_was_not_on_the_disk_and_nothing_else() {
+fn a_power_cut_loses_only_unsynced_data() {
     for seed in 0..20 {
         // Sync the directory first. Otherwise the power failure could remove the whole file, even
         // though its writes were durable.
@@ -87,7 +87,7 @@ fn a_power_cut_takes_what_was_not_on_the_disk_and_nothing_else() {
 }
 
 #[test]
-fn nothing_is_acknowledged_while_a_disk_stands_still_and_everything_afterwards() {
+fn nothing_is_acknowledged_while_a_disk_is_stalled_and_everything_afterwards() {
     let mut scenario = Scenario::new(settings(1), Durability::OnDisk, None);
     scenario
         .simulation
@@ -99,7 +99,7 @@ fn nothing_is_acknowledged_while_a_disk_stands_still_and_everything_afterwards()
 }
 
 #[test]
-fn a_full_disk_has_no_room_for_a_file_until_it_is_mended() {
+fn creating_a_file_fails_only_while_the_disk_is_full() {
     let mut simulation = Simulation::new(Settings::seeded(1));
     let host = simulation.add_host("host", &[ip(1)]);
     let mut disk = simulation.place("writer", host).disk();
@@ -287,7 +287,7 @@ fn a_killed_agent_is_dropped_without_another_call_and_a_stopped_one_is_closed() 
 }
 
 #[test]
-fn a_kill_may_come_between_two_operations_of_one_turn() {
+fn a_kill_may_come_between_two_operations_of_one_duty_cycle() {
     let mut seen = BTreeSet::new();
     for steps in 0..40 {
         let mut simulation = Simulation::new(Settings::seeded(9));

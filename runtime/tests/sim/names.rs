@@ -35,7 +35,7 @@ fn outcomes(
 }
 
 #[test]
-fn a_slow_name_server_holds_up_no_other_blocking_op() {
+fn a_slow_name_server_delays_no_other_blocking_op() {
     let mut settings = Settings::seeded(3);
     settings.unknown_name = Delay::between(5 * SECOND_NS, 5 * SECOND_NS + 1);
     let mut simulation = Simulation::new(settings);
@@ -53,7 +53,7 @@ fn a_slow_name_server_holds_up_no_other_blocking_op() {
 }
 
 #[test]
-fn a_machine_that_moved_has_its_new_address_alone_and_its_name_leads_there() {
+fn a_moved_host_has_only_its_new_address_and_its_name_resolves_to_it() {
     let mut simulation = Simulation::new(Settings::seeded(4));
     let hosts = [1, 2].map(|host| simulation.add_host(&format!("host{host}"), &[ip(host)]));
     simulation.move_host(hosts[0], &[ip(9)]);

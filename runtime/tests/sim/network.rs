@@ -183,7 +183,7 @@ fn a_socket_that_was_dropped_or_released_frees_its_port() {
 }
 
 #[test]
-fn a_full_send_buffer_says_again_to_all_that_is_behind() {
+fn a_full_send_buffer_fails_all_later_sends_with_eagain() {
     let mut net = Net::new(|_| {});
     let there = net.listen(2, 7);
     let small = SocketOptions {
@@ -228,7 +228,7 @@ fn a_full_receive_buffer_drops_what_comes() {
 }
 
 #[test]
-fn a_connected_socket_hears_that_nobody_is_there_and_only_its_peer() {
+fn a_connected_socket_receives_only_from_its_peer() {
     let mut net = Net::new(|_| {});
     let connected = SocketOptions {
         connect: Some(at(2, 7)),
@@ -252,7 +252,7 @@ fn a_connected_socket_hears_that_nobody_is_there_and_only_its_peer() {
 }
 
 #[test]
-fn a_connected_sockets_next_send_hears_that_nobody_was_there() {
+fn a_send_to_a_closed_port_fails_the_next_send_of_a_connected_socket() {
     let mut net = Net::new(|_| {});
     let options = SocketOptions {
         connect: Some(at(2, 7)),
@@ -290,7 +290,7 @@ fn a_connected_sockets_next_send_hears_that_nobody_was_there() {
 }
 
 #[test]
-fn a_group_is_heard_by_its_members_on_all_hosts() {
+fn a_multicast_datagram_reaches_the_group_members_on_all_hosts() {
     let mut net = Net::new(|_| {});
     let group = IpAddr::V4(Ipv4Addr::new(224, 20, 30, 39));
     let options = |host: u8| SocketOptions {
@@ -356,7 +356,7 @@ fn what_is_sent_to_a_group_over_loopback_stays_on_its_host() {
 }
 
 #[test]
-fn segments_arrive_as_datagrams_with_and_without_the_systems_help() {
+fn segments_arrive_as_datagrams_with_and_without_segmentation_offload() {
     for without_segments_ppm in [0, MILLION] {
         let mut net = Net::new(|settings| {
             settings.sockets.without_segments_ppm = without_segments_ppm;
@@ -382,7 +382,7 @@ fn segments_arrive_as_datagrams_with_and_without_the_systems_help() {
 }
 
 #[test]
-fn links_repeat_and_reorder_as_they_are_told_and_keep_the_order_otherwise() {
+fn links_duplicate_reorder_and_drop_as_configured_and_otherwise_keep_the_order() {
     let numbers = |change: fn(&mut Settings)| {
         let mut net = Net::new(change);
         let there = net.listen(2, 7);
@@ -410,7 +410,7 @@ fn links_repeat_and_reorder_as_they_are_told_and_keep_the_order_otherwise() {
 }
 
 #[test]
-fn a_wire_changes_and_loses_what_it_is_told_to() {
+fn a_wire_hook_can_alter_and_drop_datagrams() {
     let mut net = Net::new(|_| {});
     net.simulation.set_wire(Some(Box::new(|on_wire| {
         on_wire.bytes[0] ^= 0x80;

@@ -78,7 +78,7 @@ fn a_whole_run_makes_no_system_call_and_reads_no_clock() {
 }
 
 #[test]
-fn the_lock_bites_on_a_clock_a_file_and_a_socket() {
+fn the_sandbox_kills_a_process_that_reads_a_clock_or_opens_a_file_or_a_socket() {
     let clock = child("child_that_reads_a_clock").signal();
     assert!(
         matches!(clock, Some(libc::SIGSEGV | libc::SIGSYS)),

@@ -52,14 +52,14 @@ fn whoever_worked_wakes_whoever_waits() {
 /// With a planted bug, a player moves but reports no work, so it does not wake the other thread.
 /// The simulator must expose this by stalling the game.
 #[test]
-fn a_missed_ring_is_a_stall() {
+fn a_missed_wake_up_causes_a_stall() {
     for seed in 0..20 {
         game(seed, || WorkStatus::Worked(0)).unwrap_err();
     }
 }
 
 #[test]
-fn a_thread_that_waits_has_its_wake_ups_and_its_end() {
+fn a_waiting_thread_wakes_for_its_deadlines_and_for_a_stop() {
     for seed in 0..20 {
         let mut settings = Settings::seeded(seed);
         settings.bells = true;

@@ -51,7 +51,7 @@ mod tests {
     use crate::client::Pending;
 
     #[test]
-    fn who_polls_for_an_answer_wakes_the_conductor_once_when_the_driver_has_spoken() {
+    fn polling_a_pending_request_wakes_the_conductor_once_after_a_driver_broadcast() {
         let (wakers, tail) = (Wakers::new(), Word64::alone(64));
         let conductor = wakers.register(Listener::Worker).unwrap();
         let alarm = Arc::new(ConductorWaker::new(wakers, tail.clone()));

@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn every_fault_is_named_at_once() {
+    fn all_invalid_settings_are_reported_together() {
         let error = Context::from_env(|name| match name {
             "AERON_DRIVER_TIMEOUT" => Some("soon".into()),
             "AERON_CLIENT_IDLE_SLEEP_DURATION" => Some("-1".into()),
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn a_keep_alive_as_rare_as_the_drivers_timeout_is_refused() {
+    fn a_keep_alive_interval_as_long_as_the_liveness_timeout_is_refused() {
         let context = Context::new("/tmp");
         assert!(context.check_against(500 * NS_PER_MS + 1).is_ok());
         assert!(context.check_against(500 * NS_PER_MS).is_err());
@@ -221,7 +221,7 @@ mod tests {
     /// A client whose idle sleep is as long as the driver's client liveness timeout would time
     /// itself out at its first liveness check.
     #[test]
-    fn looks_as_rare_as_the_drivers_timeout_are_refused() {
+    fn an_idle_sleep_as_long_as_the_liveness_timeout_is_refused() {
         let context = Context {
             idle_sleep: Nanos(NS_PER_S),
             ..Context::new("/tmp")
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn milliseconds_may_have_a_unit_or_come_of_a_duration() {
+    fn milliseconds_are_parsed_with_a_unit_or_converted_from_a_duration() {
         assert_eq!(Millis::parse("10 s"), Some(Millis(10_000)));
         assert_eq!(Millis::parse("10us"), None);
         assert_eq!(Millis::from(Duration::from_micros(10)), Millis(1));

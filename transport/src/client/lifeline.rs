@@ -181,7 +181,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_handle_is_given_back_once() {
+    fn a_handle_is_released_only_once() {
         let (signals, lifeline) = (Signals::new(), HandleState::new());
         assert_eq!(lifeline.released(), None);
         lifeline.release(&signals, true, || 5);

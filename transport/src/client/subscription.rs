@@ -445,7 +445,7 @@ mod tests {
     /// An image must be reported as unavailable even if the conductor closes it between two checks
     /// of its closed flag.
     #[test]
-    fn an_image_that_closes_while_it_is_looked_at_is_told_of() {
+    fn an_image_that_closes_between_two_checks_is_reported_as_unavailable() {
         let mut tracker = Tracker::default();
         tracker.add(&image());
         let mut answers = [false, true].into_iter();

@@ -543,7 +543,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_is_no_file_is_a_final_error() {
+    fn a_directory_in_place_of_the_cnc_file_is_a_permanent_error() {
         let directory = Directory::fresh("nofile");
         fs::create_dir(directory.cnc()).unwrap();
         let error = probe_cnc(&names(), &directory.cnc()).unwrap_err();

@@ -171,7 +171,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_driver_that_has_closed_is_not_brought_back_by_who_gives_its_signs_of_life() {
+    fn the_heartbeat_writer_does_not_revive_a_closed_driver() {
         let word = Word64::alone(1);
         let mut driver_heartbeat: Box<dyn HeartbeatWriter> =
             Box::new(DriverHeartbeat(word.clone()));

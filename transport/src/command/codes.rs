@@ -173,7 +173,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_number_leads_back_to_its_code() {
+    fn every_code_round_trips_through_its_wire_value() {
         for code in CommandCode::ALL {
             assert_eq!(CommandCode::from_wire(code.to_wire()), Some(*code));
         }

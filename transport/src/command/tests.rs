@@ -100,7 +100,7 @@ mod commands {
     }
 
     #[test]
-    fn every_command_comes_back_and_ignores_what_follows() {
+    fn every_command_round_trips_and_ignores_trailing_bytes() {
         for command in one_of_each() {
             let type_id = command.body.code().to_wire();
             let mut buffer = encoded(&command);
@@ -333,7 +333,7 @@ mod events {
     }
 
     #[test]
-    fn every_event_comes_back_and_ignores_what_follows() {
+    fn every_event_round_trips_and_ignores_trailing_bytes() {
         for event in one_of_each() {
             let type_id = event.code().to_wire();
             let mut buffer = encoded(&event);

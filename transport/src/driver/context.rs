@@ -531,7 +531,7 @@ mod tests {
 
     /// A timeout of 0 is raised to one microsecond (04 §4.1).
     #[test]
-    fn a_time_out_of_nothing_is_taken_as_aeron_takes_it() {
+    fn a_zero_timeout_is_raised_to_one_microsecond_as_in_aeron() {
         let mut settings = DriverSettings::default();
         for key in ["publication_linger_timeout", "nak_unicast_delay"] {
             settings.set(key, "0").unwrap();
@@ -542,7 +542,7 @@ mod tests {
     }
 
     #[test]
-    fn says_which_time_outs_contradict_each_other() {
+    fn contradictory_timeouts_are_reported() {
         let settings = DriverSettings {
             client_liveness_timeout: Nanos(15_000_000_000),
             ..DriverSettings::default()

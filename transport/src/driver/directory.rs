@@ -329,7 +329,7 @@ mod tests {
     /// A CnC file from a previous holder of the lock is known to be dead. Any other process's file
     /// is judged by its heartbeat.
     #[test]
-    fn what_a_dead_holder_of_the_lock_left_is_taken_over_at_once() {
+    fn a_cnc_file_of_a_previous_lock_holder_is_taken_over_at_once() {
         let fresh = FreshDir::in_shm("takeover-locked");
         let dir = fresh.join("driver");
         for (pid, start_ms, is_taken) in [(77, 0, true), (78, 0, false), (77, 1, false)] {
@@ -350,7 +350,7 @@ mod tests {
 
     /// A directory has no driver if its CnC file is missing or too short (02 §1.4).
     #[test]
-    fn what_is_no_cnc_file_is_no_driver() {
+    fn a_missing_or_short_cnc_file_means_that_no_driver_runs() {
         let fresh = FreshDir::in_shm("takeover-none");
         let dir = fresh.join("a/driver");
         takeover(&dir, false).poll(NOW).unwrap().unwrap();
@@ -428,7 +428,7 @@ mod tests {
     }
 
     #[test]
-    fn a_foreign_cnc_file_is_removed_only_when_asked() {
+    fn a_foreign_cnc_file_is_removed_only_if_deletion_on_start_is_set() {
         let fresh = FreshDir::in_shm("takeover-foreign");
         let dir = fresh.join("driver");
         fs::create_dir_all(&dir).unwrap();

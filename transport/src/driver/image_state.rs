@@ -285,7 +285,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_gap_with_a_negative_term_id_arrives_as_it_was() {
+    fn a_gap_with_a_negative_term_id_is_passed_on_unchanged() {
         let (mut conductor, mut receiver) = image_state(0, 0).unwrap();
         let gap = Gap {
             term_id: -7,

@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_resolver_says_what_it_lacks() {
+    fn missing_or_invalid_name_resolver_arguments_are_reported() {
         let mut settings = DriverSettings::default();
         settings.set("name_resolver_supplier", "csv_table").unwrap();
         for (args, lacks) in [
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn a_driver_that_tells_its_name_says_what_it_lacks() {
+    fn missing_or_invalid_gossip_settings_are_reported() {
         let mut settings = DriverSettings::default();
         settings.set("name_resolver_supplier", "driver").unwrap();
         let hosts = "a:1,".repeat(BOOTSTRAP_MAX + 1);

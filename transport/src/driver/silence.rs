@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn rounds_are_an_interval_apart_and_an_interval_of_nothing_means_none() {
+    fn the_timer_is_due_once_per_interval_and_never_if_the_interval_is_zero() {
         let (mut some, mut none) = (IntervalTimer::every(10), IntervalTimer::every(0));
         let due = [0, 9, 10, 11, 25, 34, 35].map(|now_ns| some.is_due(now_ns));
         assert_eq!(due, [true, false, true, false, true, false, true]);

@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_whole_frame_of_data_stays_as_it_is() {
+    fn padding_and_malformed_frames_are_not_timestamped() {
         let broken = [0, 31, 65, -1, i32::MAX, i32::MIN].map(|length| frame(length, TYPE_DATA));
         for before in broken.into_iter().chain([frame(64, TYPE_PAD)]) {
             let mut after = before;

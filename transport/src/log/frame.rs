@@ -238,7 +238,7 @@ mod tests {
 
     /// A message occupies the aligned lengths of its fragments, each with a header (02 §4.1).
     #[test]
-    fn messages_take_the_room_of_their_fragments() {
+    fn the_framed_length_is_the_sum_of_the_aligned_fragments() {
         assert_eq!(framed_length(0, 1376), 0);
         assert_eq!(framed_length(1, 1376), 64);
         assert_eq!(framed_length(1376, 1376), 1408);

@@ -301,7 +301,7 @@ mod tests {
 
         /// Shifts and masks give the same term, offset and partition as division does (02 §3.4).
         #[test]
-        fn a_place_and_its_position_agree_with_division(shape in shapes(), part in 0_i64..i64::MAX) {
+        fn position_arithmetic_agrees_with_division(shape in shapes(), part in 0_i64..i64::MAX) {
             let position = (part % shape.max_position()) & !31;
             let place = shape.place(position);
             let (count, term_id, offset) =
@@ -327,7 +327,7 @@ mod tests {
         }
 
         #[test]
-        fn nothing_made_up_panics(shape in shapes(), position in any::<i64>(), raw in any::<i64>(), id in any::<i32>()) {
+        fn arbitrary_positions_and_tails_do_not_panic(shape in shapes(), position in any::<i64>(), raw in any::<i64>(), id in any::<i32>()) {
             let place = shape.place(position);
             prop_assert!(place.partition.index() < 3);
             prop_assert!((0..shape.term_length()).contains(&place.offset));
@@ -350,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tripped_tail_is_clamped_to_the_term() {
+    fn a_tail_beyond_the_term_end_is_clamped_to_the_term_length() {
         let shape = Shape::new(TERM_MIN_LENGTH, -7).unwrap();
         let raw = RawTail(RawTail::pack(-7, TERM_MIN_LENGTH).0 + 1_000);
         assert_eq!(raw.term_id(), -7);
@@ -358,7 +358,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses_a_length_no_term_has() {
+    fn invalid_term_lengths_are_refused() {
         for length in [0, -1, i32::MIN, 65_535, 65_537, 100_000, i32::MAX] {
             assert_eq!(Shape::new(length, 0), Err(BadTermLength(length)));
         }

@@ -67,7 +67,7 @@ mod tests {
     /// limits are not late. This assumes Aeron's defaults for the receiver window and for the
     /// progress that triggers a status message.
     #[test]
-    fn a_driver_that_waits_hears_of_all_it_may_promise() {
+    fn a_reader_wakes_the_driver_at_least_eight_times_per_window() {
         for term_length in (16..=30).map(|power| 1 << power) {
             let window = (128 * 1024).min(term_length / 2);
             assert!(stride(false, term_length) <= window / 8, "{term_length}");

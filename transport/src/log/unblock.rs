@@ -129,7 +129,7 @@ mod tests {
     /// Before an unwritten claim is padded, it is scanned again backwards. That detects a publisher
     /// that resumed while the claim's end was being searched for (02 §5.4).
     #[test]
-    fn an_unwritten_claim_is_looked_at_again() {
+    fn an_unwritten_claim_is_rescanned_before_it_is_padded() {
         let region = Region::heap(LOG_LENGTH_MIN);
         let log = LogBuffer::create(region, Constants::default(), 0).unwrap();
         let unblocker = log.unblocker().unwrap();

@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_asks_hears_of_it_after_the_desk_had_its_turn() {
+    fn a_verdict_is_available_after_the_password_worker_has_run() {
         let file = format!("ann:{}", bcrypt::hash("secret", 4).unwrap());
         let (mut worker, counter) = PasswordWorker::new();
         let mut authenticator =

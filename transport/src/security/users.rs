@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_is_read_as_people_save_it() {
+    fn a_byte_order_mark_comments_crlf_and_blanks_are_accepted() {
         let (ann, bob) = (SECRET, hash_of("with:colon"));
         let file = format!("\u{feff}# ours\r\n\r\nann:{ann}\r\n  bob:{bob}  \r\n");
         let users = Users::parse(file.as_bytes()).unwrap();
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_that_can_not_be_taken_is_named_without_what_may_be_a_password() {
+    fn an_invalid_line_is_reported_without_text_that_may_be_a_password() {
         let good = SECRET;
         let dear = good.replace("$04$", "$17$");
         for (file, fault) in [

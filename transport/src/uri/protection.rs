@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn both_keys_go_even_if_they_are_repeated_and_nothing_else_changes() {
+    fn ats_and_peers_are_removed_even_if_repeated_and_nothing_else_changes() {
         let named = "aeron:udp?ats=false|endpoint=a:1|peers=eve|ats=false|alias=ats";
         assert_eq!(
             without_protection(named),

@@ -161,7 +161,7 @@ fn a_driver_that_was_stopped_for_long_has_lost_its_clients_and_takes_new_ones() 
 }
 
 #[test]
-fn a_client_that_slept_too_long_learns_it_in_its_first_turn() {
+fn a_client_that_slept_past_its_timeout_notices_in_its_first_duty_cycle() {
     let settings = [
         "client-liveness-ns=3000000000",
         "publication-unblock-ns=5000000000",

@@ -112,7 +112,7 @@ impl World {
 }
 
 #[test]
-fn a_suspended_client_closes_in_its_first_turn() {
+fn a_suspended_client_closes_in_its_first_duty_cycle() {
     let mut world = World::new();
     world.driver.pass(LIVENESS_MS + 1);
     assert!(world.publication.offer(b"not yet noticed").is_ok());
@@ -130,7 +130,7 @@ fn a_suspended_client_closes_in_its_first_turn() {
 }
 
 #[test]
-fn a_client_that_the_driver_gave_up_closes() {
+fn a_client_that_the_driver_has_timed_out_closes() {
     let mut world = World::new();
     let client_id = world.aeron.client_id();
     world.driver.send(Event::ClientTimeout {
@@ -145,7 +145,7 @@ fn a_client_that_the_driver_gave_up_closes() {
 }
 
 #[test]
-fn a_silent_driver_ends_it_after_the_driver_timeout() {
+fn a_client_closes_when_the_driver_is_silent_for_the_driver_timeout() {
     let mut world = World::new();
     world.driver.pass(20);
     world.driver.turn(&mut world.conductor);
@@ -169,7 +169,7 @@ fn a_silent_driver_ends_it_after_the_driver_timeout() {
 }
 
 #[test]
-fn a_driver_that_shuts_down_ends_it_at_the_next_look() {
+fn a_client_closes_at_its_next_check_after_the_driver_shuts_down() {
     let mut world = World::new();
     world.driver.pass_in_silence(20);
     world.driver.cnc.close();
@@ -182,7 +182,7 @@ fn a_driver_that_shuts_down_ends_it_at_the_next_look() {
 }
 
 #[test]
-fn events_that_were_lost_end_it() {
+fn a_client_closes_when_it_has_lost_broadcast_events() {
     let mut world = World::new();
     for _ in 0..100_000 {
         world
@@ -200,7 +200,7 @@ fn events_that_were_lost_end_it() {
 /// A corrupt to-clients broadcast buffer closes the client. The error's `is_fatal` must be true, so
 /// that the application knows to launch a new client.
 #[test]
-fn a_broadcast_that_no_driver_writes_is_fatal() {
+fn a_corrupt_broadcast_buffer_is_fatal() {
     let mut driver = ScriptedDriver::start();
     let (event_tx, events) = channel();
     let handlers = Handlers {
@@ -219,7 +219,7 @@ fn a_broadcast_that_no_driver_writes_is_fatal() {
 }
 
 #[test]
-fn a_heartbeat_counter_that_is_gone_ends_it_before_it_writes_anothers() {
+fn a_client_closes_if_its_heartbeat_counter_is_reused_and_does_not_write_to_it() {
     let mut world = World::new();
     world.driver.pass(600);
     world.driver.turn(&mut world.conductor);
@@ -246,7 +246,7 @@ fn a_heartbeat_counter_that_is_gone_ends_it_before_it_writes_anothers() {
 }
 
 #[test]
-fn closing_tells_the_driver_and_answers_who_still_waits() {
+fn closing_notifies_the_driver_and_fails_pending_requests() {
     let mut world = World::new();
     let mut pending = world.aeron.async_add_publication(CHANNEL, 8).unwrap();
     world.driver.turn(&mut world.conductor);
@@ -276,7 +276,7 @@ fn closing_tells_the_driver_and_answers_who_still_waits() {
 /// A revocation requested just before the client closes must still reach the driver. Otherwise the
 /// driver would send the unsent data instead of discarding it (05 §3.8).
 #[test]
-fn a_publication_revoked_right_before_the_close_is_revoked() {
+fn a_revocation_right_before_the_close_reaches_the_driver() {
     for is_ring_full in [false, true] {
         let mut world = World::new();
         let pending = world.aeron.async_add_exclusive_publication(CHANNEL, 8);
@@ -418,7 +418,7 @@ fn a_panic_in_a_handler_while_the_client_closes_leaves_nothing_open() {
 /// The images of dropped subscriptions must be closed even if a handler panics, because another
 /// thread may be reading them and the driver no longer waits for that reader.
 #[test]
-fn a_panic_in_a_handler_leaves_no_image_open_of_what_was_given_back() {
+fn a_panic_in_a_handler_leaves_no_image_of_a_dropped_subscription_open() {
     let mut driver = ScriptedDriver::start();
     let (aeron, mut conductor) = driver.connect(Handlers::default());
     let pending = aeron.async_add_publication(CHANNEL, 7).unwrap();
@@ -438,7 +438,7 @@ fn a_panic_in_a_handler_leaves_no_image_open_of_what_was_given_back() {
 }
 
 #[test]
-fn a_handler_can_ask_but_not_wait() {
+fn a_handler_can_make_async_requests_but_not_blocking_calls() {
     let mut driver = ScriptedDriver::start();
     let (aeron, mut conductor) = driver.connect(Handlers::default());
     let inner = Arc::new(std::sync::OnceLock::<Aeron>::new());

@@ -83,7 +83,7 @@ fn a_closed_image_keeps_its_last_values_and_stores_no_position() {
 }
 
 #[test]
-fn an_agent_asks_for_images_that_came_and_went() {
+fn an_agent_can_poll_for_available_and_unavailable_images() {
     let mut driver = ScriptedDriver::start();
     let (aeron, mut conductor) = driver.connect(Handlers::default());
     let pending = aeron
@@ -133,7 +133,7 @@ fn an_agent_asks_for_images_that_came_and_went() {
 /// An untethered subscriber that rejoins gets a new image with the same correlation id, so the old
 /// image's removal must be reported first (05 §4.3).
 #[test]
-fn an_image_that_went_is_told_before_the_one_that_came_in_its_place() {
+fn an_unavailable_image_is_reported_before_its_replacement() {
     let mut driver = ScriptedDriver::start();
     let (aeron, mut conductor) = driver.connect(Handlers::default());
     let pending = aeron.async_add_subscription(CHANNEL, 7, ImageHandlers::default());
@@ -155,7 +155,7 @@ fn an_image_that_went_is_told_before_the_one_that_came_in_its_place() {
 }
 
 #[test]
-fn a_closed_subscription_delivers_nothing_that_was_on_its_way() {
+fn a_closed_subscription_delivers_no_pending_messages() {
     let mut driver = ScriptedDriver::start();
     let (aeron, mut conductor) = driver.connect(Handlers::default());
     let pending = aeron.async_add_publication(CHANNEL, 7).unwrap();

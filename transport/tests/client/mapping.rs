@@ -55,7 +55,7 @@ fn driver(dir: &FreshDir) -> Invoker {
 }
 
 #[test]
-fn a_conductor_maps_and_unmaps_logs_in_no_turn_of_its_own() {
+fn a_conductor_does_not_map_or_unmap_logs_in_its_own_duty_cycle() {
     let dir = FreshDir::in_shm("mapping");
     let mut driver = driver(&dir);
     driver.cycle().unwrap();

@@ -37,7 +37,7 @@ fn fill(number: u64, into: &mut [u8]) {
 /// Tests reassembly across term ends and aborts. Messages have up to 8,192 bytes, terms have 64
 /// KiB, and the handler aborts, breaks and commits at random.
 #[test]
-fn aborted_messages_come_again_whole_and_once() {
+fn aborted_messages_are_redelivered_whole_and_consumed_once() {
     const COUNT: u64 = 50_000;
     let Some(driver) = JavaDriver::start("aborts") else {
         return;
@@ -202,7 +202,7 @@ fn producers_of_two_processes_share_a_stream() {
 /// A thread that offers or polls in a tight loop while the client closes must simply find its
 /// handle closed.
 #[test]
-fn a_client_closes_while_other_threads_use_what_it_gave_out() {
+fn a_client_closes_while_other_threads_use_its_handles() {
     let Some(driver) = JavaDriver::start("racing") else {
         return;
     };

@@ -14,7 +14,7 @@ use crate::scripted_driver::{DIR, ScriptedDriver};
 const CHANNEL: &str = "aeron:ipc";
 
 #[test]
-fn the_heartbeat_counter_tells_name_and_version() {
+fn the_label_of_the_heartbeat_counter_has_the_name_and_version() {
     let mut driver = ScriptedDriver::start();
     let context = Context {
         client_name: "prices".into(),
@@ -42,7 +42,7 @@ fn the_heartbeat_counter_tells_name_and_version() {
 }
 
 #[test]
-fn a_refusal_comes_once_with_code_and_text() {
+fn a_driver_error_is_returned_once_with_its_code_and_text() {
     let mut driver = ScriptedDriver::start();
     let (aeron, mut conductor) = driver.connect(Handlers::default());
     let mut pending = aeron.async_add_publication("invalid", 7).unwrap();
@@ -62,7 +62,7 @@ fn a_refusal_comes_once_with_code_and_text() {
 }
 
 #[test]
-fn what_is_not_answered_in_time_is_given_back_when_it_comes() {
+fn a_resource_that_arrives_after_its_request_timed_out_is_removed() {
     let mut driver = ScriptedDriver::start();
     let (aeron, mut conductor) = driver.connect(Handlers::default());
     let mut publication = aeron.async_add_publication(CHANNEL, 7).unwrap();
@@ -101,7 +101,7 @@ fn what_is_not_answered_in_time_is_given_back_when_it_comes() {
 }
 
 #[test]
-fn what_nobody_waits_for_any_more_is_given_back() {
+fn the_resource_of_a_dropped_request_is_removed() {
     let mut driver = ScriptedDriver::start();
     let (aeron, mut conductor) = driver.connect(Handlers::default());
     let pending = aeron.async_add_publication(CHANNEL, 7).unwrap();
@@ -148,7 +148,7 @@ fn requests_wait_for_room_in_the_ring_and_none_is_lost() {
 /// subscription before closing the old one keeps the socket open, whereas closing first frees the
 /// port (05 §2.4).
 #[test]
-fn the_driver_is_asked_in_the_order_of_the_calls() {
+fn commands_reach_the_driver_in_the_order_of_the_calls() {
     let mut driver = ScriptedDriver::start();
     let (aeron, mut conductor) = driver.connect(Handlers::default());
     let add = || aeron.async_add_subscription(CHANNEL, 7, ImageHandlers::default());
@@ -220,7 +220,7 @@ fn a_full_queue_and_a_command_too_long_are_errors_at_once() {
 }
 
 #[test]
-fn events_that_no_driver_sends_harm_nobody() {
+fn malformed_driver_events_leave_the_client_open() {
     let mut driver = ScriptedDriver::start();
     let (event_tx, events) = channel();
     let handlers = Handlers {
@@ -314,7 +314,7 @@ fn events_that_no_driver_sends_harm_nobody() {
 }
 
 #[test]
-fn listeners_hear_of_all_counters_until_they_are_removed() {
+fn listeners_get_the_events_of_all_counters_until_they_are_removed() {
     let mut driver = ScriptedDriver::start();
     let (event_tx, events) = channel();
     let (aeron, mut conductor) = driver.connect(Handlers::default());
@@ -364,7 +364,7 @@ fn listeners_hear_of_all_counters_until_they_are_removed() {
 }
 
 #[test]
-fn a_closed_publication_is_removed_and_the_other_handles_go_on() {
+fn a_publication_outlives_a_dropped_clone_and_is_removed_on_close_or_revoke() {
     let mut driver = ScriptedDriver::start();
     let (aeron, mut conductor) = driver.connect(Handlers::default());
     let pending = aeron.async_add_publication(CHANNEL, 7).unwrap();
@@ -398,7 +398,7 @@ fn a_closed_publication_is_removed_and_the_other_handles_go_on() {
 }
 
 #[test]
-fn only_the_latest_of_an_absent_drivers_files_is_attached_to() {
+fn an_incompatible_cnc_version_is_fatal_and_an_absent_driver_is_waited_for() {
     let driver = ScriptedDriver::start();
     let version = driver
         .names

@@ -121,7 +121,7 @@ fn a_stream_added_twice_is_one_with_two_handles() {
 }
 
 #[test]
-fn a_stalled_subscriber_presses_back_and_all_that_was_accepted_arrives() {
+fn a_stalled_subscriber_causes_back_pressure_and_all_accepted_messages_arrive() {
     let Some(driver) = driver() else { return };
     let mut client = client(&driver);
     let channel = "aeron:ipc?term-length=64k";
@@ -168,7 +168,7 @@ fn a_stalled_subscriber_presses_back_and_all_that_was_accepted_arrives() {
 }
 
 #[test]
-fn a_message_above_the_mtu_comes_whole_or_in_named_pieces() {
+fn a_message_above_the_mtu_arrives_reassembled_or_as_flagged_fragments() {
     let Some(driver) = driver() else { return };
     let mut client = client(&driver);
     let mut subscription = client.add_subscription("aeron:ipc?mtu=1408", 4).unwrap();
@@ -235,7 +235,7 @@ fn offering_and_polling_allocate_nothing_after_warm_up() {
 }
 
 #[test]
-fn images_come_and_go_with_their_handlers() {
+fn image_handlers_are_called_for_available_and_unavailable_images() {
     let Some(driver) = driver() else { return };
     let mut client = client(&driver);
     let (event_tx, events) = channel();
@@ -380,7 +380,7 @@ fn destinations_are_added_and_removed() {
 }
 
 #[test]
-fn a_rejected_image_tells_its_publisher_why() {
+fn the_publisher_of_a_rejected_image_gets_the_reason() {
     if !needs_aeron("1.48.0", "the rejection of an IPC image") {
         return;
     }
@@ -429,7 +429,7 @@ fn session_ids_are_given_out_once() {
 }
 
 #[test]
-fn a_driver_can_be_looked_at_and_asked_to_end_without_a_client() {
+fn driver_state_and_termination_requests_work_without_a_client() {
     let Some(mut driver) = driver() else { return };
     let names = RegionMapper::of_files();
     let state = |dir: &Path| driver_state(&names, dir, 10_000_000_000, Now::read()).unwrap();
@@ -443,7 +443,7 @@ fn a_driver_can_be_looked_at_and_asked_to_end_without_a_client() {
 }
 
 #[test]
-fn a_client_without_a_thread_works_by_its_owners_turns() {
+fn an_invoked_client_works_without_a_thread_of_its_own() {
     let Some(driver) = driver() else { return };
     let mut client = Client::invoked(driver.context(), Handlers::default()).unwrap();
     let mut subscription = client.add_subscription("aeron:ipc", 12).unwrap();

@@ -51,7 +51,7 @@ fn a_java_driver_sends_and_our_driver_receives_every_byte() {
 }
 
 #[test]
-fn a_java_driver_gets_every_byte_again_that_was_lost() {
+fn our_driver_retransmits_every_lost_byte_to_a_java_driver() {
     let row = InteropRun::begin(LOSSY_MESSAGES);
     if let Some((bytes, counts)) = we_send("java-asks-again", &row, UDP, Some(LOST_OF_HUNDRED)) {
         assert!(counts[0] > 0, "nothing was sent again");
@@ -60,7 +60,7 @@ fn a_java_driver_gets_every_byte_again_that_was_lost() {
 }
 
 #[test]
-fn our_driver_asks_a_java_driver_for_every_byte_that_was_lost() {
+fn our_driver_recovers_every_lost_byte_from_a_java_driver_with_naks() {
     let row = InteropRun::begin(LOSSY_MESSAGES);
     if let Some((bytes, counts)) = java_sends("ours-asks-again", &row, UDP, Some(LOST_OF_HUNDRED)) {
         assert!(counts[1] > 0, "nothing was asked for");
@@ -94,7 +94,7 @@ fn our_driver_receives_what_a_java_driver_sends_to_a_group() {
 
 /// A multi-destination publication on our driver, read on a Java driver (03 §2.11, §4.12).
 #[test]
-fn our_driver_sends_over_two_ways_what_a_java_driver_receives_once() {
+fn our_driver_sends_to_two_destinations_and_a_java_driver_receives_each_message_once() {
     let row = InteropRun::begin(10_000);
     let fresh = FreshDir::in_shm("java-receives-two");
     let Some(mut java) = java_driver(&fresh) else {
@@ -120,7 +120,7 @@ fn our_driver_sends_over_two_ways_what_a_java_driver_receives_once() {
 
 /// A multi-destination publication on a Java driver, read on our driver (03 §2.11, §4.12).
 #[test]
-fn our_driver_receives_once_what_a_java_driver_sends_over_two_ways() {
+fn a_java_driver_sends_to_two_destinations_and_our_driver_receives_each_message_once() {
     let row = InteropRun::begin(10_000);
     let fresh = FreshDir::in_shm("java-sends-two");
     let Some(mut java) = java_driver(&fresh) else {

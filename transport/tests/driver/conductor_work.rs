@@ -56,7 +56,7 @@ fn raising_the_limit_of_an_ipc_publication_is_work() {
 /// By default, the IPC publication window is the whole term for terms of up to 1 MiB. With only
 /// half of a 64 KiB term, a publisher would have to stop every few microseconds.
 #[test]
-fn a_short_term_is_used_whole_unless_somebody_wants_less() {
+fn the_ipc_window_is_the_whole_of_a_short_term_unless_the_channel_sets_less() {
     let mut turns = SteppedDriver::new("ipc-window");
     for (channel, window) in [
         ("aeron:ipc", TERM_LENGTH),
@@ -76,7 +76,7 @@ fn a_short_term_is_used_whole_unless_somebody_wants_less() {
 /// The conductor reports work when it advances the receiver window or the publisher limit, because
 /// the sender waits for the former and the publisher for the latter.
 #[test]
-fn raising_a_network_limit_and_promising_room_are_work() {
+fn advancing_the_publisher_limit_or_the_receiver_window_counts_as_work() {
     let mut turns = SteppedDriver::new("network-limit");
     let both_ends = turns.stream("aeron:udp?endpoint=127.0.0.1:0");
     let needed = stream(&mut turns, both_ends);

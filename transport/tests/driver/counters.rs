@@ -27,7 +27,7 @@ fn scribble(world: &World, types: &[i32], value: i64) {
 }
 
 #[test]
-fn what_the_driver_shows_is_not_what_it_goes_by() {
+fn corrupted_position_counters_do_not_affect_the_driver() {
     let shown = [
         type_id::PUBLISHER_POSITION,
         type_id::PUBLISHER_LIMIT,
@@ -49,7 +49,7 @@ fn what_the_driver_shows_is_not_what_it_goes_by() {
 
 /// Publishers obey the limit counter, so the driver must correct a wrong value.
 #[test]
-fn a_limit_that_somebody_raised_holds_no_longer_than_a_cycle() {
+fn a_corrupted_publisher_limit_is_corrected_within_a_duty_cycle() {
     for channel in [CHANNEL, "aeron:ipc?term-length=64k"] {
         let mut world = World::new(Settings::seeded(40), 2, |_| {});
         let reader = usize::from(channel == CHANNEL);

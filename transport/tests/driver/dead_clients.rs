@@ -97,7 +97,7 @@ fn an_ipc_stream_of_an_exclusive_publisher_that_died_while_it_wrote_ends() {
 
 /// Wall-clock steps in either direction never make a client time out.
 #[test]
-fn a_step_of_the_clock_ends_no_client() {
+fn a_clock_step_makes_no_client_time_out() {
     let mut line = StreamFixture::new(Settings::seeded(3), CHANNEL, CHANNEL);
     for hours in [1, 1, 1, -5].into_iter().cycle().take(100) {
         let host = line.world.drivers[0].host;
@@ -111,7 +111,7 @@ fn a_step_of_the_clock_ends_no_client() {
 
 /// A client that was suspended past its timeout gets exactly one error when it resumes.
 #[test]
-fn a_client_that_was_stopped_for_too_long_is_told_when_it_goes_on() {
+fn a_client_suspended_past_its_timeout_gets_one_error_when_it_resumes() {
     let mut world = World::new(Settings::seeded(4), 1, |_| {});
     let (handlers, errors) = reporting();
     let sleeper = world.add_client(0, handlers);
@@ -137,7 +137,7 @@ fn a_client_that_was_stopped_for_too_long_is_told_when_it_goes_on() {
 /// Aeron clients consider a driver dead if it is older than their timeout. A freed counter must
 /// still be reused only after the usual delay.
 #[test]
-fn heartbeat_and_the_rest_of_freed_counters_follow_a_step_of_the_clock() {
+fn the_heartbeat_follows_a_clock_step_and_the_counter_reuse_delay_is_unaffected() {
     for hours in [1, -1] {
         let mut world = World::of_two(&[]);
         let add = |world: &mut World| {
@@ -163,7 +163,7 @@ fn heartbeat_and_the_rest_of_freed_counters_follow_a_step_of_the_clock() {
 /// A client's counters are freed as soon as it closes, because Java's archive refuses to start
 /// while a counter with its archive id exists. Static counters have no owner and remain (04 §2.13).
 #[test]
-fn counters_go_as_soon_as_their_client_closes_but_for_static_ones() {
+fn all_but_static_counters_are_freed_as_soon_as_their_client_closes() {
     let mut world = World::of_two(&[]);
     let (type_id, key, label) = (1001, &b""[..], &b"any"[..]);
     let own = world.command(

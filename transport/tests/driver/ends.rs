@@ -51,7 +51,7 @@ fn a_stream_ends_without_its_untethered_readers() {
 /// or half the linger time if that is shorter. Java's archive treats a replication as aborted if
 /// the stream ends before its last data is recorded.
 #[test]
-fn the_end_is_told_a_heartbeat_after_the_last_message_if_the_stream_lingers_that_long() {
+fn end_of_stream_follows_the_last_message_by_a_heartbeat_interval_if_linger_allows() {
     for (options, quiet_ms, expected_ms) in
         [("", 0, 95..110), ("", 150, 0..5), ("|linger=0", 0, 0..5)]
     {

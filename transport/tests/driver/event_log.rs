@@ -63,7 +63,7 @@ fn only_what_is_chosen_is_logged() {
 }
 
 #[test]
-fn a_log_that_nobody_reads_holds_up_nothing_and_says_what_it_lost() {
+fn an_unread_event_log_blocks_nothing_and_reports_how_many_events_it_lost() {
     let mut world = World::of_two(&[("event_log", "CMD_IN_CLIENT_CLOSE")]);
     for _ in 0..16_400 {
         world.command(0, 999, CommandBody::ClientClose);

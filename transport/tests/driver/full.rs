@@ -47,7 +47,7 @@ fn fill<T>(
 /// This test uses real sockets, because the simulator visits each socket in each duty cycle, which
 /// is slow.
 #[test]
-fn a_socket_that_no_agent_can_take_is_refused() {
+fn a_socket_beyond_the_limit_of_an_agent_is_refused() {
     const DESTINATIONS: usize = 128;
     let limit = usize::from(SOCKETS_PER_AGENT);
     if open_files::limit() < 10_000 {
@@ -80,7 +80,7 @@ fn a_socket_that_no_agent_can_take_is_refused() {
 /// Destinations are limited because each datagram and each status message goes to all of them in
 /// one duty cycle, whose send queue is bounded.
 #[test]
-fn a_destination_beyond_the_most_is_refused() {
+fn a_destination_beyond_the_limit_is_refused() {
     let manual = "aeron:udp?control-mode=manual";
     let world = World::new(Settings::seeded(3), 2, |_| {});
     let mut line = StreamFixture::open(world, manual, manual);
@@ -169,7 +169,7 @@ fn a_reader_that_finds_no_counter_is_reported_and_joins_when_there_is_one() {
 
 /// A resource that needs several counters either gets all of them or leaks none.
 #[test]
-fn what_fails_for_want_of_counters_keeps_none() {
+fn a_request_that_fails_for_lack_of_counters_leaks_none() {
     let mut world = world_that_reuses_counters();
     let aeron = world.drivers[0].aeron.clone();
     let mut counters = take_counters(&mut world);

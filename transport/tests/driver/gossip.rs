@@ -45,7 +45,7 @@ fn shown(node: &Node, wanted: i32) -> (i64, String) {
 }
 
 #[test]
-fn drivers_find_each_other_by_the_names_that_others_tell() {
+fn drivers_find_each_other_by_gossiped_names() {
     let mut world = world(91, 3);
     world.until("everybody knows everybody", |nodes| {
         let knows_two = |node| {
@@ -111,7 +111,7 @@ fn a_driver_that_moved_is_followed_by_its_name() {
 
 /// A malformed or unresolvable bootstrap neighbour is logged, but does not stop the driver.
 #[test]
-fn neighbours_that_can_not_be_told_are_reported() {
+fn malformed_or_unresolvable_bootstrap_neighbours_are_reported() {
     let change = |settings: &mut DriverSettings| {
         settings.resolver_name = Some("alone".to_owned());
         settings.resolver_interface = Some("10.0.0.1:8050".to_owned());
@@ -128,7 +128,7 @@ fn neighbours_that_can_not_be_told_are_reported() {
 }
 
 #[test]
-fn a_driver_that_can_not_listen_to_others_ends_and_says_where() {
+fn a_driver_that_cannot_bind_its_resolver_interface_stops_and_names_it() {
     let change = |settings: &mut DriverSettings| {
         settings.resolver_name = Some("stray".to_owned());
         settings.resolver_interface = Some("10.0.0.99:8050".to_owned());

@@ -116,7 +116,7 @@ fn waited_for(nodes: &[Node]) -> Option<i64> {
 }
 
 #[test]
-fn a_group_waits_for_its_slowest_receiver_and_lets_a_silent_one_go() {
+fn a_group_waits_for_its_slowest_receiver_and_drops_a_silent_one() {
     let mut group = Group::new(19, 3, "fc=min,t:5s");
     group.until_receivers(3);
     group.exchange(300, &[0, 1, 2]);
@@ -149,7 +149,7 @@ fn a_group_waits_for_its_slowest_receiver_and_lets_a_silent_one_go() {
 
 /// The driver's settings apply where the channel specifies no flow control (03 §3.1).
 #[test]
-fn a_driver_says_whom_groups_wait_for() {
+fn the_flow_control_of_the_driver_applies_if_the_channel_sets_none() {
     for (strategy, tag, count) in [
         (GroupFlowControl::Min, 0, 2),
         (GroupFlowControl::Tagged, 7, 2),
@@ -247,7 +247,7 @@ fn a_stream_over_two_lossy_ways_is_one_stream() {
 /// The stream does not end while an added destination has not signalled the end, even if it has
 /// delivered nothing (03 §4.12).
 #[test]
-fn an_added_way_keeps_a_stream_from_ending_until_it_is_removed() {
+fn an_added_destination_keeps_a_stream_from_ending_until_it_is_removed() {
     let destinations = [
         "aeron:udp?endpoint=10.0.0.2:20000",
         "aeron:udp?endpoint=10.0.0.2:20001",

@@ -274,7 +274,7 @@ fn cut_off_frames_are_counted_one_by_one_and_the_stream_goes_on() {
 /// A status message whose position is far from the sender position is rejected, and one with
 /// impossible values counts as invalid (03 §2.7.1).
 #[test]
-fn status_messages_from_elsewhere_do_not_move_the_limit() {
+fn status_messages_with_implausible_positions_do_not_move_the_limit() {
     let mut target = target(2);
     let (position, term) = (target.position(), i64::from(TERM));
     // These positions stay out of range however far the sender advances during the test.
@@ -308,7 +308,7 @@ fn status_messages_from_elsewhere_do_not_move_the_limit() {
 
 /// Only data that has been sent and is still in the log is retransmitted (03 §2.8).
 #[test]
-fn naks_for_what_was_not_sent_or_is_long_gone_are_not_answered() {
+fn naks_for_unsent_or_expired_data_are_not_answered() {
     let mut target = target(3);
     let position = target.position();
     let mut datagrams = vec![
@@ -392,7 +392,7 @@ fn data_and_setups_that_fit_no_term_are_counted_and_dropped() {
 /// Sends frames of every type with random bytes changed. They use other session and stream ids, so
 /// that none can pass for a frame of the live stream.
 #[test]
-fn random_datagrams_end_nothing() {
+fn random_datagrams_do_not_harm_the_stream() {
     let mut target = target(5);
     let mut rng = fastrand::Rng::with_seed(5);
     let mut bases = target.to_sender();

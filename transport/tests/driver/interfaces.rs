@@ -45,7 +45,7 @@ fn a_stream_flows_between_chosen_interfaces() {
 }
 
 #[test]
-fn an_interface_that_is_not_there_is_refused_in_aerons_words() {
+fn an_unknown_interface_is_refused_with_aerons_error_text() {
     let mut world = World::new(Settings::seeded(63), 1, |_| {});
     for (interface, text) in [
         ("10.9.9.9", "could not find matching interface='10.9.9.9'"),

@@ -41,7 +41,7 @@ fn java_to_java_over_udp_on_our_driver() {
 
 /// The Java client can add both send and receive destinations (04 §2.12).
 #[test]
-fn java_to_java_over_two_ways_on_our_driver() {
+fn java_to_java_over_two_destinations_on_our_driver() {
     Ends::on(&OurDriver::start("java-two-ways")).java_to_java_over_two_destinations();
 }
 

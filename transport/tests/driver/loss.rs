@@ -166,7 +166,7 @@ fn lost_repeated_and_overtaken_datagrams_and_full_sockets_change_nothing() {
 /// Streams work whether or not either end supports GSO or GRO, and when a socket accepts only part
 /// of a batch.
 #[test]
-fn sockets_that_join_no_datagrams_change_nothing() {
+fn streams_work_with_and_without_gso_and_gro() {
     const ALL: u32 = 1_000_000;
     for (without_segments, joined) in [(ALL, 0), (ALL, ALL), (0, 0), (0, ALL)] {
         let mut settings = Settings::seeded(21);
@@ -183,7 +183,7 @@ fn sockets_that_join_no_datagrams_change_nothing() {
 /// CUBIC congestion control with measured round-trip times delivers everything despite loss
 /// (03 §5).
 #[test]
-fn a_window_that_follows_the_network_loses_nothing() {
+fn cubic_congestion_control_delivers_everything_despite_loss() {
     let mut settings = Settings::seeded(22);
     settings.link.loss_ppm = 50_000;
     let world = World::new(settings, 2, |driver| driver.cubic_measure_rtt = true);

@@ -37,7 +37,7 @@ pub(crate) fn after_24k(settings: &[(&str, &str)]) -> StreamFixture {
 }
 
 #[test]
-fn each_gap_counts_once_however_often_it_is_asked_for() {
+fn each_gap_counts_once_however_many_naks_it_causes() {
     for (interceptor, gaps, bytes) in [("fixed-loss", 1, 3_072), ("multi-gap-loss", 4, 4_096)] {
         let line = after_24k(&[
             ("incoming_interceptors", interceptor),

@@ -65,7 +65,7 @@ fn all_members_of_a_group_get_every_message_while_datagrams_are_lost() {
 /// The default flow control strategy for multicast is `max`, so a stalled receiver must not hold up
 /// the stream (03 §3.3).
 #[test]
-fn a_group_goes_as_fast_as_its_fastest_member() {
+fn a_multicast_stream_follows_its_fastest_receiver_by_default() {
     let mut group = Group::over(world(Settings::seeded(72), 3), FOUR, |_| FOUR.to_owned());
     group.exchange(10, &[0, 1]);
     // The second receiver stops reading from here on.
@@ -129,7 +129,7 @@ fn members_answer_to_the_group_behind_the_senders() {
 }
 
 #[test]
-fn groups_that_share_a_port_are_streams_apart() {
+fn groups_that_share_a_port_are_separate_streams() {
     let other = "aeron:udp?endpoint=224.20.30.41:40456";
     let mut line = StreamFixture::open(world(Settings::seeded(75), 2), FOUR, FOUR);
     let non_member = line.world.drivers[1].aeron.clone();
@@ -142,7 +142,7 @@ fn groups_that_share_a_port_are_streams_apart() {
 
 /// Spies and multi-destination subscriptions can read a multicast stream (04 §2.9, 03 §4.12).
 #[test]
-fn a_groups_stream_is_read_by_spies_and_as_one_of_several_ways() {
+fn a_multicast_stream_is_read_by_spies_and_by_multi_destination_subscriptions() {
     let manual = "aeron:udp?control-mode=manual";
     let mut line = StreamFixture::open(world(Settings::seeded(78), 2), FOUR, manual);
     let added = line.subscription.async_add_destination(FOUR).unwrap();
@@ -176,7 +176,7 @@ fn a_groups_stream_ends_with_its_publication() {
 /// A multicast channel needs an odd data address and an interface of the same IP family (04 §1.6,
 /// §1.8).
 #[test]
-fn a_group_without_a_place_for_its_answers_is_refused() {
+fn an_even_group_address_or_an_interface_of_another_family_is_refused() {
     let mut world = World::new(Settings::seeded(77), 1, |_| {});
     for (channel, text) in [
         (

@@ -25,7 +25,7 @@ fn address(driver: usize) -> IpAddr {
 /// A hostname with both IPv4 and IPv6 addresses resolves to its first IPv4 address. Many systems
 /// list `::1` first for `localhost`, whereas other drivers use the IPv4 address.
 #[test]
-fn a_name_with_addresses_of_both_kinds_is_its_first_ipv4_address() {
+fn a_name_with_ipv4_and_ipv6_addresses_resolves_to_its_first_ipv4_address() {
     let mut world = World::new(Settings::seeded(81), 1, |_| {});
     let six = IpAddr::from(Ipv6Addr::LOCALHOST);
     let (first, second) = ([127, 0, 0, 1].into(), [10, 0, 0, 1].into());
@@ -101,7 +101,7 @@ fn a_publication_follows_the_name_of_its_receiver() {
 /// The timeout that triggers re-resolution belongs to the endpoint, not to a publication. An
 /// application that keeps replacing its publication therefore still finds its receiver.
 #[test]
-fn new_publications_on_an_endpoint_put_no_look_up_off() {
+fn new_publications_do_not_delay_the_re_resolution_of_an_endpoint() {
     let mut world = world(90);
     world.simulation.set_name(NAME, &[[10, 0, 0, 77].into()]);
     let mut subscription = subscribe(&mut world, 1, "aeron:udp?endpoint=10.0.0.2:20000");
@@ -171,7 +171,7 @@ fn a_subscription_follows_the_name_of_its_sender() {
 /// A channel can share an endpoint by tag even if its hostname resolves to a different address than
 /// when the endpoint was created.
 #[test]
-fn an_endpoint_whose_name_leads_elsewhere_is_found_by_its_tag() {
+fn an_endpoint_whose_name_resolves_to_a_new_address_is_found_by_its_tag() {
     let mut world = world(89);
     let named = format!("aeron:udp?endpoint={NAME}:20000|tags=7");
     let mut publication = publish(&mut world, 0, &named);
@@ -264,7 +264,7 @@ fn a_lost_name_is_reported_once_and_holds_nobody_up() {
 
 /// An interval of 0 disables re-resolution, so an unresolvable destination is rejected (03 §2.1).
 #[test]
-fn names_are_looked_up_once_where_that_is_asked_for() {
+fn an_interval_of_zero_disables_re_resolution() {
     let once = |settings: &mut DriverSettings| settings.reresolution_check_interval.0 = 0;
     let mut world = World::new(Settings::seeded(87), 1, once);
     world.simulation.set_name(NAME, &[address(1)]);
@@ -286,7 +286,7 @@ fn names_are_looked_up_once_where_that_is_asked_for() {
 /// The `csv_table` resolver has two hosts and a counter for each name. The counter's value selects
 /// the host to which the name resolves (03 §8.4).
 #[test]
-fn a_table_says_where_names_lead_and_its_counters_choose() {
+fn the_csv_table_resolver_selects_the_host_by_its_counter() {
     let with_table = |settings: &mut DriverSettings| {
         settings.name_resolver_supplier = NameResolver::CsvTable;
         settings.name_resolver_init_args = Some(format!("{NAME},10.0.0.2,10.0.0.3|"));

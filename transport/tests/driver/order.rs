@@ -64,7 +64,7 @@ fn granted(world: &World) -> Vec<i64> {
 }
 
 #[test]
-fn a_slow_name_holds_up_only_what_needs_it() {
+fn a_slow_name_delays_only_the_commands_that_need_it() {
     let mut world = slow_names();
     add_publication(&world, SLOW);
     let correlation_ids: Vec<_> = (0..3).map(|_| world.command(0, CLIENT, COUNTER)).collect();
@@ -82,7 +82,7 @@ fn a_slow_name_holds_up_only_what_needs_it() {
 }
 
 #[test]
-fn a_name_that_has_resolved_before_passes_any_number_of_slow_ones() {
+fn a_name_that_has_resolved_before_overtakes_any_number_of_slow_ones() {
     let mut world = slow_names();
     subscribe(&mut world, 0, HERE);
     for number in 0..1_100 {
@@ -158,7 +158,7 @@ fn a_client_closes_without_waiting_for_its_lookups() {
 }
 
 #[test]
-fn more_commands_than_are_set_aside_keep_their_order() {
+fn commands_beyond_the_limit_of_deferred_ones_keep_their_order() {
     let mut world = slow_blocking_ops();
     add_publication(&world, "aeron:ipc?term-length=64k");
     let add = |_| world.command(0, CLIENT, COUNTER);
@@ -181,7 +181,7 @@ fn slow_blocking_ops() -> World {
 }
 
 #[test]
-fn what_needs_no_log_passes_one_that_is_being_made() {
+fn a_command_that_needs_no_log_buffer_overtakes_one_that_is_creating_one() {
     let mut world = slow_blocking_ops();
     let mut slow = world.drivers[0]
         .aeron
@@ -195,7 +195,7 @@ fn what_needs_no_log_passes_one_that_is_being_made() {
 }
 
 #[test]
-fn clients_that_ask_for_the_same_at_once_share_it() {
+fn clients_that_add_the_same_publication_at_once_share_it() {
     for channel in [
         "aeron:ipc?term-length=64k",
         "aeron:udp?endpoint=10.0.0.1:20000",
@@ -233,7 +233,7 @@ fn another_stream_is_added_while_a_log_is_being_made() {
 }
 
 #[test]
-fn a_session_is_taken_while_its_log_is_being_made() {
+fn a_session_id_is_reserved_while_its_log_buffer_is_being_created() {
     for channel in ["aeron:ipc?term-length=64k", CHANNEL] {
         let mut world = slow_blocking_ops();
         let (stream_id, channel) = (STREAM, &*format!("{channel}|session-id=7"));

@@ -66,7 +66,7 @@ fn exchange(test: &str, channel: &str) {
 /// A driver that stops right after its clients still sends their remaining messages and the end of
 /// the stream, so the receiver does not have to wait for a timeout.
 #[test]
-fn a_driver_that_ends_after_its_clients_sends_what_they_left_and_tells_the_end() {
+fn a_driver_that_stops_after_its_clients_sends_their_remaining_data_and_end_of_stream() {
     let (ending, reading) = (
         OurDriver::start("own-ending"),
         OurDriver::start("own-reading"),
@@ -108,7 +108,7 @@ fn a_driver_that_ends_after_its_clients_sends_what_they_left_and_tells_the_end()
 
 /// Log buffer paths must be absolute, because clients have their own working directories (02 §1.2).
 #[test]
-fn a_driver_in_a_relative_directory_gives_whole_paths() {
+fn a_driver_in_a_relative_directory_gives_absolute_paths() {
     let fresh = FreshDir::in_shm("own-relative");
     fs::create_dir(fresh.join("publications")).unwrap();
     let up = std::env::current_dir().unwrap();
@@ -141,7 +141,7 @@ fn a_driver_in_a_relative_directory_gives_whole_paths() {
 /// Images that become unavailable before their subscription is polled are unmapped. Otherwise they
 /// would stay mapped until the subscription closes.
 #[test]
-fn images_that_went_before_anybody_polled_do_not_stay_mapped() {
+fn images_that_close_before_the_first_poll_do_not_stay_mapped() {
     let driver = OurDriver::start("own-unpolled");
     let context = Context {
         resource_linger: Nanos(0),
@@ -190,11 +190,11 @@ fn a_client_may_be_dropped_in_its_own_handler() {
 }
 
 #[test]
-fn own_clients_agree_over_ipc() {
+fn our_clients_exchange_messages_over_ipc() {
     exchange("own-ipc", "aeron:ipc");
 }
 
 #[test]
-fn own_clients_agree_over_udp() {
+fn our_clients_exchange_messages_over_udp() {
     exchange("own-udp", "aeron:udp?endpoint=127.0.0.1:0|linger=0");
 }

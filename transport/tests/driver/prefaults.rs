@@ -132,7 +132,7 @@ fn prefaulting_can_be_turned_off() {
 }
 
 #[test]
-fn every_mapping_of_the_terms_asks_for_huge_pages_if_they_are_configured() {
+fn every_mapping_of_the_terms_requests_huge_pages_if_they_are_configured() {
     if !fs::exists("/sys/kernel/mm/transparent_hugepage").unwrap() {
         return left_out("the kernel has no transparent huge pages");
     }

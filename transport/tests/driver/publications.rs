@@ -18,7 +18,7 @@ fn publish(world: &mut World, node: usize, channel: &str) -> Publication {
 /// A second client can share a publication that has advanced. The position in its channel is
 /// compared with the publication's initial position, not the current one.
 #[test]
-fn a_publication_that_began_at_a_position_is_shared_wherever_it_is() {
+fn a_publication_with_an_initial_position_can_be_shared_after_it_has_advanced() {
     let mut world = World::new(Settings::seeded(1), 1, |_| {});
     let aeron = &world.drivers[0].aeron;
     let subscription = aeron.async_add_subscription("aeron:ipc", 1, ImageHandlers::default());
@@ -61,7 +61,7 @@ fn a_publication_whose_correlation_id_is_taken_is_refused() {
 /// otherwise the whole 64 KiB term. Client 77 does not identify itself as a Taranis client, so it
 /// counts as an Aeron client.
 #[test]
-fn an_ipc_window_is_half_a_term_as_long_as_a_client_of_aerons_publishes() {
+fn an_ipc_window_is_half_a_term_while_an_aeron_client_publishes() {
     let mut world = World::of_two(&[("timer_interval", "10ms")]);
     let (stream_id, channel) = (1, "aeron:ipc?term-length=64k");
     let _subscription = world.subscribe(0, channel, stream_id);

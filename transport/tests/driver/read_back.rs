@@ -37,7 +37,7 @@ fn read_back(publication: &ExclusivePublication, position: i64) -> Option<Vec<Ve
 }
 
 #[test]
-fn a_terms_length_of_messages_is_kept_whoever_cleans() {
+fn a_term_length_of_messages_can_be_read_back_with_or_without_clean_ahead() {
     for clean_ahead in [true, false] {
         let mut world = World::new(Settings::seeded(1), 1, |it| it.clean_ahead = clean_ahead);
         let channel = "aeron:udp?endpoint=10.0.0.1:20000|term-length=64k";
@@ -57,7 +57,7 @@ fn a_terms_length_of_messages_is_kept_whoever_cleans() {
 }
 
 #[test]
-fn by_ipc_nothing_is_kept() {
+fn an_ipc_publication_cannot_be_read_back() {
     let mut world = World::new(Settings::seeded(1), 1, |_| {});
     let (publication, begins) = published(&mut world, "aeron:ipc?term-length=64k");
     assert_eq!(read_back(&publication, begins[begins.len() - 2]), None);

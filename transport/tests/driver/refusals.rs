@@ -20,7 +20,7 @@ use crate::{
 const UDP: &str = "aeron:udp?endpoint=10.0.0.1:20000";
 
 #[test]
-fn options_of_images_are_refused_before_there_is_one() {
+fn invalid_image_options_are_refused_before_an_image_exists() {
     let mut world = World::new(Settings::seeded(1), 1, |_| {});
     for key in ["cc", "nak-delay"] {
         for (_, text) in refusals(&mut world, &format!("{UDP}|{key}=odd")) {
@@ -125,7 +125,7 @@ fn malformed_channels_are_refused_and_leave_nothing() {
 
 /// An unknown channel parameter is ignored, and gets one entry in the error log.
 #[test]
-fn an_unknown_key_is_no_other_key_and_leaves_a_warning() {
+fn an_unknown_parameter_is_ignored_with_a_warning() {
     let mut world = World::new(Settings::seeded(5), 1, |_| {});
     let channel = "aeron:udp?control=10.0.0.1:21000|control-mode=dynamic|fcx=min";
     for _ in 0..2 {
@@ -151,7 +151,7 @@ pub(crate) fn recorded(world: &World, driver: usize) -> Vec<(i32, String)> {
 /// The rejection of an image is recorded in the error log even for an IPC stream, because operators
 /// look for it there (04 §2.14).
 #[test]
-fn who_rejects_an_image_within_a_driver_is_in_its_error_log() {
+fn the_rejection_of_an_ipc_image_is_recorded_in_the_error_log() {
     let mut world = World::new(Settings::seeded(9), 1, |_| {});
     let aeron = world.drivers[0].aeron.clone();
     let subscription = aeron.async_add_subscription("aeron:ipc", 7, ImageHandlers::default());
@@ -180,7 +180,7 @@ fn who_rejects_an_image_within_a_driver_is_in_its_error_log() {
 /// The counter that holds an added destination's socket address must carry the subscription's
 /// registration id, because clients look up the port by that id (04 §3.5).
 #[test]
-fn the_address_of_an_added_way_is_its_subscriptions() {
+fn the_address_counter_of_an_added_destination_has_the_id_of_its_subscription() {
     let mut world = World::new(Settings::seeded(10), 1, |_| {});
     let aeron = world.drivers[0].aeron.clone();
     let manual = "aeron:udp?control-mode=manual";
@@ -197,7 +197,7 @@ fn the_address_of_an_added_way_is_its_subscriptions() {
 /// The receiver window is checked against the requested socket buffer size, not the granted one,
 /// because default OS limits often grant less than was requested (03 §6.5).
 #[test]
-fn a_buffer_that_the_system_does_not_grant_is_no_reason_to_refuse() {
+fn a_socket_buffer_smaller_than_requested_causes_a_warning_and_no_refusal() {
     let mut settings = Settings::seeded(8);
     settings.sockets.largest_buffer_bytes = 212_992;
     let wide = format!("{CHANNEL}|so-rcvbuf=1m|rcv-wnd=1m");
@@ -237,7 +237,7 @@ fn other_socket_buffers_on_a_shared_endpoint_are_refused() {
 
 /// The MTU is checked against the requested send buffer size, whatever the OS grants (03 §6.6).
 #[test]
-fn an_mtu_is_compared_with_the_send_buffer_asked_for() {
+fn an_mtu_is_compared_with_the_requested_send_buffer_size() {
     let mut settings = Settings::seeded(11);
     settings.sockets.largest_buffer_bytes = 4_096;
     let mut world = World::new(settings, 1, |_| {});

@@ -137,7 +137,7 @@ impl Server {
 }
 
 #[test]
-fn each_client_reads_its_own_responses_and_nothing_is_left_of_them() {
+fn each_client_reads_its_own_responses_and_no_resources_are_left() {
     for (channels, far, loss_ppm) in [(UDP, 1, 0), (UDP, 1, 200_000), (IPC, 0, 0)] {
         let mut settings = Settings::seeded(1);
         settings.link.loss_ppm = loss_ppm;
@@ -220,7 +220,7 @@ fn responses_that_are_gone_are_told_of_no_more() {
 }
 
 #[test]
-fn a_subscription_that_waits_and_a_prototype_keep_their_sockets() {
+fn a_waiting_response_subscription_and_a_prototype_keep_their_sockets() {
     let mut server = Server::new(Settings::seeded(4), UDP);
     let prototype = naming(UDP[1], "prototype") + "|term-length=16m|mtu=16k";
     let prototype = server.world.publish(0, &prototype, RESPONSES);
@@ -244,7 +244,7 @@ fn a_subscription_that_waits_and_a_prototype_keep_their_sockets() {
 }
 
 #[test]
-fn publications_are_shared_only_where_they_name_the_same() {
+fn response_publications_are_shared_only_with_the_same_correlation_id() {
     for channels in [UDP, IPC] {
         let mut server = Server::new(Settings::seeded(5), channels);
         let callers = [0, 0].map(|driver| server.caller(driver, ""));
@@ -284,7 +284,7 @@ fn a_subscription_that_names_a_session_takes_no_other() {
 }
 
 #[test]
-fn what_names_nothing_that_fits_is_refused() {
+fn a_missing_or_invalid_response_correlation_id_is_refused() {
     let [there, back] = UDP;
     let mut server = Server::new(Settings::seeded(7), UDP);
     let plain = server.world.publish(1, there, REQUESTS);

@@ -143,7 +143,7 @@ fn exchange((publication, subscription): &mut (Publication, Subscription)) {
 /// A container's default 64 MiB of shared memory holds the CnC file, but no log buffer of the
 /// default length.
 #[test]
-fn a_log_without_room_is_refused_and_a_smaller_one_works() {
+fn a_log_buffer_that_does_not_fit_the_storage_is_refused_and_a_smaller_one_works() {
     let Some(mut small) = SmallStorage::start("storage-64", 64, true) else {
         return;
     };
@@ -163,7 +163,7 @@ fn a_log_without_room_is_refused_and_a_smaller_one_works() {
 
 /// The storage check also applies to the log buffers of images.
 #[test]
-fn an_image_without_room_is_not_made_and_a_smaller_one_is() {
+fn an_image_that_does_not_fit_the_storage_is_not_created_and_a_smaller_one_is() {
     let Some(mut small) = SmallStorage::start("storage-image", 64, true) else {
         return;
     };
@@ -196,7 +196,7 @@ fn an_image_without_room_is_not_made_and_a_smaller_one_is() {
 
 /// When shared memory is too small, the log buffers that were already created keep their space.
 #[test]
-fn whatever_was_given_room_keeps_it() {
+fn existing_log_buffers_keep_their_space_when_the_storage_is_full() {
     for is_sparse in [true, false] {
         let Some(mut small) = SmallStorage::start("storage-128", 128, is_sparse) else {
             return;

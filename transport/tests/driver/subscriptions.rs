@@ -110,7 +110,7 @@ fn pid_of_driver(dir: &Path) -> i64 {
 /// asks the conductor for the image again, but the new subscription must get only the image that is
 /// already being created.
 #[test]
-fn a_subscription_that_comes_while_an_image_is_made_has_that_one_alone() {
+fn a_subscription_reopened_while_its_image_is_being_created_gets_only_that_image() {
     let mut settings = Settings::seeded(2);
     settings.chore = Delay::between(300 * MS, 300 * MS);
     let mut line = StreamFixture::new(settings, CHANNEL, CHANNEL);
@@ -154,7 +154,7 @@ fn scribble(world: &World, driver: usize, subscription: &mut Subscription, posit
 pub(crate) const NO_POSITIONS: [i64; 5] = [i64::MAX, i64::MAX - 31, 1 << 50, -1, i64::MIN];
 
 #[test]
-fn a_position_that_can_not_be_hurts_no_other_reader() {
+fn an_invalid_subscriber_position_harms_no_other_subscriber() {
     let spied = format!("{CHANNEL}|ssc=true");
     for (seed, position) in (2..).zip(NO_POSITIONS) {
         let mut settings = Settings::seeded(seed);
@@ -184,7 +184,7 @@ fn a_position_that_can_not_be_hurts_no_other_reader() {
 }
 
 #[test]
-fn a_position_that_can_not_be_hurts_no_later_reader() {
+fn an_invalid_subscriber_position_harms_no_later_subscriber() {
     for (channel, reader) in [(CHANNEL, 1), ("aeron:ipc", 0)] {
         for (seed, position) in (10..).zip(NO_POSITIONS) {
             let world = World::new(Settings::seeded(seed), 2, |_| {});

@@ -23,7 +23,7 @@ fn epoch_ns(world: &World, driver: usize) -> i64 {
 }
 
 #[test]
-fn each_message_tells_when_it_left_and_came_and_is_otherwise_as_it_was() {
+fn each_message_gets_send_and_receive_timestamps_and_is_otherwise_unchanged() {
     let mut settings = Settings::seeded(1);
     settings.link.loss_ppm = 50_000;
     let channel = format!("{CHANNEL}|channel-snd-ts-offset=3|channel-rcv-ts-offset=reserved");
@@ -88,7 +88,7 @@ fn other_time_stamps_on_a_shared_endpoint_are_refused() {
 /// The messages span several datagrams, so the kernel must report both the arrival time and the GRO
 /// segment size.
 #[test]
-fn the_kernel_tells_when_a_message_arrived() {
+fn the_kernel_provides_the_arrival_timestamp_of_a_message() {
     let driver = OurDriver::start("media-stamps");
     let mut client = driver.client();
     let channel = "aeron:udp?endpoint=127.0.0.1:0|channel-snd-ts-offset=0|media-rcv-ts-offset=8|channel-rcv-ts-offset=16";

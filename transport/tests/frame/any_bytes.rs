@@ -42,14 +42,14 @@ fn exercise(bytes: &[u8]) -> bool {
 }
 
 #[test]
-fn every_valid_frame_comes_back_whole() {
+fn every_valid_frame_round_trips() {
     for (name, bytes) in control_frames().into_iter().chain(data_datagrams()) {
         assert!(exercise(&bytes), "{name}");
     }
 }
 
 #[test]
-fn no_control_frame_is_taken_from_less_than_its_bytes() {
+fn every_truncated_control_frame_is_refused() {
     for (name, bytes) in control_frames() {
         for length in 0..bytes.len() {
             assert!(!exercise(&bytes[..length]), "{name} cut to {length} bytes");
@@ -107,7 +107,7 @@ fn a_data_datagram_ends_with_a_frame() {
 }
 
 #[test]
-fn every_flipped_bit_is_refused_or_read_as_it_stands() {
+fn a_frame_with_any_flipped_bit_is_refused_or_decoded_without_panic() {
     for (_, bytes) in control_frames().into_iter().chain(data_datagrams()) {
         for bit in 0..bytes.len() * 8 {
             let mut flipped = bytes.clone();

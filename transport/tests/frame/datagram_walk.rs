@@ -26,7 +26,7 @@ fn a_batch_of_frames_is_one_span_of_the_term() {
 }
 
 #[test]
-fn equal_frames_are_judged_as_all_others() {
+fn frames_of_equal_length_are_validated_like_all_others() {
     let equal = datagram(TERM_LENGTH - 320, &[(40, false); 5]);
     assert_eq!(walk(&equal).unwrap().length, 320);
     assert!(walk(&equal[..288]).is_err(), "the last one is cut off");
@@ -119,7 +119,7 @@ fn a_frame_with_a_hostile_length_is_refused() {
 }
 
 #[test]
-fn a_bad_second_frame_condemns_the_good_first_one() {
+fn a_bad_second_frame_invalidates_the_whole_datagram() {
     let good = datagram(0, &[(64, false), (64, false)]);
     assert!(walk(&good).is_ok());
     for (what, at, value) in [
@@ -172,7 +172,7 @@ fn frames_that_lie_whole_in_the_datagram_are_listed() {
 /// Compares `walk` with a simple reference implementation, on random datagrams near the end of a
 /// term. About half of them have one word corrupted.
 #[test]
-fn the_walk_agrees_with_a_slow_one() {
+fn the_walk_agrees_with_the_reference_implementation() {
     let mut rng = fastrand::Rng::with_seed(7);
     let (mut taken, mut refused) = (0, 0);
     for _ in 0..20_000 {

@@ -12,7 +12,7 @@ const ENTRY: ResolutionEntry<'_> = ResolutionEntry {
 };
 
 #[test]
-fn entries_come_back_as_they_were_written() {
+fn resolution_entries_round_trip() {
     let bytes = resolution();
     let entries: Vec<_> = Resolution::decode(&bytes)
         .unwrap()

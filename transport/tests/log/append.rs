@@ -215,7 +215,7 @@ fn terms_rotate_over_the_wrap_of_their_ids() {
 /// Each reason for a failed offer has its own error. The test also pins down which error wins when
 /// several reasons apply (02 §4.2, §4.6).
 #[test]
-fn refusals_are_told_apart() {
+fn each_reason_for_a_refusal_has_its_own_error() {
     for kind in PUBLICATIONS {
         let mut log = log(kind);
         let mut producer = Producer::of(&mut log);
@@ -279,7 +279,7 @@ fn the_last_term_ends_the_stream() {
 
 /// A channel may specify an initial position that equals the maximum position (02 §3.3).
 #[test]
-fn a_stream_that_begins_at_its_end_takes_nothing() {
+fn a_stream_that_begins_at_the_maximum_position_accepts_nothing() {
     for kind in PUBLICATIONS {
         let max = Shape::new(TERM_LENGTH, 0).unwrap().max_position();
         let mut log = log_at(kind, max);

@@ -44,7 +44,7 @@ fn deliver(assembler: &mut Assembler, parts: &[Fragment<'_>]) -> Vec<(i64, Vec<u
 /// A reassembled message has the first fragment's header with the last fragment's position
 /// (02 §5.3, 05 §4.4, §4.5).
 #[test]
-fn the_header_is_that_of_the_first_with_the_end_of_the_last() {
+fn a_reassembled_message_has_the_first_header_and_the_last_position() {
     let mut assembler = ImageAssembler::default();
     let parts = [
         part(1, FLAG_BEGIN, 64, &[1; 96]),
@@ -69,7 +69,7 @@ fn the_header_is_that_of_the_first_with_the_end_of_the_last() {
 /// Fragments that do not continue the partial message must be dropped. The test covers a lost first
 /// fragment, a lost middle one and a repeated first one (05 §4.5).
 #[test]
-fn fragments_that_do_not_follow_are_dropped() {
+fn fragments_that_do_not_continue_the_message_are_dropped() {
     let mut assembler = Assembler::default();
     let first = part(1, FLAG_BEGIN, 0, &[1; 32]);
     let middle = part(1, 0, 64, &[2; 32]);
@@ -98,7 +98,7 @@ fn fragments_that_do_not_follow_are_dropped() {
 
 /// A fragment at the same offset of a later term is not the next fragment.
 #[test]
-fn the_same_offset_a_term_later_does_not_follow() {
+fn a_fragment_at_the_same_offset_of_a_later_term_does_not_continue_the_message() {
     let mut assembler = Assembler::default();
     let first = part(1, FLAG_BEGIN, 0, &[1; 32]);
     let unrelated = part(1, FLAG_END, TERM + 64, &[2; 32]);
@@ -108,7 +108,7 @@ fn the_same_offset_a_term_later_does_not_follow() {
 /// A message that continues in the next term is dropped. Publishers never let a message span terms,
 /// and a peer that did could make the reader buffer everything it sends.
 #[test]
-fn a_message_does_not_go_on_in_the_next_term() {
+fn a_message_that_continues_in_the_next_term_is_dropped() {
     let mut assembler = Assembler::default();
     let first = part(1, FLAG_BEGIN, TERM - 64, &[1; 32]);
     let last = part(1, FLAG_END, TERM, &[2; 32]);
@@ -147,7 +147,7 @@ fn a_message_longer_than_any_is_dropped() {
 /// An aborted message is redelivered in full, a reassembly case that Aeron fixed in 1.51.0
 /// (05 §4.5).
 #[test]
-fn an_aborted_message_comes_again_whole() {
+fn an_aborted_message_is_redelivered_whole() {
     let mut assembler = ImageAssembler::with_capacity(16);
     let first = part(1, FLAG_BEGIN, 0, &[1; 32]);
     let last = part(1, FLAG_END, 64, &[2; 32]);
@@ -180,7 +180,7 @@ proptest! {
     /// complete and in order.
     #[test]
     #[cfg_attr(miri, ignore = "slow, and there is no unsafe code in an assembler")]
-    fn every_message_arrives_once_whatever_the_handler_answers(
+    fn every_message_arrives_once_whatever_action_the_handler_returns(
         lengths in prop::collection::vec(0_usize..8188, 1..60),
         mut dice in any::<u64>(),
     ) {

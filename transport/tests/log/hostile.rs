@@ -75,7 +75,7 @@ fn constants_are_written_and_read_field_by_field() {
 
 /// The status that the driver writes is visible through another attachment (02 §5.5).
 #[test]
-fn the_drivers_words_reach_every_attachment() {
+fn the_status_that_the_driver_writes_is_visible_in_every_attachment() {
     let mut constants = constants(Kind::Exclusive);
     constants.tether = true;
     let region = attach(&constants);
@@ -101,7 +101,7 @@ fn the_drivers_words_reach_every_attachment() {
 /// Invalid metadata is rejected with an error that gives the value and the limit (02 §3.1, 05
 /// "Changes").
 #[test]
-fn metadata_that_no_log_has_is_refused() {
+fn invalid_metadata_is_refused() {
     let refused = |at: usize, value: i32| {
         let region = attach(&constants(Kind::Concurrent));
         let start = region.len() - METADATA_LENGTH;
@@ -264,7 +264,7 @@ proptest! {
     /// Corrupts the words that another process can write: frame lengths, frame types, tails and the
     /// term count. No operation may panic or access memory outside the log.
     #[test]
-    fn scribbled_words_lead_nowhere(
+    fn corrupted_frames_and_tails_cause_no_panic_or_out_of_bounds_access(
         kind in kinds(),
         frames in prop::collection::vec((0..3 * TERM / 32, frame_words(), any::<i32>()), 0..200),
         tails in any::<[i64; 3]>(),
@@ -298,7 +298,7 @@ proptest! {
 
     /// Corrupt metadata is either rejected or gives a log whose accesses all stay in bounds.
     #[test]
-    fn scribbled_constants_are_refused_or_harmless(
+    fn corrupted_constants_are_refused_or_harmless(
         kind in kinds(),
         flips in prop::collection::vec((0_usize..512, any::<u8>()), 1..6),
         position in positions(),

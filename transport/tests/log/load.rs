@@ -42,7 +42,7 @@ fn is_zero_behind(log: &LogBuffer, at: usize) -> bool {
 }
 
 #[test]
-fn whole_frames_are_published_and_what_is_cut_leaves_no_trace() {
+fn whole_frames_are_published_and_a_truncated_one_leaves_no_trace() {
     let source = source();
     let bytes = frame_bytes(&source, 0, 4096);
     let mut target = log(Kind::Exclusive);
@@ -85,7 +85,7 @@ fn nobody_sees_frames_before_they_are_published() {
 }
 
 #[test]
-fn what_is_no_frame_of_this_place_is_refused_and_taken_out() {
+fn an_invalid_or_misplaced_frame_is_refused_and_erased() {
     let bytes = frame_bytes(&source(), 0, 2048);
     let mut target = log(Kind::Exclusive);
     let mut to = target.take_appender().unwrap();

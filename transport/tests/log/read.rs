@@ -87,7 +87,7 @@ fn a_controlled_handler_decides_about_its_fragment() {
 
 /// Padding before an aborted fragment stays consumed, and does not count as a fragment (02 §5.2).
 #[test]
-fn an_abort_takes_back_the_fragment_alone() {
+fn an_abort_rolls_back_only_the_fragment_and_not_the_padding_before_it() {
     let (log, mut appender) = four();
     appender.append_padding(100, i64::MAX).unwrap();
     appender.offer(b"4", i64::MAX).unwrap();
@@ -248,7 +248,7 @@ fn blocks_are_peeked_ahead_of_the_position() {
 /// The driver cleans what all readers have passed, so a reader must not pass a frame that is still
 /// being written.
 #[test]
-fn a_commit_goes_as_far_as_what_is_committed() {
+fn a_reader_does_not_advance_past_an_uncommitted_frame() {
     let (log, mut appender) = four();
     let mut reader = reader_at(&log, 0);
     let mut claim = appender.try_claim(96, i64::MAX).unwrap();

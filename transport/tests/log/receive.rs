@@ -202,7 +202,7 @@ fn losses_around_a_terms_end_are_found_and_repaired() {
 
 /// A gap is padded only if no frame has arrived in it since the scan (02 §5.4, 03 §4.8).
 #[test]
-fn a_gap_is_filled_unless_something_came_meanwhile() {
+fn a_gap_is_filled_unless_a_frame_has_arrived_in_it() {
     let (log, mut inserter) = image();
     inserter.insert(256, &data(256, b"after"));
     let gap = log.gap_scanner().scan(0, 320).gap.unwrap();
@@ -380,7 +380,7 @@ proptest! {
 
     /// Compares the gap scanner with its reference implementation (02 §5.4, 03 §4.8).
     #[test]
-    fn the_gap_scan_agrees_with_its_slow_twin(pieces in pieces(), beyond in 0_i64..20) {
+    fn the_gap_scan_agrees_with_the_reference_implementation(pieces in pieces(), beyond in 0_i64..20) {
         let (log, mut inserter) = image();
         let end = build(&mut inserter, &pieces);
         for limit in [end + 32 * beyond, (end / 64 * 32).max(32), end.max(32)] {
@@ -405,7 +405,7 @@ proptest! {
 
     /// Compares the sender's scanner with its reference implementation (02 §5.4, 03 §2.5).
     #[test]
-    fn the_sender_scan_agrees_with_its_slow_twin(pieces in pieces(), limit in 0_i32..2000) {
+    fn the_sender_scan_agrees_with_the_reference_implementation(pieces in pieces(), limit in 0_i32..2000) {
         let (log, mut inserter) = image();
         build(&mut inserter, &pieces);
         for limit in [limit, limit & !31, MTU] {
@@ -454,7 +454,7 @@ proptest! {
     /// Even without a cleaner, an image's readers and gap scans must not see data from the previous
     /// rotation, because the inserter zeroes it (03 §4.6, §4.8).
     #[test]
-    fn a_stream_goes_round_in_terms_that_nobody_cleans(
+    fn an_image_without_a_cleaner_shows_no_data_of_the_previous_rotation(
         lengths in prop::collection::vec(0_usize..3000, 1..8),
         order in any::<u64>(),
     ) {

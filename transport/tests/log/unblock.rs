@@ -60,7 +60,7 @@ fn a_claim_without_a_header_ends_at_the_next_frame() {
 
 /// With no publishers left, the last claim can be padded up to the tail so that the stream can end.
 #[test]
-fn a_last_claim_without_a_header_ends_with_the_tail_once_all_are_gone() {
+fn a_last_claim_without_a_header_is_padded_to_the_tail_once_all_publishers_are_gone() {
     let (log, appender, unblocker) = concurrent();
     appender.offer(b"before", i64::MAX).unwrap();
     assert!(!unblocker.unblock_abandoned(64));
@@ -90,7 +90,7 @@ fn an_open_claim_also_shows_where_a_dead_one_ends() {
 /// The publisher that overran the term died before writing the padding. No later publisher writes
 /// it, so the unblocker pads and rotates the term (02 §5.4).
 #[test]
-fn a_tripped_term_without_padding_is_padded_and_rotated() {
+fn an_overrun_term_without_padding_is_padded_and_rotated() {
     let (log, appender, unblocker) = concurrent();
     appender.offer(&[1; 1000], i64::MAX).unwrap();
     claim_and_die(&log, 0, TERM);
@@ -120,7 +120,7 @@ fn a_dead_claim_in_the_last_slot_is_padded_and_rotated() {
 
 /// The unblocker rotates a term that is full but that no publisher has rotated (02 §5.4, check 16).
 #[test]
-fn a_publisher_that_died_before_the_rotation_is_helped() {
+fn the_unblocker_rotates_a_full_term_whose_publisher_died() {
     let (log, appender, unblocker) = concurrent();
     for _ in 0..64 {
         appender.offer(&[1; 992], i64::MAX).unwrap();
@@ -224,7 +224,7 @@ fn a_reused_term_shows_nothing_stale() {
 
 /// Each exclusive handle can be taken only once, and only from the right kind of log.
 #[test]
-fn handles_are_given_out_once_and_to_their_kind_of_log() {
+fn each_handle_can_be_taken_once_and_only_from_its_kind_of_log() {
     let mut publication = log(Kind::Concurrent);
     assert!(matches!(
         publication.take_appender(),

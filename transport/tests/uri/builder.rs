@@ -41,7 +41,7 @@ fn parameters_are_written_in_aerons_order() {
 }
 
 #[test]
-fn a_channel_can_be_taken_apart_and_changed() {
+fn a_builder_can_change_an_existing_channel() {
     let channel = ChannelUri::parse("aeron-spy:aeron:udp?endpoint=a:1|mine=x|linger=1s").unwrap();
     let changed = ChannelUriBuilder::from_channel(&channel)
         .unset("linger")
@@ -98,7 +98,7 @@ fn a_value_the_driver_would_refuse_is_not_built() {
 
 /// The builder does not know the driver's settings, so it accepts any value that some driver would.
 #[test]
-fn a_value_some_driver_would_take_is_built() {
+fn a_value_that_some_driver_would_accept_is_built() {
     for (key, value) in [
         ("pub-wnd", "512m"),
         ("pub-wnd", "64"),

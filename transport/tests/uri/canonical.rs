@@ -141,7 +141,7 @@ fn addresses_are_printed_without_their_scope() {
 }
 
 #[test]
-fn channels_that_leave_an_address_open_are_kept_apart() {
+fn channels_with_a_wildcard_address_get_distinct_canonical_forms() {
     let mut suffixes = CanonicalSuffixes::default();
     let mut form = |params: &str, role| with(params, role, &mut suffixes).unwrap().canonical_form;
     let role = ChannelRole::Channel;
@@ -181,7 +181,7 @@ fn channels_that_leave_an_address_open_are_kept_apart() {
 }
 
 #[test]
-fn wildcard_ports_are_asked_for_where_the_spec_says() {
+fn only_a_wildcard_endpoint_or_control_address_needs_a_port() {
     assert!(
         channel("endpoint=localhost:0")
             .unwrap()
@@ -204,7 +204,7 @@ fn wildcard_ports_are_asked_for_where_the_spec_says() {
 }
 
 #[test]
-fn a_channel_has_to_say_where_it_goes() {
+fn a_udp_channel_needs_an_endpoint_a_control_address_tags_or_a_control_mode() {
     for (params, text) in [
         (
             "control-mode=dynamic",
@@ -243,7 +243,7 @@ fn a_channel_has_to_say_where_it_goes() {
 }
 
 #[test]
-fn a_name_nobody_resolved_is_named() {
+fn an_unresolved_name_is_reported_in_the_error() {
     let names =
         UdpNames::of(&ChannelUri::parse("aeron:udp?endpoint=nowhere.test:7").unwrap()).unwrap();
     let fault = names.interface_query(&Resolved::default()).unwrap_err();
@@ -254,7 +254,7 @@ fn a_name_nobody_resolved_is_named() {
 }
 
 #[test]
-fn the_control_address_of_a_group_is_the_next_one() {
+fn the_control_address_of_a_group_is_its_data_address_plus_one() {
     let control = |text: &str| multicast_control_address(address(text));
     assert_eq!(control("224.0.1.255:1").unwrap(), address("224.0.1.0:1"));
     assert_eq!(
@@ -272,7 +272,7 @@ fn the_control_address_of_a_group_is_the_next_one() {
 }
 
 #[test]
-fn a_tag_leads_to_the_endpoint_that_has_it() {
+fn a_tag_matches_the_endpoint_that_has_it() {
     let existing = channel("endpoint=127.0.0.1:40123|tags=7|control-mode=manual").unwrap();
     let none = (None, None);
     assert_eq!(

@@ -68,7 +68,7 @@ fn strategies_and_their_options_are_read() {
 }
 
 #[test]
-fn what_is_no_option_is_refused_by_name() {
+fn an_invalid_strategy_or_option_is_refused_by_name() {
     let long = "1".repeat(64);
     for (fc, text) in [
         (

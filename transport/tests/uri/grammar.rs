@@ -87,7 +87,7 @@ fn a_channel_has_at_most_4095_bytes() {
 }
 
 #[test]
-fn bytes_that_are_no_text_are_no_channel() {
+fn a_channel_that_is_not_utf_8_is_refused() {
     assert_eq!(
         ChannelUri::parse_bytes(b"aeron:ipc").unwrap(),
         ChannelUri::new(Media::Ipc)
@@ -100,7 +100,7 @@ fn bytes_that_are_no_text_are_no_channel() {
 }
 
 #[test]
-fn values_may_hold_separators_of_other_places() {
+fn values_may_contain_separator_characters() {
     let channel = parse("aeron:udp?endpoint=[::1]:40123|alias=a=b,c:d?e|tags=1,2");
     assert_eq!(channel.get("alias"), Some("a=b,c:d?e"));
     assert_eq!(channel.get("endpoint"), Some("[::1]:40123"));
@@ -139,7 +139,7 @@ fn is_min(control: FlowControl) -> bool {
 }
 
 #[test]
-fn what_is_ignored_is_remarked() {
+fn an_ignored_value_produces_a_remark() {
     let channel = parse("aeron:udp?endpoint=a:1|control-mode=automatic|so-tos=1|ats=false|alias=x");
     let remarks: Vec<_> = channel.remarks().map(|remark| remark.to_string()).collect();
     assert_eq!(
@@ -152,7 +152,7 @@ fn what_is_ignored_is_remarked() {
 /// For a duplicate address, `ttl`, `control-mode` or `tags` key, the last value wins. For all other
 /// keys, the first wins (04 §1.1).
 #[test]
-fn of_a_key_given_twice_one_counts() {
+fn only_one_value_of_a_duplicate_key_is_kept() {
     let channel = parse("aeron:udp?endpoint=a:1|mtu=1408|endpoint=b:2|mtu=8k");
     assert_eq!(channel.to_string(), "aeron:udp?endpoint=b:2|mtu=1408");
 }
@@ -172,7 +172,7 @@ fn parameters_are_written_in_the_order_they_came() {
 }
 
 #[test]
-fn what_could_not_be_read_back_is_not_written() {
+fn a_parameter_that_could_not_be_parsed_back_is_refused() {
     let mut channel = parse("aeron:ipc");
     for (key, value) in [
         ("", "1"),

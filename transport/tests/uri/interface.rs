@@ -11,7 +11,7 @@ fn host_port(text: &str) -> Result<HostPort, UriError> {
 }
 
 #[test]
-fn addresses_are_taken_apart() {
+fn addresses_are_split_into_host_and_port() {
     assert_eq!(
         host_port("localhost:40123").unwrap().host,
         Host::Name("localhost".to_owned())

@@ -149,7 +149,7 @@ fn named_choices_are_read() {
 }
 
 #[test]
-fn lengths_and_delays_name_themselves_when_wrong() {
+fn an_invalid_length_or_delay_is_reported_with_its_key() {
     assert_eq!(udp("so-rcvbuf=2m").length("so-rcvbuf"), Ok(Some(2 << 20)));
     let fault = udp("so-rcvbuf=2g").length("so-rcvbuf").unwrap_err();
     assert_eq!(

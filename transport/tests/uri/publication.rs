@@ -164,7 +164,7 @@ fn defaults_are_the_drivers() {
 }
 
 #[test]
-fn every_parameter_is_taken_over() {
+fn every_parameter_is_parsed() {
     let params = udp("tags=1,2|session-id=7|linger=1s|term-length=64k|max-resend=256|mtu=8k|pub-wnd=16k|init-term-id=5|\
          term-id=6|term-offset=64|sparse=false|eos=false|ssc=true|control-mode=response|response-correlation-id=11|\
          untethered-window-limit-timeout=1ms|untethered-linger-timeout=2ms|untethered-resting-timeout=3ms")
@@ -262,7 +262,7 @@ fn the_first_wrong_value_in_aerons_order_is_reported() {
 }
 
 #[test]
-fn a_tagged_session_brings_its_shape_unless_the_channel_says_otherwise() {
+fn a_tagged_session_supplies_mtu_and_term_length_unless_the_channel_sets_them() {
     let copied = udp("session-id=tag:9").unwrap();
     assert_eq!(copied.session_id, Some(-5));
     assert_eq!(

@@ -13,7 +13,7 @@ fn assert_refused(result: Result<(), UriError>, text: &str, code: i32) {
 }
 
 #[test]
-fn a_publication_knows_where_it_sends() {
+fn a_publication_channel_needs_a_valid_destination() {
     let check = |params: &str| check_publication(&channel(params).unwrap());
     for params in [
         "endpoint=localhost:1",
@@ -59,7 +59,7 @@ fn a_publication_knows_where_it_sends() {
 }
 
 #[test]
-fn a_subscription_knows_whom_it_asks() {
+fn a_subscription_refuses_a_control_address_with_port_zero() {
     let check = |params: &str| check_subscription(&channel(params).unwrap());
     assert_eq!(check("endpoint=localhost:0|control=localhost:1"), Ok(()));
     assert_refused(

@@ -116,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tokens_follow_from_the_seed_only_without_a_kernel() {
+    fn tokens_depend_on_the_seed_only_on_a_simulated_disk() {
         let first = |disk: &dyn Disk, seed| {
             Tokens::new(system_key(disk), Rng::with_seed(seed))
                 .rng

@@ -68,7 +68,7 @@ mod tests {
     use crate::storage::recording_log::{At, Part, SnapshotSet, layout::NO_SERVICE};
 
     #[test]
-    fn the_file_counts_only_beside_its_own_recording_log() {
+    fn the_file_is_valid_only_with_its_own_recording_log() {
         let (mut disk, directory) = (MemoryDisk::default(), Path::new("/cluster"));
         disk.create_directory(directory).unwrap();
         let mut log = RecordingLog::open(&mut disk, directory, Durability::Taken).unwrap();

@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn a_seed_is_run_again_as_it_was() {
+    fn the_command_to_repeat_a_seed_has_the_same_options() {
         let many = sim("sim --seeds 1..9 --bids 70 --members 1 --flip 5 --plant leaky-cuts");
         let again = sim(&many.again(7));
         assert!(again.seeds.is_none() && !again.quiet);

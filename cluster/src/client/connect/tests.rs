@@ -117,7 +117,7 @@ fn the_spare_session_of_a_repeated_request_is_closed() {
 }
 
 #[test]
-fn a_client_is_not_refused_because_its_own_first_request_has_the_last_place() {
+fn a_client_is_not_refused_because_its_own_first_request_took_the_last_session_slot() {
     let mut leader = ScriptedLeader::with_repeated_request("connect-limit");
     leader.respond(2, EventCode::Error, SESSION_LIMIT);
     leader.respond(1, EventCode::Ok, "");

@@ -137,7 +137,7 @@ impl World {
 }
 
 #[test]
-fn an_end_that_comes_with_a_new_leader_is_not_lost() {
+fn a_close_event_that_arrives_with_a_new_leader_event_is_not_lost() {
     let mut world = World::new("client-end", 2);
     world.lead(1, 5);
     world.close(1, 5);
@@ -149,7 +149,7 @@ fn an_end_that_comes_with_a_new_leader_is_not_lost() {
 /// A session retries if the client conductor's request queue is full, as can happen when many
 /// sessions of one client reconnect at once.
 #[test]
-fn a_conductor_that_has_no_room_for_a_request_is_asked_again() {
+fn a_session_retries_while_the_request_queue_of_the_conductor_is_full() {
     let mut world = World::new("client-busy", 2);
     let ingress = world
         .aeron
@@ -178,7 +178,7 @@ fn a_conductor_that_has_no_room_for_a_request_is_asked_again() {
 }
 
 #[test]
-fn of_two_new_leaders_the_later_one_is_followed_in_whatever_order_they_are_heard() {
+fn the_later_of_two_new_leaders_is_followed_whatever_the_order_of_their_events() {
     for (first, second) in [(1, 2), (2, 1)] {
         let mut world = World::new("client-leaders", 3);
         world.lead(first, 5);
@@ -194,7 +194,7 @@ fn of_two_new_leaders_the_later_one_is_followed_in_whatever_order_they_are_heard
 /// A session ignores a close event from a deposed leader, which may time out a session that its
 /// successor still serves.
 #[test]
-fn the_end_that_a_deposed_leader_tells_is_none() {
+fn a_close_event_from_a_deposed_leader_is_ignored() {
     let mut world = World::new("client-deposed", 2);
     world.lead(1, 5);
     world.poll();
@@ -208,7 +208,7 @@ fn the_end_that_a_deposed_leader_tells_is_none() {
 /// publication only if the member confirms, as leader, that it still has the same subscription. A
 /// newer subscription would miss the first messages of a publication that still appears connected.
 #[test]
-fn the_way_that_was_made_for_an_invitation_is_taken_only_if_the_new_leader_says_that_it_holds() {
+fn an_early_publication_to_an_invited_leader_is_used_only_if_that_leader_confirms_it() {
     for (confirmed, is_taken) in [(Some(7), true), (Some(8), false), (None, false)] {
         let mut world = World::new("client-invited", 2);
         let ingress = world
@@ -243,7 +243,7 @@ fn the_way_that_was_made_for_an_invitation_is_taken_only_if_the_new_leader_says_
 /// which messages it accepted. That leader may have stopped, and the new leader times out a silent
 /// client.
 #[test]
-fn a_last_word_that_does_not_come_is_waited_for_a_quarter_of_a_second() {
+fn a_client_waits_250_ms_for_the_final_handover_notice_of_the_old_leader() {
     let mut world = World::with("client-last-word", 2, true);
     let announcement = HandingOver {
         cluster_session_id: ID,
@@ -351,7 +351,7 @@ fn framed(leadership_term_id: i64, text: &str) -> Vec<u8> {
 }
 
 #[test]
-fn a_request_goes_to_the_new_leader_and_the_old_ones_answer_is_not_taken_for_the_next() {
+fn a_request_is_resent_to_the_new_leader_and_a_late_answer_of_the_old_one_is_ignored() {
     let mut asking = RequestFixture::new("request-again");
     asking.ask(4, "one");
     asking.world.lead(1, 5);
@@ -366,7 +366,7 @@ fn a_request_goes_to_the_new_leader_and_the_old_ones_answer_is_not_taken_for_the
 }
 
 #[test]
-fn the_answer_to_a_request_that_timed_out_is_not_taken_for_the_next() {
+fn a_late_answer_to_a_timed_out_request_is_not_mistaken_for_the_next_answer() {
     let mut asking = RequestFixture::new("request-late");
     asking.ask(4, "one");
     asking.now.mono_ns += 31_000_000_000;
@@ -397,7 +397,7 @@ fn an_answer_is_found_among_other_messages_and_none_of_them_is_lost() {
 }
 
 #[test]
-fn a_silent_requester_says_once_a_second_that_it_lives() {
+fn an_idle_requester_sends_a_keep_alive_once_a_second() {
     let mut asking = RequestFixture::new("request-alive");
     asking.ask(4, "one");
     let alive = SessionKeepAlive {

@@ -168,7 +168,7 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "P: the promise fell")]
-    fn a_promise_that_falls_is_caught() {
+    fn a_decreasing_candidate_term_is_caught() {
         plant(|common| {
             common.promise -= 1;
             State::FollowerBallot
@@ -177,7 +177,7 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "the commit position fell")]
-    fn a_commit_position_that_falls_is_caught() {
+    fn a_decreasing_commit_position_is_caught() {
         plant(|common| {
             common.commit = 0;
             State::FollowerBallot
@@ -192,7 +192,7 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "R: a whole member lost a term")]
-    fn an_invalidated_term_of_a_whole_member_is_caught() {
+    fn an_invalidated_term_of_an_unimpaired_member_is_caught() {
         plant_change(Change::Invalidate { above: 0 });
     }
 

@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_settled_founder_draws_and_only_when_all_others_have_nothing() {
+    fn only_the_settled_founder_generates_an_identity_and_only_if_no_other_member_has_one() {
         let nothing = Some(Claim::None);
         let drawn = Some(Claim::Proposed(id(7)));
         assert_eq!(next(Claim::None, true, &[nothing, nothing]), drawn);

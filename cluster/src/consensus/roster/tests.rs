@@ -56,7 +56,7 @@ fn a_truncated_or_altered_file_is_refused() {
 }
 
 #[test]
-fn a_write_replaces_the_file_and_what_an_interrupted_write_has_left() {
+fn a_write_replaces_the_file_and_the_leftovers_of_an_interrupted_write() {
     let (mut disk, directory) = (MemoryDisk::default(), Path::new("/cluster"));
     assert!(Stored::read(&disk, directory).unwrap().is_none());
     disk.create(&directory.join("roster.dat.new"), b"format", 0)

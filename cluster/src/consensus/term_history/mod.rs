@@ -318,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn a_term_closes_the_last_one_and_fills_the_gap_09_19_4_f() {
+    fn a_new_term_closes_the_last_one_and_fills_the_gap_09_19_4_f() {
         let mut term_history = term_history(&[(0, 0), (1, 100)]);
         term_history.complete(TermHistoryWritten::completed(Change::End {
             term: 1,
@@ -340,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gap_that_no_disk_holds_is_not_filled() {
+    fn a_huge_gap_between_terms_is_filled_only_up_to_a_limit() {
         let term_history = term_history(&[(0, 0), (i64::MAX, 100)]);
         assert_eq!(term_history.last_term(), i64::MAX);
         assert_eq!(term_history.entries().len() as i64, GAP_MAX + 2);
@@ -349,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn aeron_lets_the_written_end_win_over_the_base_09_16_4() {
+    fn under_aeron_rules_the_written_end_takes_precedence_over_the_base_09_16_4() {
         let mut term_history = term_history(&[(0, 0), (1, 100)]);
         term_history.complete(TermHistoryWritten::completed(Change::End {
             term: 1,

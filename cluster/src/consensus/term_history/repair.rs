@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn older_bytes_under_a_byteless_last_term_move_it_up_script_20() {
+    fn data_of_an_older_term_raises_the_base_of_an_empty_last_term_script_20() {
         let term_history = repaired(
             vec![entry(1, 0), entry(2, 1000)],
             3000,
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_of_a_term_that_has_no_entry_raise_nothing_script_19() {
+    fn data_of_a_term_without_an_entry_changes_nothing_script_19() {
         let events = [
             TermEvent { term: 1, base: 0 },
             TermEvent {
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn missing_terms_below_the_highest_are_added_and_byteless_ones_take_the_next_base() {
+    fn missing_terms_below_the_highest_are_added_and_empty_ones_take_the_next_base() {
         let events = [
             TermEvent { term: 0, base: 0 },
             TermEvent { term: 3, base: 512 },

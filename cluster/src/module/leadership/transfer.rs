@@ -345,7 +345,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_toggle_says_to_whom_and_aerons_values_say_nothing_of_it() {
+    fn the_toggle_encodes_the_transfer_target_and_does_not_collide_with_aerons_values() {
         for to in [None, Some(0), Some(7), Some(i32::MAX)] {
             assert_eq!(wanted(toggle_of(to)), Some(to));
         }

@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn the_short_wait_begins_when_a_gap_gets_out_of_reach_and_again_after_progress() {
+    fn the_overrun_timeout_starts_when_a_gap_cannot_be_repaired_and_restarts_on_progress() {
         let mut lag = Lag::default();
         for (ms, recorded, committed, is_overrun) in [
             (0, 0, TERM / 2, false),

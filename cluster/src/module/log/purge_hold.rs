@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn an_install_holds_through_silence_until_the_member_has_the_snapshot() {
+    fn a_snapshot_install_holds_a_purge_back_even_while_the_member_is_silent() {
         let mut holds = PurgeHolds::default();
         holds.on_snapshot_request(1, SNAPSHOT);
         assert_eq!(ask(&mut holds, (1, false, None), 0), Begins);

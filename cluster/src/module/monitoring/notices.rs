@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn each_thing_is_told_in_one_line_however_often_it_is_looked_at() {
+    fn each_event_is_logged_once_however_often_the_state_is_polled() {
         let mut notices = Notices::new(0, &[0, 1, 2], 0);
         notices.emit = |line| LINES.with_borrow_mut(|lines| lines.push(line.to_string()));
         for second in 0..100 {

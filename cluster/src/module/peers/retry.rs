@@ -48,7 +48,7 @@ mod tests {
     const SECOND: i64 = 1_000_000_000;
 
     #[test]
-    fn a_name_that_takes_long_is_looked_up_less_often_until_its_member_is_heard() {
+    fn a_slow_name_is_resolved_less_often_until_its_member_is_heard_from() {
         assert!(Retry::AT_ONCE.is_due(0, false));
         let quick = Retry::after(0, 1);
         assert!(!quick.is_due(SECOND, true) && quick.is_due(SECOND + 1, false));

@@ -30,7 +30,7 @@ fn is(appended: &[(i64, String)], expected: &[(i64, &str)]) -> bool {
 }
 
 #[test]
-fn ids_name_the_service_and_are_no_clients_09_9_1() {
+fn message_ids_encode_the_service_id_and_differ_from_client_session_ids_09_9_1() {
     assert_eq!(service_of(7), None);
     for service_id in 0..10 {
         let mut tracker = ServiceMessages::new(service_id, PENDING_MAX);
@@ -42,7 +42,7 @@ fn ids_name_the_service_and_are_no_clients_09_9_1() {
 }
 
 #[test]
-fn a_leader_appends_each_once_and_lets_it_go_when_it_is_committed_09_9_3() {
+fn a_leader_appends_each_message_once_and_drops_it_when_it_is_committed_09_9_3() {
     let mut tracker = with(&["a", "b", "c"]);
     assert!(is(
         &append(&mut tracker, 0),
@@ -57,7 +57,7 @@ fn a_leader_appends_each_once_and_lets_it_go_when_it_is_committed_09_9_3() {
 }
 
 #[test]
-fn what_an_election_takes_back_is_appended_again_09_12_2() {
+fn messages_that_an_election_rolls_back_are_appended_again_09_12_2() {
     let mut tracker = with(&["a", "b", "c"]);
     append(&mut tracker, 0);
     tracker.take_back(64);
@@ -69,7 +69,7 @@ fn what_an_election_takes_back_is_appended_again_09_12_2() {
 }
 
 #[test]
-fn a_member_keeps_what_its_leader_has_not_appended_and_drops_what_comes_late_09_9_2() {
+fn a_member_keeps_unappended_messages_and_drops_those_already_in_the_log_09_9_2() {
     let mut tracker = with(&["a", "b"]);
     tracker.on_log_message(FIRST, 64);
     assert_eq!(tracker.len(), 1);
@@ -84,7 +84,7 @@ fn a_member_keeps_what_its_leader_has_not_appended_and_drops_what_comes_late_09_
 }
 
 #[test]
-fn no_more_wait_than_there_is_room_for() {
+fn exceeding_the_limit_of_pending_messages_is_fatal() {
     let mut tracker = ServiceMessages::new(0, 100);
     tracker.on_message(3, &[1; 10]).unwrap();
     let full = tracker.on_message(3, &[2; 10]).unwrap_err();
@@ -102,7 +102,7 @@ fn no_more_wait_than_there_is_room_for() {
 /// The service wrongly sends messages only on the leader. A follower must report that once, and
 /// must not drop its own service's next message.
 #[test]
-fn what_only_another_members_service_has_sent_is_said_once_and_takes_no_later_message() {
+fn messages_that_only_the_leaders_service_sent_are_reported_once_and_drop_no_later_one() {
     let mut tracker = with(&["a"]);
     tracker.on_log_message(FIRST + 2, 192);
     tracker.check_missed(191).unwrap();
@@ -118,7 +118,7 @@ fn what_only_another_members_service_has_sent_is_said_once_and_takes_no_later_me
 
 /// Exercises compaction of the buffer, which moves payloads instead of wrapping around.
 #[test]
-fn messages_of_all_lengths_come_out_as_they_went_in() {
+fn messages_of_all_lengths_survive_compaction_of_the_buffer() {
     let mut tracker = ServiceMessages::new(0, 1 << 16);
     let message = |n: i64| vec![n as u8; usize::try_from(n * 7 % 301).unwrap()];
     let (mut sent, mut committed) = (0, 0);
@@ -150,7 +150,7 @@ fn load(from: &ServiceMessages) -> Result<ServiceMessages, ModuleError> {
 }
 
 #[test]
-fn a_snapshot_brings_back_what_waits_09_9_4() {
+fn a_snapshot_restores_pending_messages_09_9_4() {
     let mut tracker = with(&["a", "b", "c"]);
     append(&mut tracker, 0);
     tracker.sweep(64);
@@ -165,7 +165,7 @@ fn a_snapshot_brings_back_what_waits_09_9_4() {
 }
 
 #[test]
-fn a_snapshot_with_a_message_too_many_too_few_or_of_another_place_is_refused() {
+fn a_snapshot_with_a_missing_or_out_of_order_message_is_refused() {
     let tracker = with(&["a", "b"]);
     let messages: Vec<SessionMessage<'_>> = tracker.messages().collect();
     let mut loaded = ServiceMessages::new(0, PENDING_MAX);

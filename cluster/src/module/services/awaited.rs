@@ -94,7 +94,7 @@ mod tests {
 
     /// A service that fails to start or dies must not leave the module waiting silently.
     #[test]
-    fn who_waits_for_long_says_so_again_and_again_and_who_does_not_any_more_is_quiet() {
+    fn a_long_wait_for_a_service_is_reported_repeatedly_until_it_ends() {
         let mut awaited = ServiceWait::default();
         let mut warnings = Vec::new();
         for second in 0..40 {
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_done_at_one_place_is_waited_for_anew_at_the_next() {
+    fn the_wait_restarts_at_each_new_log_position() {
         let mut awaited = ServiceWait::default();
         for log_position in 0..40 {
             awaited.on_wait(Step::Reach, log_position);
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn services_are_named_before_their_node_gives_them_up() {
+    fn the_delay_before_a_service_is_reported_follows_a_short_heartbeat_timeout() {
         let mut context = ModuleContext::default();
         assert_eq!(patience_ns(&context), TIMEOUT_NS);
         context.leader_heartbeat_timeout.0 = SECOND_NS;

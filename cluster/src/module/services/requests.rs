@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn a_service_of_ours_says_where_it_was_and_aerons_does_not_08_1_5() {
+    fn a_timer_request_has_a_log_position_from_our_service_but_not_from_aerons_08_1_5() {
         for (behind, has_fired) in [
             (&704_i64.to_le_bytes()[..], false),
             (&640_i64.to_le_bytes(), true),
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn deadlines_of_the_past_are_due_and_the_one_that_stands_for_none_is_refused() {
+    fn a_past_deadline_is_due_and_the_null_deadline_is_refused() {
         let (scheduled, requests) = schedule(i64::MIN, &704_i64.to_le_bytes());
         scheduled.unwrap();
         assert_eq!(requests.timers.next_due(i64::MIN), Some(7));
@@ -229,7 +229,7 @@ mod tests {
     /// A message with an unknown service id is rejected. Aeron's Java module throws an index error
     /// for it (08 §1.7).
     #[test]
-    fn a_message_of_a_service_that_there_is_not_is_refused() {
+    fn a_message_with_an_unknown_service_id_is_refused() {
         for (session_id, is_there) in [(0, true), (1, false), (-1, false), (9 << 32, true)] {
             let message = SessionMessage {
                 header: SessionMessageHeader {

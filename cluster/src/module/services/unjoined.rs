@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_service_may_be_slow_and_may_not_stand_still() {
+    fn a_slow_service_is_tolerated_but_a_stalled_one_times_out() {
         let mut unjoined = Unjoined::default();
         unjoined.on_join_log_sent();
         assert!(!unjoined.has_superseded(), "that log is there");
@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn a_machine_that_stood_still_is_no_service_that_does() {
+    fn a_pause_of_the_machine_does_not_count_as_a_stalled_service() {
         let mut unjoined = Unjoined::default();
         for at_ns in [0, 10 * LOOK_MAX_NS] {
             assert_eq!(unjoined.check(at_ns, 2 * LOOK_MAX_NS, 96), None);

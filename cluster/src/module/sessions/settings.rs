@@ -77,7 +77,7 @@ mod tests {
     /// The parameters of `egress_channel` override those of a client's response channel. An IPC
     /// response channel is replaced by `egress_channel` unless IPC is allowed (08 §3.3).
     #[test]
-    fn the_template_goes_over_a_response_channel_and_replaces_forbidden_ipc() {
+    fn the_egress_channel_overrides_a_response_channel_and_replaces_forbidden_ipc() {
         let mut settings = SessionSettings::default();
         let udp = "aeron:udp?endpoint=host:1|mtu=1408";
         assert_eq!(settings.refine(udp, false).unwrap(), udp);

@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_late_service_asked_for_before_the_place_counts_and_nothing_behind_it() {
+    fn requests_of_a_late_service_count_only_up_to_the_snapshot_position() {
         let mut requests = ServiceRequests::of(2);
         // This timer was scheduled before the snapshot's position.
         requests.timers.schedule(1, 5_000, Some(96));

@@ -46,7 +46,7 @@ fn lead(world: &mut World) -> Task {
 }
 
 #[test]
-fn a_copy_that_the_archive_has_not_granted_yet_does_not_outlive_its_election() {
+fn a_replication_that_the_archive_has_not_acknowledged_ends_with_its_election() {
     let mut world = World::new("order-copy", END);
     world.archive.is_stalled = true;
     let mut copy = replicate();
@@ -60,7 +60,7 @@ fn a_copy_that_the_archive_has_not_granted_yet_does_not_outlive_its_election() {
 }
 
 #[test]
-fn a_recording_that_the_archive_has_not_granted_yet_does_not_outlive_its_election() {
+fn a_recording_that_the_archive_has_not_acknowledged_ends_with_its_election() {
     let mut world = World::new("order-extend", END);
     world.archive.is_stalled = true;
     let mut join = lead(&mut world);
@@ -76,7 +76,7 @@ fn a_recording_that_the_archive_has_not_granted_yet_does_not_outlive_its_electio
 /// The archive acknowledges a recording request once its subscription exists, and may report an
 /// error for it later. That error must fail the leader's task.
 #[test]
-fn a_leader_whose_recording_is_refused_late_does_not_wait_for_it_for_ever() {
+fn a_late_refusal_of_the_recording_fails_the_task_of_the_leader() {
     let mut world = World::new("order-late", END);
     let mut join = lead(&mut world);
     world.until(&mut join, |world| !world.archive.recordings.is_empty());

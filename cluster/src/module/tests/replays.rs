@@ -126,7 +126,7 @@ fn leave_half_read(world: &mut World) -> Joined {
 /// An abandoned replay must keep running for a slow service. The next log starts at this member's
 /// position, and a service that could not reach that position would stop the node.
 #[test]
-fn a_replay_goes_on_for_services_until_they_have_joined_the_next_log() {
+fn a_replay_keeps_running_until_services_have_joined_the_next_log() {
     let mut world = World::new("replay-left", END);
     let _left = leave_half_read(&mut world);
     let left = world.archive.replays.clone();
@@ -141,7 +141,7 @@ fn a_replay_goes_on_for_services_until_they_have_joined_the_next_log() {
 /// An abandoned replay must stay open for a service that has been asked to join it. An Aeron
 /// service waits for such a log indefinitely, and ignores other join requests meanwhile (09 §14.3).
 #[test]
-fn a_replay_that_was_given_up_waits_for_services_that_were_told_of_it() {
+fn an_abandoned_replay_stays_open_for_services_that_were_asked_to_join_it() {
     let mut world = World::new("replay-late", END);
     let mut left = announce_replay(&mut world, 0);
     give_up(&mut world, &mut left.task);
@@ -161,7 +161,7 @@ fn a_replay_that_was_given_up_waits_for_services_that_were_told_of_it() {
 /// Truncation must wait until services have read the replay, because the archive stops all replays
 /// of a recording that it truncates.
 #[test]
-fn a_log_is_cut_only_when_services_have_read_what_this_member_has() {
+fn truncation_waits_until_services_have_read_the_replay() {
     let mut world = World::new("replay-cut", END);
     let mut left = leave_half_read(&mut world);
     let mut truncate = Task::Truncate(TruncateLog::new(READ));
@@ -175,7 +175,7 @@ fn a_log_is_cut_only_when_services_have_read_what_this_member_has() {
 /// Truncation must wait until services have subscribed to the announced replay. A service that
 /// subscribed afterwards would wait forever.
 #[test]
-fn a_log_is_cut_only_when_services_have_come_to_the_replay_that_they_were_told_of() {
+fn truncation_waits_until_services_have_subscribed_to_the_announced_replay() {
     let mut world = World::new("replay-cut-late", END);
     let mut announced = announce_replay(&mut world, 0);
     give_up(&mut world, &mut announced.task);
@@ -210,7 +210,7 @@ fn a_log_that_ends_with_padding_is_replayed_to_its_end() {
 /// Timers and sessions must not go back in time when a leader's clock is behind its predecessor's,
 /// or was set back (09 §13.7).
 #[test]
-fn a_members_time_is_never_before_what_the_log_says() {
+fn cluster_time_is_never_earlier_than_the_last_timestamp_in_the_log() {
     let mut world = World::new("replay-time", END);
     let mut joined = join(&mut world, 0);
     let later = world.log.timestamp(world.now) + 3_600_000;

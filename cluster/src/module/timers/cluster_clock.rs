@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn a_second_step_has_to_last_by_itself() {
+    fn a_second_clock_step_restarts_the_wait() {
         let times = readings([(1, 600), (30, 9_000), (59, 9_000), (60, 9_000)]);
         assert_eq!(times.map(|(time, _)| time), [1, 30, 59, 9_060]);
     }

@@ -20,7 +20,7 @@ fn pending(timers: &Timers) -> Vec<(i64, i64)> {
 }
 
 #[test]
-fn fire_by_deadline_and_then_by_id_never_before_their_time_09_8() {
+fn timers_fire_by_deadline_and_then_by_id_and_never_early_09_8() {
     let mut timers = Timers::default();
     for (id, deadline) in [(9, 50), (3, 50), (4, 40), (5, 60), (6, -1), (7, i64::MIN)] {
         timers.schedule(id, deadline, Some(0));
@@ -33,7 +33,7 @@ fn fire_by_deadline_and_then_by_id_never_before_their_time_09_8() {
 }
 
 #[test]
-fn the_same_id_again_moves_a_timer_and_cancelling_ends_it() {
+fn scheduling_the_same_id_reschedules_a_timer_and_cancelling_removes_it() {
     let mut timers = Timers::default();
     timers.schedule(1, 10, Some(0));
     timers.schedule(1, 30, Some(0));
@@ -45,7 +45,7 @@ fn the_same_id_again_moves_a_timer_and_cancelling_ends_it() {
 
 /// Compares the heap with a simple map as the model.
 #[test]
-fn the_queue_is_what_a_sorted_map_would_be() {
+fn the_timer_queue_behaves_like_a_sorted_map() {
     let (mut timers, mut model) = (Timers::default(), BTreeMap::new());
     let mut rng = Rng::with_seed(7);
     for step in 0..20_000 {
@@ -79,7 +79,7 @@ fn the_queue_is_what_a_sorted_map_would_be() {
 }
 
 #[test]
-fn what_an_election_takes_back_fires_again_and_what_is_committed_does_not_09_12_2() {
+fn a_rolled_back_timer_fires_again_and_a_committed_one_does_not_09_12_2() {
     let mut timers = Timers::default();
     for id in 1..=3 {
         timers.schedule(id, id * 10, Some(0));
@@ -96,7 +96,7 @@ fn what_an_election_takes_back_fires_again_and_what_is_committed_does_not_09_12_
 /// If a service has rescheduled or cancelled a timer since it fired, a rollback of the event must
 /// not restore the old deadline.
 #[test]
-fn a_timer_that_was_moved_or_cancelled_while_it_fired_is_not_taken_back() {
+fn a_rollback_does_not_restore_a_timer_that_was_rescheduled_or_cancelled() {
     let mut timers = Timers::default();
     for id in 1..=3 {
         timers.schedule(id, 10, Some(0));
@@ -112,7 +112,7 @@ fn a_timer_that_was_moved_or_cancelled_while_it_fired_is_not_taken_back() {
 /// One id has two events. Rolling back only the second must restore the second deadline, and keep
 /// the first event.
 #[test]
-fn an_id_that_fired_twice_is_taken_back_one_event_at_a_time() {
+fn two_events_of_one_id_are_rolled_back_one_at_a_time() {
     let mut timers = Timers::default();
     timers.schedule(1, 10, Some(0));
     timers.on_event(1, 10, 1_000);
@@ -127,7 +127,7 @@ fn an_id_that_fired_twice_is_taken_back_one_event_at_a_time() {
 
 /// A service reads the log later than its consensus module. No timer may be lost or fire twice.
 #[test]
-fn what_a_slow_service_schedules_after_its_event_was_read_has_fired() {
+fn a_timer_that_a_slow_service_schedules_after_its_event_does_not_fire_again() {
     for requested_at in [|at| Some(at), |_| None] {
         let mut timers = Timers::default();
         timers.on_event(1, 10, 1_000);
@@ -141,7 +141,7 @@ fn what_a_slow_service_schedules_after_its_event_was_read_has_fired() {
 }
 
 #[test]
-fn an_event_of_a_deadline_that_was_moved_leaves_the_new_one() {
+fn an_event_for_an_old_deadline_keeps_the_rescheduled_timer() {
     let mut timers = Timers::default();
     timers.schedule(1, 50, Some(900));
     timers.on_event(1, 10, 1_000);
@@ -151,7 +151,7 @@ fn an_event_of_a_deadline_that_was_moved_leaves_the_new_one() {
 /// A leader may append the event of a timer that its service has already cancelled. That event must
 /// not affect the next timer with the same id. In Aeron, a follower would lose that timer.
 #[test]
-fn an_event_of_a_cancelled_timer_takes_no_later_one() {
+fn an_event_of_a_cancelled_timer_does_not_remove_a_later_timer_with_its_id() {
     let mut timers = Timers::default();
     timers.schedule(1, 10, Some(800));
     timers.cancel(1);
@@ -175,7 +175,7 @@ fn events_are_kept_until_services_have_read_them() {
 }
 
 #[test]
-fn a_snapshots_timers_are_those_of_the_one_who_took_it() {
+fn timers_loaded_from_a_snapshot_equal_the_original_ones() {
     let mut timers = Timers::default();
     for id in 0..100 {
         timers.schedule(id, id * 37 % 50, Some(0));
@@ -189,7 +189,7 @@ fn a_snapshots_timers_are_those_of_the_one_who_took_it() {
 }
 
 #[test]
-fn of_a_million_that_are_pending_just_those_fire_that_are_due() {
+fn only_the_due_timers_of_a_million_pending_ones_fire() {
     const MILLION: i64 = 1_000_000;
     // A permutation of the deadlines below one million.
     let deadline = |id| id * 7_919 % MILLION;

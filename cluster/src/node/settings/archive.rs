@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_row_is_of_one_table_and_can_be_set() {
+    fn every_key_is_unique_and_can_be_set() {
         let mut section = ArchiveSection::default();
         for (at, row) in ArchiveSection::rows().iter().enumerate() {
             let before = &ArchiveSection::rows()[..at];

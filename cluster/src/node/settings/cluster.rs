@@ -258,7 +258,7 @@ mod tests {
 
     /// `service_id` must be less than `service_count`, and a node has 1 to 10 services (08 §5.5).
     #[test]
-    fn a_service_of_this_process_is_one_of_its_consensus_modules() {
+    fn the_service_id_must_be_less_than_the_service_count() {
         let mut settings = ClusterSettings::default();
         let members = "0,a:1,a:2,a:3,a:0,a:5";
         for (key, value) in [("members", members), ("service_id", "2")] {

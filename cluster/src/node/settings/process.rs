@@ -469,7 +469,7 @@ mod tests {
 
     /// In both real and simulated nodes, a component shares its thread with its Aeron client.
     #[test]
-    fn agents_share_threads_as_the_mode_says() {
+    fn agents_share_threads_according_to_the_threading_mode() {
         let roles = "chores conductor sender receiver archive-conductor consensus-client consensus \
                      service-1-client service-1 service-client service service-7-client service-7";
         for (threading_mode, expected) in [
@@ -581,7 +581,7 @@ mod tests {
     }
 
     #[test]
-    fn where_cores_are_few_all_that_does_not_block_shares_a_thread() {
+    fn with_few_cores_all_non_blocking_agents_share_a_thread() {
         let names = |cores| {
             let layout = ThreadingMode::Auto.layout(cores, IdleStrategy::BACKOFF);
             let threads = layout.unwrap().threads.into_iter();

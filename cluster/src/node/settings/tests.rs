@@ -36,7 +36,7 @@ fn later_layers_win() {
 
 /// Printed settings parse back to the same values, including values that need escaping.
 #[test]
-fn all_settings_go_through_a_file() {
+fn all_settings_round_trip_through_a_file() {
     let fresh = FreshDir::on_disk("node-print");
     let mut settings = NodeSettings::default();
     let members = "0,a:1,a:2,a:3,a:0,a:5|1,b:1,b:2,b:3,b:0,b:5";
@@ -64,7 +64,7 @@ fn complaints(settings: &NodeSettings, purpose: ProcessRole) -> Vec<String> {
 }
 
 #[test]
-fn what_is_needed_depends_on_the_purpose_and_is_missing_in_the_file() {
+fn required_settings_depend_on_the_process_role_and_a_missing_one_names_the_file() {
     let fresh = FreshDir::on_disk("node-needed");
     let file = fresh.join("node.toml");
     fs::write(&file, "").unwrap();
@@ -86,7 +86,7 @@ fn what_is_needed_depends_on_the_purpose_and_is_missing_in_the_file() {
 /// The archive's channels must use the member's own address from `cluster.members`. With the
 /// `localhost` default, other members would send to themselves.
 #[test]
-fn a_members_archive_listens_where_the_list_of_members_says() {
+fn the_archive_channels_of_a_member_use_its_address_from_the_member_list() {
     let mut settings = NodeSettings::default();
     let members = "0,a:1,a:2,a:3,a:0,a:5|1,b:1,b:2,b:3,b:0,[::2]:5";
     settings.cluster.set("members", members).unwrap();

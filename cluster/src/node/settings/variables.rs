@@ -170,7 +170,7 @@ mod tests {
     /// Each Aeron Cluster property that spec 08 §8 lists must be supported, be safe to ignore, or
     /// be documented as missing in `docs/deviations.md`.
     #[test]
-    fn no_property_of_aerons_cluster_is_passed_over_in_silence() {
+    fn every_aeron_cluster_property_is_supported_ignorable_or_documented_as_missing() {
         let spec = include_str!("../../../../docs/spec/08-cluster-protocol.md");
         let deviations = include_str!("../../../../docs/deviations.md");
         let (_, tables) = spec.split_once("## 8.1 ").unwrap();
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn the_number_of_sessions_is_taken_by_either_name() {
+    fn max_sessions_is_accepted_under_either_name() {
         for name in <[&str; 2]>::from(MAX_SESSIONS) {
             let lookup = |variable: &str| (variable == name).then(|| "77".to_owned());
             let settings = crate::node::NodeSettings::read(&[], lookup, &[]).unwrap();
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_setting_takes_is_told_with_what_may_have_been_meant() {
+    fn an_unused_variable_is_reported_with_the_nearest_known_name() {
         let found = unused(&[
             "HOME",
             "AERON_DIR",
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_missed_by_who_chooses_a_timer_service() {
+    fn timer_service_variables_are_safe_to_ignore() {
         for name in [
             "TIMER_SERVICE_SUPPLIER",
             "WHEEL_TICK_RESOLUTION",
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn authentication_is_refused_and_a_needless_variable_is_no_setting() {
+    fn an_authenticator_variable_is_refused_and_no_ignorable_variable_is_a_setting() {
         let refused = unused(&["AERON_CLUSTER_AUTHENTICATOR_SUPPLIER"]);
         let refused = refused.unwrap_err().to_string();
         assert!(

@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn a_quick_service_comes_to_long_turns_and_a_slow_one_back_to_short_ones() {
+    fn the_fragment_limit_grows_for_a_fast_service_and_shrinks_for_a_slow_one() {
         let mut burst = Burst::of(2_000);
         let quick = shares(&mut burst, 200, 8);
         assert_eq!(quick, [50, 100, 200, 400, 800, 1_600, 2_000, 2_000]);
@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_sets_a_limit_gets_no_more() {
+    fn the_configured_fragment_limit_is_never_exceeded() {
         for most in [1, 50, 60] {
             let shares = shares(&mut Burst::of(most), 0, 5);
             assert_eq!(shares.last(), Some(&most));

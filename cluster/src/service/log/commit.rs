@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_counter_without_its_registration_is_not_there_yet() {
+    fn a_counter_without_a_registration_id_is_not_found_yet() {
         let (values, metadata) = (Region::heap(128 * 4), Region::heap(512 * 4));
         let mut manager = CountersManager::new(values.clone(), metadata.clone(), 0).unwrap();
         let counters = CountersReader::open(values, metadata).unwrap();

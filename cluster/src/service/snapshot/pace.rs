@@ -89,13 +89,13 @@ mod tests {
     }
 
     #[test]
-    fn beside_a_log_that_moves_the_rate_is_kept_and_doubles_each_minute() {
+    fn while_the_log_advances_the_rate_is_limited_and_doubles_each_minute() {
         let megabytes = written(1_000_000, |ms| ms).map(|written| (written + 500) / 1_000);
         assert_eq!(megabytes, [60, 120, 240]);
     }
 
     #[test]
-    fn pieces_go_in_few_turns() {
+    fn pieces_are_batched_into_few_duty_cycles() {
         let mut pace = Pace::new(16_000_000, 0, 0);
         let turns_with_pieces = (1..=10_000).filter(|turn| {
             let (now_ns, mut has_some) = (turn * 10_000, false);
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_held_back_beside_a_log_at_rest_or_without_a_rate() {
+    fn nothing_is_throttled_if_the_log_is_idle_or_no_rate_is_set() {
         assert_eq!(written(1_000_000, |_| 0), [600_000; 3]);
         assert_eq!(written(0, |ms| ms), [600_000; 3]);
     }

@@ -94,7 +94,7 @@ fn disk(term: i64, entry: NodeStateEntry) -> MemoryDisk {
 /// A candidate term that was reported as written must survive any crash. The terms 255 and 256
 /// differ in both low bytes, so a torn write would be visible.
 #[test]
-fn a_promise_that_was_said_is_never_forgotten_09_19_4_p() {
+fn an_acknowledged_candidate_term_survives_any_crash_09_19_4_p() {
     crash_at_every_point(
         &disk(255, INTENT),
         &[&|state| state.propose(Ticket(1), 256, (3, 4)), &|state| {
@@ -109,7 +109,7 @@ fn a_promise_that_was_said_is_never_forgotten_09_19_4_p() {
 }
 
 #[test]
-fn our_entry_is_the_old_one_or_the_new_one() {
+fn a_crash_leaves_the_old_or_the_new_taranis_entry() {
     crash_at_every_point(
         &disk(7, FLAG),
         &[&|state| state.write(Ticket(1), INTENT)],
@@ -120,7 +120,7 @@ fn our_entry_is_the_old_one_or_the_new_one() {
 /// After a crash during the first write, there is either no file or one whose `impaired` flag says
 /// that the node may have lost its state (09 §19.4 D).
 #[test]
-fn a_first_file_has_the_flag_or_is_none_09_19_4_d() {
+fn a_crash_in_the_first_write_leaves_no_file_or_one_with_the_impaired_flag_09_19_4_d() {
     crash_at_every_point(
         &MemoryDisk::default(),
         &[&|state| state.write(Ticket(1), FLAG), &|state| {
@@ -133,7 +133,7 @@ fn a_first_file_has_the_flag_or_is_none_09_19_4_d() {
 /// Opening the file syncs a candidate term whose earlier sync had failed. Otherwise the member
 /// could act on a term that a power failure then erases, and vote twice in it.
 #[test]
-fn a_promise_whose_sync_had_failed_is_on_the_disk_once_it_is_read() {
+fn opening_the_file_syncs_a_candidate_term_whose_sync_had_failed() {
     let mut after = ForgetfulDisk::new(disk(9, FLAG), disk(5, INTENT));
     NodeState::open(
         &mut after,

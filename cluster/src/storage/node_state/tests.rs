@@ -25,7 +25,7 @@ const PROMISED: Candidate = Candidate {
 /// The file has Aeron's layout up to the footer, and Taranis's entries follow the footer (08 §2.4,
 /// 09 §19.4 "node-state entry").
 #[test]
-fn the_file_is_aerons_up_to_the_footer_and_ours_behind_it() {
+fn the_file_has_aerons_layout_up_to_the_footer_and_our_entries_after_it() {
     let file = encode(&PROMISED, Some(&ENTRY), UNNAMED);
     assert_eq!(file.len(), 1 << 20);
     assert_eq!(i32_at(&file, 0), Some(768));
@@ -59,7 +59,7 @@ fn the_file_is_aerons_up_to_the_footer_and_ours_behind_it() {
 }
 
 #[test]
-fn a_directory_without_the_file_has_promised_nothing_and_its_first_write_makes_it() {
+fn a_missing_file_means_no_candidate_term_and_the_first_write_creates_it() {
     let fresh = FreshDir::on_disk("node-state-new");
     let mut state = NodeState::open(&mut OsDisk, fresh.path(), Durability::Taken, CACHE).unwrap();
     assert_eq!(state.recovered(), None);
@@ -148,7 +148,7 @@ fn starts_impaired(disk: &mut MemoryDisk, cache: PageCache, durability: Durabili
 /// A reboot may lose unsynced data and leave no other sign of the loss, so a node that does not
 /// sync must then distrust its data (09 §19.4 D).
 #[test]
-fn a_node_that_forces_nothing_is_impaired_after_a_restart_of_its_machine() {
+fn a_node_that_does_not_sync_is_impaired_after_a_reboot() {
     let mut disk = whole_node(UNNAMED);
     let mut open = |cache, durability| starts_impaired(&mut disk, cache, durability);
     let (taken, forced) = (Durability::Taken, Durability::OnDisk);

@@ -90,7 +90,7 @@ const CLOSED: [(i64, i64, Option<i64>); 3] = [
 /// does not change how the log ranks in an election. The empty entries for skipped terms rank below
 /// the new term, which has not been reported to any member yet.
 #[test]
-fn a_term_is_there_with_all_before_it_or_a_beginning_of_them_is_09_19_4_f() {
+fn a_crash_while_adding_a_term_leaves_a_prefix_of_its_writes_09_19_4_f() {
     let at = 9_600;
     let between = |left: &TermTuples| {
         let closed = [&CLOSED[..], &[(3, 8_192, Some(at))]].concat();
@@ -111,7 +111,7 @@ fn a_term_is_there_with_all_before_it_or_a_beginning_of_them_is_09_19_4_f() {
 }
 
 #[test]
-fn aerons_term_is_there_with_its_end_or_not_09_16_4() {
+fn a_crash_leaves_an_aeron_term_with_its_end_or_without_the_term_09_16_4() {
     let ask = |log: &mut RecordingLog| {
         let (term, base, end) = (4, 9_600, Some(9_984));
         change(log, Change::AeronTerm { term, base, end });
@@ -121,7 +121,7 @@ fn aerons_term_is_there_with_its_end_or_not_09_16_4() {
 }
 
 #[test]
-fn an_end_is_the_old_one_or_the_new_one() {
+fn a_crash_leaves_the_old_or_the_new_end_of_a_term() {
     let end = |end| move |log: &mut RecordingLog| change(log, Change::End { term: 3, end });
     crash_at_every_point(&TERM_HISTORY, &end(9_600), &|_| false);
     // Every byte of this end position differs from the old one.
@@ -132,7 +132,7 @@ fn an_end_is_the_old_one_or_the_new_one() {
 /// `node-state.dat` records that a truncation is in progress, so a node repeats the clamp after a
 /// crash, as `crash_at_every_point` does here.
 #[test]
-fn a_clamp_is_finished_by_its_intent_09_19_4_r() {
+fn a_clamp_that_is_repeated_after_a_crash_completes_09_19_4_r() {
     let clamped = |term: i64, base: i64, end| match (base > 2_048, end) {
         (true, _) => (term, 2_048, Some(2_048)),
         (false, Some(end)) => (term, base, Some(2_048.min(end))),
@@ -152,7 +152,7 @@ fn a_clamp_is_finished_by_its_intent_09_19_4_r() {
 /// Terms must be invalidated from the highest down, so that a crash leaves a shorter history and
 /// never a gap. A member could not lead a follower across a gap in its history (09 §19.4 R).
 #[test]
-fn invalid_terms_go_from_the_highest_down_09_19_4_d() {
+fn terms_are_invalidated_from_the_highest_down_09_19_4_d() {
     let old: TermTuples = [&CLOSED[..], &[(3, 8_192, None)]].concat();
     let ask = |log: &mut RecordingLog| change(log, Change::Invalidate { above: 500 });
     crash_at_every_point(&TERM_HISTORY, &ask, &|left| {
@@ -180,7 +180,7 @@ fn a_rebuilt_term_history_is_the_old_one_or_the_new_one_09_19_4_r() {
 
 /// Changes reach the disk, and are reported as complete, in the order in which they were queued.
 #[test]
-fn changes_are_there_in_the_order_of_asking() {
+fn changes_reach_the_disk_in_the_order_in_which_they_were_queued() {
     let changes = [
         Change::End {
             term: 3,
@@ -229,7 +229,7 @@ fn changes_are_there_in_the_order_of_asking() {
 
 /// 09 §19.4 F: a member reports a term only after writing it to disk.
 #[test]
-fn a_term_is_proven_once_it_is_written_and_not_before() {
+fn a_term_is_reported_as_on_disk_only_after_it_is_written() {
     let start = disk(&TERM_HISTORY);
     let mut log = open(&mut start.clone());
     let (term, base) = (4, 9_600);
@@ -242,7 +242,7 @@ fn a_term_is_proven_once_it_is_written_and_not_before() {
 }
 
 #[test]
-fn terms_whose_sync_had_failed_are_on_the_disk_once_they_are_read() {
+fn opening_the_file_syncs_terms_whose_sync_had_failed() {
     let mut after = ForgetfulDisk::new(disk(&TERM_HISTORY), disk(&TERM_HISTORY[..2]));
     let log = RecordingLog::open(&mut after, Path::new(DIRECTORY), Durability::OnDisk).unwrap();
     assert_eq!(

@@ -7,7 +7,7 @@ use super::{
 };
 
 #[test]
-fn old_snapshots_go_at_one_stroke_and_the_terms_stay() {
+fn old_snapshots_are_removed_atomically_and_the_terms_are_kept() {
     let all = [set(960, 1), set(4_096, 4), set(8_192, 7)];
     let start = disk(&all);
     let mut log = open(&mut start.clone());
@@ -27,13 +27,13 @@ fn old_snapshots_go_at_one_stroke_and_the_terms_stay() {
 }
 
 #[test]
-fn a_recording_that_a_kept_snapshot_has_is_not_to_go() {
+fn a_recording_shared_with_a_kept_snapshot_is_not_listed_for_deletion() {
     let log = open(&mut disk(&[set(960, 2), set(4_096, 1)]));
     assert_eq!(log.recordings_before(4_096), [4]);
 }
 
 #[test]
-fn a_leaders_snapshot_takes_the_place_of_everything_at_one_stroke() {
+fn the_snapshot_of_a_leader_replaces_all_entries_atomically() {
     let start = disk(&[set(960, 1)]);
     let taken = set(8_192, 14);
     let stamp = Stamp {

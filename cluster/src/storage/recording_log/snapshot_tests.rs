@@ -69,7 +69,7 @@ pub(super) fn crash_at_every_point(
 }
 
 #[test]
-fn a_snapshot_counts_with_its_last_entry_and_not_before() {
+fn a_snapshot_is_valid_only_once_its_last_entry_is_written() {
     let (first, second) = (set(960, 1), set(4_096, 4));
     let start = disk(std::slice::from_ref(&first));
     let both = [second.clone(), first];
@@ -118,7 +118,7 @@ fn a_snapshot_that_is_taken_again_has_one_entry_for_each_part() {
 }
 
 #[test]
-fn a_snapshot_that_is_passed_over_leaves_the_one_before() {
+fn invalidating_a_snapshot_keeps_the_previous_one() {
     let (first, second) = (set(960, 1), set(4_096, 4));
     let start = disk(&[first.clone(), second.clone()]);
     let place = second.at;
@@ -132,7 +132,7 @@ fn a_snapshot_that_is_passed_over_leaves_the_one_before() {
 /// A node may be configured with more services than a snapshot covers. That snapshot must then not
 /// be offered for recovery.
 #[test]
-fn a_snapshot_without_one_of_the_services_is_none() {
+fn a_snapshot_that_lacks_a_service_is_not_offered_for_recovery() {
     let log = open(&mut disk(&[set(960, 1)]));
     assert!(log.snapshots(SERVICES + 1).is_empty());
     assert_eq!(log.snapshots(1).len(), 1);

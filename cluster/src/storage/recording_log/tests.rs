@@ -136,7 +136,7 @@ fn java_writes_the_same_bytes_and_reads_ours() {
 /// Entries that Java wrote are preserved, including standby snapshots, and new entries are appended
 /// after them.
 #[test]
-fn we_go_on_behind_snapshots_of_java_and_java_reads_it() {
+fn snapshot_entries_of_java_are_kept_and_java_reads_what_we_append() {
     let fresh = FreshDir::on_disk("recording-log-snapshots");
     let mut ours = Bench::of(Vec::new());
     ours.change(term(3, 0));
@@ -260,7 +260,7 @@ fn assert_between(before: &TermTuples, after: &TermTuples, found: &TermTuples) {
 /// that a truncation is in progress, so a node repeats the clamp after a crash (09 §19.4 R). The
 /// result must be the same however much of the first attempt was written.
 #[test]
-fn a_clamp_that_was_cut_off_is_done_again() {
+fn an_interrupted_clamp_gives_the_same_result_when_repeated() {
     let mut bench = Bench::of(Vec::new());
     bench
         .change(term(0, 0))
@@ -297,7 +297,7 @@ fn a_clamp_that_was_cut_off_is_done_again() {
 }
 
 #[test]
-fn a_rebuilt_term_history_is_a_new_file_with_what_was_no_term_of_it() {
+fn rewriting_the_term_history_keeps_invalid_entries() {
     let mut bench = Bench::of(Vec::new());
     bench
         .change(term(0, 0))
@@ -324,7 +324,7 @@ fn a_rebuilt_term_history_is_a_new_file_with_what_was_no_term_of_it() {
 }
 
 #[test]
-fn a_file_that_is_none_is_refused_with_path_and_place() {
+fn a_malformed_file_is_refused_with_its_path_and_byte_offset() {
     let mut bench = Bench::of(Vec::new());
     bench.change(term(0, 0)).change(term(1, 960));
     let fresh = FreshDir::on_disk("recording-log-bad");

@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_are_held_back_until_they_are_released() {
+    fn the_last_bids_are_held_back_until_they_are_released() {
         let mut bids = bids(10);
         bids.hold_from(8);
         assert_eq!(bids.next_due_ns(), Some(0));

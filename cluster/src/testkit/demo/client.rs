@@ -181,7 +181,7 @@ mod tests {
     use crate::testkit::demo::nodes::configs::driver;
 
     #[test]
-    fn the_end_of_its_own_driver_is_told_with_its_cause() {
+    fn the_termination_of_its_own_driver_is_reported_with_the_cause() {
         let fresh = FreshDir::in_shm("demo-client");
         let aeron_dir = fresh.join("client");
         let mut settings = driver(&aeron_dir);

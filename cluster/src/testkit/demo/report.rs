@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn the_text_tells_times_in_units_people_read() {
+    fn the_text_shows_times_in_readable_units() {
         let text = report().to_text();
         for part in [
             "  election     812 ms   until node 0 was elected\n",
@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn the_text_says_what_differs_and_not_that_it_is_verified() {
+    fn the_text_lists_differences_and_does_not_claim_verification() {
         let mut report = report();
         report
             .verdict

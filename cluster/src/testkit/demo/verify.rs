@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn equal_members_and_answers_hold() {
+    fn equal_members_and_answers_pass() {
         let (state, numbers) = service(&in_order());
         let verdict = judge(&answered(&numbers), &[Some(state); 3]);
         assert!(verdict.holds(), "{verdict:?}");

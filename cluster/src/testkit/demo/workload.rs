@@ -109,7 +109,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn bids_are_of_all_lengths_some_of_zeros_and_always_the_same() {
+    fn bids_are_deterministic_cover_all_lengths_and_include_zero_filled_ones() {
         let workload = Workload::new(application(), Sizes { min: 32, max: 288 });
         let bids: Vec<_> = (0..4_000).map(|index| workload.bid(index)).collect();
         let lengths: std::collections::BTreeSet<_> = bids.iter().map(Vec::len).collect();

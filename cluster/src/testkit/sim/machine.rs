@@ -234,7 +234,7 @@ mod tests {
     /// lock shows that the heartbeat belongs to the dead process, and must be refused otherwise
     /// (02 §1.5).
     #[test]
-    fn a_restart_meets_the_directory_of_the_life_before() {
+    fn a_restart_takes_over_the_directory_only_if_its_lock_shows_that_the_driver_is_dead() {
         let mut simulation = Simulation::new(configs::world(1));
         let mut machine = Machine::new(&mut simulation, "node", 1);
         let settings = configs::driver();

@@ -191,7 +191,7 @@ fn sleeps() -> u64 {
 }
 
 #[test]
-fn a_client_that_waits_sleeps_and_gives_up_in_the_end() {
+fn a_waiting_client_sleeps_and_finally_times_out() {
     let place = Fixture::new("user-waits");
     let (_node, client) = start(&place);
     let mut cluster = connect(&client, &place, Duration::from_millis(500));
@@ -301,7 +301,7 @@ impl Drop for Stopper<'_> {
 }
 
 #[test]
-fn three_members_run_in_one_process_until_they_are_told_to_stop() {
+fn three_members_run_in_one_process_until_they_are_stopped() {
     let place = Fixture::new("user-three");
     let endpoints = free_ports(15)
         .into_iter()

@@ -48,7 +48,7 @@ fn files(folder: &Path, extension: &str) -> Vec<PathBuf> {
 }
 
 #[test]
-fn a_made_up_block_is_no_excerpt() {
+fn a_block_that_is_not_in_the_source_is_not_an_excerpt() {
     let source = "fn main() {\n    one();\n\n    two();\n    three();\n}\n";
     for (code, expected) in [
         ("one();\ntwo();", true),

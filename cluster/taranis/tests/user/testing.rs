@@ -259,7 +259,7 @@ fn errors_panics_and_wrong_use_are_reported_with_their_steps() {
 }
 
 #[test]
-fn a_script_meets_rejections_timers_partitions_and_an_installed_snapshot() {
+fn a_script_covers_rejections_timers_partitions_and_an_installed_snapshot() {
     let test = test_of(Quirk::None).with_settings(|settings| {
         let mut settings = settings.with_term_length(Bytes(128 << 10));
         let cluster = &mut settings.cluster.context;
@@ -299,7 +299,8 @@ fn a_script_meets_rejections_timers_partitions_and_an_installed_snapshot() {
 }
 
 #[test]
-fn an_own_client_learns_what_a_new_leader_and_a_new_session_may_have_lost() -> Result<(), Failure> {
+fn a_custom_client_learns_of_possible_loss_after_a_new_leader_and_a_new_session()
+-> Result<(), Failure> {
     test_of(Quirk::None).run(|cluster| {
         let mut cluster_client = ClusterClient::new(cluster.client_context()).unwrap();
         let (mut has_offered, mut has_new_leader, mut has_reconnected) = (false, false, false);

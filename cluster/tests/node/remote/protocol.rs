@@ -79,7 +79,7 @@ impl Tool<'_> {
 }
 
 #[test]
-fn a_command_runs_once_and_only_in_its_session_and_sessions_are_few() {
+fn a_command_runs_once_and_only_in_its_session_and_sessions_are_limited() {
     let users = Users::new("remote-protocol");
     let mut nodes = Nodes::configure("remote-protocol", None, 1, &[]);
     start_with(&mut nodes, 0, &users.setting("admins"));

@@ -27,7 +27,7 @@ use crate::{
 
 /// If this process may create network namespaces, each node and the tool have their own.
 #[test]
-fn one_member_leads_to_all_while_a_disk_is_replaced_and_without_a_majority() {
+fn the_status_of_all_members_is_shown_during_a_disk_replacement_and_without_a_majority() {
     let hosts = Hosts::make("status", 4);
     let mut nodes = Nodes::configure("remote-status", hosts, 3, &LONG_TIMEOUTS);
     (0..3).for_each(|id| nodes.start_node(id));
@@ -89,7 +89,7 @@ fn one_member_leads_to_all_while_a_disk_is_replaced_and_without_a_majority() {
 
 /// The silent member is Aeron's if Java is available, and otherwise one whose agent is disabled.
 #[test]
-fn a_member_that_does_not_answer_is_shown_as_the_others_hear_it() {
+fn a_member_that_does_not_answer_is_shown_as_the_others_report_it() {
     let settings = [&LONG_TIMEOUTS[..], &[("cluster", "rules = \"mixed\"")]].concat();
     let mut nodes = Nodes::configure("remote-silent", None, 2, &settings);
     start_with(&mut nodes, 0, "");
@@ -133,7 +133,7 @@ impl Scheduler for SinceAdmin {
 }
 
 #[test]
-fn an_agent_that_nobody_asks_is_not_run() {
+fn the_admin_agent_is_not_run_while_it_has_no_requests() {
     let nodes = Nodes::configure("remote-unused", None, 1, &[]);
     let settings = NodeSettings::load(&[nodes.config(0).to_owned()], |_| None, &[]).unwrap();
     let mut builder = NodeBuilder::without_signals();

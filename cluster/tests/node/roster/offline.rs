@@ -200,7 +200,7 @@ fn a_cluster_with_a_roster_is_seeded_and_is_restored_from_its_backup() {
 }
 
 #[test]
-fn a_forgotten_init_is_named_and_made_up_for_and_a_founder_names_whom_it_awaits() {
+fn a_forgotten_init_is_reported_and_can_be_run_later_and_a_founder_lists_missing_members() {
     let mut cluster = Cluster::configure("roster-forgotten", None, 2, &[0, 1], &[]);
     cluster.nodes.start_node(0);
     cluster.await_line(0, &["run `taranis cluster init`"]);
@@ -244,7 +244,7 @@ fn init_config_writes_settings_with_which_a_cluster_is_founded() {
 
 #[test]
 #[ignore = "needs TARANIS_FORMER_BINARY; `.ci/run full` builds that binary and runs this test"]
-fn a_release_without_rosters_keeps_one_away_and_refuses_its_files() {
+fn a_release_without_rosters_prevents_a_roster_and_refuses_its_files() {
     const BOTH: [usize; 2] = [0, 1];
     let released = former_binary();
     let mut cluster = Cluster::configure("roster-released", None, 3, &BOTH, &LONG_TIMEOUTS);

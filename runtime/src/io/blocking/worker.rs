@@ -370,7 +370,7 @@ mod tests {
     /// Shutdown needs no addresses, and an unresponsive DNS server would take many seconds per
     /// lookup.
     #[test]
-    fn a_resolver_that_closes_asks_no_name_server() {
+    fn a_closing_resolver_sends_no_dns_queries() {
         let (mut resolver, counter) = BlockingWorker::new().1.with_resolver();
         let replies = ask(&counter.lookups, [look_up(), look_up()]);
         let mut queues = IoQueues::of(AGENT, RegionMapper::of_files(), Rng::new());
@@ -396,7 +396,7 @@ mod tests {
     /// A killed process that used `io_uring` keeps its address bound for a moment. A bind must wait
     /// for the address without delaying other operations.
     #[test]
-    fn a_bind_waits_for_an_address_in_use_and_holds_nothing_up() {
+    fn a_bind_waits_for_an_address_in_use_without_blocking_other_operations() {
         let (mut queues, held, replies) = with_address_in_use();
         assert_eq!(queues.turn(LOOK_AGAIN_NS), 0);
         let address = held.local_address();
@@ -422,7 +422,7 @@ mod tests {
 
     #[test]
     #[cfg_attr(miri, ignore = "creates files")]
-    fn smaller_shared_memory_is_made_while_a_large_one_gets_its_pages() {
+    fn smaller_shared_memory_is_created_while_a_large_one_is_being_populated() {
         let directory = FreshDir::in_shm("filling");
         let (mut queues, counter) = BlockingWorker::new();
         let lengths = [8 * PIECE + 4_096, 4_096, 3 * PIECE];
@@ -445,7 +445,7 @@ mod tests {
     }
 
     #[test]
-    fn a_spare_resolver_takes_what_the_first_has_no_time_for() {
+    fn a_spare_resolver_takes_lookups_while_the_first_is_busy() {
         let (_queues, counter) = BlockingWorker::new();
         assert!(counter.spare_resolver().is_none());
         let (busy, counter) = counter.with_resolver();

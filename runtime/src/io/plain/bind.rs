@@ -106,7 +106,7 @@ mod tests {
     /// Linux doubles only the buffer sizes that were set explicitly.
     #[test]
     #[cfg_attr(miri, ignore = "binds sockets")]
-    fn a_size_that_was_not_set_is_granted_as_the_system_says() {
+    fn an_unset_buffer_size_is_reported_as_the_default_of_the_kernel() {
         let local = (Ipv4Addr::LOCALHOST, 0).into();
         let unset = bind(local, &SocketOptions::UNICAST).unwrap();
         let SocketSource::Os(fd) = &unset.source else {

@@ -293,7 +293,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_comes_back_as_it_was_put() {
+    fn an_address_round_trips_through_a_message_header() {
         for text in ["127.0.0.1:40123", "[fe80::1%3]:40456", "[::1]:1"] {
             let to: SocketAddr = text.parse().unwrap();
             let mut message = Message::new();

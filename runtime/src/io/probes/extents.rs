@@ -129,7 +129,7 @@ mod tests {
     /// or has more extents than one `FIEMAP` call returns.
     #[test]
     #[cfg_attr(miri, ignore = "creates files")]
-    fn zeros_that_were_written_are_told_from_those_that_were_not() {
+    fn written_zeros_are_distinguished_from_unwritten_blocks() {
         let directory = FreshDir::on_disk("extents");
         let path = directory.join("file");
         let file = std::fs::OpenOptions::new()

@@ -542,7 +542,7 @@ mod tests {
     /// A plain call must finish a short transfer, or a reader would mistake it for the end of the
     /// file.
     #[test]
-    fn a_transfer_that_fell_short_is_finished() {
+    fn a_short_transfer_is_completed() {
         let Some(mut reading) = Reading::new(FlushLink::new(None)) else {
             return;
         };
@@ -556,7 +556,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_ring_can_t_read_at_once_is_read_where_all_wait_for_the_disk() {
+    fn a_read_that_would_block_the_ring_is_done_by_the_blocking_worker() {
         for result in [-libc::EAGAIN, 150] {
             refusing(libc::SYS_preadv2, libc::EAGAIN, || {
                 let (queues, counter) = BlockingWorker::new().1.with_flushes();

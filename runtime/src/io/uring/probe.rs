@@ -175,7 +175,7 @@ mod tests {
     use crate::testing::skip;
 
     #[test]
-    fn a_refusal_names_cause_and_cure() {
+    fn a_refusal_names_the_cause_and_the_remedy() {
         assert!(why(libc::EPERM, Some(2)).contains("io_uring_disabled is 2; try: sysctl"));
         assert!(why(libc::EPERM, Some(0)).contains("seccomp"));
         assert!(why(libc::EINVAL, Some(0)).contains("Linux 6.1"));
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn more_files_than_the_limit_allows_are_fewer_and_no_refusal() {
+    fn a_file_count_above_the_limit_is_reduced_instead_of_refused() {
         let sizes = RingSizes {
             files: 1 << 30,
             ..RingSizes::default()

@@ -376,7 +376,7 @@ enum End {
 /// No write is lost, even if it must wait for room on the ring or falls into a hole, which the
 /// kernel cannot fill without blocking.
 #[test]
-fn the_last_writes_of_an_agent_take_place() {
+fn the_last_writes_of_an_agent_are_not_lost() {
     let path = path("last");
     let allocated = Opening::New {
         len: 64 * PAGE as u64,
@@ -512,7 +512,7 @@ fn bursts_of_any_length_arrive_in_order() {
 }
 
 #[test]
-fn a_read_that_waits_ends_when_bytes_come() {
+fn a_pending_read_completes_when_data_arrives() {
     let Some(mut backend) = ring() else { return };
     let mut queues = queues(AGENT);
     let path = path("late");

@@ -150,7 +150,7 @@ mod tests {
     };
 
     #[test]
-    fn signs_of_life_reach_the_file_until_its_owner_ends() {
+    fn heartbeats_are_relayed_to_the_file_until_its_owner_terminates() {
         let (from, to) = (Word64::alone(0), Word64::alone(5));
         let file = MarkFields::open(Region::heap(64), Kind::Archive).unwrap();
         let mut relay = MarkRelay::new(from.clone(), to.clone(), file);
@@ -166,7 +166,7 @@ mod tests {
 
     #[test]
     #[cfg_attr(miri, ignore = "maps files")]
-    fn a_file_that_is_not_mapped_is_written_again_and_again_until_its_disk_takes_it() {
+    fn a_failed_write_of_an_unmapped_file_is_retried_until_it_succeeds() {
         let directory = FreshDir::on_disk("mark-written");
         let path = directory.join("mark");
         let owner = Owner {

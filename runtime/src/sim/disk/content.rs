@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn tells_what_was_never_written() {
+    fn unwritten_ranges_are_reported() {
         let mut content = Content::default();
         content.write(5_000, &[1]);
         content.write(20_000, &[1]);

@@ -242,7 +242,7 @@ mod tests {
     /// After a power failure, any newly written page may be a hole, even one in the middle of the
     /// file, unless the kernel had already written it back.
     #[test]
-    fn a_new_page_is_there_or_a_hole_until_the_system_has_written_it() {
+    fn a_power_cut_may_leave_a_hole_for_a_new_page_until_it_is_written_back() {
         let faults = DiskFaults {
             writeback_ns: 30,
             ..DiskFaults::default()
@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sync_that_fails_is_followed_by_one_that_lies() {
+    fn a_sync_after_a_failed_sync_succeeds_without_writing_the_lost_pages() {
         let mut inode = Inode::allocated(4096);
         inode.write_through(0, &[1; 512]);
         inode.write(0, &[2; 512], START);
@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tail_of_zeros_is_one_that_was_never_written() {
+    fn a_zeroed_tail_counts_as_unwritten() {
         let mut inode = Inode::allocated(3 * 4096);
         inode.write_through(0, &[1; 3 * 4096]);
         inode.zero_from(100, START);

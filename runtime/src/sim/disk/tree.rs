@@ -356,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn a_power_cut_takes_shared_memory_and_perhaps_names_without_a_sync() {
+    fn a_power_cut_loses_shared_memory_and_may_lose_unsynced_directory_changes() {
         let mut seen = BTreeSet::new();
         for seed in 0..40 {
             let mut tree = tree();
@@ -380,7 +380,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mapped_file_on_the_disk_may_be_there_after_a_power_cut() {
+    fn a_store_to_a_mapped_file_on_disk_may_survive_a_power_cut() {
         let mut seen = BTreeSet::new();
         for seed in 0..10 {
             let mut tree = tree();

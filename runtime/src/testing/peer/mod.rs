@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn a_silent_peer_is_given_up_at_the_deadline_and_killed() {
+    fn a_silent_peer_times_out_and_is_killed() {
         let mut peer = shell("echo READY; read forever");
         peer.ready(SOON).unwrap();
         let silent = peer.line(Duration::from_millis(1)).unwrap_err();

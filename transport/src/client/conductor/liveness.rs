@@ -145,7 +145,7 @@ mod tests {
     const NEVER: i64 = i64::MIN;
 
     #[test]
-    fn looks_rarely_and_asks_for_a_heartbeat_until_one_was_given() {
+    fn checks_are_rate_limited_and_a_keep_alive_stays_due_until_it_is_sent() {
         let mut liveness = Liveness::new(LIMITS, 1, 0);
         assert_eq!(
             liveness.turn((16, NEVER), || panic!("not looked at")),
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn a_suspended_client_notices_in_its_first_turn() {
+    fn a_suspended_client_notices_in_its_first_duty_cycle() {
         let mut liveness = Liveness::new(LIMITS, 1, 0);
         assert_eq!(liveness.turn((10_000, NEVER), || 1), Ok(Due::KeepAlive));
         assert_eq!(
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn the_driver_counts_by_when_its_heartbeat_last_changed() {
+    fn driver_liveness_depends_on_when_its_heartbeat_last_changed() {
         let mut liveness = Liveness::new(LIMITS, 1_000_000, 0);
         // The driver's wall clock steps back. The changed value still counts as a heartbeat.
         assert_eq!(liveness.turn((9_000, NEVER), || 5), Ok(Due::KeepAlive));
@@ -196,7 +196,7 @@ mod tests {
     /// Another thread updated the client's heartbeat while the conductor was stalled, so the driver
     /// has not timed the client out.
     #[test]
-    fn a_client_whose_thread_was_held_up_goes_on_if_somebody_gave_its_heartbeat() {
+    fn a_stalled_client_continues_if_another_thread_kept_its_heartbeat() {
         let mut liveness = Liveness::new(LIMITS, 1, 0);
         assert_eq!(liveness.stalled_ns(60_000, 55_000), 60_000);
         assert_eq!(liveness.turn((60_000, 55_000), || 2), Ok(Due::KeepAlive));

@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn who_asks_again_at_once_what_the_driver_can_t_do_now_asks_now_and_then() {
+    fn immediate_retries_after_a_temporary_driver_error_are_rate_limited() {
         let paced = asks(ErrorCode::ResourceTemporarilyUnavailable);
         assert!((20..40).contains(&paced), "{paced}");
     }
@@ -137,7 +137,7 @@ mod tests {
     /// A permanent error is delivered without delay. A real caller would not retry it, so it needs
     /// no backoff.
     #[test]
-    fn what_the_driver_will_never_do_is_told_at_once() {
+    fn a_permanent_driver_error_is_delivered_without_delay() {
         assert_eq!(asks(ErrorCode::GenericError), 10_000);
     }
 }

@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn a_link_is_worn_at_half_of_its_counters_and_ends_before_they_wrap() {
+    fn a_link_needs_renewal_at_half_of_its_counter_range_and_stops_before_it_wraps() {
         let (mut near, _) = pair(23, 0);
         near.counter = (1 << 31) - 1;
         assert!(!near.is_worn());

@@ -209,7 +209,7 @@ mod tests {
 
     /// The slowest receiver sets the limit until it has been silent for the timeout (03 §3.5).
     #[test]
-    fn the_slowest_decides_until_it_is_silent_for_too_long() {
+    fn the_slowest_receiver_sets_the_limit_until_it_times_out() {
         let mut group = group(0);
         assert_eq!(
             group.on_status_message(&message(1, 0), (0, true), 0, 0),
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_moves_below_the_group_size_and_one_that_leaves_goes_when_idle() {
+    fn the_limit_holds_below_the_group_size_and_a_departed_receiver_is_removed_when_idle() {
         let mut group = group(2);
         assert_eq!(group.on_status_message(&message(1, 0), (0, true), 0, 0), 0);
         assert!(!group.has_required());

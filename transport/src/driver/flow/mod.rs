@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn one_receiver_or_the_fastest_moves_the_limit_and_never_back() {
+    fn unicast_and_max_follow_the_fastest_receiver_and_never_lower_the_limit() {
         for settings in [FlowControlSettings::Unicast, FlowControlSettings::Max] {
             let mut flow = FlowControl::new(&settings);
             let any = message(1, GroupTag::Absent);

@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_nobody_wanted_is_wanted_when_somebody_subscribes_to_it() {
+    fn an_ignored_session_elicits_a_setup_once_it_is_subscribed_to() {
         let mut dispatcher = Dispatcher::default();
         dispatcher.add(7, Some(1));
         assert_eq!(dispatcher.on_data(7, 2, false), OnData::Drop);
@@ -265,7 +265,7 @@ mod tests {
     /// Images that are being created count towards the session limit, and existing images are not
     /// affected by it (03 §4.2).
     #[test]
-    fn a_stream_has_no_more_images_than_it_may() {
+    fn the_images_of_a_stream_are_bounded_by_the_session_limit() {
         let mut dispatcher = Dispatcher::default();
         dispatcher.add(7, None);
         assert_eq!(dispatcher.on_setup(7, 1, 2), OnSetup::Create);

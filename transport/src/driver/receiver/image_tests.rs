@@ -296,7 +296,7 @@ fn status_messages(sent_frames: &[(Vec<u8>, SocketAddr)]) -> Vec<(i32, i32, bool
 /// A status message is sent as soon as the window is published, and again after the status message
 /// timeout (03 §4.7).
 #[test]
-fn a_promise_is_told_at_once_and_repeated_after_the_timeout() {
+fn a_status_message_is_sent_at_once_and_repeated_after_the_timeout() {
     let mut fixture = Fixture::new();
     assert!(fixture.turn(0).is_empty(), "nothing is promised yet");
     fixture.window_update(0);
@@ -314,7 +314,7 @@ fn a_promise_is_told_at_once_and_repeated_after_the_timeout() {
 
 /// Over-runs and under-runs are counted, and do not move the high-water mark (03 §4.6).
 #[test]
-fn packets_beyond_what_was_promised_or_before_it_are_counted_and_dropped() {
+fn over_runs_and_under_runs_are_counted_and_dropped() {
     let mut fixture = Fixture::advertised();
     let half = i64::from(TERM / 2);
     fixture.data(half - 64, &[32]);
@@ -360,7 +360,7 @@ fn a_datagram_with_a_bad_second_frame_is_dropped_whole() {
 }
 
 #[test]
-fn a_frame_of_a_term_before_the_first_is_dropped_without_a_word() {
+fn a_frame_of_a_term_before_the_initial_one_is_dropped_silently() {
     let mut fixture = Fixture::advertised();
     let mut bytes = datagram(0, &[32]);
     bytes[20..24].copy_from_slice(&(INITIAL_TERM - 1).to_le_bytes());
@@ -369,7 +369,7 @@ fn a_frame_of_a_term_before_the_first_is_dropped_without_a_word() {
 }
 
 #[test]
-fn padding_counts_whole_though_it_travels_as_its_header() {
+fn padding_counts_in_full_although_only_its_header_is_sent() {
     let mut fixture = Fixture::advertised();
     let mut bytes = datagram(0, &[0]);
     bytes[..4].copy_from_slice(&4_096_i32.to_le_bytes());
@@ -379,7 +379,7 @@ fn padding_counts_whole_though_it_travels_as_its_header() {
 }
 
 #[test]
-fn a_heartbeat_shows_what_is_missing() {
+fn a_heartbeat_advances_the_high_water_mark_and_reveals_a_gap() {
     let mut fixture = Fixture::advertised();
     fixture.data(0, &[32]);
     fixture.heartbeat(1_024, StreamState::Open, FIRST);
@@ -391,7 +391,7 @@ fn a_heartbeat_shows_what_is_missing() {
 /// The stream ends once every source, including added destinations, has signalled the end. It ends
 /// at the furthest of their positions (03 §4.6.4, §4.12).
 #[test]
-fn the_stream_ends_when_every_source_says_so() {
+fn the_stream_ends_when_every_source_has_signalled_its_end() {
     let mut fixture = Fixture::advertised();
     fixture.image.add_destination(SECOND, None, 0);
     fixture.heartbeat(64, StreamState::Ended, FIRST);
@@ -404,7 +404,7 @@ fn the_stream_ends_when_every_source_says_so() {
 }
 
 #[test]
-fn a_source_that_went_is_not_waited_for() {
+fn a_removed_source_does_not_delay_the_end_of_the_stream() {
     let mut fixture = Fixture::advertised();
     fixture.image.add_destination(SECOND, None, 0);
     fixture.heartbeat(64, StreamState::Ended, FIRST);
@@ -451,7 +451,7 @@ fn only_live_sources_are_answered() {
 /// A destination with a control address gets status messages as soon as it is added, until it has
 /// been silent for the timeout (03 §4.5).
 #[test]
-fn an_added_source_is_told_where_the_stream_stands() {
+fn an_added_destination_gets_status_messages_until_it_times_out() {
     let mut fixture = Fixture::advertised();
     let control = Some(source(SECOND));
     fixture.image.add_destination(SECOND, control, MS);
@@ -476,7 +476,7 @@ fn a_setup_keeps_a_source_alive() {
 }
 
 #[test]
-fn a_gap_is_asked_for_once() {
+fn a_reported_gap_causes_one_nak() {
     let mut fixture = Fixture::advertised();
     let gap = Gap {
         term_id: INITIAL_TERM,
@@ -500,7 +500,7 @@ fn a_gap_is_asked_for_once() {
 /// An unreliable stream fills a gap instead of sending a NAK, unless data has arrived in the gap
 /// (03 §4.8).
 #[test]
-fn an_unreliable_image_fills_gaps_and_asks_for_nothing() {
+fn an_unreliable_image_fills_gaps_and_sends_no_nak() {
     let mut fixture = Fixture::with(false);
     fixture.window_update(0);
     fixture.turn(0);
@@ -529,7 +529,7 @@ fn an_unreliable_image_fills_gaps_and_asks_for_nothing() {
 /// A rejected image accepts no data, and sends the reason to every source once per status message
 /// timeout (03 §4.10).
 #[test]
-fn a_rejected_image_says_why_and_takes_nothing() {
+fn a_rejected_image_sends_the_reason_and_accepts_no_data() {
     let mut fixture = Fixture::advertised();
     // Use the longest possible reason, which need not be UTF-8.
     let reason = [0xE9; MAX_ERROR_TEXT_LENGTH];
@@ -562,7 +562,7 @@ fn an_image_that_was_replaced_is_silent() {
 /// for one of them must be enough, because with very many sources the queue never has room for
 /// both.
 #[test]
-fn a_promise_and_a_gap_that_find_no_room_are_kept() {
+fn a_status_message_and_a_nak_that_find_the_send_queue_full_are_sent_later() {
     let mut fixture = Fixture::advertised();
     fixture.leave_room(0);
     fixture.window_update(64);
@@ -583,7 +583,7 @@ fn a_promise_and_a_gap_that_find_no_room_are_kept() {
 }
 
 #[test]
-fn a_scribbled_high_water_mark_is_put_right() {
+fn a_corrupted_high_water_mark_is_corrected() {
     let mut fixture = Fixture::advertised();
     fixture.high_water_mark.store_release(i64::MAX);
     fixture.data(0, &[32]);

@@ -123,7 +123,7 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, rng_seed: proptest::test_runner::RngSeed::Fixed(1), ..ProptestConfig::default() })]
 
     #[test]
-    fn joined_datagrams_make_the_image_that_single_ones_make(
+    fn coalesced_datagrams_build_the_same_image_as_single_ones(
         plan in prop::collection::vec(next(), 1..16),
         promises in prop::collection::vec(0_i64..1_000, 0..4),
     ) {
@@ -156,7 +156,7 @@ proptest! {
 
 /// Contiguous datagrams are inserted with a single copy.
 #[test]
-fn a_whole_run_of_a_stream_is_one_piece() {
+fn contiguous_datagrams_are_inserted_with_one_copy() {
     let plan = [
         Next::Data {
             length: 1_000,

@@ -377,7 +377,7 @@ mod tests {
     /// A client can corrupt a log buffer before the receiver attaches to it. The receiver must
     /// report the error, and the session's next SETUP must request a new image.
     #[test]
-    fn a_session_whose_log_was_spoilt_may_be_set_up_again() {
+    fn a_session_whose_log_buffer_is_corrupted_can_be_set_up_again() {
         let (mut receiver, near, socket) = receiver();
         let is_image_requested =
             || matches!(near.inbox.try_recv(), Ok(FromReceiver::CreateImage(_)));
@@ -398,7 +398,7 @@ mod tests {
     /// Remote senders can invent sessions, so a SETUP that does not fit in the conductor's queue is
     /// dropped. A repeated SETUP is accepted later.
     #[test]
-    fn setups_are_forgotten_while_the_conductor_has_enough_to_read() {
+    fn setups_are_dropped_while_the_queue_of_the_conductor_is_full() {
         let (mut receiver, near, socket) = receiver();
         // An unrelated event that is still buffered must not make the queue look full, which would
         // drop the SETUP.

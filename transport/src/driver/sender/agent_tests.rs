@@ -359,7 +359,7 @@ fn a_removed_publication_is_released_when_nothing_of_it_is_in_flight() {
 /// A client can corrupt a log buffer before the sender attaches to it. The sender must still
 /// acknowledge the removal, so that the conductor frees the resources.
 #[test]
-fn a_publication_whose_log_was_spoilt_is_released_when_it_is_removed() {
+fn a_publication_whose_log_buffer_is_corrupted_is_released_when_it_is_removed() {
     let mut bench = Bench::new();
     let (_, seed) = publication(&Region::heap(64));
     let seed = SenderSeed {
@@ -388,7 +388,7 @@ fn a_publication_whose_log_was_spoilt_is_released_when_it_is_removed() {
 
 /// Round-trip measurements are answered, even on an unconnected socket (03 §2.7).
 #[test]
-fn a_round_trip_is_answered_for_streams_that_are_known() {
+fn a_round_trip_measurement_is_answered_only_for_known_streams() {
     let mut bench = Bench::new();
     bench.join();
     let ask = |stream_id| Rttm {
@@ -431,7 +431,7 @@ fn an_error_of_a_live_receiver_is_reported_once() {
 /// A remote host that repeatedly connects and sends errors must not grow the sender's memory. Its
 /// errors are ignored while the conductor's queue is full.
 #[test]
-fn errors_are_left_aside_while_the_conductor_has_enough_to_read() {
+fn error_frames_are_ignored_while_the_queue_of_the_conductor_is_full() {
     let mut bench = Bench::new();
     bench.join();
     bench.events_within(MS);
@@ -450,7 +450,7 @@ fn errors_are_left_aside_while_the_conductor_has_enough_to_read() {
 /// A duty cycle that fills the send queue must report work, so that its thread does not idle under
 /// load.
 #[test]
-fn a_turn_that_fills_the_queue_counts_as_work() {
+fn a_duty_cycle_that_fills_the_send_queue_counts_as_work() {
     let (_near, far) = queues();
     let words = Region::heap(64);
     let stall = StallTracker::new(words.word64(40).unwrap(), words.word64(48).unwrap(), 0);
@@ -544,7 +544,7 @@ fn setups_sent(streams: i32, destinations: u16, step_ns: i64) -> Vec<i32> {
 }
 
 #[test]
-fn streams_that_found_the_queue_full_come_first_in_the_next_turn() {
+fn streams_that_found_the_send_queue_full_come_first_in_the_next_duty_cycle() {
     let served = setups_sent(12, 1, 1_000_000_000);
     assert!(served.len() >= 6, "{served:?}");
     assert!(
@@ -563,7 +563,7 @@ fn a_stream_with_more_destinations_than_the_room_left_does_not_starve() {
 /// A status message from source port 0 must not add a dynamic destination. Any remote host can use
 /// that port, and every send to it fails.
 #[test]
-fn nobody_is_learned_who_listens_at_no_port() {
+fn a_status_message_from_port_zero_adds_no_dynamic_destination() {
     let mut held_io = HeldNet::new();
     let ids = (ENDPOINT, held_io.socket());
     let mut endpoint = Endpoint::new(ids, SendTarget::Dynamic, false, None, 0);

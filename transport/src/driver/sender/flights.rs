@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_send_voids_all_behind_it() {
+    fn a_refused_send_invalidates_all_later_sends_in_flight() {
         let mut flights = InFlightBatches::new();
         flights.staged((0, 100), 1);
         flights.staged((100, 200), 1);
@@ -162,7 +162,7 @@ mod tests {
     /// If the socket buffer fills up in the middle of a batch, the datagrams that were sent advance
     /// the position only when no earlier send is outstanding.
     #[test]
-    fn what_was_sent_of_a_refused_batch_counts_if_it_is_the_next_to_land() {
+    fn a_partly_sent_batch_advances_the_position_only_if_no_earlier_send_is_outstanding() {
         let mut flights = InFlightBatches::new();
         flights.staged((0, 96), 1);
         flights.staged((96, 192), 1);

@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn strangers_with_ever_new_ids_take_a_bounded_room() {
+    fn the_number_of_tracked_receivers_is_bounded() {
         let mut receivers = Receivers::new();
         for id in 0..100_000 {
             receivers.record_activity(id, 0);

@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_retransmission_goes_on_where_it_was_left() {
+    fn a_long_retransmission_resumes_where_it_stopped() {
         let mut retransmits = Retransmits::new(Slots::Unicast, 0, 100);
         retransmits.on_nak(0..1_000, 0);
         assert!(retransmits.due(0).unwrap().is_begin);
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_has_as_many_slots_as_it_may_and_delays_each() {
+    fn group_retransmissions_are_limited_by_the_slots_and_each_is_delayed() {
         let mut retransmits = Retransmits::new(Slots::Group(2), 10, 100);
         assert_eq!(retransmits.on_nak(0..32, 0), OnNak::Taken);
         assert_eq!(retransmits.on_nak(32..64, 0), OnNak::Taken);
@@ -245,7 +245,7 @@ mod tests {
     /// If a group's only retransmission slot is busy, a new NAK does not replace the retransmission
     /// in it, as it would for unicast.
     #[test]
-    fn a_group_with_one_slot_does_not_drop_what_is_under_way() {
+    fn a_new_nak_does_not_replace_the_retransmission_in_the_only_slot_of_a_group() {
         let mut retransmits = Retransmits::new(Slots::Group(1), 10, 100);
         assert_eq!(retransmits.on_nak(0..32, 0), OnNak::Taken);
         assert_eq!(retransmits.on_nak(64..96, 0), OnNak::Overflow);

@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_has_no_more_datagrams_than_it_may() {
+    fn a_run_does_not_exceed_the_datagram_limit() {
         let (scanner, mut appender) = log();
         for _ in 0..10 {
             publish(&mut appender, 1_000);

@@ -248,7 +248,7 @@ fn data(sends: &[HeldSend]) -> Vec<(i32, usize)> {
 /// SETUPs repeat until the first status message, at intervals that grow to 100 ms. After that they
 /// are sent only on request (03 §2.4).
 #[test]
-fn setups_go_out_until_a_receiver_answers_and_again_when_one_is_asked_for() {
+fn setups_repeat_until_a_receiver_answers_and_are_then_sent_only_on_request() {
     let mut fixture = Fixture::new();
     let first = setups(&fixture.sent_turn(0));
     assert_eq!(
@@ -276,7 +276,7 @@ fn setups_go_out_until_a_receiver_answers_and_again_when_one_is_asked_for() {
 /// A new group publication keeps sending SETUPs briefly after the first answer, so that a receiver
 /// that subscribes just after the first one gets its image before data flows.
 #[test]
-fn a_new_stream_to_a_group_sends_setups_for_a_moment_whoever_has_answered() {
+fn a_new_stream_to_a_group_sends_setups_briefly_after_the_first_answer() {
     let mut fixture = Fixture::with((one().0, true), settings(), 0);
     fixture.sent_turn(0);
     fixture.receive_status(0, 0, 0);
@@ -287,7 +287,7 @@ fn a_new_stream_to_a_group_sends_setups_for_a_moment_whoever_has_answered() {
 }
 
 #[test]
-fn an_ended_stream_gives_no_setups_away() {
+fn an_ended_stream_ignores_setup_requests() {
     let mut fixture = Fixture::connected();
     fixture.conductor.set_end_of_stream();
     fixture.receive_status(StatusMessage::FLAG_SEND_SETUP, 0, 200 * MS);
@@ -314,7 +314,7 @@ fn the_position_moves_with_completions_and_never_before() {
 }
 
 #[test]
-fn what_was_refused_is_sent_again_from_the_first_not_sent() {
+fn refused_sends_are_repeated_from_the_first_unsent_byte() {
     let mut fixture = Fixture::connected();
     let mut sends = Vec::new();
     for messages in [2, 2, 2] {
@@ -333,7 +333,7 @@ fn what_was_refused_is_sent_again_from_the_first_not_sent() {
 /// The unsent rest of a batch is sent again. A socket without segmentation offload can fill up in
 /// the middle of a batch.
 #[test]
-fn what_was_left_of_a_send_is_sent_again() {
+fn the_rest_of_a_partial_send_is_sent_again() {
     let mut fixture = Fixture::connected();
     fixture.publish(6, 600);
     let sends = fixture.turn(MS);
@@ -349,7 +349,7 @@ fn what_was_left_of_a_send_is_sent_again() {
 /// A frame that does not fit the receiver window waits, and counts as one back pressure event.
 /// Heartbeats continue meanwhile (03 §2.5.1).
 #[test]
-fn the_window_holds_the_stream_and_is_counted_once() {
+fn a_full_receiver_window_blocks_the_stream_and_counts_as_one_back_pressure_event() {
     let mut fixture = Fixture::connected();
     fixture.publish(18, 992);
     let mut sent = 0;
@@ -399,7 +399,7 @@ fn padding_travels_as_its_header_and_the_position_moves_past_it() {
 
 /// Heartbeats carry the state of the stream, and wait for in-flight data (03 §2.6).
 #[test]
-fn heartbeats_say_how_the_stream_stands() {
+fn heartbeats_carry_the_state_of_the_stream() {
     let mut fixture = Fixture::connected();
     assert_eq!(
         heartbeats(&fixture.sent_turn(100 * MS)),
@@ -428,7 +428,7 @@ fn heartbeats_say_how_the_stream_stands() {
 /// A status message is accepted if its position is from half a term behind the sender to one and a
 /// half terms ahead, inclusive, as in Aeron 1.52.3 (03 §2.7.1).
 #[test]
-fn a_status_message_counts_from_half_a_term_behind_to_one_and_a_half_ahead() {
+fn a_status_message_is_accepted_from_half_a_term_behind_to_one_and_a_half_ahead() {
     let half = i64::from(TERM / 2);
     let start = i64::from(TERM) * 3;
     let fixture = Fixture::with(one(), settings(), start);
@@ -441,7 +441,7 @@ fn a_status_message_counts_from_half_a_term_behind_to_one_and_a_half_ahead() {
 }
 
 #[test]
-fn receivers_make_it_connected_and_their_silence_or_leave_ends_that() {
+fn a_stream_is_connected_until_its_receivers_time_out_or_leave() {
     let mut fixture = Fixture::connected();
     assert!(fixture.conductor.has_receivers());
     fixture.sent_turn(5_000 * MS - 1);
@@ -489,7 +489,7 @@ fn a_nak_is_answered_with_what_was_sent_and_nothing_more() {
 }
 
 #[test]
-fn a_nak_for_nothing_for_a_part_of_a_frame_or_beyond_what_was_sent_is_not_answered() {
+fn a_nak_for_no_bytes_a_partial_frame_or_unsent_data_is_not_answered() {
     let mut fixture = Fixture::connected();
     fixture.publish(2, 600);
     fixture.sent_turn(MS);
@@ -507,7 +507,7 @@ fn a_nak_for_nothing_for_a_part_of_a_frame_or_beyond_what_was_sent_is_not_answer
 /// A delayed retransmission is dropped if its data leaves the retransmission window meanwhile,
 /// because that data can be cleaned at any moment (03 §2.8).
 #[test]
-fn what_leaves_the_window_while_it_waits_is_not_sent_again() {
+fn a_delayed_retransmission_is_dropped_if_its_data_leaves_the_window() {
     let delayed = SenderSettings {
         retransmit_delay_ns: 5 * MS,
         ..settings()
@@ -531,7 +531,7 @@ fn what_leaves_the_window_while_it_waits_is_not_sent_again() {
 
 /// A long retransmission spans several duty cycles, and new data is sent alongside it.
 #[test]
-fn a_long_retransmission_does_not_hold_the_stream_up() {
+fn a_long_retransmission_does_not_block_new_data() {
     let mut fixture = Fixture::connected();
     fixture.publish(40, 992);
     while fixture.position() < 40 * 1_024 {
@@ -570,7 +570,7 @@ fn a_refused_multicast_send_is_repeated() {
 
 /// Without destinations, the position still advances up to the sender limit (03 §2.11).
 #[test]
-fn a_stream_without_destinations_goes_on() {
+fn a_stream_without_destinations_still_advances() {
     let mut fixture = Fixture::with((SendTarget::Manual, true), settings(), 0);
     fixture.receive_status(0, 0, 0);
     fixture.publish(3, 600);
@@ -588,7 +588,7 @@ fn a_stream_without_destinations_goes_on() {
 
 /// Spies simulate a connection, but an impossible spy position is ignored (03 §2.3.4).
 #[test]
-fn spies_alone_move_the_stream_but_not_anywhere() {
+fn spies_alone_advance_the_stream_but_an_impossible_position_is_ignored() {
     let settings = SenderSettings {
         spies_simulate_connection: true,
         ..settings()
@@ -622,7 +622,7 @@ fn spies_do_not_wait_for_a_receiver_whose_destination_is_gone() {
 
 /// Clients can write to every counter, so the sender must not rely on counter values.
 #[test]
-fn a_scribbled_position_counter_does_not_lead_the_sender_astray() {
+fn corrupted_position_and_limit_counters_do_not_affect_the_sender() {
     let mut fixture = Fixture::connected();
     fixture.position.store_release(i64::MAX);
     fixture.limit.store_release(i64::MIN);

@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_are_pinned_to_a_name_where_they_have_a_socket_of_their_own() {
+    fn a_response_channel_is_pinned_to_the_peer_name_only_if_it_has_its_own_socket() {
         for (name, channel, added) in [
             ("ann", UDP, "|peers=ann"),
             ("", UDP, "|peers=clients"),

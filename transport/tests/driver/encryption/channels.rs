@@ -285,7 +285,7 @@ fn responses_resume_at_once_after_either_side_has_restarted() {
 }
 
 #[test]
-fn channels_that_cannot_be_protected_as_they_ask_are_refused() {
+fn channels_whose_requested_protection_is_impossible_are_refused() {
     let mut plan = Plan::of(1);
     let mut drivers = Plan::of(1).start();
     let own = "aeron:udp?endpoint=10.0.0.1:20000|control=10.0.0.1:20009";

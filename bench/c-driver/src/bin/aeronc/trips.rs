@@ -57,7 +57,7 @@ mod tests {
     use super::{slot, time};
 
     #[test]
-    fn a_time_comes_back_to_three_digits() {
+    fn a_histogram_slot_keeps_three_significant_digits_of_a_time() {
         for ns in [
             0,
             1,

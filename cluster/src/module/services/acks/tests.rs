@@ -33,7 +33,7 @@ fn only_the_snapshot_acks_of_aerons_services_name_recordings() {
 }
 
 #[test]
-fn services_are_there_when_all_have_acked_in_sequence_09_10_1() {
+fn an_ack_round_completes_when_all_services_have_acked_in_sequence_09_10_1() {
     let mut acks = Acks::of(2);
     acks.queue(ack(0, 0, 0, 71)).unwrap();
     assert!(!acks.take(0, None).unwrap());
@@ -60,7 +60,7 @@ fn services_are_there_when_all_have_acked_in_sequence_09_10_1() {
 
 /// Aeron's services do not name the log that they joined, so its start position identifies it.
 #[test]
-fn aerons_late_acks_are_passed_over_where_their_log_began_elsewhere() {
+fn a_late_ack_of_an_aeron_service_is_skipped_if_its_log_began_at_another_position() {
     let mut acks = acks(&[ack(0, 0, 0, 71)]);
     assert!(acks.take(0, None).unwrap());
     for position in [96, 128] {
@@ -75,7 +75,7 @@ fn aerons_late_acks_are_passed_over_where_their_log_began_elsewhere() {
 /// Aeron's acks of two logs with the same start position look alike, so one ack is left over.
 /// It must not block the next log.
 #[test]
-fn an_ack_too_many_does_not_block_the_next_log() {
+fn a_surplus_ack_does_not_block_the_next_log() {
     let mut acks = acks(&[ack(0, 0, 0, 71)]);
     assert!(acks.take(0, None).unwrap());
     for position in [96, 96] {
@@ -95,7 +95,7 @@ fn an_ack_too_many_does_not_block_the_next_log() {
 }
 
 #[test]
-fn an_ack_of_aerons_counts_for_the_second_of_two_logs_once_it_is_read() {
+fn an_aeron_ack_for_two_logs_at_one_position_counts_once_the_service_reads_the_second() {
     let mut acks = acks(&[ack(0, 0, 0, 71)]);
     assert!(acks.take(0, None).unwrap());
     acks.on_join(96, "another");
@@ -109,7 +109,7 @@ fn an_ack_of_aerons_counts_for_the_second_of_two_logs_once_it_is_read() {
 /// A service that fails to start stops the module, even while another service is still
 /// starting.
 #[test]
-fn a_service_that_did_not_start_ends_the_module_at_once_09_2_3() {
+fn a_service_that_fails_to_start_stops_the_module_at_once_09_2_3() {
     let mut acks = Acks::of(3);
     acks.queue(ack(0, 0, 0, 71)).unwrap();
     assert!(!acks.take(0, None).unwrap());
@@ -123,7 +123,7 @@ fn a_service_that_did_not_start_ends_the_module_at_once_09_2_3() {
 /// A second start-up ack means that two containers have the same id, or that one was restarted.
 /// The module must stop, because the second service lacks the first one's state.
 #[test]
-fn a_service_that_starts_twice_ends_the_module_whatever_that_waits_for_09_10_1() {
+fn a_second_start_up_ack_of_a_service_stops_the_module_09_10_1() {
     let mut acks = acks(&[ack(0, 0, 0, 71)]);
     assert!(acks.take(0, None).unwrap());
     let again = acks.queue(ack(0, 0, 0, 72)).unwrap_err();
@@ -132,7 +132,7 @@ fn a_service_that_starts_twice_ends_the_module_whatever_that_waits_for_09_10_1()
 }
 
 #[test]
-fn those_that_are_waited_for_are_known_by_their_ids() {
+fn services_that_have_not_acked_are_listed_by_id() {
     let mut acks = Acks::of(3);
     assert!(!acks.have_started());
     for (id, client_id) in [(1, 71), (0, 70)] {
@@ -149,7 +149,7 @@ fn those_that_are_waited_for_are_known_by_their_ids() {
 /// A replay must stay open for the slowest service, but not for one that has finished reading
 /// it.
 #[test]
-fn a_log_has_as_many_readers_to_come_as_have_not_read_it_to_its_end() {
+fn only_services_that_have_not_finished_a_log_count_as_its_remaining_readers() {
     let mut acks = Acks::of(2);
     for id in [0, 1] {
         acks.queue(ack(id, 0, 0, 70 + i64::from(id))).unwrap();
@@ -165,7 +165,7 @@ fn a_log_has_as_many_readers_to_come_as_have_not_read_it_to_its_end() {
 /// An election can restart while a service is still busy with the previous log. Its late ack
 /// must not be mistaken for the ack of the next log.
 #[test]
-fn a_late_ack_of_a_log_that_was_given_up_is_not_that_of_the_next_one() {
+fn a_late_ack_of_an_abandoned_log_is_not_mistaken_for_that_of_the_next_log() {
     let (old, new) = (joined_log("old"), joined_log("new"));
     let mut acks = acks(&[ack(0, 0, 0, 71)]);
     assert!(acks.take(0, None).unwrap());
@@ -182,7 +182,7 @@ fn a_late_ack_of_a_log_that_was_given_up_is_not_that_of_the_next_one() {
 /// An election can abandon a snapshot while a service is writing it, and a log before a service
 /// has joined it.
 #[test]
-fn acks_of_what_was_given_up_are_none_of_a_snapshot_and_a_snapshots_none_of_a_log() {
+fn acks_of_abandoned_snapshots_and_logs_are_not_mistaken_for_later_acks() {
     let (old, new) = (joined_log("old"), joined_log("new"));
     let mut acks = acks(&[ack(0, 0, 0, 71)]);
     assert!(acks.take(0, None).unwrap());
@@ -205,7 +205,7 @@ fn acks_of_what_was_given_up_are_none_of_a_snapshot_and_a_snapshots_none_of_a_lo
 /// Late acks must not block later ones. They come from a slow service that joins a log after
 /// its node has moved on, or that reaches an abandoned snapshot.
 #[test]
-fn late_acks_are_in_nobodys_way() {
+fn late_acks_do_not_block_later_ones() {
     let (old, new) = (joined_log("old"), joined_log("new"));
     let mut acks = Acks::of(2);
     (0..2).for_each(|id| acks.queue(ack(id, 0, 0, 70 + i64::from(id))).unwrap());

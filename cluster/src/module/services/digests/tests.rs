@@ -20,7 +20,7 @@ fn take(digests: &mut Digests, all: &[ServiceDigest]) -> Vec<Difference> {
 }
 
 #[test]
-fn who_differs_from_a_majority_is_named_once() {
+fn a_member_that_differs_from_the_majority_is_reported_once() {
     for order in [[0, 1, 2], [2, 1, 0], [1, 2, 0]] {
         let mut digests = Digests::default();
         let values = [5, 9, 5];
@@ -42,7 +42,7 @@ fn who_differs_from_a_majority_is_named_once() {
 }
 
 #[test]
-fn equal_members_and_missing_ones_say_nothing() {
+fn equal_or_missing_digests_report_no_difference() {
     let mut digests = Digests::default();
     let all = [0, 1, 2].map(|member| service_digest(member, 5));
     assert_eq!(take(&mut digests, &all), []);
@@ -60,7 +60,7 @@ fn equal_members_and_missing_ones_say_nothing() {
 }
 
 #[test]
-fn where_all_differ_nobody_is_at_fault() {
+fn no_member_is_blamed_if_all_digests_differ() {
     let mut digests = Digests::default();
     let all = [0, 1, 2].map(|member| service_digest(member, member.into()));
     let found = take(&mut digests, &all);
@@ -70,7 +70,7 @@ fn where_all_differ_nobody_is_at_fault() {
 
 /// One of three members is absent, so it is unknown which of the other two is right.
 #[test]
-fn two_that_differ_are_told_when_the_third_does_not_come() {
+fn two_differing_members_are_reported_if_the_third_sends_no_digest() {
     let mut digests = Digests::default();
     let mut found = Vec::new();
     for stretch in 0..20 {
@@ -85,7 +85,7 @@ fn two_that_differ_are_told_when_the_third_does_not_come() {
 }
 
 #[test]
-fn a_state_that_differs_behind_equal_answers_is_found() {
+fn differing_state_is_found_despite_equal_answers() {
     let mut digests = Digests::default();
     let all = [Some(1), Some(1), Some(2)];
     let all = [0, 1, 2].map(|member| ServiceDigest {
@@ -102,7 +102,7 @@ fn a_state_that_differs_behind_equal_answers_is_found() {
 
 /// A service that checks `cluster.role() == Role::Leader` before responding has not diverged.
 #[test]
-fn a_service_that_answers_only_where_it_leads_does_not_differ() {
+fn a_service_that_answers_only_as_leader_is_not_reported_as_diverged() {
     let mut digests = Digests::default();
     let mut all = [0, 1, 2].map(|member| service_digest(member, 0));
     for follower in &mut all[1..] {
@@ -113,7 +113,7 @@ fn a_service_that_answers_only_where_it_leads_does_not_differ() {
 }
 
 #[test]
-fn stretches_that_nobody_completes_take_no_memory() {
+fn the_number_of_incomplete_digest_rounds_is_bounded() {
     let mut digests = Digests::default();
     for to_position in 0..10_000 {
         let digest = ServiceDigest {

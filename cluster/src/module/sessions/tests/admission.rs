@@ -109,7 +109,7 @@ pub(super) fn answer(world: &mut World) -> String {
 }
 
 #[test]
-fn a_client_that_is_known_gets_a_session_with_its_principal_in_the_log() {
+fn an_authenticated_client_gets_a_session_with_its_principal_in_the_log() {
     let mut world = guarded("sessions-known");
     ask(&mut world, 7, b"ann");
     let heard = answer(&mut world);
@@ -126,7 +126,7 @@ fn a_client_that_is_known_gets_a_session_with_its_principal_in_the_log() {
 }
 
 #[test]
-fn a_client_that_is_not_known_is_told_so_and_holds_nothing() {
+fn an_unknown_client_is_rejected_and_leaves_no_session() {
     let mut world = guarded("sessions-unknown");
     for (correlation_id, credentials) in [(7, &b""[..]), (8, b"mallory"), (9, b"max")] {
         ask(&mut world, correlation_id, credentials);
@@ -148,7 +148,7 @@ fn a_client_that_is_not_known_is_told_so_and_holds_nothing() {
 }
 
 #[test]
-fn a_challenged_client_gets_its_session_by_the_right_answer_alone() {
+fn a_challenged_client_gets_a_session_only_with_the_correct_response() {
     let mut world = guarded("sessions-challenge");
     for (id, right, code) in [
         (1, &b"bob!"[..], "code: Ok"),
@@ -178,7 +178,7 @@ fn a_challenged_client_gets_its_session_by_the_right_answer_alone() {
 }
 
 #[test]
-fn an_answer_that_nobody_asked_for_opens_nothing() {
+fn an_unsolicited_challenge_response_opens_no_session() {
     let mut world = guarded("sessions-unasked");
     ask(&mut world, 7, b"eve");
     world.until("the request", |world| {
@@ -205,7 +205,7 @@ fn an_answer_that_nobody_asked_for_opens_nothing() {
 }
 
 #[test]
-fn a_snapshot_is_for_clients_that_may_have_one() {
+fn only_an_authorised_client_can_request_a_snapshot() {
     let mut world = guarded("sessions-rights");
     ask(&mut world, 7, b"ann");
     answer(&mut world);

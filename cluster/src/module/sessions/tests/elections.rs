@@ -61,7 +61,7 @@ fn the_table_follows_the_log() {
 
 /// The client of a session learnt from the log gets `OK` first, then `NewLeaderEvent` (09 §6.5).
 #[test]
-fn a_new_leader_reaches_all_open_sessions_and_tells_them() {
+fn a_new_leader_sends_ok_and_a_new_leader_event_to_all_open_sessions() {
     let mut world = World::new("sessions-new-leader");
     world.sessions.on_session_open(&open_event(1), 256);
     world.sessions.lead(TERM, world.time);
@@ -88,7 +88,7 @@ fn a_new_leader_reaches_all_open_sessions_and_tells_them() {
 
 /// Aeron closes all sessions after a full restart (09 §6.5). Taranis keeps those of live clients.
 #[test]
-fn after_a_start_of_the_whole_cluster_only_silent_clients_are_given_up() {
+fn after_a_restart_of_the_whole_cluster_only_silent_clients_time_out() {
     let mut world = World::new("sessions-startup");
     world.sessions.on_session_open(&open_event(1), 256);
     world.sessions.on_session_open(&open_event(2), 512);
@@ -112,7 +112,7 @@ fn after_a_start_of_the_whole_cluster_only_silent_clients_are_given_up() {
 }
 
 #[test]
-fn an_election_takes_back_what_was_not_committed() {
+fn an_election_rolls_back_uncommitted_session_changes() {
     let mut world = World::leader("sessions-restore");
     let kept = world.open(1);
     let position = world.log.position();
@@ -150,7 +150,7 @@ fn an_election_takes_back_what_was_not_committed() {
 /// A partitioned leader times out all clients before it learns that it has lost the leadership. The
 /// election must reopen their sessions, because the clients continue with the next leader.
 #[test]
-fn a_leader_that_was_cut_off_takes_clients_back_that_it_had_given_up() {
+fn an_election_reopens_the_sessions_that_a_partitioned_leader_had_timed_out() {
     let mut world = World::leader("sessions-cut-off");
     let id = world.open(1);
     let position = world.log.position();
@@ -178,7 +178,7 @@ fn a_leader_that_was_cut_off_takes_clients_back_that_it_had_given_up() {
 /// If both the open and the close event of a session are rolled back, the session stays gone. Aeron
 /// restores it, although no service knows it (09 §12.2).
 #[test]
-fn a_session_opened_and_closed_above_the_position_is_not_brought_back() {
+fn a_session_whose_open_and_close_are_both_rolled_back_is_not_restored() {
     let mut world = World::leader("sessions-both");
     let position = world.log.position();
     let id = world.open(1);
@@ -238,7 +238,7 @@ fn a_snapshot_gives_the_same_table() {
 
 #[test]
 #[should_panic(expected = "session 4 is not indexed by its image")]
-fn a_session_that_is_bound_behind_the_index_is_caught() {
+fn an_ingress_image_that_is_missing_from_the_index_is_caught() {
     let mut world = World::new("sessions-invariants");
     let sessions = &mut world.sessions;
     sessions.on_session_open(&open_event(4), 512);

@@ -17,7 +17,7 @@ const NOTHING: [&str; 0] = [];
 /// The first session has id 1, and its open event follows the term's 96-byte first event (09 §6.3,
 /// §20 check 15).
 #[test]
-fn a_client_that_listens_gets_a_session_in_the_log_and_its_ok() {
+fn a_session_opens_in_the_log_and_its_client_gets_ok_after_the_commit() {
     let mut world = World::leader("sessions-open");
     world.request(77);
     world.lead();
@@ -63,7 +63,7 @@ fn a_client_that_listens_gets_a_session_in_the_log_and_its_ok() {
 /// A client with another major version, and one above the session limit, are rejected with the same
 /// error texts as in Aeron (08 §4.3).
 #[test]
-fn another_major_version_and_one_session_too_many_are_refused_in_aerons_words() {
+fn another_major_version_and_an_excess_session_are_refused_with_aerons_error_texts() {
     let mut world = World::leader("sessions-refuse");
     world.open(1);
     world.open(2);
@@ -129,7 +129,7 @@ fn a_follower_sends_clients_to_its_leader_once_it_has_one() {
 /// A back-pressured log pauses the ingress. Every message still reaches the log once, and in order
 /// (09 §6.4).
 #[test]
-fn a_log_that_takes_nothing_stops_ingress_and_nothing_is_lost_or_doubled() {
+fn a_back_pressured_log_pauses_ingress_and_nothing_is_lost_or_duplicated() {
     let mut world = World::leader("sessions-pressure");
     let id = world.open(1);
     let (mut sent, mut received) = (0_u32, Vec::new());
@@ -193,7 +193,7 @@ fn messages_of_another_term_or_session_are_dropped_and_others_get_cluster_time()
 
 /// By default no client is authorised to make admin requests (08 §7.4).
 #[test]
-fn an_administrator_is_refused_by_default_and_bytes_that_mean_nothing_are_reported() {
+fn an_admin_request_is_refused_by_default_and_a_malformed_message_is_reported() {
     let mut world = World::leader("sessions-admin");
     let id = world.open(1);
     world.send_message(&AdminRequest {
@@ -265,7 +265,7 @@ fn a_message_too_long_for_the_log_is_dropped_and_reported() {
 }
 
 #[test]
-fn a_client_is_told_that_its_message_is_too_long_for_the_log() {
+fn a_client_is_notified_that_its_message_is_too_long_for_the_log() {
     let mut world = World::leader("sessions-too-long-told");
     let id = world.open_with_long_terms();
     world.send(TERM, id, &[1; 8_161]);
@@ -286,7 +286,7 @@ fn a_client_is_told_that_its_message_is_too_long_for_the_log() {
 
 /// The client must not mistake the response to a later message for success of the dropped one.
 #[test]
-fn a_session_does_not_go_on_until_its_client_is_told_of_a_dropped_message() {
+fn a_session_is_paused_until_its_client_is_notified_of_a_dropped_message() {
     let mut world = World::leader("sessions-too-long-untold");
     let id = world.open_with_long_terms();
     world.close_egress();
@@ -343,7 +343,7 @@ fn nothing_is_appended_or_answered_before_the_terms_first_event() {
 /// A cluster action must contain the log position after itself, even if appending it first rotates
 /// a full term buffer, which changes that position (08 §1.4).
 #[test]
-fn an_action_says_the_position_behind_itself_across_the_end_of_a_term() {
+fn a_cluster_action_holds_its_end_position_even_across_a_term_rotation() {
     let mut world = World::leader("sessions-rotate");
     for _ in 0..3_000 {
         let position = world

@@ -36,7 +36,7 @@ fn a_silent_client_is_closed_and_counted_and_one_that_keeps_alive_is_not() {
 
 /// A keep-alive from an earlier term is ignored.
 #[test]
-fn a_sign_of_life_of_another_term_does_not_count() {
+fn a_keep_alive_of_an_earlier_term_is_ignored() {
     let mut world = World::leader("sessions-old-sign");
     let id = world.open(1);
     world.pass(10);
@@ -48,7 +48,7 @@ fn a_sign_of_life_of_another_term_does_not_count() {
 }
 
 #[test]
-fn a_request_whose_client_never_listens_is_given_up_after_the_session_timeout() {
+fn a_connect_request_whose_egress_never_connects_expires_after_the_session_timeout() {
     let mut world = World::leader("sessions-deaf");
     world.close_egress();
     world.request(1);

@@ -102,7 +102,7 @@ fn after_an_election_a_session_belongs_to_the_first_publication_of_the_new_term(
 }
 
 #[test]
-fn nobody_gets_a_session_whose_client_has_not_been_told_of_the_new_leader() {
+fn a_session_cannot_be_claimed_before_its_client_is_notified_of_the_new_leader() {
     let mut world = World::leader("sessions-untold");
     let id = world.open(1);
     world.close_egress();

@@ -47,7 +47,7 @@ fn is_refused(world: &mut World, question: NodeRequest, why: &str) {
 }
 
 #[test]
-fn a_standby_snapshot_is_noted_once_its_place_has_been_committed_for_the_delay() {
+fn a_standby_snapshot_is_recorded_once_its_position_has_been_committed_for_the_delay() {
     let mut world = World::leader("standby-noted");
     is_refused(
         &mut world,
@@ -66,7 +66,7 @@ fn a_standby_snapshot_is_noted_once_its_place_has_been_committed_for_the_delay()
 }
 
 #[test]
-fn what_no_recording_log_may_hold_is_refused() {
+fn an_invalid_standby_snapshot_is_refused() {
     let mut world = World::leader("standby-bad");
     world.sessions.accept_standby_snapshots();
     for (parts, why) in [

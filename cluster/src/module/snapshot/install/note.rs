@@ -147,7 +147,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_same_start_of_the_machine_goes_on_and_any_other_finds_what_to_delete() {
+    fn an_install_resumes_only_in_the_same_boot_and_otherwise_lists_its_replicas_for_deletion() {
         let note = Note {
             source: Some(Source {
                 leader: (1, 2),

@@ -107,7 +107,7 @@ mod tests {
 
     /// The generated settings are valid, and a node reads them back unchanged from TOML.
     #[test]
-    fn configurations_are_complete_and_can_be_taken() {
+    fn generated_settings_are_valid_and_round_trip_through_toml() {
         let directories = Directories::make(None).unwrap();
         let (members, _) = members().unwrap();
         assert_eq!(members.iter().count(), NODES);

@@ -319,7 +319,7 @@ mod tests {
     const SLEEP: &str = "exec /bin/sleep 600";
 
     #[test]
-    fn none_is_left_behind_not_even_after_a_panic() {
+    fn no_node_process_is_left_even_after_a_panic() {
         let fresh = FreshDir::on_disk("demo-nodes");
         let pids = std::panic::catch_unwind(|| {
             let (nodes, pids) = nodes(&fresh, SLEEP);
@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_ends_by_itself_is_told_with_what_it_said() {
+    fn a_node_that_exits_is_reported_with_its_status_and_output() {
         let fresh = FreshDir::on_disk("demo-nodes-end");
         let (mut nodes, _) = nodes(&fresh, "echo out of memory; exit 3");
         let error = loop {
@@ -348,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn a_killed_one_can_be_started_again() {
+    fn a_killed_node_can_be_restarted() {
         let fresh = FreshDir::on_disk("demo-nodes-again");
         let (mut nodes, mut pids) = nodes(&fresh, SLEEP);
         nodes.kill(1).unwrap();
@@ -361,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn they_end_when_asked_to() {
+    fn nodes_exit_when_they_are_stopped() {
         let fresh = FreshDir::on_disk("demo-nodes-stop");
         let script = "trap 'exit 0' TERM; echo ready; while :; do /bin/sleep 0.05; done";
         let (mut nodes, pids) = nodes(&fresh, script);

@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn caught_up_is_out_of_election_with_the_leaders_log_and_bids() {
+    fn a_caught_up_node_is_out_of_election_and_has_the_log_and_bids_of_the_leader() {
         let leader = shown(NO_ELECTION, 1_000, 10);
         assert!(shown(NO_ELECTION, 1_000, 10).has_caught_up(&leader));
         assert!(!shown(13, 1_000, 10).has_caught_up(&leader));

@@ -88,7 +88,7 @@ fn only_a_quorum_of_distinct_voters_in_this_term_and_round_confirms() {
 }
 
 #[test]
-fn only_a_whole_follower_of_the_sender_in_its_term_echoes() {
+fn only_an_unimpaired_follower_of_the_sender_in_the_same_term_echoes() {
     let (world, leader) = established(3);
     let view = view_of(&world.members[(leader + 1) % 3], 0).unwrap();
     let Standing::Follower { term, leader } = view.standing else {
@@ -111,7 +111,7 @@ fn only_a_whole_follower_of_the_sender_in_its_term_echoes() {
 }
 
 #[test]
-fn a_silent_voter_is_sent_few_rounds_and_is_asked_again_when_it_is_needed() {
+fn a_silent_voter_is_sent_few_rounds_and_is_queried_again_when_it_is_needed() {
     let (world, leader) = established(3);
     let mut view = view_of(&world.members[leader], 0).unwrap();
     let (mut protocol, mut sent) = (ReadProtocol::new(0, RETRY_NS), 0);

@@ -176,7 +176,7 @@ fn a_vote_outlives_a_power_failure_09_19_4_k1() {
 /// A voter loses data in a power failure. The only other copy is on the disk of a voter that runs on
 /// empty directories for a while, and is then stopped.
 #[test]
-fn a_blank_node_stands_for_an_empty_log_only_while_it_runs_09_19_4_k9() {
+fn a_blank_node_counts_as_an_empty_log_only_while_it_runs_09_19_4_k9() {
     assert_is_needed(Flaw::HelloKept, 3, |world| {
         split(world, &[&[0, 2]]);
         pass(world, 40);

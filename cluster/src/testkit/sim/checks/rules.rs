@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn another_digest_or_position_after_as_many_bids_is_found() {
+    fn a_different_digest_or_position_after_the_same_number_of_bids_is_found() {
         let of = |service| Some(applied(1_000, service));
         let history: [&[_]; 4] = [
             &[of(state(0, 0, 0)), None, None],
@@ -343,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn another_digest_after_as_many_timer_workload_is_found() {
+    fn a_different_digest_after_the_same_number_of_timer_tasks_is_found() {
         let of = |done, digest| {
             let timer_workload = TimerWorkloadState {
                 done,
@@ -365,7 +365,7 @@ mod tests {
 
     /// A healthy leader counts as deposed whichever other member leads the later term.
     #[test]
-    fn whoever_deposes_a_healthy_leader_is_found() {
+    fn a_member_that_deposes_a_healthy_leader_is_found() {
         for deposer in [0, 2] {
             let mut rules = Rules::new(3);
             rules.look(&[Some(leader(4, 0)), None, None]);

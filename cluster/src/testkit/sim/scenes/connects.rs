@@ -84,7 +84,7 @@ fn a_request_that_meets_an_election_is_repeated() {
 }
 
 #[test]
-fn repetitions_to_a_slow_leader_take_one_place() {
+fn repeated_connect_requests_to_a_slow_leader_open_one_session() {
     let mut stage = Stage::new(1);
     stage.prepare = admit_after::<3_500>;
     let leader = stage.start_all();

@@ -161,7 +161,7 @@ fn catch_up_snapshot_install_and_backup_send_nothing_plain() {
 }
 
 #[test]
-fn ats_on_the_log_channel_holds_for_followers_and_for_catch_up() {
+fn ats_on_the_log_channel_applies_to_followers_and_to_catch_up() {
     for (set, channel, dropped) in [
         (
             require as fn(&mut _),

@@ -138,7 +138,7 @@ impl Agent for Guesser {
 }
 
 #[test]
-fn a_stranger_gets_into_no_session_before_or_after_a_change_of_leader() {
+fn another_client_cannot_use_a_session_before_or_after_a_change_of_leader() {
     let mut stage = Stage::new(2);
     stage.prepare = |builder| {
         builder.set_cluster_access_control(door(|_, _| Verdict::Authenticated(Vec::new())))
@@ -149,7 +149,7 @@ fn a_stranger_gets_into_no_session_before_or_after_a_change_of_leader() {
 /// Without an authenticator, the client's session has id 1, which is among the ids that `Guesser`
 /// tries. Its messages must be ignored all the same.
 #[test]
-fn a_stranger_who_knows_the_id_gets_no_session_of_a_taranis_client() {
+fn another_client_that_knows_the_id_cannot_use_the_session_of_a_taranis_client() {
     assert_stranger_is_kept_out(Stage::new(2));
 }
 

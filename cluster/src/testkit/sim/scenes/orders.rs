@@ -35,7 +35,7 @@ fn a_suspension_is_pending_until_it_is_committed() {
 }
 
 #[test]
-fn a_snapshot_that_began_before_an_order_does_not_fulfil_it() {
+fn a_snapshot_that_began_before_a_snapshot_command_does_not_complete_it() {
     let mut stage = Stage::new(1);
     stage.pieces = 2_000;
     stage.set = |settings| settings.cluster.context.snapshot_log_length = Bytes(64 << 10);

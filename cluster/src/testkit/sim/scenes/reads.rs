@@ -125,7 +125,7 @@ fn a_read_returns_on_an_idle_log_that_ends_with_a_binding() {
 }
 
 #[test]
-fn reads_on_one_member_alone_raise_no_difference_between_the_services() {
+fn reads_on_a_single_member_are_not_reported_as_divergence_of_the_services() {
     let (mut stage, client, leader) = started(Stage::new(1));
     // Members compare their services' output once per second of the log's time.
     for member in [leader, (leader + 1) % 3] {
@@ -139,7 +139,7 @@ fn reads_on_one_member_alone_raise_no_difference_between_the_services() {
 }
 
 #[test]
-fn at_least_waits_for_its_position_without_holding_other_queries_up() {
+fn an_at_least_query_waits_for_its_position_without_blocking_other_queries() {
     let (mut stage, client, leader) = started(Stage::new(1));
     let follower = on((leader + 1) % 3);
     let end = client.ask(&mut stage, follower, b"").unwrap().log_position;
@@ -156,7 +156,7 @@ fn at_least_waits_for_its_position_without_holding_other_queries_up() {
 }
 
 #[test]
-fn a_client_that_does_not_read_holds_nobody_up_and_then_gets_its_answers_in_order() {
+fn a_client_that_does_not_read_blocks_nobody_and_later_gets_its_answers_in_order() {
     let (mut stage, client, leader) = started(Stage::new(1));
     let query = |number: u32| number.to_le_bytes().repeat(25);
     client.listen(false);
@@ -237,7 +237,7 @@ fn queries_are_unsupported_without_on_query_and_under_rules_that_allow_java() {
 }
 
 #[test]
-fn every_member_tells_its_service_the_principal_of_a_querys_session() {
+fn every_member_gives_its_service_the_principal_of_the_querying_session() {
     let mut stage = Stage::new(1);
     stage.prepare = |builder| {
         builder.set_cluster_access_control(door(|_, _| Verdict::Authenticated(b"ann".to_vec())));

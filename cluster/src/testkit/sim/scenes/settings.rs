@@ -20,7 +20,7 @@ fn in_nanoseconds(settings: &mut NodeSettings) {
 }
 
 #[test]
-fn a_cluster_in_nanoseconds_stamps_purges_and_restarts_by_them() {
+fn a_cluster_with_nanosecond_time_takes_snapshots_purges_and_restarts() {
     let mut stage = Stage::new(1);
     stage.set = in_nanoseconds;
     stage.start_all();
@@ -64,7 +64,7 @@ fn a_member_with_another_unit_ends_and_names_the_setting() {
 }
 
 #[test]
-fn snapshots_of_module_and_service_go_by_the_channel_that_is_set() {
+fn snapshots_of_module_and_service_use_the_configured_channel() {
     let mut stage = Stage::new(3);
     stage.set = |settings| settings.cluster.context.snapshot_channel = CHANNEL.to_owned();
     stage.start_all();

@@ -113,7 +113,7 @@ fn start_in_catch_up(stage: &mut Stage, member: usize) {
 /// A member is whole again only after its election has ended, but its copy of the log counts
 /// before.
 #[test]
-fn a_follower_that_has_lost_its_files_confirms_no_read_until_it_is_whole() {
+fn a_follower_that_has_lost_its_files_confirms_no_read_until_it_has_recovered() {
     for is_wiped in [false, true] {
         let (mut stage, client, leader) = started(Stage::new(1));
         let [member, absent] = others(leader);

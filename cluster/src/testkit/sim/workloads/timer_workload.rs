@@ -364,7 +364,7 @@ mod tests {
     }
 
     #[test]
-    fn an_errand_is_done_by_its_timer_and_then_its_message() {
+    fn a_task_completes_after_its_timer_and_then_its_message() {
         let mut ledger = fired();
         assert_eq!((ledger.left(), ledger.done.0), (1, 0));
         ledger.on_message(&1_i64.to_le_bytes(), 704).unwrap();
@@ -372,7 +372,7 @@ mod tests {
     }
 
     #[test]
-    fn what_comes_twice_too_early_or_out_of_turn_is_found() {
+    fn duplicate_early_and_out_of_order_events_are_found() {
         let mut ledger = fired();
         assert!(ledger.on_timer((1, 5_000), 704).is_err());
         let (id, plan) = ledger.begin(1_000);
@@ -384,7 +384,7 @@ mod tests {
     }
 
     #[test]
-    fn a_timer_that_was_moved_or_cancelled_while_it_fired_is_none_too_many() {
+    fn one_late_event_of_a_rescheduled_or_cancelled_timer_is_tolerated() {
         let mut ledger = Ledger::default();
         let plans: Vec<_> = (0..5).map(|_| ledger.begin(1_000)).collect();
         let [.., (moved, plan), _, (called_off, cancelled)] = &*plans else {

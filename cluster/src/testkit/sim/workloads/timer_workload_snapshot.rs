@@ -104,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn timer_workload_come_back_as_they_were() {
+    fn the_timer_workload_round_trips_through_a_snapshot() {
         let mut ledger = Ledger::default();
         for _ in 0..2_000 {
             ledger.begin(1_000);

@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn names_go_from_driver_to_driver_and_end_with_their_owner() {
+    fn names_spread_between_drivers_and_expire_when_their_owner_is_silent() {
         let [mut one, mut two, mut three] = [1, 2, 3].map(driver);
         gossip_to(&one, &mut two, 0);
         gossip_to(&two, &mut three, SECOND);
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn a_driver_that_moved_is_not_taken_back_by_old_news() {
+    fn stale_gossip_does_not_restore_the_old_address_of_a_moved_driver() {
         let [mut one, mut two, mut three] = [1, 2, 3].map(driver);
         gossip_to(&one, &mut two, 0);
         one.set_own_address(at(9));
@@ -267,7 +267,7 @@ mod tests {
 
     /// A driver that is bound to the wildcard address is identified by its frame's source address.
     #[test]
-    fn a_wildcard_is_the_sender() {
+    fn a_wildcard_address_is_replaced_by_the_source_address_of_the_frame() {
         let [one, mut two] = [1, 2].map(driver);
         let mut buffer = [0; 1408];
         let wild = GossipCache::new("wild".to_owned(), ([0, 0, 0, 0], 8050).into(), TIMEOUT);
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn strangers_fill_no_memory_and_all_names_are_told() {
+    fn the_cache_is_bounded_and_all_cached_names_are_gossiped() {
         let mut one = driver(1);
         for name in 0..3_000_u16 {
             let [high, low] = name.to_be_bytes();

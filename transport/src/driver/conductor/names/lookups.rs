@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slow_name_server_is_left_to_others_for_as_long_as_it_took() {
+    fn after_a_slow_lookup_the_next_one_waits_as_long_as_it_took() {
         let mut in_progress = begun();
         for turn in 1..500 {
             let now_ns = turn * MAX_SLEEP_NS;
@@ -200,7 +200,7 @@ mod tests {
     /// If the driver runs on a single thread, a lookup stalls the driver and all of its clients.
     /// After such a stall of 5 s, the next lookup must wait for minutes.
     #[test]
-    fn a_look_up_that_holds_the_driver_up_is_rare() {
+    fn a_lookup_that_stalls_the_driver_is_not_repeated_for_minutes() {
         let next_ns = begun().next_after(5_000 * MS);
         assert!(next_ns > 400 * 1_000 * MS, "{next_ns}");
     }

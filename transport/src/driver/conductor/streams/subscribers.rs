@@ -276,7 +276,7 @@ mod tests {
     /// A subscriber that is outside the window for 5 s loses its image, rests after another 5 s,
     /// and rejoins after another 10 s (04 §2.10).
     #[test]
-    fn an_untethered_subscriber_that_lags_is_lost_rests_and_rejoins() {
+    fn a_lagging_untethered_subscriber_loses_its_image_rests_and_rejoins() {
         let mut subscribers = Subscribers::default();
         let (slow, _) = subscriber(1, false, true);
         let (tethered, position) = subscriber(2, true, true);

@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn only_an_old_handshake_that_may_go_is_displaced() {
+    fn only_an_old_handshake_that_is_evictable_is_displaced() {
         let mut quotas = Quotas::default();
         let claim = claim(HeldNet::new().socket(), Class::Unknown, 1);
         fill(&mut quotas, claim);
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn a_host_that_has_used_its_tokens_does_not_hold_up_another() {
+    fn a_host_that_has_used_its_tokens_does_not_delay_another() {
         let mut limits = SourceLimits::new(0x9e37_79b9_7f4a_7c15);
         let socket = HeldNet::new().socket();
         let mut admitted = |class, host, now_ns| {

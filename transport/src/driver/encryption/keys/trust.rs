@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn the_file_is_read_as_people_save_it() {
+    fn variants_of_encoding_line_endings_and_whitespace_are_accepted() {
         let wide = format!("\u{feff}{}", file());
         let wide: Vec<_> = wide.encode_utf16().flat_map(u16::to_le_bytes).collect();
         assert_eq!(parse(wide), parse(file()));

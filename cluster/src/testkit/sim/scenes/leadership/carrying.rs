@@ -206,12 +206,12 @@ fn a_new_leader_is_not_followed_before_the_old_one_is_read() {
 /// transfer but is still serving. Its final message to the client is back pressured, and it must
 /// retry it so that nothing is lost.
 #[test]
-fn a_last_word_that_a_full_egress_refuses_is_said_again() {
+fn the_final_handover_notice_is_retried_when_the_egress_is_back_pressured() {
     hand_over_unheard(10, 62);
 }
 
 #[test]
-fn a_leader_that_ends_in_order_loses_nothing() {
+fn an_orderly_shutdown_of_the_leader_loses_nothing() {
     let mut stage = Stage::new(6);
     let stream = Stream::start(&mut stage, true);
     let leader = stage.observer.leader().unwrap();
@@ -224,7 +224,7 @@ fn a_leader_that_ends_in_order_loses_nothing() {
 /// If the leader is killed, the client must report that messages may have been lost. This holds
 /// even if the leader has announced a transfer and its successor has contacted the client.
 #[test]
-fn a_leader_that_is_killed_leaves_doubt() {
+fn a_client_reports_possible_loss_when_the_leader_is_killed() {
     for is_announced in [false, true] {
         let mut stage = Stage::new(7);
         let stream = Stream::start(&mut stage, true);
@@ -244,7 +244,7 @@ fn a_leader_that_is_killed_leaves_doubt() {
 /// Without the `carry_over` setting, a session must not send the new leader the messages that the
 /// old one missed. Such a client resends them itself, so they would be applied twice.
 #[test]
-fn nothing_is_carried_over_unasked() {
+fn nothing_is_carried_over_unless_carry_over_is_set() {
     let mut stage = Stage::new(8);
     let stream = Stream::start(&mut stage, false);
     stream.deaf_ns.set(40 * MS as i64);

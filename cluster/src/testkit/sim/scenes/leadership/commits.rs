@@ -22,7 +22,7 @@ fn heard(set: fn(&mut NodeSettings)) -> usize {
 }
 
 #[test]
-fn followers_hear_of_commits_as_often_as_is_set() {
+fn followers_get_commit_positions_at_the_configured_interval() {
     let rarely = heard(|it| it.cluster.context.commit_position_interval = Nanos(100_000_000));
     let always = heard(|it| it.cluster.context.commit_position_interval = Nanos(0));
     let usually = heard(|_| {});

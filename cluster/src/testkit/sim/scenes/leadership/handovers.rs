@@ -19,7 +19,7 @@ use crate::{
 /// A leadership transfer should delay an answer by at most 10 ms. This test allows only 4 ms, which
 /// leaves a margin for a slow disk.
 #[test]
-fn no_answer_takes_four_milliseconds() {
+fn a_transfer_delays_no_answer_by_four_milliseconds() {
     for (seed, mode) in [(1, ThreadingMode::OneCore), (2, ThreadingMode::Dedicated)] {
         let mut stage = Stage::new(seed);
         stage.mode = mode;

@@ -70,7 +70,7 @@ impl Cluster {
 }
 
 #[test]
-fn whoever_is_named_leads_within_ten_milliseconds() {
+fn the_target_of_a_transfer_leads_within_ten_milliseconds() {
     for (seed, members, mode) in [
         (1, 3, ThreadingMode::OneCore),
         (2, 3, ThreadingMode::Dedicated),
@@ -96,7 +96,7 @@ fn whoever_is_named_leads_within_ten_milliseconds() {
 /// A leader that is asked to shut down, as by SIGTERM, must first transfer its leadership, so that
 /// another member leads within 10 ms.
 #[test]
-fn a_leader_that_ends_in_order_hands_over_first() {
+fn a_leader_hands_over_before_an_orderly_shutdown() {
     for (seed, mode) in [(1, ThreadingMode::OneCore), (2, ThreadingMode::Dedicated)] {
         let mut cluster = Cluster::start(3, seed, mode);
         let before = cluster.observer.leader().unwrap();

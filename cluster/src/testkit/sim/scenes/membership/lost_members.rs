@@ -66,7 +66,7 @@ fn removed_members_that_return_elect_nobody_disturb_nobody_and_stop() {
 }
 
 #[test]
-fn a_wiped_founder_founds_nothing_and_returns_as_a_learner_first() {
+fn a_wiped_founder_founds_no_new_cluster_and_rejoins_as_a_learner_first() {
     let mut stage = RosterStage::founded(2, &[0]);
     (1..3).for_each(|at| stage.start(at));
     let added = [1, 2].map(|at| Change::AddVoter(member(at)));
@@ -152,7 +152,7 @@ fn a_founder_does_not_take_static_members_for_empty_ones() {
 }
 
 #[test]
-fn several_founders_found_nothing() {
+fn several_founders_create_no_cluster() {
     let mut stage = RosterStage::new(11, &[0, 1, 2]);
     stage.found(&[0, 1, 2]);
     stage.found(&[1, 0, 2]);

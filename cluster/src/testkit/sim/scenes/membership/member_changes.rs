@@ -54,7 +54,7 @@ fn finish(stage: &mut RosterStage, voters: &[usize]) {
 }
 
 #[test]
-fn a_cluster_grows_shrinks_and_loses_every_first_machine_without_a_pause_for_its_client() {
+fn a_cluster_grows_shrinks_and_replaces_all_original_members_without_a_pause_for_its_client() {
     let mut stage = RosterStage::new(1, &[0]);
     // Under `fc=min`, any follower that joins the live log can hold the others up.
     stage.set = |settings| settings.cluster.context.log_channel = "aeron:udp?term-length=1m".into();

@@ -30,7 +30,7 @@ fn run_unmounted(stage: &mut RosterStage, at: usize, ns: u64) {
 }
 
 #[test]
-fn a_voter_that_boots_with_its_old_disk_after_a_power_failure_holds_no_election_up() {
+fn a_voter_that_boots_with_its_old_disk_after_a_power_failure_does_not_block_an_election() {
     let (mut stage, _, [at, _]) = serving(1);
     let old = stage.swap_disk(at, Vec::new());
     stage.start(at);
@@ -45,7 +45,7 @@ fn a_voter_that_boots_with_its_old_disk_after_a_power_failure_holds_no_election_
 }
 
 #[test]
-fn a_leader_forgets_a_process_that_ran_on_empty_directories_for_a_moment() {
+fn a_leader_forgets_a_process_that_briefly_ran_on_empty_directories() {
     let (mut stage, leader, followers @ [at, _]) = serving(2);
     let before = stage.roster(leader).unwrap().entries;
     run_unmounted(&mut stage, at, 300 * MS);
@@ -65,7 +65,7 @@ fn a_leader_forgets_a_process_that_ran_on_empty_directories_for_a_moment() {
 }
 
 #[test]
-fn a_moment_on_empty_directories_after_a_long_stop_costs_no_vote() {
+fn a_brief_run_on_empty_directories_after_a_long_stop_leaves_the_roster_unchanged() {
     let (mut stage, leader, [at, _]) = serving(3);
     let before = stage.roster(leader).unwrap().entries;
     stage.kill(at);
@@ -134,7 +134,7 @@ fn a_member_that_loses_its_disk_before_the_first_roster_returns_as_a_learner_fir
 }
 
 #[test]
-fn a_blank_member_holds_no_election_up_after_a_power_failure_before_the_first_roster() {
+fn a_blank_member_blocks_no_election_after_a_power_failure_before_the_first_roster() {
     let mut stage = turning_on(7);
     (0..2).for_each(|at| stage.cut_power(at));
     ALL.into_iter().for_each(|at| stage.start(at));

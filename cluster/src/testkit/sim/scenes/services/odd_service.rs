@@ -105,7 +105,7 @@ fn faults_of(odd: usize, digest: fn(&Clockwork) -> Option<u64>) -> String {
 }
 
 #[test]
-fn a_member_whose_service_does_something_else_is_named_and_ends() {
+fn a_member_whose_service_answers_differently_is_reported_and_stops() {
     for odd in 0..MEMBERS {
         let faults = faults_of(odd, |_| None);
         let expected = format!("service 0 of member {odd} differs from a majority");
@@ -117,7 +117,7 @@ fn a_member_whose_service_does_something_else_is_named_and_ends() {
 }
 
 #[test]
-fn a_member_whose_state_is_another_is_named_and_ends_though_it_does_the_same() {
+fn a_member_whose_state_differs_is_reported_and_stops_despite_equal_answers() {
     let digest = |service: &Clockwork| Some(u64::from(service.is_odd && service.fired > 25));
     let faults = faults_of(1, digest);
     let expected = "service 0 of member 1 differs from a majority";

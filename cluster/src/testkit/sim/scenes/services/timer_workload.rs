@@ -61,7 +61,7 @@ fn broken_after_restart(stage: &mut Stage, member: usize) -> Vec<String> {
 }
 
 #[test]
-fn timer_workload_that_went_another_way_are_found() {
+fn a_diverged_timer_workload_is_found() {
     let mut stage = Stage::new(1);
     stage.service = |counting| Box::new(TimerWorkload::around(Box::new(counting)));
     let leader = stage.start_all();

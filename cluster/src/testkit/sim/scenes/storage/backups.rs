@@ -276,7 +276,7 @@ impl World {
 }
 
 #[test]
-fn whatever_a_killed_backup_has_left_can_be_started_from() {
+fn a_member_can_be_restored_from_a_backup_that_was_killed_at_any_time() {
     for seed in 1..=2 {
         let mut world = World::start(seed);
         let mut rng = Rng::with_seed(seed);

@@ -93,7 +93,7 @@ impl Scene {
 }
 
 #[test]
-fn it_goes_on_after_a_cut_and_after_a_kill() {
+fn an_install_resumes_after_a_network_cut_and_after_a_kill() {
     let mut scene = Scene::new();
     scene.break_after(MOST);
     scene.stage.snapshot(&scene.others);
@@ -108,7 +108,7 @@ fn it_goes_on_after_a_cut_and_after_a_kill() {
 }
 
 #[test]
-fn it_begins_anew_with_another_snapshot_and_with_another_leader() {
+fn an_install_restarts_with_another_snapshot_or_another_leader() {
     let mut scene = Scene::new();
     scene.break_after(MOST);
     scene.stage.purge(&scene.others);

@@ -37,7 +37,7 @@ fn is_whole_after_power_cut(stage: &mut Stage, member: usize) -> bool {
 }
 
 #[test]
-fn two_members_that_stopped_in_order_elect_a_leader_without_the_third() {
+fn two_members_that_stopped_cleanly_elect_a_leader_without_the_third() {
     let mut stage = Stage::new(1);
     stage.start_all();
     stage.call(20);

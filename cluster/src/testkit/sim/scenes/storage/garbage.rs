@@ -96,7 +96,7 @@ fn a_member_that_is_killed_just_after_an_install_deletes_its_old_log() {
 }
 
 #[test]
-fn a_member_that_is_killed_just_before_that_keeps_its_old_log_until_it_is_replaced() {
+fn a_member_killed_before_an_install_completes_keeps_its_old_log_until_it_is_replaced() {
     let (mut stage, member) = begin_install(1);
     let old = stage.entries(member);
     step_until(&mut stage, "the old recordings are listed", |stage| {

@@ -48,13 +48,13 @@ fn copy_all(fate: Fate) -> [i64; 3] {
 }
 
 #[test]
-fn terms_and_snapshots_come_from_it() {
+fn terms_and_snapshots_are_copied_over_the_response_endpoint() {
     let sent = copy_all(Fate::Pass);
     assert!(sent.iter().all(|bytes| *bytes > LEAST), "{sent:?}");
 }
 
 #[test]
-fn they_come_without_it_where_it_leads_nowhere() {
+fn terms_and_snapshots_are_still_copied_if_the_response_endpoint_is_unreachable() {
     let sent = copy_all(Fate::Lose);
     assert!(
         sent.iter().all(|bytes| (1..LEAST).contains(bytes)),

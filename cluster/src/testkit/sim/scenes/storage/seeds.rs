@@ -25,7 +25,7 @@ fn seed(stage: &mut Stage, member: usize) {
 }
 
 #[test]
-fn blank_members_and_backups_get_the_seed_for_as_long_as_the_log_has_its_beginning() {
+fn blank_members_and_backups_get_the_seed_snapshot_until_the_start_of_the_log_is_purged() {
     let mut stage = lived();
     ALL.into_iter().for_each(|member| seed(&mut stage, member));
     // Wipe member 0, which would win the election if all logs ranked equally. Without the seed
@@ -51,7 +51,7 @@ fn blank_members_and_backups_get_the_seed_for_as_long_as_the_log_has_its_beginni
 }
 
 #[test]
-fn a_member_that_alone_was_seeded_ends_and_says_so() {
+fn a_follower_that_was_seeded_without_its_leader_stops_with_an_error() {
     let mut stage = lived();
     let follower = (stage.settle() + 1) % 3;
     seed(&mut stage, follower);

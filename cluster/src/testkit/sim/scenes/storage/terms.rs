@@ -6,7 +6,7 @@ use taranis_runtime::sim::Act;
 use crate::testkit::sim::scenes::fixtures::stage::{ALL, Stage};
 
 #[test]
-fn a_power_cut_takes_nothing_of_a_recording_log_though_nothing_else_is_forced() {
+fn a_power_cut_loses_no_recording_log_entry_even_if_nothing_else_is_synced() {
     let mut stage = Stage::new(1);
     let leader = stage.start_all();
     stage.kill(leader);
