@@ -3,7 +3,7 @@
 //!
 //! The holder of a log buffer controls both its producer and its consumer side, and can break the
 //! soundness rules of the parent module without writing `unsafe`. Tests must follow those rules
-//! themselves. Production code must not use this module, which `runtime/tests/house_rules.rs`
+//! themselves. Production code must not use this module, which `runtime/tests/house_rules`
 //! checks.
 
 use taranis_runtime::mem::Region;

@@ -11,7 +11,7 @@ mod archive_tool;
 mod backup;
 mod bid;
 mod cluster;
-mod cluster_flags;
+
 mod debug_bundle;
 mod demo;
 mod dev;

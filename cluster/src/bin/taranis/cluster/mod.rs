@@ -2,6 +2,7 @@
 
 mod change;
 mod files;
+pub(crate) mod flags;
 mod help;
 mod init;
 mod look;

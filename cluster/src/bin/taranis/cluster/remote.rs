@@ -13,7 +13,7 @@ use taranis_transport::security::Secret;
 
 use super::NodeFlags;
 use crate::{
-    cluster_flags::{ClusterFlags, ENDPOINTS_VARIABLE, Endpoint},
+    cluster::flags::{ClusterFlags, ENDPOINTS_VARIABLE, Endpoint},
     member_files::refused,
 };
 

@@ -23,7 +23,7 @@ use tempfile::TempDir;
 
 use crate::{
     CLI,
-    cluster_flags::ClusterFlags,
+    cluster::flags::ClusterFlags,
     member_files::{refused, system},
 };
 

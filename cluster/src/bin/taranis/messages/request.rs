@@ -18,7 +18,7 @@ use super::{
     output::Output,
 };
 use crate::{
-    cluster_flags::{ClusterFlags, ENDPOINTS_VARIABLE, Endpoint},
+    cluster::flags::{ClusterFlags, ENDPOINTS_VARIABLE, Endpoint},
     member_files::refused,
 };
 

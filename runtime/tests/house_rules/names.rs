@@ -1,0 +1,79 @@
+//! Rules for names: their words, and how many are public.
+
+use crate::{CRATES, sources};
+
+/// Words that stand where Aeron, Raft or Linux has a term, such as request, report or refusal.
+const PRIVATE_WORDS: [&str; 6] = ["asked", "told", "said", "ways", "strangers", "objection"];
+
+/// Returns the names with a private word that a text declares as variables, fields, parameters,
+/// functions, constants or types. Public items cannot be renamed.
+fn private_names(text: &str) -> Vec<&str> {
+    let mut found = Vec::new();
+    for line in text.lines().map(str::trim_start) {
+        let code = line.split(['"', '/']).next().unwrap();
+        let is_name = |c: char| c.is_alphanumeric() || c == '_';
+        let names: Vec<_> = code
+            .split(|c| !is_name(c))
+            .filter(|it| !it.is_empty())
+            .collect();
+        for (at, name) in names.iter().enumerate() {
+            let keyword = at.checked_sub(1).map_or("", |before| names[before]);
+            let is_declared = ["let", "mut", "const", "struct", "enum"].contains(&keyword)
+                || code.contains(&format!("{name}: "))
+                || keyword == "fn" && !code.contains(&format!("{name}() {{"));
+            let lower = name.to_lowercase();
+            if is_declared
+                && !line.starts_with("pub ")
+                && lower.split('_').any(|it| PRIVATE_WORDS.contains(&it))
+            {
+                found.push(*name);
+            }
+        }
+    }
+    found
+}
+
+#[test]
+fn private_names_use_the_words_of_the_field() {
+    let text = "let told = 1;\nfn f(asked_ns: i64) {}\npub fn said(x: u8) {}\n// we are told: no";
+    assert_eq!(private_names(text), ["told", "asked_ns"]);
+    for (name, text) in CRATES.into_iter().flat_map(sources) {
+        // `DemoError::NodeEnded` has a released field.
+        let is_exempt = [
+            "/compat.rs",
+            "/demo/error.rs",
+            "/demo/nodes/mod.rs",
+            "/house_rules/",
+        ]
+        .iter()
+        .any(|it| name.contains(it));
+        assert!(
+            is_exempt || private_names(&text).is_empty(),
+            "{name}: {:?}",
+            private_names(&text)
+        );
+    }
+}
+
+/// The number of items that the libraries declare as `pub`. Each stays for ever once it is released.
+const PUBLIC_ITEMS: usize = 3_093;
+
+#[test]
+fn the_number_of_public_items_changes_only_on_purpose() {
+    let kinds = [
+        "fn", "const", "struct", "enum", "trait", "type", "static", "unsafe",
+    ];
+    let is_item = |line: &&str| {
+        let rest = line.trim_start().strip_prefix("pub ");
+        rest.is_some_and(|rest| kinds.contains(&rest.split(' ').next().unwrap()))
+    };
+    let all = CRATES.into_iter().flat_map(sources);
+    let libraries = all.filter(|(name, _)| name.contains("/src/") && !name.contains("/bin/"));
+    let count: usize = libraries
+        .map(|(_, text)| text.lines().filter(is_item).count())
+        .sum();
+    assert_eq!(
+        count, PUBLIC_ITEMS,
+        "if users need the change, update PUBLIC_ITEMS"
+    );
+}
