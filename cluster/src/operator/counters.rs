@@ -33,7 +33,7 @@ use crate::module::{
 /// The leader's value of the node role counter (type 201), and the value of the election state
 /// counter (type 207) once the election is closed.
 pub(crate) const LEADER: i64 = 2;
-const ELECTED: i64 = 17;
+pub(crate) const ELECTED: i64 = 17;
 /// The role that tools show for a learner, whose node role counter says `FOLLOWER`.
 pub(crate) const LEARNER: &str = "LEARNER";
 

@@ -38,7 +38,7 @@ pub use changes::MemberChanges;
 pub(crate) use changes::PendingChange;
 pub use condition::Condition;
 use counters::View;
-pub(crate) use counters::{LEADER, LEARNER, cluster_of, own_role, role_name};
+pub(crate) use counters::{ELECTED, LEADER, LEARNER, cluster_of, own_role, role_name};
 pub use error::OperatorError;
 pub use error_logs::{ErrorLogs, is_warning};
 pub use files::recording_log;

@@ -20,13 +20,10 @@ use super::{
 use crate::{
     client::ClusterContext,
     module::transfer_toggle,
+    operator::{ELECTED, LEADER},
     testkit::demo::{CounterTypes, ServiceState},
 };
 
-/// The value of the node role counter on a leader (09 §0.2).
-const LEADER: i64 = 2;
-/// The value of the election state counter when no election is in progress (08 §6.1).
-const NO_ELECTION: i64 = 17;
 /// Values of the cluster control toggle (08 §6.1).
 const NEUTRAL: i64 = 1;
 const SNAPSHOT: i64 = 4;
@@ -248,7 +245,7 @@ impl MemberState {
 
     /// Returns whether the member has no election in progress.
     pub(crate) fn is_settled(&self) -> bool {
-        self.election == NO_ELECTION
+        self.election == ELECTED
     }
 }
 

@@ -14,15 +14,12 @@ use taranis_transport::{
 use crate::{
     consensus::election::Code,
     module::{MemberRole, monitoring::statistics::MEMBER_ROLE},
+    operator::{ELECTED, LEADER},
     testkit::demo::{application::CounterTypes, verify::ServiceState},
 };
 
 /// The role names, indexed by the value of the node role counter (09 §0.2).
 const ROLES: [&str; 3] = ["follower", "candidate", "leader"];
-/// The value of the node role counter on a leader.
-const LEADER: i64 = 2;
-/// The value of the election state counter when no election is running (08 §6.1).
-const NO_ELECTION: i64 = 17;
 
 /// A reader of a node's counters, which maps the node's CnC file as an external tool would.
 #[derive(Debug)]
@@ -115,7 +112,7 @@ impl NodeCounters {
 
     /// Returns whether the node has finished its election, as either leader or follower.
     pub(super) fn has_joined(&self) -> bool {
-        self.election == Some(NO_ELECTION)
+        self.election == Some(ELECTED)
     }
 
     /// Returns whether the node has finished its election and has reached the commit position and
@@ -185,11 +182,11 @@ mod tests {
 
     #[test]
     fn a_caught_up_node_is_out_of_election_and_has_the_log_and_bids_of_the_leader() {
-        let leader = shown(NO_ELECTION, 1_000, 10);
-        assert!(shown(NO_ELECTION, 1_000, 10).has_caught_up(&leader));
+        let leader = shown(ELECTED, 1_000, 10);
+        assert!(shown(ELECTED, 1_000, 10).has_caught_up(&leader));
         assert!(!shown(13, 1_000, 10).has_caught_up(&leader));
-        assert!(!shown(NO_ELECTION, 999, 10).has_caught_up(&leader));
-        assert!(!shown(NO_ELECTION, 1_000, 9).has_caught_up(&leader));
+        assert!(!shown(ELECTED, 999, 10).has_caught_up(&leader));
+        assert!(!shown(ELECTED, 1_000, 9).has_caught_up(&leader));
         assert!(!NodeCounters::default().has_caught_up(&leader));
         assert!(!leader.has_caught_up(&NodeCounters::default()));
         let leading = NodeCounters {

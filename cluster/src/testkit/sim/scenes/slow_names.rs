@@ -1,18 +1,14 @@
 //! A test in which the third member is down, and every lookup of its hostname is slow and then
 //! fails.
 
-use taranis_runtime::sim::{Delay, Simulation};
+use taranis_runtime::sim::Delay;
 
 use crate::{
     node::{Members, ThreadingMode},
     service::{ClientSession, Cluster, ClusteredService, ServiceError},
     testkit::{
         demo::CounterTypes,
-        sim::{
-            configs::{self, machine_of},
-            machine::{Machine, add_member},
-            observer::Observer,
-        },
+        sim::{configs, observer::Observer, scenes::fixtures::cluster::SimCluster},
     },
 };
 use taranis_transport::counters::type_id::CLUSTER_NODE_ROLE;
@@ -65,22 +61,17 @@ fn a_leader_settles_while_the_name_of_an_absent_member_is_looked_up() {
     world.unknown_name = Delay::between(LOOK_UP_NS, LOOK_UP_NS + 1);
     // This test does not depend on low latency.
     world.longest_idle_ns = 5_000_000;
-    let mut simulation = Simulation::new(world);
-    let (members, mut observer) = (members(), Observer::new(2, TYPES));
+    let mut cluster = SimCluster::new(world, 2);
     for member in 0..2 {
-        let mut settings = configs::node(&members, member, ThreadingMode::Shared);
+        let mut settings = configs::node(&members(), member, ThreadingMode::Shared);
         settings.cluster.context.bootstrap = true;
-        let mut machine = Machine::new(
-            &mut simulation,
-            &format!("node{member}"),
-            machine_of(member),
-        );
-        let started = machine.start(&mut simulation, &settings, |builder| {
-            add_member(builder, &settings, Box::new(Idle))
-        });
-        started.unwrap();
-        observer.on_start(member, &simulation.names(machine.host));
+        cluster.start(member, &settings, Idle);
     }
+    let SimCluster {
+        mut simulation,
+        mut observer,
+        ..
+    } = cluster;
     simulation.run_for(15 * SECOND_NS);
     let term = |observer: &mut Observer| {
         let leader = observer.leader()?;

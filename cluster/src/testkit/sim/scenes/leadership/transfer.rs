@@ -1,49 +1,37 @@
 //! Tests of how soon the next leader serves after a leadership transfer in a cluster without faults
 //! (09 §19.4).
 
-use taranis_runtime::sim::{Settings, Simulation};
+use taranis_runtime::sim::Settings;
 
 use crate::{
     node::ThreadingMode,
     testkit::sim::{
         configs,
-        machine::{Machine, add_member},
-        observer::Observer,
-        scenes::slow_names::{Idle, SECOND_NS, TYPES},
+        scenes::{
+            fixtures::cluster::SimCluster,
+            slow_names::{Idle, SECOND_NS},
+        },
     },
 };
 
 const LOOK_NS: u64 = 100_000;
 
-struct Cluster {
-    simulation: Simulation,
-    machines: Vec<Machine>,
-    observer: Observer,
+/// Starts a cluster with the simulator's default settings, and waits for its first election.
+fn start(members: usize, seed: u64, mode: ThreadingMode) -> SimCluster {
+    let mut cluster = SimCluster::new(Settings::seeded(seed), members);
+    for member in 0..members {
+        cluster.start(
+            member,
+            &configs::node(&configs::members(members), member, mode),
+            Idle,
+        );
+    }
+    cluster.settle_and_rest(members);
+    cluster
 }
 
-impl Cluster {
-    /// Starts a cluster with the simulator's default settings, and waits for its first election.
-    fn start(members: usize, seed: u64, mode: ThreadingMode) -> Self {
-        let mut cluster = Self {
-            simulation: Simulation::new(Settings::seeded(seed)),
-            machines: Vec::new(),
-            observer: Observer::new(members, TYPES),
-        };
-        let all = configs::members(members);
-        for member in 0..members {
-            let settings = configs::node(&all, member, mode);
-            let mut machine = Machine::node(&mut cluster.simulation, member);
-            let observed = (&mut cluster.observer, member);
-            machine.start_member(&mut cluster.simulation, observed, &settings, |builder| {
-                add_member(builder, &settings, Box::new(Idle))
-            });
-            cluster.machines.push(machine);
-        }
-        cluster.settle(members);
-        cluster
-    }
-
-    fn settle(&mut self, members: usize) {
+impl SimCluster {
+    fn settle_and_rest(&mut self, members: usize) {
         let until_ns = self.simulation.now_ns() + 30 * SECOND_NS;
         while !self.observer.are_settled(0..members) {
             self.simulation.run_for(SECOND_NS / 10);
@@ -76,7 +64,7 @@ fn the_target_of_a_transfer_leads_within_ten_milliseconds() {
         (2, 3, ThreadingMode::Dedicated),
         (3, 5, ThreadingMode::Shared),
     ] {
-        let mut cluster = Cluster::start(members, seed, mode);
+        let mut cluster = start(members, seed, mode);
         for _ in 0..8 {
             let before = cluster.observer.leader().unwrap();
             let to = (before + 1) % members;
@@ -88,7 +76,7 @@ fn the_target_of_a_transfer_leads_within_ten_milliseconds() {
                 took_ns < 10_000_000,
                 "{members} members, seed {seed}: {took_ns} ns"
             );
-            cluster.settle(members);
+            cluster.settle_and_rest(members);
         }
     }
 }
@@ -98,7 +86,7 @@ fn the_target_of_a_transfer_leads_within_ten_milliseconds() {
 #[test]
 fn a_leader_hands_over_before_an_orderly_shutdown() {
     for (seed, mode) in [(1, ThreadingMode::OneCore), (2, ThreadingMode::Dedicated)] {
-        let mut cluster = Cluster::start(3, seed, mode);
+        let mut cluster = start(3, seed, mode);
         let before = cluster.observer.leader().unwrap();
         cluster.machines[before].terminate();
         let (leader, took_ns) = cluster.next_leader();

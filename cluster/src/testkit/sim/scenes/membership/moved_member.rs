@@ -3,29 +3,20 @@
 
 use std::net::IpAddr;
 
-use taranis_runtime::sim::{Delay, Simulation};
+use taranis_runtime::sim::Delay;
 
 use crate::{
-    node::{Members, NodeSettings, ThreadingMode},
+    node::ThreadingMode,
     testkit::sim::{
         configs::{self, machine_of},
-        machine::{Machine, add_member},
-        observer::Observer,
         scenes::{
-            fixtures::messages::Messages,
-            slow_names::{Idle, SECOND_NS, TYPES},
+            fixtures::{cluster::SimCluster, messages::Messages},
+            slow_names::{Idle, SECOND_NS},
         },
     },
 };
 
 const MEMBERS: usize = 3;
-
-struct Cluster {
-    simulation: Simulation,
-    machines: Vec<Machine>,
-    members: Members,
-    observer: Observer,
-}
 
 fn name(member: usize) -> String {
     format!("node{member}")
@@ -43,60 +34,41 @@ fn named(text: &str) -> String {
     })
 }
 
-impl Cluster {
-    fn start() -> Self {
-        let mut world = configs::world(11);
-        world.unknown_name = Delay::between(10 * SECOND_NS, 10 * SECOND_NS + 1);
-        let mut simulation = Simulation::new(world);
-        let machines = (0..MEMBERS).map(|member| Machine::node(&mut simulation, member));
-        let machines = machines.collect();
-        let mut cluster = Self {
-            simulation,
-            machines,
-            members: configs::named_members(MEMBERS),
-            observer: Observer::new(MEMBERS, TYPES),
-        };
-        (0..MEMBERS).for_each(|member| cluster.start_member(member));
-        cluster
-    }
+fn start() -> SimCluster {
+    let mut world = configs::world(11);
+    world.unknown_name = Delay::between(10 * SECOND_NS, 10 * SECOND_NS + 1);
+    let mut cluster = SimCluster::new(world, MEMBERS);
+    (0..MEMBERS).for_each(|member| cluster.start_named(member));
+    cluster
+}
 
-    fn settings(&self, member: usize) -> NodeSettings {
-        let mut settings = configs::node(&self.members, member, ThreadingMode::Shared);
+impl SimCluster {
+    /// Starts a member that knows all members by their hostnames.
+    fn start_named(&mut self, member: usize) {
+        let mut settings = configs::node(
+            &configs::named_members(MEMBERS),
+            member,
+            ThreadingMode::Shared,
+        );
         for channel in [
             &mut settings.archive.server.replication_channel,
             &mut settings.cluster.context.replication_channel,
         ] {
             *channel = named(channel);
         }
-        settings
-    }
-
-    fn start_member(&mut self, member: usize) {
-        self.start_with(member, &self.settings(member));
-    }
-
-    fn start_with(&mut self, member: usize, settings: &NodeSettings) {
-        let observed = (&mut self.observer, member);
-        self.machines[member].start_member(&mut self.simulation, observed, settings, |builder| {
-            add_member(builder, settings, Box::new(Idle))
-        });
+        self.start(member, &settings, Idle);
     }
 
     /// Kills the first member of each pair, and gives it the first address of the second.
     fn exchange(&mut self, pairs: &[(usize, usize)]) {
         for &(member, _) in pairs {
-            self.kill(member);
+            self.kill(member, 0);
             self.simulation.move_host(self.machines[member].host, &[]);
         }
         for &(member, other) in pairs {
             let host = self.machines[member].host;
             self.simulation.move_host(host, &[address(other)]);
         }
-    }
-
-    fn kill(&mut self, member: usize) {
-        let observed = (&mut self.observer, member);
-        self.machines[member].kill_member(&mut self.simulation, observed, 0);
     }
 
     /// Waits until these members have finished their election and there is a leader. Returns the
@@ -116,25 +88,25 @@ impl Cluster {
 
 #[test]
 fn a_member_that_comes_back_with_another_address_is_found_again() {
-    let mut cluster = Cluster::start();
+    let mut cluster = start();
     let (leader, _) = cluster.settle(&[0, 1, 2]);
     let (moved, third) = ((leader + 1) % MEMBERS, (leader + 2) % MEMBERS);
-    cluster.kill(moved);
+    cluster.kill(moved, 0);
     let host = cluster.machines[moved].host;
     cluster.simulation.move_host(host, &[[10, 0, 0, 77].into()]);
-    cluster.start_member(moved);
+    cluster.start_named(moved);
     let (_, took_ns) = cluster.settle(&[0, 1, 2]);
     assert!(took_ns < 15 * SECOND_NS, "{took_ns}");
 
     // Without the leader, the quorum needs the moved member. The third member must reach it
     // although it has not seen the new address yet.
-    cluster.kill(leader);
+    cluster.kill(leader, 0);
     cluster.settle(&[moved, third]);
 }
 
 #[test]
 fn members_that_restart_with_each_others_addresses_meet_once_the_names_are_right() {
-    let mut cluster = Cluster::start();
+    let mut cluster = start();
     cluster.settle(&[0, 1, 2]);
     let pairs = [(0, 1), (1, 2), (2, 0)];
     cluster.exchange(&pairs);
@@ -146,7 +118,9 @@ fn members_that_restart_with_each_others_addresses_meet_once_the_names_are_right
     for (member, other) in pairs {
         // A container knows its own address at once.
         let own = |text: String| text.replace(&name(member), &address(other).to_string());
-        let members = own(cluster.members.to_string()).parse().unwrap();
+        let members = own(configs::named_members(MEMBERS).to_string())
+            .parse()
+            .unwrap();
         let mut settings = configs::node(&members, member, ThreadingMode::Shared);
         for channel in [
             &mut settings.archive.server.replication_channel,
@@ -154,7 +128,7 @@ fn members_that_restart_with_each_others_addresses_meet_once_the_names_are_right
         ] {
             *channel = own(named(channel));
         }
-        cluster.start_with(member, &settings);
+        cluster.start(member, &settings, Idle);
     }
     cluster.simulation.run_for(3 * SECOND_NS);
     for (member, other) in pairs {
@@ -168,19 +142,19 @@ fn members_that_restart_with_each_others_addresses_meet_once_the_names_are_right
 
 #[test]
 fn a_leader_finds_the_follower_whose_address_another_has_taken() {
-    let mut cluster = Cluster::start();
+    let mut cluster = start();
     let (leader, _) = cluster.settle(&[0, 1, 2]);
     let (moved, heir) = ((leader + 1) % MEMBERS, (leader + 2) % MEMBERS);
     cluster.exchange(&[(moved, 7), (heir, moved)]);
-    cluster.start_member(heir);
-    cluster.start_member(moved);
+    cluster.start_named(heir);
+    cluster.start_named(moved);
     let (_, took_ns) = cluster.settle(&[0, 1, 2]);
     assert!(took_ns < 10 * SECOND_NS, "{took_ns}");
 }
 
 #[test]
 fn a_stale_name_does_not_make_one_node_look_like_two() {
-    let mut cluster = Cluster::start();
+    let mut cluster = start();
     let (leader, _) = cluster.settle(&[0, 1, 2]);
     let (absent, heir) = ((leader + 1) % MEMBERS, (leader + 2) % MEMBERS);
     let messages = Messages::capture();
@@ -188,7 +162,7 @@ fn a_stale_name_does_not_make_one_node_look_like_two() {
     cluster
         .simulation
         .set_name(&name(absent), &[address(absent)]);
-    cluster.start_member(heir);
+    cluster.start_named(heir);
     cluster.settle(&[leader, heir]);
     cluster.simulation.run_for(5 * SECOND_NS);
     messages.assert_not_logged("two nodes");
@@ -196,13 +170,13 @@ fn a_stale_name_does_not_make_one_node_look_like_two() {
 
 #[test]
 fn a_member_restarts_at_once_although_the_name_of_an_absent_one_is_slow() {
-    let mut cluster = Cluster::start();
+    let mut cluster = start();
     cluster.settle(&[0, 1, 2]);
-    cluster.kill(0);
+    cluster.kill(0, 0);
     cluster.simulation.set_name(&name(0), &[]);
     let follower = 3 - cluster.settle(&[1, 2]).0;
-    cluster.kill(follower);
-    cluster.start_member(follower);
+    cluster.kill(follower, 0);
+    cluster.start_named(follower);
     let (_, took_ns) = cluster.settle(&[1, 2]);
     assert!(took_ns < 8 * SECOND_NS, "{took_ns}");
 }
@@ -210,17 +184,19 @@ fn a_member_restarts_at_once_although_the_name_of_an_absent_one_is_slow() {
 /// No member hears another, so no message shows that the names resolve again.
 #[test]
 fn members_meet_soon_after_the_name_server_has_recovered() {
-    let mut cluster = Cluster::start();
+    let mut cluster = start();
     cluster.settle(&[0, 1, 2]);
     for member in 0..MEMBERS {
-        cluster.kill(member);
+        cluster.kill(member, 0);
         cluster.simulation.set_name(&name(member), &[]);
     }
     for member in 0..MEMBERS {
         let own = |text: String| text.replace(&name(member), &address(member).to_string());
-        let members = own(cluster.members.to_string()).parse().unwrap();
+        let members = own(configs::named_members(MEMBERS).to_string())
+            .parse()
+            .unwrap();
         let settings = configs::node(&members, member, ThreadingMode::Shared);
-        cluster.start_with(member, &settings);
+        cluster.start(member, &settings, Idle);
     }
     cluster.simulation.run_for(11 * SECOND_NS);
     for member in 0..MEMBERS {

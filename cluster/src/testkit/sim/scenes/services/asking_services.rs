@@ -3,7 +3,6 @@
 
 use std::sync::mpsc::{Receiver, Sender, channel};
 
-use taranis_runtime::sim::Simulation;
 use taranis_transport::counters::type_id;
 
 use crate::{
@@ -13,39 +12,34 @@ use crate::{
     testkit::{
         demo::CounterTypes,
         sim::{
-            configs::{self, machine_of},
-            machine::{Machine, add_member},
+            configs,
             observer::Observer,
-            scenes::slow_names::{SECOND_NS, TYPES},
+            scenes::{
+                fixtures::cluster::SimCluster,
+                slow_names::{SECOND_NS, TYPES},
+            },
         },
     },
 };
 
 /// Starts members with one service each. The observer reports each member's counter of type
 /// `counter_type` in place of the service's message count.
-fn start(
+fn start<S: ClusteredService + 'static>(
     members: usize,
     counter_type: i32,
-    mut service: impl FnMut() -> Box<dyn ClusteredService>,
-) -> (Simulation, Observer) {
-    let mut simulation = Simulation::new(configs::world(5));
+    mut service: impl FnMut() -> S,
+) -> SimCluster {
+    let mut cluster = SimCluster::new(configs::world(5), members);
     let types = CounterTypes {
         count: counter_type,
         ..TYPES
     };
-    let (all, mut observer) = (configs::members(members), Observer::new(members, types));
+    cluster.observer = Observer::new(members, types);
     for member in 0..members {
-        let settings = configs::node(&all, member, ThreadingMode::Dedicated);
-        let name = format!("node{member}");
-        let mut machine = Machine::new(&mut simulation, &name, machine_of(member));
-        let service = service();
-        let started = machine.start(&mut simulation, &settings, |builder| {
-            add_member(builder, &settings, service)
-        });
-        started.unwrap();
-        observer.on_start(member, &simulation.names(machine.host));
+        let settings = configs::node(&configs::members(members), member, ThreadingMode::Dedicated);
+        cluster.start(member, &settings, service());
     }
-    (simulation, observer)
+    cluster
 }
 
 /// Schedules a new timer whenever one fires, and reports how late each one fired.
@@ -97,13 +91,11 @@ impl ClusteredService for Ticking {
 #[test]
 fn a_thread_that_has_nothing_to_do_wakes_for_the_next_timer() {
     let (late, late_receiver): (_, Receiver<i64>) = channel();
-    let (mut simulation, _) = start(1, type_id::CLUSTER_NODE_ROLE, || {
-        Box::new(Ticking {
-            deadline: 0,
-            late: late.clone(),
-        })
+    let mut cluster = start(1, type_id::CLUSTER_NODE_ROLE, || Ticking {
+        deadline: 0,
+        late: late.clone(),
     });
-    simulation.run_for(10 * SECOND_NS);
+    cluster.simulation.run_for(10 * SECOND_NS);
     let late: Vec<i64> = late_receiver.try_iter().collect();
     assert!(late.len() > 100, "{}", late.len());
     assert!(late.iter().all(|late| *late == 0), "{late:?}");
@@ -141,7 +133,11 @@ impl ClusteredService for Selfish {
 #[test]
 fn a_service_that_sends_only_where_it_leads_is_named_by_the_others() {
     let errors = type_id::CONSENSUS_MODULE_ERRORS;
-    let (mut simulation, mut observer) = start(3, errors, || Box::new(Selfish));
+    let SimCluster {
+        mut simulation,
+        mut observer,
+        ..
+    } = start(3, errors, || Selfish);
     while observer.leader().is_none() {
         simulation.run_for(SECOND_NS / 100);
         assert!(simulation.now_ns() < 20 * SECOND_NS);

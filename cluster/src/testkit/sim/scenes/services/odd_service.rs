@@ -1,16 +1,15 @@
 //! Tests of a non-deterministic service, such as one that depends on a hash map's iteration order.
 //! The member that diverges must be reported and must stop.
 
-use taranis_runtime::{config::Nanos, sim::Simulation};
+use taranis_runtime::config::Nanos;
 
 use crate::{
     consensus::{codecs::log::NewLeadershipTermEvent, diverged::StopDiverged},
     node::ThreadingMode,
     service::{ClientSession, Cluster, ClusteredService, ServiceError},
     testkit::sim::{
-        configs::{self, machine_of},
-        machine::{Machine, add_member},
-        scenes::slow_names::SECOND_NS,
+        configs,
+        scenes::{fixtures::cluster::SimCluster, slow_names::SECOND_NS},
     },
 };
 
@@ -69,37 +68,32 @@ impl ClusteredService for Clockwork {
 
 /// Runs a cluster until the diverging member `odd` stops, and returns the reported errors.
 fn faults_of(odd: usize, digest: fn(&Clockwork) -> Option<u64>) -> String {
-    let mut simulation = Simulation::new(configs::world(1));
+    let mut cluster = SimCluster::new(configs::world(1), MEMBERS);
     let members = configs::members(MEMBERS);
-    let mut machines = Vec::new();
+
     for member in 0..MEMBERS {
         let mut settings = configs::node(&members, member, ThreadingMode::Dedicated);
         settings.cluster.context.snapshot_interval = Nanos(0);
         settings.cluster.context.stop_diverged = StopDiverged::Always;
-        let mut machine = Machine::new(
-            &mut simulation,
-            &format!("node{member}"),
-            machine_of(member),
-        );
+
         let service = Clockwork {
             is_odd: member == odd,
             fired: 0,
             digest,
         };
-        let started = machine.start(&mut simulation, &settings, |builder| {
-            add_member(builder, &settings, Box::new(service))
-        });
-        started.unwrap();
-        machines.push(machine);
+        cluster.start(member, &settings, service);
     }
-    let lives = |simulation: &Simulation, member: usize| machines[member].is_alive(simulation);
-    while lives(&simulation, odd) {
-        assert!(simulation.now_ns() < 30 * SECOND_NS, "nobody notices");
-        simulation.run_for(SECOND_NS / 10);
+
+    while cluster.is_alive(odd) {
+        assert!(
+            cluster.simulation.now_ns() < 30 * SECOND_NS,
+            "nobody notices"
+        );
+        cluster.simulation.run_for(SECOND_NS / 10);
     }
     let others = (0..MEMBERS).filter(|member| *member != odd);
-    assert!(others.into_iter().all(|member| lives(&simulation, member)));
-    let faults = simulation.take_faults();
+    assert!(others.into_iter().all(|member| cluster.is_alive(member)));
+    let faults = cluster.simulation.take_faults();
     let texts: Vec<_> = faults.into_iter().map(|(_, text)| text).collect();
     texts.join("\n")
 }

@@ -6,17 +6,16 @@ use std::{
     sync::mpsc::{Receiver, Sender, channel},
 };
 
-use taranis_runtime::{config::Nanos, cycle::Rng, sim::Simulation};
+use taranis_runtime::{config::Nanos, cycle::Rng};
 
 use crate::{
     consensus::codecs::log::NewLeadershipTermEvent,
-    node::{Members, ThreadingMode},
+    node::ThreadingMode,
     service::{ClientSession, Cluster, ClusteredService, ServiceError, Snapshot, SnapshotReader},
     testkit::sim::{
         configs,
-        machine::{Machine, add_member},
-        observer::Observer,
-        scenes::slow_names::{SECOND_NS, TYPES},
+        machine::add_member,
+        scenes::{fixtures::cluster::SimCluster, slow_names::SECOND_NS},
     },
 };
 
@@ -179,10 +178,7 @@ fn words<const N: usize>(bytes: &[u8]) -> [i64; N] {
 }
 
 struct World {
-    simulation: Simulation,
-    machines: Vec<Machine>,
-    members: Members,
-    observer: Observer,
+    cluster: SimCluster,
     mode: ThreadingMode,
     report_sender: Sender<ProgressReport>,
     reports: Receiver<ProgressReport>,
@@ -193,15 +189,9 @@ struct World {
 
 impl World {
     fn start(seed: u64, mode: ThreadingMode) -> Self {
-        let mut simulation = Simulation::new(configs::world(seed));
-        let machines = (0..MEMBERS).map(|member| Machine::node(&mut simulation, member));
-        let machines = machines.collect();
         let (report_sender, reports) = channel();
         let mut world = Self {
-            simulation,
-            machines,
-            members: configs::members(MEMBERS),
-            observer: Observer::new(MEMBERS, TYPES),
+            cluster: SimCluster::new(configs::world(seed), MEMBERS),
             mode,
             report_sender,
             reports,
@@ -213,7 +203,7 @@ impl World {
     }
 
     fn start_member(&mut self, member: usize) {
-        let mut settings = configs::node(&self.members, member, self.mode);
+        let mut settings = configs::node(&configs::members(MEMBERS), member, self.mode);
         settings.cluster.context.service_count = SERVICES;
         settings.cluster.context.snapshot_interval = Nanos(2_000_000_000);
         let chain = |id| {
@@ -224,8 +214,7 @@ impl World {
                 report_sender: self.report_sender.clone(),
             })
         };
-        let observed = (&mut self.observer, member);
-        self.machines[member].start_member(&mut self.simulation, observed, &settings, |builder| {
+        self.cluster.start_with(member, &settings, |builder| {
             add_member(builder, &settings, chain(0))?;
             builder.add_service_as(&settings, 2, chain(2))?;
             builder.add_service_as(&settings, 1, chain(1))
@@ -233,15 +222,14 @@ impl World {
     }
 
     fn kill(&mut self, member: usize, steps: u64) {
-        let observed = (&mut self.observer, member);
-        self.machines[member].kill_member(&mut self.simulation, observed, steps);
+        self.cluster.kill(member, steps);
         self.seen[member] = Default::default();
     }
 
     fn run_until(&mut self, what: &str, mut holds: impl FnMut(&mut Self) -> bool) {
-        let until_ns = self.simulation.now_ns() + 120 * SECOND_NS;
+        let until_ns = self.cluster.simulation.now_ns() + 120 * SECOND_NS;
         loop {
-            self.simulation.run_for(SECOND_NS / 20);
+            self.cluster.simulation.run_for(SECOND_NS / 20);
             for report in self.reports.try_iter() {
                 self.seen[report.member][report.service] = report.seen;
                 self.loaded += usize::from(report.is_loaded);
@@ -249,12 +237,11 @@ impl World {
             if holds(self) {
                 return;
             }
-            let lives = |machine: &Machine| machine.is_alive(&self.simulation);
-            let all_live = self.machines.iter().all(lives);
-            if !all_live || self.simulation.now_ns() > until_ns {
+            let all_live = (0..MEMBERS).all(|member| self.cluster.is_alive(member));
+            if !all_live || self.cluster.simulation.now_ns() > until_ns {
                 panic!(
                     "{what}: {:?}\n{:?}",
-                    self.simulation.take_faults(),
+                    self.cluster.simulation.take_faults(),
                     self.seen
                 );
             }
@@ -262,7 +249,7 @@ impl World {
     }
 
     fn has_settled(&mut self) -> bool {
-        self.observer.are_settled(0..MEMBERS)
+        self.cluster.observer.are_settled(0..MEMBERS)
     }
 }
 
@@ -273,8 +260,8 @@ fn messages_come_once(seed: u64, mode: ThreadingMode) -> usize {
     let mut world = World::start(seed, mode);
     world.run_until("a first leader", World::has_settled);
     for round in 0..5 {
-        world.simulation.run_for(rng.u64(..SECOND_NS));
-        let leader = world.observer.leader().unwrap_or(0);
+        world.cluster.simulation.run_for(rng.u64(..SECOND_NS));
+        let leader = world.cluster.observer.leader().unwrap_or(0);
         let killed = match round % 3 {
             0 | 1 => vec![leader],
             _ => (0..MEMBERS).collect(),
@@ -283,7 +270,7 @@ fn messages_come_once(seed: u64, mode: ThreadingMode) -> usize {
             world.kill(*member, rng.u64(..2_000));
         }
         if killed.len() == 1 {
-            world.simulation.run_for(rng.u64(..3 * SECOND_NS));
+            world.cluster.simulation.run_for(rng.u64(..3 * SECOND_NS));
         }
         killed.iter().for_each(|member| world.start_member(*member));
         world.run_until("all are back", World::has_settled);

@@ -20,9 +20,9 @@ use crate::{
     service::{ClientSession, Cluster, ClusteredService, ServiceError, Snapshot, SnapshotReader},
     testkit::sim::{
         configs::{self, AERON_DIR, DATA_DIR, machine_of},
-        machine::{Machine, add_backup, add_member},
+        machine::add_backup,
         observer::Observer,
-        scenes::slow_names::{SECOND_NS, TYPES},
+        scenes::{fixtures::cluster::SimCluster, slow_names::SECOND_NS},
     },
 };
 
@@ -149,25 +149,15 @@ pub(crate) fn backed_up(simulation: &Simulation, host: HostId) -> Option<i64> {
 }
 
 struct World {
-    simulation: Simulation,
+    cluster: SimCluster,
     members: Members,
-    machines: Vec<Machine>,
-    observer: Observer,
 }
 
 impl World {
     fn start(seed: u64) -> Self {
-        let mut simulation = Simulation::new(configs::world(seed));
-        let machines = (0..=RESTORED).map(|at| {
-            let name = format!("machine{at}");
-            Machine::new(&mut simulation, &name, machine_of(at))
-        });
-        let machines = machines.collect();
         let mut world = Self {
-            simulation,
+            cluster: SimCluster::new(configs::world(seed), RESTORED + 1),
             members: configs::members(MEMBERS),
-            machines,
-            observer: Observer::new(RESTORED + 1, TYPES),
         };
         for member in 0..MEMBERS {
             let settings = configs::node(&world.members, member, ThreadingMode::OneCore);
@@ -183,48 +173,47 @@ impl World {
     }
 
     fn start_member(&mut self, at: usize, settings: NodeSettings) {
-        let machine = &mut self.machines[at];
-        let observed = (&mut self.observer, at);
-        machine.start_member(&mut self.simulation, observed, &settings, |builder| {
-            add_member(builder, &settings, Box::new(Ticking::default()))
-        });
+        self.cluster.start(at, &settings, Ticking::default());
     }
 
     fn start_backup(&mut self) {
         let settings = backup_settings(&self.members);
-        let machine = &mut self.machines[BACKUP];
-        let started = machine.start(&mut self.simulation, &settings, |builder| {
+        let machine = &mut self.cluster.machines[BACKUP];
+        let started = machine.start(&mut self.cluster.simulation, &settings, |builder| {
             add_backup(builder, &settings)
         });
         started.unwrap();
     }
 
     fn until(&mut self, what: &str, mut holds: impl FnMut(&mut Observer) -> bool) {
-        let until_ns = self.simulation.now_ns() + 60 * SECOND_NS;
+        let until_ns = self.cluster.simulation.now_ns() + 60 * SECOND_NS;
         let mut faults = Vec::new();
-        while !holds(&mut self.observer) {
-            self.simulation.run_for(SECOND_NS / 10);
-            faults.extend(self.simulation.take_faults());
-            assert!(self.simulation.now_ns() < until_ns, "{what}: {faults:?}");
+        while !holds(&mut self.cluster.observer) {
+            self.cluster.simulation.run_for(SECOND_NS / 10);
+            faults.extend(self.cluster.simulation.take_faults());
+            assert!(
+                self.cluster.simulation.now_ns() < until_ns,
+                "{what}: {faults:?}"
+            );
         }
     }
 
     fn whole(&self) -> Option<i64> {
-        backed_up(&self.simulation, self.machines[BACKUP].host)
+        backed_up(&self.cluster.simulation, self.cluster.machines[BACKUP].host)
     }
 
     /// Kills the backup after `after_ns` plus `steps` simulation steps. Returns the highest
     /// position that it reported as backed up.
     fn kill_backup(&mut self, after_ns: u64, steps: u64) -> i64 {
-        let (until_ns, mut whole) = (self.simulation.now_ns() + after_ns, -1);
+        let (until_ns, mut whole) = (self.cluster.simulation.now_ns() + after_ns, -1);
         let mut is_killed = false;
-        while self.machines[BACKUP].is_alive(&self.simulation) {
+        while self.cluster.is_alive(BACKUP) {
             whole = whole.max(self.whole().unwrap_or(-1));
-            if !is_killed && self.simulation.now_ns() >= until_ns {
+            if !is_killed && self.cluster.simulation.now_ns() >= until_ns {
                 is_killed = true;
-                self.machines[BACKUP].kill_after(&mut self.simulation, steps);
+                self.cluster.machines[BACKUP].kill_after(&mut self.cluster.simulation, steps);
             }
-            self.simulation.run_for(LOOK_NS);
+            self.cluster.simulation.run_for(LOOK_NS);
         }
         whole
     }
@@ -232,14 +221,25 @@ impl World {
     /// Starts a single-member cluster on another machine from a copy of the backup's files, and
     /// returns its commit position.
     fn restore(&mut self) -> i64 {
-        self.machines[RESTORED].wipe(&mut self.simulation);
-        let (from, to) = (self.machines[BACKUP].host, self.machines[RESTORED].host);
+        self.cluster.machines[RESTORED].wipe(&mut self.cluster.simulation);
+        let (from, to) = (
+            self.cluster.machines[BACKUP].host,
+            self.cluster.machines[RESTORED].host,
+        );
         for directory in ["archive", "cluster"] {
             let directory = Path::new(DATA_DIR).join(directory);
-            for file in self.simulation.list(from, &directory).unwrap_or_default() {
+            for file in self
+                .cluster
+                .simulation
+                .list(from, &directory)
+                .unwrap_or_default()
+            {
                 let path = directory.join(file.name);
-                if let Ok(bytes) = self.simulation.read_file(from, &path) {
-                    self.simulation.write_file(to, &path, &bytes).unwrap();
+                if let Ok(bytes) = self.cluster.simulation.read_file(from, &path) {
+                    self.cluster
+                        .simulation
+                        .write_file(to, &path, &bytes)
+                        .unwrap();
                 }
             }
         }
@@ -249,12 +249,12 @@ impl World {
                 .shown(RESTORED)
                 .is_some_and(|shown| shown.is_leader())
         });
-        self.simulation.run_for(SECOND_NS / 10);
-        let shown = self.observer.shown(RESTORED).unwrap();
+        self.cluster.simulation.run_for(SECOND_NS / 10);
+        let shown = self.cluster.observer.shown(RESTORED).unwrap();
         assert!(
-            self.machines[RESTORED].is_alive(&self.simulation),
+            self.cluster.is_alive(RESTORED),
             "{:?}",
-            self.simulation.take_faults()
+            self.cluster.simulation.take_faults()
         );
         self.kill_alone();
         shown.commit_position
@@ -269,9 +269,9 @@ impl World {
     }
 
     fn kill_alone(&mut self) {
-        self.machines[RESTORED].kill_after(&mut self.simulation, 0);
-        self.simulation.run_for(LOOK_NS);
-        self.observer.on_kill(RESTORED);
+        self.cluster.machines[RESTORED].kill_after(&mut self.cluster.simulation, 0);
+        self.cluster.simulation.run_for(LOOK_NS);
+        self.cluster.observer.on_kill(RESTORED);
     }
 }
 
@@ -291,7 +291,7 @@ fn a_member_can_be_restored_from_a_backup_that_was_killed_at_any_time() {
                 restored >= most,
                 "seed {seed}, kill {kill}: at {restored}, and the backup had {most}"
             );
-            world.simulation.run_for(rng.u64(0..SECOND_NS));
+            world.cluster.simulation.run_for(rng.u64(0..SECOND_NS));
         }
         assert!(most > 0, "seed {seed}: no backup was ever whole");
     }
