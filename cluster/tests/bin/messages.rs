@@ -286,3 +286,23 @@ fn requests_are_answered_one_by_one_with_and_without_a_driver() {
     let answer = succeeded(finish(start(&node.dir, &once), &bid(4, 40)));
     assert_eq!(Answer::decode(&answer).unwrap().number, 4);
 }
+
+#[test]
+fn a_request_logs_in_with_the_flags_of_the_admin_commands() {
+    let (disk, ports) = (FreshDir::on_disk("bin-request-user"), free_ports(1));
+    let (ingress, config) = (format!("127.0.0.1:{}", ports[0]), config(&disk));
+    let members = format!("cluster.members=0,{ingress}{}", ",127.0.0.1:0".repeat(4));
+    let (users, password) = (disk.join("users"), disk.join("password"));
+    let hash = "$2y$04$aIEZqjCT4k.SKjGG5o4EIepZ/3XZPdkygEcbsFsoXxIfRzPig0GYG";
+    std::fs::write(&users, format!("ann:{hash}\n")).unwrap();
+    let users = format!("cluster.users={}", users.display());
+    let arguments = ["--config", &config, "--set", &members, "--set", &users];
+    let node = DriverProcess::start_command("bin-request-user", "node", &arguments);
+    for (text, status) in [("secret\r\n", 0), ("wrong\n", 1)] {
+        std::fs::write(&password, text).unwrap();
+        let line = format!("request --query bids --endpoints {ingress} --user ann --password-file");
+        let arguments: Vec<_> = line.split(' ').chain(password.to_str()).collect();
+        let ended = finish(start(&node.dir, &arguments), b"");
+        assert_eq!(ended.status.code(), Some(status), "{ended:?}");
+    }
+}

@@ -261,10 +261,8 @@ fn a_local_cluster_works_as_printed_survives_a_kill_and_ends_with_ctrl_c() {
         )
     };
     for port in [port, port + 100] {
-        run(&format!(
-            "request --endpoints 127.0.0.1:{port} --hex {}",
-            "00".repeat(24)
-        ));
+        let line = format!("request --endpoints 127.0.0.1:{port} --query bids");
+        assert_eq!(run(&line), "5\n");
     }
     assert!(
         !run(&format!(

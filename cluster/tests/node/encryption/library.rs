@@ -32,6 +32,20 @@ fn a_member_of_the_library_serves_clients_and_the_remote_tool_under_require() {
     ]);
     let (is_done, output) = run(&mut request);
     assert!(is_done, "{output}");
+    // The flags have the same effect as the variables.
+    let mut request = nodes.client_command();
+    end_with_this_thread(&mut request);
+    request.args([
+        "request",
+        "--query",
+        "bids",
+        "--endpoints",
+        &nodes.ingress_endpoints,
+    ]);
+    request.arg("--key").arg(keys.path("client"));
+    request.arg("--trusted").arg(keys.path("trusted"));
+    let (is_done, output) = run(&mut request);
+    assert!(is_done, "{output}");
     let (_, status) = run(&mut keys.tool(&nodes, Some("operator"), "status"));
     assert!(status.contains("LEADER"), "{status}");
     running.stop().unwrap();
