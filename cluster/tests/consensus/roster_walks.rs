@@ -55,6 +55,14 @@ fn a_split_vote_does_not_repeat_itself_for_ever_09_19_4_m() {
     }
 }
 
+/// In these walks a leader restarts with a longer heartbeat timeout than its peers have.
+#[test]
+fn a_leader_admits_a_process_that_it_heard_within_its_own_timeout_09_19_4_k() {
+    for (is_harsh, seed) in [(false, 6_705), (true, 3_202)] {
+        assert_eq!(run(&plan(is_harsh, None), seed, 1).broken, []);
+    }
+}
+
 /// Random walks find the other flaws too rarely, so `model_test/rosters/scripts.rs` shows those.
 #[test]
 fn walks_fail_without_each_rule_09_19_4_k() {

@@ -51,6 +51,9 @@ enum RosterMessage {
 #[derive(Debug)]
 pub(crate) struct RosterProcess {
     membership: Membership,
+    /// The heartbeat timeout with which the membership started. The model of reads changes the
+    /// setting later.
+    timeout_ns: i64,
     view: View,
     writes: Vec<Write>,
     /// The latest `Hello` of each other process, with its member id and the time of its arrival.
@@ -119,6 +122,7 @@ impl Rosters {
         membership.set_identity(identity);
         process.roster = Some(RosterProcess {
             membership,
+            timeout_ns: settings.leader_heartbeat_timeout_ns,
             view: View::default(),
             writes: Vec::new(),
             hellos: Vec::new(),
@@ -348,8 +352,8 @@ fn in_force(world: &World, index: usize) -> Option<&Roster> {
 fn silent_newcomer(world: &World, index: usize, next: &Roster) -> Option<i32> {
     let (leader, old) = (&world.members[index], in_force(world, index)?);
     (leader.is_settled() == Some((next.stamp.term, true))).then_some(())?;
-    let hellos = &leader.process.as_ref()?.roster.as_ref()?.hellos;
-    let since_ns = world.now_ns() - leader.settings.leader_heartbeat_timeout_ns;
+    let process = leader.process.as_ref()?.roster.as_ref()?;
+    let (hellos, since_ns) = (&process.hellos, world.now_ns() - process.timeout_ns);
     let is_heard = |new| {
         hellos
             .iter()
