@@ -23,18 +23,23 @@ pub fn left_out(why: &str) {
     omit(&format!("left out here, as {why}"));
 }
 
-/// Prints an omission, and appends it with the test's name to the file that `TARANIS_OMISSIONS`
-/// names. A file also receives the omissions of child processes whose output a test captures.
+/// Prints an omission, and records it in the file that `TARANIS_OMISSIONS` names.
 pub(super) fn omit(text: &str) {
     say(text);
-    let Some(path) = std::env::var_os("TARANIS_OMISSIONS") else {
+    record("TARANIS_OMISSIONS", text);
+}
+
+/// Appends `text` with the test's name to the file that `variable` names, if it is set. A file also
+/// receives the lines of child processes whose output a test captures.
+pub(super) fn record(variable: &str, text: &str) {
+    let Some(path) = std::env::var_os(variable) else {
         return;
     };
     let (thread, text) = (thread::current(), text.replace('\n', " "));
     let line = format!("{}: {text}\n", thread.name().unwrap_or("unnamed"));
     let file = OpenOptions::new().create(true).append(true).open(&path);
     if let Err(error) = file.and_then(|mut file| file.write_all(line.as_bytes())) {
-        panic!("TARANIS_OMISSIONS={}: {error}", path.display());
+        panic!("{variable}={}: {error}", path.display());
     }
 }
 

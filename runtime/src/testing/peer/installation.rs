@@ -7,7 +7,7 @@ use std::{
     sync::OnceLock,
 };
 
-use crate::testing::skip::{omit, skipped};
+use crate::testing::skip::{omit, record, skipped};
 
 /// The oldest release of Aeron that the tests run against. `.ci/run` fetches and requires it.
 pub const AERON_VERSION: &str = "1.47.4";
@@ -34,6 +34,8 @@ impl Installation {
 
     fn find() -> &'static Result<Self, String> {
         static FOUND: OnceLock<Result<Installation, String>> = OnceLock::new();
+        // `.ci/run` repeats the tests on this list with the newest Aeron.
+        record("TARANIS_PEER_USERS", "uses Aeron");
         FOUND.get_or_init(|| {
             Ok(Self {
                 java: find_java()?,
