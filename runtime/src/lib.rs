@@ -24,6 +24,8 @@
 
 // Internal modules are hidden from the documentation. They stay visible to Clippy, because the lint
 // `missing_docs` skips hidden items.
+#[cfg_attr(not(clippy), doc(hidden))]
+pub mod __private;
 pub mod agent;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod bus_error;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use taranis_runtime::{__private::Readiness, scheduler::Probe};
 use taranis_transport::{
     client::{ImageInfo, Subscription},
     log::Action,
@@ -19,10 +20,6 @@ pub(crate) struct ControlStreams {
 impl ControlStreams {
     pub(super) fn new(subscriptions: Vec<Subscription>) -> Self {
         Self { subscriptions }
-    }
-
-    pub(super) fn has_work(&mut self) -> bool {
-        self.subscriptions.iter_mut().any(Subscription::has_work)
     }
 
     /// Returns the ids of all images, if an image has arrived or gone since the last poll.
@@ -48,5 +45,12 @@ impl ControlStreams {
             work += fragments.max(1);
         }
         work
+    }
+}
+
+impl Readiness for ControlStreams {
+    #[inline]
+    fn has_input(&mut self, _: Probe) -> bool {
+        self.subscriptions.iter_mut().any(Subscription::has_work)
     }
 }

@@ -5,7 +5,9 @@
 //! is in progress, it runs all components.
 
 use taranis_runtime::{
+    __private::{Readiness, Schedule},
     clock::Now,
+    composite,
     cycle::{Cycle, Rng},
     scheduler::{Depth, Probe},
 };
@@ -40,22 +42,25 @@ pub(crate) enum FatalError {
     Worker(#[from] SessionsLost),
 }
 
-/// The owner of the conductor's components. It dispatches duty cycles here, requests in
-/// `requests.rs`, and queued catalog edits in `edits.rs`.
-pub(crate) struct ConductorState {
-    pub(super) services: Services,
-    pub(super) control: ControlStreams,
-    pub(super) recordings: Recordings,
-    pub(super) replays: Replays,
-    pub(super) replications: Replications,
-    pub(super) segments: Segments,
-    pub(super) listings: Listings,
-    pub(super) tokens: Tokens,
-    counters: Counters,
-    /// Whether the next duty cycle must run all components.
-    is_busy: bool,
-    /// The earliest deadline of the components.
-    deadline_ns: i64,
+composite! {
+    /// The owner of the conductor's components. It dispatches duty cycles here, requests in
+    /// `requests.rs`, and queued catalog edits in `edits.rs`.
+    pub(crate) struct ConductorState {
+        data {
+            /// What the components reported after the last duty cycle. While it is busy, the next
+            /// one runs them all.
+            schedule: Schedule,
+            pub(super) tokens: Tokens,
+        }
+        pub(super) control: ControlStreams,
+        pub(super) recordings: Recordings,
+        pub(super) replays: Replays,
+        pub(super) replications: Replications,
+        pub(super) segments: Segments,
+        pub(super) listings: Listings,
+        counters: Counters,
+        pub(super) services: Services,
+    }
 }
 
 impl ConductorState {
@@ -95,8 +100,10 @@ impl ConductorState {
             listings: Listings::default(),
             tokens: Tokens::new(setup.token_key, rng),
             counters,
-            is_busy: true,
-            deadline_ns: i64::MIN,
+            schedule: Schedule {
+                is_busy: true,
+                ..Schedule::IDLE
+            },
         }
     }
 
@@ -107,11 +114,7 @@ impl ConductorState {
     }
 
     fn has_control_work(&mut self, probe: Probe) -> bool {
-        self.is_busy
-            || self.control.has_work()
-            || self.recordings.has_changes()
-            || self.replays.has_changes()
-            || self.services.sessions.has_lost_client(probe)
+        self.schedule.is_busy || self.has_input(probe)
     }
 
     /// Takes the recorder's completions, and returns their number. Any others remain in the queue.
@@ -131,15 +134,15 @@ impl ConductorState {
             work += self.turn_all(cycle)?;
         } else {
             work += self.recordings.recorders_mut().turn_recorder(cycle);
-            if now_ns >= self.deadline_ns {
+            if now_ns >= self.schedule.exact_ns {
                 work += self.turn_timers(probe);
             }
         }
-        if self.is_busy {
+        if self.schedule.is_busy {
             // Operations in progress wait for streams and timeouts, which they poll.
             cycle.wake.tick(cycle.now);
         }
-        cycle.wake.at(self.deadline_ns);
+        cycle.wake.at(self.schedule.exact_ns);
         self.counters.request_wake(cycle.now, cycle.wake);
         Ok(work)
     }
@@ -151,17 +154,9 @@ impl ConductorState {
         work += self.turn_components(cycle)?;
         self.recordings.recorders().link().check()?;
         self.replays.link().check()?;
+        self.schedule = Schedule::of(self);
         // One component's work may enable another's, so the next duty cycle runs them all again.
-        self.is_busy = work > 0
-            || self.services.store.is_busy()
-            || self.services.sessions.is_busy()
-            || self.recordings.is_busy()
-            || self.replays.is_busy()
-            || self.replications.is_busy()
-            || self.segments.is_busy()
-            || self.listings.is_busy()
-            || self.counters.is_busy();
-        self.find_deadline();
+        self.schedule.is_busy |= work > 0;
         Ok(work + beats)
     }
 
@@ -173,24 +168,17 @@ impl ConductorState {
         } = &mut self.services;
         let count = sessions.len();
         let work = sessions.turn(probe, aeron.counters());
-        self.is_busy = sessions.is_busy()
-            || sessions.len() != count
-            || probe.now.mono_ns >= self.segments.deadline_ns();
-        self.find_deadline();
+        let has_closed = sessions.len() != count;
+        self.schedule = Schedule::of(self);
+        // Any other component's timer needs a full duty cycle.
+        self.schedule.is_busy |=
+            has_closed || probe.now.mono_ns >= Schedule::of(&self.segments).exact_ns;
         work + beats
     }
 
     fn take_time(&mut self, now: Now) -> usize {
         self.services.now = now;
         self.services.health.turn(now)
-    }
-
-    fn find_deadline(&mut self) {
-        let Services {
-            health, sessions, ..
-        } = &self.services;
-        let deadline_ns = health.deadline_ns().min(sessions.deadline_ns());
-        self.deadline_ns = deadline_ns.min(self.segments.deadline_ns());
     }
 
     fn turn_components(&mut self, cycle: &mut Cycle<'_>) -> Result<usize, FatalError> {
@@ -266,7 +254,7 @@ impl ConductorState {
         recorders.link_mut().check_closing(now_ns)?;
         self.replays.link_mut().check_closing(now_ns)?;
         Ok(recorders.len() == 0
-            && !self.replays.is_busy()
+            && self.replays.len() == 0
             && self.segments.is_finished()
             && !self.services.store.is_writing())
     }

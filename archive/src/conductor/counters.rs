@@ -1,6 +1,7 @@
 //! The counters that the archive publishes through its media driver (07 §11).
 
 use taranis_runtime::{
+    __private::{Due, Readiness, Schedule},
     clock::Now,
     config::{Nanos, Setting},
     io::Wake,
@@ -86,11 +87,6 @@ impl Counters {
         }
     }
 
-    /// Returns whether the driver has yet to add a counter.
-    pub(super) fn is_busy(&self) -> bool {
-        self.gauges.iter().any(Gauge::is_pending) || self.cycles.is_pending()
-    }
-
     pub(super) fn show(&mut self, totals: Totals) {
         let [errors, sessions, recordings, replays] = &mut self.gauges;
         errors.show(totals.errors);
@@ -162,4 +158,12 @@ pub(super) fn session_counter(
 
 fn suffix(archive_id: i64) -> String {
     format!(" - archiveId={archive_id}")
+}
+
+impl Readiness for Counters {
+    fn add_deadlines(&self, schedule: &mut Schedule) {
+        // The driver may have yet to add a counter.
+        let is_pending = self.gauges.iter().any(Gauge::is_pending) || self.cycles.is_pending();
+        schedule.add(Due::busy_if(is_pending));
+    }
 }

@@ -1,6 +1,11 @@
 //! The archive's heartbeat and error log, which are both in its mark file.
 
-use taranis_runtime::{clock::Now, log_limiter::LogLimiter, mem::error_log::WARNING_PREFIX};
+use taranis_runtime::{
+    __private::{Due, Readiness, Schedule},
+    clock::Now,
+    log_limiter::LogLimiter,
+    mem::error_log::WARNING_PREFIX,
+};
 
 use crate::mark::ArchiveMark;
 
@@ -30,10 +35,6 @@ impl Health {
     pub(super) fn turn(&mut self, now: Now) -> usize {
         self.now = now;
         usize::from(self.mark.beat(now))
-    }
-
-    pub(super) fn deadline_ns(&self) -> i64 {
-        self.mark.next_beat_ns()
     }
 
     pub(super) fn signal_terminated(&self) {
@@ -74,5 +75,11 @@ impl Health {
         if let Some(again) = self.limiter.admit(text, self.now.mono_ns) {
             tracing::warn!("{text}{again}");
         }
+    }
+}
+
+impl Readiness for Health {
+    fn add_deadlines(&self, schedule: &mut Schedule) {
+        schedule.add(Due::At(self.mark.next_beat_ns()));
     }
 }

@@ -3,7 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use taranis_runtime::sbe::Message as _;
+use taranis_runtime::{
+    __private::{Due, Readiness, Schedule},
+    sbe::Message as _,
+};
 use taranis_transport::uri::ChannelUri;
 
 use super::{
@@ -132,10 +135,6 @@ impl Listings {
         Ok(())
     }
 
-    pub(super) fn is_busy(&self) -> bool {
-        !self.listings.is_empty()
-    }
-
     /// Continues every listing whose session can accept more responses, and drops those whose
     /// session has ended.
     pub(super) fn turn(&mut self, store: &CatalogStore, sessions: &mut Sessions) -> usize {
@@ -224,4 +223,10 @@ fn describe(catalog: &Catalog, id: i64, session: &mut ControlSession, correlatio
         session.send(message);
     }
     exists
+}
+
+impl Readiness for Listings {
+    fn add_deadlines(&self, schedule: &mut Schedule) {
+        schedule.add(Due::busy_if(!self.listings.is_empty()));
+    }
 }

@@ -1,6 +1,7 @@
 //! The conductor's side of a replication. It validates the request, creates or extends the
 //! destination recording, and signals the result (07 §8).
 
+use taranis_runtime::__private::{Due, Readiness, Schedule};
 use taranis_transport::uri::{ChannelUri, keys};
 
 use super::{
@@ -109,10 +110,6 @@ impl Replications {
         for mut replication in self.replications.drain(..) {
             replication.end(None, sessions, recordings);
         }
-    }
-
-    pub(super) fn is_busy(&self) -> bool {
-        !self.replications.is_empty()
     }
 
     /// Runs one duty cycle of all replications. It must run after the recorder and before
@@ -493,4 +490,10 @@ fn response_channel(settings: &ArchiveSettings) -> Result<String, Refusal> {
                     "control_response_channel is needed for replication: control_channel=\"{channel}\" has no endpoint to derive it from"
                 ))
             })
+}
+
+impl Readiness for Replications {
+    fn add_deadlines(&self, schedule: &mut Schedule) {
+        schedule.add(Due::busy_if(!self.replications.is_empty()));
+    }
 }

@@ -4,6 +4,7 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use taranis_runtime::{
+    __private::{Due, Readiness, Schedule},
     clock::Now,
     idmap::IdMap,
     mem::counters::CountersReader,
@@ -235,31 +236,6 @@ impl Sessions {
         work
     }
 
-    /// Returns whether a session is connecting, closing, or has messages to send.
-    pub(super) fn is_busy(&self) -> bool {
-        self.next_ns == ALWAYS || !self.held.is_empty()
-    }
-
-    /// Returns the time at which the first idle session has to run.
-    pub(super) fn deadline_ns(&self) -> i64 {
-        if self.next_ns != ALWAYS {
-            return self.next_ns;
-        }
-        let mut timers = self.schedule.range((ALWAYS + 1, i64::MIN)..);
-        timers.next().map_or(i64::MAX, |(due_ns, _)| *due_ns)
-    }
-
-    /// Returns whether the client of an idle session has disconnected, and makes that session due.
-    pub(super) fn has_lost_client(&mut self, probe: Probe) -> bool {
-        self.checks = self.checks.wrapping_add(1);
-        if probe.depth == Depth::Quick && !self.checks.is_multiple_of(CHECKS_PER_SCAN) {
-            return self.next_ns == ALWAYS;
-        }
-        let mut sessions = self.sessions.iter();
-        let lost = sessions.find_map(|(id, one)| one.session.is_disconnected().then_some(id));
-        lost.inspect(|id| self.reschedule(*id, ALWAYS)).is_some()
-    }
-
     /// Runs the sessions that are due, and returns the work count.
     pub(super) fn turn(&mut self, probe: Probe, counters: &CountersReader) -> usize {
         let now_ns = probe.now.mono_ns;
@@ -319,5 +295,30 @@ impl Sessions {
     fn find_next(&mut self) {
         let first = self.schedule.first();
         self.next_ns = first.map_or(i64::MAX, |(due_ns, _)| *due_ns);
+    }
+}
+
+impl Readiness for Sessions {
+    fn add_deadlines(&self, schedule: &mut Schedule) {
+        // A session that is connecting, closing, or has messages to send is always due.
+        let is_always_due = self.next_ns == ALWAYS;
+        schedule.add(Due::busy_if(is_always_due || !self.held.is_empty()));
+        if !is_always_due {
+            schedule.add(Due::At(self.next_ns));
+        } else if let Some((due_ns, _)) = self.schedule.range((ALWAYS + 1, i64::MIN)..).next() {
+            schedule.add(Due::At(*due_ns));
+        }
+    }
+
+    #[inline]
+    fn has_input(&mut self, probe: Probe) -> bool {
+        // This finds an idle session whose client has disconnected, and makes it due.
+        self.checks = self.checks.wrapping_add(1);
+        if probe.depth == Depth::Quick && !self.checks.is_multiple_of(CHECKS_PER_SCAN) {
+            return self.next_ns == ALWAYS;
+        }
+        let mut sessions = self.sessions.iter();
+        let lost = sessions.find_map(|(id, one)| one.session.is_disconnected().then_some(id));
+        lost.inspect(|id| self.reschedule(*id, ALWAYS)).is_some()
     }
 }

@@ -3,7 +3,10 @@
 
 use std::collections::VecDeque;
 
-use taranis_runtime::io::{BlockingOps, Completion, FileOps};
+use taranis_runtime::{
+    __private::{Due, Readiness, Schedule},
+    io::{BlockingOps, Completion, FileOps},
+};
 use taranis_transport::client::Image;
 
 use super::refusal::Refusal;
@@ -143,11 +146,6 @@ impl CatalogStore {
         })
     }
 
-    /// Returns whether an edit or a write is queued or in progress.
-    pub(super) fn is_busy(&self) -> bool {
-        !self.edits.is_empty() || self.is_writing()
-    }
-
     pub(super) fn is_writing(&self) -> bool {
         !self.file.is_idle()
     }
@@ -169,5 +167,11 @@ impl CatalogStore {
         blocking_ops: &mut BlockingOps,
     ) -> Result<usize, CatalogWriteFailed> {
         self.file.work(files, blocking_ops)
+    }
+}
+
+impl Readiness for CatalogStore {
+    fn add_deadlines(&self, schedule: &mut Schedule) {
+        schedule.add(Due::busy_if(!self.edits.is_empty() || self.is_writing()));
     }
 }

@@ -4,6 +4,7 @@
 //! [`needs!`] which of the member's [`Resources`] it borrows, and reaches nothing else. Components
 //! never call each other: they publish an [`Event`], or an [`Activity`](super::control::Activity).
 
+pub(super) use taranis_runtime::__private::Due;
 use taranis_runtime::{clock::Now, cycle::Rng};
 use taranis_transport::client::Aeron;
 
@@ -106,31 +107,6 @@ macro_rules! needs {
 }
 pub(crate) use needs;
 
-/// When a component must be polled if no input arrives. Times are on the member's clock.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Due {
-    /// Never. A poll would find no work, which the simulator verifies.
-    Idle,
-    /// On each slow tick, which an idle member has about 20 times per second.
-    Periodic,
-    /// On each slow tick, which must then come every 10 ms. The component awaits something that
-    /// cannot be checked cheaply, such as a new connection.
-    Pending,
-    /// At this time.
-    At(i64),
-    /// At this time if the thread is awake, and otherwise at its next tick.
-    By(i64),
-    /// In every duty cycle, and at least once per millisecond.
-    Busy,
-}
-
-impl Due {
-    /// Returns `Busy` if `is_busy`, and otherwise `Idle`.
-    pub(super) const fn busy_if(is_busy: bool) -> Self {
-        if is_busy { Self::Busy } else { Self::Idle }
-    }
-}
-
 /// One concern of the consensus module. List it in [`components`](super::components).
 ///
 /// An error from any method stops the node. Report other errors with [`Faults::report`].
@@ -143,7 +119,8 @@ pub(crate) trait Component: Sized {
 
     fn new(needs: &mut Self::Needs<'_>) -> Self;
 
-    /// Returns when the component must be polled. It is asked before and after each duty cycle.
+    /// Returns when the component must be polled, on the member's clock. It is asked before and after
+    /// each duty cycle.
     fn due(&self, needs: &Self::Needs<'_>) -> Due;
 
     /// Returns whether work has arrived from outside the module. It is asked in each cycle of the

@@ -4,14 +4,13 @@
 //! The order is also the priority for room in the log: operator commands, snapshots, and session
 //! opens and closes come before the messages of services and clients.
 
-use taranis_runtime::clock::Now;
+use taranis_runtime::{__private::Schedule, clock::Now};
 
 use super::{
     component::{Component, Due, Resources},
     control::Activity,
     error::ModuleError,
     events::Event,
-    wake::Schedule,
 };
 
 /// The progress of one duty cycle through the components.

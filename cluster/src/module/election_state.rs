@@ -1,8 +1,8 @@
 //! The election's state as the consensus module holds it. Only [`Election::step`] changes it.
 
-use taranis_runtime::clock::Now;
+use taranis_runtime::{__private::Schedule, clock::Now};
 
-use super::{commands::member_queries::NOBODY, component::Due, log::Log, wake::Schedule};
+use super::{commands::member_queries::NOBODY, component::Due, log::Log};
 use crate::{
     archive_ops::recording::LogRecording,
     consensus::{

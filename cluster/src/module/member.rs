@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 
-use taranis_runtime::{clock::Now, cycle::Cycle, scheduler::Depth};
+use taranis_runtime::{__private::Schedule, clock::Now, cycle::Cycle, scheduler::Depth};
 
 use super::{
     component::{Due, Resources},
@@ -18,7 +18,7 @@ use super::{
     running_clock::RunningClock,
     timers::cluster_clock::ClusterClock,
     votes::UnsentVotes,
-    wake::{Pacing, Schedule, Urgency},
+    wake::{Pacing, Urgency},
 };
 use crate::consensus::{
     election::{Effect, ExecutorInput, Input, Outcome, Packet},
@@ -112,8 +112,10 @@ impl RunningMember {
         let all = &mut self.all;
         self.work += all.archive.take_sent() + all.peers.take_sent();
         let has_tasks = all.control.has(Activity::Task);
-        let is_nudge = self.pacing.take_nudge(cycle.now, self.urgency(), has_tasks);
-        let work = std::mem::take(&mut self.work) + usize::from(is_nudge);
+        let urgency = self.urgency();
+        self.pacing
+            .wake_peers(urgency, has_tasks, cycle.now, cycle.wake);
+        let work = std::mem::take(&mut self.work);
         self.fatal.take().map_or(Ok(work), Err)
     }
 

@@ -1,11 +1,12 @@
 //! Computes when a member needs its next duty cycle.
 
 use taranis_runtime::{
+    __private::{Schedule, wake_others},
     clock::Now,
     io::{Wake, desk::TICK_NS},
 };
 
-use super::{component::Due, context::ModuleContext, running_clock::RunningClock};
+use super::{context::ModuleContext, running_clock::RunningClock};
 
 /// The interval between slow ticks, which do the housekeeping, while a component awaits something.
 const PENDING_NS: i64 = 10_000_000;
@@ -50,33 +51,6 @@ impl Urgency {
     }
 }
 
-/// The earliest deadlines of a member's parts, on the member's clock.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Schedule {
-    exact_ns: i64,
-    lax_ns: i64,
-    is_pending: bool,
-}
-
-impl Schedule {
-    pub(super) const IDLE: Self = Self {
-        exact_ns: i64::MAX,
-        lax_ns: i64::MAX,
-        is_pending: false,
-    };
-
-    #[inline]
-    pub(crate) fn add(&mut self, due: Due) {
-        match due {
-            Due::Idle | Due::Periodic => {}
-            Due::Pending => self.is_pending = true,
-            Due::At(due_ns) => self.exact_ns = self.exact_ns.min(due_ns),
-            Due::By(due_ns) => self.lax_ns = self.lax_ns.min(due_ns),
-            Due::Busy => self.exact_ns = i64::MIN,
-        }
-    }
-}
-
 /// The times of a member's duty cycles and slow ticks, on the system's clock.
 #[derive(Debug)]
 pub(crate) struct Pacing {
@@ -87,7 +61,7 @@ pub(crate) struct Pacing {
     /// The time from which the member has work without any input.
     due_ns: i64,
     /// When the member last woke the agents on which its tasks wait.
-    nudged_ns: i64,
+    woke_ns: i64,
 }
 
 impl Pacing {
@@ -106,7 +80,7 @@ impl Pacing {
             last_tick_ns: i64::MIN,
             next_tick_ns: i64::MIN,
             due_ns: i64::MIN,
-            nudged_ns: i64::MIN,
+            woke_ns: i64::MIN,
         }
     }
 
@@ -129,21 +103,21 @@ impl Pacing {
         is_due
     }
 
-    /// Returns `true` at intervals while the member has tasks or clients are waiting. It then
-    /// reports work, which wakes the archive, the driver and the services, because they may not
-    /// have seen its requests yet.
-    pub(super) const fn take_nudge(
+    /// Wakes the archive, the driver and the services at intervals while the member has tasks or
+    /// clients are waiting, because they may not have seen its requests yet.
+    pub(super) const fn wake_peers(
         &mut self,
-        system: Now,
         urgency: Urgency,
         has_tasks: bool,
-    ) -> bool {
+        system: Now,
+        wake: &mut Wake,
+    ) {
         let is_due = (has_tasks || urgency.is_urgent)
-            && system.mono_ns >= self.nudged_ns.saturating_add(urgency.soon_ns());
+            && system.mono_ns >= self.woke_ns.saturating_add(urgency.soon_ns());
         if is_due {
-            self.nudged_ns = system.mono_ns;
+            self.woke_ns = system.mono_ns;
+            wake_others(wake);
         }
-        is_due
     }
 
     /// Requests the member's next duty cycle.
@@ -158,7 +132,8 @@ impl Pacing {
         let exact_ns = clock.to_system_ns(schedule.exact_ns);
         let lax_ns = clock.to_system_ns(schedule.lax_ns);
         // An overdue deadline could not be met, for example because the log is full.
-        let is_busy = exact_ns.min(lax_ns) <= system.mono_ns || urgency.is_urgent;
+        let is_overdue = exact_ns.min(lax_ns) <= system.mono_ns;
+        let is_busy = schedule.is_busy || is_overdue || urgency.is_urgent;
         self.next_tick_ns = if urgency.is_new {
             self.last_tick_ns.saturating_add(urgency.soon_ns())
         } else if is_busy || schedule.is_pending {

@@ -32,6 +32,12 @@ impl Agents<'_> {
         self.group.order.len()
     }
 
+    /// Returns whether this thread runs a whole node, from the sender to the service. See
+    /// [`AgentProfile::SENDS_FOR_OTHERS`](crate::agent::AgentProfile::SENDS_FOR_OTHERS).
+    pub const fn is_whole_node(&self) -> bool {
+        self.group.is_whole_node
+    }
+
     /// Returns an agent's name.
     pub fn name(&self, index: usize) -> &str {
         let agent = self.group.slots[self.slot(index)].agent.as_ref();

@@ -347,6 +347,8 @@ impl AgentGroup {
         }
         let has_failed = result.is_err();
         let (next, work) = self.handle_result(agent.name(), life, result, halt, on_fault);
+        // The idle strategy must not act before the other agents have had their cycle.
+        let work = work + usize::from(queues.wake.wakes_others && !has_failed);
         if next == Lifecycle::Gone {
             self.close(&mut *agent, &mut queues);
         }

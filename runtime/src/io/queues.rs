@@ -87,6 +87,8 @@ impl IoQueues {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Wake {
     at_ns: Option<i64>,
+    /// See [`wake_others`](crate::__private::wake_others).
+    pub(crate) wakes_others: bool,
 }
 
 /// The interval between the ticks of [`Wake::tick`]. It is fine enough for heartbeats and timeouts
@@ -126,6 +128,6 @@ impl Wake {
     }
 
     pub(crate) fn reset(&mut self) {
-        self.at_ns = None;
+        *self = Self::default();
     }
 }

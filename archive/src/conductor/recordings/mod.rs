@@ -6,7 +6,12 @@ pub(super) mod recorders;
 pub(super) mod sealing;
 pub(super) mod subscriptions;
 
-use taranis_runtime::{cycle::Cycle, mem::RegionMapper};
+use taranis_runtime::{
+    __private::{Due, Readiness, Schedule},
+    cycle::Cycle,
+    mem::RegionMapper,
+    scheduler::Probe,
+};
 use taranis_transport::client::Image;
 
 use super::{
@@ -52,16 +57,6 @@ impl Recordings {
 
     pub(super) fn recorders_mut(&mut self) -> &mut Recorders {
         &mut self.recorders
-    }
-
-    /// Returns whether a subscription or a recording is starting.
-    pub(super) fn is_busy(&self) -> bool {
-        self.subscriptions.is_busy() || self.recorders.is_busy()
-    }
-
-    /// Returns whether anything other than new data of a recording has happened.
-    pub(super) fn has_changes(&self) -> bool {
-        self.subscriptions.has_changes() || self.recorders.has_changes()
     }
 
     pub(super) fn start(
@@ -413,4 +408,17 @@ fn new_recording(
         original_channel: order.original.clone(),
         source_identity: info.source_identity().to_owned(),
     })
+}
+
+impl Readiness for Recordings {
+    fn add_deadlines(&self, schedule: &mut Schedule) {
+        let is_starting = self.subscriptions.is_busy() || self.recorders.is_busy();
+        schedule.add(Due::busy_if(is_starting));
+    }
+
+    #[inline]
+    fn has_input(&mut self, _: Probe) -> bool {
+        // New data of a recording needs only the recorder, and so does not count.
+        self.subscriptions.has_changes() || self.recorders.has_changes()
+    }
 }

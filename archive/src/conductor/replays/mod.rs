@@ -5,8 +5,10 @@ pub(super) mod params;
 pub(super) mod tokens;
 
 use taranis_runtime::{
+    __private::{Due, Readiness, Schedule},
     cycle::Cycle,
     io::{Completion, FileOps},
+    scheduler::Probe,
 };
 use taranis_transport::client::ExclusivePublication;
 
@@ -154,15 +156,6 @@ impl Replays {
 
     pub(super) fn len(&self) -> usize {
         self.replays.len()
-    }
-
-    pub(super) fn is_busy(&self) -> bool {
-        !self.replays.is_empty()
-    }
-
-    /// Returns whether the replayer needs attention although it may have no replay.
-    pub(super) fn has_changes(&self) -> bool {
-        self.link.has_changes()
     }
 
     /// Starts preparing a replay. `is_being_cut` is whether the recording's stop position is about
@@ -348,5 +341,16 @@ impl Replays {
         for client_request in replay.stoppers {
             self.answer_stopper(client_request, &mut services.sessions);
         }
+    }
+}
+
+impl Readiness for Replays {
+    fn add_deadlines(&self, schedule: &mut Schedule) {
+        schedule.add(Due::busy_if(!self.replays.is_empty()));
+    }
+
+    #[inline]
+    fn has_input(&mut self, _: Probe) -> bool {
+        self.link.has_changes()
     }
 }

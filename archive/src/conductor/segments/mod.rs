@@ -12,6 +12,7 @@ mod truncation;
 use std::path::Path;
 
 use taranis_runtime::{
+    __private::{Due, Readiness, Schedule},
     cycle::Cycle,
     io::{Completion, FileOps},
 };
@@ -294,16 +295,8 @@ impl Segments {
         Compaction::plan(services.store.catalog(), capacity, has_files)
     }
 
-    pub(super) fn is_busy(&self) -> bool {
-        self.is_changing_files() || self.attachments.are_busy() || self.sealer.is_busy()
-    }
-
     fn is_changing_files(&self) -> bool {
         self.truncations.are_busy() || self.removals.are_busy() || self.migrations.are_busy()
-    }
-
-    pub(super) fn deadline_ns(&self) -> i64 {
-        self.sealer.deadline_ns()
     }
 
     /// Hurries the remaining work, because the archive is shutting down.
@@ -406,4 +399,12 @@ fn check_detach(
         ));
     }
     users.replays.must_have_passed(recording, new_start)
+}
+
+impl Readiness for Segments {
+    fn add_deadlines(&self, schedule: &mut Schedule) {
+        let is_busy = self.is_changing_files() || self.attachments.are_busy();
+        schedule.add(Due::busy_if(is_busy || self.sealer.is_busy()));
+        schedule.add(Due::At(self.sealer.deadline_ns()));
+    }
 }

@@ -3,7 +3,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use taranis_runtime::{idmap::IdMap, wakers::WakerRegistry};
+use taranis_runtime::{
+    __private::{Due, Readiness, Schedule},
+    idmap::IdMap,
+    wakers::WakerRegistry,
+};
 
 use super::{
     commands::{
@@ -268,10 +272,6 @@ impl Clients {
         }
     }
 
-    pub(super) fn deadline_ns(&self) -> i64 {
-        self.rounds.deadline_ns()
-    }
-
     /// Removes the clients that have closed or timed out, among those whose check is due. `release`
     /// receives the id and the publications of each, and must also remove its subscriptions.
     /// Returns the number of clients checked.
@@ -337,4 +337,10 @@ fn unknown(code: ErrorCode, what: &str, client_id: i64, registration_id: i64) ->
         code,
         format!("unknown {what} client_id={client_id} registration_id={registration_id}"),
     )
+}
+
+impl Readiness for Clients {
+    fn add_deadlines(&self, schedule: &mut Schedule) {
+        schedule.add(Due::At(self.rounds.deadline_ns()));
+    }
 }

@@ -3,6 +3,7 @@
 
 use taranis_runtime::{
     agent::Fault,
+    composite,
     cycle::{Cycle, Rng},
     io::{Outcome, Ticket},
     scheduler::Probe,
@@ -48,16 +49,20 @@ use crate::{
     uri::{CanonicalSuffixes, Resolved, UdpNames},
 };
 
-/// The conductor's components. Only this file can reach them all.
-pub(crate) struct Components {
-    clients: Clients,
-    pending: PendingPublications,
-    streams: Streams,
-    subscriptions: Subscriptions,
-    receive_endpoints: ReceiveEndpoints,
-    image_requests: ImageRequests,
-    names: Names,
-    suffixes: CanonicalSuffixes,
+composite! {
+    /// The conductor's components. Only this file can reach them all.
+    pub(crate) struct Components {
+        data {
+            pending: PendingPublications,
+            receive_endpoints: ReceiveEndpoints,
+            suffixes: CanonicalSuffixes,
+        }
+        clients: Clients,
+        streams: Streams,
+        subscriptions: Subscriptions,
+        image_requests: ImageRequests,
+        names: Names,
+    }
 }
 
 impl Components {
@@ -541,29 +546,8 @@ impl Components {
         })
     }
 
-    pub(super) fn has_work(&self, now_ns: i64) -> bool {
-        !self.image_requests.is_empty() || self.names.has_work(now_ns)
-    }
-
-    /// Returns whether a component waits for the result of this blocking operation.
-    pub(super) fn waits_for(&self, ticket: Ticket) -> bool {
-        self.names.waits_for(ticket) || self.image_requests.waits_for(ticket)
-    }
-
     pub(super) fn was_given_up(&mut self, ticket: Ticket) -> bool {
         self.names.was_given_up(ticket)
-    }
-
-    /// Returns the time at which the first component has a periodic check due.
-    pub(super) fn deadline_ns(&self) -> i64 {
-        let deadlines = [
-            self.clients.deadline_ns(),
-            self.streams.ipc.deadline_ns(),
-            self.streams.network.deadline_ns(),
-            self.streams.images.deadline_ns(),
-            self.subscriptions.deadline_ns(),
-        ];
-        deadlines.into_iter().fold(i64::MAX, i64::min)
     }
 
     /// Runs one slice of each component's periodic checks (04 §2.3.2), and returns the work count.

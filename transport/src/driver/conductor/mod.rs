@@ -22,6 +22,7 @@ pub(super) mod streams;
 mod wake_slots;
 
 use taranis_runtime::{
+    __private::{Readiness, Schedule},
     agent::{Agent, AgentProfile, Fault, WorkStatus},
     clock::Now,
     cycle::Cycle,
@@ -192,7 +193,7 @@ impl DriverConductor {
             }
             work += 1;
         }
-        if context.now_ns() >= self.components.deadline_ns() {
+        if context.now_ns() >= Schedule::of(&self.components).exact_ns {
             work += self.components.check(context, wakers);
         }
         work
@@ -264,7 +265,7 @@ impl Agent for DriverConductor {
             || self.encryption.as_ref().is_some_and(|it| it.has_work())
             || self.context.has_output()
             || self.context.prefaults.has_work()
-            || self.components.has_work(probe.now.mono_ns)
+            || self.components.has_input(probe)
             || clock_step_ns(self.context.now, probe.now).is_some()
             || self.context.visits.has_work(probe)
     }
@@ -291,7 +292,9 @@ impl Agent for DriverConductor {
         context.to_sender.flush();
         context.to_receiver.flush();
         context.logs.flush(cycle.chores);
-        let due_ns = components.deadline_ns().min(context.visits.deadline_ns());
+        let due_ns = Schedule::of(components)
+            .exact_ns
+            .min(context.visits.deadline_ns());
         cycle
             .wake
             .at(due_ns.min(self.next_heartbeat_ns).max(cycle.now.mono_ns));

@@ -15,9 +15,11 @@ pub(crate) mod table;
 use std::net::IpAddr;
 
 use taranis_runtime::{
+    __private::Readiness,
     agent::Fault,
     cycle::Cycle,
     io::{BlockingOp, Outcome, Ticket},
+    scheduler::Probe,
 };
 
 use super::{
@@ -65,14 +67,6 @@ impl Names {
         if let Some(gossip) = &mut self.gossip {
             gossip.encrypt(links);
         }
-    }
-
-    pub(super) fn has_work(&self, now_ns: i64) -> bool {
-        self.look_ups.is_pending() || self.gossip.as_ref().is_some_and(|it| it.has_work(now_ns))
-    }
-
-    pub(super) fn waits_for(&self, ticket: Ticket) -> bool {
-        self.look_ups.waits_for(ticket)
     }
 
     /// Abandons a command's lookup, so that its result is ignored.
@@ -265,5 +259,17 @@ impl Names {
             },
         }
         1
+    }
+}
+
+impl Readiness for Names {
+    #[inline]
+    fn has_input(&mut self, probe: Probe) -> bool {
+        let now_ns = probe.now.mono_ns;
+        self.look_ups.is_pending() || self.gossip.as_ref().is_some_and(|it| it.has_work(now_ns))
+    }
+
+    fn waits_for(&self, ticket: Ticket) -> bool {
+        self.look_ups.waits_for(ticket)
     }
 }

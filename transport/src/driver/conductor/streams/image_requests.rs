@@ -2,8 +2,10 @@
 //! image exists (spec 03 §4.4, 04 §2.11).
 
 use taranis_runtime::{
+    __private::Readiness,
     cycle::Cycle,
     io::{Outcome, Ticket},
+    scheduler::Probe,
 };
 
 use super::{add_image::NewImage, images::Images, subscriptions::Subscriptions};
@@ -54,17 +56,9 @@ impl ImageRequests {
         }
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
-        self.mapping.is_empty() && self.waiting.is_none()
-    }
-
     /// Returns whether a request has to wait. Later events from the receiver stay queued behind it.
     pub(crate) fn is_blocked(&self) -> bool {
         self.waiting.is_some()
-    }
-
-    pub(crate) fn waits_for(&self, ticket: Ticket) -> bool {
-        self.mapping.iter().any(|one| one.ticket == ticket)
     }
 
     /// Starts to create the log buffer for a request, unless it is invalid or no longer needed.
@@ -209,4 +203,15 @@ fn forget(context: &mut Context, request: &ImageRequest) {
         session_id: request.session_id,
         what: SessionStateKind::InitInProgress,
     });
+}
+
+impl Readiness for ImageRequests {
+    #[inline]
+    fn has_input(&mut self, _: Probe) -> bool {
+        !self.mapping.is_empty() || self.waiting.is_some()
+    }
+
+    fn waits_for(&self, ticket: Ticket) -> bool {
+        self.mapping.iter().any(|one| one.ticket == ticket)
+    }
 }

@@ -3,7 +3,11 @@
 
 use std::path::PathBuf;
 
-use taranis_runtime::{clock::Now, cycle::Rng};
+use taranis_runtime::{
+    __private::{Due, Readiness, Schedule},
+    clock::Now,
+    cycle::Rng,
+};
 
 use super::{
     links::{self, Place, Source, Stream},
@@ -496,10 +500,6 @@ impl Images {
         )
     }
 
-    pub(crate) fn deadline_ns(&self) -> i64 {
-        self.table.deadline_ns()
-    }
-
     /// Advances the lifecycle of the images whose check is due, and returns their number.
     pub(crate) fn check(
         &mut self,
@@ -517,5 +517,11 @@ impl Images {
             }
         }
         due.len()
+    }
+}
+
+impl Readiness for Images {
+    fn add_deadlines(&self, schedule: &mut Schedule) {
+        schedule.add(Due::At(self.table.deadline_ns()));
     }
 }

@@ -3,7 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use taranis_runtime::mem::Region;
+use taranis_runtime::{
+    __private::{Due, Readiness, Schedule},
+    mem::Region,
+};
 
 use super::{
     links::{self, IPC_CHANNEL, Place, Source, Stream},
@@ -433,10 +436,6 @@ impl IpcPublications {
         Some(self.table.get_mut(id)?.visit(watches))
     }
 
-    pub(crate) fn deadline_ns(&self) -> i64 {
-        self.table.deadline_ns()
-    }
-
     /// Advances the lifecycle of the publications whose check is due, and returns their number.
     pub(crate) fn check(
         &mut self,
@@ -465,5 +464,11 @@ impl IpcPublications {
         context.free_counter(publication.log.position.id);
         context.free_counter(publication.log.limit_counter.id);
         publication.log.free(context);
+    }
+}
+
+impl Readiness for IpcPublications {
+    fn add_deadlines(&self, schedule: &mut Schedule) {
+        schedule.add(Due::At(self.table.deadline_ns()));
     }
 }

@@ -3,7 +3,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use taranis_runtime::mem::Region;
+use taranis_runtime::{
+    __private::{Due, Readiness, Schedule},
+    mem::Region,
+};
 
 use super::{
     links::{self, IPC_CHANNEL, Place, Source, Stream},
@@ -446,10 +449,6 @@ impl NetworkPublications {
         Some(self.table.get_mut(id)?.visit(watches))
     }
 
-    pub(crate) fn deadline_ns(&self) -> i64 {
-        self.table.deadline_ns()
-    }
-
     /// Advances the lifecycle of the publications whose check is due, and returns their number.
     pub(crate) fn check(&mut self, context: &mut Context) -> usize {
         let due = self.table.due(context);
@@ -484,5 +483,11 @@ impl NetworkPublications {
         counter_ids.extend(gone.counters.ids());
         endpoints.release(context, gone.endpoint, &counter_ids);
         gone.log.free(context);
+    }
+}
+
+impl Readiness for NetworkPublications {
+    fn add_deadlines(&self, schedule: &mut Schedule) {
+        schedule.add(Due::At(self.table.deadline_ns()));
     }
 }

@@ -1,6 +1,8 @@
 //! The publications and images as a group: the operations that may concern any kind of them, and
 //! the view through which subscriptions find those that they can read.
 
+use taranis_runtime::composite;
+
 use super::{
     images::Images,
     ipc::IpcPublications,
@@ -20,12 +22,16 @@ use crate::{
 /// The maximum length of the reason for rejecting an image, in bytes.
 const REASON_MAX: usize = 1023;
 
-/// The components behind the [`Sources`] of subscriptions.
-pub(crate) struct Streams {
-    pub(crate) ipc: IpcPublications,
-    pub(crate) network: NetworkPublications,
-    pub(crate) images: Images,
-    pub(crate) send_endpoints: SendEndpoints,
+composite! {
+    /// The components behind the [`Sources`] of subscriptions.
+    pub(crate) struct Streams {
+        data {
+            pub(crate) send_endpoints: SendEndpoints,
+        }
+        pub(crate) ipc: IpcPublications,
+        pub(crate) network: NetworkPublications,
+        pub(crate) images: Images,
+    }
 }
 
 impl Streams {

@@ -2,7 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use taranis_runtime::idmap::IdMap;
+use taranis_runtime::{
+    __private::{Due, Readiness, Schedule},
+    idmap::IdMap,
+};
 
 use super::{
     links::{self, Place, Source},
@@ -276,10 +279,6 @@ impl Subscriptions {
         }
     }
 
-    pub(crate) fn deadline_ns(&self) -> i64 {
-        self.retries.deadline_ns()
-    }
-
     /// Retries the links that failed because no counter was free, and returns how many.
     pub(crate) fn check(&mut self, context: &mut Context, sources: &mut Sources<'_>) -> usize {
         let due = self
@@ -456,4 +455,10 @@ fn keys_of(index: &BTreeSet<(i64, i64)>, id: i64) -> impl Iterator<Item = i64> {
 pub(crate) fn unknown_subscription(registration_id: i64) -> Refusal {
     let text = format!("unknown subscription registration_id={registration_id}");
     Refusal::new(ErrorCode::UnknownSubscription, text)
+}
+
+impl Readiness for Subscriptions {
+    fn add_deadlines(&self, schedule: &mut Schedule) {
+        schedule.add(Due::At(self.retries.deadline_ns()));
+    }
 }
