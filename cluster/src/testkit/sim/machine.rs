@@ -4,11 +4,13 @@
 use std::{convert::identity, path::Path};
 
 use taranis_runtime::{
+    agent::Agent,
     halt::Halt,
     invoker::Invoker,
     mem::dir_lock::Owner,
     sim::{Act, HostId, Place, ProcessId, Simulation},
 };
+use taranis_transport::client::Aeron;
 
 use super::{
     configs::{DATA_DIR, ip},
@@ -107,6 +109,23 @@ impl Machine {
                 cause,
             }),
         }
+    }
+
+    /// Starts a process with a driver, and with the agent that `make` builds on a client of it.
+    pub(crate) fn start_client<A: Agent + 'static>(
+        &mut self,
+        simulation: &mut Simulation,
+        settings: &NodeSettings,
+        name: &'static str,
+        make: impl FnOnce(Aeron) -> A,
+    ) -> Result<(), SimError> {
+        self.start(simulation, settings, |builder| {
+            builder.add_driver(settings)?;
+            let (aeron, conductor) = builder.connect(settings, name)?;
+            builder.add("client", Box::new(conductor));
+            builder.add(name, Box::new(make(aeron)));
+            Ok(())
+        })
     }
 
     pub(crate) fn is_alive(&self, simulation: &Simulation) -> bool {

@@ -22,6 +22,7 @@
 mod attacker;
 mod bug;
 mod checks;
+pub(crate) mod cluster;
 pub(crate) mod configs;
 mod encryption;
 mod error;

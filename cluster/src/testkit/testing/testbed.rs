@@ -6,7 +6,7 @@ use std::{
     sync::mpsc::{Receiver, Sender, channel},
 };
 
-use taranis_runtime::sim::{Act, Simulation};
+use taranis_runtime::sim::Act;
 
 use super::{
     client_host::ClientHost,
@@ -21,7 +21,8 @@ use crate::{
     node::{NodeSettings, ProcessRole},
     service::ClusteredService,
     testkit::sim::{
-        configs::{CLIENT, machine_of},
+        cluster::SimCluster,
+        configs::CLIENT,
         machine::{Machine, add_member},
         observer::{MemberState, Observer},
     },
@@ -48,10 +49,9 @@ pub(super) struct Setup {
 pub(super) struct Testbed {
     setup: Setup,
     seed: u64,
-    simulation: Simulation,
-    members: Vec<SimulatedMember>,
+    cluster: SimCluster,
+    members: [SimulatedMember; MEMBERS],
     client_machine: Machine,
-    observer: Observer,
     pub(super) clients: Clients,
     pub(super) client_context: ClusterContext,
     notes: (Sender<Note>, Receiver<Note>),
@@ -63,8 +63,8 @@ pub(super) struct Testbed {
     fatal: Option<Failure>,
 }
 
+#[derive(Default)]
 struct SimulatedMember {
-    machine: Machine,
     is_isolated: bool,
     /// The log position of the last event that its service has reported.
     applied: i64,
@@ -78,32 +78,22 @@ impl Testbed {
             let checked = member.check(ProcessRole::Node);
             checked.map_err(|error| usage(error.to_string()))?;
         }
-        let mut simulation = Simulation::new(settings::world(seed));
-        let members = (0..MEMBERS).map(|id| SimulatedMember {
-            machine: Machine::new(&mut simulation, &format!("member{id}"), machine_of(id)),
-            is_isolated: false,
-            applied: 0,
-        });
-        let members = members.collect();
-        let mut client_machine = Machine::new(&mut simulation, "clients", CLIENT);
+        let observer = Observer::of_any_service(MEMBERS);
+        let mut cluster = SimCluster::named("member", settings::world(seed), MEMBERS, observer);
+        let simulation = &mut cluster.simulation;
+        let mut client_machine = Machine::new(simulation, "clients", CLIENT);
         let (driver, client_context) = settings::clients(&setup.members[0]);
         let (clients, channels) = Clients::new();
-        let started = client_machine.start(&mut simulation, &driver, |builder| {
-            builder.add_driver(&driver)?;
-            let (aeron, conductor) = builder.connect(&driver, "clients")?;
-            builder.add("client", Box::new(conductor));
-            builder.add("clients", Box::new(ClientHost::new(aeron, channels)));
-            Ok(())
-        });
+        let host = |aeron| ClientHost::new(aeron, channels);
+        let started = client_machine.start_client(simulation, &driver, "clients", host);
         started.map_err(|error| usage(error.to_string()))?;
         Ok(Self {
             comparison: Comparison::new(setup.compares_pieces),
             setup,
             seed,
-            simulation,
-            members,
+            cluster,
+            members: Default::default(),
             client_machine,
-            observer: Observer::of_any_service(MEMBERS),
             clients,
             client_context,
             notes: channel(),
@@ -124,7 +114,7 @@ impl Testbed {
     }
 
     pub(super) fn now_ns(&self) -> u64 {
-        self.simulation.now_ns()
+        self.cluster.now_ns()
     }
 
     pub(super) fn start(&mut self, member: usize) -> Result<(), Failure> {
@@ -133,49 +123,46 @@ impl Testbed {
             restored_at: None,
         };
         let service = (self.setup.make_service)(instance, self.notes.0.clone());
-        let (settings, simulated) = (&self.setup.members[member], &mut self.members[member]);
-        simulated.applied = 0;
-        let machine = &mut simulated.machine;
-        let started = machine.start(&mut self.simulation, settings, |builder| {
+        self.members[member].applied = 0;
+        let settings = &self.setup.members[member];
+        let started = self.cluster.try_start(member, settings, |builder| {
             add_member(builder, settings, service)
         });
-        let names = self.simulation.names(machine.host);
-        self.observer.on_start(member, &names);
         started.map_err(|error| self.failure(FailureKind::MemberStopped, error.to_string()))
     }
 
     /// Kills a member's process after it has run `steps` more simulation steps.
     pub(super) fn kill(&mut self, member: usize, steps: u64) -> Result<(), Failure> {
-        let machine = &mut self.members[member].machine;
-        machine.kill_after(&mut self.simulation, steps);
+        let machine = &mut self.cluster.machines[member];
+        machine.kill_after(&mut self.cluster.simulation, steps);
         let process = machine.process.take();
-        self.observer.on_kill(member);
+        self.cluster.observer.on_kill(member);
         self.wait("the kill", |testbed| {
-            let is_alive = process.is_some_and(|it| testbed.simulation.is_alive(it));
+            let is_alive = process.is_some_and(|it| testbed.cluster.simulation.is_alive(it));
             (!is_alive).then_some(())
         })
     }
 
     pub(super) fn wipe(&mut self, member: usize) {
-        self.members[member].machine.wipe(&mut self.simulation);
+        self.cluster.wipe(member);
     }
 
     /// Cuts a member off from all other machines, or reconnects it.
     pub(super) fn set_isolated(&mut self, member: usize, is_isolated: bool) {
         self.members[member].is_isolated = is_isolated;
-        let host = self.members[member].machine.host;
-        let others = self.members.iter();
-        let others = others.map(|other| (other.machine.host, other.is_isolated));
+        let host = self.cluster.host(member);
+        let others = self.cluster.machines.iter().zip(&self.members);
+        let others = others.map(|(machine, other)| (machine.host, other.is_isolated));
         for (other, is_other_isolated) in others.chain([(self.client_machine.host, false)]) {
             let is_cut = other != host && (is_isolated || is_other_isolated);
             let act = if is_cut { Act::Cut } else { Act::Heal };
-            self.simulation.act(act(host, other));
-            self.simulation.act(act(other, host));
+            self.cluster.simulation.act(act(host, other));
+            self.cluster.simulation.act(act(other, host));
         }
     }
 
     pub(super) fn is_running(&self, member: usize) -> bool {
-        self.members[member].machine.process.is_some()
+        self.cluster.machines[member].process.is_some()
     }
 
     pub(super) fn is_isolated(&self, member: usize) -> bool {
@@ -193,7 +180,7 @@ impl Testbed {
     }
 
     pub(super) fn state(&mut self, member: usize) -> Option<MemberState> {
-        self.observer.shown(member)
+        self.cluster.observer.shown(member)
     }
 
     pub(super) fn applied(&self, member: usize) -> i64 {
@@ -202,7 +189,7 @@ impl Testbed {
 
     /// Returns the leader and its state, if all reachable members follow it.
     pub(super) fn leader(&mut self) -> Option<(usize, MemberState)> {
-        let (reachable, leader) = (self.reachable(), self.observer.leader()?);
+        let (reachable, leader) = (self.reachable(), self.cluster.observer.leader()?);
         let state = self.state(leader)?;
         let follows = |it: MemberState| it.is_settled() && it.term == state.term;
         let is_followed = reachable
@@ -213,7 +200,7 @@ impl Testbed {
 
     /// Asks the leader for a snapshot, and returns whether it has taken the request.
     pub(super) fn order_snapshot(&mut self) -> bool {
-        self.observer.order_snapshot().is_some()
+        self.cluster.observer.order_snapshot().is_some()
     }
 
     /// Advances virtual time until `reached` returns a value.
@@ -251,7 +238,7 @@ impl Testbed {
         let until_ns = self.now_ns().saturating_add(ns);
         while self.fatal.is_none() && self.now_ns() < until_ns {
             let step_ns = (10 * STEP_NS).min(until_ns - self.now_ns());
-            self.simulation.run_for(step_ns);
+            self.cluster.run_for(step_ns);
             self.fatal = self.check().err();
         }
         self.fatal.clone().map_or(Ok(()), Err)
@@ -274,8 +261,8 @@ impl Testbed {
             }
         }
         for member in 0..MEMBERS {
-            let machine = &self.members[member].machine;
-            if machine.process.is_none() || machine.is_alive(&self.simulation) {
+            let machine = &self.cluster.machines[member];
+            if machine.process.is_none() || machine.is_alive(&self.cluster.simulation) {
                 continue;
             }
             if !machine.needs_restart() {
@@ -286,7 +273,7 @@ impl Testbed {
             self.start(member)?;
         }
         let mut news = self.clients.read_news();
-        if !self.client_machine.is_alive(&self.simulation) {
+        if !self.client_machine.is_alive(&self.cluster.simulation) {
             news = Err(format!("its process has stopped{}", self.faults()));
         }
         news.map_err(|error| self.failure(FailureKind::Client, format!("a client failed: {error}")))
@@ -294,7 +281,7 @@ impl Testbed {
 
     /// Returns the most recent errors that agents have reported, each on a line of its own.
     fn faults(&mut self) -> String {
-        let faults = self.simulation.take_faults();
+        let faults = self.cluster.simulation.take_faults();
         let shown = faults
             .iter()
             .skip(faults.len().saturating_sub(FAULTS_SHOWN));

@@ -20,23 +20,24 @@ impl Scenario<'_> {
             self.rng.u64(0..KILL_WITHIN),
             self.rng.u64(0..POWER_WITHIN_NS),
         );
-        let machine = &self.machines[member];
+        let machine = &self.cluster.machines[member];
         // A process may exit for a restart before its machine loses power. Wait for the power
         // failure, so that it does not hit the next process.
         let mut until_ns = 0;
         match self.plan.power {
             Power::OfOne => {
-                until_ns = self.simulation.now_ns() + after_ns;
-                machine.lose_power_after(&mut self.simulation, after_ns);
+                until_ns = self.cluster.now_ns() + after_ns;
+                machine.lose_power_after(&mut self.cluster.simulation, after_ns);
             }
-            Power::Stays | Power::OfAll => machine.kill_after(&mut self.simulation, steps),
+            Power::Stays | Power::OfAll => machine.kill_after(&mut self.cluster.simulation, steps),
         }
-        let process = self.machines[member].process.take();
+        let process = self.cluster.machines[member].process.take();
         self.wait("a kill", |scenario| {
-            let is_alive = process.is_some_and(|process| scenario.simulation.is_alive(process));
-            !is_alive && scenario.simulation.now_ns() >= until_ns
+            let is_alive =
+                process.is_some_and(|process| scenario.cluster.simulation.is_alive(process));
+            !is_alive && scenario.cluster.now_ns() >= until_ns
         })?;
-        self.observer.on_kill(member);
+        self.cluster.observer.on_kill(member);
         Ok(())
     }
 
@@ -44,11 +45,11 @@ impl Scenario<'_> {
     pub(super) fn take_snapshot(&mut self) -> Result<(), SimError> {
         let mut leader = None;
         self.wait("a leader that takes a snapshot", |scenario| {
-            leader = scenario.observer.order_snapshot();
+            leader = scenario.cluster.observer.order_snapshot();
             leader.is_some()
         })?;
         let taken = |scenario: &mut Self| {
-            let shown = scenario.observer.shown(leader?)?;
+            let shown = scenario.cluster.observer.shown(leader?)?;
             Some(shown.snapshots)
         };
         let before = taken(self);
@@ -59,23 +60,24 @@ impl Scenario<'_> {
     pub(super) fn set_delay(&mut self, member: usize, delay: Delay) {
         let mut link = configs::world(self.options.seed).link;
         link.delay = delay;
-        let host = self.machines[member].host;
+        let host = self.cluster.host(member);
         for other in (0..self.options.members).filter(|other| *other != member) {
-            let other = self.machines[other].host;
-            self.simulation.set_link(host, other, link.clone());
-            self.simulation.set_link(other, host, link.clone());
+            let other = self.cluster.host(other);
+            self.cluster.simulation.set_link(host, other, link.clone());
+            self.cluster.simulation.set_link(other, host, link.clone());
         }
     }
 
     /// Restarts the members that have exited in order to start from an installed snapshot.
     pub(super) fn restart_after_install(&mut self) -> Result<(), SimError> {
         for member in 0..self.options.members {
-            let machine = &mut self.machines[member];
-            let has_ended = machine.process.is_some() && !machine.is_alive(&self.simulation);
+            let machine = &mut self.cluster.machines[member];
+            let has_ended =
+                machine.process.is_some() && !machine.is_alive(&self.cluster.simulation);
             if has_ended && machine.needs_restart() {
                 machine.process = None;
                 self.installs += 1;
-                self.observer.on_kill(member);
+                self.cluster.observer.on_kill(member);
                 self.start(member)?;
             }
         }
@@ -86,19 +88,20 @@ impl Scenario<'_> {
     /// A service may finish its part of an abandoned snapshot late, so the members take one more.
     pub(super) fn check_leaks(&mut self) -> Result<(), SimError> {
         self.take_snapshot()?;
-        let deadline_ns = self.simulation.now_ns() + CLEAN_UP_NS;
+        let deadline_ns = self.cluster.now_ns() + CLEAN_UP_NS;
         loop {
-            self.pass_until(self.simulation.now_ns() + LEAK_CHECK_INTERVAL_NS)?;
+            self.pass_until(self.cluster.now_ns() + LEAK_CHECK_INTERVAL_NS)?;
             let leaks = (0..self.options.members).flat_map(|member| {
-                let (host, checksum) = (self.machines[member].host, self.checksum_of(member));
-                let leaked = leaked_recordings(&self.simulation, host, checksum).into_iter();
+                let (host, checksum) = (self.cluster.host(member), self.checksum_of(member));
+                let leaked =
+                    leaked_recordings(&self.cluster.simulation, host, checksum).into_iter();
                 leaked.map(move |recording| format!("member {member} has leaked {recording}"))
             });
             let leaks: Vec<_> = leaks.collect();
             if leaks.is_empty() {
                 return Ok(());
             }
-            if self.simulation.now_ns() > deadline_ns {
+            if self.cluster.now_ns() > deadline_ns {
                 return Err(SimError::Broken(leaks));
             }
         }

@@ -55,20 +55,23 @@ pub(super) fn exchange(scenario: &mut Scenario<'_>, bids: usize) -> Result<(), S
     let all = 0..scenario.options.members;
     let mut moved: Vec<_> = all.filter(|it| *it != leader || moves_leader).collect();
     scenario.rng.shuffle(&mut moved);
-    scenario.observer.rules.release_leader();
+    scenario.cluster.observer.rules.release_leader();
     let address = |member: usize| [IpAddr::from(ip(machine_of(member)))];
     for &member in &moved {
         scenario.kill(member)?;
-        let machine = &scenario.machines[member];
-        scenario.simulation.move_host(machine.host, &[]);
+        let machine = &scenario.cluster.machines[member];
+        scenario.cluster.simulation.move_host(machine.host, &[]);
         let stale = &address(member)[..scenario.rng.usize(..=1)];
-        scenario.simulation.set_name(&machine.name, stale);
+        scenario.cluster.simulation.set_name(&machine.name, stale);
     }
     for (&member, &former) in moved.iter().zip(moved.iter().cycle().skip(1)) {
-        let until_ns = scenario.simulation.now_ns() + scenario.rng.u64(..DOWN_NS);
+        let until_ns = scenario.cluster.now_ns() + scenario.rng.u64(..DOWN_NS);
         scenario.pass_until(until_ns)?;
-        let host = scenario.machines[member].host;
-        scenario.simulation.move_host(host, &address(former));
+        let host = scenario.cluster.host(member);
+        scenario
+            .cluster
+            .simulation
+            .move_host(host, &address(former));
         scenario.start(member)?;
     }
     scenario.serve("bids after an exchange of addresses", bids)?;

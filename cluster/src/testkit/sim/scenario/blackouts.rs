@@ -99,7 +99,7 @@ impl Blackout {
         Self::cut_power(scenario, &down, spared.map(|it| (it, it == leader)))?;
         scenario.rng.shuffle(&mut down);
         for member in down {
-            let until_ns = scenario.simulation.now_ns() + scenario.rng.u64(1..DOWN_NS);
+            let until_ns = scenario.cluster.now_ns() + scenario.rng.u64(1..DOWN_NS);
             scenario.pass_until(until_ns)?;
             scenario.start(member)?;
         }
@@ -119,17 +119,20 @@ impl Blackout {
             1
         };
         for member in members {
-            let machine = &mut scenario.machines[*member];
-            machine.lose_power_after(&mut scenario.simulation, scenario.rng.u64(0..within_ns));
+            let machine = &mut scenario.cluster.machines[*member];
+            machine.lose_power_after(
+                &mut scenario.cluster.simulation,
+                scenario.rng.u64(0..within_ns),
+            );
             machine.process = None;
         }
-        scenario.pass_until(scenario.simulation.now_ns() + within_ns)?;
+        scenario.pass_until(scenario.cluster.now_ns() + within_ns)?;
         if scenario.plan.sync_level() == 0 && spared.is_none_or(|(_, leads)| !leads) {
             Self::forget_unwritten(scenario, spared.map(|(member, _)| member));
             replicas::reset(scenario)?;
         }
         for member in members {
-            scenario.observer.on_kill(*member);
+            scenario.cluster.observer.on_kill(*member);
         }
         Ok(())
     }
@@ -143,11 +146,11 @@ impl Blackout {
             .members
             .iter()
             .filter_map(|notes| notes.written);
-        let spared = spared.and_then(|member| scenario.observer.shown(member));
+        let spared = spared.and_then(|member| scenario.cluster.observer.shown(member));
         let kept = written
             .chain(spared)
             .max_by_key(|shown| shown.commit_position);
-        scenario.observer.rules.forget_after(kept);
+        scenario.cluster.observer.rules.forget_after(kept);
         scenario.order(ClientCommand::KeepOnly(
             kept.map_or(0, |kept| kept.service.count),
         ));

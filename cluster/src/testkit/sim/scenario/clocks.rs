@@ -16,13 +16,16 @@ const WRONG_NS: u64 = 3_000_000_000;
 pub(super) fn step(scenario: &mut Scenario<'_>, bids: usize) -> Result<(), SimError> {
     let (leader, follower) = scenario.leader_and_follower()?;
     let rng = &mut scenario.rng;
-    let host = scenario.machines[if rng.u8(..4) == 0 { follower } else { leader }].host;
+    let host = scenario
+        .cluster
+        .host(if rng.u8(..4) == 0 { follower } else { leader });
     let by_ns = (MILLISECOND_NS << rng.u32(..=STEP_BITS)) * if rng.bool() { 1 } else { -1 };
     let wrong_ns = rng.u64(1..WRONG_NS);
-    let until_ns = scenario.simulation.now_ns() + wrong_ns;
-    scenario.observer.rules.keep_leader();
-    scenario.simulation.act(Act::StepEpoch(host, by_ns));
+    let until_ns = scenario.cluster.now_ns() + wrong_ns;
+    scenario.cluster.observer.rules.keep_leader();
+    scenario.cluster.simulation.act(Act::StepEpoch(host, by_ns));
     scenario
+        .cluster
         .simulation
         .plan(wrong_ns, Act::StepEpoch(host, -by_ns));
     scenario.serve("bids while a clock is wrong", bids)?;

@@ -65,19 +65,20 @@ impl Cut {
     /// restores the links.
     pub(super) fn inject(self, scenario: &mut Scenario<'_>, bids: usize) -> Result<(), SimError> {
         let (leader, follower) = scenario.leader_and_follower()?;
-        let directions = self.directions(leader, follower, scenario.machines.len());
-        scenario.observer.rules.release_leader();
+        let directions = self.directions(leader, follower, scenario.cluster.machines.len());
+        scenario.cluster.observer.rules.release_leader();
         Self::act_on(scenario, &directions, Act::Cut);
         if matches!(self, Self::Leader | Self::Deposed) {
             scenario
+                .cluster
                 .observer
                 .rules
                 .depose(Some((leader, scenario.allowed)));
         }
-        let until_ns = scenario.simulation.now_ns() + scenario.rng.u64(LASTS_NS);
+        let until_ns = scenario.cluster.now_ns() + scenario.rng.u64(LASTS_NS);
         scenario.serve("bids answered while links are cut", bids)?;
         scenario.pass_until(until_ns)?;
-        scenario.observer.rules.depose(None);
+        scenario.cluster.observer.rules.depose(None);
         Self::act_on(scenario, &directions, Act::Heal);
         scenario.wait_for_all("all members to be back after links were cut")
     }
@@ -88,8 +89,8 @@ impl Cut {
         act: fn(HostId, HostId) -> Act,
     ) {
         for (from, to) in directions {
-            let act = act(scenario.machines[*from].host, scenario.machines[*to].host);
-            scenario.simulation.act(act);
+            let act = act(scenario.cluster.host(*from), scenario.cluster.host(*to));
+            scenario.cluster.simulation.act(act);
         }
     }
 }

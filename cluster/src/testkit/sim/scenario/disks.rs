@@ -61,46 +61,59 @@ impl DiskFaultKind {
         } else {
             follower
         };
-        let (host, lasts_ns) = (scenario.machines[member].host, scenario.rng.u64(LASTS_NS));
-        let until_ns = scenario.simulation.now_ns() + lasts_ns;
+        let (host, lasts_ns) = (scenario.cluster.host(member), scenario.rng.u64(LASTS_NS));
+        let until_ns = scenario.cluster.now_ns() + lasts_ns;
         scenario.supervised = Some(SupervisedMember {
             member,
             restart_ns: None,
         });
-        scenario.observer.rules.release_leader();
+        scenario.cluster.observer.rules.release_leader();
         self.begin(scenario, member, lasts_ns);
         scenario.let_send(bids);
-        scenario.observer.order_snapshot();
+        scenario.cluster.observer.order_snapshot();
         scenario.wait_for_bids("bids answered while a disk is in trouble", bids)?;
         scenario.pass_until(until_ns)?;
-        scenario.simulation.set_disk_full(host, false);
+        scenario.cluster.simulation.set_disk_full(host, false);
         scenario
+            .cluster
             .simulation
             .set_disk_faults(host, faults_of(scenario.options.seed, member));
         // Wait before ending the supervision, because disk operations that were in flight may still
         // fail and stop the member.
-        scenario.pass_until(scenario.simulation.now_ns() + RESTART_NS)?;
+        scenario.pass_until(scenario.cluster.now_ns() + RESTART_NS)?;
         scenario.wait_for_all("all members to be back after a disk was in trouble")?;
         scenario.supervised = None;
         Ok(())
     }
 
     fn begin(self, scenario: &mut Scenario<'_>, member: usize, lasts_ns: u64) {
-        let machine = &scenario.machines[member];
+        let machine = &scenario.cluster.machines[member];
         match self {
             Self::Slow | Self::Frozen => {
-                scenario.simulation.stall_disk(machine.host, lasts_ns);
+                scenario
+                    .cluster
+                    .simulation
+                    .stall_disk(machine.host, lasts_ns);
                 if let Some(process) = machine.process.filter(|_| self == Self::Frozen) {
-                    scenario.simulation.act(Act::Stall(process, lasts_ns));
+                    scenario
+                        .cluster
+                        .simulation
+                        .act(Act::Stall(process, lasts_ns));
                 }
             }
-            Self::Full => scenario.simulation.set_disk_full(machine.host, true),
+            Self::Full => scenario
+                .cluster
+                .simulation
+                .set_disk_full(machine.host, true),
             Self::FailedSyncs => {
                 let faults = DiskFaults {
                     failed_syncs_ppm: scenario.rng.u32(FAILED_SYNCS_PPM),
                     ..faults_of(scenario.options.seed, member)
                 };
-                scenario.simulation.set_disk_faults(machine.host, faults);
+                scenario
+                    .cluster
+                    .simulation
+                    .set_disk_faults(machine.host, faults);
             }
         }
     }
@@ -110,18 +123,18 @@ impl SupervisedMember {
     /// Restarts the member with the faulty disk some time after it has exited or failed to start.
     pub(super) fn supervise(self, scenario: &mut Scenario<'_>) -> Result<(), SimError> {
         let Self { member, restart_ns } = self;
-        let now_ns = scenario.simulation.now_ns();
+        let now_ns = scenario.cluster.now_ns();
         let is_down = match restart_ns {
             Some(restart_ns) if now_ns < restart_ns => return Ok(()),
             Some(_) => match scenario.start(member) {
                 Err(SimError::Start { .. }) => true,
                 started => started.map(|()| false)?,
             },
-            None => !scenario.machines[member].is_alive(&scenario.simulation),
+            None => !scenario.cluster.is_alive(member),
         };
         if is_down {
-            scenario.machines[member].process = None;
-            scenario.observer.on_kill(member);
+            scenario.cluster.machines[member].process = None;
+            scenario.cluster.observer.on_kill(member);
         }
         let restart_ns = is_down.then_some(now_ns + RESTART_NS);
         scenario.supervised = Some(Self { member, restart_ns });

@@ -61,17 +61,17 @@ impl SlowInstall {
             },
             loaded: 0,
             interval_ns: scenario.rng.u64(SNAPSHOT_INTERVAL_NS),
-            snapshot_ns: scenario.simulation.now_ns(),
+            snapshot_ns: scenario.cluster.now_ns(),
             taking: None,
         };
         let goal = scenario.answered as i64;
-        scenario.observer.rules.release_leader();
+        scenario.cluster.observer.rules.release_leader();
         let what = "a member to install a snapshot over a slow link";
         scenario.wait(what, |scenario| {
             installation.load_slowly(scenario);
             installation.order_snapshot(scenario);
             installation.order_transfer(scenario);
-            let shown = scenario.observer.shown(member);
+            let shown = scenario.cluster.observer.shown(member);
             shown.is_some_and(|shown| shown.is_settled() && shown.service.count >= goal)
         })?;
         scenario.set_delay(member, configs::world(scenario.options.seed).link.delay);
@@ -88,18 +88,21 @@ impl Installation {
     /// node's only thread.
     fn load_slowly(&mut self, scenario: &mut Scenario<'_>) {
         if std::mem::replace(&mut self.loaded, scenario.installs) < scenario.installs
-            && let Some(process) = scenario.machines[self.member].process
+            && let Some(process) = scenario.cluster.machines[self.member].process
         {
             let loading_ns = scenario.rng.u64(LOADING_NS);
-            scenario.simulation.act(Act::Stall(process, loading_ns));
+            scenario
+                .cluster
+                .simulation
+                .act(Act::Stall(process, loading_ns));
         }
     }
 
     fn order_snapshot(&mut self, scenario: &mut Scenario<'_>) {
-        if scenario.simulation.now_ns() >= self.snapshot_ns
-            && let Some(leader) = scenario.observer.order_snapshot()
+        if scenario.cluster.now_ns() >= self.snapshot_ns
+            && let Some(leader) = scenario.cluster.observer.order_snapshot()
         {
-            self.snapshot_ns = scenario.simulation.now_ns() + self.interval_ns;
+            self.snapshot_ns = scenario.cluster.now_ns() + self.interval_ns;
             self.taking = snapshots_of(scenario, leader).map(|before| (leader, before));
         }
     }
@@ -109,16 +112,20 @@ impl Installation {
         if let Some((leader, before)) = self.taking
             && self.transfers > 0
             && snapshots_of(scenario, leader) > Some(before)
-            && scenario.observer.order_transfer(None).is_some()
+            && scenario.cluster.observer.order_transfer(None).is_some()
         {
             (self.taking, self.transfers) = (None, self.transfers - 1);
             let stall_ns = scenario.rng.u64(PURGE_NS);
-            let host = scenario.machines[leader].host;
-            scenario.simulation.stall_disk(host, stall_ns);
+            let host = scenario.cluster.host(leader);
+            scenario.cluster.simulation.stall_disk(host, stall_ns);
         }
     }
 }
 
 fn snapshots_of(scenario: &mut Scenario<'_>, member: usize) -> Option<i64> {
-    scenario.observer.shown(member).map(|shown| shown.snapshots)
+    scenario
+        .cluster
+        .observer
+        .shown(member)
+        .map(|shown| shown.snapshots)
 }

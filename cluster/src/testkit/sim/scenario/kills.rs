@@ -37,7 +37,7 @@ impl Kills {
         }
         // The leader is killed during or after this snapshot.
         scenario.wait("a leader that takes a snapshot", |scenario| {
-            scenario.observer.order_snapshot().is_some()
+            scenario.cluster.observer.order_snapshot().is_some()
         })?;
         let failover_ns = self.kill_leader(scenario)?;
         scenario.wait_for_bids("bids before the second kill", self.follower_at)?;
@@ -52,12 +52,12 @@ impl Kills {
     /// Transfers leadership, and waits until the client knows the new leader and all members follow
     /// it.
     fn transfer(scenario: &mut Scenario<'_>) -> Result<(), SimError> {
-        let (before, heard) = (scenario.observer.leader(), scenario.leader_events);
+        let (before, heard) = (scenario.cluster.observer.leader(), scenario.leader_events);
         scenario.wait("a leader that hands over", |scenario| {
-            let leader = scenario.observer.leader();
+            let leader = scenario.cluster.observer.leader();
             if leader == before {
                 // A leader whose transfer fails remains leader, so the request can be repeated.
-                scenario.observer.order_transfer(None);
+                scenario.cluster.observer.order_transfer(None);
             }
             leader.is_some() && leader != before && scenario.leader_events > heard
         })?;
@@ -71,24 +71,24 @@ impl Kills {
     fn kill_leader(&self, scenario: &mut Scenario<'_>) -> Result<u64, SimError> {
         scenario.wait_for_followers()?;
         scenario.wait("a leader to kill", |scenario| {
-            scenario.observer.leader().is_some()
+            scenario.cluster.observer.leader().is_some()
         })?;
-        let Some(leader) = scenario.observer.leader() else {
+        let Some(leader) = scenario.cluster.observer.leader() else {
             return Ok(0);
         };
         let leaders = scenario.leader_events;
         scenario.kill(leader)?;
         scenario.let_send(self.sent_before_second);
-        let killed_ns = scenario.simulation.now_ns();
+        let killed_ns = scenario.cluster.now_ns();
         scenario.wait("a new leader", |scenario| scenario.leader_events > leaders)?;
         let answered = scenario.answered;
         scenario.wait("a bid answered by the new leader", |scenario| {
             scenario.answered > answered
         })?;
-        let failover_ns = scenario.simulation.now_ns() - killed_ns;
+        let failover_ns = scenario.cluster.now_ns() - killed_ns;
         // Require the new leader to stay. Members restart from here on, but a majority always
         // follows it.
-        scenario.observer.rules.keep_leader();
+        scenario.cluster.observer.rules.keep_leader();
         scenario.start(leader)?;
         scenario.wait_for_member(leader)?;
         Ok(failover_ns)
@@ -96,17 +96,19 @@ impl Kills {
 
     /// Kills a follower and starts it again a little later.
     fn kill_follower(scenario: &mut Scenario<'_>) -> Result<(), SimError> {
-        scenario.wait("a leader", |scenario| scenario.observer.leader().is_some())?;
-        let leader = scenario.observer.leader();
+        scenario.wait("a leader", |scenario| {
+            scenario.cluster.observer.leader().is_some()
+        })?;
+        let leader = scenario.cluster.observer.leader();
         let followers: Vec<_> = (0..scenario.options.members)
             .filter(|member| Some(*member) != leader)
             .collect();
         let follower = followers[scenario.rng.usize(..followers.len())];
         scenario.kill(follower)?;
-        let until_ns = scenario.simulation.now_ns() + scenario.rng.u64(0..3_000_000_000);
+        let until_ns = scenario.cluster.now_ns() + scenario.rng.u64(0..3_000_000_000);
         scenario.pass_until(until_ns)?;
         if scenario.plan.has_purges {
-            scenario.machines[follower].wipe(&mut scenario.simulation);
+            scenario.cluster.wipe(follower);
         }
         if let Some(install) = scenario.plan.slow_install {
             return install.inject(scenario, follower);

@@ -18,7 +18,7 @@ const KILL_WITHIN_NS: u64 = 60_000_000;
 /// a total of `bids`. The member is demoted and promoted, or removed and added again.
 pub(super) fn inject(scenario: &mut Scenario<'_>, bids: usize) -> Result<(), SimError> {
     scenario.wait_for_followers()?;
-    scenario.observer.rules.release_leader();
+    scenario.cluster.observer.rules.release_leader();
     let member = scenario.rng.usize(..scenario.options.members);
     let endpoints = scenario.members.iter().nth(member).cloned();
     let endpoints = endpoints.expect("each machine has a member");
@@ -29,14 +29,14 @@ pub(super) fn inject(scenario: &mut Scenario<'_>, bids: usize) -> Result<(), Sim
         Change::Promote(id)
     } else {
         // The member's process is expected to end.
-        let process = scenario.machines[member].process.take();
+        let process = scenario.cluster.machines[member].process.take();
         change(scenario, Change::Remove(id), kills_first.then_some(member))?;
         scenario.wait("a removed member to stop", |scenario| {
-            process.is_none_or(|process| !scenario.simulation.is_alive(process))
+            process.is_none_or(|process| !scenario.cluster.simulation.is_alive(process))
         })?;
-        scenario.observer.on_kill(member);
+        scenario.cluster.observer.on_kill(member);
         let back = if scenario.rng.bool() {
-            scenario.machines[member].wipe(&mut scenario.simulation);
+            scenario.cluster.wipe(member);
             Change::AddVoter(endpoints)
         } else {
             // With its files, it would learn of its removal again if it started first.
@@ -56,19 +56,19 @@ pub(super) fn inject(scenario: &mut Scenario<'_>, bids: usize) -> Result<(), Sim
 /// undo, while the first command is abandoned or still waits. The voters must end as they began.
 pub(super) fn overlap(scenario: &mut Scenario<'_>, bids: usize) -> Result<(), SimError> {
     scenario.wait_for_followers()?;
-    scenario.observer.rules.release_leader();
+    scenario.cluster.observer.rules.release_leader();
     scenario.let_send(bids);
     let absent = configs::members(ABSENT + 1).iter().last().cloned();
     let absent = absent.expect("a list of members is never empty");
     let (id, replaced) = (absent.id, scenario.rng.usize(..scenario.options.members));
     let replace = [Change::AddVoter(absent), Change::Remove(replaced as i32)];
     let lists_absent = |scenario: &Scenario<'_>, member: usize| {
-        let stored = stored_on(&scenario.simulation, scenario.machines[member].host);
+        let stored = stored_on(&scenario.cluster.simulation, scenario.cluster.host(member));
         stored.is_some_and(|it| it.roster().is_some_and(|it| it.entry(id).is_some()))
     };
     scenario.operators[1].begin(&replace);
     scenario.wait("a replacement to be accepted", |scenario| {
-        if scenario.operators[1].poll(scenario.simulation.now_ns()) == Some(false) {
+        if scenario.operators[1].poll(scenario.cluster.now_ns()) == Some(false) {
             scenario.operators[1].begin(&replace);
         }
         (0..scenario.options.members).all(|member| lists_absent(scenario, member))
@@ -77,9 +77,9 @@ pub(super) fn overlap(scenario: &mut Scenario<'_>, bids: usize) -> Result<(), Si
     for _ in 0..2 {
         let spared = scenario.rng.bool().then_some(replaced);
         change(scenario, Change::Remove(id), spared)?;
-        let until_ns = scenario.simulation.now_ns() + OVERLAP_NS;
+        let until_ns = scenario.cluster.now_ns() + OVERLAP_NS;
         scenario.wait("the end of a command that was undone", |scenario| {
-            let now_ns = scenario.simulation.now_ns();
+            let now_ns = scenario.cluster.now_ns();
             is_waiting = is_waiting && scenario.operators[1].poll(now_ns).is_none();
             now_ns >= until_ns
         })?;
@@ -102,7 +102,7 @@ pub(super) fn change(
     scenario.operators[0].begin(&changes);
     let mut is_done = false;
     let mut poll = |scenario: &mut Scenario<'_>| {
-        let now_ns = scenario.simulation.now_ns();
+        let now_ns = scenario.cluster.now_ns();
         match scenario.operators[0].poll(now_ns).filter(|_| !is_done) {
             Some(true) => is_done = true,
             // The members' condition may be the reason, and an operator would try again.
@@ -112,10 +112,10 @@ pub(super) fn change(
         is_done
     };
     if let Some(spared) = spared {
-        let kill_ns = scenario.simulation.now_ns() + scenario.rng.u64(..KILL_WITHIN_NS);
+        let kill_ns = scenario.cluster.now_ns() + scenario.rng.u64(..KILL_WITHIN_NS);
         scenario.wait("the time of a kill", |scenario| {
             poll(scenario);
-            scenario.simulation.now_ns() >= kill_ns
+            scenario.cluster.now_ns() >= kill_ns
         })?;
         let members = scenario.options.members;
         let victim = (spared + scenario.rng.usize(1..members)) % members;
@@ -127,10 +127,10 @@ pub(super) fn change(
 
 /// Returns whether each member is a voter in the roster of every member.
 pub(super) fn do_all_vote(scenario: &Scenario<'_>) -> bool {
-    let machines = &scenario.machines[..scenario.options.members];
+    let machines = &scenario.cluster.machines[..scenario.options.members];
     let stored = machines
         .iter()
-        .map(|it| stored_on(&scenario.simulation, it.host));
+        .map(|it| stored_on(&scenario.cluster.simulation, it.host));
     let Some(stored) = stored.collect::<Option<Vec<Stored>>>() else {
         return false;
     };

@@ -47,25 +47,25 @@ impl Mistake {
     fn remount(scenario: &mut Scenario<'_>, bids: usize) -> Result<(), SimError> {
         let (leader, follower) = scenario.leader_and_follower()?;
         let behind = 3 - leader - follower;
-        scenario.observer.rules.release_leader();
+        scenario.cluster.observer.rules.release_leader();
         scenario.kill(behind)?;
         scenario.serve("bids that only two members have", bids)?;
-        let machine = &mut scenario.machines[follower];
-        scenario.simulation.fail_file_system(machine.host);
+        let machine = &mut scenario.cluster.machines[follower];
+        scenario.cluster.simulation.fail_file_system(machine.host);
         machine.process = None;
-        scenario.observer.on_kill(follower);
+        scenario.cluster.observer.on_kill(follower);
         // Kill only the leader's process. Its machine keeps its page cache, and with it every
         // answered bid.
-        let process = scenario.machines[leader].process;
-        scenario.machines[leader].kill_after(&mut scenario.simulation, 0);
-        scenario.machines[leader].process = None;
+        let process = scenario.cluster.machines[leader].process;
+        scenario.cluster.machines[leader].kill_after(&mut scenario.cluster.simulation, 0);
+        scenario.cluster.machines[leader].process = None;
         scenario.wait("the leader's kill", |scenario| {
-            process.is_none_or(|process| !scenario.simulation.is_alive(process))
+            process.is_none_or(|process| !scenario.cluster.simulation.is_alive(process))
         })?;
-        scenario.observer.on_kill(leader);
+        scenario.cluster.observer.on_kill(leader);
         scenario.start(follower)?;
         scenario.start(behind)?;
-        scenario.pass_until(scenario.simulation.now_ns() + ELECTION_NS)?;
+        scenario.pass_until(scenario.cluster.now_ns() + ELECTION_NS)?;
         scenario.start(leader)?;
         scenario.wait_for_all("all members to be back after a remount")
     }
@@ -75,22 +75,23 @@ impl Mistake {
     fn start_on_foreign_disk(scenario: &mut Scenario<'_>, bids: usize) -> Result<(), SimError> {
         let (leader, follower) = scenario.leader_and_follower()?;
         let term = scenario
+            .cluster
             .observer
             .shown(leader)
             .map_or(0, |shown| shown.term);
         scenario.kill(follower)?;
-        scenario.machines[follower].wipe(&mut scenario.simulation);
+        scenario.cluster.wipe(follower);
         for _ in 0..term + 3 {
             Self::run_alone(scenario, follower)?;
         }
-        scenario.observer.rules.keep_leader();
+        scenario.cluster.observer.rules.keep_leader();
         scenario.start(follower)?;
         // The invariants apply only to members of this cluster, so stop observing this one.
-        scenario.observer.on_kill(follower);
-        scenario.pass_until(scenario.simulation.now_ns() + ELECTION_NS)?;
+        scenario.cluster.observer.on_kill(follower);
+        scenario.pass_until(scenario.cluster.now_ns() + ELECTION_NS)?;
         scenario.serve("bids beside a member of another cluster", bids)?;
         scenario.kill(follower)?;
-        scenario.machines[follower].wipe(&mut scenario.simulation);
+        scenario.cluster.wipe(follower);
         scenario.start(follower)?;
         scenario.wait_for_all("all members to be back after a foreign disk")
     }
@@ -114,7 +115,7 @@ impl Mistake {
         let settings = configs::node(&members, member, scenario.plan.threading_mode);
         let service = Box::new(TimerWorkload::around((scenario.options.service)()));
         scenario.start_processes(member, settings, service, 0)?;
-        scenario.pass_until(scenario.simulation.now_ns() + TERM_NS)?;
+        scenario.pass_until(scenario.cluster.now_ns() + TERM_NS)?;
         scenario.kill(member)
     }
 }

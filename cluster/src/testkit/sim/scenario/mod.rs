@@ -50,7 +50,8 @@ use self::{
 };
 use super::{
     bug::Bug,
-    configs::{self, CLIENT, machine_of},
+    cluster::SimCluster,
+    configs::{self, CLIENT},
     encryption::Encrypted,
     error::SimError,
     features::{Feature, Features},
@@ -112,8 +113,10 @@ pub fn run_planted(
 
 fn run_scenario(mut scenario: Scenario<'_>) -> Result<Outcome, SimError> {
     let (Options { bids, members, .. }, plan) = (*scenario.options, scenario.plan);
-    scenario.wait("a leader", |scenario| scenario.observer.leader().is_some())?;
-    let election_ns = scenario.simulation.now_ns();
+    scenario.wait("a leader", |scenario| {
+        scenario.cluster.observer.leader().is_some()
+    })?;
+    let election_ns = scenario.cluster.now_ns();
     let has_roster = scenario.features.has(Feature::Roster);
     if has_roster {
         scenario.wait("all members to vote", |scenario| scenario.all(|_| true))?;
@@ -146,7 +149,7 @@ fn run_scenario(mut scenario: Scenario<'_>) -> Result<Outcome, SimError> {
         cut.inject(&mut scenario, shares(6))?;
     }
     if let Some(blackout) = plan.blackout {
-        scenario.observer.rules.release_leader();
+        scenario.cluster.observer.rules.release_leader();
         blackout.inject(&mut scenario, shares(7))?;
     }
     if let Some(mistake) = Mistake::of(scenario.options, &plan) {
@@ -191,15 +194,13 @@ struct Scenario<'o> {
     plan: Plan,
     features: Features,
     bug: Option<Bug>,
-    simulation: Simulation,
+    /// Its machines are the members', followed by the client's.
+    cluster: SimCluster,
     rng: Rng,
     members: Members,
-    /// The members' machines, followed by the client's.
-    machines: Vec<Machine>,
     /// The process of each member's service. It is empty if the services run in the nodes.
     services: Vec<ServiceProcess>,
     replicas: Replicas,
-    observer: Observer,
     operators: [Operator; 2],
     heard: Receiver<ClientEvent>,
     orders: Sender<ClientCommand>,
@@ -228,31 +229,29 @@ impl<'o> Scenario<'o> {
     ) -> Result<Self, SimError> {
         let (features, mut world) = (Features::of(options, bug), configs::world(options.seed));
         world.unknown_name = addresses::unknown_name_delay();
-        let mut simulation = Simulation::new(world);
+        let observer = Observer::new(replicas::LEARNER + 1, options.application.counters);
+        let mut cluster = SimCluster::named("node", world, options.members, observer);
+        let (simulation, machines) = (&mut cluster.simulation, &mut cluster.machines);
         if let Some(trace) = trace {
             simulation.trace_to(trace);
         }
-        watch_counters(&mut simulation);
+        watch_counters(simulation);
         let plan = Plan::of(options.seed, options.bids);
-        let mut machines = Vec::new();
-        for member in 0..options.members {
-            let (name, number) = (format!("node{member}"), machine_of(member));
-            let machine = Machine::new(&mut simulation, &name, number);
+        for (member, machine) in machines.iter().enumerate() {
             simulation.set_disk_faults(machine.host, disks::faults_of(options.seed, member));
-            machines.push(machine);
         }
         if let Some(bug) = bug {
-            bug.plant(&mut simulation, &machines);
+            bug.plant(simulation, machines);
         }
         let services = machines
             .iter()
             .filter(|_| features.has(Feature::ServiceProcesses))
             .map(ServiceProcess::beside)
             .collect();
-        let mut replicas = Replicas::new(&mut simulation, &features);
-        machines.push(Machine::new(&mut simulation, "client", CLIENT));
-        let all = replicas.machines().chain(&mut machines).collect();
-        let encrypted = nodes::set_up_network(&mut simulation, all, &features, options.seed, bug)?;
+        let mut replicas = Replicas::new(simulation, &features);
+        machines.push(Machine::new(simulation, "client", CLIENT));
+        let all = replicas.machines().chain(machines).collect();
+        let encrypted = nodes::set_up_network(simulation, all, &features, options.seed, bug)?;
         let (report_sender, heard) = channel();
         let (orders, ordered) = channel();
         let workload = Workload::new(options.application, SIZES).flipping(options.flipped);
@@ -260,14 +259,12 @@ impl<'o> Scenario<'o> {
             options,
             plan,
             bug,
-            simulation,
+            cluster,
             rng: Rng::with_seed(options.seed ^ KILLS),
             members: addresses::members(options.members, &features),
             features,
-            machines,
             services,
             replicas,
-            observer: Observer::new(replicas::LEARNER + 1, options.application.counters),
             operators: [Operator::new(), Operator::second()],
             heard,
             orders,
@@ -286,8 +283,13 @@ impl<'o> Scenario<'o> {
             encrypted,
         };
         if scenario.features.has(Feature::Roster) {
-            let (host, random) = (scenario.machines[0].host, options.seed ^ KILLS);
-            found(&mut scenario.simulation, host, &scenario.members, random);
+            let (host, random) = (scenario.cluster.host(0), options.seed ^ KILLS);
+            found(
+                &mut scenario.cluster.simulation,
+                host,
+                &scenario.members,
+                random,
+            );
         }
         for member in 0..options.members {
             scenario.start(member)?;
@@ -298,23 +300,28 @@ impl<'o> Scenario<'o> {
         nodes::fit_network(&scenario, &mut settings);
         let (client, tally) = (options.members, requests::options(&scenario));
         scenario.let_send(plan.sent_before[0]);
-        scenario.machines[client].start(&mut scenario.simulation, &settings, |builder| {
-            builder.add_driver(&settings)?;
-            let (aeron, conductor) = builder.connect(&settings, "bidder")?;
-            if let Some(conduct) = tally {
-                let (tally, control) = TallyClient::new(aeron.clone(), context.clone(), conduct);
-                builder.add("bidder", Box::new(tally));
-                scenario.tally = Some(control);
-            }
-            let mut bidder = Bidder::new(aeron, context, work, plan, (report_sender, ordered));
-            // A read could reveal another bug before the check that this bug is meant for.
-            if bug.is_none_or(|bug| bug == Bug::StaleReads) {
-                bidder.read_on(options.members);
-            }
-            builder.add("client", Box::new(conductor));
-            builder.add("bidder", Box::new(bidder));
-            Ok(())
-        })?;
+        scenario.cluster.machines[client].start(
+            &mut scenario.cluster.simulation,
+            &settings,
+            |builder| {
+                builder.add_driver(&settings)?;
+                let (aeron, conductor) = builder.connect(&settings, "bidder")?;
+                if let Some(conduct) = tally {
+                    let (tally, control) =
+                        TallyClient::new(aeron.clone(), context.clone(), conduct);
+                    builder.add("bidder", Box::new(tally));
+                    scenario.tally = Some(control);
+                }
+                let mut bidder = Bidder::new(aeron, context, work, plan, (report_sender, ordered));
+                // A read could reveal another bug before the check that this bug is meant for.
+                if bug.is_none_or(|bug| bug == Bug::StaleReads) {
+                    bidder.read_on(options.members);
+                }
+                builder.add("client", Box::new(conductor));
+                builder.add("bidder", Box::new(bidder));
+                Ok(())
+            },
+        )?;
         Ok(scenario)
     }
 
@@ -326,8 +333,8 @@ impl<'o> Scenario<'o> {
             .filter(|it| self.features.has(**it))
             .count();
         self.start_processes(member, settings, nodes::service(self), operators)?;
-        let names = self.simulation.names(self.machines[member].host);
-        self.observer.on_start(member, &names);
+        let names = self.cluster.simulation.names(self.cluster.host(member));
+        self.cluster.observer.on_start(member, &names);
         Ok(())
     }
 
@@ -342,18 +349,22 @@ impl<'o> Scenario<'o> {
         let mut service = Some(service);
         let own_process = self.services.get_mut(member);
         let own_process = own_process.and_then(|process| Some((process, service.take()?)));
-        self.machines[member].start(&mut self.simulation, &settings, |builder| {
-            machine::add_node(builder, &settings, service)?;
-            for operator in &mut self.operators[..operators] {
-                operator.attach(builder, &settings)?;
-            }
-            if self.bug == Some(Bug::StrayRecordings) {
-                stray::add_recorder(builder, &settings)?;
-            }
-            Ok(())
-        })?;
+        self.cluster.machines[member].start(
+            &mut self.cluster.simulation,
+            &settings,
+            |builder| {
+                machine::add_node(builder, &settings, service)?;
+                for operator in &mut self.operators[..operators] {
+                    operator.attach(builder, &settings)?;
+                }
+                if self.bug == Some(Bug::StrayRecordings) {
+                    stray::add_recorder(builder, &settings)?;
+                }
+                Ok(())
+            },
+        )?;
         if let Some((process, service)) = own_process {
-            process.restart(&mut self.simulation, settings, service)?;
+            process.restart(&mut self.cluster.simulation, settings, service)?;
         }
         Ok(())
     }
@@ -389,8 +400,13 @@ impl<'o> Scenario<'o> {
     /// random follower. In a single-member cluster, both are the same member.
     fn leader_and_follower(&mut self) -> Result<(usize, usize), SimError> {
         self.wait_for_followers()?;
-        self.wait("a leader", |scenario| scenario.observer.leader().is_some())?;
-        let (leader, members) = (self.observer.leader().unwrap_or(0), self.options.members);
+        self.wait("a leader", |scenario| {
+            scenario.cluster.observer.leader().is_some()
+        })?;
+        let (leader, members) = (
+            self.cluster.observer.leader().unwrap_or(0),
+            self.options.members,
+        );
         Ok((
             leader,
             (leader + self.rng.usize(1..members.max(2))) % members,
@@ -399,7 +415,7 @@ impl<'o> Scenario<'o> {
 
     fn pass_until(&mut self, until_ns: u64) -> Result<(), SimError> {
         self.wait("some time", |scenario| {
-            scenario.simulation.now_ns() >= until_ns
+            scenario.cluster.now_ns() >= until_ns
         })
     }
 
@@ -415,7 +431,7 @@ impl<'o> Scenario<'o> {
     /// before that.
     fn wait_for_followers(&mut self) -> Result<(), SimError> {
         let all = 0..self.options.members;
-        let shown = all.filter_map(|member| self.observer.shown(member));
+        let shown = all.filter_map(|member| self.cluster.observer.shown(member));
         let goal = shown.map(|shown| shown.commit_position).max().unwrap_or(0);
         self.wait("all members to have what is committed", |scenario| {
             scenario.all(|shown| shown.is_settled() && shown.commit_position >= goal)
@@ -426,7 +442,7 @@ impl<'o> Scenario<'o> {
     fn wait_for_member(&mut self, member: usize) -> Result<(), SimError> {
         let goal = self.answered as i64;
         self.wait("a restarted member to catch up", |scenario| {
-            let shown = scenario.observer.shown(member);
+            let shown = scenario.cluster.observer.shown(member);
             shown.is_some_and(|shown| shown.is_settled() && shown.service.count >= goal)
                 && scenario.do_all_vote()
         })
@@ -444,28 +460,29 @@ impl<'o> Scenario<'o> {
         what: &'static str,
         mut is_there: impl FnMut(&mut Self) -> bool,
     ) -> Result<(), SimError> {
-        let deadline_ns = self.simulation.now_ns() + TIMEOUT_NS;
+        let deadline_ns = self.cluster.now_ns() + TIMEOUT_NS;
         loop {
             self.poll_client_events();
             requests::poll(self)?;
             if let Some(encrypted) = &mut self.encrypted {
-                encrypted.poll(&mut self.simulation)?;
+                encrypted.poll(&mut self.cluster.simulation)?;
             }
-            self.observer.look();
-            self.observer.check_stalls(self.simulation.now_ns());
-            let broken = self.observer.rules.broken();
+            self.cluster.observer.look();
+            self.cluster.observer.check_stalls(self.cluster.now_ns());
+            let broken = self.cluster.observer.rules.broken();
             if !broken.is_empty() {
                 return Err(SimError::Broken(broken.to_vec()));
             }
             self.history
-                .note(self.simulation.now_ns(), &mut self.observer);
+                .note(self.cluster.now_ns(), &mut self.cluster.observer);
             self.check_processes()?;
             if is_there(self) {
                 return Ok(());
             }
-            let left = deadline_ns.saturating_sub(self.simulation.now_ns());
+            let left = deadline_ns.saturating_sub(self.cluster.now_ns());
             let mut is_first = true;
             let round = self
+                .cluster
                 .simulation
                 .run_until(left, |_| !std::mem::take(&mut is_first));
             if let Err(cause) = round {
@@ -486,10 +503,14 @@ impl<'o> Scenario<'o> {
             match heard {
                 ClientEvent::Leader => self.leader_events += 1,
                 ClientEvent::Answered(count) => self.answered = count,
-                ClientEvent::Answer { bid, leader } => self.observer.rules.on_answer(bid, leader),
-                ClientEvent::Violation(violation) => self.observer.rules.on_violation(violation),
+                ClientEvent::Answer { bid, leader } => {
+                    self.cluster.observer.rules.on_answer(bid, leader)
+                }
+                ClientEvent::Violation(violation) => {
+                    self.cluster.observer.rules.on_violation(violation)
+                }
                 ClientEvent::ResumedReading => {
-                    self.held_up = self.observer.egress_back_pressure_events()
+                    self.held_up = self.cluster.observer.egress_back_pressure_events()
                 }
                 ClientEvent::Lost(why) => self.sessions_lost.push(why),
                 ClientEvent::Done(bids) => self.done = Some(bids),
@@ -504,10 +525,9 @@ impl<'o> Scenario<'o> {
         if let Some(supervised) = self.supervised {
             supervised.supervise(self)?;
         }
-        let ended = self
-            .machines
-            .iter()
-            .find(|machine| machine.process.is_some() && !machine.is_alive(&self.simulation));
+        let ended = self.cluster.machines.iter().find(|machine| {
+            machine.process.is_some() && !machine.is_alive(&self.cluster.simulation)
+        });
         match ended.map(|machine| machine.name.clone()) {
             None => Ok(()),
             Some(process) => Err(SimError::Ended {
@@ -519,7 +539,8 @@ impl<'o> Scenario<'o> {
 
     /// Returns whether all members vote, and `is_so` holds for each.
     fn all(&mut self, is_so: impl Fn(super::observer::MemberState) -> bool) -> bool {
-        (0..self.options.members).all(|member| self.observer.shown(member).is_some_and(&is_so))
+        (0..self.options.members)
+            .all(|member| self.cluster.observer.shown(member).is_some_and(&is_so))
             && self.do_all_vote()
     }
 
@@ -528,14 +549,14 @@ impl<'o> Scenario<'o> {
     }
 
     fn faults(&mut self) -> String {
-        let faults = self.simulation.take_faults();
+        let faults = self.cluster.simulation.take_faults();
         let texts: Vec<_> = faults.into_iter().map(|(_, text)| text).collect();
         texts.join("; ")
     }
 
     fn describe(&mut self) -> String {
         let members: Vec<_> = (0..self.options.members)
-            .map(|member| format!("{member}: {:?}", self.observer.shown(member)))
+            .map(|member| format!("{member}: {:?}", self.cluster.observer.shown(member)))
             .collect();
         let faults = self.faults();
         format!(

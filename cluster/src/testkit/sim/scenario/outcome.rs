@@ -45,7 +45,13 @@ pub(super) fn conclude(
     failover_ns: Option<u64>,
 ) -> Result<Outcome, SimError> {
     let states: Vec<_> = (0..scenario.options.members)
-        .map(|member| scenario.observer.shown(member).map(|shown| shown.service))
+        .map(|member| {
+            scenario
+                .cluster
+                .observer
+                .shown(member)
+                .map(|shown| shown.service)
+        })
         .collect();
     let bids = scenario.done.as_ref().expect("it was waited for");
     let verdict = verify(
@@ -54,7 +60,7 @@ pub(super) fn conclude(
         &states,
     );
     let mut broken = verdict.differences;
-    if scenario.observer.has_unwatched() {
+    if scenario.cluster.observer.has_unwatched() {
         broken.push(format!(
             "a member has more than {WATCHED} counters, so some were not observed"
         ));
@@ -65,15 +71,15 @@ pub(super) fn conclude(
     let state = states.into_iter().flatten().next();
     Ok(Outcome {
         seed: scenario.options.seed,
-        hash: scenario.simulation.hash(),
-        events: scenario.simulation.events(),
-        took_ns: scenario.simulation.now_ns(),
+        hash: scenario.cluster.simulation.hash(),
+        events: scenario.cluster.simulation.events(),
+        took_ns: scenario.cluster.now_ns(),
         election_ns,
         failover_ns,
         answered: bids.acknowledged(),
         repeats: bids.repeats(),
         held_up: scenario.held_up,
-        terms: scenario.observer.rules.leaders().len(),
+        terms: scenario.cluster.observer.rules.leaders().len(),
         digest: state.map_or(0, |state| state.digest),
         position: state.map_or(0, |state| state.position),
     })

@@ -42,16 +42,16 @@ impl Overrun {
         scenario.serve("the first bid", 1)?;
         let (leader, follower) = scenario.leader_and_follower()?;
         let (from, to) = (
-            scenario.machines[leader].host,
-            scenario.machines[follower].host,
+            scenario.cluster.host(leader),
+            scenario.cluster.host(follower),
         );
-        scenario.simulation.act(Act::Cut(from, to));
+        scenario.cluster.simulation.act(Act::Cut(from, to));
         scenario.serve("bids that a follower misses", self.bids)?;
-        scenario.simulation.act(Act::Heal(from, to));
+        scenario.cluster.simulation.act(Act::Heal(from, to));
 
-        let healed_ns = scenario.simulation.now_ns();
+        let healed_ns = scenario.cluster.now_ns();
         scenario.wait_for_all("an overrun follower to catch up")?;
-        let took_ns = scenario.simulation.now_ns() - healed_ns;
+        let took_ns = scenario.cluster.now_ns() - healed_ns;
         if took_ns > CATCH_UP_NS {
             return Err(SimError::Broken(vec![format!(
                 "member {follower} was overrun and needed {} ms to catch up; the limit is {} ms",

@@ -46,18 +46,22 @@ impl DisturbedInstall {
     /// is spared if kills are power failures, because it must not lose unsynced data while another
     /// member has an empty disk.
     pub(super) fn inject(self, scenario: &mut Scenario<'_>) -> Result<(), SimError> {
-        let until_ns = scenario.simulation.now_ns() + scenario.rng.u64(0..SNAPSHOT_INSTALL_NS);
+        let until_ns = scenario.cluster.now_ns() + scenario.rng.u64(0..SNAPSHOT_INSTALL_NS);
         scenario.pass_until(until_ns)?;
         let is_leaders_turn = scenario.plan.power != Power::OfOne && scenario.rng.bool();
-        let leader = scenario.observer.leader().filter(|_| is_leaders_turn);
-        scenario.observer.rules.release_leader();
+        let leader = scenario
+            .cluster
+            .observer
+            .leader()
+            .filter(|_| is_leaders_turn);
+        scenario.cluster.observer.rules.release_leader();
         let killed = leader.unwrap_or(self.wiped);
         scenario.kill(killed)?;
         scenario.start(killed)?;
         scenario.wait("all members to be in one term again", |scenario| {
             scenario.all(|shown| shown.is_settled())
         })?;
-        scenario.observer.rules.keep_leader();
+        scenario.cluster.observer.rules.keep_leader();
         Ok(())
     }
 }

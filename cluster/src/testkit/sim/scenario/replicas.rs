@@ -72,11 +72,11 @@ fn start_learner(scenario: &mut Scenario<'_>) -> Result<(), SimError> {
     };
     let settings = nodes::settings(scenario, &with_learner(scenario), LEARNER);
     let service = nodes::service(scenario);
-    machine.start(&mut scenario.simulation, &settings, |builder| {
+    machine.start(&mut scenario.cluster.simulation, &settings, |builder| {
         add_member(builder, &settings, service)
     })?;
-    let names = scenario.simulation.names(machine.host);
-    scenario.observer.on_start(LEARNER, &names);
+    let names = scenario.cluster.simulation.names(machine.host);
+    scenario.cluster.observer.on_start(LEARNER, &names);
     scenario.replicas.learner = Some(machine);
     Ok(())
 }
@@ -91,7 +91,7 @@ fn start_backup(scenario: &mut Scenario<'_>) -> Result<(), SimError> {
     backup.endpoint = format!("10.0.0.{}:0", machine_of(BACKUP));
     (backup.interval, backup.cool_down_interval) = (BACKUP_INTERVAL, BACKUP_INTERVAL);
     settings.fill_for_backup();
-    machine.start(&mut scenario.simulation, &settings, |builder| {
+    machine.start(&mut scenario.cluster.simulation, &settings, |builder| {
         add_backup(builder, &settings)
     })?;
     scenario.replicas.backup = Some(machine);
@@ -100,7 +100,7 @@ fn start_backup(scenario: &mut Scenario<'_>) -> Result<(), SimError> {
 
 /// Restarts the learner after a snapshot install. Fails if either process has ended otherwise.
 pub(super) fn supervise(scenario: &mut Scenario<'_>) -> Result<(), SimError> {
-    let simulation = &scenario.simulation;
+    let simulation = &scenario.cluster.simulation;
     let has_ended = |it: &&mut Machine| it.process.is_some() && !it.is_alive(simulation);
     let ended = scenario.replicas.machines().find(has_ended);
     match ended.map(|it| (it.needs_restart(), it.name.clone())) {
@@ -117,8 +117,8 @@ pub(super) fn supervise(scenario: &mut Scenario<'_>) -> Result<(), SimError> {
 /// committed data.
 pub(super) fn reset(scenario: &mut Scenario<'_>) -> Result<(), SimError> {
     for machine in scenario.replicas.machines() {
-        scenario.simulation.act(Act::CutPower(machine.host));
-        machine.wipe(&mut scenario.simulation);
+        scenario.cluster.simulation.act(Act::CutPower(machine.host));
+        machine.wipe(&mut scenario.cluster.simulation);
     }
     start_backup(scenario)?;
     start_learner(scenario)
@@ -128,16 +128,16 @@ pub(super) fn reset(scenario: &mut Scenario<'_>) -> Result<(), SimError> {
 pub(super) fn conclude(scenario: &mut Scenario<'_>) -> Result<(), SimError> {
     if scenario.replicas.learner.is_some() {
         scenario.wait("the learner to have all bids", |scenario| {
-            let shown = scenario.observer.shown(LEARNER);
+            let shown = scenario.cluster.observer.shown(LEARNER);
             shown.is_some_and(|it| it.service.count >= scenario.answered as i64)
         })?;
     }
     let Some(backup) = scenario.replicas.backup.as_ref().map(|it| it.host) else {
         return Ok(());
     };
-    let latest = latest_snapshot(&scenario.simulation, scenario.machines[0].host);
+    let latest = latest_snapshot(&scenario.cluster.simulation, scenario.cluster.host(0));
     scenario.wait("the backup to have the latest snapshot", |scenario| {
-        latest.is_some() && latest_snapshot(&scenario.simulation, backup) >= latest
+        latest.is_some() && latest_snapshot(&scenario.cluster.simulation, backup) >= latest
     })
 }
 

@@ -53,15 +53,18 @@ impl SlowPurge {
         Self::rejoin(scenario, follower)?;
 
         scenario.wait("the member that has purged to lead", |scenario| {
-            let leads = scenario.observer.leader() == Some(follower);
+            let leads = scenario.cluster.observer.leader() == Some(follower);
             if !leads {
-                scenario.observer.order_transfer(Some(follower as i32));
+                scenario
+                    .cluster
+                    .observer
+                    .order_transfer(Some(follower as i32));
             }
             leads
         })?;
         scenario.wait_for_followers()?;
         scenario.kill(leader)?;
-        scenario.machines[leader].wipe(&mut scenario.simulation);
+        scenario.cluster.wipe(leader);
         scenario.start(leader)?;
         scenario.wait_for_all("a wiped member to be offered a snapshot")?;
         scenario.let_send(allowed);
@@ -75,15 +78,15 @@ impl SlowPurge {
         scenario.wait(
             "a follower to take the snapshot that it missed",
             |scenario| {
-                let shown = scenario.observer.shown(member);
+                let shown = scenario.cluster.observer.shown(member);
                 shown.is_some_and(|shown| shown.snapshots > 0 || shown.is_settled())
             },
         )?;
-        let (host, now_ns) = (scenario.machines[member].host, scenario.simulation.now_ns());
-        scenario.simulation.stall_disk(host, write_ns);
+        let (host, now_ns) = (scenario.cluster.host(member), scenario.cluster.now_ns());
+        scenario.cluster.simulation.stall_disk(host, write_ns);
         scenario.pass_until(now_ns + WINDOW_NS)?;
         // End the stall. Writes that began during it still complete late.
-        scenario.simulation.stall_disk(host, 0);
+        scenario.cluster.simulation.stall_disk(host, 0);
         scenario.pass_until(now_ns + write_ns)?;
         scenario.set_delay(member, configs::world(scenario.options.seed).link.delay);
         scenario.wait_for_followers()

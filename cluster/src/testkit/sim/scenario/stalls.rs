@@ -19,8 +19,8 @@ pub(super) fn inject(scenario: &mut Scenario<'_>) -> Result<(), SimError> {
     let allowed = scenario.allowed;
     scenario.serve("the first bid", 1)?;
     let (leader, _) = scenario.leader_and_follower()?;
-    let (host, now_ns) = (scenario.machines[leader].host, scenario.simulation.now_ns());
-    scenario.simulation.stall_disk(host, STALL_NS);
+    let (host, now_ns) = (scenario.cluster.host(leader), scenario.cluster.now_ns());
+    scenario.cluster.simulation.stall_disk(host, STALL_NS);
     scenario.let_send(allowed);
     scenario.pass_until(now_ns + STALL_NS)?;
     scenario.wait_for_all("all members to go on after a stall")

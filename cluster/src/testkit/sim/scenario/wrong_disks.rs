@@ -46,9 +46,12 @@ impl UnmountedDisk {
 /// `bids`.
 pub(super) fn inject(scenario: &mut Scenario<'_>, bids: usize) -> Result<(), SimError> {
     let (leader, follower) = scenario.leader_and_follower()?;
-    scenario.observer.rules.release_leader();
+    scenario.cluster.observer.rules.release_leader();
     scenario.kill(follower)?;
-    let disk = UnmountedDisk::take(&scenario.machines[follower], &mut scenario.simulation);
+    let disk = UnmountedDisk::take(
+        &scenario.cluster.machines[follower],
+        &mut scenario.cluster.simulation,
+    );
     scenario.start(follower)?;
     // If kills are power failures, two members are no majority with all data.
     if scenario.plan.power != Power::OfOne && scenario.rng.bool() {
@@ -67,14 +70,17 @@ fn return_soon(
     disk: UnmountedDisk,
     bids: usize,
 ) -> Result<(), SimError> {
-    let until_ns = scenario.simulation.now_ns() + scenario.rng.u64(..BRIEF_NS);
+    let until_ns = scenario.cluster.now_ns() + scenario.rng.u64(..BRIEF_NS);
     scenario.pass_until(until_ns)?;
     scenario.kill(follower)?;
-    disk.mount(&scenario.machines[follower], &mut scenario.simulation);
+    disk.mount(
+        &scenario.cluster.machines[follower],
+        &mut scenario.cluster.simulation,
+    );
     scenario.start(follower)?;
     scenario.wait_for_member(follower)?;
     scenario.kill(follower)?;
-    scenario.pass_until(scenario.simulation.now_ns() + LONG_NS)?;
+    scenario.pass_until(scenario.cluster.now_ns() + LONG_NS)?;
     scenario.kill(leader)?;
     scenario.start(follower)?;
     scenario.serve("bids on two members with all data", bids)?;
@@ -95,9 +101,12 @@ fn return_after_blackout(
     let writeback = all
         .iter()
         .map(|it| faults_of(scenario.options.seed, *it).writeback_ns);
-    scenario.pass_until(scenario.simulation.now_ns() + writeback.max().unwrap_or(0) + LONG_NS)?;
+    scenario.pass_until(scenario.cluster.now_ns() + writeback.max().unwrap_or(0) + LONG_NS)?;
     Blackout::cut_power(scenario, &all, None)?;
-    disk.mount(&scenario.machines[follower], &mut scenario.simulation);
+    disk.mount(
+        &scenario.cluster.machines[follower],
+        &mut scenario.cluster.simulation,
+    );
     all.into_iter().try_for_each(|it| scenario.start(it))?;
     scenario.serve("bids after a boot with an old disk", bids)
 }

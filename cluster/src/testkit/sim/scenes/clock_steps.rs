@@ -56,24 +56,24 @@ fn stage() -> Stage {
 
 fn step(stage: &mut Stage, members: &[usize], by_ns: i64) {
     for member in members {
-        let host = stage.machines[*member].host;
-        stage.simulation.act(Act::StepEpoch(host, by_ns));
+        let host = stage.cluster.host(*member);
+        stage.cluster.simulation.act(Act::StepEpoch(host, by_ns));
     }
 }
 
 /// Sends a message, and returns how long its timer took to fire.
 fn time_timer(stage: &mut Stage) -> u64 {
     stage.call(1);
-    let (fired, since_ns) = (stage.count() / FIRED, stage.simulation.now_ns());
+    let (fired, since_ns) = (stage.count() / FIRED, stage.cluster.now_ns());
     stage.until("the timer fires", |stage| stage.count() / FIRED > fired);
-    stage.simulation.now_ns() - since_ns
+    stage.cluster.now_ns() - since_ns
 }
 
 /// Takes snapshots at intervals above `purge_delay`, and asserts that only two are kept.
 fn assert_purges(stage: &mut Stage, machines: &[usize]) {
     for _ in 0..4 {
         stage.snapshot(machines);
-        stage.simulation.run_for(SECOND_NS / 5);
+        stage.cluster.run_for(SECOND_NS / 5);
     }
     for machine in machines {
         assert_eq!(stage.snapshots(*machine).len(), 2, "machine {machine}");
@@ -86,10 +86,10 @@ fn a_leaders_clock_that_is_a_day_ahead_for_three_seconds_never_reaches_the_log()
     let leader = stage.start_all();
     stage.call(1);
     step(&mut stage, &[leader], DAY_NS);
-    stage.simulation.run_for(SECOND_NS / 10);
+    stage.cluster.run_for(SECOND_NS / 10);
     assert_eq!(stage.count(), 1, "the timer has fired early");
     assert_eq!(causes(&stage, leader), ["clock_stepped"]);
-    stage.simulation.run_for(3 * SECOND_NS);
+    stage.cluster.run_for(3 * SECOND_NS);
     stage.call(1);
     step(&mut stage, &[leader], -DAY_NS);
 

@@ -73,9 +73,9 @@ fn a_request_that_meets_an_election_is_repeated() {
     stage.calls.left.set(1);
     stage.until("the request is there", |stage| sessions(stage, leader) == 1);
     stage.until("another leads", |stage| {
-        let now_leading = stage.observer.leader();
+        let now_leading = stage.cluster.observer.leader();
         if now_leading == Some(leader) {
-            stage.observer.order_transfer(None);
+            stage.cluster.observer.order_transfer(None);
         }
         now_leading.is_some_and(|it| it != leader)
     });
@@ -132,7 +132,7 @@ impl Agent for Mover {
 fn a_reconnector_continues_on_a_new_aeron_client() {
     let mut stage = Stage::new(1);
     stage.start_all();
-    let mut machine = Machine::new(&mut stage.simulation, "mover", CLIENT + 1);
+    let mut machine = Machine::new(&mut stage.cluster.simulation, "mover", CLIENT + 1);
     let mut context = configs::client(&stage.members);
     context.egress_channel = format!("aeron:udp?endpoint=10.0.0.{}:0", CLIENT + 1);
     let mut mover = Mover {
@@ -143,10 +143,10 @@ fn a_reconnector_continues_on_a_new_aeron_client() {
     };
     mover
         .cluster_client
-        .begin(&[0; 8], stage.simulation.now_of(machine.host));
+        .begin(&[0; 8], stage.cluster.simulation.now_of(machine.host));
     let (reconnections, answered) = (mover.reconnections.clone(), mover.answered.clone());
     let settings = configs::driver();
-    let started = machine.start(&mut stage.simulation, &settings, |builder| {
+    let started = machine.start(&mut stage.cluster.simulation, &settings, |builder| {
         builder.add_driver(&settings)?;
         for role in ["client", "other-client"] {
             let (aeron, conductor) = builder.connect(&settings, role)?;

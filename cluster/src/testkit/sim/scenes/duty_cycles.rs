@@ -127,8 +127,7 @@ impl Quiet {
                 member: machine_of(member),
                 pieces: 1,
             };
-            let (machine, observed) = (&mut stage.machines[member], (&mut stage.observer, member));
-            machine.start_member(&mut stage.simulation, observed, &settings, |builder| {
+            stage.cluster.start_with(member, &settings, |builder| {
                 add_member(builder, &settings, Box::new(service))?;
                 builder.wrap_module(|module| Box::new(Counted(module, cycles[member].clone())));
                 Ok(())
@@ -144,7 +143,7 @@ impl Quiet {
         });
         load.unsent.set(1);
         stage.until("it is answered", |_| load.answered.get() == 1);
-        stage.simulation.run_for(SECOND_NS);
+        stage.cluster.run_for(SECOND_NS);
         for count in cycles.iter().chain([&load.answered, &load.longest_ns]) {
             count.set(0);
         }
@@ -163,7 +162,14 @@ impl Quiet {
     }
 
     fn commit_positions(&mut self) -> [i64; 3] {
-        ALL.map(|member| self.stage.observer.shown(member).unwrap().commit_position)
+        ALL.map(|member| {
+            self.stage
+                .cluster
+                .observer
+                .shown(member)
+                .unwrap()
+                .commit_position
+        })
     }
 }
 
@@ -171,7 +177,7 @@ impl Quiet {
 #[test]
 fn an_idle_module_has_few_duty_cycles() {
     let mut quiet = Quiet::new();
-    quiet.stage.simulation.run_for(2 * SECOND_NS);
+    quiet.stage.cluster.run_for(2 * SECOND_NS);
     let (leader, follower) = quiet.cycles();
     println!("in two seconds: {leader} duty cycles on the leader, {follower} on a follower");
     assert!((40..=100).contains(&leader), "{leader}");
@@ -190,7 +196,11 @@ fn commit_positions_are_rare_at_a_thousand_messages_per_second() {
         counted.add((datagram.to.port() == CONSENSUS_PORT && is_commit).into());
         Fate::Pass
     };
-    quiet.stage.simulation.set_wire(Some(Box::new(wire)));
+    quiet
+        .stage
+        .cluster
+        .simulation
+        .set_wire(Some(Box::new(wire)));
     load.unsent.set(MESSAGES);
     quiet
         .stage
@@ -214,7 +224,7 @@ fn a_commit_position_that_no_message_follows_is_sent_within_the_interval() {
     let mut quiet = Quiet::new();
     quiet.load.unsent.set(1);
     while quiet.load.answered.get() == 0 {
-        quiet.stage.simulation.run_for(MILLISECOND_NS / 10);
+        quiet.stage.cluster.run_for(MILLISECOND_NS / 10);
     }
     // The client has its answer while the leader still holds the position back.
     let positions = quiet.commit_positions();
@@ -223,6 +233,6 @@ fn a_commit_position_that_no_message_follows_is_sent_within_the_interval() {
         positions[(quiet.leader + 1) % 3] < committed,
         "{positions:?}"
     );
-    quiet.stage.simulation.run_for(11 * MILLISECOND_NS);
+    quiet.stage.cluster.run_for(11 * MILLISECOND_NS);
     assert_eq!(quiet.commit_positions(), [committed; 3]);
 }

@@ -60,6 +60,7 @@ fn write_keys(stage: &mut Stage, (driver, host): (usize, HostId), own: usize, tr
         .flat_map(|it| (0..DRIVERS.len()).map(|driver| line(driver, *it)));
     for (path, text) in [("/key", key_file(driver, own)), ("/trusted", all.collect())] {
         stage
+            .cluster
             .simulation
             .write_file(host, Path::new(path), text.as_bytes())
             .unwrap();
@@ -68,7 +69,7 @@ fn write_keys(stage: &mut Stage, (driver, host): (usize, HostId), own: usize, tr
 
 /// Writes the keys of the members, the backup and the stage's client.
 fn write_all_keys(stage: &mut Stage, own: usize, trusted: &[usize]) {
-    let machines = stage.machines.iter().chain([&stage.client]);
+    let machines = stage.cluster.machines.iter().chain([&stage.client]);
     let hosts: Vec<_> = machines.map(|machine| machine.host).collect();
     for place in hosts.into_iter().enumerate() {
         write_keys(stage, place, own, trusted);
@@ -90,10 +91,13 @@ fn prefer(settings: &mut NodeSettings) {
 fn count_plain(stage: &mut Stage) -> Rc<Cell<usize>> {
     let plain = Rc::new(Cell::new(0));
     let counted = Rc::clone(&plain);
-    stage.simulation.set_wire(Some(Box::new(move |datagram| {
-        counted.set(counted.get() + usize::from(datagram.bytes[4] == 0));
-        Fate::Pass
-    })));
+    stage
+        .cluster
+        .simulation
+        .set_wire(Some(Box::new(move |datagram| {
+            counted.set(counted.get() + usize::from(datagram.bytes[4] == 0));
+            Fate::Pass
+        })));
     plain
 }
 
@@ -120,20 +124,20 @@ fn a_cluster_under_load_turns_encryption_on_and_changes_every_key() {
     // The client's driver is restarted too, so the client opens a new session.
     stage.client.terminate();
     stage.until("it has ended", |stage| {
-        !stage.client.is_alive(&stage.simulation)
+        !stage.client.is_alive(&stage.cluster.simulation)
     });
     (stage.client.process, stage.set_client) = (None, prefer);
     stage.call(10);
     roll(&mut stage, require);
 
     let plain = count_plain(&mut stage);
-    let term = |stage: &mut Stage| stage.observer.shown(0).unwrap().term;
+    let term = |stage: &mut Stage| stage.cluster.observer.shown(0).unwrap().term;
     let before = term(&mut stage);
     for (own, trusted) in [(0, &[0, 1][..]), (1, &[0, 1]), (1, &[1])] {
         write_all_keys(&mut stage, own, trusted);
         for _ in 0..10 {
             stage.call(1);
-            stage.simulation.run_for(SECOND_NS / 10);
+            stage.cluster.run_for(SECOND_NS / 10);
         }
     }
     stage.settle();
@@ -188,8 +192,11 @@ fn ats_on_the_log_channel_applies_to_followers_and_to_catch_up() {
         assert_eq!(count(&stage), Some(0), "{channel}");
         let log = SocketAddr::from(([10, 0, 0, machine_of(follower)], LOG_PORT));
         let stranger = SocketAddr::from(([10, 0, 0, configs::CLIENT], 1));
-        stage.simulation.inject(0, (stranger, log), &[0; 32]);
-        stage.simulation.run_for(SECOND_NS / 10);
+        stage
+            .cluster
+            .simulation
+            .inject(0, (stranger, log), &[0; 32]);
+        stage.cluster.run_for(SECOND_NS / 10);
         assert_eq!(count(&stage), Some(dropped), "{channel}");
     }
 }
@@ -243,13 +250,13 @@ impl Agent for RawClient {
 /// number of messages that it has received.
 fn start_raw(stage: &mut Stage, driver: usize) -> (mpsc::Sender<Letter>, String, Shared) {
     let number = 20 + driver as u8;
-    let mut machine = Machine::new(&mut stage.simulation, DRIVERS[driver].0, number);
+    let mut machine = Machine::new(&mut stage.cluster.simulation, DRIVERS[driver].0, number);
     write_keys(stage, (driver, machine.host), 0, &[0]);
     let mut settings = configs::driver();
     require(&mut settings);
     let egress = format!("aeron:udp?endpoint=10.0.0.{number}:9000");
     let ((sender, letters), received) = (mpsc::channel(), Shared::default());
-    let started = machine.start(&mut stage.simulation, &settings, |builder| {
+    let started = machine.start(&mut stage.cluster.simulation, &settings, |builder| {
         builder.add_driver(&settings)?;
         let (aeron, conductor) = builder.connect(&settings, "raw")?;
         let adding = aeron.async_add_subscription(&egress, 102, ImageHandlers::default())?;
@@ -310,10 +317,10 @@ fn a_client_reaches_neither_the_members_channels_nor_the_session_of_another() {
     stage.start(first);
     let leader = stage.settle();
     stage.until("the client knows the new leader", |_| received.get() > 1);
-    stage.simulation.run_for(SECOND_NS / 10);
+    stage.cluster.run_for(SECOND_NS / 10);
     let received_before = received.get();
     let header = SessionMessageHeader {
-        leadership_term_id: stage.observer.shown(leader).unwrap().term,
+        leadership_term_id: stage.cluster.observer.shown(leader).unwrap().term,
         cluster_session_id: 1,
         timestamp: 0,
     };
@@ -321,7 +328,7 @@ fn a_client_reaches_neither_the_members_channels_nor_the_session_of_another() {
         client
             .send(ingress(leader, [header.to_vec(), vec![0; 8]].concat()))
             .unwrap();
-        stage.simulation.run_for(SECOND_NS / 5);
+        stage.cluster.run_for(SECOND_NS / 5);
         assert_eq!(stage.count(), count);
     }
     assert_eq!((received.get(), plain.get()), (received_before + 1, 0));
@@ -340,7 +347,7 @@ fn a_client_reaches_neither_the_members_channels_nor_the_session_of_another() {
     let follower = (leader + 1) % ALL.len();
     for (client, answers) in [(&bob, 0), (&ann, 1)] {
         client.send(ingress(follower, query.to_vec())).unwrap();
-        stage.simulation.run_for(SECOND_NS / 2);
+        stage.cluster.run_for(SECOND_NS / 2);
         assert_eq!(received.get(), received_before + 1 + answers);
     }
 }
@@ -381,7 +388,7 @@ fn a_client_does_not_choose_where_the_leader_writes_or_what_it_binds() {
         let ingress = at(leader, INGRESS_PORT);
         ann.send((ingress, context.ingress_stream_id, request.to_vec()))
             .unwrap();
-        stage.simulation.run_for(SECOND_NS / 10);
+        stage.cluster.run_for(SECOND_NS / 10);
     }
     let counters = stage.counters(leader);
     let limits = counters

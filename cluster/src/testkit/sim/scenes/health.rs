@@ -31,9 +31,9 @@ pub(super) const SUSPEND: i64 = 2;
 pub(super) const RESUME: i64 = 3;
 
 fn sample(stage: &Stage, member: usize) -> Sample {
-    let host = stage.machines[member].host;
-    let stat = Stat::open(&stage.simulation.names(host), Path::new(AERON_DIR)).unwrap();
-    stat.sample(stage.simulation.now_of(host))
+    let host = stage.cluster.host(member);
+    let stat = Stat::open(&stage.cluster.simulation.names(host), Path::new(AERON_DIR)).unwrap();
+    stat.sample(stage.cluster.simulation.now_of(host))
 }
 
 pub(super) fn condition(stage: &Stage, member: usize) -> Condition {
@@ -59,14 +59,17 @@ pub(super) fn order(stage: &Stage, member: usize, toggle: i64) {
 
 /// Makes the network drop all datagrams whose payload exceeds `length`.
 pub(super) fn limit_datagrams(stage: &mut Stage, length: usize) {
-    stage.simulation.set_wire(Some(Box::new(move |datagram| {
-        let is_client = |at: std::net::SocketAddr| at.ip().to_string().ends_with(".9");
-        if datagram.bytes.len() > length && !is_client(datagram.from) {
-            Fate::Lose
-        } else {
-            Fate::Pass
-        }
-    })));
+    stage
+        .cluster
+        .simulation
+        .set_wire(Some(Box::new(move |datagram| {
+            let is_client = |at: std::net::SocketAddr| at.ip().to_string().ends_with(".9");
+            if datagram.bytes.len() > length && !is_client(datagram.from) {
+                Fate::Lose
+            } else {
+                Fate::Pass
+            }
+        })));
 }
 
 #[track_caller]
@@ -101,7 +104,7 @@ fn no_member_is_healthy_while_the_network_drops_the_long_datagrams_of_the_log() 
     let messages = Messages::capture();
     limit_datagrams(&mut stage, 1_200);
     stage.calls.left.set(1);
-    stage.simulation.run_for(REPORT_NS);
+    stage.cluster.run_for(REPORT_NS);
     for member in ALL {
         let cause = if member == leader {
             "followers_not_recording"
@@ -112,19 +115,19 @@ fn no_member_is_healthy_while_the_network_drops_the_long_datagrams_of_the_log() 
         assert_eq!(messages.count(Some(member), "cannot commit"), 1);
     }
 
-    stage.simulation.set_wire(None);
+    stage.cluster.simulation.set_wire(None);
     stage.until("it is answered", |stage| stage.calls.left.get() == 0);
-    stage.simulation.run_for(SECOND_NS / 10);
+    stage.cluster.run_for(SECOND_NS / 10);
     assert!(are_all_fine(&stage));
 }
 
 #[test]
 fn a_leader_with_a_stalled_disk_names_its_archive() {
     let (mut stage, leader) = start_patient();
-    let host = stage.machines[leader].host;
-    stage.simulation.stall_disk(host, 2 * REPORT_NS);
+    let host = stage.cluster.host(leader);
+    stage.cluster.simulation.stall_disk(host, 2 * REPORT_NS);
     stage.calls.left.set(1);
-    stage.simulation.run_for(REPORT_NS);
+    stage.cluster.run_for(REPORT_NS);
     assert_stalled(&stage, leader, "archive_not_recording", "check its disk");
     assert_stalled(&stage, (leader + 1) % 3, "leader_not_committing", "leader");
 }
@@ -152,11 +155,11 @@ fn a_leader_names_the_service_that_has_let_the_log_fill() {
         settings.cluster.context.service_count = 2;
     };
     ALL.into_iter().for_each(|member| stage.start(member));
-    stage.simulation.run_for(SECOND_NS / 50);
+    stage.cluster.run_for(SECOND_NS / 50);
     let services = ALL.map(|member| {
         let settings = stage.settings(member);
-        let mut process = stage.machines[member].another_process("service");
-        let started = process.start(&mut stage.simulation, &settings, |builder| {
+        let mut process = stage.cluster.machines[member].another_process("service");
+        let started = process.start(&mut stage.cluster.simulation, &settings, |builder| {
             builder.add_service_as(&settings, 1, Box::new(Passive))
         });
         started.unwrap();
@@ -164,9 +167,12 @@ fn a_leader_names_the_service_that_has_let_the_log_fill() {
     });
     let leader = stage.settle();
     let process = services[leader].process.unwrap();
-    stage.simulation.act(Act::Stall(process, 2 * REPORT_NS));
+    stage
+        .cluster
+        .simulation
+        .act(Act::Stall(process, 2 * REPORT_NS));
     stage.start_streamer().add(100);
-    stage.simulation.run_for(REPORT_NS);
+    stage.cluster.run_for(REPORT_NS);
     assert_stalled(&stage, leader, "service_not_reading", "service 1");
 }
 
@@ -175,7 +181,7 @@ fn a_member_says_that_it_cannot_purge_because_its_snapshot_has_failed() {
     let mut stage = Stage::new(1);
     stage.service = |_| Box::new(Passive);
     let leader = stage.start_all();
-    stage.observer.order_snapshot().unwrap();
+    stage.cluster.observer.order_snapshot().unwrap();
     stage.until("it is reported", |it| {
         causes(it, leader) == ["snapshot_failed"]
     });
@@ -185,12 +191,18 @@ fn a_member_says_that_it_cannot_purge_because_its_snapshot_has_failed() {
 #[test]
 fn members_of_an_idle_cluster_report_a_partition_before_their_heartbeat_timeout() {
     let (mut stage, leader) = start_patient();
-    let hosts = ALL.map(|at| stage.machines[at].host);
+    let hosts = ALL.map(|at| stage.cluster.host(at));
     for other in ALL.into_iter().filter(|it| *it != leader) {
-        stage.simulation.act(Act::Cut(hosts[leader], hosts[other]));
-        stage.simulation.act(Act::Cut(hosts[other], hosts[leader]));
+        stage
+            .cluster
+            .simulation
+            .act(Act::Cut(hosts[leader], hosts[other]));
+        stage
+            .cluster
+            .simulation
+            .act(Act::Cut(hosts[other], hosts[leader]));
     }
-    stage.simulation.run_for(REPORT_NS);
+    stage.cluster.run_for(REPORT_NS);
     assert_stalled(&stage, leader, "majority_silent", "majority");
     let text = format!("member {leader}, is silent");
     assert_stalled(&stage, (leader + 1) % 3, "leader_silent", &text);
@@ -201,10 +213,10 @@ fn a_member_keeps_reporting_a_lost_majority_after_its_election_has_begun() {
     let (mut stage, leader) = start_patient();
     let others = ALL.into_iter().filter(|it| *it != leader);
     others.for_each(|member| stage.kill(member));
-    stage.simulation.run_for(REPORT_NS);
+    stage.cluster.run_for(REPORT_NS);
     for _ in 0..100 {
         assert_eq!(causes(&stage, leader).len(), 1);
-        stage.simulation.run_for(SECOND_NS / 10);
+        stage.cluster.run_for(SECOND_NS / 10);
     }
     assert_stalled(&stage, leader, "no_leader", "finds no leader");
 }
@@ -215,11 +227,11 @@ fn a_majority_that_has_just_started_names_the_timeout_that_it_waits_for() {
     let messages = Messages::capture();
     ALL.into_iter().for_each(|member| stage.kill(member));
     stage.start(0);
-    stage.simulation.run_for(REPORT_NS);
+    stage.cluster.run_for(REPORT_NS);
     assert_stalled(&stage, 0, "no_leader", "finds no leader");
 
     stage.start(1);
-    stage.simulation.run_for(REPORT_NS);
+    stage.cluster.run_for(REPORT_NS);
     for member in [0, 1] {
         assert_stalled(&stage, member, "startup_canvass", "waits 20 s");
         let text = format!("member {member} cannot commit: a majority runs");
@@ -227,7 +239,7 @@ fn a_majority_that_has_just_started_names_the_timeout_that_it_waits_for() {
     }
     stage.start(2);
     stage.settle();
-    stage.simulation.run_for(SECOND_NS / 10);
+    stage.cluster.run_for(SECOND_NS / 10);
     assert!(are_all_fine(&stage));
 }
 
@@ -237,20 +249,20 @@ fn an_idle_suspended_or_busy_cluster_raises_no_alarm() {
     let leader = stage.start_all();
     let messages = Messages::capture();
     let unsent = stage.start_streamer();
-    stage.simulation.run_for(REPORT_NS);
+    stage.cluster.run_for(REPORT_NS);
     assert!(are_all_fine(&stage));
 
     order(&stage, leader, SUSPEND);
     unsent.add(1_000_000);
-    stage.simulation.run_for(REPORT_NS);
+    stage.cluster.run_for(REPORT_NS);
     assert!(condition(&stage, leader).state.contains("SUSPENDED"));
     assert!(are_all_fine(&stage));
 
     // The leader's disk is so slow that the log is full nearly all the time.
     order(&stage, leader, RESUME);
     for _ in 0..4 {
-        let (host, before) = (stage.machines[leader].host, stage.count());
-        stage.simulation.stall_disk(host, SECOND_NS);
+        let (host, before) = (stage.cluster.host(leader), stage.count());
+        stage.cluster.simulation.stall_disk(host, SECOND_NS);
         stage.until("some messages are applied", |it| it.count() > before + 8);
     }
     assert_eq!(messages.count(None, "cannot commit"), 0);
@@ -265,15 +277,16 @@ fn a_leader_says_for_which_member_it_does_not_purge_and_stays_healthy() {
     stage.terminate(member);
     // Without its service, the member runs but never joins.
     let settings = stage.settings(member);
-    let started = stage.machines[member].start(&mut stage.simulation, &settings, |builder| {
-        builder.add_driver(&settings)?;
-        builder.add_archive(&settings)?;
-        builder.add_member(&settings, None)
-    });
+    let started =
+        stage.cluster.machines[member].start(&mut stage.cluster.simulation, &settings, |builder| {
+            builder.add_driver(&settings)?;
+            builder.add_archive(&settings)?;
+            builder.add_member(&settings, None)
+        });
     started.unwrap();
     let messages = Messages::capture();
     stage.purge(&others);
-    stage.simulation.run_for(REPORT_NS);
+    stage.cluster.run_for(REPORT_NS);
     let held = condition(&stage, leader);
     let text = format!("cannot purge: member {member} is behind");
     assert!(held.is_healthy && held.state.contains(&text), "{held:?}");

@@ -181,7 +181,9 @@ fn assert_stranger_is_kept_out(mut stage: Stage) {
     // The real client is idle, so the messages with guessed ids are the first to reach the new
     // leader.
     stage.kill(leader);
-    stage.until("another leads", |stage| stage.observer.leader().is_some());
+    stage.until("another leads", |stage| {
+        stage.cluster.observer.leader().is_some()
+    });
     stage.start(leader);
     let enough = sent.get() + 2_000;
     stage.until("the stranger is heard", |_| sent.get() > enough);

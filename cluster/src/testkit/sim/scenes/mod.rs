@@ -1,4 +1,4 @@
-//! Scripted scenario tests in virtual time. Each runs on a [`Stage`](stage::Stage), a fixture for
+//! Scripted scenario tests in virtual time. Each runs on a [`Stage`](fixtures::stage::Stage), a fixture for
 //! three members, a client and a backup.
 
 mod clock_steps;
@@ -22,3 +22,5 @@ mod slow_names;
 mod small_mtu;
 mod stale_reads;
 mod storage;
+
+pub(super) use slow_names::TYPES;

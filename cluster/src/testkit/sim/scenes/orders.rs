@@ -18,7 +18,10 @@ fn a_suspension_is_pending_until_it_is_committed() {
     let outcome = |stage: &Stage| stage.counter(leader, ORDER_OUTCOME).map(OrderOutcome::of);
     stage.until("it is done", |it| outcome(it) == Some(OrderOutcome::Done));
 
-    stage.simulation.set_wire(Some(Box::new(|_| Fate::Lose)));
+    stage
+        .cluster
+        .simulation
+        .set_wire(Some(Box::new(|_| Fate::Lose)));
     let counters = stage.counters(leader);
     let toggle = counters
         .iter()
@@ -28,9 +31,9 @@ fn a_suspension_is_pending_until_it_is_committed() {
     stage.until("it is appended", |stage| {
         stage.counter(leader, CONSENSUS_MODULE_STATE) == Some(SUSPEND)
     });
-    stage.simulation.run_for(30_000_000);
+    stage.cluster.run_for(30_000_000);
     assert_eq!(outcome(&stage), Some(OrderOutcome::Pending));
-    stage.simulation.set_wire(None);
+    stage.cluster.simulation.set_wire(None);
     stage.until("it is done", |it| outcome(it) == Some(OrderOutcome::Done));
 }
 
@@ -43,9 +46,14 @@ fn a_snapshot_that_began_before_a_snapshot_command_does_not_complete_it() {
     // The scheduled snapshot begins as soon as the last of these messages is in the log.
     stage.call(16);
     stage.call(1);
-    let answered = stage.observer.shown(leader).unwrap().commit_position;
+    let answered = stage
+        .cluster
+        .observer
+        .shown(leader)
+        .unwrap()
+        .commit_position;
     assert_eq!(stage.snapshots(leader), [], "it is complete already");
-    stage.observer.order_snapshot().unwrap();
+    stage.cluster.observer.order_snapshot().unwrap();
     stage.until("the order is done", |stage| {
         stage.counter(leader, CLUSTER_CONTROL_TOGGLE) == Some(NEUTRAL)
     });

@@ -83,15 +83,16 @@ fn a_read_on_a_follower_waits_neither_for_a_held_commit_position_nor_for_a_skipp
     client.ask(&mut stage, on(follower), b"").unwrap();
     for count in 1..=10 {
         client.write(&mut stage);
-        let began_ns = stage.simulation.now_ns();
+        let began_ns = stage.cluster.now_ns();
         assert_eq!(
             client.ask(&mut stage, on(follower), b"").unwrap().count,
             count
         );
-        assert!(stage.simulation.now_ns() - began_ns < 10 * MS);
+        assert!(stage.cluster.now_ns() - began_ns < 10 * MS);
     }
     // For the followers, the log now ends with an event of a later release.
     stage
+        .cluster
         .simulation
         .set_wire(Some(Box::new(|datagram: &mut OnWire<'_>| {
             if datagram.to.port() == LOG_PORT
@@ -132,10 +133,10 @@ fn reads_on_a_single_member_are_not_reported_as_divergence_of_the_services() {
         for _ in 0..8 {
             client.write(&mut stage);
             client.ask(&mut stage, on(member), b"x").unwrap();
-            stage.simulation.run_for(300 * MS);
+            stage.cluster.run_for(300 * MS);
         }
     }
-    assert_eq!(stage.simulation.take_faults(), []);
+    assert_eq!(stage.cluster.simulation.take_faults(), []);
 }
 
 #[test]
@@ -146,7 +147,7 @@ fn an_at_least_query_waits_for_its_position_without_blocking_other_queries() {
     client.offer(follower.with_level(Level::AtLeast(end + 1)), b"later");
     client.offer(follower.with_level(Level::AtLeast(end)), b"now");
     for (count, query) in [(0, &b"now"[..]), (1, b"later")] {
-        stage.simulation.run_for(200 * MS);
+        stage.cluster.run_for(200 * MS);
         let [Ok(read)] = &client.received()[..] else {
             panic!("not exactly one answer");
         };
@@ -197,7 +198,7 @@ fn each_failure_of_a_query_names_its_cause() {
         }
         client.ask(&mut stage, on(member), &[0; 8_140]).unwrap();
     }
-    assert_eq!(stage.simulation.take_faults(), []);
+    assert_eq!(stage.cluster.simulation.take_faults(), []);
 }
 
 #[test]
@@ -209,7 +210,7 @@ fn a_query_that_is_too_long_for_the_control_stream_is_refused_with_the_limit() {
         "aeron:udp?term-length=256k".clone_into(&mut context.ingress_channel);
     });
     client.offer(on(leader), &[0; 20_000]);
-    stage.simulation.run_for(50 * MS);
+    stage.cluster.run_for(50 * MS);
     let error = client.received().remove(0).unwrap_err();
     assert!(
         error.contains("20000 bytes") && error.contains("at most 16332"),
@@ -265,12 +266,12 @@ fn each_message_of_a_session_for_queries_is_a_query_whatever_the_clusters_egress
             client
                 .ask(&mut stage, QueryOptions::default(), b"")
                 .unwrap();
-            stage.simulation.run_for(100 * MS);
+            stage.cluster.run_for(100 * MS);
         }
         for query in [&b"first"[..], b"no", b"third"] {
             client.send(query);
         }
-        stage.simulation.run_for(100 * MS);
+        stage.cluster.run_for(100 * MS);
         let received = client.received().into_iter();
         let received: Vec<_> = received
             .map(|it| it.map(|it| (it.count, it.rest)))
@@ -329,8 +330,7 @@ fn a_query_allocates_nothing_in_the_client_the_consensus_module_or_the_container
             builder.wrap_role("service", meter);
             Ok(())
         };
-        let (machine, observed) = (&mut stage.machines[member], (&mut stage.observer, member));
-        machine.start_member(&mut stage.simulation, observed, &settings, add);
+        stage.cluster.start_with(member, &settings, add);
     }
     stage.settle();
     let client = Client::start(&mut stage);
@@ -340,9 +340,9 @@ fn a_query_allocates_nothing_in_the_client_the_consensus_module_or_the_container
             for member in ALL {
                 client.offer(on(member), b"x");
             }
-            stage.simulation.run_for(2 * MS);
+            stage.cluster.run_for(2 * MS);
         }
-        stage.simulation.run_for(50 * MS);
+        stage.cluster.run_for(50 * MS);
         assert_eq!(client.received().len(), 3 * ROUNDS);
         allocated.get() + client.allocated.get() - before
     };

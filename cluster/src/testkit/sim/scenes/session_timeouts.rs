@@ -28,7 +28,7 @@ fn timeouts(stage: &Stage, leader: usize) -> i64 {
 fn assert_times_out_despite(interruption: fn(&mut Stage, usize)) {
     let (mut stage, leader) = start();
     for _ in 0..5 {
-        stage.simulation.run_for(SECOND_NS * 3 / 10);
+        stage.cluster.run_for(SECOND_NS * 3 / 10);
         interruption(&mut stage, leader);
     }
     assert_eq!(timeouts(&stage, leader), 1);
@@ -44,7 +44,7 @@ fn a_dead_session_times_out_between_frequent_suspensions() {
     assert_times_out_despite(|stage, leader| {
         for toggle in [SUSPEND, RESUME] {
             order(stage, leader, toggle);
-            stage.simulation.run_for(SECOND_NS / 20);
+            stage.cluster.run_for(SECOND_NS / 20);
         }
     });
 }
@@ -58,10 +58,10 @@ fn a_dead_session_times_out_between_refused_transfers() {
 fn a_suspension_does_not_count_towards_the_timeout() {
     let (mut stage, leader) = start();
     order(&stage, leader, SUSPEND);
-    stage.simulation.run_for(2 * SECOND_NS);
+    stage.cluster.run_for(2 * SECOND_NS);
     order(&stage, leader, RESUME);
-    stage.simulation.run_for(SECOND_NS * 8 / 10);
+    stage.cluster.run_for(SECOND_NS * 8 / 10);
     assert_eq!(timeouts(&stage, leader), 0);
-    stage.simulation.run_for(SECOND_NS * 4 / 10);
+    stage.cluster.run_for(SECOND_NS * 4 / 10);
     assert_eq!(timeouts(&stage, leader), 1);
 }

@@ -24,7 +24,13 @@ fn a_cluster_with_nanosecond_time_takes_snapshots_purges_and_restarts() {
     let mut stage = Stage::new(1);
     stage.set = in_nanoseconds;
     stage.start_all();
-    let now_ns = |stage: &Stage| stage.simulation.now_of(stage.machines[0].host).epoch_ns;
+    let now_ns = |stage: &Stage| {
+        stage
+            .cluster
+            .simulation
+            .now_of(stage.cluster.host(0))
+            .epoch_ns
+    };
     let began_ns = now_ns(&stage);
     (0..2).for_each(|_| stage.purge(&ALL));
     let entries = stage.entries(0).into_iter();
@@ -32,7 +38,7 @@ fn a_cluster_with_nanosecond_time_takes_snapshots_purges_and_restarts() {
         .filter(|it| it.is_valid_snapshot())
         .map(|it| it.timestamp);
     assert!(stamps.min() > Some(began_ns) && stage.snapshots(0).len() == 4);
-    stage.simulation.run_for(SECOND_NS);
+    stage.cluster.run_for(SECOND_NS);
     stage.snapshot(&ALL);
     stage.until("old ones go", |stage| stage.snapshots(0).len() == 2);
     stage.kill(1);
@@ -54,8 +60,8 @@ fn a_member_with_another_unit_ends_and_names_the_setting() {
         stage.kill(other);
         stage.set = |_| {};
         stage.start(other);
-        stage.until("it ends", |stage| !stage.is_alive(other));
-        let faults = format!("{:?}", stage.simulation.take_faults());
+        stage.until("it ends", |stage| !stage.cluster.is_alive(other));
+        let faults = format!("{:?}", stage.cluster.simulation.take_faults());
         assert!(
             faults.contains("Nanos, which differs from this node's cluster.time_unit"),
             "{faults}"
@@ -71,7 +77,10 @@ fn snapshots_of_module_and_service_use_the_configured_channel() {
     stage.call(3);
     stage.snapshot(&ALL);
     let catalog = Path::new(DATA_DIR).join("archive/archive.catalog");
-    let catalog = stage.simulation.read_file(stage.machines[0].host, &catalog);
+    let catalog = stage
+        .cluster
+        .simulation
+        .read_file(stage.cluster.host(0), &catalog);
     let recorded = format!("{CHANNEL}|alias=snapshot");
     assert_eq!(
         String::from_utf8_lossy(&catalog.unwrap())

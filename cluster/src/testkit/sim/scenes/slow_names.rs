@@ -8,7 +8,7 @@ use crate::{
     service::{ClientSession, Cluster, ClusteredService, ServiceError},
     testkit::{
         demo::CounterTypes,
-        sim::{configs, observer::Observer, scenes::fixtures::cluster::SimCluster},
+        sim::{cluster::SimCluster, configs, observer::Observer},
     },
 };
 use taranis_transport::counters::type_id::CLUSTER_NODE_ROLE;
@@ -17,7 +17,7 @@ pub(super) const SECOND_NS: u64 = 1_000_000_000;
 const LOOK_UP_NS: u64 = 10 * SECOND_NS;
 /// The counter types for the observer to read if the service has no counters of its own. The role
 /// counter stands in for them, because every member has one.
-pub(super) const TYPES: CounterTypes = CounterTypes {
+pub(crate) const TYPES: CounterTypes = CounterTypes {
     count: CLUSTER_NODE_ROLE,
     digest: CLUSTER_NODE_ROLE,
     position: CLUSTER_NODE_ROLE,

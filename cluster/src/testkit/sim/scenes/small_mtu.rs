@@ -38,14 +38,17 @@ fn an_existing_log_keeps_its_mtu_on_restarted_and_new_members() {
     for member in ALL {
         stage.terminate(member);
         if member == new {
-            stage.wipe(member);
+            stage.cluster.wipe(member);
         }
         stage.start(member);
         stage.settle();
     }
     stage.until("the new member leads", |stage| {
-        stage.observer.leader() == Some(new) || {
-            stage.observer.order_transfer(i32::try_from(new).ok());
+        stage.cluster.observer.leader() == Some(new) || {
+            stage
+                .cluster
+                .observer
+                .order_transfer(i32::try_from(new).ok());
             false
         }
     });
@@ -54,7 +57,7 @@ fn an_existing_log_keeps_its_mtu_on_restarted_and_new_members() {
 
     limit_datagrams(&mut stage, SMALL);
     stage.calls.left.set(1);
-    stage.simulation.run_for(REPORT_NS);
+    stage.cluster.run_for(REPORT_NS);
     let state = condition(&stage, new).state;
     assert!(state.contains("MTU of 1408 bytes"), "{state}");
 }

@@ -24,8 +24,8 @@ fn others(member: usize) -> [usize; 2] {
 }
 
 fn cut(stage: &mut Stage, from: usize, to: usize) {
-    let (from, to) = (stage.machines[from].host, stage.machines[to].host);
-    stage.simulation.act(Act::Cut(from, to));
+    let (from, to) = (stage.cluster.host(from), stage.cluster.host(to));
+    stage.cluster.simulation.act(Act::Cut(from, to));
 }
 
 /// Lets the other members elect a leader while `old` is paused, and has that leader answer a write.
@@ -39,7 +39,7 @@ fn write_without(stage: &mut Stage, client: &Client, old: usize) {
 /// Returns the queries that the side session has had answered, each with the count that it read.
 fn answered(stage: &mut Stage, client: &Client) -> Vec<(String, i64)> {
     client.listen(true);
-    stage.simulation.run_for(50 * MS);
+    stage.cluster.run_for(50 * MS);
     let reads = client.received().into_iter().map(Result::unwrap);
     let texts = reads.map(|read| (String::from_utf8(read.rest).unwrap(), read.count));
     texts.collect()
@@ -55,11 +55,11 @@ fn a_leader_that_was_deposed_during_a_pause_answers_no_linearizable_read() {
     }
     write_without(&mut stage, &client, old);
     client.offer(on(old), b"linearizable");
-    stage.simulation.run_for(10 * MS);
+    stage.cluster.run_for(10 * MS);
     // Without a poll, the client holds this query back, so another one must follow it.
     client.offer(on(old).with_level(Level::AtLeast(0)), b"stale");
     client.offer(on(old), b"held back");
-    stage.simulation.run_for(2_000 * MS);
+    stage.cluster.run_for(2_000 * MS);
     assert_eq!(answered(&mut stage, &client), [("stale".to_owned(), 0)]);
     let read = client.ask(&mut stage, QueryOptions::default(), b"");
     assert_eq!(read.unwrap().count, 1);
@@ -72,11 +72,11 @@ fn an_echo_from_before_an_election_confirms_no_later_read() {
     let mut slow = configs::world(1).link;
     (slow.delay, slow.loss_ppm) = (Delay::exactly(1_600 * MS), 0);
     for other in others(old) {
-        let (from, to) = (stage.machines[other].host, stage.machines[old].host);
-        stage.simulation.set_link(from, to, slow.clone());
+        let (from, to) = (stage.cluster.host(other), stage.cluster.host(old));
+        stage.cluster.simulation.set_link(from, to, slow.clone());
     }
     client.offer(on(old), b"before");
-    stage.simulation.run_for(15 * MS);
+    stage.cluster.run_for(15 * MS);
     // The leader resumes shortly before the echoes arrive, and then still counts on its quorum.
     stall(&mut stage, old, 1_500 * MS);
     write_without(&mut stage, &client, old);
@@ -84,7 +84,7 @@ fn an_echo_from_before_an_election_confirms_no_later_read() {
     for level in [Level::Linearizable, Level::AtLeast(0), Level::Linearizable] {
         client.offer(on(old).with_level(level), format!("{level:?}").as_bytes());
     }
-    stage.simulation.run_for(2_000 * MS);
+    stage.cluster.run_for(2_000 * MS);
     let expected = [("AtLeast(0)".to_owned(), 0), ("before".to_owned(), 0)];
     assert_eq!(answered(&mut stage, &client), expected);
 }
@@ -94,6 +94,7 @@ fn an_echo_from_before_an_election_confirms_no_later_read() {
 fn start_in_catch_up(stage: &mut Stage, member: usize) {
     let header = StopCatchup::HEADER.to_bytes();
     stage
+        .cluster
         .simulation
         .set_wire(Some(Box::new(move |datagram: &mut OnWire<'_>| {
             let frames = datagram.bytes.chunks_exact_mut(32);
@@ -119,19 +120,19 @@ fn a_follower_that_has_lost_its_files_confirms_no_read_until_it_has_recovered() 
         let [member, absent] = others(leader);
         stage.kill(member);
         if is_wiped {
-            stage.wipe(member);
+            stage.cluster.wipe(member);
         }
         client.write(&mut stage);
         start_in_catch_up(&mut stage, member);
         stage.kill(absent);
         client.offer(on(leader), b"read");
         for _ in 0..10 {
-            stage.simulation.run_for(50 * MS);
+            stage.cluster.run_for(50 * MS);
             client.write(&mut stage);
             assert!(is_in(&stage, member, Code::FollowerCatchup));
         }
         assert_eq!(answered(&mut stage, &client).is_empty(), is_wiped);
-        stage.simulation.set_wire(None);
+        stage.cluster.simulation.set_wire(None);
         stage.start(absent);
         assert_eq!(client.ask(&mut stage, on(member), b"").unwrap().count, 11);
     }

@@ -32,20 +32,23 @@ fn go_on(stage: &mut Stage, client: &mut TallyControl) {
 
 fn isolate(stage: &mut Stage, member: usize, act: fn(HostId, HostId) -> Act) {
     for other in ALL.into_iter().filter(|other| *other != member) {
-        let (one, other) = (stage.machines[member].host, stage.machines[other].host);
-        stage.simulation.act(act(one, other));
-        stage.simulation.act(act(other, one));
+        let (one, other) = (stage.cluster.host(member), stage.cluster.host(other));
+        stage.cluster.simulation.act(act(one, other));
+        stage.cluster.simulation.act(act(other, one));
     }
 }
 
 fn lose_datagrams_to(stage: &mut Stage, port: u16) {
-    stage.simulation.set_wire(Some(Box::new(move |datagram| {
-        if datagram.to.port() == port {
-            Fate::Lose
-        } else {
-            Fate::Pass
-        }
-    })));
+    stage
+        .cluster
+        .simulation
+        .set_wire(Some(Box::new(move |datagram| {
+            if datagram.to.port() == port {
+                Fate::Lose
+            } else {
+                Fate::Pass
+            }
+        })));
 }
 
 #[test]
@@ -65,7 +68,7 @@ fn a_counter_equals_its_requests_under_kills_cuts_lost_sessions_and_snapshots() 
     let client = &mut control.unwrap();
     go_on(&mut stage, client);
 
-    let killed = stage.observer.leader().unwrap();
+    let killed = stage.cluster.observer.leader().unwrap();
     stage.kill(killed);
     go_on(&mut stage, client);
     stage.start(killed);
@@ -78,8 +81,14 @@ fn a_counter_equals_its_requests_under_kills_cuts_lost_sessions_and_snapshots() 
     isolate(&mut stage, deposed, Act::Heal);
     stage.settle();
     go_on(&mut stage, client);
-    stage.observer.order_transfer(Some(deposed as i32)).unwrap();
-    stage.until("it leads again", |it| it.observer.leader() == Some(deposed));
+    stage
+        .cluster
+        .observer
+        .order_transfer(Some(deposed as i32))
+        .unwrap();
+    stage.until("it leads again", |it| {
+        it.cluster.observer.leader() == Some(deposed)
+    });
     go_on(&mut stage, client);
 
     // A member installs a snapshot, and then leads.
@@ -94,10 +103,13 @@ fn a_counter_equals_its_requests_under_kills_cuts_lost_sessions_and_snapshots() 
     );
     go_on(&mut stage, client);
     stage
+        .cluster
         .observer
         .order_transfer(Some(installed as i32))
         .unwrap();
-    stage.until("it leads", |it| it.observer.leader() == Some(installed));
+    stage.until("it leads", |it| {
+        it.cluster.observer.leader() == Some(installed)
+    });
     go_on(&mut stage, client);
 
     ALL.into_iter().for_each(|member| stage.kill(member));
@@ -118,7 +130,7 @@ fn a_lost_answer_is_repeated_after_a_failover_a_lost_session_and_a_restart_from_
     lose_egress(&mut stage);
     client.begin_and_commit(&mut stage, Tally::request(2, false, 0));
     stage.kill(leader);
-    stage.simulation.set_wire(None);
+    stage.cluster.simulation.set_wire(None);
     client.expect(&mut stage, 2, 2);
     stage.start(leader);
 
@@ -130,7 +142,7 @@ fn a_lost_answer_is_repeated_after_a_failover_a_lost_session_and_a_restart_from_
     client.begin_and_commit(&mut stage, Tally::request(4, false, 0));
     stage.snapshot(&ALL);
     ALL.into_iter().for_each(|member| stage.kill(member));
-    stage.simulation.set_wire(None);
+    stage.cluster.simulation.set_wire(None);
     stage.start_all();
     client.expect(&mut stage, 4, 4);
     client.ask(&mut stage, 5, 5);
@@ -160,7 +172,7 @@ fn a_request_that_was_half_committed_is_counted_by_the_leader_that_appended_it()
     let client = Puppet::start(&mut stage);
     client.ask(&mut stage, 1, 1);
     stage.settle();
-    stage.simulation.set_wire(Some(Box::new(|datagram| {
+    stage.cluster.simulation.set_wire(Some(Box::new(|datagram| {
         let is_later_fragment = datagram.bytes.len() > 64 && datagram.bytes[FLAGS_AT] & 0x80 == 0;
         if datagram.to.port() == LOG_PORT && is_later_fragment {
             Fate::Lose
@@ -171,10 +183,12 @@ fn a_request_that_was_half_committed_is_counted_by_the_leader_that_appended_it()
     client.begin_and_commit(&mut stage, Tally::request(2, false, 4_000));
     let others = ALL.into_iter().filter(|member| *member != leader);
     others.for_each(|member| stage.kill(member));
-    stage.until("it steps down", |it| it.observer.leader().is_none());
-    stage.simulation.set_wire(None);
+    stage.until("it steps down", |it| it.cluster.observer.leader().is_none());
+    stage.cluster.simulation.set_wire(None);
     stage.start((leader + 1) % 3);
-    stage.until("it leads again", |it| it.observer.leader() == Some(leader));
+    stage.until("it leads again", |it| {
+        it.cluster.observer.leader() == Some(leader)
+    });
     client.expect(&mut stage, 2, 2);
     client.ask(&mut stage, 3, 3);
 }
@@ -186,7 +200,7 @@ fn a_new_leader_is_reported_with_whether_an_offer_was_lost() {
     let client = Puppet::start(&mut stage);
     client.ask(&mut stage, 1, 1);
     client.offer(Tally::request(2, false, 0));
-    stage.simulation.run_for(20 * MS);
+    stage.cluster.run_for(20 * MS);
     stage.kill(first);
     assert!(!client.has_lost(&mut stage));
     stage.start(first);
@@ -194,9 +208,9 @@ fn a_new_leader_is_reported_with_whether_an_offer_was_lost() {
     let second = stage.settle();
     lose_datagrams_to(&mut stage, INGRESS_PORT);
     client.offer(Tally::request(3, false, 0));
-    stage.simulation.run_for(20 * MS);
+    stage.cluster.run_for(20 * MS);
     stage.kill(second);
-    stage.simulation.set_wire(None);
+    stage.cluster.simulation.set_wire(None);
     assert!(client.has_lost(&mut stage));
     client.ask(&mut stage, 4, 3);
 }
@@ -216,10 +230,12 @@ fn a_transfer_carries_an_offer_over_but_not_a_request() {
     lose_datagrams_to(&mut stage, INGRESS_PORT);
     client.offer(Tally::request(2, false, 0));
     client.begin(Tally::request(3, false, 0));
-    stage.simulation.run_for(5 * MS);
-    let old = stage.observer.order_transfer(None).unwrap();
-    stage.until("it steps down", |it| it.observer.leader() != Some(old));
-    stage.simulation.set_wire(None);
+    stage.cluster.run_for(5 * MS);
+    let old = stage.cluster.observer.order_transfer(None).unwrap();
+    stage.until("it steps down", |it| {
+        it.cluster.observer.leader() != Some(old)
+    });
+    stage.cluster.simulation.set_wire(None);
     assert!(!client.has_lost(&mut stage));
     // Answers are matched by order, so the offer's answer counts as the request's.
     client.expect(&mut stage, 2, 2);

@@ -66,7 +66,7 @@ fn start() -> (Stage, Puppet) {
 
 /// Returns the number and the bytes of each record of kept answers in a member's latest snapshot.
 fn kept_answers(stage: &Stage, member: usize) -> Vec<(i64, Vec<u8>)> {
-    let messages = snapshot_messages(&stage.simulation, stage.machines[member].host, 0);
+    let messages = snapshot_messages(&stage.cluster.simulation, stage.cluster.host(member), 0);
     let records = messages.iter().flat_map(|it| AnswersRecord::decode(it));
     records.map(|it| (it.number, it.part.to_vec())).collect()
 }
@@ -78,10 +78,10 @@ fn all_members_keep_the_same_answers_although_the_leaders_offers_were_refused() 
     for byte in 1..=MESSAGES {
         client.offer(vec![byte]);
     }
-    stage.simulation.run_for(50 * MS);
+    stage.cluster.run_for(50 * MS);
     stage.snapshot(&ALL);
 
-    let leader = stage.observer.leader().unwrap();
+    let leader = stage.cluster.observer.leader().unwrap();
     let refused = stage.count_of(leader);
     assert!(
         refused > i64::from(MESSAGES - KEPT),
@@ -96,11 +96,11 @@ fn all_members_keep_the_same_answers_although_the_leaders_offers_were_refused() 
 #[test]
 fn a_lost_rejection_is_repeated() {
     let (mut stage, client) = start();
-    let leader = stage.observer.leader().unwrap();
+    let leader = stage.cluster.observer.leader().unwrap();
     lose_egress(&mut stage);
     client.begin_and_commit(&mut stage, Vec::new());
     stage.kill(leader);
-    stage.simulation.set_wire(None);
+    stage.cluster.simulation.set_wire(None);
     match client.outcome(&mut stage) {
         Err(ClusterError::Unanswerable { detail }) => assert!(detail.ends_with("it is empty")),
         outcome => panic!("{outcome:?}"),

@@ -59,7 +59,7 @@ fn a_request_of_a_forgotten_client_expires_and_the_next_one_works() {
     let client = Puppet::start(&mut stage);
     client.ask(&mut stage, 1, 1);
     // A client that has a session is never forgotten.
-    stage.simulation.run_for(1_500 * MS);
+    stage.cluster.run_for(1_500 * MS);
     client.ask(&mut stage, 2, 2);
     client.lose_answer_and_pause(&mut stage, 3, 2_000 * MS);
     let outcome = client.outcome(&mut stage);
@@ -81,7 +81,7 @@ fn a_leader_that_ignores_the_binding_is_sent_no_request() {
     const TEMPLATE_AT: usize = 34;
     let mut stage = stage();
     stage.start_all();
-    stage.simulation.set_wire(Some(Box::new(|datagram| {
+    stage.cluster.simulation.set_wire(Some(Box::new(|datagram| {
         let mut frames = &mut *datagram.bytes;
         while datagram.to.port() == INGRESS_PORT && frames.len() > TEMPLATE_AT + 2 {
             let length = usize::from(u16::from_le_bytes([frames[0], frames[1]]));
@@ -96,7 +96,7 @@ fn a_leader_that_ignores_the_binding_is_sent_no_request() {
     })));
     let client = Puppet::start(&mut stage);
     expect_refusal(&client, &mut stage, "older release");
-    stage.simulation.set_wire(None);
+    stage.cluster.simulation.set_wire(None);
     replace(&client, &stage, true);
     client.ask(&mut stage, 2, 1);
 }

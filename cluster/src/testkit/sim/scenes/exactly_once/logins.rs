@@ -58,7 +58,7 @@ fn later_sessions_have_the_same_credentials_and_the_principal_survives_a_snapsho
     client.begin_and_commit(&mut stage, Tally::request(2, false, 0));
     stage.snapshot(&ALL);
     ALL.into_iter().for_each(|member| stage.kill(member));
-    stage.simulation.set_wire(None);
+    stage.cluster.simulation.set_wire(None);
     stage.start_all();
     client.expect(&mut stage, 2, 2);
 

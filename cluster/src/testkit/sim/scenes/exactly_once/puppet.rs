@@ -92,7 +92,7 @@ pub(super) fn context(stage: &Stage) -> ClusterContext {
 
 /// Loses all datagrams to the client, until the wire is reset.
 pub(super) fn lose_egress(stage: &mut Stage) {
-    stage.simulation.set_wire(Some(Box::new(|datagram| {
+    stage.cluster.simulation.set_wire(Some(Box::new(|datagram| {
         if datagram.to.ip() == std::net::IpAddr::from(configs::ip(CLIENT)) {
             Fate::Lose
         } else {
@@ -160,7 +160,7 @@ impl Puppet {
             assert_eq!(client.poll(&hand.aeron, now, |_| {}).unwrap(), None);
         });
         self.stop_polling_for(ns);
-        stage.simulation.run_for(20 * MS);
+        stage.cluster.run_for(20 * MS);
         self.order(|hand, now| {
             let session = hand.client.as_mut().unwrap().session().unwrap();
             assert_eq!(session.poll(now, |_| {}).unwrap(), 1);

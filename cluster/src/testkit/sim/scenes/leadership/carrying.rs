@@ -143,10 +143,16 @@ impl Stream {
     fn hand_over(&self, stage: &mut Stage, to: Option<usize>) {
         let leaders = self.leaders.get();
         stage.until("all follow", |stage| {
-            (0..3).all(|at| stage.observer.shown(at).is_some_and(|it| it.is_settled()))
+            (0..3).all(|at| {
+                stage
+                    .cluster
+                    .observer
+                    .shown(at)
+                    .is_some_and(|it| it.is_settled())
+            })
         });
-        let to = to.map(|step| (stage.observer.leader().unwrap() + step) as i32 % 3);
-        stage.observer.order_transfer(to).unwrap();
+        let to = to.map(|step| (stage.cluster.observer.leader().unwrap() + step) as i32 % 3);
+        stage.cluster.observer.order_transfer(to).unwrap();
         self.await_progress(stage, leaders + 1);
     }
 
@@ -160,7 +166,7 @@ impl Stream {
     #[track_caller]
     fn lost(&self, stage: &mut Stage) -> i64 {
         self.allowed.set(0);
-        stage.simulation.run_for(300 * MS);
+        stage.cluster.run_for(300 * MS);
         stage.settle();
         assert_eq!(self.late.get(), 0, "applied twice, or behind a later one");
         self.offered.get() - stage.count()
@@ -192,7 +198,7 @@ fn hand_over_unheard(seed: u64, before_ms: u64) {
     let mut stage = Stage::new(seed);
     let stream = Stream::start(&mut stage, true);
     stream.deaf_ns.set(((before_ms + 40) * MS).cast_signed());
-    stage.simulation.run_for(before_ms * MS);
+    stage.cluster.run_for(before_ms * MS);
     stream.hand_over(&mut stage, None);
     stream.has_lost_nothing(&mut stage);
 }
@@ -214,7 +220,7 @@ fn the_final_handover_notice_is_retried_when_the_egress_is_back_pressured() {
 fn an_orderly_shutdown_of_the_leader_loses_nothing() {
     let mut stage = Stage::new(6);
     let stream = Stream::start(&mut stage, true);
-    let leader = stage.observer.leader().unwrap();
+    let leader = stage.cluster.observer.leader().unwrap();
     stage.terminate(leader);
     stream.await_progress(&mut stage, 1);
     stage.start(leader);
@@ -228,10 +234,10 @@ fn a_client_reports_possible_loss_when_the_leader_is_killed() {
     for is_announced in [false, true] {
         let mut stage = Stage::new(7);
         let stream = Stream::start(&mut stage, true);
-        let leader = stage.observer.leader().unwrap();
+        let leader = stage.cluster.observer.leader().unwrap();
         if is_announced {
-            stage.observer.order_transfer(None).unwrap();
-            stage.simulation.run_for(15 * MS);
+            stage.cluster.observer.order_transfer(None).unwrap();
+            stage.cluster.run_for(15 * MS);
         }
         stage.kill(leader);
         stream.await_progress(&mut stage, 1);
@@ -271,9 +277,9 @@ fn a_request_is_not_carried_over_as_well() {
     for _ in 0..4 {
         let enough = answered.get() + 100;
         stage.until("it is answered", |_| answered.get() >= enough);
-        let before = stage.observer.order_transfer(None);
+        let before = stage.cluster.observer.order_transfer(None);
         stage.until("another leads", |stage| {
-            ![None, before].contains(&stage.observer.leader())
+            ![None, before].contains(&stage.cluster.observer.leader())
         });
     }
 }

@@ -13,10 +13,15 @@ fn heard(set: fn(&mut NodeSettings)) -> usize {
     let follower = (stage.start_all() + 1) % 3;
     stage.call(1);
     stage.calls.left.set(i64::MAX);
-    stage.simulation.run_for(30_000_000);
+    stage.cluster.run_for(30_000_000);
     let positions = (0..400).map(|_| {
-        stage.simulation.run_for(50_000);
-        stage.observer.shown(follower).unwrap().commit_position
+        stage.cluster.run_for(50_000);
+        stage
+            .cluster
+            .observer
+            .shown(follower)
+            .unwrap()
+            .commit_position
     });
     positions.collect::<BTreeSet<_>>().len()
 }

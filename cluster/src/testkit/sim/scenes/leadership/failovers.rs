@@ -24,7 +24,7 @@ fn waits_ms(mut stage: Stage, kills: u64) -> Vec<i64> {
         let leader = stage.settle();
         stage.calls.longest_ns.set(0);
         stage.calls.left.set(i64::MAX);
-        stage.simulation.run_for(3_000_000 + kill * 137_000);
+        stage.cluster.run_for(3_000_000 + kill * 137_000);
         stage.kill(leader);
         stage.call(3);
         stage.start(leader);

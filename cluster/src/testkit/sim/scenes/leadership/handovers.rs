@@ -31,8 +31,14 @@ fn a_transfer_delays_no_answer_by_four_milliseconds() {
             stage.calls.longest_ns.set(0);
             stage.calls.left.set(i64::MAX);
             stage.until("it calls", |stage| stage.calls.longest_ns.get() > 0);
-            stage.observer.order_transfer(Some(next as i32)).unwrap();
-            stage.until("it leads", |stage| stage.observer.leader() == Some(next));
+            stage
+                .cluster
+                .observer
+                .order_transfer(Some(next as i32))
+                .unwrap();
+            stage.until("it leads", |stage| {
+                stage.cluster.observer.leader() == Some(next)
+            });
             stage.call(3);
             stage.calls.longest_ns.get()
         });
@@ -73,11 +79,11 @@ fn a_planned_restart_of_the_leader_applies_no_request_twice() {
         stage.start_all();
         let answered = start_asker(&mut stage);
         for _ in 0..3 {
-            let leader = stage.observer.leader().unwrap();
+            let leader = stage.cluster.observer.leader().unwrap();
             stage.terminate(leader);
             stage.start(leader);
             stage.until("it follows", |stage| {
-                let shown = stage.observer.shown(leader);
+                let shown = stage.cluster.observer.shown(leader);
                 shown.is_some_and(|it| it.is_settled() && !it.is_leader())
             });
             await_answers(&mut stage, &answered);
@@ -92,7 +98,7 @@ fn a_planned_restart_of_the_leader_applies_no_request_twice() {
 fn a_slow_service_answers_before_its_leader_hands_over() {
     let stop: fn(&mut Stage, usize) = Stage::terminate;
     let transfer: fn(&mut Stage, usize) = |stage, _| {
-        stage.observer.order_transfer(None).unwrap();
+        stage.cluster.observer.order_transfer(None).unwrap();
     };
     for change_leader in [transfer, stop] {
         let StalledCluster {
@@ -111,7 +117,7 @@ fn a_slow_service_answers_before_its_leader_hands_over() {
 fn a_request_is_applied_once_if_a_service_stalls_beyond_a_planned_change_of_leader() {
     let stop: fn(&mut Stage, usize) = Stage::terminate;
     let transfer: fn(&mut Stage, usize) = |stage, _| {
-        stage.observer.order_transfer(None).unwrap();
+        stage.cluster.observer.order_transfer(None).unwrap();
     };
     for (change_leader, is_answered) in [(transfer, true), (stop, false)] {
         let StalledCluster {
@@ -120,8 +126,8 @@ fn a_request_is_applied_once_if_a_service_stalls_beyond_a_planned_change_of_lead
             counts,
         } = change_leader_in_stall(800_000_000, change_leader);
         let before = answered.get();
-        stage.simulation.run_for(100_000_000);
-        let leader = stage.observer.leader().unwrap();
+        stage.cluster.run_for(100_000_000);
+        let leader = stage.cluster.observer.leader().unwrap();
         assert_eq!((answered.get(), counts[leader].get()), (before, before + 1));
         if is_answered {
             await_answers(&mut stage, &answered);
@@ -145,7 +151,7 @@ fn change_leader_in_stall(stall_ns: u64, change_leader: fn(&mut Stage, usize)) -
     stage.service = |_| Box::new(Idle);
     stage.set = |settings| settings.cluster.context.service_count = 2;
     ALL.into_iter().for_each(|member| stage.start(member));
-    stage.simulation.run_for(20_000_000);
+    stage.cluster.run_for(20_000_000);
     let services = ALL.map(|member| {
         let settings = stage.settings(member);
         let service = Counting {
@@ -153,8 +159,8 @@ fn change_leader_in_stall(stall_ns: u64, change_leader: fn(&mut Stage, usize)) -
             member: 0,
             pieces: 1,
         };
-        let mut process = stage.machines[member].another_process("service");
-        let started = process.start(&mut stage.simulation, &settings, |builder| {
+        let mut process = stage.cluster.machines[member].another_process("service");
+        let started = process.start(&mut stage.cluster.simulation, &settings, |builder| {
             builder.add_service_as(&settings, 1, Box::new(service))
         });
         started.unwrap();
@@ -163,10 +169,14 @@ fn change_leader_in_stall(stall_ns: u64, change_leader: fn(&mut Stage, usize)) -
     let leader = stage.settle();
     let answered = start_asker(&mut stage);
     let stall = Act::Stall(services[leader], stall_ns);
-    stage.simulation.act(stall);
+    stage.cluster.simulation.act(stall);
     change_leader(&mut stage, leader);
     stage.until("another leads", |stage| {
-        stage.observer.leader().is_some_and(|next| next != leader)
+        stage
+            .cluster
+            .observer
+            .leader()
+            .is_some_and(|next| next != leader)
     });
     StalledCluster {
         stage,
@@ -182,9 +192,11 @@ fn a_leader_that_is_stopped_with_writes_in_flight_ends() {
     for step in 0..8 {
         let mut stage = Stage::new(1);
         ALL.into_iter().for_each(|member| stage.start(member));
-        stage.until("a member leads", |stage| stage.observer.leader().is_some());
-        stage.simulation.run_for(step * 1_000_000);
-        let leader = stage.observer.leader().unwrap();
+        stage.until("a member leads", |stage| {
+            stage.cluster.observer.leader().is_some()
+        });
+        stage.cluster.run_for(step * 1_000_000);
+        let leader = stage.cluster.observer.leader().unwrap();
         stage.terminate(leader);
     }
 }

@@ -36,13 +36,16 @@ fn start(stage: &mut Stage) -> usize {
 
 fn drop_log_to(stage: &mut Stage, member: usize) {
     let address = IpAddr::from(ip(machine_of(member)));
-    stage.simulation.set_wire(Some(Box::new(move |datagram| {
-        if datagram.to.ip() == address && datagram.to.port() == LOG_PORT {
-            Fate::Lose
-        } else {
-            Fate::Pass
-        }
-    })));
+    stage
+        .cluster
+        .simulation
+        .set_wire(Some(Box::new(move |datagram| {
+            if datagram.to.ip() == address && datagram.to.port() == LOG_PORT {
+                Fate::Lose
+            } else {
+                Fate::Pass
+            }
+        })));
 }
 
 fn lag(stage: &Stage, member: usize) -> i64 {
@@ -53,19 +56,19 @@ fn lag(stage: &Stage, member: usize) -> i64 {
 fn an_overrun_follower_begins_to_catch_up_within_a_heartbeat_interval() {
     let mut stage = Stage::new(1);
     let follower = start(&mut stage);
-    let resumes_ns = stage.simulation.now_ns() + SECOND_NS;
+    let resumes_ns = stage.cluster.now_ns() + SECOND_NS;
     stall(&mut stage, follower, SECOND_NS);
     // Drop the log's datagrams to the stalled follower, as if its socket buffer overflowed.
     drop_log_to(&mut stage, follower);
     stage.call(TWO_TERMS);
-    stage.simulation.set_wire(None);
-    let left_ns = resumes_ns - stage.simulation.now_ns();
-    stage.simulation.run_for(left_ns + INTERVAL_NS / 5);
+    stage.cluster.simulation.set_wire(None);
+    let left_ns = resumes_ns - stage.cluster.now_ns();
+    stage.cluster.run_for(left_ns + INTERVAL_NS / 5);
     assert!(is_in(&stage, follower, Code::Closed));
     assert!(lag(&stage, follower) > 128 << 10);
 
     let before = elections(&stage);
-    stage.simulation.run_for(INTERVAL_NS * 4 / 5);
+    stage.cluster.run_for(INTERVAL_NS * 4 / 5);
     let expected = ALL.map(|at| before[at].map(|count| count + i64::from(at == follower)));
     assert_eq!(elections(&stage), expected);
 
@@ -88,11 +91,11 @@ fn a_follower_that_can_still_get_retransmissions_stays_on_the_live_log() {
     drop_log_to(&mut stage, follower);
     stage.call(4);
     assert_eq!(lag(&stage, follower), 0);
-    stage.simulation.run_for(10 * INTERVAL_NS);
+    stage.cluster.run_for(10 * INTERVAL_NS);
     assert!(lag(&stage, follower) > 0);
-    stage.simulation.set_wire(None);
+    stage.cluster.simulation.set_wire(None);
     stage.settle();
-    stage.simulation.run_for(2 * SECOND_NS);
+    stage.cluster.run_for(2 * SECOND_NS);
     assert_eq!((elections(&stage), lag(&stage, follower)), (before, 0));
 }
 
@@ -103,9 +106,9 @@ fn a_follower_whose_gap_is_never_repaired_catches_up_after_a_second() {
     let before = elections(&stage);
     drop_log_to(&mut stage, follower);
     stage.call(4);
-    stage.simulation.run_for(SECOND_NS + 2 * INTERVAL_NS);
+    stage.cluster.run_for(SECOND_NS + 2 * INTERVAL_NS);
     assert!(elections(&stage)[follower] > before[follower]);
-    stage.simulation.set_wire(None);
+    stage.cluster.simulation.set_wire(None);
     stage.settle();
 }
 

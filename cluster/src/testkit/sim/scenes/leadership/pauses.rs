@@ -21,8 +21,8 @@ const INTERVALS: usize = 6;
 
 /// Suspends a member's process for `ns` nanoseconds from now.
 pub(crate) fn stall(stage: &mut Stage, member: usize, ns: u64) {
-    let process = stage.machines[member].process.unwrap();
-    stage.simulation.act(Act::Stall(process, ns));
+    let process = stage.cluster.machines[member].process.unwrap();
+    stage.cluster.simulation.act(Act::Stall(process, ns));
 }
 
 /// How many elections each member has begun.
@@ -51,7 +51,7 @@ fn a_cluster_that_was_paused_as_a_whole_keeps_its_leader_and_its_sessions() {
             let late_ns = if member == first { 0 } else { 100 * MS };
             stall(&mut stage, member, 2 * SECOND_NS + late_ns);
         }
-        stage.simulation.run_for(3 * SECOND_NS);
+        stage.cluster.run_for(3 * SECOND_NS);
         assert_eq!(elections(&stage), before, "member {first} resumed first");
     }
     load.await_more(&mut stage, 20);
@@ -64,23 +64,25 @@ fn a_cluster_that_was_paused_as_a_whole_keeps_its_leader_and_its_sessions() {
 fn a_candidate_that_was_paused_reads_its_votes_before_its_ballot_times_out() {
     let mut stage = Stage::new(1);
     let old = stage.start_all();
-    let term = stage.observer.shown(old).unwrap().term;
+    let term = stage.cluster.observer.shown(old).unwrap().term;
     stage.kill(old);
     let has_voted = |stage: &Stage| {
         let mut members = ALL.into_iter();
         members.find(|member| is_in(stage, *member, Code::FollowerBallot))
     };
-    let until_ns = stage.simulation.now_ns() + SECOND_NS;
-    while has_voted(&stage).is_none() && stage.simulation.now_ns() < until_ns {
-        stage.simulation.run_for(MS / 50);
+    let until_ns = stage.cluster.now_ns() + SECOND_NS;
+    while has_voted(&stage).is_none() && stage.cluster.now_ns() < until_ns {
+        stage.cluster.run_for(MS / 50);
     }
     let voter = has_voted(&stage).unwrap();
     let candidate = 3 - old - voter;
     assert!(is_in(&stage, candidate, Code::CandidateBallot));
     stall(&mut stage, candidate, SECOND_NS);
     stall(&mut stage, voter, SECOND_NS + 10 * MS);
-    stage.until("a member leads", |stage| stage.observer.leader().is_some());
-    let shown = stage.observer.shown(candidate).unwrap();
+    stage.until("a member leads", |stage| {
+        stage.cluster.observer.leader().is_some()
+    });
+    let shown = stage.cluster.observer.shown(candidate).unwrap();
     assert!(shown.is_leader() && shown.term == term + 1, "{shown:?}");
 }
 
@@ -91,7 +93,7 @@ fn a_follower_that_stalls_again_and_again_keeps_a_live_leader_and_notices_a_dead
     let follower = (leader + 1) % 3;
     let stutter = |stage: &mut Stage| {
         stall(stage, follower, 400 * MS);
-        stage.simulation.run_for(401 * MS);
+        stage.cluster.run_for(401 * MS);
     };
     let before = elections(&stage);
     (0..2 * INTERVALS).for_each(|_| stutter(&mut stage));
@@ -119,13 +121,13 @@ fn a_leader_that_resumes_without_a_quorum_does_not_let_a_wiped_member_join_09_19
     stage.until("the wiped member canvasses", |stage| {
         is_in(stage, wiped, Code::Canvass)
     });
-    stage.simulation.run_for(120 * MS);
-    assert_eq!(stage.observer.leader(), Some(leader));
+    stage.cluster.run_for(120 * MS);
+    assert_eq!(stage.cluster.observer.leader(), Some(leader));
 
     stall(&mut stage, leader, 2 * SECOND_NS);
     for _ in 0..3_000 {
-        stage.simulation.run_for(MS);
+        stage.cluster.run_for(MS);
         assert!(is_in(&stage, wiped, Code::Canvass));
     }
-    assert_eq!(stage.observer.leader(), None);
+    assert_eq!(stage.cluster.observer.leader(), None);
 }

@@ -48,11 +48,11 @@ fn a_leader_that_waits_for_followers_does_not_blame_its_service() {
     unsent.add(1);
     stage.until("the first message is applied", |stage| stage.count() == 1);
     stage.settle();
-    let before = stage.observer.shown(leader).unwrap();
+    let before = stage.cluster.observer.shown(leader).unwrap();
 
     let dead = (leader + 1) % 3;
     stage.kill(dead);
-    stage.simulation.set_wire(Some(Box::new(|datagram| {
+    stage.cluster.simulation.set_wire(Some(Box::new(|datagram| {
         if datagram.to.port() == LOG_PORT {
             Fate::Lose
         } else {
@@ -70,18 +70,21 @@ fn a_leader_that_waits_for_followers_does_not_blame_its_service() {
     assert!(end - before.commit_position > TERM_LENGTH / 4, "{end}");
 
     // Let the log stay full for more than three leader heartbeat timeouts.
-    stage.simulation.run_for(SECOND_NS);
+    stage.cluster.run_for(SECOND_NS);
     assert_eq!(errors_of(&stage, leader), 0, "the leader reported an error");
-    let stalled = stage.observer.shown(leader).unwrap();
+    let stalled = stage.cluster.observer.shown(leader).unwrap();
     assert!(stalled.is_leader() && is_full(&stage), "{stalled:?}");
     assert_eq!(
         (position(&stage), stalled.commit_position),
         (end, before.commit_position)
     );
 
-    stage.simulation.set_wire(None);
+    stage.cluster.simulation.set_wire(None);
     stage.start(dead);
     stage.until("all is applied", |stage| stage.count() == 1 + MESSAGES);
     assert_eq!(stage.settle(), leader);
-    assert_eq!(stage.observer.shown(leader).unwrap().term, before.term);
+    assert_eq!(
+        stage.cluster.observer.shown(leader).unwrap().term,
+        before.term
+    );
 }

@@ -6,11 +6,9 @@ use taranis_runtime::sim::Settings;
 use crate::{
     node::ThreadingMode,
     testkit::sim::{
+        cluster::SimCluster,
         configs,
-        scenes::{
-            fixtures::cluster::SimCluster,
-            slow_names::{Idle, SECOND_NS},
-        },
+        scenes::slow_names::{Idle, SECOND_NS},
     },
 };
 

@@ -17,13 +17,16 @@ fn a_paused_learner_that_awaits_its_promotion_does_not_stall_an_only_voter() {
         .operator
         .begin(&[1, 2].map(|at| Change::AddVoter(member(at))));
     stage.until("the learner follows the live log", |stage| {
-        stage.operator.poll(stage.simulation.now_ns());
-        stage.observer.are_settled(0..2)
+        stage.operator.poll(stage.cluster.now_ns());
+        stage.cluster.observer.are_settled(0..2)
     });
     stage.pass(500 * MS);
     stage.call(20);
-    let (term, process) = (stage.term(), stage.machines[1].process.unwrap());
-    stage.simulation.act(Act::Stall(process, 6_000 * MS));
+    let (term, process) = (stage.term(), stage.cluster.machines[1].process.unwrap());
+    stage
+        .cluster
+        .simulation
+        .act(Act::Stall(process, 6_000 * MS));
     // The messages fill the log's window several times.
     let longest_ns = stage.call(40).cast_unsigned();
     assert!(longest_ns < 250 * MS, "{longest_ns} ns");
@@ -49,8 +52,12 @@ fn after_a_power_failure(voters: &[usize], lost: i64) -> RosterStage {
     for (at, image) in voters.iter().zip(images) {
         let is_segment = |path: &std::path::Path| path.extension().is_some_and(|it| it == "rec");
         for (path, bytes) in image.iter().filter(|(path, _)| is_segment(path)) {
-            let host = stage.machines[*at].host;
-            stage.simulation.write_file(host, path, bytes).unwrap();
+            let host = stage.cluster.host(*at);
+            stage
+                .cluster
+                .simulation
+                .write_file(host, path, bytes)
+                .unwrap();
         }
         stage.start(*at);
     }
@@ -62,12 +69,12 @@ fn voters_that_have_lost_committed_messages_elect_nobody_while_a_learner_offers_
     for voters in [&[0, 1, 2][..], &[0]] {
         let mut stage = after_a_power_failure(voters, 3);
         stage.pass(3_000 * MS);
-        assert_eq!(stage.observer.leader(), None, "{voters:?}");
-        assert!(stage.is_alive(3) && stage.count(3) == 8);
+        assert_eq!(stage.cluster.observer.leader(), None, "{voters:?}");
+        assert!(stage.cluster.is_alive(3) && stage.count(3) == 8);
         // The operator accepts the loss.
         stage.swap_disk(3, Vec::new());
         stage.until("the voters elect a leader", |stage| {
-            stage.observer.leader().is_some()
+            stage.cluster.observer.leader().is_some()
         });
         stage.start(3);
         stage.until("the learner is back", |stage| stage.count(3) == 5);
@@ -83,7 +90,8 @@ fn voters_that_have_lost_nothing_are_not_held_up_by_a_running_or_a_stopped_learn
         voters.iter().for_each(|at| stage.cut_power(*at));
         voters.iter().for_each(|at| stage.start(*at));
         stage.until("they have replayed their logs", |stage| {
-            stage.observer.leader().is_some() && voters.iter().all(|at| stage.count(*at) == 5)
+            stage.cluster.observer.leader().is_some()
+                && voters.iter().all(|at| stage.count(*at) == 5)
         });
     }
 }

@@ -25,9 +25,9 @@ fn set_cut(stage: &mut RosterStage, side: &[usize], others: &[usize], is_cut: bo
         .iter()
         .flat_map(|one| others.iter().map(move |it| (*one, *it)))
     {
-        let (one, other) = (stage.machines[one].host, stage.machines[other].host);
-        stage.simulation.act(act(one, other));
-        stage.simulation.act(act(other, one));
+        let (one, other) = (stage.cluster.host(one), stage.cluster.host(other));
+        stage.cluster.simulation.act(act(one, other));
+        stage.cluster.simulation.act(act(other, one));
     }
 }
 
@@ -40,29 +40,35 @@ fn removed_members_that_return_elect_nobody_disturb_nobody_and_stop() {
         stage.kill(at);
         stage.change(&[Change::Remove(member(at).id)]).unwrap();
     }
-    let (host, path) = (stage.machines[4].host, Path::new(DATA_DIR).join("cluster"));
+    let (host, path) = (stage.cluster.host(4), Path::new(DATA_DIR).join("cluster"));
     let path = path.join(node_state::FILE_NAME);
-    let mut file = stage.simulation.read_file(host, &path).unwrap();
+    let mut file = stage.cluster.simulation.read_file(host, &path).unwrap();
     file[CANDIDATE_TERM_AT..][..8].copy_from_slice(&900_i64.to_le_bytes());
-    stage.simulation.write_file(host, &path, &file).unwrap();
+    stage
+        .cluster
+        .simulation
+        .write_file(host, &path, &file)
+        .unwrap();
     let (stale, term) = ([2, 3, 4], stage.term());
     set_cut(&mut stage, &stale, &[0, 1], true);
     stale.into_iter().for_each(|at| stage.start(at));
-    let until_ns = stage.simulation.now_ns() + 2_500 * MS;
+    let until_ns = stage.cluster.now_ns() + 2_500 * MS;
     stage.until("time passes", |stage| {
-        let mut shown = stale.into_iter().filter_map(|at| stage.observer.shown(at));
+        let mut shown = stale
+            .into_iter()
+            .filter_map(|at| stage.cluster.observer.shown(at));
         assert!(shown.all(|it| !it.is_settled()));
-        stage.simulation.now_ns() > until_ns
+        stage.cluster.now_ns() > until_ns
     });
     set_cut(&mut stage, &stale, &[0, 1], false);
     stage.until("they have stopped", |stage| {
-        stale.iter().all(|at| !stage.is_alive(*at))
+        stale.iter().all(|at| !stage.cluster.is_alive(*at))
     });
     stage.call(5);
     assert_eq!(stage.term(), term);
     // They have deleted nothing.
     assert!(stale.iter().all(|at| stage.roster(*at).is_some()));
-    assert!(stage.simulation.read_file(host, &path).is_ok());
+    assert!(stage.cluster.simulation.read_file(host, &path).is_ok());
 }
 
 #[test]
@@ -78,7 +84,7 @@ fn a_wiped_founder_founds_no_new_cluster_and_rejoins_as_a_learner_first() {
     stage.replace_disk(0);
     stage.pass(2_500 * MS);
     assert_eq!(stage.roster(0), None);
-    assert!(!stage.observer.shown(0).unwrap().is_settled());
+    assert!(!stage.cluster.observer.shown(0).unwrap().is_settled());
     set_cut(&mut stage, &[0], &[1, 2], false);
     stage.until("it has a roster", |stage| stage.roster(0).is_some());
     assert!(!stage.roster(0).unwrap().entry(0).unwrap().is_voter);
@@ -89,20 +95,27 @@ fn a_wiped_founder_founds_no_new_cluster_and_rejoins_as_a_learner_first() {
 /// Runs the simulation for a while, and asserts that these nodes neither lead nor follow.
 #[track_caller]
 fn stay_outside(stage: &mut RosterStage, nodes: &[usize]) {
-    let until_ns = stage.simulation.now_ns() + 1_500 * MS;
+    let until_ns = stage.cluster.now_ns() + 1_500 * MS;
     stage.until("time passes", |stage| {
-        let mut shown = nodes.iter().filter_map(|at| stage.observer.shown(*at));
+        let mut shown = nodes
+            .iter()
+            .filter_map(|at| stage.cluster.observer.shown(*at));
         assert!(shown.all(|it| !it.is_settled()));
-        stage.simulation.now_ns() > until_ns
+        stage.cluster.now_ns() > until_ns
     });
 }
 
 /// Empties the first machine, runs `taranis cluster init` there, and starts its node.
 fn found_again(stage: &mut RosterStage) {
     stage.kill(0);
-    stage.machines[0].wipe(&mut stage.simulation);
-    let host = stage.machines[0].host;
-    found(&mut stage.simulation, host, &members(&[0, 1, 2]), 0xf00d);
+    stage.cluster.wipe(0);
+    let host = stage.cluster.host(0);
+    found(
+        &mut stage.cluster.simulation,
+        host,
+        &members(&[0, 1, 2]),
+        0xf00d,
+    );
     stage.start(0);
 }
 
@@ -133,7 +146,9 @@ fn a_founder_waits_for_every_member_that_may_hold_data() {
 
     // The founder forgets the old cluster once that is gone.
     stage.replace_disk(2);
-    stage.until("it leads", |stage| stage.observer.leader() == Some(0));
+    stage.until("it leads", |stage| {
+        stage.cluster.observer.leader() == Some(0)
+    });
 }
 
 #[test]
@@ -169,7 +184,7 @@ fn a_wiped_majority_elects_nobody() {
     (0..2).for_each(|at| stage.kill(at));
     (0..2).for_each(|at| stage.replace_disk(at));
     stage.pass(3_000 * MS);
-    assert_eq!(stage.observer.leader(), None);
+    assert_eq!(stage.cluster.observer.leader(), None);
     assert_eq!((stage.roster(0), stage.roster(1)), (None, None));
 }
 
@@ -184,11 +199,11 @@ fn a_member_without_its_roster_or_its_votes_returns_as_a_new_incarnation() {
         stage.call(5);
         stage.settle(&[0, 1, 2], &[]);
         stage.kill(at);
-        let host = stage.machines[at].host;
-        let before = stored_on(&stage.simulation, host).unwrap();
-        stage.simulation.remove_file(host, &lost).unwrap();
+        let host = stage.cluster.host(at);
+        let before = stored_on(&stage.cluster.simulation, host).unwrap();
+        stage.cluster.simulation.remove_file(host, &lost).unwrap();
         stage.start(at);
-        let after = stored_on(&stage.simulation, host).unwrap();
+        let after = stored_on(&stage.cluster.simulation, host).unwrap();
         assert!(after.incarnation != before.incarnation && after.roster().is_none());
         stage.settle(&[0, 1, 2], &[]);
     }
@@ -200,7 +215,10 @@ fn a_power_failure_of_all_members_keeps_their_incarnations() {
     stage.call(5);
     let before = stage.roster(0).unwrap();
     for at in 0..3 {
-        stage.simulation.act(Act::CutPower(stage.machines[at].host));
+        stage
+            .cluster
+            .simulation
+            .act(Act::CutPower(stage.cluster.host(at)));
         stage.kill(at);
     }
     (0..3).for_each(|at| stage.start(at));
@@ -214,7 +232,7 @@ fn a_member_of_another_cluster_at_a_members_address_is_ignored_and_named() {
     let mut stage = RosterStage::founded(6, &[0, 1, 2]);
     let (ours, term) = (stage.roster(0).unwrap(), stage.term());
     stage.kill(2);
-    stage.machines[2].wipe(&mut stage.simulation);
+    stage.cluster.wipe(2);
     // The other cluster has come to list the first two machines too.
     stage.found(&[2]);
     stage.start(2);
@@ -222,14 +240,15 @@ fn a_member_of_another_cluster_at_a_members_address_is_ignored_and_named() {
         stage.roster(2).is_some_and(|it| it.stamp.term >= 0)
     });
     stage.kill(2);
-    let host = stage.machines[2].host;
-    let mut stored = stored_on(&stage.simulation, host).unwrap();
+    let host = stage.cluster.host(2);
+    let mut stored = stored_on(&stage.cluster.simulation, host).unwrap();
     if let Standing::Known(roster) = &mut stored.standing {
         roster
             .entries
             .extend([0, 1].map(|at| Entry::added(member(at), Wanted::Voter)));
     }
     stage
+        .cluster
         .simulation
         .write_file(host, &roster_file(), &stored.encode())
         .unwrap();
@@ -240,12 +259,13 @@ fn a_member_of_another_cluster_at_a_members_address_is_ignored_and_named() {
     let theirs = stage.roster(2).unwrap();
     assert!(theirs.identity != ours.identity && theirs.voters().eq([2]));
     assert_eq!((stage.roster(0), stage.count(2)), (Some(ours.clone()), 0));
-    assert_eq!(stage.observer.shown(0).unwrap().term, term);
+    assert_eq!(stage.cluster.observer.shown(0).unwrap().term, term);
     for at in [0, 2] {
         let mark = Path::new(DATA_DIR).join("cluster").join("cluster-mark.dat");
         let mark = stage
+            .cluster
             .simulation
-            .names(stage.machines[at].host)
+            .names(stage.cluster.host(at))
             .open(&mark)
             .unwrap();
         let mut bytes = vec![0; 64 << 10];
@@ -262,11 +282,12 @@ fn a_node_with_static_members_refuses_the_files_of_a_roster() {
     let mut stage = RosterStage::founded(7, &[0]);
     stage.kill(0);
     stage.set = |settings| settings.added.membership.mode = Mode::Static;
-    let (settings, host) = (stage.settings(0), stage.machines[0].host);
+    let (settings, host) = (stage.settings(0), stage.cluster.host(0));
     for _ in 0..2 {
         let service = Box::new(crate::testkit::auction::Auction::new());
         let start = |builder: &mut _| add_member(builder, &settings, service);
-        let refusal = stage.machines[0].start(&mut stage.simulation, &settings, start);
+        let refusal =
+            stage.cluster.machines[0].start(&mut stage.cluster.simulation, &settings, start);
         assert!(
             refusal
                 .unwrap_err()
@@ -274,6 +295,6 @@ fn a_node_with_static_members_refuses_the_files_of_a_roster() {
                 .contains("has used a roster")
         );
         // `node-state.dat` alone says so too.
-        let _ = stage.simulation.remove_file(host, &roster_file());
+        let _ = stage.cluster.simulation.remove_file(host, &roster_file());
     }
 }

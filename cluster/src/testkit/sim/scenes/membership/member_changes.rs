@@ -38,7 +38,10 @@ fn steps() -> [(Vec<Change>, &'static [usize]); 6] {
 
 /// Starts the machines that are to vote, and asks for the change.
 fn begin(stage: &mut RosterStage, changes: &[Change], voters: &[usize]) {
-    let new: Vec<_> = voters.iter().filter(|at| !stage.is_alive(**at)).collect();
+    let new: Vec<_> = voters
+        .iter()
+        .filter(|at| !stage.cluster.is_alive(**at))
+        .collect();
     new.into_iter().for_each(|at| stage.start(*at));
     stage.operator.begin(changes);
 }
@@ -48,7 +51,7 @@ fn begin(stage: &mut RosterStage, changes: &[Change], voters: &[usize]) {
 fn finish(stage: &mut RosterStage, voters: &[usize]) {
     stage.settle(voters, &[]);
     stage.until("the removed members have stopped", |stage| {
-        (0..MACHINES).all(|at| stage.is_alive(at) == voters.contains(&at))
+        (0..MACHINES).all(|at| stage.cluster.is_alive(at) == voters.contains(&at))
     });
     stage.configured = voters.to_vec();
 }
@@ -68,7 +71,7 @@ fn a_cluster_grows_shrinks_and_replaces_all_original_members_without_a_pause_for
         // The client sends a message every 4 ms for as long as the change takes.
         let mut due_ns = 0;
         stage.until("the change has taken effect", |stage| {
-            let now_ns = stage.simulation.now_ns();
+            let now_ns = stage.cluster.now_ns();
             if now_ns >= due_ns {
                 stage.calls.left.add(1);
                 (due_ns, answered) = (now_ns + 4 * MS, answered + 1);
@@ -137,7 +140,7 @@ fn a_change_outlives_a_kill_after_each_write_of_a_roster() {
                 stage.start(victim);
                 kills += 1;
             }
-            match stage.operator.poll(stage.simulation.now_ns()) {
+            match stage.operator.poll(stage.cluster.now_ns()) {
                 Some(false) => stage.operator.begin(&changes),
                 is_done => return is_done.is_some(),
             }
@@ -181,9 +184,9 @@ fn a_learner_that_is_far_away_or_stopped_slows_nobody_and_is_not_promoted() {
     let mut stage = RosterStage::founded(4, &[0, 1, 2]);
     stage.call(10);
     let timed = |stage: &mut RosterStage| {
-        let began_ns = stage.simulation.now_ns();
+        let began_ns = stage.cluster.now_ns();
         let longest_ns = stage.call(150).cast_unsigned();
-        (stage.simulation.now_ns() - began_ns, longest_ns)
+        (stage.cluster.now_ns() - began_ns, longest_ns)
     };
     let (alone_ns, longest_alone_ns) = timed(&mut stage);
     let is_as_fast = |(took_ns, longest_ns): (u64, u64)| {
@@ -203,8 +206,11 @@ fn a_learner_that_is_far_away_or_stopped_slows_nobody_and_is_not_promoted() {
     assert!(refusal.contains("bytes behind"), "{refusal}");
     stage.settle(&[0, 1, 2], &[3]);
 
-    let process = stage.machines[3].process.unwrap();
-    stage.simulation.act(Act::Stall(process, 1_000 * MS));
+    let process = stage.cluster.machines[3].process.unwrap();
+    stage
+        .cluster
+        .simulation
+        .act(Act::Stall(process, 1_000 * MS));
     is_as_fast(timed(&mut stage));
     stage.pass(700 * MS);
     let refusal = stage.change(&[Change::Promote(3)]).unwrap_err();
@@ -218,12 +224,12 @@ fn a_learner_joins_by_a_snapshot_takes_its_own_and_follows_each_leader() {
     let mut stage = RosterStage::founded(5, &[0, 1, 2]);
     let snapshot = |stage: &mut RosterStage, at: usize| {
         stage.call(20);
-        let before = stage.observer.shown(at).unwrap().snapshots;
+        let before = stage.cluster.observer.shown(at).unwrap().snapshots;
         stage.until("it is ordered", |stage| {
-            stage.observer.order_snapshot().is_some()
+            stage.cluster.observer.order_snapshot().is_some()
         });
         stage.until("it is taken", |stage| {
-            stage.observer.shown(at).unwrap().snapshots > before
+            stage.cluster.observer.shown(at).unwrap().snapshots > before
         });
     };
     (0..3).for_each(|_| snapshot(&mut stage, 0));
@@ -231,7 +237,7 @@ fn a_learner_joins_by_a_snapshot_takes_its_own_and_follows_each_leader() {
     stage.start(3);
     stage.change(&[Change::AddLearner(member(3))]).unwrap();
     stage.until("it has installed a snapshot", |stage| {
-        stage.machines[3].needs_restart()
+        stage.cluster.machines[3].needs_restart()
     });
     let leader = stage.settle(&[0, 1, 2], &[3]);
     snapshot(&mut stage, 3);
@@ -246,7 +252,10 @@ fn a_learner_joins_by_a_snapshot_takes_its_own_and_follows_each_leader() {
     let count = stage.count(0);
     stage.begin_calls(1);
     stage.pass(2_000 * MS);
-    assert_eq!((stage.count(0), stage.observer.leader()), (count, None));
+    assert_eq!(
+        (stage.count(0), stage.cluster.observer.leader()),
+        (count, None)
+    );
 }
 
 #[test]
@@ -298,7 +307,7 @@ fn a_request_that_is_refused_changes_nothing() {
 fn begin_waiting(stage: &mut RosterStage, changes: &[Change]) {
     stage.operator.begin(changes);
     stage.until("the answer names the newcomer", |stage| {
-        assert_eq!(stage.operator.poll(stage.simulation.now_ns()), None);
+        assert_eq!(stage.operator.poll(stage.cluster.now_ns()), None);
         stage
             .operator
             .text
@@ -316,11 +325,13 @@ fn stays_at(stage: &mut RosterStage, voters: &[usize], learners: &[usize]) {
 }
 
 fn restart_leader(stage: &mut RosterStage) {
-    let (leader, term) = (stage.observer.leader().unwrap(), stage.term());
+    let (leader, term) = (stage.cluster.observer.leader().unwrap(), stage.term());
     stage.kill(leader);
     stage.start(leader);
     stage.until("another term has begun", |stage| {
-        stage.observer.are_settled(0..3) && stage.observer.leader().is_some() && stage.term() > term
+        stage.cluster.observer.are_settled(0..3)
+            && stage.cluster.observer.leader().is_some()
+            && stage.term() > term
     });
 }
 
@@ -402,7 +413,7 @@ fn each_request_can_be_repeated_and_reversed_and_takes_effect_only_once() {
         stage.operator.begin(&request);
         stage.until("the leader has stored the request", |stage| {
             let is_stored = stage.roster(0) != before;
-            assert!(is_stored || stage.operator.poll(stage.simulation.now_ns()).is_none());
+            assert!(is_stored || stage.operator.poll(stage.cluster.now_ns()).is_none());
             is_stored
         });
         let first = stage.operator.suspend();
@@ -452,7 +463,9 @@ fn static_members_get_their_first_roster_once_all_have_the_setting() {
         stage.kill(at);
         stage.start(at);
         stage.call(5);
-        stage.until("it is back", |stage| stage.observer.are_settled(0..3));
+        stage.until("it is back", |stage| {
+            stage.cluster.observer.are_settled(0..3)
+        });
     }
     stage.settle(&[0, 1, 2], &[]);
     stage.start(3);
@@ -470,8 +483,11 @@ fn members_move_with_their_files_one_at_a_time_or_as_a_majority() {
         ..member(at + 4)
     };
     let restart_elsewhere = |stage: &mut RosterStage, at: usize, reach: &[Member]| {
-        let (host, number) = (stage.machines[at].host, u8::try_from(at + 5).unwrap());
-        stage.simulation.move_host(host, &[ip(number).into()]);
+        let (host, number) = (stage.cluster.host(at), u8::try_from(at + 5).unwrap());
+        stage
+            .cluster
+            .simulation
+            .move_host(host, &[ip(number).into()]);
         let mut settings = stage.settings(at + 4);
         settings.cluster.context.member_id = member(at).id;
         settings.cluster.context.members = crate::consensus::members::Members::new(vec![moved(at)]);
@@ -482,8 +498,9 @@ fn members_move_with_their_files_one_at_a_time_or_as_a_majority() {
     for at in 4..7 {
         let unused = ip(u8::try_from(at + 20).unwrap());
         stage
+            .cluster
             .simulation
-            .move_host(stage.machines[at].host, &[unused.into()]);
+            .move_host(stage.cluster.host(at), &[unused.into()]);
     }
     stage.kill(2);
     stage.change(&[Change::Move(moved(2))]).unwrap();
@@ -497,7 +514,7 @@ fn members_move_with_their_files_one_at_a_time_or_as_a_majority() {
         .into_iter()
         .for_each(|at| restart_elsewhere(&mut stage, at, &reach));
     stage.until("they have a leader", |stage| {
-        stage.observer.are_settled(0..2)
+        stage.cluster.observer.are_settled(0..2)
     });
     stage.change(&reach.map(Change::Move)).unwrap();
     stage.settle(&[0, 1, 2], &[]);

@@ -8,9 +8,10 @@ use taranis_runtime::sim::Delay;
 use crate::{
     node::ThreadingMode,
     testkit::sim::{
+        cluster::SimCluster,
         configs::{self, machine_of},
         scenes::{
-            fixtures::{cluster::SimCluster, messages::Messages},
+            fixtures::messages::Messages,
             slow_names::{Idle, SECOND_NS},
         },
     },
@@ -92,7 +93,7 @@ fn a_member_that_comes_back_with_another_address_is_found_again() {
     let (leader, _) = cluster.settle(&[0, 1, 2]);
     let (moved, third) = ((leader + 1) % MEMBERS, (leader + 2) % MEMBERS);
     cluster.kill(moved, 0);
-    let host = cluster.machines[moved].host;
+    let host = cluster.host(moved);
     cluster.simulation.move_host(host, &[[10, 0, 0, 77].into()]);
     cluster.start_named(moved);
     let (_, took_ns) = cluster.settle(&[0, 1, 2]);
@@ -130,7 +131,7 @@ fn members_that_restart_with_each_others_addresses_meet_once_the_names_are_right
         }
         cluster.start(member, &settings, Idle);
     }
-    cluster.simulation.run_for(3 * SECOND_NS);
+    cluster.run_for(3 * SECOND_NS);
     for (member, other) in pairs {
         cluster
             .simulation
@@ -164,7 +165,7 @@ fn a_stale_name_does_not_make_one_node_look_like_two() {
         .set_name(&name(absent), &[address(absent)]);
     cluster.start_named(heir);
     cluster.settle(&[leader, heir]);
-    cluster.simulation.run_for(5 * SECOND_NS);
+    cluster.run_for(5 * SECOND_NS);
     messages.assert_not_logged("two nodes");
 }
 
@@ -198,7 +199,7 @@ fn members_meet_soon_after_the_name_server_has_recovered() {
         let settings = configs::node(&members, member, ThreadingMode::Shared);
         cluster.start(member, &settings, Idle);
     }
-    cluster.simulation.run_for(11 * SECOND_NS);
+    cluster.run_for(11 * SECOND_NS);
     for member in 0..MEMBERS {
         cluster
             .simulation

@@ -36,14 +36,19 @@ fn is_in(stage: &Stage, member: usize, state: Code) -> bool {
 }
 
 fn await_leader(stage: &mut Stage) -> usize {
-    stage.until("a member leads", |stage| stage.observer.leader().is_some());
-    stage.observer.leader().unwrap()
+    stage.until("a member leads", |stage| {
+        stage.cluster.observer.leader().is_some()
+    });
+    stage.cluster.observer.leader().unwrap()
 }
 
 /// The base positions of the segment files of a member's first recording, which is its log.
 fn log_segments(stage: &Stage, member: usize) -> Vec<i64> {
     let archive = Path::new(DATA_DIR).join("archive");
-    let files = stage.simulation.list(stage.machines[member].host, &archive);
+    let files = stage
+        .cluster
+        .simulation
+        .list(stage.cluster.host(member), &archive);
     let bases = files.unwrap().into_iter().filter_map(|file| {
         let name = Path::new(&file.name).to_str()?;
         name.strip_prefix("0-")?.strip_suffix(".rec")?.parse().ok()
@@ -63,13 +68,13 @@ fn two_wiped_members_elect_no_leader_and_copy_the_log_when_the_third_returns() {
     load.pause_and_compare(&mut stage);
     ALL.into_iter().for_each(|member| stage.terminate(member));
     assert_eq!(
-        stage.simulation.take_faults(),
+        stage.cluster.simulation.take_faults(),
         [],
         "a member did not end cleanly"
     );
     for member in WIPED {
         assert_ne!(log_segments(&stage, member), []);
-        stage.wipe(member);
+        stage.cluster.wipe(member);
         assert_eq!(log_segments(&stage, member), []);
         stage.start(member);
     }
@@ -79,11 +84,14 @@ fn two_wiped_members_elect_no_leader_and_copy_the_log_when_the_third_returns() {
     // Watch for eight seconds that neither member leads. Members with their data would elect a
     // leader after one startup canvass timeout, which is two seconds here.
     for _ in 0..8 * 100 {
-        stage.simulation.run_for(SECOND_NS / 100);
+        stage.cluster.run_for(SECOND_NS / 100);
         for member in WIPED {
             let role = stage.counter(member, type_id::CLUSTER_NODE_ROLE);
             assert_ne!(role, Some(Role::Leader as i64), "member {member} leads");
-            assert!(stage.is_alive(member), "member {member} has stopped");
+            assert!(
+                stage.cluster.is_alive(member),
+                "member {member} has stopped"
+            );
         }
     }
     assert!(both_canvass(&stage));

@@ -55,7 +55,7 @@ fn every_member_reads_the_last_write_during_each_change_of_the_roster() {
         let mut is_done = false;
         while !is_done {
             for &reader in readers {
-                let answer = stage.operator.poll(stage.simulation.now_ns());
+                let answer = stage.operator.poll(stage.cluster.now_ns());
                 assert_ne!(answer, Some(false), "{}", stage.operator.text);
                 is_done |= answer.is_some();
                 client.write(&mut stage);
@@ -77,8 +77,8 @@ fn a_learner_that_is_cut_off_answers_only_reads_that_may_be_stale() {
     client.offer(on(3), b"connected");
     stage.pass(500 * MS);
     for voter in 0..3 {
-        let (from, to) = (stage.machines[voter].host, stage.machines[3].host);
-        stage.simulation.act(Act::Cut(from, to));
+        let (from, to) = (stage.cluster.host(voter), stage.cluster.host(3));
+        stage.cluster.simulation.act(Act::Cut(from, to));
     }
     client.write(&mut stage);
     client.offer(on(3), b"linearizable");
@@ -125,7 +125,7 @@ fn a_client_opens_a_new_session_after_every_member_that_it_was_given_has_gone() 
         let mut control = connect(&mut stage, &members(&[0]), is_exactly_once);
         let replacement = [Change::AddVoter(member(1)), Change::Remove(0)];
         stage.change(&replacement).unwrap();
-        stage.until("the first member stops", |stage| !stage.is_alive(0));
+        stage.until("the first member stops", |stage| !stage.cluster.is_alive(0));
         control.allow(40);
         stage.until("it reconnects", |_| control.progress().reconnections > 0);
     }
@@ -144,8 +144,9 @@ fn leave_only_a_moved_member(stage: &mut RosterStage) {
     stage.kill(2);
     stage.change(&[Change::Move(moved())]).unwrap();
     for (at, number) in [(6, 66), (2, machine_of(6))] {
-        let host = stage.machines[at].host;
+        let host = stage.cluster.host(at);
         stage
+            .cluster
             .simulation
             .move_host(host, &[[10, 0, 0, number].into()]);
     }
@@ -156,7 +157,7 @@ fn leave_only_a_moved_member(stage: &mut RosterStage) {
     stage.settle(&[0, 1, 2], &[]);
     for at in [1, 0] {
         stage.change(&[Change::Remove(member(at).id)]).unwrap();
-        stage.until("it stops", |stage| !stage.is_alive(at));
+        stage.until("it stops", |stage| !stage.cluster.is_alive(at));
     }
 }
 
@@ -179,12 +180,12 @@ fn a_client_falls_back_to_a_configured_address_if_the_learned_one_is_stale() {
     // The redirect from member 1 names the address that member 2 is about to leave.
     let given = Members::new(vec![member(1), moved()]).unwrap();
     let mut control = connect(&mut stage, &given, false);
-    let (from, to) = (stage.machines[2].host, stage.client.host);
-    stage.simulation.act(Act::Cut(from, to));
+    let (from, to) = (stage.cluster.host(2), stage.client.host);
+    stage.cluster.simulation.act(Act::Cut(from, to));
     leave_only_a_moved_member(&mut stage);
     control.allow(2);
     stage.pass(9_000 * MS);
-    stage.simulation.act(Act::Heal(from, to));
+    stage.cluster.simulation.act(Act::Heal(from, to));
     stage.until("it reconnects", |_| control.progress().reconnections > 0);
 }
 
@@ -197,13 +198,18 @@ fn a_backup_goes_on_and_restarts_after_the_member_that_it_was_given_has_been_rep
     settings.backup.progress_timeout = Nanos(2_000_000_000);
     let start_backup = |stage: &mut RosterStage| {
         let add = |builder: &mut _| add_backup(builder, &settings);
-        (stage.machines[BACKUP].start(&mut stage.simulation, &settings, add)).unwrap();
+        (stage.cluster.machines[BACKUP].start(&mut stage.cluster.simulation, &settings, add))
+            .unwrap();
     };
     let await_copy = |stage: &mut RosterStage, leader| {
         stage.call(3);
-        let committed = stage.observer.shown(leader).map(|it| it.commit_position);
+        let committed = stage
+            .cluster
+            .observer
+            .shown(leader)
+            .map(|it| it.commit_position);
         stage.until("the backup has the log", |stage| {
-            backed_up(&stage.simulation, stage.machines[BACKUP].host) >= committed
+            backed_up(&stage.cluster.simulation, stage.cluster.host(BACKUP)) >= committed
         });
     };
     start_backup(&mut stage);
@@ -215,7 +221,7 @@ fn a_backup_goes_on_and_restarts_after_the_member_that_it_was_given_has_been_rep
         stage.call(1);
     }
     stage.change(&[Change::Remove(0)]).unwrap();
-    stage.until("the first member stops", |stage| !stage.is_alive(0));
+    stage.until("the first member stops", |stage| !stage.cluster.is_alive(0));
     await_copy(&mut stage, 1);
     stage.kill(BACKUP);
     start_backup(&mut stage);

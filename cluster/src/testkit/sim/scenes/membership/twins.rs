@@ -31,9 +31,10 @@ fn start_twin(stage: &mut Stage, member: usize) {
         member: 0,
         pieces: 1,
     });
-    let started = stage.machines[BACKUP].start(&mut stage.simulation, &settings, |builder| {
-        add_member(builder, &settings, service)
-    });
+    let started =
+        stage.cluster.machines[BACKUP].start(&mut stage.cluster.simulation, &settings, |builder| {
+            add_member(builder, &settings, service)
+        });
     started.unwrap();
 }
 
@@ -44,7 +45,7 @@ fn the_leader_reports_two_nodes_that_run_as_one_member_until_one_stops() {
     let member = (leader + 1) % 3;
     let messages = Messages::capture();
     start_twin(&mut stage, member);
-    stage.simulation.run_for(REPORT_NS + SECOND_NS);
+    stage.cluster.run_for(REPORT_NS + SECOND_NS);
     let text = format!("two nodes run as member {member}");
     let state = condition(&stage, leader).state;
     assert!(state.contains(&text), "{state}");
@@ -53,8 +54,8 @@ fn the_leader_reports_two_nodes_that_run_as_one_member_until_one_stops() {
         messages.assert_logged(Some(leader), &address);
     }
 
-    stage.machines[BACKUP].kill_after(&mut stage.simulation, 0);
-    stage.simulation.run_for(REPORT_NS);
+    stage.cluster.machines[BACKUP].kill_after(&mut stage.cluster.simulation, 0);
+    stage.cluster.run_for(REPORT_NS);
     assert_eq!(causes(&stage, leader), [""; 0]);
 }
 
@@ -68,6 +69,6 @@ fn a_member_that_restarts_is_not_taken_for_two_nodes() {
         stage.start(member);
         stage.settle();
     }
-    stage.simulation.run_for(REPORT_NS);
+    stage.cluster.run_for(REPORT_NS);
     messages.assert_not_logged("two nodes");
 }

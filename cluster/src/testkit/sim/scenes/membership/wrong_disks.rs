@@ -58,6 +58,7 @@ fn a_leader_forgets_a_process_that_briefly_ran_on_empty_directories() {
     stage.start(at);
     stage.until("the two elect a leader", |stage| {
         stage
+            .cluster
             .observer
             .leader()
             .is_some_and(|it| followers.contains(&it))
@@ -92,14 +93,18 @@ fn a_blank_node_joins_a_new_cluster_whether_or_not_an_old_member_goes_on_running
         stage.configured = vec![3];
         stage.start(3);
         stage.until("the new cluster has a leader", |stage| {
-            stage.observer.shown(3).is_some_and(|it| it.is_settled())
+            stage
+                .cluster
+                .observer
+                .shown(3)
+                .is_some_and(|it| it.is_settled())
         });
         stage.operator.begin(&[Change::AddVoter(member(2))]);
         stage.until("the blank node votes", |stage| {
-            stage.operator.poll(stage.simulation.now_ns());
+            stage.operator.poll(stage.cluster.now_ns());
             stage.roster(2).is_some_and(|it| it.voters().eq([3, 2]))
         });
-        assert!(stage.is_alive(2));
+        assert!(stage.cluster.is_alive(2));
     }
 }
 
@@ -116,7 +121,9 @@ fn turning_on(seed: u64) -> RosterStage {
     for at in 0..2 {
         stage.kill(at);
         stage.start(at);
-        stage.until("it is back", |stage| stage.observer.are_settled(0..3));
+        stage.until("it is back", |stage| {
+            stage.cluster.observer.are_settled(0..3)
+        });
         stage.pass(100 * MS);
     }
     stage.swap_disk(2, Vec::new());
@@ -138,7 +145,7 @@ fn a_blank_member_blocks_no_election_after_a_power_failure_before_the_first_rost
     let mut stage = turning_on(7);
     (0..2).for_each(|at| stage.cut_power(at));
     ALL.into_iter().for_each(|at| stage.start(at));
-    let blank = stored_on(&stage.simulation, stage.machines[2].host).unwrap();
+    let blank = stored_on(&stage.cluster.simulation, stage.cluster.host(2)).unwrap();
     stage.settle(&ALL, &[]);
     assert!(stage.roster(0).unwrap().names(2, blank.incarnation));
     assert_eq!(ALL.map(|at| stage.count(at)), [5; 3]);

@@ -12,12 +12,10 @@ use crate::{
     testkit::{
         demo::CounterTypes,
         sim::{
+            cluster::SimCluster,
             configs,
             observer::Observer,
-            scenes::{
-                fixtures::cluster::SimCluster,
-                slow_names::{SECOND_NS, TYPES},
-            },
+            scenes::slow_names::{SECOND_NS, TYPES},
         },
     },
 };
@@ -95,7 +93,7 @@ fn a_thread_that_has_nothing_to_do_wakes_for_the_next_timer() {
         deadline: 0,
         late: late.clone(),
     });
-    cluster.simulation.run_for(10 * SECOND_NS);
+    cluster.run_for(10 * SECOND_NS);
     let late: Vec<i64> = late_receiver.try_iter().collect();
     assert!(late.len() > 100, "{}", late.len());
     assert!(late.iter().all(|late| *late == 0), "{late:?}");

@@ -85,10 +85,10 @@ fn requests_to_the_consensus_module_wait_for_room_and_arrive_once() {
     // After a restart, the services make the same requests again while they replay the log.
     ALL.into_iter().for_each(|member| stage.kill(member));
     stage.start_all();
-    stage.simulation.run_for(SECOND_NS / 2);
+    stage.cluster.run_for(SECOND_NS / 2);
     stage.settle();
     assert_eq!(stage.count(), 2 * REQUESTS);
-    assert_eq!(stage.simulation.take_faults(), []);
+    assert_eq!(stage.cluster.simulation.take_faults(), []);
 }
 
 /// The position at which the stream to the consensus module is full.
@@ -153,7 +153,7 @@ fn closing_a_session_waits_for_room() {
     stage.start_streamer().add(1);
     stage.until("the message is applied", |stage| stage.count() == 1);
     // Drop all datagrams to the client, because it does not expect its session to be closed.
-    stage.simulation.set_wire(Some(Box::new(|datagram| {
+    stage.cluster.simulation.set_wire(Some(Box::new(|datagram| {
         if datagram.to.ip() == std::net::IpAddr::from(ip(CLIENT)) {
             Fate::Lose
         } else {
@@ -162,7 +162,7 @@ fn closing_a_session_waits_for_room() {
     })));
     stage.until("the session is closed", |stage| stage.count() == 2);
     stage.settle();
-    assert_eq!(stage.simulation.take_faults(), []);
+    assert_eq!(stage.cluster.simulation.take_faults(), []);
 }
 
 /// A service that sends each message back. It waits for a slow client, but fails if a send is
@@ -193,7 +193,7 @@ fn an_answer_is_not_refused_at_the_end_of_a_term() {
     stage.service = |_| Box::new(Echoing);
     stage.start_all();
     stage.call(i64::try_from(3 * EGRESS_TERM / LENGTH).unwrap());
-    assert_eq!(stage.simulation.take_faults(), []);
+    assert_eq!(stage.cluster.simulation.take_faults(), []);
 }
 
 /// Tries to schedule a timer when its member becomes the leader, which is not allowed.
@@ -230,8 +230,8 @@ fn an_error_in_a_role_change_is_reported_and_stops_no_member() {
     stage.start_all();
     stage.call(3);
     stage.settle();
-    assert_eq!(ALL.map(|member| stage.is_alive(member)), [true; 3]);
-    let faults = stage.simulation.take_faults();
+    assert_eq!(ALL.map(|member| stage.cluster.is_alive(member)), [true; 3]);
+    let faults = stage.cluster.simulation.take_faults();
     let is_role_change = |(_, fault): &(_, String)| fault.contains("on_role_change failed");
     assert!(!faults.is_empty(), "the error was not reported");
     assert!(faults.iter().all(is_role_change), "{faults:?}");
@@ -314,7 +314,7 @@ fn a_rejected_message_is_answered_and_stops_no_member_now_or_on_replay() {
     for _ in 0..2 {
         stage.settle();
         assert_eq!(stage.count(), 3);
-        let faults = stage.simulation.take_faults();
+        let faults = stage.cluster.simulation.take_faults();
         let is_rejection = |(_, fault): &&(_, String)| fault.contains("the service rejected it");
         assert_eq!(faults.iter().filter(is_rejection).count(), 3, "{faults:?}");
         ALL.into_iter().for_each(|member| stage.kill(member));
@@ -359,10 +359,10 @@ fn a_node_names_the_failure_of_its_service_in_another_process() {
             context.service_count = if context.member_id == 2 { 2 } else { 1 };
         };
         ALL.into_iter().for_each(|member| stage.start(member));
-        stage.simulation.run_for(SECOND_NS / 50);
+        stage.cluster.run_for(SECOND_NS / 50);
         let settings = stage.settings(2);
-        let mut process = stage.machines[2].another_process("service");
-        let started = process.start(&mut stage.simulation, &settings, |builder| {
+        let mut process = stage.cluster.machines[2].another_process("service");
+        let started = process.start(&mut stage.cluster.simulation, &settings, |builder| {
             builder.add_service_as(&settings, 1, Box::new(Failing(callback)))
         });
         started.unwrap();
@@ -370,8 +370,8 @@ fn a_node_names_the_failure_of_its_service_in_another_process() {
             stage.settle();
             stage.start_streamer().add(1);
         }
-        stage.until("the node stops", |stage| !stage.is_alive(2));
-        let faults = stage.simulation.take_faults();
+        stage.until("the node stops", |stage| !stage.cluster.is_alive(2));
+        let faults = stage.cluster.simulation.take_faults();
         let names_it = |(_, fault): &(_, String)| {
             ["service=1 ", callback, "its state is damaged"]
                 .iter()

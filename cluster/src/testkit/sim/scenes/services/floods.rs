@@ -58,11 +58,11 @@ impl Flood {
         let mut stage = Stage::new(1);
         stage.set = |settings| settings.cluster.context.service_count = 2;
         ALL.into_iter().for_each(|member| stage.start(member));
-        stage.simulation.run_for(SECOND_NS / 50);
+        stage.cluster.run_for(SECOND_NS / 50);
         let services = ALL.map(|member| {
             let (settings, sessions) = (stage.settings(member), Shared::default());
-            let mut process = stage.machines[member].another_process("service");
-            let started = process.start(&mut stage.simulation, &settings, |builder| {
+            let mut process = stage.cluster.machines[member].another_process("service");
+            let started = process.start(&mut stage.cluster.simulation, &settings, |builder| {
                 builder.add_service_as(&settings, 1, Box::new(SessionCount(sessions.clone())))
             });
             started.unwrap();
@@ -70,7 +70,7 @@ impl Flood {
         });
         let leader = stage.settle();
         // Slow ticks are frequent in the first second after an election.
-        stage.simulation.run_for(SECOND_NS);
+        stage.cluster.run_for(SECOND_NS);
 
         let (mut context, unsent) = (configs::client(&stage.members), Shared::default());
         // The ingress must hold more messages than the log's window.
@@ -92,8 +92,11 @@ impl Flood {
 
     fn run_round(&mut self) {
         let process = self.services[self.leader].0.process.unwrap();
-        self.stage.simulation.act(Act::Stall(process, STOPPED_NS));
-        self.stage.simulation.run_for(STOPPED_NS + RUNNING_NS);
+        self.stage
+            .cluster
+            .simulation
+            .act(Act::Stall(process, STOPPED_NS));
+        self.stage.cluster.run_for(STOPPED_NS + RUNNING_NS);
     }
 
     /// Runs rounds until `holds` is true, and asserts that the leader is still the same.
@@ -106,16 +109,19 @@ impl Flood {
         assert!(
             is_in_time,
             "{what}: {:?}",
-            self.stage.simulation.take_faults()
+            self.stage.cluster.simulation.take_faults()
         );
-        assert_eq!(self.stage.observer.leader(), Some(self.leader));
+        assert_eq!(self.stage.cluster.observer.leader(), Some(self.leader));
     }
 }
 
 #[test]
 fn a_snapshot_is_taken_under_a_flood() {
     let mut flood = Flood::start();
-    assert_eq!(flood.stage.observer.order_snapshot(), Some(flood.leader));
+    assert_eq!(
+        flood.stage.cluster.observer.order_snapshot(),
+        Some(flood.leader)
+    );
     flood.until("the snapshot is taken", |flood| {
         flood.stage.counter(flood.leader, type_id::SNAPSHOT_COUNT) == Some(1)
     });
@@ -125,13 +131,13 @@ fn a_snapshot_is_taken_under_a_flood() {
 fn a_session_opens_under_a_flood() {
     let mut flood = Flood::start();
     let stage = &mut flood.stage;
-    let mut machine = Machine::new(&mut stage.simulation, "newcomer", CLIENT + 1);
+    let mut machine = Machine::new(&mut stage.cluster.simulation, "newcomer", CLIENT + 1);
     let mut context = configs::client(&stage.members);
     context.egress_channel = format!("aeron:udp?endpoint=10.0.0.{}:0|term-length=64k", CLIENT + 1);
-    let connect = Connect::new(context, stage.simulation.now_of(machine.host)).unwrap();
+    let connect = Connect::new(context, stage.cluster.simulation.now_of(machine.host)).unwrap();
     let (settings, calls) = (configs::driver(), stage.calls.clone());
     calls.left.set(1);
-    let started = machine.start(&mut stage.simulation, &settings, |builder| {
+    let started = machine.start(&mut stage.cluster.simulation, &settings, |builder| {
         builder.add_driver(&settings)?;
         let (aeron, conductor) = builder.connect(&settings, "caller")?;
         builder.add("client", Box::new(conductor));

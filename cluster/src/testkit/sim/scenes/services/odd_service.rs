@@ -7,10 +7,7 @@ use crate::{
     consensus::{codecs::log::NewLeadershipTermEvent, diverged::StopDiverged},
     node::ThreadingMode,
     service::{ClientSession, Cluster, ClusteredService, ServiceError},
-    testkit::sim::{
-        configs,
-        scenes::{fixtures::cluster::SimCluster, slow_names::SECOND_NS},
-    },
+    testkit::sim::{cluster::SimCluster, configs, scenes::slow_names::SECOND_NS},
 };
 
 const MEMBERS: usize = 3;
@@ -85,11 +82,8 @@ fn faults_of(odd: usize, digest: fn(&Clockwork) -> Option<u64>) -> String {
     }
 
     while cluster.is_alive(odd) {
-        assert!(
-            cluster.simulation.now_ns() < 30 * SECOND_NS,
-            "nobody notices"
-        );
-        cluster.simulation.run_for(SECOND_NS / 10);
+        assert!(cluster.now_ns() < 30 * SECOND_NS, "nobody notices");
+        cluster.run_for(SECOND_NS / 10);
     }
     let others = (0..MEMBERS).filter(|member| *member != odd);
     assert!(others.into_iter().all(|member| cluster.is_alive(member)));

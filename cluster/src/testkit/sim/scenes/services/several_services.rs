@@ -13,9 +13,7 @@ use crate::{
     node::ThreadingMode,
     service::{ClientSession, Cluster, ClusteredService, ServiceError, Snapshot, SnapshotReader},
     testkit::sim::{
-        configs,
-        machine::add_member,
-        scenes::{fixtures::cluster::SimCluster, slow_names::SECOND_NS},
+        cluster::SimCluster, configs, machine::add_member, scenes::slow_names::SECOND_NS,
     },
 };
 
@@ -227,9 +225,9 @@ impl World {
     }
 
     fn run_until(&mut self, what: &str, mut holds: impl FnMut(&mut Self) -> bool) {
-        let until_ns = self.cluster.simulation.now_ns() + 120 * SECOND_NS;
+        let until_ns = self.cluster.now_ns() + 120 * SECOND_NS;
         loop {
-            self.cluster.simulation.run_for(SECOND_NS / 20);
+            self.cluster.run_for(SECOND_NS / 20);
             for report in self.reports.try_iter() {
                 self.seen[report.member][report.service] = report.seen;
                 self.loaded += usize::from(report.is_loaded);
@@ -238,7 +236,7 @@ impl World {
                 return;
             }
             let all_live = (0..MEMBERS).all(|member| self.cluster.is_alive(member));
-            if !all_live || self.cluster.simulation.now_ns() > until_ns {
+            if !all_live || self.cluster.now_ns() > until_ns {
                 panic!(
                     "{what}: {:?}\n{:?}",
                     self.cluster.simulation.take_faults(),
@@ -260,7 +258,7 @@ fn messages_come_once(seed: u64, mode: ThreadingMode) -> usize {
     let mut world = World::start(seed, mode);
     world.run_until("a first leader", World::has_settled);
     for round in 0..5 {
-        world.cluster.simulation.run_for(rng.u64(..SECOND_NS));
+        world.cluster.run_for(rng.u64(..SECOND_NS));
         let leader = world.cluster.observer.leader().unwrap_or(0);
         let killed = match round % 3 {
             0 | 1 => vec![leader],
@@ -270,7 +268,7 @@ fn messages_come_once(seed: u64, mode: ThreadingMode) -> usize {
             world.kill(*member, rng.u64(..2_000));
         }
         if killed.len() == 1 {
-            world.cluster.simulation.run_for(rng.u64(..3 * SECOND_NS));
+            world.cluster.run_for(rng.u64(..3 * SECOND_NS));
         }
         killed.iter().for_each(|member| world.start_member(*member));
         world.run_until("all are back", World::has_settled);

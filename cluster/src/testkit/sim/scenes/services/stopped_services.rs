@@ -108,11 +108,11 @@ impl Scene {
         stage.service = |_| Box::new(Ledger::default());
         stage.set = |settings| settings.cluster.context.service_count = 2;
         ALL.into_iter().for_each(|member| stage.start(member));
-        stage.simulation.run_for(SECOND_NS / 50);
+        stage.cluster.run_for(SECOND_NS / 50);
         let services = ALL.map(|member| {
             let settings = stage.settings(member);
-            let mut process = stage.machines[member].another_process("service");
-            let started = process.start(&mut stage.simulation, &settings, |builder| {
+            let mut process = stage.cluster.machines[member].another_process("service");
+            let started = process.start(&mut stage.cluster.simulation, &settings, |builder| {
                 builder.add_service_as(&settings, 1, Box::new(Tally::default()))
             });
             started.unwrap();
@@ -133,7 +133,7 @@ impl Scene {
     fn stop_service(&mut self) -> Option<i64> {
         let process = self.services[self.leader].process.unwrap();
         let stall = Act::Stall(process, 3_600 * SECOND_NS);
-        self.stage.simulation.act(stall);
+        self.stage.cluster.simulation.act(stall);
         self.stage.counter(self.leader, COUNTER_TYPES[0])
     }
 
@@ -141,7 +141,7 @@ impl Scene {
     fn continue_service(&mut self, applied: Option<i64>) {
         assert_eq!(self.stage.counter(self.leader, COUNTER_TYPES[0]), applied);
         let process = self.services[self.leader].process.unwrap();
-        self.stage.simulation.act(Act::Stall(process, 0));
+        self.stage.cluster.simulation.act(Act::Stall(process, 0));
     }
 
     /// Asserts that both services of all members have applied everything.
@@ -174,7 +174,7 @@ fn a_leader_whose_service_blocks_its_log_hands_over() {
     // The log line above does not say which member wrote it, so check the old leader's error
     // counter.
     assert!(errors(&scene) > errors_before, "the leader logged no error");
-    assert_ne!(scene.stage.observer.leader().unwrap(), scene.leader);
+    assert_ne!(scene.stage.cluster.observer.leader().unwrap(), scene.leader);
 
     scene.continue_service(applied);
     scene.load.await_more(&mut scene.stage, MESSAGES);
@@ -193,8 +193,8 @@ fn clients_are_served_while_a_snapshot_waits_for_a_service() {
     let terms = of_all(&scene.stage, type_id::LEADERSHIP_TERM_ID);
 
     let applied = scene.stop_service();
-    assert_eq!(scene.stage.observer.order_snapshot(), Some(leader));
-    scene.stage.simulation.run_for(SECOND_NS);
+    assert_eq!(scene.stage.cluster.observer.order_snapshot(), Some(leader));
+    scene.stage.cluster.run_for(SECOND_NS);
     scene.load.await_more(&mut scene.stage, MESSAGES);
     let taken = of_all(&scene.stage, type_id::SNAPSHOT_COUNT);
     assert_eq!(taken, ALL.map(|member| Some(i64::from(member != leader))));

@@ -46,8 +46,8 @@ impl ClusteredService for Forging {
 /// Makes the observer look up a member's counters again. In this fixture, the first lookup happens
 /// before the timer workload has added its counters.
 fn find_counters(stage: &mut Stage, member: usize) {
-    let names = stage.simulation.names(stage.machines[member].host);
-    stage.observer.on_start(member, &names);
+    let names = stage.cluster.simulation.names(stage.cluster.host(member));
+    stage.cluster.observer.on_start(member, &names);
 }
 
 /// Restarts a member, and returns the invariant violations found once it has caught up.
@@ -56,8 +56,8 @@ fn broken_after_restart(stage: &mut Stage, member: usize) -> Vec<String> {
     stage.start(member);
     stage.settle();
     find_counters(stage, member);
-    stage.observer.look();
-    stage.observer.rules.broken().to_vec()
+    stage.cluster.observer.look();
+    stage.cluster.observer.rules.broken().to_vec()
 }
 
 #[test]
@@ -69,12 +69,13 @@ fn a_diverged_timer_workload_is_found() {
         find_counters(&mut stage, member);
     }
     stage.call(3);
-    let timer_workload = |stage: &mut Stage| stage.observer.shown(leader).unwrap().timer_workload;
+    let timer_workload =
+        |stage: &mut Stage| stage.cluster.observer.shown(leader).unwrap().timer_workload;
     stage.until("three errands are done", |stage| {
         timer_workload(stage).done == 3
     });
     stage.snapshot(&ALL);
-    stage.observer.look();
+    stage.cluster.observer.look();
 
     let follower = (leader + 1) % 3;
     assert_eq!(broken_after_restart(&mut stage, follower), [""; 0]);

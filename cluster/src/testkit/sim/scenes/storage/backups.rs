@@ -19,10 +19,11 @@ use crate::{
     node::{Members, NodeSettings, ThreadingMode},
     service::{ClientSession, Cluster, ClusteredService, ServiceError, Snapshot, SnapshotReader},
     testkit::sim::{
+        cluster::SimCluster,
         configs::{self, AERON_DIR, DATA_DIR, machine_of},
         machine::add_backup,
         observer::Observer,
-        scenes::{fixtures::cluster::SimCluster, slow_names::SECOND_NS},
+        scenes::slow_names::SECOND_NS,
     },
 };
 
@@ -186,34 +187,31 @@ impl World {
     }
 
     fn until(&mut self, what: &str, mut holds: impl FnMut(&mut Observer) -> bool) {
-        let until_ns = self.cluster.simulation.now_ns() + 60 * SECOND_NS;
+        let until_ns = self.cluster.now_ns() + 60 * SECOND_NS;
         let mut faults = Vec::new();
         while !holds(&mut self.cluster.observer) {
-            self.cluster.simulation.run_for(SECOND_NS / 10);
+            self.cluster.run_for(SECOND_NS / 10);
             faults.extend(self.cluster.simulation.take_faults());
-            assert!(
-                self.cluster.simulation.now_ns() < until_ns,
-                "{what}: {faults:?}"
-            );
+            assert!(self.cluster.now_ns() < until_ns, "{what}: {faults:?}");
         }
     }
 
     fn whole(&self) -> Option<i64> {
-        backed_up(&self.cluster.simulation, self.cluster.machines[BACKUP].host)
+        backed_up(&self.cluster.simulation, self.cluster.host(BACKUP))
     }
 
     /// Kills the backup after `after_ns` plus `steps` simulation steps. Returns the highest
     /// position that it reported as backed up.
     fn kill_backup(&mut self, after_ns: u64, steps: u64) -> i64 {
-        let (until_ns, mut whole) = (self.cluster.simulation.now_ns() + after_ns, -1);
+        let (until_ns, mut whole) = (self.cluster.now_ns() + after_ns, -1);
         let mut is_killed = false;
         while self.cluster.is_alive(BACKUP) {
             whole = whole.max(self.whole().unwrap_or(-1));
-            if !is_killed && self.cluster.simulation.now_ns() >= until_ns {
+            if !is_killed && self.cluster.now_ns() >= until_ns {
                 is_killed = true;
                 self.cluster.machines[BACKUP].kill_after(&mut self.cluster.simulation, steps);
             }
-            self.cluster.simulation.run_for(LOOK_NS);
+            self.cluster.run_for(LOOK_NS);
         }
         whole
     }
@@ -221,11 +219,8 @@ impl World {
     /// Starts a single-member cluster on another machine from a copy of the backup's files, and
     /// returns its commit position.
     fn restore(&mut self) -> i64 {
-        self.cluster.machines[RESTORED].wipe(&mut self.cluster.simulation);
-        let (from, to) = (
-            self.cluster.machines[BACKUP].host,
-            self.cluster.machines[RESTORED].host,
-        );
+        self.cluster.wipe(RESTORED);
+        let (from, to) = (self.cluster.host(BACKUP), self.cluster.host(RESTORED));
         for directory in ["archive", "cluster"] {
             let directory = Path::new(DATA_DIR).join(directory);
             for file in self
@@ -249,7 +244,7 @@ impl World {
                 .shown(RESTORED)
                 .is_some_and(|shown| shown.is_leader())
         });
-        self.cluster.simulation.run_for(SECOND_NS / 10);
+        self.cluster.run_for(SECOND_NS / 10);
         let shown = self.cluster.observer.shown(RESTORED).unwrap();
         assert!(
             self.cluster.is_alive(RESTORED),
@@ -270,7 +265,7 @@ impl World {
 
     fn kill_alone(&mut self) {
         self.cluster.machines[RESTORED].kill_after(&mut self.cluster.simulation, 0);
-        self.cluster.simulation.run_for(LOOK_NS);
+        self.cluster.run_for(LOOK_NS);
         self.cluster.observer.on_kill(RESTORED);
     }
 }
@@ -291,7 +286,7 @@ fn a_member_can_be_restored_from_a_backup_that_was_killed_at_any_time() {
                 restored >= most,
                 "seed {seed}, kill {kill}: at {restored}, and the backup had {most}"
             );
-            world.cluster.simulation.run_for(rng.u64(0..SECOND_NS));
+            world.cluster.run_for(rng.u64(0..SECOND_NS));
         }
         assert!(most > 0, "seed {seed}: no backup was ever whole");
     }

@@ -38,17 +38,20 @@ impl Scene {
         stage.purge(&ALL);
         let (member, left) = ((leader + 1) % 3, Shared::default());
         let (address, bytes) = (IpAddr::from(ip(machine_of(member))), left.clone());
-        stage.simulation.set_wire(Some(Box::new(move |datagram| {
-            if datagram.to.ip() == address && datagram.from.ip() != address {
-                if bytes.get() <= 0 {
-                    return Fate::Lose;
+        stage
+            .cluster
+            .simulation
+            .set_wire(Some(Box::new(move |datagram| {
+                if datagram.to.ip() == address && datagram.from.ip() != address {
+                    if bytes.get() <= 0 {
+                        return Fate::Lose;
+                    }
+                    if datagram.bytes.len() > 1_000 {
+                        bytes.add(-(datagram.bytes.len() as i64));
+                    }
                 }
-                if datagram.bytes.len() > 1_000 {
-                    bytes.add(-(datagram.bytes.len() as i64));
-                }
-            }
-            Fate::Pass
-        })));
+                Fate::Pass
+            })));
         Self {
             stage,
             member,
@@ -62,7 +65,7 @@ impl Scene {
         self.stage.replace_disk(self.member);
         self.stage.until("it breaks off", |_| self.left.get() <= 0);
         // Keep the copy interrupted for longer than the leader heartbeat timeout.
-        self.stage.simulation.run_for(SECOND_NS * 2 / 5);
+        self.stage.cluster.run_for(SECOND_NS * 2 / 5);
         assert_eq!(self.stage.snapshots(self.member), []);
     }
 
@@ -72,10 +75,10 @@ impl Scene {
     fn heal(&mut self) -> i64 {
         self.left.set(i64::MAX);
         self.stage.settle();
-        let host = self.stage.machines[self.member].host;
+        let host = self.stage.cluster.host(self.member);
         let archive = Path::new(DATA_DIR).join("archive");
         self.stage.until("nothing is left over", |stage| {
-            let files = stage.simulation.list(host, &archive).unwrap();
+            let files = stage.cluster.simulation.list(host, &archive).unwrap();
             let ids = files.iter().filter_map(|file| {
                 Path::new(&file.name)
                     .to_str()?
@@ -116,9 +119,13 @@ fn an_install_restarts_with_another_snapshot_or_another_leader() {
 
     scene.break_after(MOST);
     let next = scene.others[1];
-    scene.stage.observer.order_transfer(Some(next as i32));
+    scene
+        .stage
+        .cluster
+        .observer
+        .order_transfer(Some(next as i32));
     scene.stage.until("the other leads", |stage| {
-        stage.observer.leader() == Some(next)
+        stage.cluster.observer.leader() == Some(next)
     });
     assert!(scene.heal() > SNAPSHOT);
 }

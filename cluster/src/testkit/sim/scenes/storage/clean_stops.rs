@@ -15,23 +15,30 @@ fn directory(name: &str) -> PathBuf {
 
 /// Does what a node does after its agents have closed.
 fn record_stop(stage: &mut Stage, member: usize) {
-    let place = stage.simulation.place("stop", stage.machines[member].host);
+    let place = stage
+        .cluster
+        .simulation
+        .place("stop", stage.cluster.host(member));
     let clean_stop = CleanStop::of(&directory("cluster"), Some(&directory("archive")));
     clean_stop.unwrap().record(&mut *place.disk());
 }
 
 fn cut_power(stage: &mut Stage, member: usize) {
     stage
+        .cluster
         .simulation
-        .act(Act::CutPower(stage.machines[member].host));
-    stage.observer.on_kill(member);
+        .act(Act::CutPower(stage.cluster.host(member)));
+    stage.cluster.observer.on_kill(member);
 }
 
 /// Cuts the power, starts the member, and returns whether it trusts its data.
 fn is_whole_after_power_cut(stage: &mut Stage, member: usize) -> bool {
     cut_power(stage, member);
     stage.start(member);
-    let place = stage.simulation.place("look", stage.machines[member].host);
+    let place = stage
+        .cluster
+        .simulation
+        .place("look", stage.cluster.host(member));
     let state = node_state::inspect(&*place.disk(), &directory("cluster"));
     !state.unwrap().unwrap().1.impaired
 }
@@ -51,7 +58,7 @@ fn two_members_that_stopped_cleanly_elect_a_leader_without_the_third() {
         assert!(is_whole_after_power_cut(&mut stage, member));
     }
     stage.until("they have all messages", |stage| {
-        stage.observer.leader().is_some() && [1, 2].map(|it| stage.count_of(it)) == [40; 2]
+        stage.cluster.observer.leader().is_some() && [1, 2].map(|it| stage.count_of(it)) == [40; 2]
     });
 }
 
@@ -79,9 +86,9 @@ fn a_stop_is_not_clean_while_the_log_is_unsynced_or_the_member_is_recovering() {
     stage.kill(1);
     stage.kill(0);
     assert!(!is_whole_after_power_cut(&mut stage, 2));
-    stage.simulation.run_for(100_000_000);
+    stage.cluster.run_for(100_000_000);
     stage.terminate(2);
     record_stop(&mut stage, 2);
-    let (host, record) = (stage.machines[2].host, directory("cluster/clean-stop.dat"));
-    assert!(stage.simulation.read_file(host, &record).is_err());
+    let (host, record) = (stage.cluster.host(2), directory("cluster/clean-stop.dat"));
+    assert!(stage.cluster.simulation.read_file(host, &record).is_err());
 }

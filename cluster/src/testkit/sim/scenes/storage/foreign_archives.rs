@@ -28,14 +28,16 @@ fn start_other_cluster(stage: &mut Stage) {
     settings.cluster.context.log_channel = stage.log_channel.to_owned();
     for life in 0..3 {
         if life > 0 {
-            stage.machines[BACKUP].kill_after(&mut stage.simulation, 0);
-            stage.until("it is dead", |stage| !stage.is_alive(BACKUP));
+            stage.cluster.machines[BACKUP].kill_after(&mut stage.cluster.simulation, 0);
+            stage.until("it is dead", |stage| !stage.cluster.is_alive(BACKUP));
         }
-        let started = stage.machines[BACKUP].start(&mut stage.simulation, &settings, |builder| {
-            add_member(builder, &settings, Box::new(Idle))
-        });
+        let started = stage.cluster.machines[BACKUP].start(
+            &mut stage.cluster.simulation,
+            &settings,
+            |builder| add_member(builder, &settings, Box::new(Idle)),
+        );
         started.unwrap();
-        stage.simulation.run_for(SECOND_NS / 3);
+        stage.cluster.run_for(SECOND_NS / 3);
     }
 }
 
@@ -58,9 +60,9 @@ fn assert_nothing_is_copied(mut stage: Stage) {
     let errors = stage.counter(BACKUP, ERRORS);
     stage.set = misdirect;
     stage.replace_disk(follower);
-    stage.simulation.run_for(2 * SECOND_NS);
-    let host = stage.machines[follower].host;
-    let log = stage.simulation.read_file(host, &recording_log());
+    stage.cluster.run_for(2 * SECOND_NS);
+    let host = stage.cluster.host(follower);
+    let log = stage.cluster.simulation.read_file(host, &recording_log());
     assert!(log.is_err() || stage.entries(follower).is_empty());
     assert!(
         stage.counter(BACKUP, ERRORS) > errors,

@@ -22,7 +22,7 @@ use crate::testkit::sim::{
 };
 
 fn leaks(stage: &Stage, at: usize) -> Vec<String> {
-    leaked_recordings(&stage.simulation, stage.machines[at].host, None)
+    leaked_recordings(&stage.cluster.simulation, stage.cluster.host(at), None)
 }
 
 #[track_caller]
@@ -35,21 +35,21 @@ fn await_no_leaks(stage: &mut Stage, at: usize) {
 /// Runs one round at a time until `holds` is true, so that a kill can follow immediately.
 #[track_caller]
 fn step_until(stage: &mut Stage, what: &str, mut holds: impl FnMut(&Stage) -> bool) {
-    let until_ns = stage.simulation.now_ns() + 8 * SECOND_NS;
+    let until_ns = stage.cluster.now_ns() + 8 * SECOND_NS;
     while !holds(stage) {
         let mut is_first = true;
         let once = |_: &mut Simulation| !std::mem::take(&mut is_first);
-        stage.simulation.run_until(SECOND_NS, once).unwrap();
-        assert!(stage.simulation.now_ns() < until_ns, "{what}");
+        stage.cluster.simulation.run_until(SECOND_NS, once).unwrap();
+        assert!(stage.cluster.now_ns() < until_ns, "{what}");
     }
 }
 
 fn kill_now(stage: &mut Stage, at: usize) {
-    let process = stage.machines[at].process.take().unwrap();
-    stage.simulation.act(Act::Kill(process));
-    stage.simulation.run_for(SECOND_NS / 100);
+    let process = stage.cluster.machines[at].process.take().unwrap();
+    stage.cluster.simulation.act(Act::Kill(process));
+    stage.cluster.run_for(SECOND_NS / 100);
     if at != BACKUP {
-        stage.observer.on_kill(at);
+        stage.cluster.observer.on_kill(at);
     }
 }
 
@@ -57,7 +57,10 @@ fn kill_now(stage: &mut Stage, at: usize) {
 /// to be deleted.
 fn listed(stage: &Stage, at: usize) -> usize {
     let path = Path::new(DATA_DIR).join("cluster/garbage.dat");
-    let file = stage.simulation.read_file(stage.machines[at].host, &path);
+    let file = stage
+        .cluster
+        .simulation
+        .read_file(stage.cluster.host(at), &path);
     (file.unwrap_or_default().len() / 24).saturating_sub(1)
 }
 
@@ -107,12 +110,12 @@ fn a_member_killed_before_an_install_completes_keeps_its_old_log_until_it_is_rep
 
     // Without its recording log, the member cannot know that the old recordings are unused, so it
     // must keep them.
-    let (host, directory) = (stage.machines[member].host, Path::new(DATA_DIR));
+    let (host, directory) = (stage.cluster.host(member), Path::new(DATA_DIR));
     let path = directory.join("cluster/recording.log");
-    stage.simulation.remove_file(host, &path).unwrap();
+    stage.cluster.simulation.remove_file(host, &path).unwrap();
     stage.start(member);
     stage.settle();
-    stage.simulation.run_for(SECOND_NS);
+    stage.cluster.run_for(SECOND_NS);
     let old = [(0, 100), (1, 106), (2, 107)];
     let old = old.map(|(id, stream)| format!("recording {id} of stream {stream}"));
     assert_eq!(leaks(&stage, member), old);
@@ -152,7 +155,7 @@ fn a_backup_that_is_killed_as_it_replaces_its_log_deletes_the_old_one() {
     stage.start_all();
     stage.purge(&ALL);
     stage.back_up();
-    stage.simulation.run_for(SECOND_NS / 10);
+    stage.cluster.run_for(SECOND_NS / 10);
     kill_now(&mut stage, BACKUP);
     let old = stage.snapshots(BACKUP);
     stage.purge(&ALL);
@@ -183,15 +186,16 @@ fn a_member_deletes_the_unfinished_snapshot_of_a_service_on_another_stream() {
         member: 0,
         pieces: 1_000,
     });
-    let started = stage.machines[member].start(&mut stage.simulation, &settings, |builder| {
-        builder.add_driver(&settings)?;
-        builder.add_archive(&settings)?;
-        builder.add_member(&settings, None)?;
-        builder.add_service_as(&of_service, 0, service)
-    });
+    let started =
+        stage.cluster.machines[member].start(&mut stage.cluster.simulation, &settings, |builder| {
+            builder.add_driver(&settings)?;
+            builder.add_archive(&settings)?;
+            builder.add_member(&settings, None)?;
+            builder.add_service_as(&of_service, 0, service)
+        });
     started.unwrap();
-    stage.simulation.run_for(SECOND_NS);
-    assert_eq!(stage.observer.order_snapshot(), Some(leader));
+    stage.cluster.run_for(SECOND_NS);
+    assert_eq!(stage.cluster.observer.order_snapshot(), Some(leader));
     step_until(&mut stage, "the recording is listed", |stage| {
         listed(stage, member) == 1
     });
@@ -227,7 +231,7 @@ fn a_snapshot_costs_no_more_archive_requests_when_many_are_kept() {
         .map(|_| {
             let before = sent(&stage);
             stage.snapshot(&ALL);
-            stage.simulation.run_for(SECOND_NS / 10);
+            stage.cluster.run_for(SECOND_NS / 10);
             sent(&stage) - before
         })
         .collect();

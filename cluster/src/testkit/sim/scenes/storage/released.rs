@@ -50,7 +50,10 @@ const LEARNER: usize = 3;
 
 /// Copies the files of a real directory to a machine.
 fn copy(stage: &mut RosterStage, at: usize, from: &Path, to: &Path) {
-    let (simulation, host) = (&mut stage.simulation, stage.machines[at].host);
+    let (simulation, host) = (
+        &mut stage.cluster.simulation,
+        stage.cluster.machines[at].host,
+    );
     simulation.create_directory(host, to).unwrap();
     let shared = simulation.place("copy", host).name_source();
     for file in fs::read_dir(from).unwrap() {
@@ -71,7 +74,7 @@ fn start_released() -> RosterStage {
     kept::unpack(RELEASED, unpacked.path()).unwrap();
     let mut stage = RosterStage::new(1, &VOTERS);
     stage.service = |_| Box::new(Auction::new());
-    stage.observer = Observer::new(MACHINES, auction().counters);
+    stage.cluster.observer = Observer::new(MACHINES, auction().counters);
     stage.set = |settings| {
         let (id, encryption) = (
             settings.cluster.context.member_id,
@@ -89,8 +92,8 @@ fn start_released() -> RosterStage {
             copy(&mut stage, at, &from, &Path::new(DATA_DIR).join(name));
         }
         copy(&mut stage, at, &unpacked.join("keys"), Path::new("/keys"));
-        let host = stage.machines[at].host;
-        stage.simulation.act(Act::StepEpoch(host, LATER_NS));
+        let host = stage.cluster.host(at);
+        stage.cluster.simulation.act(Act::StepEpoch(host, LATER_NS));
         stage.start(at);
     }
     stage
@@ -103,6 +106,7 @@ fn members_keep_the_roster_the_state_and_the_callers_of_the_release() {
     stage.until("all have replayed the log", |stage| {
         (0..=LEARNER).all(|at| {
             stage
+                .cluster
                 .observer
                 .shown(at)
                 .is_some_and(|it| it.service == BIDS)
@@ -113,13 +117,20 @@ fn members_keep_the_roster_the_state_and_the_callers_of_the_release() {
 
     // A new snapshot shows what each member has read from the old snapshot and from the log.
     stage.until("a snapshot is ordered", |stage| {
-        stage.observer.order_snapshot().is_some()
+        stage.cluster.observer.order_snapshot().is_some()
     });
     stage.until("all have taken it", |stage| {
-        (0..=LEARNER).all(|at| stage.observer.shown(at).is_some_and(|it| it.snapshots == 1))
+        (0..=LEARNER).all(|at| {
+            stage
+                .cluster
+                .observer
+                .shown(at)
+                .is_some_and(|it| it.snapshots == 1)
+        })
     });
-    for machine in &stage.machines[..=LEARNER] {
-        let part = |service_id| snapshot_messages(&stage.simulation, machine.host, service_id);
+    for machine in &stage.cluster.machines[..=LEARNER] {
+        let part =
+            |service_id| snapshot_messages(&stage.cluster.simulation, machine.host, service_id);
         let count_in = |message: &Vec<u8>| Some(CallerRecord::decode(message).ok()?.count);
         let mut counts: Vec<_> = part(NO_SERVICE).iter().filter_map(count_in).collect();
         counts.sort_unstable();

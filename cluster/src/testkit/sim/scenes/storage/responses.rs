@@ -27,13 +27,16 @@ fn copy_all(fate: Fate) -> [i64; 3] {
     stage.pieces = PIECES;
     let sent = Shared::default();
     let counted = sent.clone();
-    stage.simulation.set_wire(Some(Box::new(move |datagram| {
-        if datagram.from.port() != PORT {
-            return Fate::Pass;
-        }
-        counted.add(datagram.bytes.len() as i64);
-        fate
-    })));
+    stage
+        .cluster
+        .simulation
+        .set_wire(Some(Box::new(move |datagram| {
+            if datagram.from.port() != PORT {
+                return Fate::Pass;
+            }
+            counted.add(datagram.bytes.len() as i64);
+            fate
+        })));
     let first = stage.start_all();
     stage.call(PIECES as i64);
     stage.replace_disk(first);

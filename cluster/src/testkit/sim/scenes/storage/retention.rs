@@ -30,15 +30,21 @@ fn start() -> (Stage, usize, [usize; 2]) {
 
 fn act_between(stage: &mut Stage, member: usize, others: [usize; 2], is_cut: bool) {
     let act = if is_cut { Act::Cut } else { Act::Heal };
-    let hosts = ALL.map(|at| stage.machines[at].host);
+    let hosts = ALL.map(|at| stage.cluster.host(at));
     for other in others {
-        stage.simulation.act(act(hosts[member], hosts[other]));
-        stage.simulation.act(act(hosts[other], hosts[member]));
+        stage
+            .cluster
+            .simulation
+            .act(act(hosts[member], hosts[other]));
+        stage
+            .cluster
+            .simulation
+            .act(act(hosts[other], hosts[member]));
     }
 }
 
 fn leaks(stage: &Stage, member: usize) -> Vec<String> {
-    leaked_recordings(&stage.simulation, stage.machines[member].host, None)
+    leaked_recordings(&stage.cluster.simulation, stage.cluster.host(member), None)
 }
 
 /// Asserts that the leader still has an older snapshot that the follower `other` has already
@@ -61,7 +67,7 @@ fn a_member_that_falls_silent_while_it_installs_a_snapshot_needs_only_that_one()
     act_between(&mut stage, member, others, true);
     // Stay cut off for longer than the five seconds after which the leader's connection to the
     // member times out.
-    stage.simulation.run_for(6 * SECOND_NS);
+    stage.cluster.run_for(6 * SECOND_NS);
     stage.purge(&others);
     assert_leader_waits(&stage, others);
 
@@ -79,13 +85,14 @@ fn a_member_that_waits_for_its_service_at_the_start_holds_the_purge_back() {
     stage.purge(&ALL);
     stage.terminate(member);
     let settings = stage.settings(member);
-    let started = stage.machines[member].start(&mut stage.simulation, &settings, |builder| {
-        builder.add_driver(&settings)?;
-        builder.add_archive(&settings)?;
-        builder.add_member(&settings, None)
-    });
+    let started =
+        stage.cluster.machines[member].start(&mut stage.cluster.simulation, &settings, |builder| {
+            builder.add_driver(&settings)?;
+            builder.add_archive(&settings)?;
+            builder.add_member(&settings, None)
+        });
     started.unwrap();
-    stage.simulation.run_for(6 * SECOND_NS);
+    stage.cluster.run_for(6 * SECOND_NS);
     stage.purge(&others);
     assert_leader_waits(&stage, others);
 
@@ -114,10 +121,10 @@ fn a_member_deletes_the_recordings_of_a_snapshot_that_a_kill_interrupted() {
     stage.snapshot(&ALL);
     stage.call(5);
     stage.until("a snapshot is ordered", |stage| {
-        stage.observer.order_snapshot().is_some()
+        stage.cluster.observer.order_snapshot().is_some()
     });
-    let host = stage.machines[member].host;
-    let recording = stage.simulation.run_until(SECOND_NS, |simulation| {
+    let host = stage.cluster.host(member);
+    let recording = stage.cluster.simulation.run_until(SECOND_NS, |simulation| {
         !leaked_recordings(simulation, host, None).is_empty()
     });
     recording.unwrap();
@@ -143,17 +150,17 @@ fn a_member_that_has_lost_its_recording_log_keeps_its_old_snapshots() {
     stage.snapshot(&ALL);
     stage.kill(member);
     let (host, directory) = (
-        stage.machines[member].host,
+        stage.cluster.host(member),
         Path::new(DATA_DIR).join("cluster"),
     );
-    for file in stage.simulation.list(host, &directory).unwrap() {
+    for file in stage.cluster.simulation.list(host, &directory).unwrap() {
         let path = directory.join(file.name);
-        stage.simulation.remove_file(host, &path).unwrap();
+        stage.cluster.simulation.remove_file(host, &path).unwrap();
     }
     stage.start(member);
     stage.settle();
     stage.snapshot(&ALL);
-    stage.simulation.run_for(SECOND_NS);
+    stage.cluster.run_for(SECOND_NS);
     let old = [(0, 100), (1, 106), (2, 107)];
     let old = old.map(|(id, stream)| format!("recording {id} of stream {stream}"));
     assert_eq!(leaks(&stage, member), old);

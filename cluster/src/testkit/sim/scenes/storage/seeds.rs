@@ -19,8 +19,11 @@ fn seed(stage: &mut Stage, member: usize) {
     stage.kill(member);
     let mut entries = stage.entries(member);
     offline_edits::seed(&mut entries).unwrap();
-    let (host, image) = (stage.machines[member].host, layout::image(&entries));
-    let written = stage.simulation.write_file(host, &recording_log(), &image);
+    let (host, image) = (stage.cluster.host(member), layout::image(&entries));
+    let written = stage
+        .cluster
+        .simulation
+        .write_file(host, &recording_log(), &image);
     written.unwrap();
 }
 
@@ -30,7 +33,7 @@ fn blank_members_and_backups_get_the_seed_snapshot_until_the_start_of_the_log_is
     ALL.into_iter().for_each(|member| seed(&mut stage, member));
     // Wipe member 0, which would win the election if all logs ranked equally. Without the seed
     // snapshot, it must not lead.
-    stage.wipe(0);
+    stage.cluster.wipe(0);
     assert_ne!(stage.start_all(), 0);
     assert_eq!(stage.count(), 3);
 
@@ -56,7 +59,7 @@ fn a_follower_that_was_seeded_without_its_leader_stops_with_an_error() {
     let follower = (stage.settle() + 1) % 3;
     seed(&mut stage, follower);
     stage.start(follower);
-    stage.until("it ends", |stage| !stage.is_alive(follower));
-    let faults = format!("{:?}", stage.simulation.take_faults());
+    stage.until("it ends", |stage| !stage.cluster.is_alive(follower));
+    let faults = format!("{:?}", stage.cluster.simulation.take_faults());
     assert!(faults.contains("which leads, was not"), "{faults}");
 }

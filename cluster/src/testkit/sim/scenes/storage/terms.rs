@@ -15,8 +15,9 @@ fn a_power_cut_loses_no_recording_log_entry_even_if_nothing_else_is_synced() {
     for member in ALL {
         let before = stage.entries(member);
         stage
+            .cluster
             .simulation
-            .act(Act::CutPower(stage.machines[member].host));
+            .act(Act::CutPower(stage.cluster.host(member)));
         assert!(before.len() > 1);
         assert_eq!(stage.entries(member), before);
     }

@@ -48,13 +48,17 @@ fn start_and_read_log_end(stage: &mut Stage, member: usize) -> i64 {
     let (address, end) = (IpAddr::from(ip(machine_of(member))), Shared::default());
     let seen = end.clone();
     seen.set(-1);
-    stage.simulation.set_wire(Some(Box::new(move |datagram| {
-        let is_consensus = datagram.from.ip() == address && datagram.to.port() == CONSENSUS_PORT;
-        if is_consensus && seen.get() < 0 {
-            seen.set(canvassed_position(datagram.bytes).unwrap_or(-1));
-        }
-        Fate::Pass
-    })));
+    stage
+        .cluster
+        .simulation
+        .set_wire(Some(Box::new(move |datagram| {
+            let is_consensus =
+                datagram.from.ip() == address && datagram.to.port() == CONSENSUS_PORT;
+            if is_consensus && seen.get() < 0 {
+                seen.set(canvassed_position(datagram.bytes).unwrap_or(-1));
+            }
+            Fate::Pass
+        })));
     stage.start(member);
     stage.until("the member canvasses", |_| end.get() >= 0);
     end.get()
@@ -69,36 +73,48 @@ fn tear_and_restart(after_leader: usize) {
         writeback_ns: 0,
         ..DiskFaults::default()
     };
-    for machine in &stage.machines {
-        stage.simulation.set_disk_faults(machine.host, faults);
+    for machine in &stage.cluster.machines {
+        stage
+            .cluster
+            .simulation
+            .set_disk_faults(machine.host, faults);
     }
     let member = (stage.start_all() + after_leader) % 3;
     stage.start_streamer().add(MESSAGES);
     stage.until("all is applied", |stage| stage.count() == MESSAGES);
     stage.settle();
-    let end = stage.observer.shown(member).unwrap().commit_position;
+    let end = stage
+        .cluster
+        .observer
+        .shown(member)
+        .unwrap()
+        .commit_position;
 
-    let host = stage.machines[member].host;
+    let host = stage.cluster.host(member);
     let name = format!("{}-0.rec", stage.entries(member)[0].recording_id);
     let segment = Path::new(DATA_DIR).join("archive").join(name);
-    let mut bytes = stage.simulation.read_file(host, &segment).unwrap();
-    stage.simulation.act(Act::CutPower(host));
-    stage.observer.on_kill(member);
+    let mut bytes = stage.cluster.simulation.read_file(host, &segment).unwrap();
+    stage.cluster.simulation.act(Act::CutPower(host));
+    stage.cluster.observer.on_kill(member);
     // No frame header is in this sector, so the frames around it still parse.
     let mut sectors = bytes.chunks(SECTOR);
     let start = sectors.position(|it| it == [FILL; SECTOR]).unwrap() * SECTOR;
     let torn = start..start + SECTOR;
     bytes[torn.clone()].fill(0);
-    stage.simulation.write_file(host, &segment, &bytes).unwrap();
+    stage
+        .cluster
+        .simulation
+        .write_file(host, &segment, &bytes)
+        .unwrap();
 
     stage.until("another member leads", |stage| {
-        stage.observer.leader().is_some()
+        stage.cluster.observer.leader().is_some()
     });
     let recovered = start_and_read_log_end(&mut stage, member);
     assert_eq!(recovered, end, "the torn message must survive recovery");
     stage.settle();
     assert_eq!(stage.count(), MESSAGES);
-    let healed = stage.simulation.read_file(host, &segment).unwrap();
+    let healed = stage.cluster.simulation.read_file(host, &segment).unwrap();
     assert!(healed[torn] == [FILL; SECTOR], "the log is still damaged");
 }
 

@@ -1,0 +1,103 @@
+//! The core of every simulated cluster: that of a seed's scenario, of a scene, and of a user's test.
+
+use taranis_runtime::sim::{HostId, Settings, Simulation};
+
+use super::{configs::machine_of, error::SimError, machine::Machine, observer::Observer};
+use crate::node::{NodeBuilder, NodeError, NodeSettings};
+
+/// Simulated machines, and an observer of the members that run on them.
+pub(crate) struct SimCluster {
+    pub(crate) simulation: Simulation,
+    pub(crate) machines: Vec<Machine>,
+    pub(crate) observer: Observer,
+}
+
+impl SimCluster {
+    /// Creates `count` machines, whose hostnames are `prefix` and their index. No process is started
+    /// yet. A hostname selects its machine's random numbers, so another prefix changes every run.
+    pub(crate) fn named(prefix: &str, world: Settings, count: usize, observer: Observer) -> Self {
+        let mut simulation = Simulation::new(world);
+        let machine = |at| Machine::new(&mut simulation, &format!("{prefix}{at}"), machine_of(at));
+        Self {
+            machines: (0..count).map(machine).collect(),
+            simulation,
+            observer,
+        }
+    }
+
+    /// Starts a member whose components `add` adds, and observes it.
+    pub(crate) fn try_start(
+        &mut self,
+        at: usize,
+        settings: &NodeSettings,
+        add: impl FnOnce(&mut NodeBuilder) -> Result<(), NodeError>,
+    ) -> Result<(), SimError> {
+        self.machines[at].start(&mut self.simulation, settings, add)?;
+        let names = self.simulation.names(self.host(at));
+        self.observer.on_start(at, &names);
+        Ok(())
+    }
+
+    pub(crate) fn host(&self, at: usize) -> HostId {
+        self.machines[at].host
+    }
+
+    pub(crate) fn is_alive(&self, at: usize) -> bool {
+        self.machines[at].is_alive(&self.simulation)
+    }
+
+    /// Empties a stopped member's directories.
+    pub(crate) fn wipe(&mut self, at: usize) {
+        self.machines[at].wipe(&mut self.simulation);
+    }
+
+    pub(crate) fn now_ns(&self) -> u64 {
+        self.simulation.now_ns()
+    }
+
+    pub(crate) fn run_for(&mut self, ns: u64) {
+        self.simulation.run_for(ns);
+    }
+}
+
+/// The steps of the scenes, which panic if one fails.
+#[cfg(test)]
+impl SimCluster {
+    /// Creates `count` machines for members of the counting service.
+    pub(crate) fn new(world: Settings, count: usize) -> Self {
+        let observer = Observer::new(count, super::scenes::TYPES);
+        Self::named("node", world, count, observer)
+    }
+
+    /// Starts a complete member with one service.
+    #[track_caller]
+    pub(crate) fn start(
+        &mut self,
+        at: usize,
+        settings: &NodeSettings,
+        service: impl crate::service::ClusteredService + 'static,
+    ) {
+        self.start_with(at, settings, |builder| {
+            super::machine::add_member(builder, settings, Box::new(service))
+        });
+    }
+
+    #[track_caller]
+    pub(crate) fn start_with(
+        &mut self,
+        at: usize,
+        settings: &NodeSettings,
+        add: impl FnOnce(&mut NodeBuilder) -> Result<(), NodeError>,
+    ) {
+        self.try_start(at, settings, add).unwrap();
+    }
+
+    /// Kills a member after `steps` more simulation steps, and waits until it is dead.
+    pub(crate) fn kill(&mut self, at: usize, steps: u64) {
+        self.machines[at].kill_after(&mut self.simulation, steps);
+        while self.is_alive(at) {
+            self.run_for(1_000_000);
+        }
+        self.observer.on_kill(at);
+    }
+}
