@@ -31,6 +31,7 @@ mod error;
 mod event;
 mod exact_requests;
 mod non_blocking;
+mod opener;
 mod pending_ingress;
 mod poll_outcome;
 mod queries;

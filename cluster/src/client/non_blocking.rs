@@ -1,25 +1,21 @@
 //! The non-blocking cluster client.
 
-use std::mem;
-
 use taranis_runtime::clock::Now;
 use taranis_transport::client::{Aeron, Refused};
 
 use super::{
-    connect::{Connect, SESSION_LIMIT},
+    connect::Connect,
     context::ClusterContext,
     egress::Egress,
     endpoints::Endpoints,
     error::ClusterError,
     event::{ClientEvent, EventRelay, Reconnection},
+    opener::{Failure, Opener, may_pass},
     queries::{Querier, QueryAnswer, QueryOptions},
     requester::{Matcher, Requester},
     session::{ClusterSession, State},
 };
 use crate::{archive_ops::login::Credentials, consensus::codecs::EventCode};
-
-/// The pause between a failed attempt to connect and the next one.
-pub(super) const PAUSE_NS: i64 = 250_000_000;
 
 /// The non-blocking cluster client. It connects, follows the leader, keeps its session alive, and
 /// opens a new one whenever the session has ended. [`BlockingClient`](super::BlockingClient) is its
@@ -53,7 +49,9 @@ pub struct ClusterClient {
     is_exactly_once: bool,
     reconnects: bool,
     querier: Querier,
-    link: Link,
+    opener: Opener,
+    /// `None` while the client is connecting.
+    requester: Option<Box<Requester>>,
     /// The pending request, kept so that it can be sent on the next session.
     request: Vec<u8>,
     request_deadline_ns: Option<i64>,
@@ -63,23 +61,6 @@ pub struct ClusterClient {
     ended: Option<Reconnection>,
     /// Why the last attempt to connect failed.
     last_failure: Option<ClusterError>,
-}
-
-#[derive(Debug)]
-enum Link {
-    Pausing { until_ns: i64 },
-    Connecting(Box<Connect>),
-    Open(Box<Requester>),
-}
-
-impl Link {
-    fn session(&mut self) -> Option<&mut ClusterSession> {
-        match self {
-            Self::Open(requester) if requester.is_reopening() => None,
-            Self::Open(requester) => Some(requester.session()),
-            Self::Pausing { .. } | Self::Connecting(_) => None,
-        }
-    }
 }
 
 impl ClusterClient {
@@ -96,7 +77,8 @@ impl ClusterClient {
             credentials: None,
             is_exactly_once: false,
             reconnects: true,
-            link: Link::Pausing { until_ns: i64::MIN },
+            opener: Opener::default(),
+            requester: None,
             request: Vec::new(),
             request_deadline_ns: None,
             close_detail: None,
@@ -141,15 +123,13 @@ impl ClusterClient {
     #[must_use]
     pub fn exactly_once(mut self) -> Self {
         self.is_exactly_once = true;
-        if let Link::Open(requester) = self.link {
-            self.link = Link::Open(Box::new(requester.exactly_once()));
-        }
+        self.requester = self.requester.map(|it| Box::new(it.exactly_once()));
         self
     }
 
     /// Returns the current session, or `None` while the client is connecting.
     pub fn session(&mut self) -> Option<&mut ClusterSession> {
-        self.link.session()
+        open_session(self.requester.as_deref_mut())
     }
 
     /// Sends a message, as [`ClusterSession::offer`] does. It is never resent on a later session.
@@ -173,7 +153,7 @@ impl ClusterClient {
         request.clone_into(&mut self.request);
         let timeout_ns = self.context.request_timeout.0;
         self.request_deadline_ns = Some(now.mono_ns.saturating_add(timeout_ns));
-        if let Link::Open(requester) = &mut self.link {
+        if let Some(requester) = &mut self.requester {
             requester.begin(request, now);
         }
     }
@@ -240,7 +220,7 @@ impl ClusterClient {
 
     /// Closes the session, if there is one.
     pub fn close(self, now: Now) {
-        if let Link::Open(requester) = self.link {
+        if let Some(requester) = self.requester {
             requester.close(now);
         }
     }
@@ -254,7 +234,7 @@ impl ClusterClient {
         mut handler: impl FnMut(ClientEvent<'_>),
     ) -> Result<usize, ClusterError> {
         self.check_open().inspect_err(|_| self.abandon())?;
-        let Link::Open(requester) = &mut self.link else {
+        let Some(requester) = &mut self.requester else {
             return self.connect(aeron, now, handler);
         };
         requester.use_client(aeron);
@@ -298,7 +278,7 @@ impl ClusterClient {
         let Some(deadline_ns) = self.request_deadline_ns.take() else {
             return Ok(false);
         };
-        if let Link::Open(requester) = &mut self.link
+        if let Some(requester) = &mut self.requester
             && requester.conclude(now)?
         {
             return Ok(true);
@@ -309,29 +289,25 @@ impl ClusterClient {
         }
         self.abandon();
         let timeout = self.context.request_timeout;
-        Err(match &self.link {
-            Link::Open(requester) => requester.timeout_error(),
-            Link::Pausing { .. } | Link::Connecting(_) => ClusterError::Unanswered { timeout },
-        })
+        let explained = self.requester.as_ref().map(|it| it.timeout_error());
+        Err(explained.unwrap_or(ClusterError::Unanswered { timeout }))
     }
 
     /// Ends the pending request, so that it is not sent any more.
     pub(super) fn abandon(&mut self) {
         self.request_deadline_ns = None;
-        if let Link::Open(requester) = &mut self.link {
+        if let Some(requester) = &mut self.requester {
             requester.abandon();
         }
     }
 
     pub(super) fn answer(&self) -> &[u8] {
-        match &self.link {
-            Link::Open(requester) => requester.answer(),
-            Link::Pausing { .. } | Link::Connecting(_) => &[],
-        }
+        self.requester.as_ref().map_or(&[], |it| it.answer())
     }
 
     pub(super) fn advance_query(&mut self, now: Now) -> Result<bool, ClusterError> {
-        self.querier.advance(self.link.session(), now)
+        self.querier
+            .advance(open_session(self.requester.as_deref_mut()), now)
     }
 
     pub(super) fn query_answer(&self) -> QueryAnswer<'_> {
@@ -340,7 +316,7 @@ impl ClusterClient {
 
     /// Fails if the session has ended, and no other is to replace it.
     fn check_open(&self) -> Result<(), ClusterError> {
-        if let (false, Link::Open(requester)) = (self.reconnects, &self.link)
+        if let (false, Some(requester)) = (self.reconnects, &self.requester)
             && let State::Closed { why } = requester.session.state()
         {
             return Err(ClusterError::Closed { why });
@@ -366,8 +342,7 @@ impl ClusterClient {
     }
 
     fn on_closed(&mut self, why: &str) {
-        let pausing = Link::Pausing { until_ns: i64::MIN };
-        let Link::Open(mut requester) = mem::replace(&mut self.link, pausing) else {
+        let Some(mut requester) = self.requester.take() else {
             return;
         };
         self.learned.clone_from(&requester.session().endpoints);
@@ -387,24 +362,16 @@ impl ClusterClient {
         now: Now,
         mut handler: impl FnMut(ClientEvent<'_>),
     ) -> Result<usize, ClusterError> {
-        let polled = match &mut self.link {
-            Link::Connecting(connect) => connect.poll(aeron, now),
-            Link::Pausing { until_ns } if now.mono_ns >= *until_ns && !aeron.is_closed() => {
-                let mut connect = Connect::with_learned(self.context.clone(), &self.learned, now)?;
-                if let Some(credentials) = &self.credentials {
-                    connect = connect.with_credentials(credentials.supplier());
-                }
-                self.link = Link::Connecting(Box::new(connect));
-                return Ok(1);
-            }
-            Link::Pausing { .. } | Link::Open(_) => return Ok(0),
-        };
-        let session = match polled {
+        if self.opener.is_due(now) && !aeron.is_closed() {
+            let mut connect = Connect::with_learned(self.context.clone(), &self.learned, now)?;
+            connect.credentials = self.credentials.as_ref().map(Credentials::supplier);
+            self.opener.begin(connect, now);
+            return Ok(1);
+        }
+        let session = match self.opener.poll(aeron, now) {
             Ok(Some(session)) => session,
             Ok(None) => return Ok(0),
-            Err(error) => {
-                let until_ns = now.mono_ns.saturating_add(PAUSE_NS);
-                self.link = Link::Pausing { until_ns };
+            Err(Failure { error, .. }) => {
                 if !may_pass(&error) {
                     return Err(error);
                 }
@@ -427,17 +394,14 @@ impl ClusterClient {
         if has_request {
             requester.begin(&self.request, now);
         }
-        self.link = Link::Open(requester);
+        self.requester = Some(requester);
         Ok(1)
     }
 }
 
-/// Returns whether a failure to connect can end without a change to the client's settings.
-pub(super) fn may_pass(error: &ClusterError) -> bool {
-    match error {
-        ClusterError::Timeout { .. } => true,
-        ClusterError::Refused { detail } => detail == SESSION_LIMIT,
-        ClusterError::Client(error) => error.is_fatal() || error.is_temporary(),
-        _ => false,
-    }
+/// Returns the session, unless the requester is replacing it.
+fn open_session(requester: Option<&mut Requester>) -> Option<&mut ClusterSession> {
+    requester
+        .filter(|it| !it.is_reopening())
+        .map(Requester::session)
 }

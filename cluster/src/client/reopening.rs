@@ -1,28 +1,14 @@
 //! Opens a new session for an exactly-once client whose session has ended.
 
-use std::sync::PoisonError;
-
 use taranis_runtime::clock::Now;
 
 use super::{
     connect::Connect,
     error::ClusterError,
     event::Reconnection,
-    non_blocking::{PAUSE_NS, may_pass},
+    opener::{Failure, Opener, may_pass},
     session::ClusterSession,
 };
-
-/// A value that is reached only through `&mut self`, so that its owner stays `Sync` and unwind
-/// safe although a credentials supplier is neither.
-#[derive(Debug, Default)]
-#[expect(clippy::disallowed_types, reason = "the mutex is never locked")]
-pub(crate) struct Unshared<T>(std::sync::Mutex<T>);
-
-impl<T> Unshared<T> {
-    pub(super) fn get(&mut self) -> &mut T {
-        self.0.get_mut().unwrap_or_else(PoisonError::into_inner)
-    }
-}
 
 /// These auto traits belong to the released interface.
 const _: () = {
@@ -34,8 +20,7 @@ const _: () = {
 /// The attempts to replace a closed session, and the report on them.
 #[derive(Debug, Default)]
 pub(crate) struct Reopening {
-    connect: Unshared<Option<Box<Connect>>>,
-    pause_until_ns: Option<i64>,
+    opener: Opener,
     /// The report on a lost session, until the leader has said what was lost with it.
     unsettled: Option<Reconnection>,
     /// The report that the application has yet to take.
@@ -54,36 +39,23 @@ impl Reopening {
         why: &'static str,
         now: Now,
     ) -> Result<bool, ClusterError> {
-        let polled = match self.connect.get() {
-            Some(connect) => connect.poll(&session.aeron, now),
-            None if session.aeron.is_closed() => return Err(ClusterError::Closed { why }),
-            None if self.pause_until_ns > Some(now.mono_ns) => Ok(None),
-            None => return self.begin(session, now).map(|()| false),
-        };
-        match polled {
-            Ok(None) => Ok(false),
-            Ok(Some(new)) => {
-                *self.connect.get() = None;
-                self.replace(session, new, why);
-                Ok(true)
-            }
-            Err(error) => {
-                let failed = self.connect.get().take();
-                *session.credentials.get() = failed.and_then(|it| it.credentials);
-                self.pause_until_ns = Some(now.mono_ns.saturating_add(PAUSE_NS));
+        if !self.opener.is_connecting() && session.aeron.is_closed() {
+            return Err(ClusterError::Closed { why });
+        }
+        if self.opener.is_due(now) {
+            let context = session.context().clone();
+            let mut connect = Connect::with_learned(context, &session.endpoints, now)?;
+            connect.credentials = session.credentials.get().take();
+            self.opener.begin(connect, now);
+            return Ok(false);
+        }
+        match self.opener.poll(&session.aeron, now) {
+            Ok(new) => Ok(new.map(|new| self.replace(session, new, why)).is_some()),
+            Err(Failure { error, credentials }) => {
+                *session.credentials.get() = credentials;
                 may_pass(&error).then_some(false).ok_or(error)
             }
         }
-    }
-
-    fn begin(&mut self, session: &mut ClusterSession, now: Now) -> Result<(), ClusterError> {
-        let context = session.context().clone();
-        let mut connect = Connect::with_learned(context, &session.endpoints, now)?;
-        connect.credentials = session.credentials.get().take();
-        *self.connect.get() = Some(Box::new(connect));
-        // A service may close each session at once.
-        self.pause_until_ns = Some(now.mono_ns.saturating_add(PAUSE_NS));
-        Ok(())
     }
 
     fn replace(&mut self, session: &mut ClusterSession, new: ClusterSession, why: &str) {

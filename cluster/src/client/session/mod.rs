@@ -24,10 +24,10 @@ use super::{
     endpoints::Endpoints,
     error::ClusterError,
     event::{ClientEvent, EventRelay},
+    opener::Unshared,
     pending_ingress::PendingIngress,
     poll_outcome::{Change, NewLeader, PollOutcome},
     queries::{Queries, QueryState},
-    reopening::Unshared,
 };
 use crate::consensus::codecs::{
     SessionMessageHeader,
