@@ -2,6 +2,7 @@
 //! (07 §11).
 
 use taranis_runtime::{
+    __private::CycleTime,
     clock::Now,
     io::{Wake, queues::TICK_NS},
 };
@@ -31,8 +32,7 @@ pub(crate) struct Transfers {
 /// The duty cycle statistics of an agent, with their counters.
 #[derive(Debug)]
 pub(crate) struct Cycles {
-    threshold_ns: i64,
-    begun_ns: Option<i64>,
+    time: CycleTime,
     max_ns: i64,
     exceeded: i64,
     /// The counters for the longest cycle and for the number of cycles over the threshold.
@@ -68,8 +68,7 @@ impl Transfers {
 impl Cycles {
     pub(crate) fn new(threshold_ns: i64, gauges: [Gauge; 2]) -> Self {
         Self {
-            threshold_ns,
-            begun_ns: None,
+            time: CycleTime::new(threshold_ns),
             max_ns: 0,
             exceeded: 0,
             gauges,
@@ -83,18 +82,16 @@ impl Cycles {
     /// Requests a duty cycle at the last tick that is well within the threshold, so that an idle
     /// thread's sleep does not count as a stall.
     pub(crate) fn request_wake(&self, now: Now, wake: &mut Wake) {
-        let wait_ns = self.threshold_ns.saturating_sub(2 * TICK_NS).max(0);
+        let wait_ns = self.time.threshold_ns().saturating_sub(2 * TICK_NS).max(0);
         wake.tick_from(now.mono_ns.saturating_add(wait_ns).saturating_add(1));
     }
 
     /// Measures the time since the last call, and updates the counters. Call this whenever the
     /// agent runs or is asked for work, so that a cycle which skips the agent also counts.
     pub(crate) fn show(&mut self, now_ns: i64) {
-        if let Some(begun_ns) = self.begun_ns.replace(now_ns) {
-            let took_ns = now_ns - begun_ns;
-            self.max_ns = self.max_ns.max(took_ns);
-            self.exceeded += i64::from(took_ns > self.threshold_ns);
-        }
+        let status = self.time.turn(now_ns);
+        self.max_ns = status.longest_ns.unwrap_or(self.max_ns);
+        self.exceeded += i64::from(status.exceeds);
         let [max, exceeded] = &mut self.gauges;
         max.show(self.max_ns);
         exceeded.show(self.exceeded);

@@ -1,12 +1,13 @@
 //! The counters that a service container publishes, such as its error count and duty cycle time
 //! (08 §6).
 
+use taranis_runtime::__private::CycleTime;
 use taranis_transport::{
     client::{Adding, Aeron, ClientError, Counter},
     counters::type_id,
 };
 
-use super::{context::ServiceContext, cycle_time::CycleTime};
+use super::context::ServiceContext;
 
 /// The counters for errors, duty cycle times and snapshot durations. Updates are dropped for a
 /// counter that the driver has not yet allocated or has refused.

@@ -39,7 +39,6 @@ mod clustered_service;
 mod container;
 mod context;
 mod counters;
-pub(crate) mod cycle_time;
 mod dispatch;
 mod error;
 mod failure;

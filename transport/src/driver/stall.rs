@@ -1,7 +1,7 @@
 //! The duty cycle stall tracker, which records an agent's longest cycle and counts the cycles that
 //! exceed a threshold (spec 01 §13.3).
 
-use taranis_runtime::mem::Word64;
+use taranis_runtime::{__private::CycleTime, mem::Word64};
 
 /// A tracker of the time between an agent's duty cycles. One counter holds the maximum, and another
 /// the number of cycles above the threshold.
@@ -9,8 +9,7 @@ use taranis_runtime::mem::Word64;
 pub(crate) struct StallTracker {
     max_ns: Word64,
     exceeded: Word64,
-    threshold_ns: i64,
-    last_ns: i64,
+    time: CycleTime,
 }
 
 impl StallTracker {
@@ -18,22 +17,20 @@ impl StallTracker {
         Self {
             max_ns,
             exceeded,
-            threshold_ns,
-            last_ns: 0,
+            time: CycleTime::new(threshold_ns),
         }
     }
 
     /// Records the start of the first duty cycle.
     pub(crate) fn start(&mut self, now_ns: i64) {
-        self.last_ns = now_ns;
+        self.time.start(now_ns);
     }
 
     /// Records the start of a duty cycle, and measures the previous one.
     pub(crate) fn measure(&mut self, now_ns: i64) {
-        let cycle_ns = now_ns - self.last_ns;
-        self.last_ns = now_ns;
-        self.max_ns.propose_max_release(cycle_ns);
-        if cycle_ns > self.threshold_ns {
+        let status = self.time.turn(now_ns);
+        self.max_ns.propose_max_release(status.cycle_ns);
+        if status.exceeds {
             self.exceeded.add_release(1);
         }
     }

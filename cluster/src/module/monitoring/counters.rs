@@ -1,5 +1,6 @@
 //! The counters in which the consensus module publishes its state (08 §6).
 
+use taranis_runtime::__private::CycleTime;
 use taranis_transport::{
     client::{Adding, Aeron, ClientError, Counter},
     counters::type_id,
@@ -20,7 +21,6 @@ use crate::{
         context::ModuleContext,
         error::ModuleError,
     },
-    service::cycle_time::CycleTime,
 };
 
 /// The values of the consensus module state counter (type 200).

@@ -1,0 +1,7 @@
+//! Items for the other Taranis crates. They may change in any release.
+
+mod cycle_time;
+mod readiness;
+
+pub use cycle_time::{CycleStatus, CycleTime};
+pub use readiness::{Due, Readiness, Schedule, wake_others};
