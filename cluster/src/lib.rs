@@ -133,4 +133,5 @@ pub mod __private {
         encryption::check_driver_against_variables,
         secret_ids::{SECRET_SESSION_IDS, hide_session_ids},
     };
+    pub use crate::testkit::local_node::LocalNode;
 }

@@ -4,6 +4,7 @@
 pub mod auction;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod demo;
+pub(crate) mod local_node;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod model_test;
 #[cfg_attr(not(clippy), doc(hidden))]

@@ -9,15 +9,11 @@ use std::{
     time::{Duration, Instant},
 };
 
+use taranis_cluster::__private::LocalNode;
 use taranis_runtime::{
-    mem::{RegionMapper, counters::CountersReader},
-    signals::end_with_this_thread,
-    testing::FreshDir,
+    mem::counters::CountersReader, signals::end_with_this_thread, testing::FreshDir,
 };
-use taranis_transport::{
-    cnc::{CNC_FILE, CncProbe, probe_cnc},
-    counters::type_id,
-};
+use taranis_transport::counters::type_id;
 
 pub(crate) use taranis_runtime::testing::{TIMEOUT, free_ports, until};
 
@@ -55,13 +51,13 @@ pub(crate) struct Nodes {
 struct Node {
     config: PathBuf,
     driver_dir: PathBuf,
-    child: Option<Child>,
+    process: LocalNode,
 }
 
 impl Node {
     /// Returns whether the process was started and has exited.
     fn has_ended(&self) -> bool {
-        let pid = self.child.as_ref().map(Child::id);
+        let pid = self.process.pid();
         let stat = pid.map(|pid| fs::read_to_string(format!("/proc/{pid}/stat")));
         // The process state follows the name. `Z` means that it has exited and has not been waited
         // for.
@@ -126,9 +122,9 @@ impl Nodes {
             let text = config_text(id, &members.join("|"), (&driver_dir, disk.path()), more);
             fs::write(&config, text).unwrap();
             Node {
+                process: LocalNode::new(config.with_extension("log")),
                 config,
                 driver_dir,
-                child: None,
             }
         });
         Self {
@@ -151,21 +147,8 @@ impl Nodes {
 
     /// Starts `command` as node `id`. Its standard error is appended to the node's log.
     pub(crate) fn spawn(&mut self, id: usize, mut command: Command) {
-        let node = &mut self.nodes[id];
-        end_with_this_thread(&mut command);
-        let child = command
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(
-                fs::File::options()
-                    .append(true)
-                    .create(true)
-                    .open(node.config.with_extension("log"))
-                    .unwrap(),
-            )
-            .spawn()
-            .unwrap();
-        node.child = Some(child);
+        let process = &mut self.nodes[id].process;
+        process.start(command.stdout(Stdio::null())).unwrap();
     }
 
     /// Returns a command that runs `taranis` on the clients' host.
@@ -196,23 +179,21 @@ impl Nodes {
 
     /// Changes the IP address of a stopped node's host.
     pub(crate) fn readdress(&mut self, id: usize) {
-        assert!(self.nodes[id].child.is_none());
+        assert!(!self.is_started(id));
         self.hosts.as_mut().unwrap().readdress(id);
     }
 
     /// Kills a node, as a crash would.
     pub(crate) fn kill(&mut self, id: usize) {
-        if let Some(mut child) = self.nodes[id].child.take() {
-            child.kill().unwrap();
-            child.wait().unwrap();
-        }
+        self.nodes[id].process.kill().unwrap();
     }
 
     /// Stops a node with SIGTERM, and asserts that it exits successfully.
     pub(crate) fn terminate(&mut self, id: usize) {
-        let mut child = self.nodes[id].child.take().unwrap();
-        taranis_runtime::signals::terminate(&mut child).unwrap();
-        let status = until("a node ends", || child.try_wait().unwrap());
+        assert!(self.is_started(id));
+        let process = &mut self.nodes[id].process;
+        process.terminate().unwrap();
+        let status = until("a node ends", || process.try_exit().unwrap());
         assert!(
             status.success(),
             "node {id} ended with {status}: {}",
@@ -222,8 +203,9 @@ impl Nodes {
 
     /// Waits until a node exits by itself with a failure status, and returns its log.
     pub(crate) fn await_end(&mut self, id: usize) -> String {
-        let mut child = self.nodes[id].child.take().unwrap();
-        let status = until("a node ends by itself", || child.try_wait().unwrap());
+        assert!(self.is_started(id));
+        let process = &mut self.nodes[id].process;
+        let status = until("a node ends by itself", || process.try_exit().unwrap());
         assert!(!status.success(), "{status}: {}", self.log(id));
         self.log(id)
     }
@@ -239,17 +221,17 @@ impl Nodes {
             );
             thread::sleep(Duration::from_millis(20));
         }
-        let status = self.nodes[id].child.take().unwrap().wait().unwrap();
+        let status = until("a node ends", || self.nodes[id].process.try_exit().unwrap());
         assert!(status.success(), "{status}: {}", self.log(id));
     }
 
     /// Returns whether a node was started, and has not been killed or awaited since.
     pub(crate) fn is_started(&self, id: usize) -> bool {
-        self.nodes[id].child.is_some()
+        self.nodes[id].process.pid().is_some()
     }
 
     pub(crate) fn pid(&self, id: usize) -> u32 {
-        self.nodes[id].child.as_ref().unwrap().id()
+        self.nodes[id].process.pid().unwrap()
     }
 
     /// Returns a node's driver directory.
@@ -264,12 +246,12 @@ impl Nodes {
 
     /// Returns everything that a node has logged.
     pub(crate) fn log(&self, id: usize) -> String {
-        fs::read_to_string(self.nodes[id].config.with_extension("log")).unwrap_or_default()
+        self.nodes[id].process.log()
     }
 
     /// Waits until there is a leader, and returns its id.
     pub(crate) fn await_leader(&self) -> usize {
-        let alive = |id: &usize| self.nodes[*id].child.is_some();
+        let alive = |id: &usize| self.is_started(*id);
         self.until("a node leads", || {
             (0..self.nodes.len()).filter(alive).find(|id| {
                 self.counter(*id, type_id::CLUSTER_NODE_ROLE) == Some(2)
@@ -317,16 +299,7 @@ impl Nodes {
     /// Returns the counters of a running node.
     pub(crate) fn counters(&self, id: usize) -> Option<CountersReader> {
         let node = &self.nodes[id];
-        let cnc_file = node.driver_dir.join(CNC_FILE);
-        let Ok(CncProbe::Found(cnc)) = probe_cnc(&RegionMapper::of_files(), &cnc_file) else {
-            return None;
-        };
-        // Ignore counters that are left over from a killed process.
-        if cnc.pid() != i64::from(node.child.as_ref()?.id()) {
-            return None;
-        }
-        let (values, metadata) = (cnc.counters_values(), cnc.counters_metadata());
-        CountersReader::open(values.clone(), metadata.clone()).ok()
+        node.process.counters(&node.driver_dir)
     }
 
     /// Formats all counters of a node, one per line.
@@ -339,7 +312,7 @@ impl Nodes {
 
     /// Deletes the cluster and archive directories of a stopped node.
     pub(crate) fn wipe(&self, id: usize) {
-        assert!(self.nodes[id].child.is_none());
+        assert!(!self.is_started(id));
         for dir in [self.cluster_dir(id), self.archive_dir(id)] {
             fs::remove_dir_all(dir).unwrap();
         }
@@ -394,14 +367,6 @@ impl Nodes {
                 self.logs()
             );
             thread::sleep(Duration::from_millis(20));
-        }
-    }
-}
-
-impl Drop for Nodes {
-    fn drop(&mut self) {
-        for id in 0..self.nodes.len() {
-            self.kill(id);
         }
     }
 }

@@ -7,10 +7,7 @@ use taranis_runtime::mem::{
     RegionMapper,
     counters::{Counter, CountersReader, ReadableCounter},
 };
-use taranis_transport::{
-    cnc::{CNC_FILE, CncProbe, probe_cnc},
-    counters::{StreamKey, type_id},
-};
+use taranis_transport::counters::{StreamKey, type_id};
 
 use super::{
     checks::{rules::Rules, stall_check::StallCheck},
@@ -22,6 +19,7 @@ use crate::{
     module::transfer_toggle,
     operator::{ELECTED, LEADER},
     testkit::demo::{CounterTypes, ServiceState},
+    testkit::local_node::driver_counters,
 };
 
 /// Values of the cluster control toggle (08 §6.1).
@@ -94,15 +92,8 @@ impl Observer {
 
     /// Opens the new CnC file of a member that has just started.
     pub(crate) fn on_start(&mut self, member: usize, names: &RegionMapper) {
-        let path = Path::new(AERON_DIR).join(CNC_FILE);
-        let found = match probe_cnc(names, &path) {
-            Ok(CncProbe::Found(cnc)) => {
-                let (values, metadata) = (cnc.counters_values(), cnc.counters_metadata());
-                CountersReader::open(values.clone(), metadata.clone()).ok()
-            }
-            _ => None,
-        };
-        self.members[member] = found.map(|counters| MemberCounters {
+        let found = driver_counters(names, Path::new(AERON_DIR));
+        self.members[member] = found.map(|(_, counters)| MemberCounters {
             counters,
             handles: None,
             stall_check: None,

@@ -8,24 +8,19 @@ pub(super) mod views;
 
 use std::{
     fs,
-    os::unix::process::CommandExt as _,
     path::{Path, PathBuf},
-    process::{Child, Command, ExitStatus, Stdio},
-    thread,
-    time::Duration,
+    process::{Command, ExitStatus},
 };
 
-use taranis_runtime::{
-    clock::Now,
-    signals::{end_with_this_thread, terminate},
-};
+use taranis_runtime::clock::Now;
 
 use super::error::DemoError;
+use crate::testkit::local_node::LocalNode;
 
 /// How long the nodes may take to exit after `SIGTERM`.
 const STOP_TIMEOUT_NS: i64 = 15_000_000_000;
-/// The interval at which a stopping process is polled.
-const POLL_INTERVAL: Duration = Duration::from_millis(2);
+/// How often the caller is asked whether to go on waiting for that.
+const CHECK_INTERVAL_NS: i64 = 20_000_000;
 /// The number of output lines that are shown for a failed node.
 const LAST_LINES: usize = 12;
 
@@ -40,8 +35,7 @@ pub(crate) struct Nodes {
 #[derive(Debug)]
 struct DemoNode {
     config: PathBuf,
-    output: PathBuf,
-    child: Option<Child>,
+    process: LocalNode,
     /// Whether the node is expected to exit with status 0 by itself.
     may_exit: bool,
 }
@@ -63,56 +57,25 @@ impl Nodes {
         fs::write(&path, config).map_err(DemoError::system(path.display().to_string()))?;
         self.nodes.push(DemoNode {
             config: path,
-            output: directory.join("output.log"),
-            child: None,
+            process: LocalNode::new(directory.join("output.log")),
             may_exit: false,
         });
         Ok(())
     }
 
     /// Starts a node that is not running, and returns its process id.
-    ///
-    /// The node gets its own process group, so that only the demo receives a terminal's Ctrl-C. Its
-    /// environment is cleared, because variables would override its configuration. It exits when
-    /// the calling thread does, even if the demo is killed.
     pub(super) fn start(&mut self, member: usize) -> Result<u32, DemoError> {
-        let program = self.program.clone();
+        let mut command = Command::new(&self.program);
+        let failed = DemoError::system(self.program.display().to_string());
         let node = self.node(member);
-        let output_path = node.output.display().to_string();
-        let output = fs::OpenOptions::new()
-            .create(true)
-            .append(true)
-            .open(&node.output)
-            .map_err(DemoError::system(output_path.clone()))?;
-        let error_output = output.try_clone().map_err(DemoError::system(output_path))?;
-        let mut command = Command::new(&program);
-        command
-            .arg("node")
-            .arg("--config")
-            .arg(&node.config)
-            .env_clear()
-            .process_group(0)
-            .stdin(Stdio::null())
-            .stdout(output)
-            .stderr(error_output);
-        end_with_this_thread(&mut command);
-        let child = command
-            .spawn()
-            .map_err(DemoError::system(program.display().to_string()))?;
-        let pid = child.id();
-        node.child = Some(child);
-        Ok(pid)
+        command.args(["node", "--config"]).arg(&node.config);
+        node.process.start_isolated(&mut command).map_err(failed)
     }
 
     /// Kills a node with `SIGKILL` and waits for it to exit.
     pub(super) fn kill(&mut self, member: usize) -> Result<(), DemoError> {
-        let Some(mut child) = self.node(member).child.take() else {
-            return Ok(());
-        };
-        let killed = child.kill().and_then(|()| child.wait());
-        killed
-            .map(|_| ())
-            .map_err(DemoError::system(format!("killing node {member}")))
+        let killed = self.node(member).process.kill();
+        killed.map_err(DemoError::system(format!("killing node {member}")))
     }
 
     /// Deletes a killed node's archive and cluster directories, but keeps its configuration.
@@ -135,10 +98,7 @@ impl Nodes {
     /// Returns a node's private memory and the total size of its archive's files, in bytes.
     pub(super) fn sizes(&mut self, member: usize) -> (u64, u64) {
         let node = self.node(member);
-        let memory = node
-            .child
-            .as_ref()
-            .map_or(0, |child| own_memory(child.id()));
+        let memory = node.process.pid().map_or(0, own_memory);
         let archive = node.config.with_file_name("archive");
         let files = fs::read_dir(archive).into_iter().flatten().flatten();
         let lengths = files.filter_map(|file| Some(file.metadata().ok()?.len()));
@@ -152,22 +112,18 @@ impl Nodes {
 
     /// Returns whether a node was running at the last check.
     pub(super) fn is_running(&mut self, member: usize) -> bool {
-        self.node(member).child.is_some()
+        self.node(member).process.pid().is_some()
     }
 
     /// Returns an error if any started node has exited unexpectedly.
     pub(super) fn check(&mut self) -> Result<(), DemoError> {
         for (member, node) in self.nodes.iter_mut().enumerate() {
-            let Some(child) = &mut node.child else {
-                continue;
-            };
-            let ended = child
-                .try_wait()
-                .map_err(DemoError::system(format!("node {member}")))?;
-            match ended {
-                Some(status) if status.success() && node.may_exit => node.child = None,
-                Some(status) => return Err(ended_by_itself(member, status, &node.output)),
-                None => {}
+            let ended = node.process.try_exit();
+            match ended.map_err(DemoError::system(format!("node {member}")))? {
+                Some(status) if !(status.success() && node.may_exit) => {
+                    return Err(node.ended(member, status));
+                }
+                _ => {}
             }
         }
         Ok(())
@@ -181,35 +137,27 @@ impl Nodes {
         mut check: impl FnMut() -> Result<(), DemoError>,
     ) -> Result<(), DemoError> {
         for (member, node) in self.nodes.iter_mut().enumerate() {
-            if let Some(child) = &mut node.child {
-                terminate(child).map_err(DemoError::system(format!("stopping node {member}")))?;
-            }
+            let sent = node.process.terminate();
+            sent.map_err(DemoError::system(format!("stopping node {member}")))?;
         }
         let deadline_ns = Now::read().mono_ns + STOP_TIMEOUT_NS;
         for (member, node) in self.nodes.iter_mut().enumerate() {
-            let Some(child) = &mut node.child else {
-                continue;
-            };
-            let status = loop {
-                let ended = child
-                    .try_wait()
-                    .map_err(DemoError::system(format!("node {member}")))?;
-                if let Some(status) = ended {
-                    break status;
+            while node.process.pid().is_some() {
+                let ended = node
+                    .process
+                    .await_exit(Now::read().mono_ns + CHECK_INTERVAL_NS);
+                match ended.map_err(DemoError::system(format!("node {member}")))? {
+                    Some(status) if status.success() => {}
+                    Some(status) => return Err(node.ended(member, status)),
+                    None if Now::read().mono_ns > deadline_ns => {
+                        return Err(DemoError::Timeout {
+                            waiting_for: "a node to exit after SIGTERM",
+                            seconds: STOP_TIMEOUT_NS / 1_000_000_000,
+                            seen: format!("output of node {member}:\n{}", node.last_lines()),
+                        });
+                    }
+                    None => check()?,
                 }
-                check()?;
-                if Now::read().mono_ns > deadline_ns {
-                    return Err(DemoError::Timeout {
-                        waiting_for: "a node to exit after SIGTERM",
-                        seconds: STOP_TIMEOUT_NS / 1_000_000_000,
-                        seen: format!("output of node {member}:\n{}", last_lines(&node.output)),
-                    });
-                }
-                thread::park_timeout(POLL_INTERVAL);
-            };
-            node.child = None;
-            if !status.success() {
-                return Err(ended_by_itself(member, status, &node.output));
             }
         }
         Ok(())
@@ -221,7 +169,7 @@ impl Nodes {
             .nodes
             .iter()
             .enumerate()
-            .map(|(member, node)| format!("node {member}:\n{}", last_lines(&node.output)))
+            .map(|(member, node)| format!("node {member}:\n{}", node.last_lines()))
             .collect();
         texts.join("\n")
     }
@@ -233,27 +181,18 @@ impl Nodes {
     }
 }
 
-impl Drop for Nodes {
-    fn drop(&mut self) {
-        for node in &mut self.nodes {
-            if let Some(child) = &mut node.child {
-                // The process may already have exited.
-                let _ = child.kill();
-            }
-        }
-        for node in &mut self.nodes {
-            if let Some(mut child) = node.child.take() {
-                let _ = child.wait();
-            }
+impl DemoNode {
+    fn ended(&self, member: usize, status: ExitStatus) -> DemoError {
+        DemoError::NodeEnded {
+            member,
+            status: status.to_string(),
+            said: self.last_lines(),
         }
     }
-}
 
-fn ended_by_itself(member: usize, status: ExitStatus, output: &Path) -> DemoError {
-    DemoError::NodeEnded {
-        member,
-        status: status.to_string(),
-        said: last_lines(output),
+    fn last_lines(&self) -> String {
+        self.process
+            .last_lines(LAST_LINES, |line| format!("  {line}"))
     }
 }
 
@@ -267,21 +206,9 @@ fn own_memory(pid: u32) -> u64 {
     kilobytes.map_or(0, |kilobytes: u64| kilobytes << 10)
 }
 
-fn last_lines(output: &Path) -> String {
-    let text = fs::read_to_string(output).unwrap_or_default();
-    let lines: Vec<_> = text.lines().collect();
-    let from = lines.len().saturating_sub(LAST_LINES);
-    let lines: Vec<_> = lines
-        .iter()
-        .skip(from)
-        .map(|line| format!("  {line}"))
-        .collect();
-    lines.join("\n")
-}
-
 #[cfg(test)]
 mod tests {
-    use std::{os::unix::fs::PermissionsExt as _, path::PathBuf};
+    use std::{os::unix::fs::PermissionsExt as _, path::PathBuf, thread};
 
     use taranis_runtime::testing::FreshDir;
 

@@ -2,20 +2,15 @@
 
 use std::path::{Path, PathBuf};
 
-use taranis_runtime::mem::{
-    RegionMapper,
-    counters::{Counter, CountersReader},
-};
-use taranis_transport::{
-    cnc::{CNC_FILE, CncProbe, probe_cnc},
-    counters::type_id,
-};
+use taranis_runtime::mem::counters::{Counter, CountersReader};
+use taranis_transport::counters::type_id;
 
 use crate::{
     consensus::election::Code,
     module::{MemberRole, monitoring::statistics::MEMBER_ROLE},
     operator::{ELECTED, LEADER},
     testkit::demo::{application::CounterTypes, verify::ServiceState},
+    testkit::local_node::counters_of,
 };
 
 /// The role names, indexed by the value of the node role counter (09 §0.2).
@@ -65,7 +60,7 @@ impl CounterView {
     /// has started.
     pub(crate) fn read_counters(&mut self, pid: u32) -> NodeCounters {
         if self.opened.as_ref().is_none_or(|(owner, _)| *owner != pid) {
-            self.opened = open(&self.aeron_dir, pid).map(|counters| (pid, counters));
+            self.opened = counters_of(&self.aeron_dir, pid).map(|counters| (pid, counters));
         }
         let Some((_, counters)) = &self.opened else {
             return NodeCounters::default();
@@ -145,21 +140,6 @@ impl NodeCounters {
             number(self.service.map(|service| service.count))
         )
     }
-}
-
-fn open(aeron_dir: &Path, pid: u32) -> Option<CountersReader> {
-    let Ok(CncProbe::Found(cnc)) = probe_cnc(&RegionMapper::of_files(), &aeron_dir.join(CNC_FILE))
-    else {
-        return None;
-    };
-    if cnc.pid() != i64::from(pid) {
-        return None;
-    }
-    CountersReader::open(
-        cnc.counters_values().clone(),
-        cnc.counters_metadata().clone(),
-    )
-    .ok()
 }
 
 #[cfg(test)]
