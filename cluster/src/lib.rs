@@ -133,5 +133,5 @@ pub mod __private {
         encryption::check_driver_against_variables,
         secret_ids::{SECRET_SESSION_IDS, hide_session_ids},
     };
-    pub use crate::testkit::local_node::LocalNode;
+    pub use crate::testkit::{auction::rounds::bid_through, local_node::LocalNode};
 }

@@ -159,6 +159,26 @@ fn read_only_commands_work_at_any_time_and_changes_need_a_stopped_archive() {
     tool("compact", 2);
     assert_eq!(json("compact --dry-run", 0)["files"][0], "0-0.rec");
     assert!(disk.join("0-0.rec").exists());
+    let config = disk.join("node.toml");
+    fs::write(
+        &config,
+        format!("[archive]\ndir = '{}'\n", disk.path().display()),
+    )
+    .unwrap();
+    for (words, status, expected) in [
+        ("describe 0", 0, CHANNEL),
+        ("describe 5", 1, "unknown recording id: 5"),
+        ("mark-valid", 1, "id is missing"),
+        ("list elsewhere", 2, "`elsewhere` and --config"),
+    ] {
+        let line = format!("archive {words} --config {}", config.display());
+        let done = output(&line.split(' ').collect::<Vec<_>>());
+        let printed = text(&done.stdout) + &text(&done.stderr);
+        assert!(
+            done.status.code() == Some(status) && printed.contains(expected),
+            "{words}: {printed}"
+        );
+    }
     tool("compact --yes", 0);
     assert!(!disk.join("0-0.rec").exists());
     assert_eq!(tool("list --all --json", 0), "[]\n");

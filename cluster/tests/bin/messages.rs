@@ -288,7 +288,7 @@ fn requests_are_answered_one_by_one_with_and_without_a_driver() {
 }
 
 #[test]
-fn a_request_logs_in_with_the_flags_of_the_admin_commands() {
+fn requests_and_bids_log_in_with_the_flags_of_the_admin_commands() {
     let (disk, ports) = (FreshDir::on_disk("bin-request-user"), free_ports(1));
     let (ingress, config) = (format!("127.0.0.1:{}", ports[0]), config(&disk));
     let members = format!("cluster.members=0,{ingress}{}", ",127.0.0.1:0".repeat(4));
@@ -300,9 +300,11 @@ fn a_request_logs_in_with_the_flags_of_the_admin_commands() {
     let node = DriverProcess::start_command("bin-request-user", "node", &arguments);
     for (text, status) in [("secret\r\n", 0), ("wrong\n", 1)] {
         std::fs::write(&password, text).unwrap();
-        let line = format!("request --query bids --endpoints {ingress} --user ann --password-file");
-        let arguments: Vec<_> = line.split(' ').chain(password.to_str()).collect();
-        let ended = finish(start(&node.dir, &arguments), b"");
-        assert_eq!(ended.status.code(), Some(status), "{ended:?}");
+        for command in ["request --query bids", "auction bid"] {
+            let line = format!("{command} --endpoints {ingress} --user ann --password-file");
+            let arguments: Vec<_> = line.split(' ').chain(password.to_str()).collect();
+            let ended = finish(start(&node.dir, &arguments), b"");
+            assert_eq!(ended.status.code(), Some(status), "{ended:?}");
+        }
     }
 }

@@ -31,7 +31,8 @@ pub(crate) struct Archive {
 
 impl Archive {
     pub(crate) fn run(self) -> Result<ExitCode, NodeError> {
-        if let Some(tool) = self.tool {
+        if let Some(mut tool) = self.tool {
+            tool.locate()?;
             return Ok(crate::CLI.report_result(tool.run(), |_| false));
         }
         let Some(settings) = self.settings.load(ProcessRole::Archive)? else {

@@ -41,7 +41,7 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 use taranis_cluster::{
-    auction::{self, application, bidder},
+    auction::{self, application},
     command_line::CliOutput,
     demo::DemoError,
     node::NodeError,

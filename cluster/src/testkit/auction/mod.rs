@@ -11,6 +11,7 @@ pub mod bid;
 pub mod bidder;
 mod query;
 mod remembered;
+pub(crate) mod rounds;
 mod snapshot;
 
 use std::time::Duration;

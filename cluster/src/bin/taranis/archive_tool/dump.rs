@@ -21,7 +21,7 @@ const BYTES_PER_LINE: usize = 16;
 
 pub(super) fn dump(of: &Recordings, limit: Option<NonZeroU64>) -> CommandResult {
     let mut disk = OsDisk;
-    let tool = ArchiveTool::open(&mut disk, &FileRegions, &of.place.archive_dir)?;
+    let tool = ArchiveTool::open(&mut disk, &FileRegions, &of.place.dir)?;
     let mut entries = tool.entries(of.id)?;
     entries.retain(|(state, _)| of.id.is_some() || *state == RecordingState::Valid);
     let mut out = BufWriter::new(io::stdout().lock());

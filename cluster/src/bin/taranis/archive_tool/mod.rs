@@ -13,9 +13,10 @@ use taranis_archive::{
     codecs::RecordingState,
     tool::{ArchiveTool, ToolError, Verification},
 };
+use taranis_cluster::node::{NodeError, NodeSettings};
 use taranis_runtime::{
     clock::Now,
-    config::Setting,
+    config::{Setting, system_environment},
     io::OsDisk,
     mem::{
         FileRegions,
@@ -28,6 +29,7 @@ use self::{
     progress::{Reading, WatchedDisk},
     report::Report,
 };
+use crate::member_files::refused;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Tool {
@@ -117,8 +119,15 @@ pub(crate) enum Tool {
 
 #[derive(Debug, Args)]
 pub(crate) struct ArchiveDirFlags {
-    /// The archive's directory.
-    archive_dir: PathBuf,
+    /// The archive's directory. Leave it out with --config.
+    #[arg(required_unless_present = "config")]
+    archive_dir: Option<PathBuf>,
+    /// The node's settings file, which names the directory. The variables override it as they do
+    /// for the node. Run the command in the node's working directory.
+    #[arg(long, value_name = "FILE")]
+    config: Vec<PathBuf>,
+    #[arg(skip)]
+    dir: PathBuf,
     /// Print the output as JSON.
     #[arg(long)]
     json: bool,
@@ -137,7 +146,8 @@ pub(crate) struct Recording {
     #[command(flatten)]
     place: ArchiveDirFlags,
     /// The recording id.
-    id: i64,
+    #[arg(required_unless_present = "config")]
+    id: Option<i64>,
 }
 
 #[derive(Debug, Args)]
@@ -154,6 +164,43 @@ pub(crate) struct Consent {
 type CommandResult = Result<ExitCode, Box<dyn Error>>;
 
 impl Tool {
+    /// Finds the directory. With --config, the first argument is the recording id instead.
+    pub(crate) fn locate(&mut self) -> Result<(), NodeError> {
+        let (place, id) = match self {
+            Self::List { place, .. }
+            | Self::CountEntries(place)
+            | Self::Pid(place)
+            | Self::Errors { place, .. }
+            | Self::Compact { place, .. }
+            | Self::Migrate { place, .. } => (place, None),
+            Self::Describe(of)
+            | Self::Dump { of, .. }
+            | Self::Verify { of, .. }
+            | Self::Checksum { of, .. }
+            | Self::DeleteOrphanedSegments { of, .. } => (&mut of.place, Some(&mut of.id)),
+            Self::MarkValid(one) | Self::MarkInvalid(one) => (&mut one.place, Some(&mut one.id)),
+        };
+        let first = place.archive_dir.take();
+        if place.config.is_empty() {
+            place.dir = first.unwrap_or_default();
+            return Ok(());
+        }
+        if let Some(first) = first {
+            let number = first.to_str().and_then(|it| it.parse().ok());
+            let Some((id, number)) = id.filter(|it| it.is_none()).zip(number) else {
+                let first = first.display().to_string();
+                return Err(refused(format!(
+                    "`{}` and --config both name the archive's directory; expected one of them",
+                    first.escape_debug()
+                )));
+            };
+            *id = Some(number);
+        }
+        let settings = NodeSettings::load(&place.config, system_environment, &[])?;
+        place.dir = settings.archive.storage.dir;
+        Ok(())
+    }
+
     pub(crate) fn run(self) -> CommandResult {
         let now_ms = Now::read().epoch_ms();
         match self {
@@ -196,20 +243,8 @@ impl Tool {
                 reading.begin("checksumming", tool, of.id, true)?;
                 Ok(report::checksummed(&tool.checksum(checksum, of.id)?))
             }),
-            Self::MarkValid(Recording { place, id }) => place.work(true, |tool| {
-                Ok(report::marked(
-                    id,
-                    RecordingState::Valid,
-                    tool.mark_valid(id)?,
-                ))
-            }),
-            Self::MarkInvalid(Recording { place, id }) => place.work(true, |tool| {
-                Ok(report::marked(
-                    id,
-                    RecordingState::Invalid,
-                    tool.mark_invalid(id)?,
-                ))
-            }),
+            Self::MarkValid(one) => one.mark(RecordingState::Valid),
+            Self::MarkInvalid(one) => one.mark(RecordingState::Invalid),
             Self::Compact { place, consent } => place.work(consent.yes, |tool| {
                 Ok(report::tidied(&tool.compact()?, consent.dry_run))
             }),
@@ -220,6 +255,19 @@ impl Tool {
                 ))
             }),
         }
+    }
+}
+
+impl Recording {
+    fn mark(&self, state: RecordingState) -> CommandResult {
+        let id = self.id.ok_or("the recording id is missing")?;
+        self.place.work(true, |tool| {
+            let has_changed = match state {
+                RecordingState::Valid => tool.mark_valid(id),
+                _ => tool.mark_invalid(id),
+            };
+            Ok(report::marked(id, state, has_changed?))
+        })
     }
 }
 
@@ -248,7 +296,7 @@ impl ArchiveDirFlags {
         let reading = Reading::default();
         let mut disk = WatchedDisk(&reading);
         // Open the catalog before locking, so that no lock file is left in an unrelated directory.
-        let mut tool = ArchiveTool::open(&mut disk, &FileRegions, &self.archive_dir)?;
+        let mut tool = ArchiveTool::open(&mut disk, &FileRegions, &self.dir)?;
         let held = writes.then(|| self.lock()).transpose()?;
         if let Some((me, lock)) = &held {
             tool = tool.take_over((*me, lock.previous()))?;
@@ -259,8 +307,7 @@ impl ArchiveDirFlags {
     }
 
     fn migrate(&self, consent: &Consent) -> CommandResult {
-        let migrate =
-            |owners| ArchiveTool::migrate(&mut OsDisk, &FileRegions, &self.archive_dir, owners);
+        let migrate = |owners| ArchiveTool::migrate(&mut OsDisk, &FileRegions, &self.dir, owners);
         let mut is_old = migrate(None)?;
         if is_old && consent.yes {
             let (me, lock) = self.lock()?;
@@ -274,7 +321,7 @@ impl ArchiveDirFlags {
             pid: std::process::id(),
             start_ms: Now::read().epoch_ms(),
         };
-        Ok((me, DirectoryLock::acquire(&self.archive_dir, me)?))
+        Ok((me, DirectoryLock::acquire(&self.dir, me)?))
     }
 
     fn print_report(&self, report: Report) -> CommandResult {

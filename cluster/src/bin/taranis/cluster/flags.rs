@@ -31,7 +31,7 @@ pub(crate) struct ClusterFlags {
     ingress_endpoints: Option<Endpoints>,
     /// The user to log in as. The password is asked for on the terminal. Default: NAME:PASSWORD in
     /// TARANIS_ADMIN_CREDENTIALS for `taranis cluster`, and in TARANIS_CLUSTER_CREDENTIALS for
-    /// `taranis request`.
+    /// `taranis request` and `taranis auction`.
     #[arg(long, value_name = "NAME", value_parser = user)]
     user: Option<String>,
     /// Read the user's password from the first line of this file.

@@ -50,7 +50,7 @@ pub(super) struct DriverFlag {
 }
 
 /// A client, and the driver that was started for it, if any. The fields are dropped in order.
-pub(super) struct Connection {
+pub(crate) struct Connection {
     pub(super) client: Client,
     driver: Option<OwnDriver>,
     signals: Signals,
@@ -121,7 +121,7 @@ impl Connection {
     }
 
     /// Pauses unless there was work, and fails if the driver is gone.
-    pub(super) fn pause(&mut self, work: usize) -> Result<(), NodeError> {
+    pub(crate) fn pause(&mut self, work: usize) -> Result<(), NodeError> {
         if work == 0 && self.client.aeron().is_closed() {
             return Err(NodeError::Fault {
                 by: "media driver".to_owned(),
@@ -133,7 +133,7 @@ impl Connection {
     }
 
     /// Fails after a signal. It is for callers that have work left undone.
-    pub(super) fn check_signals(&self) -> Result<(), NodeError> {
+    pub(crate) fn check_signals(&self) -> Result<(), NodeError> {
         self.signals.raised().map_or(Ok(()), |signal| {
             Err(NodeError::Fault {
                 by: "interrupted".to_owned(),
@@ -143,7 +143,7 @@ impl Connection {
     }
 
     /// Pauses, and fails after a signal or if the driver is gone.
-    pub(super) fn wait(&mut self) -> Result<(), NodeError> {
+    pub(crate) fn wait(&mut self) -> Result<(), NodeError> {
         self.check_signals()?;
         self.pause(0)
     }

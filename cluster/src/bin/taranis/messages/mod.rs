@@ -6,6 +6,7 @@ mod input;
 mod output;
 mod publish;
 mod request;
+mod session;
 mod subscribe;
 
 use std::fmt::Display;
@@ -13,6 +14,7 @@ use std::fmt::Display;
 use clap::Args;
 pub(crate) use publish::Publish;
 pub(crate) use request::Request;
+pub(crate) use session::SessionFlags;
 pub(crate) use subscribe::Subscribe;
 use taranis_cluster::node::NodeError;
 use taranis_transport::uri::ChannelUri;
