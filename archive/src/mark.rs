@@ -69,6 +69,15 @@ enum Cause {
     TooLong { length: usize, max: usize },
 }
 
+/// Returns how `owner` takes over a mark file that `previous` may have held.
+pub(crate) const fn activation((owner, previous): (Owner, Predecessors)) -> Activation {
+    Activation {
+        owner,
+        timeout_ms: LIVENESS_MS,
+        previous,
+    }
+}
+
 impl ArchiveMark {
     /// Takes over the directory's mark file, or creates one. The file is not marked as ready until
     /// [`Self::signal_ready`] is called.
@@ -76,19 +85,21 @@ impl ArchiveMark {
     /// # Errors
     /// [`ArchiveMarkError`] if another archive is running in the directory, or on an I/O error.
     pub(crate) fn activate(
-        (disk, names): (&mut dyn Disk, &dyn RegionSource),
+        disk: &mut dyn Disk,
+        names: &dyn RegionSource,
         directory: &Path,
-        (settings, aeron_directory): (&ArchiveSettings, &Path),
-        (owner, previous): (Owner, Predecessors),
+        settings: &ArchiveSettings,
+        aeron_directory: &Path,
+        activation: Activation,
     ) -> Result<Self, ArchiveMarkError> {
-        let activation = Activation {
-            owner,
-            timeout_ms: LIVENESS_MS,
-            previous,
-        };
         let home = settings.mark_file_dir.as_deref().unwrap_or(directory);
         let path = home.join(FILE_NAME);
-        check_not_running(disk, names, directory, (owner, previous))?;
+        check_not_running(
+            disk,
+            names,
+            directory,
+            (activation.owner, activation.previous),
+        )?;
         let mut activate = || {
             disk.create_directory(home)?;
             // The setting is validated to be at most 1 GiB, so the cast cannot truncate.

@@ -23,7 +23,7 @@ use super::{
     index::Catalog,
     recording::Recording,
     recover::first_frame,
-    walk::{FrameExpectations, Frames, frames},
+    walk::{FrameExpectations, Frames, Window},
 };
 use crate::{
     checksum::Checksum,
@@ -161,7 +161,8 @@ pub(super) fn end_before(
         if !is_suspect {
             continue;
         }
-        let mut found = frames(disk, &path, geometry, (from, length), (&unwritten, marks))?;
+        let mut found =
+            Window::new(disk, &path).frames(geometry, from, length, &unwritten, marks)?;
         trust_if_continued(&mut found, disk, directory, recording, (files, base))?;
         if let Some(loss) = Loss::in_segment(&found, path, base, length) {
             return Ok(Some(loss));
@@ -193,7 +194,8 @@ pub(super) fn end_of_stopped(
         let limit = (stop - base).unsigned_abs();
         let limit = limit.min(geometry.segment_length().unsigned_abs().into());
         let unwritten = UnwrittenRanges::of_short(disk, &path, there, limit)?;
-        let mut found = frames(disk, &path, geometry, (from, limit), (&unwritten, marks))?;
+        let mut found =
+            Window::new(disk, &path).frames(geometry, from, limit, &unwritten, marks)?;
         trust_if_continued(&mut found, disk, directory, recording, (files, base))?;
         if let Some(loss) = Loss::in_segment(&found, path, base, limit) {
             return Ok(Some(loss));
@@ -222,7 +224,11 @@ fn trust_if_continued(
     let path = path_of(directory, recording.id, next);
     let from = first_frame(geometry, recording.start_position, next);
     let (unwritten, marks) = (UnwrittenRanges::default(), FrameExpectations::default());
-    if frames(disk, &path, geometry, (from, 1), (&unwritten, marks))?.end > 0 {
+    if Window::new(disk, &path)
+        .frames(geometry, from, 1, &unwritten, marks)?
+        .end
+        > 0
+    {
         found.doubtful = None;
     }
     Ok(())

@@ -111,7 +111,7 @@ pub(super) fn walk_marked(
     let limit = u64::from(geometry.segment_length().unsigned_abs());
     let unwritten = UnwrittenRanges::of(disk, path, limit)?;
     let mut file = Window::new(disk, path);
-    let found = file.frames(geometry, (from, limit), (&unwritten, marks))?;
+    let found = file.frames(geometry, from, limit, &unwritten, marks)?;
     let Frames { end, last, .. } = found;
     if let Some(begin) = found.doubtful {
         return Ok(Tail::Doubtful { begin, end });
@@ -137,17 +137,6 @@ pub(super) struct Frames {
     last: Option<FrameAt>,
 }
 
-/// Scans the intact frames that start between `from` and the file offset `limit`.
-pub(super) fn frames(
-    disk: &dyn Disk,
-    path: &Path,
-    geometry: &Geometry,
-    (from, limit): (SegmentPlace, u64),
-    (unwritten, marks): (&UnwrittenRanges, FrameExpectations),
-) -> io::Result<Frames> {
-    Window::new(disk, path).frames(geometry, (from, limit), (unwritten, marks))
-}
-
 /// Returns whether the frames are contiguous from `from` on, and one of them ends exactly at the
 /// file offset `end`.
 ///
@@ -160,13 +149,8 @@ pub fn has_frames_up_to(
     from: SegmentPlace,
     end: u64,
 ) -> io::Result<bool> {
-    let found = frames(
-        disk,
-        path,
-        geometry,
-        (from, end),
-        (&UnwrittenRanges::default(), FrameExpectations::default()),
-    )?;
+    let (unwritten, marks) = (UnwrittenRanges::default(), FrameExpectations::default());
+    let found = Window::new(disk, path).frames(geometry, from, end, &unwritten, marks)?;
     Ok(found.end == end)
 }
 
@@ -241,11 +225,13 @@ impl<'a> Window<'a> {
     }
 
     /// Scans the contiguous frames that start before `limit`, and returns the last one and its end.
-    fn frames(
+    pub(super) fn frames(
         &mut self,
         geometry: &Geometry,
-        (from, limit): (SegmentPlace, u64),
-        (unwritten, marks): (&UnwrittenRanges, FrameExpectations),
+        from: SegmentPlace,
+        limit: u64,
+        unwritten: &UnwrittenRanges,
+        marks: FrameExpectations,
     ) -> io::Result<Frames> {
         let (mut end, mut last) = (from.offset, None);
         // The previous data frame's checksum, if it was correct. Only then is a mismatch suspect,

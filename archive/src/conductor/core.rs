@@ -8,7 +8,7 @@ use taranis_runtime::{
     __private::{Readiness, Schedule},
     clock::Now,
     composite,
-    cycle::{Cycle, Rng},
+    cycle::Cycle,
     scheduler::{Depth, Probe},
 };
 use taranis_transport::client::{Aeron, Subscription};
@@ -70,8 +70,9 @@ impl ConductorState {
         file: CatalogFile,
         control: Vec<Subscription>,
         events: Option<Events>,
-        (rng, now): (Rng, Now),
+        cycle: &mut Cycle<'_>,
     ) -> Self {
+        let now = cycle.now;
         let archive_id = setup.settings.archive_id;
         let archive_id = archive_id.unwrap_or_else(|| aeron.next_correlation_id());
         let counters = Counters::add(&aeron, archive_id, &mut setup);
@@ -98,7 +99,7 @@ impl ConductorState {
             replications: Replications::default(),
             segments,
             listings: Listings::default(),
-            tokens: Tokens::new(setup.token_key, rng),
+            tokens: Tokens::new(setup.token_key, cycle.rng.fork()),
             counters,
             schedule: Schedule {
                 is_busy: true,

@@ -31,6 +31,7 @@ use crate::{
         repair::{RepairError, Rules, repair},
     },
     context::{Context, TornTail},
+    mark,
     mark::{ArchiveMark, ArchiveMarkError},
     recorder::{Evidence, Progress, RecordingSession, progress},
     replayer::ReplaySession,
@@ -200,9 +201,15 @@ impl ArchiveSetup {
         // Check the catalog's format before opening the mark file. Both reject an old format, but
         // only the catalog's error says how to convert it.
         catalog::setup::must_not_be_old(disk, directory)?;
-        let described = (&settings, &*client.aeron_dir);
-        let mark =
-            ArchiveMark::activate((&mut *disk, names.as_ref()), directory, described, owners)?;
+        let activation = mark::activation(owners);
+        let mark = ArchiveMark::activate(
+            disk,
+            names.as_ref(),
+            directory,
+            &settings,
+            &client.aeron_dir,
+            activation,
+        )?;
         match recover(&context, disk, names.as_ref(), now) {
             Ok((catalog, progress, repaired)) => Ok(Self {
                 context,

@@ -272,7 +272,7 @@ impl Starting {
             subscribe.file,
             subscribe.done,
             subscribe.events,
-            (cycle.rng.fork(), cycle.now),
+            cycle,
         );
         (subscribe.client, Box::new(core))
     }

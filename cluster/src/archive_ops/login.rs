@@ -35,9 +35,9 @@ impl fmt::Debug for Credentials {
 /// The connection settings and credentials for an archive.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ArchiveLogin {
-    pub(crate) context: ArchiveContext,
+    context: ArchiveContext,
     /// If set, these override the credentials in `context`.
-    pub(crate) credentials: Option<Credentials>,
+    credentials: Option<Credentials>,
 }
 
 impl ArchiveLogin {
@@ -46,6 +46,14 @@ impl ArchiveLogin {
             context,
             credentials: None,
         }
+    }
+
+    pub(crate) const fn context(&self) -> &ArchiveContext {
+        &self.context
+    }
+
+    pub(crate) fn set_credentials(&mut self, credentials: Option<Credentials>) {
+        self.credentials = credentials;
     }
 
     /// Returns a login with the same supplier of credentials and a different context.

@@ -109,7 +109,7 @@ impl Origin {
             dst_recording_id: own.unwrap_or(-1),
             stop_position: to,
             src_control_channel: &self.control_channel,
-            src_control_stream_id: self.login.context.control_stream_id,
+            src_control_stream_id: self.login.context().control_stream_id,
             live_destination: "",
             replication_channel: response_channel.unwrap_or(&self.replication_channel),
         };

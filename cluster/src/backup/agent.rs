@@ -96,7 +96,7 @@ impl ClusterBackup {
     #[must_use]
     pub fn with_archive_credentials(mut self, credentials: Option<Credentials>) -> Self {
         if let Stage::Starting(starting) = &mut self.stage {
-            starting.contexts.archive.credentials = credentials;
+            starting.contexts.archive.set_credentials(credentials);
         }
         self
     }

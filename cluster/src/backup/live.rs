@@ -111,12 +111,12 @@ impl Live {
         let origin = ctx.contexts.origin(&source.member, ctx.archive.routes())?;
         let context = ArchiveContext {
             control_channel: origin.control_channel,
-            control_stream_id: origin.login.context.control_stream_id,
+            control_stream_id: origin.login.context().control_stream_id,
             control_response_channel: origin
                 .response_channel
                 .unwrap_or_else(|| ctx.contexts.any_port()),
             message_timeout: ctx.contexts.backup.progress_timeout,
-            credentials: origin.login.context.credentials.clone(),
+            credentials: origin.login.context().credentials.clone(),
             client_name: ctx.contexts.name(),
             ..ArchiveContext::default()
         };

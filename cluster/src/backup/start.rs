@@ -206,7 +206,7 @@ impl Starting {
         self.contexts.archive.with(ArchiveContext {
             message_timeout: Nanos(i64::MAX),
             client_name: self.contexts.name(),
-            ..self.contexts.archive.context.clone()
+            ..self.contexts.archive.context().clone()
         })
     }
 }

@@ -159,7 +159,7 @@ impl ConsensusModule {
     #[must_use]
     pub fn with_archive_credentials(mut self, credentials: Option<Credentials>) -> Self {
         if let Stage::Starting(starting) = &mut self.stage {
-            starting.archive.credentials = credentials;
+            starting.archive.set_credentials(credentials);
         }
         self
     }

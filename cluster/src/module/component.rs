@@ -22,10 +22,16 @@ use super::{
     peers::Peers,
     services::{Services, replays::Replays, requests::ServiceRequests},
     sessions::Sessions,
+    snapshot::install::NoteFile,
 };
 use crate::{
-    archive_ops::{link::ArchiveLink, login::ArchiveLogin, recording::LogRecording},
+    archive_ops::{
+        garbage::Garbage, link::ArchiveLink, login::ArchiveLogin, recording::LogRecording,
+    },
     consensus::{members::Member, quorum::Committed, roster::Membership},
+    storage::{
+        identity_files::IdentityFiles, recording_log::RecordingLog, roster_file::RosterFile,
+    },
 };
 
 macro_rules! resources {
@@ -33,6 +39,8 @@ macro_rules! resources {
         /// What a member's components can borrow.
         pub(crate) struct Resources {
             $($(#[$doc])* pub(super) $field: $type,)+
+            /// It does the I/O of all files. A component borrows single files: see `place!`.
+            pub(super) files: ModuleFiles,
         }
 
         /// The type of each resource, under the name of its field.
@@ -41,6 +49,13 @@ macro_rules! resources {
             use super::*;
 
             $(pub(crate) type $field = $type;)+
+
+            pub(crate) type recording_log = RecordingLog;
+            pub(crate) type garbage = Garbage;
+            pub(crate) type install_note = NoteFile;
+            pub(crate) type identity_files = IdentityFiles;
+            /// `None` if the members are static.
+            pub(crate) type roster_file = Option<RosterFile>;
         }
     };
 }
@@ -70,7 +85,6 @@ resources! {
     now: Now,
     peers: Peers,
     sessions: Sessions,
-    files: ModuleFiles,
     counters: ModuleCounters,
     control: Control,
     /// Components only read it. They give it inputs through `outbox`.
@@ -83,6 +97,29 @@ resources! {
     rng: Rng,
     outbox: Outbox,
 }
+
+/// Expands to a resource's place in [`Resources`].
+macro_rules! place {
+    ($all:ident.recording_log) => {
+        $all.files.log
+    };
+    ($all:ident.garbage) => {
+        $all.files.garbage
+    };
+    ($all:ident.install_note) => {
+        $all.files.snapshot_install
+    };
+    ($all:ident.identity_files) => {
+        $all.files.identity
+    };
+    ($all:ident.roster_file) => {
+        $all.files.roster
+    };
+    ($all:ident.$field:ident) => {
+        $all.$field
+    };
+}
+pub(crate) use place;
 
 /// Declares a struct with the lifetime `'a`, which borrows the named fields of [`Resources`]: the
 /// first list mutably, and the second for reading.
@@ -98,8 +135,8 @@ macro_rules! needs {
             #[inline]
             fn from(all: &'a mut $crate::module::component::Resources) -> Self {
                 Self {
-                    $($changed: &mut all.$changed,)+
-                    $($read: &all.$read,)+
+                    $($changed: &mut $crate::module::component::place!(all.$changed),)+
+                    $($read: &$crate::module::component::place!(all.$read),)+
                 }
             }
         }

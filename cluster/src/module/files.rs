@@ -21,7 +21,7 @@ use crate::{
         election::{NodeStateEntry, Outcome, Ticket},
         proposed::TermProposed,
         roster::{Incarnation, Standing, Stored},
-        term_history::{Change, PlannedHistory},
+        term_history::Change,
     },
     storage::{
         identity_files::IdentityFiles,
@@ -290,19 +290,5 @@ impl ModuleFiles {
             timestamp,
         };
         self.log.write(ticket, change, stamp);
-    }
-
-    pub(super) fn replace_term_history(
-        &mut self,
-        ticket: Ticket,
-        term_history: PlannedHistory,
-        recording_id: i64,
-        timestamp: i64,
-    ) {
-        let stamp = Stamp {
-            recording_id,
-            timestamp,
-        };
-        self.log.replace(ticket, term_history, stamp);
     }
 }

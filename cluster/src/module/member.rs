@@ -287,7 +287,7 @@ impl RunningMember {
         );
         if let Some(membership) = &all.membership {
             let sender = membership.sender(all.election.common(), all.election.state());
-            all.peers.identity.sender = Some(sender);
+            all.peers.send_as(sender);
         }
         if effects.iter().any(|it| matches!(it, Effect::Enter { .. })) {
             // Unsent messages belong to the previous state, and this step's messages to the new

@@ -65,7 +65,7 @@ impl RunningMember {
                 all.outbox.publish(Event::Effect(effect));
             }
             Effect::Replicate { .. } | Effect::TakeSnapshot { .. } => {
-                all.archive.routes().identity = all.peers.identity.identity();
+                all.archive.routes().identity = all.peers.identity().identity();
                 all.outbox.publish(Event::Effect(effect));
             }
             Effect::CheckLadder { .. }

@@ -197,16 +197,25 @@ pub(crate) fn archive(
     ))
 }
 
-/// Builds a consensus module's agent, preceded by its client conductor. `before` identifies the
-/// previous holders of the cluster directory's lock.
+/// What a consensus module, a backup and a service container start with.
+pub(crate) struct ComponentStart<'a> {
+    pub(crate) settings: &'a NodeSettings,
+    pub(crate) environment: &'a mut Environment,
+    /// The previous holders of the cluster directory's lock.
+    pub(crate) before: Predecessors,
+    pub(crate) halt: Halt,
+    pub(crate) credentials: &'a CredentialOverrides,
+}
+
+/// Builds a consensus module's agent, preceded by its client conductor.
 pub(crate) fn module(
-    settings: &NodeSettings,
-    environment: &mut Environment,
+    start: ComponentStart<'_>,
     (aeron, conductor): Connected,
-    (files, before, access_control): (ModuleFiles, Predecessors, AccessControl),
-    (halt, departure): (Halt, Departure),
-    credential_overrides: &CredentialOverrides,
+    files: ModuleFiles,
+    access_control: AccessControl,
+    departure: Departure,
 ) -> Result<(Agents, MarkRelay), NodeError> {
+    let (settings, environment) = (start.settings, start.environment);
     check_network(
         settings,
         environment,
@@ -217,15 +226,15 @@ pub(crate) fn module(
     let context = settings.cluster.context.clone();
     let archive = archive_client(settings);
     let spec = context.mark(&settings.aeron_dir(), archive.control_stream_id);
-    let owners = (environment.me, before);
+    let owners = (environment.me, start.before);
     let page_size = aeron.file_page_size();
     let mut mark = ClusterMark::create(&spec, page_size, &*environment.names, owners)?;
     let relay = mark.relay();
     let module = ConsensusModule::new(aeron, (context, archive), files, Some(mark))?;
     let module = module
         .with_archive_in(settings.archive.storage.dir.clone())
-        .with_archive_credentials(credential_overrides.to_archives.clone())
-        .with_halt(halt)
+        .with_archive_credentials(start.credentials.to_archives.clone())
+        .with_halt(start.halt)
         .departing(departure)
         .with_callers(settings.callers.clone())
         .with_access_control(access_control);
@@ -240,12 +249,11 @@ pub(crate) fn module(
 /// run on the same threads. `before` identifies the previous holders of the cluster directory's
 /// lock.
 pub(super) fn backup(
-    settings: &NodeSettings,
-    environment: &mut Environment,
+    start: ComponentStart<'_>,
     (aeron, conductor): Connected,
-    (identity, before): (IdentityFiles, Predecessors),
-    credential_overrides: &CredentialOverrides,
+    identity: IdentityFiles,
 ) -> Result<(Agents, MarkRelay), NodeError> {
+    let (settings, environment) = (start.settings, start.environment);
     check_network(
         settings,
         environment,
@@ -259,7 +267,7 @@ pub(super) fn backup(
         member_id: NONE,
         ..context.mark(&settings.aeron_dir(), archive.control_stream_id)
     };
-    let owners = (environment.me, before);
+    let owners = (environment.me, start.before);
     let page_size = aeron.file_page_size();
     // Create the mark file first. That fails if the directory belongs to a member, whose other
     // files must not be touched.
@@ -277,8 +285,8 @@ pub(super) fn backup(
         .with_identity(identity)
         .with_garbage(garbage)
         .with_known_members(known)
-        .with_credentials(credential_overrides.to_members.clone())
-        .with_archive_credentials(credential_overrides.to_archives.clone());
+        .with_credentials(start.credentials.to_members.clone())
+        .with_archive_credentials(start.credentials.to_archives.clone());
     let agents: Agents = vec![
         ("consensus-client", Box::new(conductor)),
         (MODULE_ROLE, Box::new(backup)),
@@ -286,24 +294,23 @@ pub(super) fn backup(
     Ok((agents, relay))
 }
 
-/// Builds a service container's agent, preceded by its client conductor. `before` identifies the
-/// previous holders of the cluster directory's lock.
+/// Builds a service container's agent, preceded by its client conductor.
 pub(crate) fn service(
-    (settings, context): (&NodeSettings, ServiceContext),
-    environment: &Environment,
+    start: ComponentStart<'_>,
     (aeron, conductor): Connected,
-    (service, before, halt): (Box<dyn ClusteredService>, Predecessors, Halt),
-    credential_overrides: &CredentialOverrides,
+    context: ServiceContext,
+    service: Box<dyn ClusteredService>,
 ) -> Result<(Agents, MarkRelay), NodeError> {
+    let (settings, environment) = (start.settings, start.environment);
     let (client_role, role) = service_roles(context.service_id);
     let spec = context.mark(&settings.aeron_dir());
-    let owners = (environment.me, before);
+    let owners = (environment.me, start.before);
     let page_size = aeron.file_page_size();
     let mut mark = ClusterMark::create(&spec, page_size, &*environment.names, owners)?;
     let relay = mark.relay();
     let container = ServiceContainer::new(aeron, context, Some(mark), service)?
-        .with_halt(halt)
-        .with_archive_credentials(credential_overrides.to_archives.clone())
+        .with_halt(start.halt)
+        .with_archive_credentials(start.credentials.to_archives.clone())
         .with_archive(archive_client(settings))?;
     let agents: Agents = vec![
         (client_role, Box::new(conductor)),

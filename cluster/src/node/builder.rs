@@ -371,14 +371,9 @@ impl NodeBuilder {
             archive_directory,
         );
         let files = agents::module_files(settings, &mut self.environment, archive_directory)?;
-        let made = agents::module(
-            settings,
-            &mut self.environment,
-            connected,
-            (files, before, access_control),
-            (self.halt.clone(), self.departure.clone()),
-            &self.security.credentials,
-        )?;
+        let departure = self.departure.clone();
+        let start = self.component_start(settings, before);
+        let made = agents::module(start, connected, files, access_control, departure)?;
         self.add_marked(made);
         self.agents.extend(admin);
         Ok(())
@@ -407,13 +402,7 @@ impl NodeBuilder {
             self.archive_directory.as_deref(),
         )
         .map_err(ModuleError::from)?;
-        let made = agents::backup(
-            settings,
-            &mut self.environment,
-            connected,
-            (identity, before),
-            &self.security.credentials,
-        )?;
+        let made = agents::backup(self.component_start(settings, before), connected, identity)?;
         self.add_marked(made);
         Ok(())
     }
@@ -505,16 +494,24 @@ impl NodeBuilder {
         before: Predecessors,
     ) -> Result<(), NodeError> {
         let connected = self.connect(settings, &context.name())?;
-        let its = (service, before, self.halt.clone());
-        let made = agents::service(
-            (settings, context),
-            &self.environment,
-            connected,
-            its,
-            &self.security.credentials,
-        )?;
+        let start = self.component_start(settings, before);
+        let made = agents::service(start, connected, context, service)?;
         self.add_marked(made);
         Ok(())
+    }
+
+    fn component_start<'a>(
+        &'a mut self,
+        settings: &'a NodeSettings,
+        before: Predecessors,
+    ) -> agents::ComponentStart<'a> {
+        agents::ComponentStart {
+            settings,
+            environment: &mut self.environment,
+            before,
+            halt: self.halt.clone(),
+            credentials: &self.security.credentials,
+        }
     }
 
     /// Adds a component's agents, and the relay that carries its heartbeat to its mark file.

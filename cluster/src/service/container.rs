@@ -168,14 +168,14 @@ impl ServiceContainer {
                 });
             }
         }
-        self.archive.context = archive;
+        self.archive = self.archive.with(archive);
         Ok(self)
     }
 
     /// Sets the credentials to present to the archive, in place of those in the archive context.
     #[must_use]
     pub fn with_archive_credentials(mut self, credentials: Option<Credentials>) -> Self {
-        self.archive.credentials = credentials;
+        self.archive.set_credentials(credentials);
         self
     }
 
@@ -194,7 +194,7 @@ impl ServiceContainer {
                 "{IPC}?term-length=64k|alias=sc-{service_id}-archive-ctrl-{direction}-cluster-{cluster_id}"
             )
         };
-        let archive = &self.archive.context;
+        let archive = self.archive.context();
         self.archive.with(ArchiveContext {
             control_channel: channel(&archive.control_channel, "req"),
             control_response_channel: channel(&archive.control_response_channel, "resp"),

@@ -38,8 +38,71 @@ fn implemented_type(line: &str) -> Option<&str> {
     path.rsplit("::").next()
 }
 
-/// Returns the types with methods in too many files. An `impl` block belongs to the nearest type of
-/// its name.
+/// Splits a list at the commas that stand outside brackets.
+fn elements(list: &str) -> Vec<&str> {
+    let (mut depth, mut before) = (0, ' ');
+    let is_separator = |c: char| {
+        let is_arrow = std::mem::replace(&mut before, c) == '-';
+        depth += i32::from("([{<".contains(c)) - i32::from(")]}>".contains(c) && !is_arrow);
+        c == ',' && depth == 0
+    };
+    let all = list.split(is_separator).map(str::trim);
+    all.filter(|it| !it.is_empty()).collect()
+}
+
+/// A function in a source text.
+struct Function<'a> {
+    /// Its line, up to its name.
+    head: &'a str,
+    /// The pattern and the type of each parameter.
+    parameters: Vec<(&'a str, &'a str)>,
+    /// The text from its parameters to the end of the top-level item.
+    body: &'a str,
+}
+
+/// Returns the functions of a file, without those of its unit tests.
+fn functions(text: &str) -> Vec<Function<'_>> {
+    let text = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
+    let found = text.match_indices("fn ").filter_map(|(at, _)| {
+        let head = &text[text[..at].rfind('\n').map_or(0, |it| it + 1)..at];
+        let rest = text[at..].split_once('(')?.1;
+        let mut depth = 1;
+        let end = rest.find(|c| {
+            depth += i32::from(c == '(') - i32::from(c == ')');
+            depth == 0
+        })?;
+        let parameters = elements(&rest[..end]).into_iter();
+        (!head.contains("//")).then(|| Function {
+            head,
+            parameters: parameters
+                .map(|it| it.split_once(": ").unwrap_or((it, "")))
+                .collect(),
+            body: rest[end..].split("\n}\n").next().unwrap(),
+        })
+    });
+    found.collect()
+}
+
+/// Returns the type `T` if `function` is a method in all but name: a free function whose first
+/// parameter is `&mut T`, and which uses that type's fields.
+fn disguised_receiver<'a>(function: &Function<'a>) -> Option<&'a str> {
+    let (name, type_name) = function.parameters.first()?;
+    let type_name = type_name
+        .strip_prefix("&mut ")
+        .or_else(|| type_name.strip_prefix("&'a mut "))?;
+    let code: String = function.body.split_whitespace().collect();
+    let is_name = |c: char| c.is_alphanumeric() || c == '_';
+    let uses_field = (code.split(&format!("{name}.")).skip(1))
+        .any(|rest| !rest.trim_start_matches(is_name).starts_with('('));
+    let type_name = type_name.split('<').next();
+    type_name.filter(|_| uses_field && !function.head.starts_with(' '))
+}
+
+/// The driver conductor's `Context` is what a duty cycle lends to every component, as `Cycle` is.
+const ENVIRONMENT: &str = "transport/src/driver/conductor/context.rs";
+
+/// Returns the types with methods in too many files. An `impl` block, or a disguised method outside
+/// the test kit, belongs to the nearest type of its name.
 fn spread_types(texts: &[(String, String)]) -> Vec<String> {
     let lines = || {
         texts
@@ -53,7 +116,13 @@ fn spread_types(texts: &[(String, String)]) -> Vec<String> {
         }
     }
     let mut files: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
-    for (file, name) in lines().filter_map(|(file, line)| Some((file, implemented_type(line)?))) {
+    let blocks = lines().filter_map(|(file, line)| Some((file, implemented_type(line)?)));
+    let product = texts.iter().filter(|(file, _)| !is_test_code(file));
+    let disguised = product.flat_map(|(file, text)| {
+        let all = functions(text).into_iter();
+        all.filter_map(|it| Some((&**file, disguised_receiver(&it)?)))
+    });
+    for (file, name) in blocks.chain(disguised.filter(|it| declarations.contains_key(it.1))) {
         let shared = |home: &&&str| {
             home.split('/')
                 .zip(file.split('/'))
@@ -68,7 +137,9 @@ fn spread_types(texts: &[(String, String)]) -> Vec<String> {
             .or_default()
             .insert(file);
     }
-    files.retain(|(_, home), files| files.len() > FILES_PER_TYPE && !home.starts_with(ELECTION));
+    files.retain(|(_, home), files| {
+        files.len() > FILES_PER_TYPE && !home.starts_with(ELECTION) && *home != ENVIRONMENT
+    });
     files
         .iter()
         .map(|((name, home), files)| format!("{name} of {home}: {files:?}"))
@@ -92,11 +163,56 @@ fn no_type_has_methods_in_more_than_three_files() {
     assert_eq!(made_up("impl Big<()> {"), 1);
     assert_eq!(made_up("impl Drop for Big<()> {"), 0);
     assert_eq!(made_up("enum Big {\nimpl Big {"), 0);
+    assert_eq!(
+        made_up("fn f(big: &mut Big<u8>) {\n    big.count += 1;\n}\n"),
+        1
+    );
+    assert_eq!(
+        made_up("fn f(big: &mut Big<u8>) {\n    big.add(1);\n}\n"),
+        0
+    );
     for crate_name in CRATES {
         let mut product = sources(crate_name);
         product.retain(|(file, _)| file.contains("/src/"));
         assert_eq!(spread_types(&product), [""; 0]);
     }
+}
+
+fn is_test_code(file: &str) -> bool {
+    file.contains("tests") || file.contains("/testkit/")
+}
+
+/// Clippy's limit, which counts a tuple as one.
+const PARAMETERS_MAX: usize = 6;
+
+/// Returns the number of private functions with too many parameters, if a tuple counts as its
+/// elements.
+fn crowded_functions(text: &str) -> usize {
+    let width = |(_, type_name): &(&str, &str)| {
+        let tuple = type_name
+            .strip_prefix('(')
+            .and_then(|it| it.strip_suffix(')'));
+        tuple.map_or(1, |list| elements(list).len())
+    };
+    let private = functions(text)
+        .into_iter()
+        .filter(|it| !it.head.contains("pub "));
+    private
+        .filter(|it| it.parameters.iter().map(width).sum::<usize>() > PARAMETERS_MAX)
+        .count()
+}
+
+#[test]
+fn tuples_hide_no_parameters() {
+    let text =
+        |last| format!("fn f(&self, (a, b): (u8, Map<u8, u8>), c: (u8, u8), d: {last}) {{}}");
+    assert_eq!(crowded_functions(&text("impl Fn(u8, u8) -> u8")), 0);
+    assert_eq!(crowded_functions(&text("(u8, u8)")), 1);
+    let mut all: Vec<_> = CRATES.into_iter().flat_map(sources).collect();
+    all.retain(|(file, text)| {
+        file.contains("/src/") && !is_test_code(file) && crowded_functions(text) > 0
+    });
+    assert_eq!(all.iter().map(|it| &it.0).collect::<Vec<_>>(), [""; 0]);
 }
 
 /// The folders of `cluster/src`. Each may use only those before it.
@@ -222,7 +338,7 @@ fn module_sources() -> Vec<(String, String)> {
 /// The number of components that may change one resource.
 const WRITERS_PER_RESOURCE: usize = 10;
 /// The resources that only take what a component sends.
-const SINKS: [&str; 3] = ["faults", "outbox", "peers"];
+const SINKS: [&str; 2] = ["faults", "outbox"];
 
 #[test]
 fn few_components_change_the_same_resource() {
@@ -252,4 +368,46 @@ fn each_activity_is_set_by_one_component() {
     assert!(setters.len() > 10, "{setters:?}");
     setters.retain(|_, files| files.len() > 1);
     assert_eq!(setters, BTreeMap::new());
+}
+
+#[test]
+fn a_resource_has_no_field_that_is_open_beyond_its_own_folder() {
+    let texts = sources("cluster");
+    let list = &texts
+        .iter()
+        .find(|it| it.0.ends_with("module/component.rs"))
+        .unwrap()
+        .1;
+    let list = list
+        .split("\nresources! {")
+        .nth(1)
+        .unwrap()
+        .split("\n}")
+        .next()
+        .unwrap();
+    // Components only read the settings and the member's entry.
+    let is_data = |name: &&str| ["ModuleContext", "Member"].contains(name);
+    let types = list
+        .lines()
+        .filter_map(|it| it.strip_suffix(',')?.split(": ").nth(1));
+    let mut checked = 0;
+    for name in types.filter(|it| !is_data(it)) {
+        let homes = texts
+            .iter()
+            .filter(|it| it.0.contains("/module/") || it.0.contains("/archive_ops/"));
+        for (file, text) in homes {
+            let Some((_, rest)) = text.split_once(&format!("struct {name} {{")) else {
+                continue;
+            };
+            let is_nested = file.matches('/').count() > 3 && !file.ends_with("/mod.rs");
+            let fields = rest.split("\n}").next().unwrap().lines();
+            let mut open = fields.filter(|it| it.starts_with("    pub"));
+            assert!(
+                open.all(|it| is_nested && it.contains("pub(super)")),
+                "{name} in {file}"
+            );
+            checked += 1;
+        }
+    }
+    assert!(checked > 15, "{checked}");
 }

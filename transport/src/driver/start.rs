@@ -208,8 +208,8 @@ impl MediaDriver {
         let cnc = create_cnc(&settings, &directory, names, (now, pid))?;
         let loss_report = create_loss_report(&settings, &directory, names)?;
         let mut counters = create_counters(&settings, &cnc, now)?;
-        let look_ups = create_look_ups(&settings, &mut counters, now)?;
-        let gossip = create_gossip(&settings, &mut counters, now)?;
+        let look_ups = create_look_ups(&settings, &mut counters)?;
+        let gossip = create_gossip(&settings, &mut counters)?;
         let (events, event_log) = EventLog::open(&settings);
         let mut reply = create_reply(&cnc, &counters, events)?;
         for refusal in gossip.iter().flat_map(Gossip::refusals) {
@@ -403,11 +403,10 @@ fn create_counters(
 fn create_look_ups(
     settings: &DriverSettings,
     counters: &mut DriverCounters,
-    now: Now,
 ) -> Result<LookUps, StartError> {
     let rows = settings.name_rows();
     let rows = rows.map_err(|error| StartError::Settings(vec![error]))?;
-    let table = rows.map(|rows| NameTable::new(rows, counters, now.epoch_ms()));
+    let table = rows.map(|rows| NameTable::new(rows, counters));
     let table = table.transpose();
     let table = table.map_err(|refusal| StartError::Layout(refusal.text().to_owned()))?;
     let time = StallTracker::new(
@@ -421,11 +420,10 @@ fn create_look_ups(
 fn create_gossip(
     settings: &DriverSettings,
     counters: &mut DriverCounters,
-    now: Now,
 ) -> Result<Option<Gossip>, StartError> {
     let gossip = settings.gossip();
     let gossip = gossip.map_err(|error| StartError::Settings(vec![error]))?;
-    let gossip = gossip.map(|gossip| Gossip::new(gossip, counters, now.epoch_ms()));
+    let gossip = gossip.map(|gossip| Gossip::new(gossip, counters));
     let refused = |refusal: Refusal| StartError::Layout(refusal.text().to_owned());
     gossip.transpose().map_err(refused)
 }

@@ -3,9 +3,10 @@
 use std::collections::VecDeque;
 
 use super::{
-    MEMBERS_MAX, Roster, Stamp,
+    MEMBERS_MAX, Stamp,
     membership::{Action, Options},
-    view::{Role, Trailers, View},
+    plan::Facts,
+    view::{Role, View},
 };
 use crate::consensus::members::Member;
 
@@ -107,10 +108,16 @@ impl Gossip {
     /// Sends the roster to the nodes that need it.
     pub(super) fn spread(
         &mut self,
-        (roster, is_settled): (&Roster, bool),
-        (view, trailers, options): (&View, &Trailers, &Options),
+        facts: Facts<'_>,
+        is_settled: bool,
         out: &mut VecDeque<Action>,
     ) {
+        let Facts {
+            roster,
+            view,
+            trailers,
+            options,
+        } = facts;
         let silent_ns = view.now_ns - options.timeout_ns;
         for link in &mut self.links {
             let id = link.id();

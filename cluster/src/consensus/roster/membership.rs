@@ -527,9 +527,13 @@ impl Membership {
         }
         if let Some(roster) = self.stored.roster() {
             let is_settled = self.leader.as_ref().is_some_and(|it| it.is_settled(roster));
-            let facts = (view, &self.trailers, &self.options);
-            self.gossip
-                .spread((roster, is_settled), facts, &mut self.actions);
+            let facts = Facts {
+                roster,
+                view,
+                trailers: &self.trailers,
+                options: &self.options,
+            };
+            self.gossip.spread(facts, is_settled, &mut self.actions);
             if self.removed_by == Some(roster.stamp) && !self.is_storing {
                 self.removed_by = None;
                 self.actions.push_back(Action::Leave);

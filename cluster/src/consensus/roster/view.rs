@@ -42,7 +42,7 @@ pub(crate) struct View {
     own_id: i32,
     pub(super) is_impaired: bool,
     /// Whether this leader is transferring its leadership or stopping the cluster.
-    pub(super) is_leaving: bool,
+    pub(crate) is_leaving: bool,
     /// The position up to which the log may have been acknowledged to clients.
     pub(crate) commit: i64,
     pub(crate) reports: Vec<Report>,
@@ -57,9 +57,10 @@ pub(crate) struct View {
 impl View {
     pub(crate) fn update(
         &mut self,
-        (common, state, settings): (&Common, &State, &Settings),
+        common: &Common,
+        state: &State,
+        settings: &Settings,
         append: Recorded,
-        is_leaving: bool,
         now_ns: i64,
     ) {
         let contact_ns = settings
@@ -67,7 +68,7 @@ impl View {
             .saturating_mul(CONTACT_INTERVALS)
             .min(settings.leader_heartbeat_timeout_ns);
         (self.now_ns, self.contact_since_ns) = (now_ns, now_ns.saturating_sub(contact_ns));
-        (self.own_id, self.is_leaving) = (settings.member_id, is_leaving);
+        self.own_id = settings.member_id;
         (self.is_impaired, self.commit) = (common.is_impaired(), common.commit());
         self.reports.clear();
         self.role = match (state, state.leading()) {

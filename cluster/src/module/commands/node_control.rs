@@ -44,7 +44,7 @@ impl NodeToggle {
 
 needs! {
     struct ValidationNeeds;
-    mut: archive, files, faults, outbox;
+    mut: archive, recording_log, faults, outbox;
     ref: context, now, counters, control, election;
 }
 
@@ -87,7 +87,7 @@ impl Component for Validation {
         let begins = self.has_input(needs, now);
         if begins {
             needs.counters.set_validation_outcome(OrderOutcome::Done);
-            self.sets = Some(needs.files.log.snapshots(needs.context.service_count));
+            self.sets = Some(needs.recording_log.snapshots(needs.context.service_count));
             self.request = Request::Unsent;
         }
         Ok(begins.into())
@@ -132,7 +132,7 @@ impl Validation {
             .last_mut()
             .and_then(|set| Some((*set.parts.last()?, set)))
         else {
-            return needs.files.log.is_idle();
+            return needs.recording_log.is_idle();
         };
         match needs.archive.describe(request, part.recording_id) {
             Ok(None) => return false,
@@ -140,7 +140,7 @@ impl Validation {
                 set.parts.pop();
             }
             Ok(Some(_)) => {
-                needs.files.log.invalidate_snapshot(set.at);
+                needs.recording_log.invalidate_snapshot(set.at);
                 needs.outbox.publish(Event::SnapshotLost);
                 needs.faults.report(ModuleError::SnapshotLost {
                     log_position: set.at.log_position,

@@ -364,7 +364,7 @@ impl Log {
         let (convention, fragment_limit) = (self.convention, self.fragment_limit);
         let mut read = Read::default();
         let mut failed = None;
-        let mut torn = sessions.callers.table.torn_entry();
+        let mut torn = sessions.callers().torn_entry();
         let mut on_event =
             |event: Fragment<'_>| match follow(&event, convention, sessions, requests, time) {
                 Ok(None) => Action::Continue,
@@ -386,7 +386,7 @@ impl Log {
                     }
                     assembler.on_controlled_fragment(fragment, &mut on_event)
                 });
-        sessions.callers.table.on_polled(torn);
+        sessions.callers_mut().on_polled(torn);
         read.fragments = fragments;
         if let Some(error) = failed {
             return Err(error);
@@ -423,7 +423,10 @@ fn follow(
             return begin(&term, convention).map(|term| Some(Event::Term(term)));
         }
         LogEvent::ClusterActionRequest(action) => return Ok(Some(Event::Action(action))),
-        LogEvent::Unknown(_) => (sessions.callers.on_entry(event.payload)).map_err(unreadable)?,
+        LogEvent::Unknown(_) => sessions
+            .callers_mut()
+            .on_entry(event.payload)
+            .map_err(unreadable)?,
         // This event comes from older versions of Aeron Cluster.
         LogEvent::MembershipChangeEvent(_) => {}
     }

@@ -21,7 +21,7 @@ use crate::{
 
 needs! {
     struct LogRetentionNeeds;
-    mut: archive, files, faults, outbox;
+    mut: archive, recording_log, faults, outbox;
     ref: context, own, members, recording, now, peers, counters, election;
 }
 
@@ -121,7 +121,7 @@ impl LogRetention {
         let context = needs.context;
         let kept = (context.snapshots_kept, context.service_count);
         let age = context.minimum_age(*needs.now);
-        self.retention.begin(&needs.files.log, kept, age);
+        self.retention.begin(needs.recording_log, kept, age);
         self.held_for = None;
     }
 
@@ -130,7 +130,7 @@ impl LogRetention {
         let retention = &mut self.retention;
         let before = retention.stage();
         let was_busy = retention.is_busy();
-        let log = (&mut needs.files.log, needs.recording.id());
+        let log = (&mut *needs.recording_log, needs.recording.id());
         match retention.poll(needs.archive, log, needs.now.mono_ns) {
             Ok(None) if was_busy && retention.is_idle() => self.failure = None,
             Ok(None) => {}

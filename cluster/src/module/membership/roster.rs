@@ -53,7 +53,7 @@ impl RosterEvent {
 
 needs! {
     struct RosterKeeperNeeds;
-    mut: membership, members, leader_log, peers, files, control, faults, outbox;
+    mut: membership, members, leader_log, peers, roster_file, control, faults, outbox;
     ref: context, own, now, election;
 }
 
@@ -68,15 +68,24 @@ pub(crate) struct RosterKeeper {
 
 /// Returns the identity of the cluster that this node belongs to, or is bound to join.
 fn identity_of(peers: &Peers, members: &MemberList) -> Option<Identity> {
-    peers.identity.confirmed().or_else(|| members.joins_only())
+    peers
+        .identity()
+        .confirmed()
+        .or_else(|| members.joins_only())
 }
 
 /// Updates `view` from the election.
 pub(crate) fn observe(view: &mut View, election: &Election, control: &Control, now_ns: i64) {
     let stops = [Activity::Transfer, Activity::Leaving, Activity::Termination];
-    let is_leaving = stops.into_iter().any(|activity| control.has(activity));
-    let parts = (election.common(), election.state(), election.settings());
-    view.update(parts, election.append(), is_leaving, now_ns);
+    view.is_leaving = stops.into_iter().any(|activity| control.has(activity));
+    let (common, state) = (election.common(), election.state());
+    view.update(
+        common,
+        state,
+        election.settings(),
+        election.append(),
+        now_ns,
+    );
 }
 
 impl Component for RosterKeeper {
@@ -101,7 +110,7 @@ impl Component for RosterKeeper {
     }
 
     fn poll(&mut self, needs: &mut RosterKeeperNeeds<'_>) -> Result<usize, ModuleError> {
-        let (Some(membership), Some(file)) = (&mut *needs.membership, &mut needs.files.roster)
+        let (Some(membership), Some(file)) = (&mut *needs.membership, &mut *needs.roster_file)
         else {
             return Ok(0);
         };
@@ -169,7 +178,7 @@ impl RosterKeeper {
         let own = needs.own;
         match action {
             Action::Store(stored) => {
-                if let Some(file) = &mut needs.files.roster {
+                if let Some(file) = &mut *needs.roster_file {
                     file.store(stored);
                 }
             }
@@ -224,7 +233,7 @@ impl RosterKeeper {
         needs: &mut RosterKeeperNeeds<'_>,
     ) -> Result<(), ModuleError> {
         self.text = roster.to_string();
-        needs.peers.identity.on_roster(roster.identity);
+        needs.peers.on_roster(roster.identity);
         if !needs.members.has_entries_of(&roster) {
             let (id, summary) = (needs.own.id, roster.summary());
             tracing::info!(target: NOTICE, "member {id} has the roster with {summary}");

@@ -35,7 +35,7 @@ use crate::{
 needs! {
     struct BackupQueriesNeeds;
     mut: sessions, peers, outbox;
-    ref: aeron, context, members, recording, log, now, files, control, election;
+    ref: aeron, context, members, recording, log, now, recording_log, control, election;
 }
 
 /// The component that answers the requests of members, backup nodes and standby nodes.
@@ -133,7 +133,7 @@ impl<'a> BackupQueriesNeeds<'a> {
             context: self.context,
             members: self.members.all(),
             log_recording_id: self.recording.id(),
-            log: &self.files.log,
+            log: self.recording_log,
             term_history: self.election.common().term_history(),
             leader: self.election.leader(),
         }
@@ -155,8 +155,8 @@ fn answer_member(
 ) -> Result<(), ModuleError> {
     // If an operator started this log from a snapshot and the log's start is unpurged, offer that
     // snapshot, because the start of the log is useless without it.
-    let is_seed = needs.files.log.is_seeded() && needs.election.common().log_start == 0;
-    if let Some(newest) = needs.files.log.snapshot() {
+    let is_seed = needs.recording_log.is_seeded() && needs.election.common().log_start == 0;
+    if let Some(newest) = needs.recording_log.snapshot() {
         let newest = Rank {
             term: newest.leadership_term_id,
             position: newest.log_position,

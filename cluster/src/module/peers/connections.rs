@@ -1,6 +1,7 @@
 //! Keeps up the streams to the other members: the consensus publications, and the destinations of
 //! the log (09 §5.4, §13.1).
 
+use super::duplicates::DuplicateWatch;
 use crate::module::{
     component::{Component, Due, needs},
     error::ModuleError,
@@ -11,18 +12,19 @@ use crate::module::{
 needs! {
     struct ConnectionsNeeds;
     mut: leader_log, log, peers, notices, faults;
-    ref: aeron, members, now, election;
+    ref: aeron, own, members, now, counters, election;
 }
 
-/// The component that adds missing streams, repeats unsent messages, and logs missing members.
+/// The component that adds missing streams, repeats unsent messages, and reports members that are
+/// missing or run twice.
 #[derive(Debug)]
-pub(crate) struct Connections;
+pub(crate) struct Connections(DuplicateWatch);
 
 impl Component for Connections {
     type Needs<'a> = ConnectionsNeeds<'a>;
 
-    fn new(_: &mut ConnectionsNeeds<'_>) -> Self {
-        Self
+    fn new(needs: &mut ConnectionsNeeds<'_>) -> Self {
+        Self(DuplicateWatch::new(needs.own.id))
     }
 
     fn due(&self, needs: &ConnectionsNeeds<'_>) -> Due {
@@ -56,6 +58,7 @@ impl Component for Connections {
         needs
             .leader_log
             .reach_followers(now_ns, is_there, needs.faults);
+        self.0.poll(needs);
         Ok(0)
     }
 

@@ -5,15 +5,12 @@
 //! hostnames, the two must also come from different hosts, because a stale name can send a node's
 //! publication for another member here too.
 
+use super::connections::ConnectionsNeeds;
 use crate::{
     consensus::members::address_in,
-    module::{
-        component::{Component, Due, needs},
-        error::ModuleError,
-        monitoring::{
-            alarm::{Alarm, STALL_NS},
-            problem::{Area, Cause},
-        },
+    module::monitoring::{
+        alarm::{Alarm, STALL_NS},
+        problem::{Area, Cause},
     },
 };
 
@@ -68,28 +65,16 @@ impl Senders {
     }
 }
 
-needs! {
-    struct DuplicateWatchNeeds;
-    mut: peers;
-    ref: own, members, now, counters;
-}
-
-/// The component that reports two nodes with the same member id.
+/// Reports two nodes with the same member id.
 #[derive(Debug)]
 pub(crate) struct DuplicateWatch(Alarm);
 
-impl Component for DuplicateWatch {
-    type Needs<'a> = DuplicateWatchNeeds<'a>;
-
-    fn new(needs: &mut DuplicateWatchNeeds<'_>) -> Self {
-        Self(Alarm::new(Area::Members, needs.own.id))
+impl DuplicateWatch {
+    pub(super) fn new(own_id: i32) -> Self {
+        Self(Alarm::new(Area::Members, own_id))
     }
 
-    fn due(&self, _: &DuplicateWatchNeeds<'_>) -> Due {
-        Due::Periodic
-    }
-
-    fn poll(&mut self, needs: &mut DuplicateWatchNeeds<'_>) -> Result<usize, ModuleError> {
+    pub(super) fn poll(&mut self, needs: &mut ConnectionsNeeds<'_>) {
         let pairs = needs.peers.senders.duplicates(needs.now.mono_ns);
         let found = pairs.into_iter().find_map(|both| {
             let [one, other] = both.map(|it| needs.peers.source_of(it.session_id));
@@ -111,9 +96,5 @@ impl Component for DuplicateWatch {
             let member = needs.own.id;
             tracing::warn!(member, "member {id} sends from both {one} and {other}");
         }
-        Ok(0)
     }
-
-    /// The consensus streams outlast elections.
-    fn on_election(&mut self, _: i64, _: &mut DuplicateWatchNeeds<'_>) {}
 }

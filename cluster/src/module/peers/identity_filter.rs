@@ -46,7 +46,7 @@ pub(crate) struct IdentityFilter {
     /// The time of the last call of `advance`, which runs with the member's periodic housekeeping.
     now_ns: i64,
     /// This member's part of the trailer, unless its membership is static.
-    pub(crate) sender: Option<Sender>,
+    pub(super) sender: Option<Sender>,
     reported: Vec<(i32, Conflict)>,
     report_again_ns: i64,
 }

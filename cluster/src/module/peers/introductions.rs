@@ -14,7 +14,7 @@ use crate::{
 
 needs! {
     struct IntroductionsNeeds;
-    mut: peers, files, rng;
+    mut: peers, identity_files, rng;
     ref: now, membership, election;
 }
 
@@ -35,7 +35,7 @@ impl Component for Introductions {
         needs
             .peers
             .identity
-            .begin(&mut needs.files.identity, needs.now.mono_ns);
+            .begin(needs.identity_files, needs.now.mono_ns);
         Self {
             was_settled: false,
             is_storing: false,
@@ -56,16 +56,15 @@ impl Component for Introductions {
         let stored = needs.membership.as_deref().map(Membership::stored);
         if let Some(stored) = stored.filter(|it| it.standing != Standing::Static) {
             let identity = stored.roster().map(|roster| roster.identity);
-            filter.follow_roster(&mut needs.files.identity, identity, now.mono_ns);
-            self.is_storing = !needs.files.identity.is_idle();
+            filter.follow_roster(needs.identity_files, identity, now.mono_ns);
+            self.is_storing = !needs.identity_files.is_idle();
             return Ok(0);
         }
         let has_role = election.leads() || election.following().is_some();
         let is_settled = has_role && !election.common().is_impaired();
         // Mixing in the clock keeps identities distinct even if two processes have the same seed.
         let random = || needs.rng.u64(..) ^ now.epoch_ns.cast_unsigned();
-        self.is_storing =
-            !filter.advance(&mut needs.files.identity, is_settled, now.mono_ns, random);
+        self.is_storing = !filter.advance(needs.identity_files, is_settled, now.mono_ns, random);
         if self.is_storing {
             return Ok(0);
         }

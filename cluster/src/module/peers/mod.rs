@@ -2,7 +2,7 @@
 
 pub(super) mod backups;
 pub(super) mod connections;
-pub(super) mod duplicates;
+mod duplicates;
 mod identity_filter;
 pub(super) mod introductions;
 pub(super) mod messages;
@@ -25,9 +25,9 @@ use super::{
 use crate::consensus::{
     codecs::streams::PeerMessage,
     election::{self, To},
-    identity::Trailer,
+    identity::{Identity, Trailer},
     members::{Member, Members},
-    roster::{Contact, Membership},
+    roster::{Contact, Membership, Sender},
 };
 use duplicates::Senders;
 use identity_filter::IdentityFilter;
@@ -56,8 +56,8 @@ pub(crate) struct Peers {
     /// The message that is being sent, followed by the trailer with the cluster identity and member
     /// id.
     framed: Vec<u8>,
-    pub(crate) identity: IdentityFilter,
-    pub(super) senders: Senders,
+    identity: IdentityFilter,
+    senders: Senders,
 }
 
 #[derive(Debug)]
@@ -144,6 +144,21 @@ impl Connecting {
 }
 
 impl Peers {
+    /// Returns what this member knows about its cluster's identity.
+    pub(super) const fn identity(&self) -> &IdentityFilter {
+        &self.identity
+    }
+
+    /// Sets the incarnation and the roster's stamp that each message carries from now on.
+    pub(super) const fn send_as(&mut self, sender: Sender) {
+        self.identity.sender = Some(sender);
+    }
+
+    /// Accepts the identity of the roster that is in force.
+    pub(super) const fn on_roster(&mut self, identity: Identity) {
+        self.identity.on_roster(identity);
+    }
+
     /// Returns whether a message has arrived, or an image has come or gone.
     #[inline]
     pub(crate) fn has_work(&mut self) -> bool {
@@ -313,7 +328,7 @@ impl Peers {
     }
 
     /// Returns the address from which the publication with this session id sends.
-    pub(super) fn source_of(&mut self, session_id: i32) -> Option<String> {
+    fn source_of(&mut self, session_id: i32) -> Option<String> {
         let image = self.subscription.image_by_session_id(session_id)?;
         Some(image.info().source_identity().to_owned())
     }

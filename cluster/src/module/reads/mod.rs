@@ -60,14 +60,14 @@ impl Component for Reads {
     #[inline]
     fn due(&self, needs: &ReadsNeeds<'_>) -> Due {
         match &self.0 {
-            _ if needs.sessions.queries.has_arrivals() => Due::Busy,
+            _ if needs.sessions.has_queries() => Due::Busy,
             Some(pipeline) => pipeline.due(needs),
             None => Due::Idle,
         }
     }
 
     fn poll(&mut self, needs: &mut ReadsNeeds<'_>) -> Result<usize, ModuleError> {
-        if self.0.is_none() && !needs.sessions.queries.has_arrivals() {
+        if self.0.is_none() && !needs.sessions.has_queries() {
             return Ok(0);
         }
         self.pipeline(needs).poll(needs)
@@ -75,7 +75,7 @@ impl Component for Reads {
 
     fn on_election(&mut self, _: i64, needs: &mut ReadsNeeds<'_>) {
         if let Some(pipeline) = &mut self.0 {
-            pipeline.drop_queries(&mut needs.sessions.queries);
+            pipeline.drop_queries(needs.sessions);
         }
     }
 

@@ -18,7 +18,7 @@ use crate::{
     module::{
         component::Due,
         error::ModuleError,
-        sessions::{Batch, Intake, refuse_queries, review_early_queries},
+        sessions::{Batch, Sessions},
     },
 };
 
@@ -74,23 +74,22 @@ impl Pipeline {
         Ok(work + self.perform(needs) + self.pass_on(needs)?)
     }
 
-    pub(super) fn drop_queries(&mut self, intake: &mut Intake) {
+    pub(super) fn drop_queries(&mut self, sessions: &mut Sessions) {
         self.protocol.abandon_queries();
         let unconfirmed = self.unconfirmed.drain(..).map(|(_, batch)| batch);
         for batch in unconfirmed.chain(self.ready.drain(..)) {
-            intake.give_back(batch);
+            sessions.release_queries(batch);
         }
     }
 
     /// Queues or refuses the batches that have arrived.
     fn admit(&mut self, needs: &mut ReadsNeeds<'_>) -> usize {
-        review_early_queries(needs.sessions, needs.now.mono_ns);
+        needs.sessions.review_early_queries(needs.now.mono_ns);
         let mut work = 0;
-        while let Some(batch) = needs.sessions.queries.take() {
+        while let Some(batch) = needs.sessions.take_queries() {
             work += 1;
             if let Some((code, detail)) = refusal::reason(&batch, needs) {
-                refuse_queries(needs.sessions, &batch, code, &detail);
-                needs.sessions.queries.give_back(batch);
+                needs.sessions.refuse_queries(batch, code, &detail);
             } else if batch.head.is_linearizable {
                 let number = self.protocol.on_query();
                 self.unconfirmed.push_back((number, batch));
@@ -108,13 +107,13 @@ impl Pipeline {
         while self.ready.front().is_some_and(is_expired)
             && let Some(batch) = self.ready.pop_front()
         {
-            needs.sessions.queries.give_back(batch);
+            needs.sessions.release_queries(batch);
             work += 1;
         }
         while self.unconfirmed.front().is_some_and(|it| is_expired(&it.1))
             && let Some((_, batch)) = self.unconfirmed.pop_front()
         {
-            needs.sessions.queries.give_back(batch);
+            needs.sessions.release_queries(batch);
             work += 1;
         }
         if self.unconfirmed.is_empty() {
@@ -161,7 +160,7 @@ impl Pipeline {
                 }
             }
             if let Some(batch) = self.ready.pop_front() {
-                needs.sessions.queries.give_back(batch);
+                needs.sessions.release_queries(batch);
             }
         }
         Ok(work)

@@ -39,7 +39,7 @@ impl Component for ServiceAppends {
         }
         let deadline = needs
             .requests
-            .timers
+            .timers()
             .next_deadline()
             .filter(|_| needs.may_append());
         deadline.map_or(Due::Idle, |deadline| {
@@ -56,7 +56,7 @@ impl Component for ServiceAppends {
             deadline <= needs.log.latest_time()
                 || deadline.saturating_mul(needs.context.time_unit.nanos()) <= now.epoch_ns
         };
-        needs.requests.timers.next_deadline().is_some_and(is_due) && needs.may_append()
+        needs.requests.timers().next_deadline().is_some_and(is_due) && needs.may_append()
     }
 
     fn poll(&mut self, needs: &mut ServiceAppendsNeeds<'_>) -> Result<usize, ModuleError> {

@@ -240,7 +240,7 @@ impl Services {
                     if let Some(kept) = kept {
                         kept.on_cancel(&timer, message.payload);
                     }
-                    requests.timers.cancel(timer.correlation_id);
+                    requests.on_cancel(timer);
                 }
                 Ok(FromService::SessionMessage(message)) => {
                     if let Some(kept) = kept {

@@ -9,7 +9,8 @@ use crate::{
     consensus::codecs::{
         SessionMessage, SessionMessageHeader,
         log::TimerEvent,
-        service::{ScheduleTimer, service_position},
+        service::{CancelTimer, ScheduleTimer, service_position},
+        snapshot::SnapshotRecord,
     },
     module::{
         error::ModuleError,
@@ -29,9 +30,9 @@ const NEVER: i64 = i64::MAX;
 /// that are due.
 #[derive(Clone, Debug)]
 pub(crate) struct ServiceRequests {
-    pub(crate) timers: Timers,
+    timers: Timers,
     /// The pending messages, indexed by service id.
-    pub(crate) messages: Vec<ServiceMessages>,
+    messages: Vec<ServiceMessages>,
 }
 
 impl ServiceRequests {
@@ -44,6 +45,56 @@ impl ServiceRequests {
                 .map(|id| ServiceMessages::new(id, PENDING_MAX))
                 .collect(),
         }
+    }
+
+    pub(crate) const fn timers(&self) -> &Timers {
+        &self.timers
+    }
+
+    #[cfg(test)]
+    pub(crate) const fn timers_mut(&mut self) -> &mut Timers {
+        &mut self.timers
+    }
+
+    pub(crate) fn messages(&self) -> &[ServiceMessages] {
+        &self.messages
+    }
+
+    /// Reports the messages in the log that a service has never sent.
+    pub(crate) fn report_missed(&mut self, faults: &mut Faults) {
+        for messages in &mut self.messages {
+            faults.check(messages.check_missed(i64::MAX));
+        }
+    }
+
+    /// Loads a snapshot record, if it holds a timer or a message. `service` is the service that the
+    /// latest tracker has named.
+    pub(crate) fn load(
+        &mut self,
+        record: &SnapshotRecord<'_>,
+        service: &mut usize,
+    ) -> Result<(), ModuleError> {
+        if let SnapshotRecord::PendingMessageTracker(tracker) = record {
+            *service = usize::try_from(tracker.service_id).unwrap_or(usize::MAX);
+        }
+        match (record, self.messages.get_mut(*service)) {
+            (SnapshotRecord::Timer(timer), _) => {
+                self.timers.load(timer.correlation_id, timer.deadline)
+            }
+            (SnapshotRecord::PendingMessageTracker(tracker), Some(messages)) => {
+                messages.load(tracker)
+            }
+            (SnapshotRecord::SessionMessage(message), Some(messages)) => {
+                messages.load_message(message)?
+            }
+            // Markers, and records that old versions wrote, hold nothing.
+            _ => {}
+        }
+        Ok(())
+    }
+
+    pub(crate) fn on_cancel(&mut self, timer: CancelTimer) {
+        self.timers.cancel(timer.correlation_id);
     }
 
     /// Handles a service's request to schedule a timer. `message` is the whole encoded request.

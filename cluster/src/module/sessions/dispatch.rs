@@ -6,13 +6,15 @@ use taranis_runtime::cycle::Rng;
 use super::{
     admin::SnapshotRequest,
     backups::node_request::NodeRequest,
+    callers::Callers,
     log_publisher::LogPublisher,
     pending::{Admission, ids::Entropy},
+    queries::{self, Batch},
     table::{Sessions, Time},
     transfer::Handover,
 };
 use crate::{
-    consensus::codecs::{ClusterTimeUnit, ingress::ChallengeResponse},
+    consensus::codecs::{ClusterTimeUnit, ingress::ChallengeResponse, query::AnswerCode},
     storage::recording_log::layout::Entry,
 };
 
@@ -183,5 +185,45 @@ impl Sessions {
     /// See [`Handover::stand_down`].
     pub(super) fn stand_down(&mut self) {
         self.handover.stand_down(&mut self.open, &self.messenger);
+    }
+
+    /// Returns whether queries wait to be taken.
+    #[inline]
+    pub(in crate::module) fn has_queries(&self) -> bool {
+        self.queries.has_arrivals()
+    }
+
+    /// Accepts the queries whose sessions a follower has learned of since they arrived.
+    pub(in crate::module) fn review_early_queries(&mut self, now_ns: i64) {
+        self.queries.review_early(&self.open, now_ns);
+    }
+
+    /// Takes the oldest batch of queries. It counts against the limit until it is released.
+    pub(in crate::module) fn take_queries(&mut self) -> Option<Batch> {
+        self.queries.take()
+    }
+
+    pub(in crate::module) fn release_queries(&mut self, batch: Batch) {
+        self.queries.give_back(batch);
+    }
+
+    /// Tells a client why its queries are refused, and releases them.
+    pub(in crate::module) fn refuse_queries(
+        &mut self,
+        batch: Batch,
+        code: AnswerCode,
+        detail: &str,
+    ) {
+        queries::refuse(&batch, &mut self.open, &mut self.messenger, code, detail);
+        self.release_queries(batch);
+    }
+
+    /// Returns the exactly-once callers, which the log and snapshots feed.
+    pub(in crate::module) const fn callers(&self) -> &Callers {
+        &self.callers
+    }
+
+    pub(in crate::module) const fn callers_mut(&mut self) -> &mut Callers {
+        &mut self.callers
     }
 }

@@ -54,7 +54,7 @@ pub use fault::SessionFault;
 pub use ingress::Ingress;
 pub use log_publisher::{LogPublisher, NotAppended, TermBeginning};
 pub(crate) use pending::ids::Entropy;
-pub(crate) use queries::{Batch, Intake, refuse_queries, review_early_queries};
+pub(crate) use queries::Batch;
 pub use session::{ClusterSession, SessionState};
 pub use settings::SessionSettings;
 pub use table::{SessionRole, Sessions, Time};

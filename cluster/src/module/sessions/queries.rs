@@ -11,8 +11,10 @@ use taranis_transport::{
 
 use super::{
     egress::{Egress, Progress},
+    messenger::Messenger,
+    open::OpenSessions,
     session::{ClusterSession, IngressPosition},
-    table::{Sessions, Time},
+    table::Time,
 };
 use crate::{
     consensus::codecs::{
@@ -44,7 +46,7 @@ pub(crate) struct Batch {
 
 /// The batches that the ingress has accepted.
 #[derive(Debug, Default)]
-pub(crate) struct Intake {
+pub(super) struct Intake {
     arrived: VecDeque<Batch>,
     /// The batches whose session this follower does not know yet, and their senders.
     early: VecDeque<(Batch, Origin)>,
@@ -53,16 +55,16 @@ pub(crate) struct Intake {
 
 impl Intake {
     #[inline]
-    pub(in crate::module) fn has_arrivals(&self) -> bool {
+    pub(super) fn has_arrivals(&self) -> bool {
         !(self.arrived.is_empty() && self.early.is_empty())
     }
 
     /// Takes the oldest batch. It counts against the limit until it is given back.
-    pub(crate) fn take(&mut self) -> Option<Batch> {
+    pub(super) fn take(&mut self) -> Option<Batch> {
         self.arrived.pop_front()
     }
 
-    pub(in crate::module) fn give_back(&mut self, batch: Batch) {
+    pub(super) fn give_back(&mut self, batch: Batch) {
         self.pool.give_back(batch.entries);
     }
 
@@ -88,6 +90,60 @@ impl Intake {
             (session.heard_ns, session.taken) = (time.mono_ns, taken);
         }
         action
+    }
+
+    /// Accepts the queries of an open session.
+    pub(super) fn on_query(
+        &mut self,
+        open: &mut OpenSessions,
+        query: &Query<'_>,
+        image: &ImageInfo,
+        is_leader: bool,
+        time: Time,
+    ) -> Action {
+        let mut head = Query {
+            is_plain: false,
+            entries: &[],
+            ..*query
+        };
+        let fill = |entries: &mut Vec<u8>| entries.extend_from_slice(query.entries);
+        match open.get_mut(query.cluster_session_id) {
+            Some(session) if session.is_open() => {
+                // Another sender is not reported: a client may not know yet that this member leads.
+                if !session.may_ask(image, is_leader) {
+                    return Action::Continue;
+                }
+                session.heard_ns = time.mono_ns;
+                // The service must know the session in order to answer it.
+                head.log_position = head.log_position.max(session.opened_log_position);
+                return self.accept(head, time, fill);
+            }
+            None if !is_leader && self.early.len() < EARLY_MAX => {
+                let batch = self.batch(head, time, fill);
+                self.early.push_back((batch, image.origin().clone()));
+            }
+            Some(_) | None => {}
+        }
+        Action::Continue
+    }
+
+    /// Accepts the batches whose sessions a follower has learned of, and drops those that have waited
+    /// in vain.
+    pub(super) fn review_early(&mut self, open: &OpenSessions, now_ns: i64) {
+        while let Some((mut batch, origin)) = self.early.pop_front() {
+            if let Some(session) = open.get(batch.head.cluster_session_id) {
+                if !origin.may_act_for(&session.response.channel) {
+                    self.give_back(batch);
+                    continue;
+                }
+                batch.head.log_position = batch.head.log_position.max(session.opened_log_position);
+                self.arrived.push_back(batch);
+            } else if now_ns - batch.arrived_ns >= EARLY_NS {
+                self.give_back(batch);
+            } else {
+                return self.early.push_front((batch, origin));
+            }
+        }
     }
 
     fn accept(
@@ -120,85 +176,18 @@ impl Intake {
     }
 }
 
-/// Returns whether `image` may send a session's queries. A leader takes them only from the
-/// session's own ingress publication. A follower cannot know that publication, but with encryption
-/// it knows the session's driver.
-fn may_ask(session: &mut ClusterSession, image: &ImageInfo, is_leader: bool) -> bool {
-    let sender = Some(image.correlation_id());
-    if is_leader {
-        return session.ingress_image == sender;
-    }
-    if session.query_image != sender && image.origin().may_act_for(&session.response.channel) {
-        session.query_image = sender;
-    }
-    session.query_image == sender
-}
-
-/// Accepts the queries of an open session.
-pub(super) fn on_query(
-    sessions: &mut Sessions,
-    query: &Query<'_>,
-    image: &ImageInfo,
-    (is_leader, time): (bool, Time),
-) -> Action {
-    let intake = &mut sessions.queries;
-    let mut head = Query {
-        is_plain: false,
-        entries: &[],
-        ..*query
-    };
-    let fill = |entries: &mut Vec<u8>| entries.extend_from_slice(query.entries);
-    match sessions.open.get_mut(query.cluster_session_id) {
-        Some(session) if session.is_open() => {
-            // Another sender is not reported: a client may not know yet that this member leads.
-            if !may_ask(session, image, is_leader) {
-                return Action::Continue;
-            }
-            session.heard_ns = time.mono_ns;
-            // The service must know the session in order to answer it.
-            head.log_position = head.log_position.max(session.opened_log_position);
-            return intake.accept(head, time, fill);
-        }
-        None if !is_leader && intake.early.len() < EARLY_MAX => {
-            let batch = intake.batch(head, time, fill);
-            intake.early.push_back((batch, image.origin().clone()));
-        }
-        Some(_) | None => {}
-    }
-    Action::Continue
-}
-
-/// Accepts the batches whose sessions a follower has learned of, and drops those that have waited
-/// in vain.
-pub(crate) fn review_early_queries(sessions: &mut Sessions, now_ns: i64) {
-    let intake = &mut sessions.queries;
-    while let Some((mut batch, origin)) = intake.early.pop_front() {
-        if let Some(session) = sessions.open.get(batch.head.cluster_session_id) {
-            if !origin.may_act_for(&session.response.channel) {
-                intake.give_back(batch);
-                continue;
-            }
-            batch.head.log_position = batch.head.log_position.max(session.opened_log_position);
-            intake.arrived.push_back(batch);
-        } else if now_ns - batch.arrived_ns >= EARLY_NS {
-            intake.give_back(batch);
-        } else {
-            return intake.early.push_front((batch, origin));
-        }
-    }
-}
-
 /// Tells a client why a batch is refused. A follower first has to connect to the client, so only a
 /// repetition of the query gets the response.
 #[cold]
-pub(crate) fn refuse_queries(
-    sessions: &mut Sessions,
+pub(super) fn refuse(
     batch: &Batch,
+    open: &mut OpenSessions,
+    messenger: &mut Messenger,
     code: AnswerCode,
     detail: &str,
 ) {
-    let (id, messenger) = (batch.head.cluster_session_id, &mut sessions.messenger);
-    let Some(session) = sessions.open.get_mut(id) else {
+    let id = batch.head.cluster_session_id;
+    let Some(session) = open.get_mut(id) else {
         return;
     };
     if session.egress.is_absent() && !messenger.leads() {

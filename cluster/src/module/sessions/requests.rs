@@ -11,8 +11,8 @@ use super::{
     fault::SessionFault,
     ingress::Ingress,
     log_publisher::{LogPublisher, NotAppended},
+    open::check::Close,
     pending::ConnectRequest,
-    queries,
     session::IngressPosition,
     table::{SessionRole, Sessions, Time},
 };
@@ -94,7 +94,9 @@ impl Sessions {
             }
             (FromClient::Query(query), role) => {
                 let is_leader = matches!(role, SessionRole::Leader(_));
-                return queries::on_query(self, &query, image, (is_leader, time));
+                return self
+                    .queries
+                    .on_query(&mut self.open, &query, image, is_leader, time);
             }
             (FromClient::SessionKeepAlive(sign), SessionRole::Leader(log))
                 if sign.leadership_term_id == log.leadership_term_id() =>
@@ -118,7 +120,7 @@ impl Sessions {
                     self.callers.on_client_close(id);
                     let (open, messenger) = (&mut self.open, &mut self.messenger);
                     self.upkeep
-                        .append_close((id, reason), open, messenger, log, time);
+                        .append_close(Close { id, reason }, open, messenger, log, time);
                 }
             }
             (FromClient::AdminRequest(request), SessionRole::Leader(log))

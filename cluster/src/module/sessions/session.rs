@@ -1,6 +1,6 @@
 //! The state of one client session.
 
-use taranis_transport::{client::Aeron, log::Header};
+use taranis_transport::{client::Aeron, client::ImageInfo, log::Header};
 
 use super::egress::{Egress, Response};
 use crate::consensus::codecs::{CloseReason, log::SessionOpenEvent};
@@ -72,6 +72,20 @@ pub(crate) struct UnsentEvents {
 }
 
 impl ClusterSession {
+    /// Returns whether `image` may send the session's queries. A leader takes them only from the
+    /// session's own ingress publication. A follower cannot know that publication, but with encryption
+    /// it knows the session's driver.
+    pub(super) fn may_ask(&mut self, image: &ImageInfo, is_leader: bool) -> bool {
+        let sender = Some(image.correlation_id());
+        if is_leader {
+            return self.ingress_image == sender;
+        }
+        if self.query_image != sender && image.origin().may_act_for(&self.response.channel) {
+            self.query_image = sender;
+        }
+        self.query_image == sender
+    }
+
     /// Creates a session from its open event, which ends at log position `position`.
     pub(super) fn opened(event: &SessionOpenEvent<'_>, position: i64) -> Self {
         Self {

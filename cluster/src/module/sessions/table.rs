@@ -11,7 +11,10 @@ use super::{
     fault::SessionFault,
     log_publisher::LogPublisher,
     messenger::Messenger,
-    open::{OpenSessions, check::Upkeep},
+    open::{
+        OpenSessions,
+        check::{Close, Upkeep},
+    },
     pending::{
         ConnectRequests, admission::Authentication, ids::SessionIds, member_streams::MemberStreams,
     },
@@ -82,10 +85,10 @@ pub struct Sessions {
     pub(super) ids: SessionIds,
     pub(super) answers: Answers,
     pub(super) admin: AdminRequests,
-    pub(in crate::module) queries: Intake,
+    pub(super) queries: Intake,
     pub(super) nodes: NodeRequests,
     pub(super) handover: Handover,
-    pub(in crate::module) callers: Callers,
+    pub(super) callers: Callers,
 }
 
 impl Sessions {
@@ -274,8 +277,16 @@ impl Sessions {
         self.upkeep.close(session, reason);
         if let SessionRole::Leader(log) = role {
             let (open, messenger) = (&mut self.open, &mut self.messenger);
-            self.upkeep
-                .append_close((cluster_session_id, reason), open, messenger, log, time);
+            self.upkeep.append_close(
+                Close {
+                    id: cluster_session_id,
+                    reason,
+                },
+                open,
+                messenger,
+                log,
+                time,
+            );
         }
     }
 

@@ -62,7 +62,7 @@ impl Content {
             sessions: sessions
                 .snapshot()
                 .map(|session| session.to_vec())
-                .chain(sessions.callers.snapshot())
+                .chain(sessions.callers().snapshot())
                 .collect(),
         }
     }
@@ -72,10 +72,11 @@ impl Content {
     /// Services must have acked the position or reported that they captured their state there.
     /// `requests` holds their timers and messages up to that position.
     pub(super) fn encode(self, requests: &mut ServiceRequests, faults: &mut Faults) -> Pieces {
-        for messages in &mut requests.messages {
-            faults.check(messages.check_missed(i64::MAX));
-        }
-        let first = requests.messages.first().map(|messages| messages.tracker());
+        requests.report_missed(faults);
+        let first = requests
+            .messages()
+            .first()
+            .map(|messages| messages.tracker());
         let mark = |mark| self.at.mark(MODULE_TYPE, mark, self.convention);
         let mut pieces = vec![
             mark(SnapshotMark::Begin),
@@ -88,15 +89,18 @@ impl Content {
             .to_vec(),
         ];
         pieces.extend(self.sessions);
-        let timers = requests.timers.pending().map(|(correlation_id, deadline)| {
-            Timer {
-                correlation_id,
-                deadline,
-            }
-            .to_vec()
-        });
+        let timers = requests
+            .timers()
+            .pending()
+            .map(|(correlation_id, deadline)| {
+                Timer {
+                    correlation_id,
+                    deadline,
+                }
+                .to_vec()
+            });
         let mut behind = Vec::new();
-        for messages in &requests.messages {
+        for messages in requests.messages() {
             behind.push(messages.tracker().to_vec());
             behind.extend(messages.messages().map(|message| message.to_vec()));
         }
@@ -128,31 +132,17 @@ pub(crate) fn load(
                 session.opened_log_position = session.opened_log_position.min(at.log_position);
                 sessions.load_session(&session);
             }
-            Ok(SnapshotRecord::Timer(timer)) => {
-                requests.timers.load(timer.correlation_id, timer.deadline);
-            }
-            Ok(SnapshotRecord::PendingMessageTracker(tracker)) => {
-                service = usize::try_from(tracker.service_id).unwrap_or(usize::MAX);
-                if let Some(messages) = requests.messages.get_mut(service) {
-                    messages.load(&tracker);
-                }
-            }
-            Ok(SnapshotRecord::SessionMessage(message)) => {
-                if let Some(messages) = requests.messages.get_mut(service) {
-                    messages.load_message(&message)?;
-                }
-            }
             Ok(SnapshotRecord::Unknown(_)) => {
-                let (loaded, stream) = (sessions.callers.load(piece), "snapshot");
+                let (loaded, stream) = (sessions.callers_mut().load(piece), "snapshot");
                 loaded.map_err(|malformed| ModuleError::Malformed { stream, malformed })?;
             }
-            // Ignore markers, and records that old versions wrote.
-            _ => {}
+            Ok(record) => requests.load(&record, &mut service)?,
+            Err(_) => {}
         }
     }
     sessions.load_next_session_id(next_session_id);
     requests
-        .messages
+        .messages()
         .iter()
         .try_for_each(|messages| messages.check_loaded())
 }

@@ -8,8 +8,8 @@ use crate::module::{
 
 needs! {
     struct CollectorNeeds;
-    mut: archive, files, faults;
-    ref: now, control;
+    mut: archive, garbage, faults;
+    ref: recording_log, now, control;
 }
 
 /// The time of the last poll.
@@ -34,7 +34,7 @@ impl Component for Collector {
 
     /// Recordings that are in use, or whose deletion is backing off, wait for the slow ticks.
     fn due(&self, needs: &CollectorNeeds<'_>) -> Due {
-        let garbage = &needs.files.garbage;
+        let garbage = &*needs.garbage;
         if garbage.is_busy() || needs.may_delete() && garbage.has_due(self.0) {
             Due::Busy
         } else if garbage.is_empty() {
@@ -47,11 +47,10 @@ impl Component for Collector {
     /// A recording that the archive refuses to delete is left in place.
     fn poll(&mut self, needs: &mut CollectorNeeds<'_>) -> Result<usize, ModuleError> {
         let may_delete = needs.may_delete();
-        let files = &mut *needs.files;
         self.0 = needs.now.mono_ns;
-        let polled = files
+        let polled = needs
             .garbage
-            .poll(needs.archive, (&files.log, may_delete), self.0);
+            .poll(needs.archive, (needs.recording_log, may_delete), self.0);
         needs.faults.check(polled);
         Ok(0)
     }

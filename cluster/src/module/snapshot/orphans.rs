@@ -28,8 +28,8 @@ use crate::{
 
 needs! {
     struct OrphanSearchNeeds;
-    mut: archive, services, files, control, faults;
-    ref: aeron, context, recording, now;
+    mut: archive, services, garbage, control, faults;
+    ref: recording_log, aeron, context, recording, now;
 }
 
 /// A search through the archive, which is due at the start and after every snapshot. It asks the
@@ -117,8 +117,8 @@ impl OrphanSearch {
             candidates.extend(mem::take(&mut self.named));
         }
         for recording_id in candidates {
-            if !needs.files.log.names(recording_id) {
-                needs.files.garbage.discard([recording_id]);
+            if !needs.recording_log.names(recording_id) {
+                needs.garbage.discard([recording_id]);
             } else if !self.named.contains(&recording_id) {
                 self.named.push(recording_id);
             }

@@ -42,7 +42,7 @@ impl SnapshotRequests {
 
     pub(crate) fn on_cancel(&mut self, timer: &CancelTimer, message: &[u8]) {
         if self.is_before(message) {
-            self.requests.timers.cancel(timer.correlation_id);
+            self.requests.on_cancel(*timer);
         }
     }
 
@@ -98,7 +98,7 @@ mod tests {
     fn requests_of_a_late_service_count_only_up_to_the_snapshot_position() {
         let mut requests = ServiceRequests::of(2);
         // This timer was scheduled before the snapshot's position.
-        requests.timers.schedule(1, 5_000, Some(96));
+        requests.timers_mut().schedule(1, 5_000, Some(96));
         let mut kept = SnapshotRequests::new(HERE, &requests);
         schedule(&mut kept, 2, HERE);
         schedule(&mut kept, 3, HERE + 32);
@@ -121,9 +121,9 @@ mod tests {
         send(&mut kept, 1, &acks);
         send(&mut kept, 0, &acks);
         let requests = kept.complete();
-        let timers: Vec<_> = requests.timers.pending().map(|(id, _)| id).collect();
+        let timers: Vec<_> = requests.timers().pending().map(|(id, _)| id).collect();
         assert_eq!(timers, [1, 2]);
-        let messages = requests.messages.iter().map(|messages| messages.len());
+        let messages = requests.messages().iter().map(|messages| messages.len());
         assert_eq!(messages.collect::<Vec<_>>(), [1, 1]);
     }
 }

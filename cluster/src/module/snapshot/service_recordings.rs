@@ -42,11 +42,11 @@ impl ServiceRecordings {
         for recording_id in found {
             if !self.recording_ids.contains(&recording_id) {
                 self.recording_ids.push(recording_id);
-                needs.files.garbage.hold([recording_id]);
+                needs.garbage.hold([recording_id]);
             }
         }
         if std::mem::replace(&mut self.was_taking, is_taking) && !is_taking {
-            needs.files.garbage.discard(self.recording_ids.drain(..));
+            needs.garbage.discard(self.recording_ids.drain(..));
         }
     }
 }

@@ -18,7 +18,7 @@ use crate::{
 
 needs! {
     struct StandbySnapshotsNeeds;
-    mut: archive, files, sessions, counters, faults, outbox;
+    mut: archive, recording_log, garbage, sessions, counters, faults, outbox;
     ref: aeron, context, own, login, log, now, control, election;
 }
 
@@ -75,7 +75,7 @@ impl StandbyFetch {
         };
 
         let polled = copy.poll(needs.archive, needs.aeron.counters(), needs.now.mono_ns);
-        needs.files.garbage.hold(copy.recording_id());
+        needs.garbage.hold(copy.recording_id());
         if let Some(copied) = polled? {
             self.parts.push(Part {
                 recording_id: copied.id,
@@ -131,7 +131,7 @@ impl Component for StandbySnapshots {
     /// command stays in the toggle and restarts afterwards.
     fn on_election(&mut self, _: i64, needs: &mut StandbySnapshotsNeeds<'_>) {
         if let Some(mut fetching) = self.0.take() {
-            needs.files.garbage.discard(fetching.give_up());
+            needs.garbage.discard(fetching.give_up());
         }
     }
 }
@@ -155,7 +155,7 @@ impl StandbySnapshotsNeeds<'_> {
             .sessions
             .next_standby_snapshot(applied, now_ns, delay_ns)
         {
-            self.files.log.write_standby_snapshot(&parts);
+            self.recording_log.write_standby_snapshot(&parts);
             self.counters.on_standby_snapshot();
             noted += 1;
         }
@@ -163,7 +163,9 @@ impl StandbySnapshotsNeeds<'_> {
     }
 
     fn begin_standby_fetch(&self) -> StandbyFetch {
-        let mut sources = self.files.log.standby_snapshots(self.context.service_count);
+        let mut sources = self
+            .recording_log
+            .standby_snapshots(self.context.service_count);
         sources.retain(|(_, set)| self.has_applied(set.at));
         StandbyFetch {
             sources: sources.into(),
@@ -192,7 +194,7 @@ impl StandbySnapshotsNeeds<'_> {
     /// Does one duty cycle's work on the copy, and returns whether it is finished.
     fn fetch(&mut self, fetching: &mut StandbyFetch) -> bool {
         if fetching.is_named {
-            let counts = self.files.log.has_written_snapshots();
+            let counts = self.recording_log.has_written_snapshots();
             if counts {
                 self.counters.on_snapshot(0);
                 self.outbox.publish(Event::SnapshotStored);
@@ -208,7 +210,7 @@ impl StandbySnapshotsNeeds<'_> {
             Ok(Some(set)) => {
                 let (member, log_position) = (self.own.id, set.at.log_position);
                 tracing::info!(member, log_position, endpoint, "copied a standby snapshot");
-                self.files.log.write_snapshot(&set);
+                self.recording_log.write_snapshot(&set);
                 fetching.is_named = true;
             }
             Err(error) => {
@@ -219,7 +221,7 @@ impl StandbySnapshotsNeeds<'_> {
                 let endpoint = endpoint.clone();
                 self.faults
                     .report(ModuleError::StandbySnapshotNotCopied { endpoint, why });
-                self.files.garbage.discard(fetching.give_up());
+                self.garbage.discard(fetching.give_up());
             }
         }
         false

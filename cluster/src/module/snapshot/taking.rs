@@ -142,10 +142,10 @@ impl PendingSnapshot {
             if !look_up_ends(set, index, request, backoff, needs)? {
                 return Ok(SnapshotProgress::InProgress { holds: false });
             }
-            needs.files.log.write_snapshot(set);
+            needs.recording_log.write_snapshot(set);
             self.step = Step::Entries;
         }
-        if needs.files.log.has_written_snapshots() {
+        if needs.recording_log.has_written_snapshots() {
             let took_ns = needs.now.mono_ns.saturating_sub(self.began_ns);
             return Ok(SnapshotProgress::Done { took_ns });
         }

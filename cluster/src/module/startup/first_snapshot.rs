@@ -1,5 +1,6 @@
 //! Chooses the snapshot from which a member starts.
 
+use taranis_archive::client::ArchiveContext;
 use taranis_runtime::config::Nanos;
 
 use crate::{
@@ -21,7 +22,7 @@ const SNAPSHOT_TIMEOUT: Nanos = Nanos(10_000_000_000);
 pub(super) fn load(
     files: &ModuleFiles,
     context: &ModuleContext,
-    mut archive: ArchiveLogin,
+    archive: &ArchiveLogin,
     log: Option<RecordingInfo>,
     faults: &mut Faults,
 ) -> Box<SnapshotLoader> {
@@ -49,7 +50,10 @@ pub(super) fn load(
             service_count,
         });
     }
-    archive.context.message_timeout = SNAPSHOT_TIMEOUT;
+    let archive = archive.with(ArchiveContext {
+        message_timeout: SNAPSHOT_TIMEOUT,
+        ..archive.context().clone()
+    });
     Box::new(SnapshotLoader::new(sets, archive, context.convention()))
 }
 

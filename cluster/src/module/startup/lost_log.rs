@@ -11,6 +11,7 @@ use crate::{
         term_history::TermHistory,
     },
     module::files::ModuleFiles,
+    storage::recording_log::Stamp,
 };
 
 /// The request id for all writes here. One is enough, because nothing else writes to the files
@@ -66,7 +67,11 @@ impl LogReset {
                 Outcome::Proposed(proposed) => {
                     self.proposed = Some(proposed);
                     let none = TermHistory::default().planned();
-                    files.replace_term_history(TICKET, none, NO_RECORDING, self.timestamp);
+                    let stamp = Stamp {
+                        recording_id: NO_RECORDING,
+                        timestamp: self.timestamp,
+                    };
+                    files.log.replace(TICKET, none, stamp);
                 }
                 Outcome::LadderChecked(_) => {
                     return self.proposed.map(|proposed| (proposed, self.entry));

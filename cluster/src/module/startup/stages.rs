@@ -137,7 +137,7 @@ impl Step {
     fn restore(
         files: &ModuleFiles,
         context: &ModuleContext,
-        archive: ArchiveLogin,
+        archive: &ArchiveLogin,
         log: Option<RecordingInfo>,
         faults: &mut Faults,
     ) -> Self {
@@ -211,7 +211,7 @@ impl Starting {
     }
 
     fn archive_context(&self) -> Result<ArchiveLogin, ModuleError> {
-        let (context, archive) = (&self.context, &self.archive.context);
+        let (context, archive) = (&self.context, self.archive.context());
         for channel in [&archive.control_channel, &archive.control_response_channel] {
             if !channel.is_empty() && !channel.starts_with(IPC) {
                 let fault = format!(
@@ -364,7 +364,7 @@ impl Starting {
                     Some(Some(log)) => {
                         recovering.log = Some(log);
                         recovering.step =
-                            Step::restore(files, &self.context, snapshots, Some(log), faults);
+                            Step::restore(files, &self.context, &snapshots, Some(log), faults);
                     }
                     None => {}
                 }
@@ -372,7 +372,7 @@ impl Starting {
             (Step::LogReset(forget), _) => {
                 if let Some(written) = forget.poll(files) {
                     recovering.node_state = Some(written);
-                    recovering.step = Step::restore(files, &self.context, snapshots, None, faults);
+                    recovering.step = Step::restore(files, &self.context, &snapshots, None, faults);
                 }
             }
             (Step::Find(request), _) => {
@@ -388,7 +388,7 @@ impl Starting {
                             recording_id: log.recording_id,
                         });
                     }
-                    recovering.step = Step::restore(files, &self.context, snapshots, None, faults);
+                    recovering.step = Step::restore(files, &self.context, &snapshots, None, faults);
                 }
             }
             (Step::Restore(restoring), _) => {
@@ -491,10 +491,10 @@ impl Starting {
                 .map(|log| log.forced()),
         };
         let mut sessions = Sessions::new(self.session_settings(), self.aeron.clone());
-        sessions.protect_streams(&self.context, &self.archive.context, &self.members);
+        sessions.protect_streams(&self.context, self.archive.context(), &self.members);
         sessions.set_time_unit(self.context.time_unit);
         sessions.guard(mem::take(&mut self.access_control));
-        sessions.callers.settings = self.callers.clone();
+        sessions.callers_mut().configure(self.callers.clone());
         if self.context.accept_standby_snapshots {
             sessions.accept_standby_snapshots();
         }

@@ -12,11 +12,12 @@ use crate::{
         events::Event,
         tasks::Scan,
     },
+    storage::recording_log::Stamp,
 };
 
 needs! {
     struct HistoryCheckNeeds;
-    mut: archive, recording, files, faults, outbox;
+    mut: archive, recording, recording_log, faults, outbox;
     ref: aeron, context, log, now, election;
 }
 
@@ -79,13 +80,11 @@ impl Component for HistoryCheck {
             term_history.planned()
         };
         self.0 = None;
-        let recording_id = needs.recording.id().unwrap_or(-1);
-        needs.files.replace_term_history(
-            ticket,
-            term_history,
-            recording_id,
-            needs.log.timestamp(*needs.now),
-        );
+        let stamp = Stamp {
+            recording_id: needs.recording.id().unwrap_or(-1),
+            timestamp: needs.log.timestamp(*needs.now),
+        };
+        needs.recording_log.replace(ticket, term_history, stamp);
         Ok(1)
     }
 

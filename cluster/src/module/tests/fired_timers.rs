@@ -60,7 +60,7 @@ impl Scene {
         };
         scene.until(|it| it.control.offer(&started.to_vec()).is_ok());
         scene.until(|it| it.reading.is_connected());
-        let timers = &mut scene.world.requests.timers;
+        let timers = scene.world.requests.timers_mut();
         timers.on_event(TIMER.correlation_id, TIMER.deadline, FIRED_AT);
         scene
     }
@@ -84,7 +84,7 @@ impl Scene {
     /// Asserts that the timer is not pending and that its event has been dropped.
     fn assert_it_has_fired(mut self) {
         look(&mut self.world);
-        let timers = &self.world.requests.timers;
+        let timers = self.world.requests.timers();
         assert_eq!((timers.len(), timers.unread_events()), (0, 0));
     }
 }

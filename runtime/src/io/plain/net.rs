@@ -224,7 +224,7 @@ impl OpenSocket {
                 }
             }
         }
-        self.send_one_by_one(message, bytes, (segment, send), work)
+        self.send_one_by_one(message, bytes, send, work)
     }
 
     /// Sends each segment separately. It stops at the first failure, so that nothing is reordered.
@@ -232,10 +232,10 @@ impl OpenSocket {
         &mut self,
         message: &mut Message,
         (bytes, len): (*const u8, usize),
-        (segment, send): (u16, &Send),
+        send: &Send,
         work: &mut IoWork,
     ) -> io::Result<usize> {
-        let step = usize::from(segment.max(1));
+        let step = send.segment.map_or(len, |it| usize::from(it.max(1)));
         let fd = self.fd.as_raw_fd();
         let mut sent = 0;
         while sent < len {

@@ -389,7 +389,7 @@ impl Backend for RingBackend {
         }
         if !queues.net.is_empty() {
             self.busy_poll.apply_to_adopted(&queues.net);
-            sockets.perform((queues.agent, &mut queues.net), sends, ring, inbox, work);
+            sockets.perform(queues, sends, ring, inbox, work);
         }
         ring.flush();
         self.settle();

@@ -10,10 +10,11 @@ use super::{
     send::Sends,
 };
 use crate::io::{
+    IoQueues,
     backend::IoWork,
     burst::Burst,
     completions::{CompletionQueue, Outcome},
-    net::{NetOp, NetOut},
+    net::NetOp,
     plain::datagram::prepare_arrivals,
     socket::{Interest, Socket, SocketToken},
     ticket::AgentId,
@@ -62,12 +63,13 @@ impl AgentSockets {
     /// Performs all queued network operations. The sends have completed when this returns.
     pub(super) fn perform(
         &mut self,
-        (agent, net): (AgentId, &mut NetOut),
+        queues: &mut IoQueues,
         sends: &mut Sends,
         ring: &mut Ring,
         inbox: &mut CompletionQueue,
         work: &mut IoWork,
     ) {
+        let (agent, net) = (queues.agent, &mut queues.net);
         sends.begin(&mut net.small);
         for slot in self.with_failures.drain(..) {
             if let Some(socket) = &mut self.open[usize::from(slot)] {

@@ -98,6 +98,14 @@ impl Client {
     }
 }
 
+/// A counter that a client asks for.
+#[derive(Clone, Copy)]
+pub(super) struct NewCounter<'a> {
+    pub(super) type_id: i32,
+    pub(super) key: &'a [u8],
+    pub(super) label: &'a [u8],
+}
+
 impl Clients {
     pub(super) fn contains(&self, client_id: i64) -> bool {
         self.table.contains_key(client_id)
@@ -122,10 +130,9 @@ impl Clients {
             };
             let (key, label) = (heartbeat_key(client_id), heartbeat_label(client_id));
             let (now_ms, type_id) = (context.now_ms(), type_id::CLIENT_HEARTBEAT);
-            let heartbeat =
-                context
-                    .counters
-                    .allocate(now_ms, type_id, (&key, &label), ids, now_ms)?;
+            let heartbeat = context
+                .counters
+                .allocate(type_id, &key, &label, ids, now_ms)?;
             context.reply.send(&Event::CounterReady {
                 correlation_id: client_id,
                 counter_id: heartbeat.id,
@@ -175,9 +182,11 @@ impl Clients {
         &mut self,
         context: &mut Context,
         request: CommandIds,
-        type_id: i32,
-        key: &[u8],
-        label: &[u8],
+        NewCounter {
+            type_id,
+            key,
+            label,
+        }: NewCounter<'_>,
     ) -> Result<(), Refusal> {
         let client = self.client(context, request.client_id)?;
         let correlation_id = request.correlation_id;
@@ -186,11 +195,8 @@ impl Clients {
             owner_id: request.client_id,
             reference_id: 0,
         };
-        let (now_ms, label) = (context.now_ms(), String::from_utf8_lossy(label));
-        let counter_id = context
-            .counters
-            .allocate(now_ms, type_id, (key, &label), ids, 0)?
-            .id;
+        let label = String::from_utf8_lossy(label);
+        let counter_id = context.counters.allocate(type_id, key, &label, ids, 0)?.id;
         client.counter_ids.add(correlation_id, counter_id);
         context.reply.send(&Event::CounterReady {
             correlation_id,
@@ -204,7 +210,11 @@ impl Clients {
         context: &mut Context,
         request: CommandIds,
         registration_id: i64,
-        (type_id, key, label): (i32, &[u8], &[u8]),
+        NewCounter {
+            type_id,
+            key,
+            label,
+        }: NewCounter<'_>,
     ) -> Result<(), Refusal> {
         self.register(context, request.client_id)?;
         let counter_id = match context.counters.find(type_id, registration_id) {
@@ -224,10 +234,7 @@ impl Clients {
                     reference_id: 0,
                 };
                 let label = String::from_utf8_lossy(label);
-                context
-                    .counters
-                    .allocate(context.now.epoch_ms(), type_id, (key, &label), ids, 0)?
-                    .id
+                context.counters.allocate(type_id, key, &label, ids, 0)?.id
             }
         };
         context.reply.send(&Event::StaticCounter {

@@ -56,7 +56,7 @@ impl Context {
     }
 
     pub(super) fn free_counter(&mut self, counter_id: i32) {
-        self.counters.free(self.now.epoch_ms(), counter_id);
+        self.counters.free(counter_id);
     }
 
     /// Records an error in the error log.

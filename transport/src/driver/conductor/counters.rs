@@ -30,13 +30,14 @@ pub(crate) struct DriverCounters {
     /// The sum of all wall-clock steps since startup. It is subtracted from the time, so that a
     /// step does not change how long a freed counter waits before reuse.
     stepped_ms: i64,
+    /// The wall-clock time of this duty cycle.
+    now_ms: i64,
 }
 
 /// A group of counters that are allocated for one resource. If the batch is dropped before
 /// [`keep`](Self::keep) is called, because creating the resource failed, the counters are freed.
 pub(crate) struct Batch<'a> {
     counters: &'a mut DriverCounters,
-    now_ms: i64,
     given: Vec<i32>,
 }
 
@@ -71,6 +72,7 @@ impl DriverCounters {
             index: BTreeSet::new(),
             keys: Vec::new(),
             stepped_ms: 0,
+            now_ms,
         };
         for counter in SystemCounter::ALL {
             let ids = Ids {
@@ -78,13 +80,8 @@ impl DriverCounters {
                 owner_id: NO_OWNER,
                 reference_id: 0,
             };
-            let allocated = counters.allocate(
-                now_ms,
-                type_id::SYSTEM,
-                (&counter.key(), counter.label()),
-                ids,
-                0,
-            );
+            let allocated =
+                counters.allocate(type_id::SYSTEM, &counter.key(), counter.label(), ids, 0);
             let id = allocated.map_or_else(|_| counter.id(), |allocated| allocated.id);
             let handle = counters
                 .manager
@@ -93,6 +90,10 @@ impl DriverCounters {
             counters.system.push(handle);
         }
         Ok(counters)
+    }
+
+    pub(crate) const fn set_time(&mut self, now_ms: i64) {
+        self.now_ms = now_ms;
     }
 
     /// Records that the wall clock was stepped by `by_ms`.
@@ -128,9 +129,9 @@ impl DriverCounters {
 
     pub(crate) fn allocate(
         &mut self,
-        now_ms: i64,
         type_id: i32,
-        (key, label): (&[u8], &str),
+        key: &[u8],
+        label: &str,
         ids: Ids,
         value: i64,
     ) -> Result<AllocatedCounter, Refusal> {
@@ -139,7 +140,7 @@ impl DriverCounters {
         };
         let id = self
             .manager
-            .allocate(now_ms - self.stepped_ms, type_id, key, label)
+            .allocate(self.now_ms - self.stepped_ms, type_id, key, label)
             .map_err(full)?;
         let word = self
             .cnc
@@ -161,26 +162,18 @@ impl DriverCounters {
     /// Allocates a counter that describes one stream.
     pub(crate) fn stream(
         &mut self,
-        now_ms: i64,
         (type_id, name): (i32, &str),
         key: &StreamKey<'_>,
         ids: Ids,
         value: i64,
     ) -> Result<AllocatedCounter, Refusal> {
         let join = (type_id == type_id::SUBSCRIBER_POSITION).then_some(value);
-        self.allocate(
-            now_ms,
-            type_id,
-            (&key.encode(), &key.label(name, join)),
-            ids,
-            value,
-        )
+        self.allocate(type_id, &key.encode(), &key.label(name, join), ids, value)
     }
 
     /// Allocates a channel status counter, set to ACTIVE. Its label includes the bound address.
     pub(crate) fn channel(
         &mut self,
-        now_ms: i64,
         (type_id, name): (i32, &str),
         channel: &str,
         bound: &str,
@@ -195,9 +188,9 @@ impl DriverCounters {
             reference_id: 0,
         };
         self.allocate(
-            now_ms,
             type_id,
-            (&key.encode(), &key.status_label(name, bound)),
+            &key.encode(),
+            &key.status_label(name, bound),
             ids,
             1,
         )
@@ -206,7 +199,6 @@ impl DriverCounters {
     /// Allocates the counter that holds the local address of a channel's socket.
     pub(crate) fn local_address(
         &mut self,
-        now_ms: i64,
         name: &str,
         channel_status_id: i32,
         address: &str,
@@ -222,26 +214,25 @@ impl DriverCounters {
             reference_id: 0,
         };
         self.allocate(
-            now_ms,
             type_id::LOCAL_SOCKET_ADDRESS,
-            (&key.encode(), &key.label(name)),
+            &key.encode(),
+            &key.label(name),
             ids,
             1,
         )
     }
 
     /// Starts a batch, which allocates either all of a resource's counters or none.
-    pub(crate) fn batch(&mut self, now_ms: i64) -> Batch<'_> {
+    pub(crate) fn batch(&mut self) -> Batch<'_> {
         Batch {
             counters: self,
-            now_ms,
             given: Vec::new(),
         }
     }
 
     /// Frees a counter. In release builds, freeing an unallocated counter has no effect.
-    pub(crate) fn free(&mut self, now_ms: i64, counter_id: i32) {
-        let freed = self.manager.free(now_ms - self.stepped_ms, counter_id);
+    pub(crate) fn free(&mut self, counter_id: i32) {
+        let freed = self.manager.free(self.now_ms - self.stepped_ms, counter_id);
         debug_assert!(freed.is_ok(), "counter {counter_id} is freed once");
         if let Some(&(type_id, registration_id)) = self.keys.get(counter_id as usize) {
             self.index.remove(&(type_id, registration_id, counter_id));
@@ -265,12 +256,12 @@ impl DriverCounters {
 }
 
 impl Batch<'_> {
-    /// Adds a counter to the batch. `allocate` receives the allocator and the current time.
+    /// Adds a counter to the batch.
     pub(crate) fn add(
         &mut self,
-        allocate: impl FnOnce(&mut DriverCounters, i64) -> Result<AllocatedCounter, Refusal>,
+        allocate: impl FnOnce(&mut DriverCounters) -> Result<AllocatedCounter, Refusal>,
     ) -> Result<AllocatedCounter, Refusal> {
-        let allocated = allocate(self.counters, self.now_ms)?;
+        let allocated = allocate(self.counters)?;
         self.given.push(allocated.id);
         Ok(allocated)
     }
@@ -284,7 +275,7 @@ impl Batch<'_> {
 impl Drop for Batch<'_> {
     fn drop(&mut self) {
         for id in self.given.drain(..) {
-            self.counters.free(self.now_ms, id);
+            self.counters.free(id);
         }
     }
 }

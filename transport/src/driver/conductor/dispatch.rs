@@ -11,7 +11,7 @@ use taranis_runtime::{
 };
 
 use super::{
-    clients::Clients,
+    clients::{Clients, NewCounter},
     commands::{
         add_publication::PublicationCommand,
         add_subscription::{AddSubscription, SubscriptionCommand},
@@ -165,16 +165,9 @@ impl Components {
                 .publication(context, request)
                 .add(stream_id, channel, true),
             CommandBody::RemovePublication {
-                registration_id,
+                registration_id: id,
                 revoke,
-            } => {
-                let publication = self
-                    .clients
-                    .unlink_publication(client_id, registration_id)?;
-                self.streams
-                    .release(context, publication, client_id, revoke);
-                Ok(request.succeed(context))
-            }
+            } => self.remove_publication(context, request, id, revoke),
             CommandBody::AddDestination {
                 registration_id: id,
                 channel,
@@ -226,8 +219,12 @@ impl Components {
                 key,
                 label,
             } => {
-                self.clients
-                    .add_counter(context, request, type_id, key, label)?;
+                let counter = NewCounter {
+                    type_id,
+                    key,
+                    label,
+                };
+                self.clients.add_counter(context, request, counter)?;
                 Ok(Progress::Done)
             }
             CommandBody::AddStaticCounter {
@@ -236,8 +233,13 @@ impl Components {
                 key,
                 label,
             } => {
+                let counter = NewCounter {
+                    type_id,
+                    key,
+                    label,
+                };
                 self.clients
-                    .add_static_counter(context, request, id, (type_id, key, label))?;
+                    .add_static_counter(context, request, id, counter)?;
                 Ok(Progress::Done)
             }
             CommandBody::RemoveCounter {
@@ -254,6 +256,20 @@ impl Components {
             // The application's termination validator has already seen this command.
             CommandBody::TerminateDriver { .. } => Ok(Progress::Done),
         }
+    }
+
+    fn remove_publication(
+        &mut self,
+        context: &mut Context,
+        request: CommandIds,
+        id: i64,
+        revoke: bool,
+    ) -> Result<Progress, Refusal> {
+        let client_id = request.client_id;
+        let publication = self.clients.unlink_publication(client_id, id)?;
+        self.streams
+            .release(context, publication, client_id, revoke);
+        Ok(request.succeed(context))
     }
 
     fn next_session_id(

@@ -133,8 +133,6 @@ fn allocate(
         owner_id: NO_OWNER,
         reference_id,
     };
-    let (now_ms, label) = (context.now_ms(), format!("{name}{separator}{text}"));
-    context
-        .counters
-        .allocate(now_ms, type_id, (key, &label), ids, 0)
+    let label = format!("{name}{separator}{text}");
+    context.counters.allocate(type_id, key, &label, ids, 0)
 }

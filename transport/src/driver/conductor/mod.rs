@@ -175,6 +175,7 @@ impl DriverConductor {
             context.counters.on_clock_step(step_ns / 1_000_000);
         }
         context.now = now;
+        context.counters.set_time(now.epoch_ms());
         context.reply.events.now_ns = now.mono_ns;
     }
 

@@ -11,7 +11,9 @@ use super::{
     link::{Opening, Rejection},
     outlet::Opened,
     reports::Problem,
+    reports::Reporter,
     sockets::Group,
+    sockets::Sockets,
     wire::{Index, Kind, Message, OVERHEAD},
 };
 use crate::frame::Frame;
@@ -36,7 +38,9 @@ impl Receiving<'_> {
         let from = (run.socket, run.from, Index::NONE);
         let (shared, handshakes) = (&mut *self.shared, &mut *self.handshakes);
         match (Message::parse(first), group) {
-            (Some(Message::Plain), _) => return receive_plain(shared, run),
+            (Some(Message::Plain), _) => {
+                return receive_plain(run, &shared.sockets, &mut shared.reporter, shared.now_ns);
+            }
             (Some(Message::Data(sealed)), _) if sealed.kind == Kind::Data => {
                 return self.open_link(sealed.index, group.is_some(), run, scratch);
             }
@@ -171,25 +175,29 @@ fn opened<'r>(
 }
 
 /// Passes or drops the plain datagrams at the start of a run on a sealed socket.
-fn receive_plain<'r>(shared: &mut Shared, run: Run<'r>) -> Received<'r> {
+fn receive_plain<'r>(
+    run: Run<'r>,
+    sockets: &Sockets,
+    reporter: &mut Reporter,
+    now_ns: i64,
+) -> Received<'r> {
     let all = run.datagrams().map(|datagram| datagram.bytes);
     let plain = all.take_while(|bytes| Message::parse(bytes) == Some(Message::Plain));
     let (count, taken) = plain.fold((0, 0), |(count, sum), it| (count + 1, sum + it.len()));
-    let required = shared
-        .sockets
+    let required = sockets
         .get(run.socket)
         .filter(|it| it.protection.is_required);
     let Some(local) = required.map(|socket| socket.local) else {
-        shared.reporter.counters.plain_passed.fetch_add(count);
+        reporter.counters.plain_passed.fetch_add(count);
         let run = Run {
             bytes: &run.bytes[..taken],
             ..run
         };
         return (taken, Some(Opened { run, peer: None }));
     };
-    shared.reporter.counters.plain_dropped.fetch_add(count);
+    reporter.counters.plain_dropped.fetch_add(count);
     if Frame::decode(run.first().bytes).is_ok() {
-        shared.reporter.report(Problem::Plain, run.from, shared.now_ns, || {
+        reporter.report(Problem::Plain, run.from, now_ns, || {
             format!(
                 "{} sends unencrypted frames to {local}, which drops them; turn encryption on in \
                  that driver, or add ats=false to the channel at both ends",

@@ -34,8 +34,21 @@ const CAPACITY: usize = 16_384;
 /// The number of bytes captured from each datagram, which is enough for every header.
 const CAPTURED: usize = 64;
 /// The events of any datagram and of a NAK, in each direction.
-const INCOMING: (Code, Code) = (Code::FrameIn, Code::NakReceived);
-const OUTGOING: (Code, Code) = (Code::FrameOut, Code::NakSent);
+const INCOMING: Direction = Direction {
+    any: Code::FrameIn,
+    nak: Code::NakReceived,
+};
+const OUTGOING: Direction = Direction {
+    any: Code::FrameOut,
+    nak: Code::NakSent,
+};
+
+/// The event codes of the frames that travel in one direction.
+#[derive(Clone, Copy)]
+struct Direction {
+    any: Code,
+    nak: Code,
+}
 
 #[derive(Debug)]
 struct Record {
@@ -216,7 +229,7 @@ impl EventLog {
     /// Logs a datagram of `len` bytes that begins with `bytes`.
     fn frame(
         &self,
-        (any, nak): (Code, Code),
+        Direction { any, nak }: Direction,
         (bytes, len): (&[u8], usize),
         peer: Option<SocketAddr>,
         now_ns: i64,

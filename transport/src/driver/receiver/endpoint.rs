@@ -63,6 +63,13 @@ struct PendingSetup {
     requested_ns: i64,
 }
 
+/// The destination at which a datagram has arrived, and the address to which replies go.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ReplyPath {
+    pub(super) destination: i64,
+    pub(super) control: SocketAddr,
+}
+
 impl Endpoint {
     pub(super) fn new(id: ReceiveEndpointId, receiver_id: i64, group_tag: Option<i64>) -> Self {
         Self {
@@ -94,7 +101,10 @@ impl Endpoint {
         &mut self,
         net: &mut Outlet<'_>,
         (stream_id, session_id): (i32, i32),
-        (destination, control): (i64, SocketAddr),
+        ReplyPath {
+            destination,
+            control,
+        }: ReplyPath,
         now_ns: i64,
     ) {
         if self.pending.len() >= PENDING_MAX {

@@ -10,6 +10,7 @@ use taranis_runtime::{
 use super::{
     Receiver,
     dispatcher::{OnData, OnSetup},
+    endpoint::ReplyPath,
     image::ReceiveOutcome,
     source::endpoint_of,
 };
@@ -131,7 +132,10 @@ impl Receiver {
         match endpoint.dispatcher.on_data(stream_id, session_id, is_end) {
             OnData::Drop => ReceiveOutcome::Taken,
             OnData::ElicitSetup => {
-                let reply = (source.destination, source.reply);
+                let reply = ReplyPath {
+                    destination: source.destination,
+                    control: source.reply,
+                };
                 endpoint.elicit_setup(net, (stream_id, session_id), reply, now_ns);
                 self.endpoint_agenda.wake(endpoint.id.0);
                 ReceiveOutcome::Taken
@@ -142,8 +146,11 @@ impl Receiver {
                         net.count_wrong_peer();
                         return ReceiveOutcome::Taken;
                     }
-                    let source = (source.destination, source.control);
-                    image.receive(data, run, source, &self.system, now_ns)
+                    let reply = ReplyPath {
+                        destination: source.destination,
+                        control: source.control,
+                    };
+                    image.receive(data, run, reply, &self.system, now_ns)
                 }
                 None => ReceiveOutcome::Taken,
             },

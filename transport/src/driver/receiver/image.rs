@@ -7,6 +7,7 @@ use taranis_runtime::{io::Run, mem::Word64};
 
 use super::{
     connections::{Connections, ControlSender},
+    endpoint::ReplyPath,
     joined,
     repairs::Repairs,
 };
@@ -191,7 +192,10 @@ impl Image {
         &mut self,
         datagram: &DataDatagram<'_>,
         run: &Run<'_>,
-        (destination, control): (i64, SocketAddr),
+        ReplyPath {
+            destination,
+            control,
+        }: ReplyPath,
         system: &ReceiverSystem,
         now_ns: i64,
     ) -> ReceiveOutcome {
@@ -210,7 +214,16 @@ impl Image {
         if proposed > self.over_run_position {
             system.over_runs.increment();
         } else if datagram.is_heartbeat() {
-            self.on_heartbeat(datagram, (destination, control), position, system, now_ns);
+            self.on_heartbeat(
+                datagram,
+                ReplyPath {
+                    destination,
+                    control,
+                },
+                position,
+                system,
+                now_ns,
+            );
         } else if position < self.last_sm_position {
             system.under_runs.increment();
             if proposed >= self.last_sm_position - i64::from(self.settings.max_window) {
@@ -302,7 +315,10 @@ impl Image {
     fn on_heartbeat(
         &mut self,
         datagram: &DataDatagram<'_>,
-        (destination, control): (i64, SocketAddr),
+        ReplyPath {
+            destination,
+            control,
+        }: ReplyPath,
         position: i64,
         system: &ReceiverSystem,
         now_ns: i64,

@@ -14,6 +14,7 @@ use super::{
     image::{Image, ReceiveOutcome},
 };
 use crate::{
+    driver::receiver::endpoint::ReplyPath,
     driver::{
         delegates::{ReceiveEndpointId, ReceiverSeed, ReceiverSettings},
         encryption::Outlet,
@@ -179,7 +180,10 @@ impl Fixture {
             bytes,
             segment: bytes.len(),
         };
-        let source = (destination, source(destination));
+        let source = ReplyPath {
+            destination,
+            control: source(destination),
+        };
         let system = &self.system;
         match self.image.receive(&datagram, &run, source, system, now_ns) {
             ReceiveOutcome::Joined(taken) if taken == bytes.len() => ReceiveOutcome::Taken,
@@ -190,7 +194,10 @@ impl Fixture {
     /// Delivers a run of coalesced datagrams to the image, and returns the number of bytes
     /// consumed. Invalid datagrams are counted.
     pub(super) fn receive_run(&mut self, first: &DataDatagram<'_>, run: &Run<'_>) -> usize {
-        let source = (FIRST, run.from);
+        let source = ReplyPath {
+            destination: FIRST,
+            control: run.from,
+        };
         let system = &self.system;
         match self.image.receive(first, run, source, system, 0) {
             ReceiveOutcome::Joined(taken) => return taken,

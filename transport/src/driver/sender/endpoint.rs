@@ -79,6 +79,13 @@ struct Destination {
 /// The registration id of destinations that were learned from status messages.
 const LEARNED: i64 = -1;
 
+/// A part of a log, and the length of every datagram but the last if it has several.
+#[derive(Clone, Copy)]
+pub(super) struct Datagrams<'a> {
+    pub(super) span: &'a Span,
+    pub(super) segment: Option<u16>,
+}
+
 impl Endpoint {
     pub(super) fn new(
         (id, socket): (SendEndpointId, Socket),
@@ -154,7 +161,7 @@ impl Endpoint {
     pub(super) fn send(
         &mut self,
         net: &mut Outlet<'_>,
-        (span, segment): (&Span, Option<u16>),
+        Datagrams { span, segment }: Datagrams<'_>,
         audience: Audience,
         now_ns: i64,
         mut on_ticket: impl FnMut(Ticket),

@@ -16,7 +16,10 @@ use crate::{
         component::{Component, Due, needs},
         error::ModuleError,
         events::Event,
-        sessions::{LogPublisher, SessionState, Sessions, Time, open::check::SLICE},
+        sessions::{
+            LogPublisher, SessionState, Sessions, Time,
+            open::check::{Close, SLICE},
+        },
     },
 };
 
@@ -249,5 +252,5 @@ fn close(id: i64, sessions: &mut Sessions, log: &mut LogPublisher, time: Time) -
     let (open, messenger) = (&mut sessions.open, &mut sessions.messenger);
     sessions
         .upkeep
-        .append_close((id, reason), open, messenger, log, time)
+        .append_close(Close { id, reason }, open, messenger, log, time)
 }

@@ -18,14 +18,14 @@ pub(crate) use binding::CallerBinding;
 
 use crate::consensus::{
     codecs::callers::{Bind, CallerEntry, CallerSnapshot},
-    exactly_once::{CallerSettings, Change, Table},
+    exactly_once::{CallerSettings, Change, Table, TornEntry},
 };
 
 /// The table of callers, and the requests of clients that the leader has yet to act on.
 #[derive(Debug, Default)]
 pub(crate) struct Callers {
-    pub(in crate::module) table: Table,
-    pub(in crate::module) settings: CallerSettings,
+    pub(super) table: Table,
+    settings: CallerSettings,
     /// The latest `Bind` of each session, oldest first.
     binds: IdMap<Bind>,
     /// The closed sessions whose callers are to be forgotten.
@@ -33,6 +33,22 @@ pub(crate) struct Callers {
 }
 
 impl Callers {
+    pub(in crate::module) fn configure(&mut self, settings: CallerSettings) {
+        self.settings = settings;
+    }
+
+    /// See [`Table::torn_entry`].
+    #[inline]
+    pub(in crate::module) fn torn_entry(&self) -> TornEntry {
+        self.table.torn_entry()
+    }
+
+    /// See [`Table::on_polled`].
+    #[inline]
+    pub(in crate::module) fn on_polled(&mut self, watcher: TornEntry) {
+        self.table.on_polled(watcher);
+    }
+
     /// Queues a `Bind` that has come from the owner of its session.
     pub(super) fn on_bind(&mut self, bind: Bind) {
         self.binds.insert(bind.cluster_session_id, bind);

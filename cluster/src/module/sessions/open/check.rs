@@ -26,6 +26,13 @@ use crate::{
 /// The maximum number of entries of one list that a duty cycle visits.
 pub(crate) const SLICE: usize = 128;
 
+/// A session to close, and why.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Close {
+    pub(crate) id: i64,
+    pub(crate) reason: CloseReason,
+}
+
 /// The sessions that need the leader's attention. The lists are empty on a follower, and may name
 /// sessions that are gone.
 #[derive(Debug, Default)]
@@ -136,7 +143,7 @@ impl Upkeep {
                 return closed;
             };
             if let Some(SessionState::Closing(reason)) = open.get(id).map(ClusterSession::state) {
-                if !self.append_close((id, reason), open, messenger, log, time) {
+                if !self.append_close(Close { id, reason }, open, messenger, log, time) {
                     return closed;
                 }
                 closed += 1;
@@ -172,7 +179,7 @@ impl Upkeep {
     /// `false`; the session stays closing and the next check retries.
     pub(crate) fn append_close(
         &mut self,
-        (id, reason): (i64, CloseReason),
+        Close { id, reason }: Close,
         open: &mut OpenSessions,
         messenger: &mut Messenger,
         log: &mut LogPublisher,

@@ -38,7 +38,6 @@ use crate::{
         control::Activity,
         error::ModuleError,
         events::Event,
-        files::ModuleFiles,
     },
     storage::recording_log::{Part, SnapshotSet, Stamp},
 };
@@ -50,7 +49,7 @@ const PURGING_NS: i64 = 5_000_000_000;
 
 needs! {
     struct SnapshotInstallerNeeds;
-    mut: archive, replays, files, peers, control, faults, outbox;
+    mut: archive, replays, recording_log, garbage, install_note, peers, control, faults, outbox;
     ref: aeron, context, own, members, login, recording, now, election;
 }
 
@@ -122,7 +121,7 @@ impl Component for SnapshotInstaller {
     fn new(needs: &mut SnapshotInstallerNeeds<'_>) -> Self {
         Self {
             under_way: None,
-            begun: PartialCopy::found_in(&mut needs.files.snapshot_install),
+            begun: PartialCopy::found_in(needs.install_note),
             response: None,
         }
     }
@@ -134,12 +133,11 @@ impl Component for SnapshotInstaller {
     }
 
     fn poll(&mut self, needs: &mut SnapshotInstallerNeeds<'_>) -> Result<usize, ModuleError> {
-        self.begun
-            .check(needs.archive, &mut needs.files.snapshot_install);
+        self.begun.check(needs.archive, needs.install_note);
         let Some(mut install) = self.under_way.take() else {
             let is_unneeded = self.is_unneeded(needs);
             if is_unneeded {
-                self.discard_partial_copy(needs.files);
+                self.discard_partial_copy(needs);
             }
             return Ok(is_unneeded.into());
         };
@@ -206,9 +204,9 @@ impl SnapshotInstaller {
 
     /// Schedules the recordings of the partial copy for deletion. Their replications stop when
     /// their `Order` handles are dropped.
-    fn discard_partial_copy(&mut self, files: &mut ModuleFiles) {
-        let recordings = self.begun.forget(&mut files.snapshot_install);
-        files.garbage.discard(recordings);
+    fn discard_partial_copy(&mut self, needs: &mut SnapshotInstallerNeeds<'_>) {
+        let recordings = self.begun.forget(needs.install_note);
+        needs.garbage.discard(recordings);
     }
 
     /// Takes the leader's response to the last query, if it has arrived.
@@ -250,7 +248,7 @@ impl SnapshotInstaller {
             step @ Step::Ask(..) if needs.control.has(Activity::OrphanSearch) => step,
             // Wait until the recordings that the previous process listed have been looked up in the
             // archive. Otherwise one of them could be mistaken for a new copy.
-            step @ Step::Ask(..) if !needs.files.garbage.is_checked() => step,
+            step @ Step::Ask(..) if !needs.garbage.is_checked() => step,
             step @ Step::Ask(..) if !self.begun.is_checked() => step,
             Step::Ask(requested_ns, correlation_id) => {
                 let begun = self.begun.source();
@@ -260,7 +258,7 @@ impl SnapshotInstaller {
                     }
                     // The leader has deleted the snapshot that was partly copied.
                     Some(_) => {
-                        self.discard_partial_copy(needs.files);
+                        self.discard_partial_copy(needs);
                         Step::Ask(0, None)
                     }
                     None if correlation_id.is_some() && now_ns < requested_ns + AGAIN_NS => {
@@ -273,14 +271,14 @@ impl SnapshotInstaller {
                 self.advance_copy(install, offer, parts, copy, needs)?
             }
             Step::Note(offer, parts, log) => Self::name(offer, parts, log, needs),
-            Step::Write(before) if needs.files.log.has_written_snapshots() => {
-                self.begun.forget(&mut needs.files.snapshot_install);
+            Step::Write(before) if needs.recording_log.has_written_snapshots() => {
+                self.begun.forget(needs.install_note);
                 // The replays that were kept for services belong to the old log.
                 *needs.replays = Replays::default();
-                needs.files.garbage.discard(before);
+                needs.garbage.discard(before);
                 Step::Purge(now_ns.saturating_add(PURGING_NS))
             }
-            Step::Purge(until_ns) if now_ns < until_ns && needs.files.garbage.has_unwanted() => {
+            Step::Purge(until_ns) if now_ns < until_ns && needs.garbage.has_unwanted() => {
                 Step::Purge(until_ns)
             }
             Step::Purge(_) => Step::Done,
@@ -298,7 +296,7 @@ impl SnapshotInstaller {
         let begun = self.begun.source();
         let begun = begun.filter(|it| it.leader == install.leader_in_term());
         if begun.is_none() {
-            self.discard_partial_copy(needs.files);
+            self.discard_partial_copy(needs);
         }
         let correlation_id = needs.aeron.next_correlation_id();
         let channel = format!("aeron:udp?endpoint={}", needs.own.consensus);
@@ -383,11 +381,11 @@ impl SnapshotInstaller {
         log: Option<i64>,
         needs: &mut SnapshotInstallerNeeds<'_>,
     ) -> Step {
-        let files = &mut needs.files.log;
+        let files = &mut *needs.recording_log;
         let mut before = files.recordings_before(i64::MAX);
         before.extend(needs.recording.id());
         let successor = log.or_else(|| parts.first().map(|part| part.recording_id));
-        if !needs.files.garbage.prepare_replacement(&before, successor) {
+        if !needs.garbage.prepare_replacement(&before, successor) {
             return Step::Note(offer, parts, log);
         }
         let set = SnapshotSet {

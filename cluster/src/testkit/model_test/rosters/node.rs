@@ -237,13 +237,11 @@ fn observed(world: &mut World, index: usize) -> Option<&mut RosterProcess> {
     let member = &mut world.members[index];
     let process = member.process.as_mut()?;
     let roster = process.roster.as_mut()?;
-    let election = (&process.common, &process.state, &member.settings);
-    roster.view.update(
-        election,
-        member.disk.recorded(),
-        process.handing_over.is_some(),
-        now_ns,
-    );
+    let (common, state, recorded) = (&process.common, &process.state, member.disk.recorded());
+    roster
+        .view
+        .update(common, state, &member.settings, recorded, now_ns);
+    roster.view.is_leaving = process.handing_over.is_some();
     if is_unchecked {
         roster.view.commit = 0;
     }

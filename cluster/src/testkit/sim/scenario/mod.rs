@@ -295,7 +295,6 @@ impl<'o> Scenario<'o> {
             scenario.start(member)?;
         }
         let context = configs::client(&scenario.members);
-        let work = (options.application, workload, options.bids);
         let mut settings = configs::driver();
         nodes::fit_network(&scenario, &mut settings);
         let (client, tally) = (options.members, requests::options(&scenario));
@@ -312,7 +311,8 @@ impl<'o> Scenario<'o> {
                     builder.add("bidder", Box::new(tally));
                     scenario.tally = Some(control);
                 }
-                let mut bidder = Bidder::new(aeron, context, work, plan, (report_sender, ordered));
+                let mut bidder =
+                    Bidder::new(aeron, context, options, workload, report_sender, ordered);
                 // A read could reveal another bug before the check that this bug is meant for.
                 if bug.is_none_or(|bug| bug == Bug::StaleReads) {
                     bidder.read_on(options.members);

@@ -15,7 +15,10 @@ use crate::{
     client::{ClusterContext, ClusterError, ClusterSession, Connect, Egress, State},
     testkit::{
         demo::{Application, bids::Bids, schedule::Schedule, workload::Workload},
-        sim::{checks::linearizability::RealTimeOrder, plan::Plan},
+        sim::{
+            checks::linearizability::RealTimeOrder,
+            {options::Options, plan::Plan},
+        },
     },
 };
 
@@ -90,10 +93,12 @@ impl Bidder {
     pub(crate) fn new(
         aeron: Aeron,
         context: ClusterContext,
-        (application, workload, count): (Application, Workload, usize),
-        plan: Plan,
-        (events, orders): (Sender<ClientEvent>, Receiver<ClientCommand>),
+        options: &Options,
+        workload: Workload,
+        events: Sender<ClientEvent>,
+        orders: Receiver<ClientCommand>,
     ) -> Self {
+        let (application, count) = (options.application, options.bids);
         Self {
             reader: Reader::new(application, 0),
             aeron,
@@ -101,7 +106,7 @@ impl Bidder {
             application,
             workload,
             count,
-            plan,
+            plan: Plan::of(options.seed, count),
             orders,
             deaf_until_ns: None,
             link: Link::Idle,

@@ -15,6 +15,7 @@ use super::{
 };
 use crate::{
     command::ErrorCode,
+    driver::conductor::endpoints::send::SendRoute,
     driver::{
         conductor::{
             clients::Clients,
@@ -279,15 +280,12 @@ impl PublicationCommand<'_> {
     }
 
     pub(crate) fn on_socket(self, step: OpenSend, outcome: Outcome) -> Result<Progress, Refusal> {
-        let OpenSend {
-            add,
-            channel,
-            source,
-        } = step;
+        let (add, channel, source) = (step.add, step.channel, step.source);
         self.check_unused()?;
-        let endpoint =
-            self.endpoints
-                .create(self.context, self.request, &add, (channel, source), outcome)?;
+        let route = SendRoute { channel, source };
+        let endpoint = self
+            .endpoints
+            .create(self.context, self.request, &add, route, outcome)?;
         Ok(self.map_network(add, endpoint))
     }
 

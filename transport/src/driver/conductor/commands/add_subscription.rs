@@ -70,9 +70,9 @@ impl AddSubscription {
 /// A receive destination whose socket is being bound.
 #[derive(Debug)]
 pub(crate) struct OpenDestination {
-    endpoint: ReceiveEndpointId,
-    subscription_id: i64,
-    channel: UdpChannel,
+    pub(crate) endpoint: ReceiveEndpointId,
+    pub(crate) subscription_id: i64,
+    pub(crate) channel: UdpChannel,
 }
 
 /// One step of a client's command about a subscription, with the components that it involves.
@@ -315,9 +315,9 @@ impl SubscriptionCommand<'_> {
     ) -> Result<Progress, Refusal> {
         let what = format!("bind: uri = {}", step.channel.uri);
         let socket = sockets::bound(&self.context.settings, outcome, &what)?;
-        let ids = (step.subscription_id, self.request.correlation_id);
+        let id = self.request.correlation_id;
         self.endpoints
-            .add_destination(self.context, step.endpoint, ids, &step.channel, socket)?;
+            .add_destination(self.context, step, id, socket)?;
         Ok(self.request.succeed(self.context))
     }
 

@@ -101,8 +101,9 @@ impl Commands {
                 continue;
             };
             let progress = components.advance(context, work.request, work.step, outcome);
-            let command = (work.request, work.references);
-            self.on_progress(context, components, cycle, command, progress);
+            let (request, references) = (work.request, work.references);
+            let waiting = proceed(context, components, cycle, request, references, progress);
+            self.order.in_progress.extend(waiting);
             done += 1;
         }
         // If a command has just advanced and others are still in progress, take no new command in
@@ -221,73 +222,14 @@ impl Commands {
                 1
             })
         };
-        if let Some((command, progress)) = taken {
+        if let Some(((request, references), progress)) = taken {
             if closes {
-                components.give_up(self.order.on_close(command.0.client_id));
+                components.give_up(self.order.on_close(request.client_id));
             }
-            self.on_progress(context, components, cycle, command, progress);
+            let waiting = proceed(context, components, cycle, request, references, progress);
+            self.order.in_progress.extend(waiting);
         }
         work
-    }
-
-    /// Continues a command as far as it can go without waiting, and queues it if it must wait.
-    fn on_progress(
-        &mut self,
-        context: &mut Context,
-        components: &mut Components,
-        cycle: &mut Cycle<'_>,
-        (request, references): (CommandIds, References),
-        mut progress: Result<Progress, Refusal>,
-    ) {
-        let now_ms = context.now_ms();
-        let mut ask = |blocking_op: BlockingOp| match cycle.chores.ask(blocking_op.clone()) {
-            Ok(ticket) => WaitReason::Outcome(ticket),
-            Err(_) => WaitReason::Room(blocking_op),
-        };
-        let next = loop {
-            progress = match progress {
-                Ok(Progress::Done) => break None,
-                Ok(Progress::Waits(step, blocking_op)) => break Some((step, ask(blocking_op))),
-                Ok(Progress::Follows(step, id)) => break Some((step, WaitReason::Promise(id))),
-                Ok(Progress::Resolves(channel)) => {
-                    components.resolve(context, request, channel.0, channel.1)
-                }
-                Ok(Progress::Resolved(channel)) => {
-                    components.on_channel(context, request, *channel)
-                }
-                Ok(Progress::Maps(step, log)) => {
-                    let created = context.logs.create(
-                        log,
-                        cycle.names,
-                        &context.prefaults,
-                        &mut context.reply,
-                        now_ms,
-                    );
-                    if created.is_err() {
-                        components.end_pending(context, request.correlation_id);
-                    }
-                    created.map(|blocking_op| Progress::Waits(step, blocking_op))
-                }
-                Err(refusal) => {
-                    context
-                        .reply
-                        .refuse(now_ms, request.correlation_id, &refusal);
-                    break None;
-                }
-            };
-        };
-        components
-            .clients()
-            .check_waker(cycle.waker_registry, request.client_id);
-        if let Some((step, waiting)) = next {
-            self.order.in_progress.push_back(PendingCommand {
-                since_ns: cycle.now.mono_ns,
-                request,
-                references,
-                step,
-                waiting,
-            });
-        }
     }
 }
 
@@ -306,4 +248,60 @@ fn refuse_malformed(context: &mut Context, refused: &CommandRefused) {
         Some(correlation_id) => context.reply.refuse(now_ms, correlation_id, &refusal),
         None => context.reply.record(now_ms, &refusal),
     }
+}
+
+/// Continues a command as far as it can go without waiting, and returns it if it must wait.
+fn proceed(
+    context: &mut Context,
+    components: &mut Components,
+    cycle: &mut Cycle<'_>,
+    request: CommandIds,
+    references: References,
+    mut progress: Result<Progress, Refusal>,
+) -> Option<PendingCommand> {
+    let now_ms = context.now_ms();
+    let mut ask = |blocking_op: BlockingOp| match cycle.chores.ask(blocking_op.clone()) {
+        Ok(ticket) => WaitReason::Outcome(ticket),
+        Err(_) => WaitReason::Room(blocking_op),
+    };
+    let next = loop {
+        progress = match progress {
+            Ok(Progress::Done) => break None,
+            Ok(Progress::Waits(step, blocking_op)) => break Some((step, ask(blocking_op))),
+            Ok(Progress::Follows(step, id)) => break Some((step, WaitReason::Promise(id))),
+            Ok(Progress::Resolves(channel)) => {
+                components.resolve(context, request, channel.0, channel.1)
+            }
+            Ok(Progress::Resolved(channel)) => components.on_channel(context, request, *channel),
+            Ok(Progress::Maps(step, log)) => {
+                let created = context.logs.create(
+                    log,
+                    cycle.names,
+                    &context.prefaults,
+                    &mut context.reply,
+                    now_ms,
+                );
+                if created.is_err() {
+                    components.end_pending(context, request.correlation_id);
+                }
+                created.map(|blocking_op| Progress::Waits(step, blocking_op))
+            }
+            Err(refusal) => {
+                context
+                    .reply
+                    .refuse(now_ms, request.correlation_id, &refusal);
+                break None;
+            }
+        };
+    };
+    components
+        .clients()
+        .check_waker(cycle.waker_registry, request.client_id);
+    next.map(|(step, waiting)| PendingCommand {
+        since_ns: cycle.now.mono_ns,
+        request,
+        references,
+        step,
+        waiting,
+    })
 }

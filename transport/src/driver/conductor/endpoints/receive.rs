@@ -12,6 +12,7 @@ use taranis_runtime::{
 use super::{ChannelIndex, check_destinations, closing, ports::Side, sockets, traffic_class};
 use crate::{
     counters::{CHANNEL_CLOSING, type_id},
+    driver::conductor::commands::add_subscription::OpenDestination,
     driver::{
         conductor::{
             commands::{add_subscription::AddSubscription, reply::Refusal},
@@ -184,16 +185,16 @@ impl ReceiveEndpoints {
         let bound = socket
             .as_ref()
             .map_or_else(String::new, |socket| socket.local_address().to_string());
-        let mut batch = context.counters.batch(context.now.epoch_ms());
-        let status = batch.add(|counters, now_ms| {
+        let mut batch = context.counters.batch();
+        let status = batch.add(|counters| {
             let kind = (type_id::RECEIVE_CHANNEL_STATUS, "rcv-channel");
-            counters.channel(now_ms, kind, uri, &bound, registration_id)
+            counters.channel(kind, uri, &bound, registration_id)
         })?;
         let opened = match socket {
             Some(socket) => {
-                let address = batch.add(|counters, now_ms| {
+                let address = batch.add(|counters| {
                     let name = "rcv-local-sockaddr";
-                    counters.local_address(now_ms, name, status.id, &bound, registration_id)
+                    counters.local_address(name, status.id, &bound, registration_id)
                 })?;
                 Some((socket, address))
             }
@@ -341,11 +342,11 @@ impl ReceiveEndpoints {
     pub(crate) fn add_destination(
         &mut self,
         context: &mut Context,
-        id: ReceiveEndpointId,
-        (subscription_id, registration_id): (i64, i64),
-        channel: &UdpChannel,
+        step: &OpenDestination,
+        registration_id: i64,
         mut socket: SocketToken,
     ) -> Result<(), Refusal> {
+        let (id, channel) = (step.endpoint, &step.channel);
         let Some(endpoint) = self.table.get_mut(id.0).filter(|one| !one.is_closing) else {
             return Err(closing(NAME));
         };
@@ -354,13 +355,12 @@ impl ReceiveEndpoints {
         let (now_ms, bound) = (context.now_ms(), socket.local_address().to_string());
         let granted = buffer_of(&socket);
         let local_address = context.counters.local_address(
-            now_ms,
             "rcv-local-sockaddr",
             endpoint.status.id,
             &bound,
             // Register the counter under the subscription's id, not the destination's, because
             // Aeron's Java consensus module looks up the bound port by that id.
-            subscription_id,
+            step.subscription_id,
         )?;
         let wanted = *endpoint.receive_buffer.get_or_insert(granted);
         context.reply.note_buffer(now_ms, wanted, granted);

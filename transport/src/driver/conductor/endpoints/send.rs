@@ -72,6 +72,12 @@ struct SendDestination {
     place: PeerAddress,
 }
 
+/// The channel of a new endpoint, and the source address of the route to its hostname.
+pub(crate) struct SendRoute {
+    pub(crate) channel: UdpChannel,
+    pub(crate) source: Option<IpAddr>,
+}
+
 impl SendEndpoints {
     /// Returns the existing endpoint that `channel` refers to, if any. `addresses` are those that
     /// the channel's hostname has now.
@@ -181,7 +187,7 @@ impl SendEndpoints {
         context: &mut Context,
         request: CommandIds,
         add: &AddPublication,
-        (channel, source): (UdpChannel, Option<IpAddr>),
+        SendRoute { channel, source }: SendRoute,
         outcome: Outcome,
     ) -> Result<SendEndpointId, Refusal> {
         let what = format!("bind: uri={}", add.channel);
@@ -203,14 +209,14 @@ impl SendEndpoints {
         let (uri, registration_id) = (&add.channel, request.correlation_id);
         let (any, port) = (socket.local_address().ip(), socket.local_address().port());
         let bound = SocketAddr::new(source.unwrap_or(any), port).to_string();
-        let mut batch = context.counters.batch(context.now.epoch_ms());
-        let status = batch.add(|counters, now_ms| {
+        let mut batch = context.counters.batch();
+        let status = batch.add(|counters| {
             let kind = (type_id::SEND_CHANNEL_STATUS, "snd-channel");
-            counters.channel(now_ms, kind, uri, &bound, registration_id)
+            counters.channel(kind, uri, &bound, registration_id)
         })?;
-        let local_address = batch.add(|counters, now_ms| {
+        let local_address = batch.add(|counters| {
             let name = "snd-local-sockaddr";
-            counters.local_address(now_ms, name, status.id, &bound, registration_id)
+            counters.local_address(name, status.id, &bound, registration_id)
         })?;
         let target = match channel.control_mode {
             Some(ControlMode::Manual) => SendTarget::Manual,
@@ -232,9 +238,9 @@ impl SendEndpoints {
         let destination_count = match target {
             SendTarget::One { .. } => None,
             SendTarget::Manual | SendTarget::Dynamic => {
-                let counter = batch.add(|counters, now_ms| {
+                let counter = batch.add(|counters| {
                     let kind = (type_id::MDC_DESTINATIONS, "mdc-num-dest");
-                    counters.channel(now_ms, kind, uri, "", registration_id)
+                    counters.channel(kind, uri, "", registration_id)
                 })?;
                 counter.word.store_release(0);
                 Some(counter)

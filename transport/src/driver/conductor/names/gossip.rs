@@ -114,16 +114,14 @@ impl Gossip {
     pub(crate) fn new(
         settings: GossipSettings,
         counters: &mut DriverCounters,
-        now_ms: i64,
     ) -> Result<Self, Refusal> {
         let ids = Ids {
             registration_id: 0,
             owner_id: 0,
             reference_id: 0,
         };
-        let mut add = |type_id, key: &[u8], label: &str| {
-            counters.allocate(now_ms, type_id, (key, label), ids, 0)
-        };
+        let mut add =
+            |type_id, key: &[u8], label: &str| counters.allocate(type_id, key, label, ids, 0);
         let interface = settings.interface;
         let neighbors = add(
             type_id::RESOLVER_NEIGHBORS,

@@ -87,11 +87,7 @@ impl Row {
 impl NameTable {
     /// Creates the table and allocates a counter for each row, which initially selects the first
     /// host.
-    pub(crate) fn new(
-        rows: Vec<Row>,
-        counters: &mut DriverCounters,
-        now_ms: i64,
-    ) -> Result<Self, Refusal> {
+    pub(crate) fn new(rows: Vec<Row>, counters: &mut DriverCounters) -> Result<Self, Refusal> {
         let entries = rows.into_iter().map(|row| {
             let channel = row.name.as_bytes();
             let key = ChannelKey { channel }.encode();
@@ -101,8 +97,7 @@ impl NameTable {
                 reference_id: 0,
             };
             let shown = (&key[..], row.label());
-            let counter =
-                counters.allocate(now_ms, type_id::NAME_ENTRY, (shown.0, &shown.1), ids, 0)?;
+            let counter = counters.allocate(type_id::NAME_ENTRY, shown.0, &shown.1, ids, 0)?;
             let choice = counter.word;
             Ok(Entry { row, choice })
         });

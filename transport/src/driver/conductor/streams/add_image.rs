@@ -4,7 +4,7 @@
 use taranis_runtime::mem::Region;
 
 use super::{
-    images::{ImageCounters, PublicationImage},
+    images::{ImageCounters, ImageParts, PublicationImage},
     subscriptions::Subscription,
 };
 use crate::{
@@ -101,7 +101,7 @@ impl NewImage<'_> {
         let nak_delay = self.nak_delay(&context.settings, is_group)?;
         let loss = LossDetector::new(nak_delay);
 
-        let mut batch = context.counters.batch(context.now.epoch_ms());
+        let mut batch = context.counters.batch();
         let about = (correlation_id, join, is_adaptive);
         let counters = image_counters(&mut batch, request, about, self.subscription)?;
         batch.keep();
@@ -131,15 +131,17 @@ impl NewImage<'_> {
                     .then_some(4 * context.settings.cubic_initial_rtt.0),
             },
         };
-        let image = PublicationImage::new(
-            (request, self.channel.uri.to_string()),
-            (context.logs.image_path(correlation_id), log),
+        let parts = ImageParts {
+            channel: self.channel.uri.to_string(),
+            path: context.logs.image_path(correlation_id),
+            log,
             counters,
-            (shared, rebuild, loss),
-            (join, now_ns),
-            params.is_rejoin,
-        );
-        Ok((image, seed))
+            shared,
+            rebuild,
+            loss,
+            is_rejoin: params.is_rejoin,
+        };
+        Ok((PublicationImage::new(request, parts, join, now_ns), seed))
     }
 
     fn constants(&self, settings: &DriverSettings, correlation_id: i64, group: bool) -> Constants {
@@ -234,8 +236,7 @@ fn image_counters(
         owner_id: subscription.client_id,
         reference_id: 0,
     };
-    let mut make =
-        |kind, value| batch.add(|counters, now_ms| counters.stream(now_ms, kind, &key, ids, value));
+    let mut make = |kind, value| batch.add(|counters| counters.stream(kind, &key, ids, value));
     Ok(ImageCounters {
         high_water_mark: make((type_id::RECEIVER_HWM, "rcv-hwm"), join)?,
         position: make((type_id::RECEIVER_POSITION, "rcv-pos"), join)?,

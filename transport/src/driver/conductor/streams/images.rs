@@ -89,16 +89,22 @@ enum State {
     Done,
 }
 
+/// What has been prepared for a new image.
+pub(crate) struct ImageParts {
+    pub(crate) channel: String,
+    pub(crate) path: PathBuf,
+    pub(crate) log: LogBuffer,
+    pub(crate) counters: ImageCounters,
+    pub(crate) shared: ConductorImageState,
+    pub(crate) rebuild: Rebuild,
+    pub(crate) loss: LossDetector,
+    pub(crate) is_rejoin: bool,
+}
+
 impl PublicationImage {
     /// Creates an image on a newly initialised log buffer, starting at position `join`.
-    pub(crate) fn new(
-        (request, channel): (&ImageRequest, String),
-        (path, log): (PathBuf, LogBuffer),
-        counters: ImageCounters,
-        (shared, rebuild, loss): (ConductorImageState, Rebuild, LossDetector),
-        (join, now_ns): (i64, i64),
-        is_rejoin: bool,
-    ) -> Self {
+    pub(crate) fn new(request: &ImageRequest, parts: ImageParts, join: i64, now_ns: i64) -> Self {
+        let (path, log) = (parts.path, parts.log);
         Self {
             correlation_id: log.constants().registration_id,
             endpoint: request.endpoint,
@@ -115,22 +121,22 @@ impl PublicationImage {
             },
             path,
             log,
-            counters,
-            shared,
-            rebuild,
+            counters: parts.counters,
+            shared: parts.shared,
+            rebuild: parts.rebuild,
             rebuilt: join,
             adapted: (join, now_ns),
-            loss,
+            loss: parts.loss,
             reported: ImageLoss::new(
                 request.session_id,
                 request.stream_id,
-                channel,
+                parts.channel,
                 request.source.to_string(),
             ),
             reported_to: join,
             state: State::Active,
             since_ns: now_ns,
-            is_rejoin,
+            is_rejoin: parts.is_rejoin,
             is_released: false,
         }
     }

@@ -47,7 +47,6 @@ struct IpcPublication {
     registration_id: i64,
     session_id: i32,
     stream_id: i32,
-    is_exclusive: bool,
     params: PublicationParams,
     log: PublicationLog,
     subscribers: Subscribers,
@@ -333,17 +332,22 @@ impl IpcPublications {
         let (id, add) = (new.request.correlation_id, new.add);
         let (log, start) = init_log(context, new, region, false)?;
         let path = context.logs.publication_path(id);
-        let mut batch = context.counters.batch(context.now.epoch_ms());
+        let mut batch = context.counters.batch();
         let shown = new.log_counters(&mut batch, start)?;
-        let begin = (start, add.is_exclusive);
-        let log = PublicationLog::new(path, log, shown, begin, context.now.mono_ns)?
-            .cleaned_ahead(context.settings.clean_ahead);
+        let log = PublicationLog::new(
+            path,
+            log,
+            shown,
+            start,
+            add.is_exclusive,
+            context.now.mono_ns,
+        )?
+        .cleaned_ahead(context.settings.clean_ahead);
         batch.keep();
         let publication = IpcPublication {
             registration_id: id,
             session_id: new.session_id,
             stream_id: add.stream_id,
-            is_exclusive: add.is_exclusive,
             params: add.params,
             log,
             subscribers: Subscribers::default(),
@@ -383,11 +387,9 @@ impl IpcPublications {
             .aeron_holders
             .push((request.client_id, heartbeat_id));
         publication.fit_window(&context.counters);
-        let ids = (id, publication.session_id, publication.stream_id);
-        let (log, is_exclusive) = (&publication.log, publication.is_exclusive);
         context
             .reply
-            .send(&log.ready(request.correlation_id, ids, is_exclusive, -1));
+            .send(&publication.log.ready(request.correlation_id, -1));
         Ok(())
     }
 

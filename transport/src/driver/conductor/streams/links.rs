@@ -99,8 +99,8 @@ pub(crate) fn link(
         owner_id: subscription.client_id,
         reference_id: stream.id,
     };
-    let (now_ms, kind) = (context.now_ms(), (type_id::SUBSCRIBER_POSITION, "sub-pos"));
-    let position = context.counters.stream(now_ms, kind, &key, ids, join)?;
+    let kind = (type_id::SUBSCRIBER_POSITION, "sub-pos");
+    let position = context.counters.stream(kind, &key, ids, join)?;
     let (params, position_id) = (&subscription.params, position.id);
     let mut subscriber = Subscriber::new(
         subscription_id,

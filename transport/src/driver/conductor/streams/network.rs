@@ -42,7 +42,6 @@ struct NetworkPublication {
     session_id: i32,
     stream_id: i32,
     endpoint: SendEndpointId,
-    is_exclusive: bool,
     params: PublicationParams,
     log: PublicationLog,
     spies: Subscribers,
@@ -357,15 +356,21 @@ impl NetworkPublications {
             stream_state(start).map_err(|error| Refusal::invalid(error.to_string()))?;
         (shared.notifier, state.notifier) = context.visits.publication_notifiers(id);
         let path = context.logs.publication_path(id);
-        let mut batch = context.counters.batch(context.now.epoch_ms());
+        let mut batch = context.counters.batch();
         let endpoint_uri = channel.uri.to_string();
         let receivers =
             new.flow_control_counter(&mut batch, &endpoint_uri, &settings.flow_control)?;
         let shown = new.log_counters(&mut batch, start)?;
         let counters = new.sender_counters(&mut batch, start, receivers)?;
-        let begin = (start, add.is_exclusive);
-        let log = PublicationLog::new(path, log, shown, begin, context.now.mono_ns)?
-            .cleaned_ahead(context.settings.clean_ahead);
+        let log = PublicationLog::new(
+            path,
+            log,
+            shown,
+            start,
+            add.is_exclusive,
+            context.now.mono_ns,
+        )?
+        .cleaned_ahead(context.settings.clean_ahead);
         batch.keep();
         let seed = SenderSeed {
             endpoint,
@@ -383,7 +388,6 @@ impl NetworkPublications {
             session_id: new.session_id,
             stream_id: add.stream_id,
             endpoint,
-            is_exclusive: add.is_exclusive,
             params: add.params,
             log,
             spies: Subscribers::default(),
@@ -430,9 +434,9 @@ impl NetworkPublications {
         // closed.
         let held = clients.hold(context, request, PublicationRef::Network(id));
         held.inspect_err(|_| publication.release(false, context.now_ns()))?;
-        let ids = (id, publication.session_id, publication.stream_id);
-        let (log, is_exclusive) = (&publication.log, publication.is_exclusive);
-        let event = log.ready(request.correlation_id, ids, is_exclusive, channel_status_id);
+        let event = publication
+            .log
+            .ready(request.correlation_id, channel_status_id);
         context.reply.send(&event);
         Ok(())
     }

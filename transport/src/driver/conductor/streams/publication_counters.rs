@@ -1,5 +1,6 @@
 //! The allocation of a new publication's counters (spec 02 §7.4, 04 §2.6).
 
+use super::publication_log::PublisherCounters;
 use crate::{
     counters::{StreamKey, type_id},
     driver::{
@@ -27,7 +28,7 @@ impl NewPublication<'_> {
         self,
         batch: &mut Batch<'_>,
         start: i64,
-    ) -> Result<(AllocatedCounter, AllocatedCounter), Refusal> {
+    ) -> Result<PublisherCounters, Refusal> {
         let name = if self.add.is_exclusive {
             "pub-pos (exclusive)"
         } else {
@@ -35,7 +36,7 @@ impl NewPublication<'_> {
         };
         let position = self.counter(batch, (type_id::PUBLISHER_POSITION, name), start)?;
         let limit = self.counter(batch, (type_id::PUBLISHER_LIMIT, "pub-lmt"), start)?;
-        Ok((position, limit))
+        Ok(PublisherCounters { position, limit })
     }
 
     pub(super) fn sender_counters(
@@ -74,7 +75,7 @@ impl NewPublication<'_> {
                 };
                 let kind = (type_id::FLOW_CONTROL_RECEIVERS, "fc-receivers");
                 batch
-                    .add(|counters, now_ms| counters.stream(now_ms, kind, &key, ids, 0))
+                    .add(|counters| counters.stream(kind, &key, ids, 0))
                     .map(Some)
             }
         }
@@ -86,7 +87,7 @@ impl NewPublication<'_> {
         kind: (i32, &str),
         value: i64,
     ) -> Result<AllocatedCounter, Refusal> {
-        batch.add(|counters, now_ms| counters.stream(now_ms, kind, &self.key(), self.ids(), value))
+        batch.add(|counters| counters.stream(kind, &self.key(), self.ids(), value))
     }
 
     fn key(&self) -> StreamKey<'_> {

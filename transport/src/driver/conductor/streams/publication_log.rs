@@ -39,14 +39,21 @@ pub(crate) struct PublicationLog {
     holders: usize,
 }
 
+/// The counters `pub-pos` and `pub-lmt`.
+pub(crate) struct PublisherCounters {
+    pub(super) position: AllocatedCounter,
+    pub(super) limit: AllocatedCounter,
+}
+
 impl PublicationLog {
     /// Wraps a newly initialised log buffer. The `pub-pos` and `pub-lmt` counters must already hold
     /// `start`, the initial position.
     pub(crate) fn new(
         path: PathBuf,
         mut log: LogBuffer,
-        (position, limit_counter): (AllocatedCounter, AllocatedCounter),
-        (start, is_exclusive): (i64, bool),
+        counters: PublisherCounters,
+        start: i64,
+        is_exclusive: bool,
         now_ns: i64,
     ) -> Result<Self, LogError> {
         Ok(Self {
@@ -58,9 +65,9 @@ impl PublicationLog {
             is_exclusive,
             status: log.status_writer(),
             log,
-            position,
+            position: counters.position,
             limit: start,
-            limit_counter,
+            limit_counter: counters.limit,
             blocked_at: start,
             blocked_since_ns: now_ns,
             holders: 0,
@@ -78,23 +85,18 @@ impl PublicationLog {
     }
 
     /// Returns the response for a client that has added the publication.
-    pub(crate) fn ready(
-        &self,
-        correlation_id: i64,
-        (registration_id, session_id, stream_id): (i64, i32, i32),
-        is_exclusive: bool,
-        channel_status_id: i32,
-    ) -> Event<'_> {
+    pub(crate) fn ready(&self, correlation_id: i64, channel_status_id: i32) -> Event<'_> {
+        let constants = self.log.constants();
         let ready = PublicationReady {
             correlation_id,
-            registration_id,
-            session_id,
-            stream_id,
+            registration_id: constants.registration_id,
+            session_id: constants.session_id,
+            stream_id: constants.stream_id,
             limit_counter_id: self.limit_counter.id,
             channel_status_id,
             log_file: &self.path_text,
         };
-        if is_exclusive {
+        if self.is_exclusive {
             Event::ExclusivePublicationReady(ready)
         } else {
             Event::PublicationReady(ready)

@@ -35,6 +35,14 @@ use worker::{Answer, Lane, Session, Step, Task, WorkerQueues};
 /// The maximum number of the worker's answers that one duty cycle takes.
 const ANSWERS_PER_CYCLE: usize = 16;
 
+/// The other end of a handshake: the route to it, its index for the link, and its address.
+#[derive(Clone, Copy)]
+struct Counterpart {
+    route: Route,
+    remote: Index,
+    source: SocketAddr,
+}
+
 /// The state of an agent's encryption that its handshakes and its datagrams share.
 pub(crate) struct Shared {
     pub(super) sockets: Sockets,
@@ -397,7 +405,12 @@ impl Handshakes {
                     return;
                 };
                 // Message 3 reveals this driver's key, so only a trusted responder gets it.
-                match self.establish(shared, (route, remote, source), session, None) {
+                let counterpart = Counterpart {
+                    route,
+                    remote,
+                    source,
+                };
+                match self.establish(shared, counterpart, session, None) {
                     Some(link) => {
                         shared.table.insert(index, link);
                         self.initiations.on_third(index, remote, &third, now_ns);
@@ -409,7 +422,12 @@ impl Handshakes {
                 let Some((route, remote)) = self.responses.computing(index) else {
                     return;
                 };
-                match self.establish(shared, (route, remote, source), session, Some(third)) {
+                let counterpart = Counterpart {
+                    route,
+                    remote,
+                    source,
+                };
+                match self.establish(shared, counterpart, session, Some(third)) {
                     Some(mut link) => {
                         post_empty(net, &mut link);
                         self.responses.remove(index);
@@ -440,7 +458,11 @@ impl Handshakes {
     fn establish(
         &self,
         shared: &mut Shared,
-        (route, remote, source): (Route, Index, SocketAddr),
+        Counterpart {
+            route,
+            remote,
+            source,
+        }: Counterpart,
         session: Session,
         third: Option<[u8; PROOF]>,
     ) -> Option<Established> {

@@ -17,6 +17,7 @@ use super::{
     run::{self, Run, RunScan},
 };
 use crate::{
+    driver::sender::endpoint::Datagrams,
     driver::{
         delegates::{Role, SendEndpointId, SenderCounters, SenderSeed, SenderSettings},
         encryption::Binding,
@@ -106,6 +107,14 @@ const FIRST_SETUP_PAUSE_NS: i64 = 2_000_000;
 /// time.
 const GATHERING_NS: i64 = 8_000_000;
 const GATHERING_PAUSE_NS: i64 = 400_000;
+
+/// A run to send, the position at which it begins, and why it is sent.
+#[derive(Clone, Copy)]
+struct PlannedSend {
+    run: Run,
+    position: i64,
+    kind: SendKind,
+}
 
 impl Stream {
     /// Creates the sender's state for a publication. `group` is whether it may have several
@@ -376,7 +385,12 @@ impl Stream {
                 batch: self.flights.next_id(),
                 length: run.length as usize,
             };
-            let sends = self.send_run(run, self.next, flight, endpoint, (&mut *out, now_ns))?;
+            let send = PlannedSend {
+                run,
+                position: self.next,
+                kind: flight,
+            };
+            let sends = self.send_run(send, endpoint, out, now_ns)?;
             let landed = self.flights.staged((self.next, end), sends);
             self.next = end;
             if let SendProgress::Upto(position) = landed {
@@ -400,11 +414,14 @@ impl Stream {
     /// the number of sends.
     fn send_run(
         &mut self,
-        run: Run,
-        position: i64,
-        flight: SendKind,
+        PlannedSend {
+            run,
+            position,
+            kind,
+        }: PlannedSend,
         endpoint: &mut Endpoint,
-        (out, now_ns): (&mut StreamOutput<'_>, i64),
+        out: &mut StreamOutput<'_>,
+        now_ns: i64,
     ) -> Result<usize, Full> {
         let mut span = self.scanner.span(position, run.length);
         if let Some(stamps) = &mut self.stamps {
@@ -413,11 +430,14 @@ impl Stream {
         let (id, flights) = (self.registration_id, &mut *out.flights);
         let sends = endpoint.send(
             &mut out.net,
-            (&span, run.segment),
+            Datagrams {
+                span: &span,
+                segment: run.segment,
+            },
             self.audience,
             now_ns,
             |ticket| {
-                flights(ticket, id, flight);
+                flights(ticket, id, kind);
             },
         )?;
         self.outstanding += sends;

@@ -2,7 +2,7 @@
 
 use taranis_runtime::io::Full;
 
-use super::{Stream, StreamOutput};
+use super::{PlannedSend, Stream, StreamOutput};
 use crate::{
     driver::{
         event_log::{Code, StreamEvent},
@@ -95,12 +95,16 @@ impl Stream {
             self.retransmits.sent(due.range.end, now_ns);
             return Ok(1);
         };
+        let kind = SendKind::Other;
         self.send_run(
-            run,
-            position,
-            SendKind::Other,
+            PlannedSend {
+                run,
+                position,
+                kind,
+            },
             endpoint,
-            (&mut *out, now_ns),
+            out,
+            now_ns,
         )?;
         self.retransmits.sent(position + run.room(), now_ns);
         if due.is_begin {
