@@ -59,9 +59,7 @@ macro_rules! system_counters {
 
             /// Returns the counter key.
             pub fn key(self) -> [u8; KEY_LENGTH] {
-                let mut key = Key::new();
-                key.i32(self.id());
-                key.finish()
+                Key::new().i32(self.id()).finish()
             }
         }
     };
@@ -137,12 +135,12 @@ pub struct StreamKey<'a> {
 impl<'a> StreamKey<'a> {
     /// Encodes the key, padded with zeros.
     pub fn encode(&self) -> [u8; KEY_LENGTH] {
-        let mut key = Key::new();
-        key.i64(self.registration_id);
-        key.i32(self.session_id);
-        key.i32(self.stream_id);
-        key.text(self.channel, STREAM_CHANNEL_MAX);
-        key.finish()
+        Key::new()
+            .i64(self.registration_id)
+            .i32(self.session_id)
+            .i32(self.stream_id)
+            .text(self.channel, STREAM_CHANNEL_MAX)
+            .finish()
     }
 
     /// Decodes a key. Returns `None` if its channel length is invalid.
@@ -188,9 +186,7 @@ pub struct ChannelKey<'a> {
 impl<'a> ChannelKey<'a> {
     /// Encodes the key, padded with zeros.
     pub fn encode(&self) -> [u8; KEY_LENGTH] {
-        let mut key = Key::new();
-        key.text(self.channel, STATUS_CHANNEL_MAX);
-        key.finish()
+        Key::new().text(self.channel, STATUS_CHANNEL_MAX).finish()
     }
 
     /// Decodes a key. Returns `None` if its channel length is invalid.
@@ -225,10 +221,10 @@ pub struct LocalSocketAddressKey<'a> {
 impl<'a> LocalSocketAddressKey<'a> {
     /// Encodes the key, padded with zeros.
     pub fn encode(&self) -> [u8; KEY_LENGTH] {
-        let mut key = Key::new();
-        key.i32(self.channel_status_id);
-        key.text(self.address, ADDRESS_MAX);
-        key.finish()
+        Key::new()
+            .i32(self.channel_status_id)
+            .text(self.address, ADDRESS_MAX)
+            .finish()
     }
 
     /// Decodes a key. Returns `None` if its address length is invalid.
@@ -249,16 +245,12 @@ impl<'a> LocalSocketAddressKey<'a> {
 
 /// Returns the counter key for the name resolver's bootstrap neighbour at `index` in its list.
 pub fn bootstrap_key(index: i32) -> [u8; KEY_LENGTH] {
-    let mut key = Key::new();
-    key.i32(index);
-    key.finish()
+    Key::new().i32(index).finish()
 }
 
 /// Returns the key of a client's heartbeat counter, which holds the client id.
 pub fn heartbeat_key(client_id: i64) -> [u8; KEY_LENGTH] {
-    let mut key = Key::new();
-    key.i64(client_id);
-    key.finish()
+    Key::new().i64(client_id).finish()
 }
 
 /// Returns the client id in the key of a heartbeat counter.
@@ -302,24 +294,25 @@ impl Key {
         }
     }
 
-    fn i64(&mut self, value: i64) {
-        self.raw(&value.to_le_bytes());
+    fn i64(self, value: i64) -> Self {
+        self.raw(&value.to_le_bytes())
     }
 
-    fn i32(&mut self, value: i32) {
-        self.raw(&value.to_le_bytes());
+    fn i32(self, value: i32) -> Self {
+        self.raw(&value.to_le_bytes())
     }
 
-    fn text(&mut self, text: &[u8], max: usize) {
+    fn text(self, text: &[u8], max: usize) -> Self {
         let text = &text[..text.len().min(max)];
-        self.i32(i32::try_from(text.len()).unwrap_or_default());
-        self.raw(text);
+        self.i32(i32::try_from(text.len()).unwrap_or_default())
+            .raw(text)
     }
 
-    fn raw(&mut self, value: &[u8]) {
+    fn raw(mut self, value: &[u8]) -> Self {
         let end = self.at + value.len();
         self.bytes[self.at..end].copy_from_slice(value);
         self.at = end;
+        self
     }
 
     fn finish(self) -> [u8; KEY_LENGTH] {

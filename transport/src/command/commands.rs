@@ -8,7 +8,7 @@
 
 use super::{
     codes::CommandCode,
-    wire::{BufferTooShort, Fields, Malformed, Writer, aligned4},
+    wire::{BufferTooShort, Fields, Malformed, Writer, aligned4, sum},
 };
 
 /// The correlation id of commands that get no response.
@@ -426,9 +426,4 @@ fn remove_publication<'a>(fields: &mut Fields<'a>) -> Result<CommandBody<'a>, Ma
         registration_id,
         revoke: flags & REVOKE != 0,
     })
-}
-
-/// Adds two field lengths. The sum cannot overflow in practice, and would saturate if it did.
-const fn sum(fixed: usize, variable: usize) -> usize {
-    fixed.saturating_add(variable)
 }

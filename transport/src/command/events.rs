@@ -16,7 +16,7 @@ use std::{
 
 use super::{
     codes::{ErrorCode, EventCode},
-    wire::{BufferTooShort, Fields, Malformed, Writer, aligned4},
+    wire::{BufferTooShort, Fields, Malformed, Writer, aligned4, sum},
 };
 
 /// The minimum length of an `ON_PUBLICATION_ERROR` event that C clients accept.
@@ -429,9 +429,4 @@ fn address(address_type: i16, port: u16, octets: [u8; 16]) -> Option<SocketAddr>
         _ => return None,
     };
     Some(SocketAddr::new(address, port))
-}
-
-/// Adds two field lengths. The sum cannot overflow in practice, and would saturate if it did.
-const fn sum(fixed: usize, variable: usize) -> usize {
-    fixed.saturating_add(variable)
 }

@@ -121,28 +121,29 @@ impl<'a> Writer<'a> {
         Ok(Self { bytes, at: 0 })
     }
 
-    pub(super) fn i64(mut self, value: i64) -> Self {
-        self.put(&value.to_le_bytes());
-        self
+    pub(super) fn i64(self, value: i64) -> Self {
+        self.raw(&value.to_le_bytes())
     }
 
-    pub(super) fn i32(mut self, value: i32) -> Self {
-        self.put(&value.to_le_bytes());
-        self
+    pub(super) fn i32(self, value: i32) -> Self {
+        self.raw(&value.to_le_bytes())
     }
 
-    pub(super) fn i16(mut self, value: i16) -> Self {
-        self.put(&value.to_le_bytes());
-        self
+    pub(super) fn i16(self, value: i16) -> Self {
+        self.raw(&value.to_le_bytes())
     }
 
-    pub(super) fn u16(mut self, value: u16) -> Self {
-        self.put(&value.to_le_bytes());
-        self
+    pub(super) fn u16(self, value: u16) -> Self {
+        self.raw(&value.to_le_bytes())
     }
 
     pub(super) fn raw(mut self, value: &[u8]) -> Self {
-        self.put(value);
+        let end = self.at.saturating_add(value.len());
+        debug_assert!(end <= self.bytes.len(), "encoded_len counts every field");
+        if let Some(to) = self.bytes.get_mut(self.at..end) {
+            to.copy_from_slice(value);
+        }
+        self.at = end;
         self
     }
 
@@ -157,18 +158,14 @@ impl<'a> Writer<'a> {
         self.at = self.at.next_multiple_of(4);
         self
     }
-
-    fn put(&mut self, value: &[u8]) {
-        let end = self.at.saturating_add(value.len());
-        debug_assert!(end <= self.bytes.len(), "encoded_len counts every field");
-        if let Some(to) = self.bytes.get_mut(self.at..end) {
-            to.copy_from_slice(value);
-        }
-        self.at = end;
-    }
 }
 
 /// Rounds `len` up to a multiple of 4.
 pub(super) const fn aligned4(len: usize) -> usize {
     len.next_multiple_of(4)
+}
+
+/// Adds two field lengths. The sum cannot overflow in practice, and would saturate if it did.
+pub(super) const fn sum(fixed: usize, variable: usize) -> usize {
+    fixed.saturating_add(variable)
 }

@@ -235,11 +235,6 @@ impl<'a> DataDatagram<'a> {
     /// nonzero multiple of 32.
     #[inline]
     pub fn decode(packet: &'a [u8]) -> Result<Self, Invalid> {
-        Self::from_packet(packet)
-    }
-
-    #[inline]
-    pub(super) fn from_packet(packet: &'a [u8]) -> Result<Self, Invalid> {
         let header = DataHeader::decode(packet)?;
         if !packet.len().is_multiple_of(DATA_HEADER_LENGTH) {
             return Err(Invalid::because(

@@ -108,13 +108,8 @@ impl<'a> ErrorFrame<'a> {
             ));
         }
         let length = Self::HEADER_LENGTH.saturating_add(self.text.len());
-        let (Ok(frame_length), Ok(error_length)) =
-            (i32::try_from(length), i32::try_from(self.text.len()))
-        else {
-            return Err(Invalid::because(
-                "an error text must have at most 1023 bytes",
-            ));
-        };
+        // Both lengths fit in an `i32`, because the text is short.
+        let (frame_length, error_length) = (length as i32, self.text.len() as i32);
         let (header, rest) = out
             .split_first_chunk_mut::<{ ErrorFrame::HEADER_LENGTH }>()
             .ok_or(TOO_SMALL_TO_ENCODE)?;

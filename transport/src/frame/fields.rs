@@ -3,37 +3,41 @@
 //! The offset is a constant and the frame's length is part of its type, so bounds are checked at
 //! compile time. Reads and writes can neither fail nor panic.
 
+/// Reads the `L` bytes at `AT`.
+#[inline]
+pub(super) fn bytes_at<const AT: usize, const L: usize, const N: usize>(
+    frame: &[u8; N],
+) -> [u8; L] {
+    const { assert!(AT.saturating_add(L) <= N, "the field ends beyond its frame") };
+    // The assertion above guarantees that the bytes exist, so the zeros are never used.
+    let bytes = frame.get(AT..).and_then(<[u8]>::first_chunk);
+    bytes.copied().unwrap_or([0; L])
+}
+
+/// Writes the `L` bytes at `AT`.
+#[inline]
+pub(super) fn put_bytes<const AT: usize, const L: usize, const N: usize>(
+    frame: &mut [u8; N],
+    value: [u8; L],
+) {
+    const { assert!(AT.saturating_add(L) <= N, "the field ends beyond its frame") };
+    if let Some(bytes) = frame.get_mut(AT..).and_then(<[u8]>::first_chunk_mut) {
+        *bytes = value;
+    }
+}
+
 macro_rules! field {
     ($read:ident, $write:ident, $type:ty) => {
         /// Reads the little-endian field at `AT`.
         #[inline]
         pub(super) fn $read<const AT: usize, const N: usize>(frame: &[u8; N]) -> $type {
-            const {
-                assert!(
-                    AT.saturating_add(size_of::<$type>()) <= N,
-                    "the field ends beyond its frame"
-                )
-            };
-            // The compile-time assertion above guarantees that the bytes exist, so the fallback
-            // value 0 is never used.
-            frame
-                .get(AT..)
-                .and_then(<[u8]>::first_chunk)
-                .map_or(0, |bytes| <$type>::from_le_bytes(*bytes))
+            <$type>::from_le_bytes(bytes_at::<AT, _, N>(frame))
         }
 
         /// Writes the little-endian field at `AT`.
         #[inline]
         pub(super) fn $write<const AT: usize, const N: usize>(frame: &mut [u8; N], value: $type) {
-            const {
-                assert!(
-                    AT.saturating_add(size_of::<$type>()) <= N,
-                    "the field ends beyond its frame"
-                )
-            };
-            if let Some(bytes) = frame.get_mut(AT..).and_then(<[u8]>::first_chunk_mut) {
-                *bytes = value.to_le_bytes();
-            }
+            put_bytes::<AT, _, N>(frame, value.to_le_bytes());
         }
     };
 }

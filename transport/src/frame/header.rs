@@ -86,18 +86,21 @@ impl FrameType {
         })
     }
 
-    const fn id(self) -> i16 {
-        match self {
-            Self::Pad => 0x00,
-            Self::Data => 0x01,
-            Self::Nak => 0x02,
-            Self::StatusMessage => 0x03,
-            Self::Error => 0x04,
-            Self::Setup => 0x05,
-            Self::Rttm => 0x06,
-            Self::Resolution => 0x07,
-            Self::ResponseSetup => 0x0B,
-        }
+    /// Writes the base header of a frame of `N` bytes at the start of `out`, and returns the frame.
+    #[inline]
+    pub(super) fn begin<const N: usize>(
+        self,
+        flags: u8,
+        out: &mut [u8],
+    ) -> Result<&mut [u8; N], Invalid> {
+        let frame = out.first_chunk_mut::<N>().ok_or(TOO_SMALL_TO_ENCODE)?;
+        let base = BaseHeader {
+            frame_length: N as i32,
+            flags,
+            frame_type: self,
+        };
+        base.put(frame);
+        Ok(frame)
     }
 }
 
@@ -160,7 +163,7 @@ impl BaseHeader {
         put_i32::<FRAME_LENGTH, N>(frame, self.frame_length);
         put_i8::<VERSION, N>(frame, FRAME_VERSION);
         put_u8::<FLAGS, N>(frame, self.flags);
-        put_i16::<TYPE, N>(frame, self.frame_type.id());
+        put_i16::<TYPE, N>(frame, self.frame_type as i16);
     }
 
     /// Checks that the frame length of a control frame does not exceed the packet's length.

@@ -87,7 +87,7 @@ impl<'a> Frame<'a> {
     pub fn decode(packet: &'a [u8]) -> Result<Self, Invalid> {
         let base = BaseHeader::decode(packet)?;
         match base.frame_type {
-            FrameType::Pad | FrameType::Data => DataDatagram::from_packet(packet).map(Self::Data),
+            FrameType::Pad | FrameType::Data => DataDatagram::decode(packet).map(Self::Data),
             FrameType::Nak => Nak::from_packet(base, packet).map(Self::Nak),
             FrameType::StatusMessage => {
                 StatusMessage::from_packet(base, packet).map(Self::StatusMessage)

@@ -18,7 +18,7 @@
 //! ```
 
 use super::fields::{i32_at, put_i32};
-use super::header::{BaseHeader, FrameType, Invalid, TOO_SMALL_TO_ENCODE};
+use super::header::{BaseHeader, FrameType, Invalid};
 use super::limits::{TERM_MAX_LENGTH, is_frame_offset};
 
 const SESSION_ID: usize = 8;
@@ -97,15 +97,7 @@ impl Nak {
     /// Fails if `out` is too short or the range is invalid for every term length.
     pub fn encode(&self, out: &mut [u8]) -> Result<usize, Invalid> {
         self.check(TERM_MAX_LENGTH)?;
-        let frame = out
-            .first_chunk_mut::<{ Self::LENGTH }>()
-            .ok_or(TOO_SMALL_TO_ENCODE)?;
-        BaseHeader {
-            frame_length: 28,
-            flags: 0,
-            frame_type: FrameType::Nak,
-        }
-        .put(frame);
+        let frame = FrameType::Nak.begin::<{ Self::LENGTH }>(0, out)?;
         put_i32::<SESSION_ID, _>(frame, self.session_id);
         put_i32::<STREAM_ID, _>(frame, self.stream_id);
         put_i32::<TERM_ID, _>(frame, self.term_id);

@@ -18,7 +18,9 @@
 //!
 //! The port is little-endian, like every other field. Only the address is in network byte order.
 
-use super::fields::{i8_at, i16_at, i32_at, put_i16, put_i32, put_u8, put_u16, u8_at, u16_at};
+use super::fields::{
+    bytes_at, i8_at, i16_at, i32_at, put_bytes, put_i16, put_i32, put_u8, put_u16, u8_at, u16_at,
+};
 use super::header::{BaseHeader, FrameType, Invalid, TOO_SMALL_TO_ENCODE};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -310,21 +312,5 @@ impl<'a> ResolutionWriter<'a> {
         }
         .put(header);
         Ok(self.length)
-    }
-}
-
-fn bytes_at<const AT: usize, const L: usize, const N: usize>(entry: &[u8; N]) -> [u8; L] {
-    const { assert!(AT.saturating_add(L) <= N, "the field ends beyond its entry") };
-    entry
-        .get(AT..)
-        .and_then(<[u8]>::first_chunk)
-        .copied()
-        .unwrap_or([0; L])
-}
-
-fn put_bytes<const AT: usize, const L: usize, const N: usize>(entry: &mut [u8; N], value: [u8; L]) {
-    const { assert!(AT.saturating_add(L) <= N, "the field ends beyond its entry") };
-    if let Some(bytes) = entry.get_mut(AT..).and_then(<[u8]>::first_chunk_mut) {
-        *bytes = value;
     }
 }

@@ -14,7 +14,7 @@
 //! ```
 
 use super::fields::{i32_at, put_i32};
-use super::header::{BaseHeader, FrameType, Invalid, TOO_SMALL_TO_ENCODE};
+use super::header::{BaseHeader, FrameType, Invalid};
 
 const SESSION_ID: usize = 8;
 const STREAM_ID: usize = 12;
@@ -68,15 +68,7 @@ impl ResponseSetup {
     /// # Errors
     /// Fails if `out` is too short.
     pub fn encode(&self, out: &mut [u8]) -> Result<usize, Invalid> {
-        let frame = out
-            .first_chunk_mut::<{ Self::LENGTH }>()
-            .ok_or(TOO_SMALL_TO_ENCODE)?;
-        BaseHeader {
-            frame_length: 20,
-            flags: 0,
-            frame_type: FrameType::ResponseSetup,
-        }
-        .put(frame);
+        let frame = FrameType::ResponseSetup.begin::<{ Self::LENGTH }>(0, out)?;
         put_i32::<SESSION_ID, _>(frame, self.session_id);
         put_i32::<STREAM_ID, _>(frame, self.stream_id);
         put_i32::<RESPONSE_SESSION_ID, _>(frame, self.response_session_id);

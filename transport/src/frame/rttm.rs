@@ -20,7 +20,7 @@
 //! ```
 
 use super::fields::{i32_at, i64_at, put_i32, put_i64};
-use super::header::{BaseHeader, FrameType, Invalid, TOO_SMALL_TO_ENCODE};
+use super::header::{BaseHeader, FrameType, Invalid};
 
 const SESSION_ID: usize = 8;
 const STREAM_ID: usize = 12;
@@ -100,15 +100,7 @@ impl Rttm {
     /// # Errors
     /// Fails if `out` is too short.
     pub fn encode(&self, out: &mut [u8]) -> Result<usize, Invalid> {
-        let frame = out
-            .first_chunk_mut::<{ Self::LENGTH }>()
-            .ok_or(TOO_SMALL_TO_ENCODE)?;
-        BaseHeader {
-            frame_length: 40,
-            flags: self.flags,
-            frame_type: FrameType::Rttm,
-        }
-        .put(frame);
+        let frame = FrameType::Rttm.begin::<{ Self::LENGTH }>(self.flags, out)?;
         put_i32::<SESSION_ID, _>(frame, self.session_id);
         put_i32::<STREAM_ID, _>(frame, self.stream_id);
         put_i64::<ECHO_TIMESTAMP, _>(frame, self.echo_timestamp_ns);

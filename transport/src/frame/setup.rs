@@ -23,7 +23,7 @@
 //! ```
 
 use super::fields::{i32_at, put_i32};
-use super::header::{BaseHeader, FrameType, Invalid, TOO_SMALL_TO_ENCODE};
+use super::header::{BaseHeader, FrameType, Invalid};
 use super::limits::{
     FRAME_ALIGNMENT, MAX_UDP_PAYLOAD_LENGTH, MIN_SETUP_MTU_LENGTH, is_frame_offset, is_term_length,
 };
@@ -146,15 +146,7 @@ impl Setup {
     /// Fails if `out` is too short or the frame fails [`check`](Self::check).
     pub fn encode(&self, out: &mut [u8]) -> Result<usize, Invalid> {
         self.check()?;
-        let frame = out
-            .first_chunk_mut::<{ Self::LENGTH }>()
-            .ok_or(TOO_SMALL_TO_ENCODE)?;
-        BaseHeader {
-            frame_length: 40,
-            flags: self.flags,
-            frame_type: FrameType::Setup,
-        }
-        .put(frame);
+        let frame = FrameType::Setup.begin::<{ Self::LENGTH }>(self.flags, out)?;
         put_i32::<TERM_OFFSET, _>(frame, self.term_offset);
         put_i32::<SESSION_ID, _>(frame, self.session_id);
         put_i32::<STREAM_ID, _>(frame, self.stream_id);

@@ -23,7 +23,7 @@
 //! ```
 
 use super::fields::{i32_at, i64_at, put_i32, put_i64};
-use super::header::{BaseHeader, FrameType, Invalid, TOO_SMALL_TO_ENCODE};
+use super::header::{BaseHeader, FrameType, Invalid};
 use super::limits::{TERM_MAX_LENGTH, is_frame_offset};
 
 const SESSION_ID: usize = 8;
@@ -168,17 +168,11 @@ impl StatusMessage {
         self.check(None)?;
         match self.group_tag {
             GroupTag::Absent => {
-                let frame = out
-                    .first_chunk_mut::<{ Self::LENGTH }>()
-                    .ok_or(TOO_SMALL_TO_ENCODE)?;
-                self.put(frame, FRAME_LENGTH_UNTAGGED);
+                self.put::<{ Self::LENGTH }>(out)?;
                 Ok(Self::LENGTH)
             }
             GroupTag::Present(tag) => {
-                let frame = out
-                    .first_chunk_mut::<{ Self::LENGTH_WITH_GROUP_TAG }>()
-                    .ok_or(TOO_SMALL_TO_ENCODE)?;
-                self.put(frame, FRAME_LENGTH_TAGGED);
+                let frame = self.put::<{ Self::LENGTH_WITH_GROUP_TAG }>(out)?;
                 put_i64::<GROUP_TAG, _>(frame, tag);
                 Ok(Self::LENGTH_WITH_GROUP_TAG)
             }
@@ -188,18 +182,14 @@ impl StatusMessage {
         }
     }
 
-    fn put<const N: usize>(&self, frame: &mut [u8; N], frame_length: i32) {
-        BaseHeader {
-            frame_length,
-            flags: self.flags,
-            frame_type: FrameType::StatusMessage,
-        }
-        .put(frame);
+    fn put<'a, const N: usize>(&self, out: &'a mut [u8]) -> Result<&'a mut [u8; N], Invalid> {
+        let frame = FrameType::StatusMessage.begin::<N>(self.flags, out)?;
         put_i32::<SESSION_ID, N>(frame, self.session_id);
         put_i32::<STREAM_ID, N>(frame, self.stream_id);
         put_i32::<CONSUMPTION_TERM_ID, N>(frame, self.consumption_term_id);
         put_i32::<CONSUMPTION_TERM_OFFSET, N>(frame, self.consumption_term_offset);
         put_i32::<RECEIVER_WINDOW, N>(frame, self.receiver_window);
         put_i64::<RECEIVER_ID, N>(frame, self.receiver_id);
+        Ok(frame)
     }
 }
