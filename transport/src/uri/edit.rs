@@ -29,15 +29,8 @@ impl ChannelUri {
                 length: u64::try_from(term_length).unwrap_or(0),
             });
         }
-        let terms = position >> term_length.trailing_zeros();
         // Term ids wrap around, so only the low 32 bits of the term count are added.
-        let count = i32::from_le_bytes(
-            terms
-                .to_le_bytes()
-                .first_chunk()
-                .copied()
-                .unwrap_or_default(),
-        );
+        let count = (position >> term_length.trailing_zeros()) as i32;
         let offset = position & i64::from(term_length.wrapping_sub(1));
         self.put(keys::INIT_TERM_ID, &initial_term_id.to_string())?;
         self.put(

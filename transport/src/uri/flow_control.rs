@@ -97,28 +97,15 @@ impl FlowControl {
             _ => Self::Tagged { group_tag, options },
         })
     }
-}
 
-impl FlowControl {
     /// Returns the `rrwm` option: the maximum length of a retransmission, in receiver windows.
     #[must_use]
     pub const fn retransmit_window_multiple(self) -> Option<u32> {
         match self {
             Self::Max {
                 retransmit_window_multiple,
-            }
-            | Self::Min(GroupOptions {
-                retransmit_window_multiple,
-                ..
-            })
-            | Self::Tagged {
-                options:
-                    GroupOptions {
-                        retransmit_window_multiple,
-                        ..
-                    },
-                ..
             } => retransmit_window_multiple,
+            Self::Min(options) | Self::Tagged { options, .. } => options.retransmit_window_multiple,
         }
     }
 }

@@ -119,12 +119,12 @@ impl ChannelUri {
                 head: String::from_utf8_lossy(head).into_owned(),
             });
         }
-        let source = Source { text };
         if let Some(index) = text.find('\0') {
-            return Err(source.refuse("NUL not allowed", index));
+            return Err(refuse(text, "NUL not allowed", index));
         }
         let Some(after_scheme) = uri.strip_prefix(SCHEME) else {
-            return Err(source.refuse(
+            return Err(refuse(
+                text,
                 "invalid URI scheme or transport: channels start with 'aeron:'",
                 start,
             ));
@@ -139,7 +139,8 @@ impl ChannelUri {
             "udp" => Media::Udp,
             "ipc" => Media::Ipc,
             _ => {
-                return Err(source.refuse(
+                return Err(refuse(
+                    text,
                     "invalid URI scheme or transport: the media is udp or ipc",
                     media_at,
                 ));
@@ -151,7 +152,7 @@ impl ChannelUri {
             params: Vec::new(),
         };
         if let Some(params) = params.filter(|params| !params.is_empty()) {
-            channel.read_params(source, params, params_at)?;
+            channel.read_params(text, params, params_at)?;
         }
         Ok(channel)
     }
@@ -165,40 +166,34 @@ impl ChannelUri {
         match std::str::from_utf8(bytes) {
             Ok(text) => Self::parse(text),
             Err(fault) => {
-                let lossy = String::from_utf8_lossy(
-                    bytes
-                        .get(..MAX_URI_LENGTH.min(bytes.len()))
-                        .unwrap_or_default(),
-                );
-                Err(Source { text: &lossy }
-                    .refuse("channel is not valid UTF-8", fault.valid_up_to()))
+                let head = String::from_utf8_lossy(bytes.get(..MAX_URI_LENGTH).unwrap_or(bytes));
+                Err(refuse(
+                    &head,
+                    "channel is not valid UTF-8",
+                    fault.valid_up_to(),
+                ))
             }
         }
     }
 
-    fn read_params(
-        &mut self,
-        source: Source<'_>,
-        params: &str,
-        start: usize,
-    ) -> Result<(), UriError> {
+    fn read_params(&mut self, text: &str, params: &str, start: usize) -> Result<(), UriError> {
         let mut at = start;
         for param in params.split('|') {
             let end = at.saturating_add(param.len());
-            let is_last = end == source.text.len();
+            let is_last = end == text.len();
             let Some((key, value)) = param.split_once('=') else {
                 let rule = match (param.is_empty(), is_last) {
                     (true, true) => "no more input found, expected a parameter after '|'",
                     (false, true) => "no more input found, expected '=' after the key",
                     (_, false) => "invalid end of key",
                 };
-                return Err(source.refuse(rule, end));
+                return Err(refuse(text, rule, end));
             };
             if key.is_empty() {
-                return Err(source.refuse("empty key not allowed", at));
+                return Err(refuse(text, "empty key not allowed", at));
             }
             if value.is_empty() {
-                return Err(source.refuse("empty value not allowed", end));
+                return Err(refuse(text, "empty value not allowed", end));
             }
             self.add(key, value);
             at = end.saturating_add(1);
@@ -329,18 +324,10 @@ impl fmt::Display for ChannelUri {
     }
 }
 
-/// The URI text being parsed, which error messages quote.
-#[derive(Clone, Copy)]
-struct Source<'a> {
-    text: &'a str,
-}
-
-impl Source<'_> {
-    fn refuse(self, rule: &'static str, index: usize) -> UriError {
-        UriError::Grammar {
-            rule,
-            index,
-            uri: self.text.to_owned(),
-        }
+fn refuse(uri: &str, rule: &'static str, index: usize) -> UriError {
+    UriError::Grammar {
+        rule,
+        index,
+        uri: uri.to_owned(),
     }
 }

@@ -1,5 +1,6 @@
 //! Typed accessors for individual channel parameters (04 §1.2, §1.3, §1.5; 05 §5.2).
 
+use super::address::HostPort;
 use super::error::UriError;
 use super::flow_control::FlowControl;
 use super::grammar::{ChannelUri, Media};
@@ -166,18 +167,7 @@ impl ChannelUri {
     /// # Errors
     /// Returns [`UriError::Integer`] if the value is malformed or out of range.
     pub fn int32(&self, key: &'static str) -> Result<Option<i32>, UriError> {
-        let Some(value) = self.get(key) else {
-            return Ok(None);
-        };
-        parse_integer(value)
-            .and_then(|number| i32::try_from(number).map_err(|_| NumberFault::OutOfRange))
-            .map(Some)
-            .map_err(|fault| UriError::Integer {
-                key,
-                value: value.to_owned(),
-                kind: "int32_t",
-                fault,
-            })
+        self.integer(key, "int32_t")
     }
 
     /// Returns a parameter as an `i64`.
@@ -185,15 +175,24 @@ impl ChannelUri {
     /// # Errors
     /// Returns [`UriError::Integer`] if the value is malformed or out of range.
     pub fn int64(&self, key: &'static str) -> Result<Option<i64>, UriError> {
+        self.integer(key, "int64_t")
+    }
+
+    fn integer<T: TryFrom<i64>>(
+        &self,
+        key: &'static str,
+        kind: &'static str,
+    ) -> Result<Option<T>, UriError> {
         let Some(value) = self.get(key) else {
             return Ok(None);
         };
         parse_integer(value)
+            .and_then(|number| T::try_from(number).map_err(|_| NumberFault::OutOfRange))
             .map(Some)
             .map_err(|fault| UriError::Integer {
                 key,
                 value: value.to_owned(),
-                kind: "int64_t",
+                kind,
                 fault,
             })
     }
@@ -204,17 +203,11 @@ impl ChannelUri {
         allowed: &'static str,
         parse: impl FnOnce(&str) -> Option<T>,
     ) -> Result<Option<T>, UriError> {
-        let Some(value) = self.get(key) else {
-            return Ok(None);
-        };
-        match parse(value) {
-            Some(quantity) => Ok(Some(quantity)),
-            None => Err(UriError::Quantity {
-                key,
-                value: value.to_owned(),
-                allowed,
-            }),
-        }
+        parse_optional(self.get(key), parse, |value| UriError::Quantity {
+            key,
+            value,
+            allowed,
+        })
     }
 }
 
@@ -250,14 +243,9 @@ impl ChannelUri {
     /// # Errors
     /// Returns [`UriError::ChannelTag`] if the tag is invalid.
     pub fn channel_tag(&self) -> Result<Option<i64>, UriError> {
-        let Some(text) = self.channel_tag_text() else {
-            return Ok(None);
-        };
-        parse_tag(text)
-            .map(Some)
-            .ok_or_else(|| UriError::ChannelTag {
-                value: text.to_owned(),
-            })
+        parse_optional(self.channel_tag_text(), parse_tag, |value| {
+            UriError::ChannelTag { value }
+        })
     }
 
     /// Returns the entity tag, which identifies the publication.
@@ -265,14 +253,9 @@ impl ChannelUri {
     /// # Errors
     /// Returns [`UriError::EntityTag`] if the tag is invalid.
     pub fn entity_tag(&self) -> Result<Option<i64>, UriError> {
-        let Some(text) = self.entity_tag_text() else {
-            return Ok(None);
-        };
-        parse_tag(text)
-            .map(Some)
-            .ok_or_else(|| UriError::EntityTag {
-                value: text.to_owned(),
-            })
+        parse_optional(self.entity_tag_text(), parse_tag, |value| {
+            UriError::EntityTag { value }
+        })
     }
 
     /// Returns `session-id`, which is a number or `tag:` followed by a publication's entity tag.
@@ -340,14 +323,9 @@ impl ChannelUri {
     /// # Errors
     /// Returns [`UriError::NakDelay`] if the value is not a duration.
     pub fn nak_delay_ns(&self) -> Result<Option<i64>, UriError> {
-        let Some(value) = self.get(keys::NAK_DELAY) else {
-            return Ok(None);
-        };
-        parse_duration_ns(value)
-            .map(Some)
-            .ok_or_else(|| UriError::NakDelay {
-                value: value.to_owned(),
-            })
+        parse_optional(self.get(keys::NAK_DELAY), parse_duration_ns, |value| {
+            UriError::NakDelay { value }
+        })
     }
 
     /// Returns `response-correlation-id`.
@@ -461,6 +439,13 @@ impl ChannelUri {
         self.control_mode() == Some(ControlMode::Response)
     }
 
+    /// Returns whether `endpoint` is a literal multicast address.
+    pub(crate) fn has_multicast_endpoint(&self) -> bool {
+        let endpoint = self.get(keys::ENDPOINT);
+        let address = endpoint.and_then(|it| HostPort::parse(keys::ENDPOINT, it).ok()?.literal());
+        address.is_some_and(|it| it.ip().is_multicast())
+    }
+
     /// Returns the argument `udp` for a UDP channel, and the argument `ipc` for an IPC channel.
     pub(super) fn by_media<T>(&self, udp: T, ipc: T) -> T {
         match self.media() {
@@ -468,6 +453,16 @@ impl ChannelUri {
             Media::Ipc => ipc,
         }
     }
+}
+
+/// Parses `text` if there is any. `refuse` makes the error from text that does not parse.
+fn parse_optional<T>(
+    text: Option<&str>,
+    parse: impl FnOnce(&str) -> Option<T>,
+    refuse: impl FnOnce(String) -> UriError,
+) -> Result<Option<T>, UriError> {
+    text.map(|text| parse(text).ok_or_else(|| refuse(text.to_owned())))
+        .transpose()
 }
 
 /// Parses a decimal tag. The value −1 is rejected because it means "no tag".

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use super::{address::HostPort, error::UriError, grammar::ChannelUri, keys};
+use super::{error::UriError, grammar::ChannelUri, keys};
 
 /// Returns a channel that a remote client has named, without `ats` and `peers`. The client could
 /// otherwise turn a server's encryption off. A channel that does not parse is returned as it is.
@@ -29,8 +29,6 @@ pub fn response_channel(named: &ChannelUri) -> Result<ChannelUri, UriError> {
             uri: named.to_string(),
         });
     }
-    let endpoint = named.get(keys::ENDPOINT);
-    let address = endpoint.and_then(|it| HostPort::parse(keys::ENDPOINT, it).ok()?.literal());
     let mut channel = ChannelUri::new(named.media());
     for (key, value) in named.params() {
         let is_allowed = match key {
@@ -43,7 +41,7 @@ pub fn response_channel(named: &ChannelUri) -> Result<ChannelUri, UriError> {
             | keys::SO_SNDBUF
             | keys::SO_RCVBUF
             | keys::CHANNEL_SND_TS_OFFSET => true,
-            keys::INTERFACE => address.is_some_and(|it| it.ip().is_multicast()),
+            keys::INTERFACE => named.has_multicast_endpoint(),
             // A tag would name a publication of the server.
             keys::SESSION_ID => value.parse::<i32>().is_ok(),
             keys::SPARSE => value == "true",

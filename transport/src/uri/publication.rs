@@ -119,15 +119,9 @@ pub struct Setting<T> {
 
 impl<T> Setting<T> {
     fn of(given: Option<T>, default: T) -> Self {
-        match given {
-            Some(value) => Self {
-                value,
-                is_explicit: true,
-            },
-            None => Self {
-                value: default,
-                is_explicit: false,
-            },
+        Self {
+            is_explicit: given.is_some(),
+            value: given.unwrap_or(default),
         }
     }
 }
@@ -257,14 +251,11 @@ fn session(
     Ok(match uri.session_id()? {
         None => Session::Any,
         Some(SessionId::Id(id)) => Session::Id(id),
-        Some(SessionId::Tag(tag)) => match tagged(tag) {
-            Some(publication) => Session::Of(publication),
-            None => {
-                return Err(UriError::UnknownSessionTag {
-                    value: format!("tag:{tag}"),
-                });
-            }
-        },
+        Some(SessionId::Tag(tag)) => {
+            Session::Of(tagged(tag).ok_or_else(|| UriError::UnknownSessionTag {
+                value: format!("tag:{tag}"),
+            })?)
+        }
     })
 }
 

@@ -44,11 +44,8 @@ pub enum NumberFault {
 /// # Errors
 /// Fails if the text has any other characters or the value does not fit in an `i64`.
 pub fn parse_integer(text: &str) -> Result<i64, NumberFault> {
-    let (negative, magnitude) = match text.as_bytes().first() {
-        Some(b'-') => (true, text.get(1..).unwrap_or_default()),
-        Some(b'+') => (false, text.get(1..).unwrap_or_default()),
-        _ => (false, text),
-    };
+    let negative = text.starts_with('-');
+    let magnitude = text.strip_prefix(['-', '+']).unwrap_or(text);
     let hexadecimal = magnitude
         .strip_prefix("0x")
         .or_else(|| magnitude.strip_prefix("0X"));

@@ -5,7 +5,7 @@ use taranis_runtime::mem::Region;
 
 use crate::{
     log::layout::{METADATA_LENGTH, ORIGIN},
-    uri::{ChannelUri, HostPort, keys},
+    uri::{ChannelUri, keys},
 };
 
 /// The maximum length of the text of an origin.
@@ -73,11 +73,7 @@ impl Origin {
     pub fn pin(&self, channel: String) -> String {
         let pinned = || {
             let mut uri = ChannelUri::parse(&channel).ok()?;
-            let endpoint = uri.get(keys::ENDPOINT);
-            let address =
-                endpoint.and_then(|it| HostPort::parse(keys::ENDPOINT, it).ok()?.literal());
-            let is_shared =
-                uri.contains(keys::CONTROL) || address.is_some_and(|it| it.ip().is_multicast());
+            let is_shared = uri.contains(keys::CONTROL) || uri.has_multicast_endpoint();
             let peers = self.name().filter(|_| !is_shared).unwrap_or(&self.peers);
             if peers.is_empty() || !uri.is_udp() || uri.bool(keys::ATS).ok()? == Some(false) {
                 return None;
