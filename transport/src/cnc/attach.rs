@@ -308,11 +308,9 @@ impl Header {
             self.counters_values,
             self.error_log,
         ];
-        let mut sum = 0_usize;
-        for length in lengths {
-            sum = sum.checked_add(usize::try_from(length).ok()?)?;
-        }
-        Some(sum)
+        lengths.into_iter().try_fold(0_usize, |sum, length| {
+            sum.checked_add(usize::try_from(length).ok()?)
+        })
     }
 
     fn lengths(&self) -> Result<Lengths, LengthsRefused> {

@@ -147,7 +147,12 @@ impl LogBuffer {
     /// # Errors
     /// [`LogError::WrongKind`] for an image.
     pub fn tails(&self) -> Result<Tails, LogError> {
-        self.expect_publication("tails")?;
+        if self.constants.kind == Kind::Image {
+            return Err(LogError::WrongKind {
+                handle: "tails",
+                kind: Kind::Image,
+            });
+        }
         Ok(Tails::new(&self.metadata, *self.shape())?)
     }
 
@@ -159,10 +164,9 @@ impl LogBuffer {
     pub fn take_appender(&mut self) -> Result<Appender, LogError> {
         self.expect_kind(Kind::Exclusive, "exclusive appender")?;
         self.take("exclusive appender")?;
-        let tails = Tails::new(&self.metadata, *self.shape())?;
         Appender::new(
             self.terms.clone(),
-            tails,
+            self.tails()?,
             &self.constants,
             self.status.clone(),
             &self.metadata.word32(CLEANING_MODE)?,
@@ -185,10 +189,9 @@ impl LogBuffer {
     /// [`LogError::WrongKind`] for another kind of log.
     pub fn concurrent_appender(&self) -> Result<ConcurrentAppender, LogError> {
         self.expect_kind(Kind::Concurrent, "concurrent appender")?;
-        let tails = Tails::new(&self.metadata, *self.shape())?;
         Ok(ConcurrentAppender::new(
             self.terms.clone(),
-            tails,
+            self.tails()?,
             &self.constants,
             self.status.clone(),
         ))
@@ -259,16 +262,6 @@ impl LogBuffer {
             handle,
             kind: self.constants.kind,
         })
-    }
-
-    fn expect_publication(&self, handle: &'static str) -> Result<(), LogError> {
-        if self.constants.kind == Kind::Image {
-            return Err(LogError::WrongKind {
-                handle,
-                kind: Kind::Image,
-            });
-        }
-        Ok(())
     }
 }
 

@@ -15,7 +15,6 @@ use super::{
         halves, reserved_value, type_of,
     },
     network::filler::FILLER,
-    term::Term,
 };
 
 /// The header of the first loaded frame, which is withheld until the frames are published.
@@ -118,7 +117,7 @@ impl Appender {
             let (length, words) = if at == 0 {
                 (frame_length(first), HeaderWords::of(first))
             } else {
-                header_at(term, offset + at)
+                (term.frame_word(offset + at), term.words(offset + at))
             };
             let no_frame = NoFrame(at as usize);
             if length < HEADER_LENGTH || length > self.term().length {
@@ -164,9 +163,4 @@ impl Appender {
             && term_offset == offset
             && term_id == self.term_id()
     }
-}
-
-/// Reads the frame length and header words of a frame that was loaded into the term.
-fn header_at(term: Term<'_>, offset: i32) -> (i32, HeaderWords) {
-    (term.frame_word(offset), term.words(offset))
 }

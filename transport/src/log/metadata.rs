@@ -207,12 +207,31 @@ impl Constants {
             layout::RESPONSE_CORRELATION_ID,
             self.response_correlation_id,
         );
-        for (at, value) in self.timeouts() {
-            section.put64(at, value);
-        }
-        for (at, value) in self.bytes() {
-            section.put8(at, value);
-        }
+        section.put64(layout::LINGER_TIMEOUT_NS, self.linger_timeout_ns);
+        section.put64(
+            layout::UNTETHERED_WINDOW_LIMIT_TIMEOUT_NS,
+            self.untethered_window_limit_timeout_ns,
+        );
+        section.put64(
+            layout::UNTETHERED_RESTING_TIMEOUT_NS,
+            self.untethered_resting_timeout_ns,
+        );
+        section.put64(
+            layout::UNTETHERED_LINGER_TIMEOUT_NS,
+            self.untethered_linger_timeout_ns,
+        );
+        section.put8(layout::GROUP, self.group.into());
+        section.put8(layout::IS_RESPONSE, self.is_response.into());
+        section.put8(layout::REJOIN, self.rejoin.into());
+        section.put8(layout::RELIABLE, self.reliable.into());
+        section.put8(layout::SPARSE, self.sparse.into());
+        section.put8(layout::SIGNAL_EOS, self.signal_eos.into());
+        section.put8(
+            layout::SPIES_SIMULATE_CONNECTION,
+            self.spies_simulate_connection.into(),
+        );
+        section.put8(layout::TETHER, self.tether.into());
+        section.put8(layout::LOG_KIND, self.kind.code());
         section.0
     }
 
@@ -279,41 +298,6 @@ impl Constants {
             });
         }
         Ok((constants, shape))
-    }
-
-    fn timeouts(&self) -> [(usize, i64); 4] {
-        [
-            (layout::LINGER_TIMEOUT_NS, self.linger_timeout_ns),
-            (
-                layout::UNTETHERED_WINDOW_LIMIT_TIMEOUT_NS,
-                self.untethered_window_limit_timeout_ns,
-            ),
-            (
-                layout::UNTETHERED_RESTING_TIMEOUT_NS,
-                self.untethered_resting_timeout_ns,
-            ),
-            (
-                layout::UNTETHERED_LINGER_TIMEOUT_NS,
-                self.untethered_linger_timeout_ns,
-            ),
-        ]
-    }
-
-    fn bytes(&self) -> [(usize, u8); 9] {
-        [
-            (layout::GROUP, self.group.into()),
-            (layout::IS_RESPONSE, self.is_response.into()),
-            (layout::REJOIN, self.rejoin.into()),
-            (layout::RELIABLE, self.reliable.into()),
-            (layout::SPARSE, self.sparse.into()),
-            (layout::SIGNAL_EOS, self.signal_eos.into()),
-            (
-                layout::SPIES_SIMULATE_CONNECTION,
-                self.spies_simulate_connection.into(),
-            ),
-            (layout::TETHER, self.tether.into()),
-            (layout::LOG_KIND, self.kind.code()),
-        ]
     }
 }
 

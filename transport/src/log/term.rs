@@ -140,6 +140,13 @@ impl<'a> Term<'a> {
         offset
     }
 
+    /// Returns whether every frame word from `offset` up to `end` is 0. It scans backwards
+    /// (02 §5.4).
+    pub(super) fn is_unwritten(self, offset: i32, end: i32) -> bool {
+        let offsets = (offset..end).step_by(FRAME_ALIGNMENT as usize);
+        offsets.rev().all(|at| self.frame_word(at) == 0)
+    }
+
     /// Clamps an untrusted frame length, so that the frame at `offset` has a header and fits in the
     /// term.
     #[inline]

@@ -102,14 +102,7 @@ impl Unblocker {
 
     fn is_still_unwritten(&self, blocked: Place, end: i32) -> bool {
         let term = self.terms.term(blocked.partition);
-        let mut offset = end - FRAME_ALIGNMENT;
-        while offset >= blocked.offset {
-            if term.frame_word(offset) != 0 {
-                return false;
-            }
-            offset -= FRAME_ALIGNMENT;
-        }
-        true
+        term.is_unwritten(blocked.offset, end)
     }
 
     fn pad(&self, at: Place, frame_length: i32) {

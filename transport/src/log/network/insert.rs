@@ -148,12 +148,8 @@ impl Inserter {
         };
         let place = self.shape().place(position);
         let term = self.terms.term(place.partition);
-        let mut offset = end - FRAME_ALIGNMENT;
-        while offset >= place.offset {
-            if term.frame_word(offset) != 0 {
-                return false;
-            }
-            offset -= FRAME_ALIGNMENT;
+        if !term.is_unwritten(place.offset, end) {
+            return false;
         }
         let words = HeaderWords::new(TYPE_PAD, place.offset, place.term_id, self.source);
         term.publish_header(place.offset, gap.length, words);
