@@ -68,11 +68,8 @@ pub fn request_driver_termination(
     let CncProbe::Found(cnc) = probe_cnc(names, &aeron_dir.join(CNC_FILE))? else {
         return Ok(false);
     };
-    let ring =
-        mpsc::Producer::open(cnc.to_driver().clone()).map_err(|error| ClientError::Malformed {
-            what: "ring",
-            why: error.to_string(),
-        })?;
+    let ring = mpsc::Producer::open(cnc.to_driver().clone())
+        .map_err(|error| ClientError::malformed("ring", error))?;
     let command = Command {
         client_id: cnc.next_correlation_id(),
         correlation_id: NULL_ID,

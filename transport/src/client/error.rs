@@ -204,6 +204,11 @@ impl ClientError {
             || self.code() == Some(ErrorCode::ResourceTemporarilyUnavailable)
     }
 
+    pub(super) fn malformed(what: &'static str, why: impl fmt::Display) -> Self {
+        let why = why.to_string();
+        Self::Malformed { what, why }
+    }
+
     /// Converts the driver's `ON_ERROR` event. A category prefix is stripped from the text, because
     /// `Display` adds one.
     pub(super) fn registration(correlation_id: i64, code: ErrorCode, text: &[u8]) -> Self {

@@ -231,6 +231,7 @@ impl Image {
 pub struct ImageInfo(Arc<Shared>, StatusRef);
 
 /// A reference to the status fields in the log buffer's metadata.
+#[derive(Clone)]
 enum StatusRef {
     /// A strong reference. The conductor holds one until the image closes, and so does the `Image`,
     /// which keeps the log buffer mapped anyway.
@@ -297,11 +298,7 @@ impl ImageInfo {
     /// Returns a clone for the conductor. Unlike `clone`, it preserves a strong reference to the
     /// log buffer.
     pub(super) fn clone_strong(&self) -> Self {
-        let status_ref = match &self.1 {
-            StatusRef::StrongRef(status) => StatusRef::StrongRef(Arc::clone(status)),
-            StatusRef::WeakRef(status) => StatusRef::WeakRef(Weak::clone(status)),
-        };
-        Self(Arc::clone(&self.0), status_ref)
+        Self(Arc::clone(&self.0), self.1.clone())
     }
 
     /// Returns the name under which the sending driver is trusted, if the image was set up over an

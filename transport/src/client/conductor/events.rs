@@ -56,10 +56,7 @@ impl ConductorState {
             // Ignore unknown event types, which come from a later protocol version.
             Ok(None) => Ok(()),
             Err(malformed) => {
-                self.report(&ClientError::Malformed {
-                    what: "event",
-                    why: malformed.to_string(),
-                });
+                self.report(&ClientError::malformed("event", malformed));
                 Ok(())
             }
         }
@@ -160,7 +157,7 @@ impl ConductorState {
                     self.heartbeat.find_and_label(&self.link.counters);
                 }
                 self.on_counter_ready(correlation_id, counter_id);
-                self.notify_counter_listeners(CounterEvent::Available {
+                self.listeners.notify(CounterEvent::Available {
                     registration_id: correlation_id,
                     counter_id,
                 });
@@ -173,7 +170,7 @@ impl ConductorState {
                 registration_id,
                 counter_id,
             } => {
-                self.notify_counter_listeners(CounterEvent::Unavailable {
+                self.listeners.notify(CounterEvent::Unavailable {
                     registration_id,
                     counter_id,
                 });
@@ -274,8 +271,15 @@ impl ConductorState {
         self.resources
             .publications
             .insert(ready.correlation_id, entry);
-        let (ids, link) = (ids(ready, stream), Arc::clone(&self.link));
-        let facts = PublicationInfo::new(&log, limit, ids, lifeline, link);
+        let ids = PublicationIds {
+            stream,
+            session_id: ready.session_id,
+            registration_id: ready.correlation_id,
+            original_registration_id: ready.registration_id,
+            limit_counter_id: ready.limit_counter_id,
+            channel_status_id: ready.channel_status_id,
+        };
+        let facts = PublicationInfo::new(&log, limit, ids, lifeline, Arc::clone(&self.link));
         Ok((appender, facts))
     }
 
@@ -452,20 +456,12 @@ impl ConductorState {
     }
 
     fn on_channel_endpoint_error(&mut self, offending_id: i64, text: &[u8]) {
-        let is_meant = |status_id: i32| i64::from(status_id) == offending_id;
-        let publications = self
-            .resources
-            .publications
-            .values()
-            .map(|entry| entry.channel_status_id);
-        let subscriptions = self
-            .resources
-            .subscriptions
-            .values()
-            .map(|entry| entry.channel_status_id);
+        let publications = self.resources.publications.values();
+        let subscriptions = self.resources.subscriptions.values();
         let concerned: Vec<i32> = publications
-            .chain(subscriptions)
-            .filter(|id| is_meant(*id))
+            .map(|entry| entry.channel_status_id)
+            .chain(subscriptions.map(|entry| entry.channel_status_id))
+            .filter(|&status_id| i64::from(status_id) == offending_id)
             .collect();
         for status_id in concerned {
             let text = String::from_utf8_lossy(text).into_owned();
@@ -510,15 +506,4 @@ fn answer<T>(reply: Reply<T>, made: Result<T, ClientError>) -> bool {
         Err(error) => reply.fail(error),
     }
     is_made
-}
-
-fn ids(ready: &PublicationReady<'_>, stream: Stream) -> PublicationIds {
-    PublicationIds {
-        stream,
-        session_id: ready.session_id,
-        registration_id: ready.correlation_id,
-        original_registration_id: ready.registration_id,
-        limit_counter_id: ready.limit_counter_id,
-        channel_status_id: ready.channel_status_id,
-    }
 }

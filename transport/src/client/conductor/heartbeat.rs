@@ -1,7 +1,7 @@
 //! The client's heartbeat, a counter that the driver allocates on the client's first command
 //! (spec 05 §1.5).
 
-use taranis_runtime::mem::counters::{AtomicCounter, CountersReader};
+use taranis_runtime::mem::counters::{AtomicCounter, Counter, CountersReader};
 
 use crate::{
     client::error::ClientError,
@@ -40,7 +40,8 @@ impl Heartbeat {
             return Ok(false);
         };
         let counter_id = counter.id();
-        if !self.is_ours(counters, counter_id) {
+        let current = counters.get(counter_id);
+        if !current.is_some_and(|it| is_heartbeat_of(&it, self.client_id)) {
             return Err(ClientError::HeartbeatCounterGone { counter_id });
         }
         counter.set(epoch_ms);
@@ -59,20 +60,15 @@ impl Heartbeat {
             label.append(&format!(" name={} {VERSION_INFO}", self.client_name));
         }
     }
-
-    fn is_ours(&self, counters: &CountersReader, counter_id: i32) -> bool {
-        counters.get(counter_id).is_some_and(|counter| {
-            counter.type_id() == type_id::CLIENT_HEARTBEAT
-                && heartbeat_client_id(&counter.key()) == self.client_id
-        })
-    }
 }
 
 /// Returns the heartbeat counter of a client, if the driver has allocated it.
 pub(super) fn find(counters: &CountersReader, client_id: i64) -> Option<AtomicCounter> {
-    let mut of_type = counters
-        .iter()
-        .filter(|counter| counter.type_id() == type_id::CLIENT_HEARTBEAT);
-    let found = of_type.find(|counter| heartbeat_client_id(&counter.key()) == client_id)?;
+    let found = counters.iter().find(|it| is_heartbeat_of(it, client_id))?;
     counters.atomic(found.id())
+}
+
+fn is_heartbeat_of(counter: &Counter<'_>, client_id: i64) -> bool {
+    counter.type_id() == type_id::CLIENT_HEARTBEAT
+        && heartbeat_client_id(&counter.key()) == client_id
 }

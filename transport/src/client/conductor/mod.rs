@@ -130,14 +130,14 @@ impl ClientConductor {
     ) -> Result<(Self, Arc<Link>), ClientError> {
         context.check_against(cnc.client_liveness_timeout_ns())?;
         let ring = mpsc::Producer::open(cnc.to_driver().clone())
-            .map_err(|error| malformed("ring", &error))?;
+            .map_err(|error| ClientError::malformed("ring", error))?;
         let events = broadcast::Receiver::open(cnc.to_clients().clone())
-            .map_err(|error| malformed("broadcast", &error))?;
+            .map_err(|error| ClientError::malformed("broadcast", error))?;
         let counters = CountersReader::open(
             cnc.counters_values().clone(),
             cnc.counters_metadata().clone(),
         )
-        .map_err(|error| malformed("counters", &error))?;
+        .map_err(|error| ClientError::malformed("counters", error))?;
         let limits = Limits {
             idle_sleep_ns: context.idle_sleep.0,
             keep_alive_interval_ns: context.keep_alive_interval.0,
@@ -391,14 +391,12 @@ impl ConductorState {
         }
         self.logs.expire(now.mono_ns, mapper);
         // The checks themselves are not work, or each would wake the node's other threads.
-        let mut failed = 0;
-        for request in self.awaited.overdue(now.mono_ns) {
-            failed += 1;
-            let correlation_id = request.correlation_id;
-            let timeout_ms = self.context.driver_timeout.0;
+        let overdue = self.awaited.overdue(now.mono_ns);
+        let failed = overdue.len();
+        for request in overdue {
             request.ask.fail(ClientError::NoResponse {
-                correlation_id,
-                timeout_ms,
+                correlation_id: request.correlation_id,
+                timeout_ms: self.context.driver_timeout.0,
             });
         }
         Ok(failed)
@@ -424,10 +422,6 @@ impl ConductorState {
     fn report(&mut self, error: &ClientError) {
         self.handlers
             .error(error, (&mut self.error_limiter, self.now_ns));
-    }
-
-    fn notify_counter_listeners(&mut self, event: CounterEvent) {
-        self.listeners.notify(event);
     }
 
     /// Removes all handlers, so that none is called again.
@@ -472,12 +466,5 @@ impl ConductorState {
         if let Some(remote_waker) = &self.link.remote_waker {
             waker_registry.take_in(remote_waker);
         }
-    }
-}
-
-fn malformed(what: &'static str, error: &dyn std::error::Error) -> ClientError {
-    ClientError::Malformed {
-        what,
-        why: error.to_string(),
     }
 }
