@@ -112,15 +112,14 @@ impl Endpoint {
             SendTarget::Manual => many(false),
             SendTarget::Dynamic => many(true),
         };
-        let (streams, is_closing) = (0, false);
         Self {
             id,
             socket,
             group,
             targets,
             run_bytes_max: i64::MAX,
-            streams,
-            is_closing,
+            streams: 0,
+            is_closing: false,
         }
     }
 

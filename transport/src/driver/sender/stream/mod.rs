@@ -10,14 +10,13 @@ use taranis_runtime::io::Full;
 pub(super) use self::output::StreamOutput;
 use self::tail_probe::TailProbe;
 use super::{
-    endpoint::{Audience, Endpoint},
+    endpoint::{Audience, Datagrams, Endpoint},
     flights::{InFlightBatches, SendExtent, SendKind, SendProgress},
     receivers::Receivers,
     retransmit::{Retransmits, Slots},
     run::{self, Run, RunScan},
 };
 use crate::{
-    driver::sender::endpoint::Datagrams,
     driver::{
         delegates::{Role, SendEndpointId, SenderCounters, SenderSeed, SenderSettings},
         encryption::Binding,
@@ -61,7 +60,6 @@ pub(super) struct Stream {
     notice: AppendNotice,
     status: Status,
     mtu: i32,
-    initial_term_id: i32,
     state: SenderState,
     counters: SenderCounters,
     pub(super) settings: SenderSettings,
@@ -121,7 +119,6 @@ impl Stream {
     /// receivers.
     pub(super) fn new(seed: SenderSeed, group: bool, now_ns: i64) -> Result<Self, LogError> {
         let log = LogBuffer::attach(seed.log)?;
-        let constants = log.constants();
         let position = seed.state.sent_position();
         let settings = seed.settings;
         let slots = if group {
@@ -139,8 +136,7 @@ impl Stream {
                 Role::Plain | Role::Requests { .. } => Audience::Everybody,
             },
             binding: seed.receiver,
-            mtu: constants.mtu,
-            initial_term_id: constants.initial_term_id,
+            mtu: log.constants().mtu,
             scanner: log.scanner(),
             tails: log.tails()?,
             notice: log.append_notice().clone(),
@@ -328,8 +324,8 @@ impl Stream {
             term_offset: place.offset,
             session_id: self.session_id,
             stream_id: self.stream_id,
-            initial_term_id: self.initial_term_id,
-            active_term_id: shape.term_id(place.term_count),
+            initial_term_id: shape.initial_term_id(),
+            active_term_id: place.term_id,
             term_length: shape.term_length(),
             mtu_length: self.mtu,
             ttl: self.settings.ttl.into(),
@@ -381,14 +377,13 @@ impl Stream {
                 RunScan::Nothing => break,
             };
             let end = self.next + run.room();
-            let flight = SendKind::Data {
-                batch: self.flights.next_id(),
-                length: run.length as usize,
-            };
             let send = PlannedSend {
                 run,
                 position: self.next,
-                kind: flight,
+                kind: SendKind::Data {
+                    batch: self.flights.next_id(),
+                    length: run.length as usize,
+                },
             };
             let sends = self.send_run(send, endpoint, out, now_ns)?;
             let landed = self.flights.staged((self.next, end), sends);
@@ -410,36 +405,24 @@ impl Stream {
         window < i64::from(self.mtu) && self.scanner.scan_datagram(self.next, self.mtu).1
     }
 
-    /// Queues `run`, a batch of datagrams that begins at `position`, once per destination. Returns
-    /// the number of sends.
+    /// Queues a batch of datagrams once per destination. Returns the number of sends.
     fn send_run(
         &mut self,
-        PlannedSend {
-            run,
-            position,
-            kind,
-        }: PlannedSend,
+        send: PlannedSend,
         endpoint: &mut Endpoint,
         out: &mut StreamOutput<'_>,
         now_ns: i64,
     ) -> Result<usize, Full> {
-        let mut span = self.scanner.span(position, run.length);
+        let mut span = self.scanner.span(send.position, send.run.length);
         if let Some(stamps) = &mut self.stamps {
             span = stamps.stamped(&span, self.outstanding, out.epoch_ns)?;
         }
-        let (id, flights) = (self.registration_id, &mut *out.flights);
-        let sends = endpoint.send(
-            &mut out.net,
-            Datagrams {
-                span: &span,
-                segment: run.segment,
-            },
-            self.audience,
-            now_ns,
-            |ticket| {
-                flights(ticket, id, kind);
-            },
-        )?;
+        let datagrams = Datagrams {
+            span: &span,
+            segment: send.run.segment,
+        };
+        let track = |ticket| (out.flights)(ticket, self.registration_id, send.kind);
+        let sends = endpoint.send(&mut out.net, datagrams, self.audience, now_ns, track)?;
         self.outstanding += sends;
         Ok(sends)
     }
@@ -475,8 +458,7 @@ impl Stream {
         if !self.was_connected || !is_due || !self.flights.is_empty() {
             return Ok(());
         }
-        let shape = self.shape();
-        let place = shape.place(self.position);
+        let place = self.shape().place(self.position);
         let state = if self.status.is_publication_revoked() {
             StreamState::Revoked
         } else if has_ended {
@@ -487,7 +469,7 @@ impl Stream {
         let heartbeat = Heartbeat {
             session_id: self.session_id,
             stream_id: self.stream_id,
-            term_id: shape.term_id(place.term_count),
+            term_id: place.term_id,
             term_offset: place.offset,
             state,
         };
@@ -510,10 +492,8 @@ impl Stream {
         flight: SendKind,
         now_ns: i64,
     ) -> Result<(), Full> {
-        let (id, flights) = (self.registration_id, &mut *out.flights);
-        let sends = endpoint.send_copy(&mut out.net, frame, self.audience, now_ns, |ticket| {
-            flights(ticket, id, flight);
-        })?;
+        let track = |ticket| (out.flights)(ticket, self.registration_id, flight);
+        let sends = endpoint.send_copy(&mut out.net, frame, self.audience, now_ns, track)?;
         self.outstanding += sends;
         Ok(())
     }
@@ -590,25 +570,20 @@ impl Stream {
         let Some(consumed) = self.consumed(message) else {
             return;
         };
-        self.note_receiver(message, is_unicast, now_ns);
+        if message.is_end_of_stream() {
+            self.receivers.left(message.receiver_id);
+            if is_unicast {
+                self.state.set_unicast_eos();
+            }
+        } else {
+            self.receivers.record_activity(message.receiver_id, now_ns);
+        }
         self.was_connected = true;
         let limit = self
             .flow
             .on_status_message(message, consumed, self.limit, now_ns);
         self.limit_to(limit);
         self.show_receivers();
-    }
-
-    fn note_receiver(&mut self, message: &StatusMessage, is_unicast: bool, now_ns: i64) {
-        let id = message.receiver_id;
-        if !message.is_end_of_stream() {
-            self.receivers.record_activity(id, now_ns);
-            return;
-        }
-        self.receivers.left(id);
-        if is_unicast {
-            self.state.set_unicast_eos();
-        }
     }
 
     /// Handles a receiver's rejection of the stream, and returns whether that receiver was live.
