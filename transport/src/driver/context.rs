@@ -380,32 +380,17 @@ impl DriverSettings {
             "client_liveness_timeout",
             liveness,
         );
-        longer(
-            "client_liveness_timeout",
-            liveness,
-            "timer_interval",
-            self.timer_interval,
-        );
+        let mut outlasts_timer =
+            |name: &str, value: Nanos| longer(name, value, "timer_interval", self.timer_interval);
+        outlasts_timer("client_liveness_timeout", liveness);
         let window_limit = self.untethered_window_limit_timeout;
-        longer(
-            "untethered_window_limit_timeout",
-            window_limit,
-            "timer_interval",
-            self.timer_interval,
-        );
-        longer(
+        outlasts_timer("untethered_window_limit_timeout", window_limit);
+        outlasts_timer(
             "untethered_resting_timeout",
             self.untethered_resting_timeout,
-            "timer_interval",
-            self.timer_interval,
         );
         if let Some(linger) = self.untethered_linger_timeout {
-            longer(
-                "untethered_linger_timeout",
-                linger,
-                "timer_interval",
-                self.timer_interval,
-            );
+            outlasts_timer("untethered_linger_timeout", linger);
         }
         errors.extend(self.name_rows().err());
         errors.extend(self.gossip().err());

@@ -11,12 +11,8 @@ use taranis_runtime::{
     config::{Bytes, ConfigError, Nanos},
     cycle::Rng,
     mem::{
-        OutOfRegion, Pages, RegionSource,
-        broadcast::{BadBroadcast, Transmitter},
-        counters::BadCounters,
-        error_log::DistinctErrorLog,
-        huge_pages,
-        ring::{BadRing, mpsc::Consumer},
+        Pages, RegionSource, broadcast::Transmitter, error_log::DistinctErrorLog, huge_pages,
+        ring::mpsc::Consumer,
     },
 };
 
@@ -215,7 +211,7 @@ impl MediaDriver {
         for refusal in gossip.iter().flat_map(Gossip::refusals) {
             reply.record(now.epoch_ms(), &refusal);
         }
-        let commands = Consumer::open(cnc.cnc().to_driver().clone()).map_err(layout::<BadRing>)?;
+        let commands = Consumer::open(cnc.cnc().to_driver().clone()).map_err(layout)?;
         let (sender_near, sender_queues) = queues::<ToSender, FromSender>();
         let (receiver_near, receiver_queues) = queues::<ToReceiver, FromReceiver>();
         let (mut sender, mut receiver) = create_network(
@@ -359,8 +355,7 @@ fn create_counters(
         0 => 0,
         ns => (ns / 1_000_000).max(1),
     };
-    let counters =
-        DriverCounters::new(cnc.cnc(), reuse_ms, now.epoch_ms()).map_err(layout::<BadCounters>)?;
+    let counters = DriverCounters::new(cnc.cnc(), reuse_ms, now.epoch_ms()).map_err(layout)?;
     counters.append_label(SystemCounter::Errors, &format!(": {VERSION_INFO}"));
     counters.append_label(SystemCounter::AeronVersion, &format!(": {VERSION_INFO}"));
     let name = settings.resolver_name.as_deref().unwrap_or_default();
@@ -438,10 +433,8 @@ fn create_reply(
     counters: &DriverCounters,
     events: EventLog,
 ) -> Result<Reply, StartError> {
-    let transmitter =
-        Transmitter::open(cnc.cnc().to_clients().clone()).map_err(layout::<BadBroadcast>)?;
-    let error_log =
-        DistinctErrorLog::new(cnc.cnc().error_log().clone()).map_err(layout::<OutOfRegion>)?;
+    let transmitter = Transmitter::open(cnc.cnc().to_clients().clone()).map_err(layout)?;
+    let error_log = DistinctErrorLog::new(cnc.cnc().error_log().clone()).map_err(layout)?;
     Ok(Reply::new(
         transmitter,
         error_log,

@@ -36,13 +36,7 @@ const BYTES: usize = 128;
 pub(crate) struct ConductorState {
     /// Notifies the sender of changes that it must act on.
     pub(crate) notifier: Notifier,
-    has_receivers: Word64,
-    has_enough: Word64,
-    unicast_eos: Word64,
-    sent_position: Word64,
-    has_spies: Word64,
-    spy_position: Word64,
-    end_of_stream: Word64,
+    words: Words,
 }
 
 /// The sender's handle to a publication's shared state.
@@ -50,6 +44,12 @@ pub(crate) struct ConductorState {
 pub(crate) struct SenderState {
     /// Notifies the conductor of changes that it must act on.
     pub(crate) notifier: Notifier,
+    words: Words,
+}
+
+/// The words that both handles refer to.
+#[derive(Clone, Debug)]
+struct Words {
     has_receivers: Word64,
     has_enough: Word64,
     unicast_eos: Word64,
@@ -63,8 +63,7 @@ pub(crate) struct SenderState {
 /// and no spies.
 pub(crate) fn stream_state(start: i64) -> Result<(ConductorState, SenderState), OutOfRegion> {
     let region = Region::heap(BYTES);
-    let conductor = ConductorState {
-        notifier: Notifier::default(),
+    let words = Words {
         has_receivers: region.word64(HAS_RECEIVERS)?,
         has_enough: region.word64(HAS_ENOUGH)?,
         unicast_eos: region.word64(UNICAST_EOS)?,
@@ -73,16 +72,14 @@ pub(crate) fn stream_state(start: i64) -> Result<(ConductorState, SenderState), 
         spy_position: region.word64(SPY_POSITION)?,
         end_of_stream: region.word64(END_OF_STREAM)?,
     };
-    conductor.sent_position.store_release(start);
+    words.sent_position.store_release(start);
+    let conductor = ConductorState {
+        notifier: Notifier::default(),
+        words: words.clone(),
+    };
     let sender = SenderState {
         notifier: Notifier::default(),
-        has_receivers: conductor.has_receivers.clone(),
-        has_enough: conductor.has_enough.clone(),
-        unicast_eos: conductor.unicast_eos.clone(),
-        sent_position: conductor.sent_position.clone(),
-        has_spies: conductor.has_spies.clone(),
-        spy_position: conductor.spy_position.clone(),
-        end_of_stream: conductor.end_of_stream.clone(),
+        words,
     };
     Ok((conductor, sender))
 }
@@ -100,40 +97,40 @@ impl ConductorState {
     /// Returns whether any receiver is live. A draining publication keeps sending as long as one is
     /// (03 §2.10).
     pub(crate) fn has_receivers(&self) -> bool {
-        self.has_receivers.load_acquire() != 0
+        self.words.has_receivers.load_acquire() != 0
     }
 
     /// Returns whether at least as many receivers are live as flow control requires (03 §2.9.2).
     pub(crate) fn has_enough_receivers(&self) -> bool {
-        self.has_enough.load_acquire() != 0
+        self.words.has_enough.load_acquire() != 0
     }
 
     /// Returns whether the receiver of a unicast stream has signalled end of stream.
     pub(crate) fn has_unicast_eos(&self) -> bool {
-        self.unicast_eos.load_acquire() != 0
+        self.words.unicast_eos.load_acquire() != 0
     }
 
     /// Returns the position up to which the stream has been sent.
     pub(crate) fn sent_position(&self) -> i64 {
-        self.sent_position.load_acquire()
+        self.words.sent_position.load_acquire()
     }
 
     /// Adds the sent position to `watches`, because the sender reports only its longer moves.
     pub(crate) fn watch(&self, watches: &mut Watches) {
-        watches.add(&self.sent_position);
+        watches.add(&self.words.sent_position);
     }
 
     /// Publishes the position of the furthest spy, or `None` if there are no spies.
     pub(crate) fn set_spies(&self, furthest: Option<i64>) {
-        let has_moved = furthest.is_some_and(|position| update(&self.spy_position, position));
-        if update(&self.has_spies, furthest.is_some().into()) || has_moved {
+        let has_moved = furthest.is_some_and(|position| update(&self.words.spy_position, position));
+        if update(&self.words.has_spies, furthest.is_some().into()) || has_moved {
             self.notifier.notify();
         }
     }
 
     /// Notifies the sender that no more data follows what is in the log.
     pub(crate) fn set_end_of_stream(&self) {
-        self.end_of_stream.store_release(1);
+        self.words.end_of_stream.store_release(1);
         self.notifier.notify();
     }
 }
@@ -141,8 +138,8 @@ impl ConductorState {
 impl SenderState {
     /// Publishes whether any receiver is live, and whether as many are as flow control requires.
     pub(crate) fn set_receivers(&self, are_live: bool, are_enough: bool) {
-        let has_changed = update(&self.has_receivers, are_live.into());
-        if update(&self.has_enough, (are_live && are_enough).into()) || has_changed {
+        let has_changed = update(&self.words.has_receivers, are_live.into());
+        if update(&self.words.has_enough, (are_live && are_enough).into()) || has_changed {
             self.notifier.notify();
         }
     }
@@ -150,29 +147,29 @@ impl SenderState {
     /// Records that the unicast receiver has signalled end of stream. The conductor reads this in
     /// its periodic check of lingering publications.
     pub(crate) fn set_unicast_eos(&self) {
-        self.unicast_eos.store_release(1);
+        self.words.unicast_eos.store_release(1);
     }
 
     /// Publishes the position up to which the stream has been sent.
     pub(crate) fn set_sent_position(&self, position: i64) {
-        let before = self.sent_position.load_relaxed();
-        if update(&self.sent_position, position) && crosses_stride(before, position) {
+        let before = self.words.sent_position.load_relaxed();
+        if update(&self.words.sent_position, position) && crosses_stride(before, position) {
             self.notifier.notify();
         }
     }
 
     /// Returns the last published sent position, which is initially the start of the stream.
     pub(crate) fn sent_position(&self) -> i64 {
-        self.sent_position.load_acquire()
+        self.words.sent_position.load_acquire()
     }
 
     /// Returns the position of the furthest spy, or `None` if there are no spies.
     pub(crate) fn spies(&self) -> Option<i64> {
-        (self.has_spies.load_acquire() != 0).then(|| self.spy_position.load_acquire())
+        (self.words.has_spies.load_acquire() != 0).then(|| self.words.spy_position.load_acquire())
     }
 
     /// Returns whether the stream ends with the data that is in the log.
     pub(crate) fn is_end_of_stream(&self) -> bool {
-        self.end_of_stream.load_acquire() != 0
+        self.words.end_of_stream.load_acquire() != 0
     }
 }
