@@ -30,6 +30,7 @@ use super::{
     notifications::Notifier,
     receiver::repairs::BURST,
 };
+use crate::log::Gap;
 
 const WINDOW_UPDATE: usize = 0;
 const GAP: usize = 32;
@@ -49,12 +50,7 @@ pub(crate) struct ConductorImageState {
     window_update: SeqWriter<2>,
     gap: SeqWriter<2>,
     later_gaps: crossbeam_channel::Receiver<Gap>,
-    last_packet: Word64,
-    end_of_stream: Word64,
-    high_water_mark: Word64,
-    complete: Word64,
-    round_trip: Word64,
-    signal_eos: Word64,
+    words: Words,
 }
 
 /// The receiver's handle to an image's shared state.
@@ -67,20 +63,18 @@ pub(crate) struct ReceiverImageState {
     later_gaps: crossbeam_channel::Sender<Gap>,
     /// The contiguous position at the last report of progress, and whether a gap followed it.
     progress: (i64, bool),
+    words: Words,
+}
+
+/// The words that both handles refer to.
+#[derive(Clone, Debug)]
+struct Words {
     last_packet: Word64,
     end_of_stream: Word64,
     high_water_mark: Word64,
     complete: Word64,
     round_trip: Word64,
     signal_eos: Word64,
-}
-
-/// A range of a term that has not been received.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Gap {
-    pub(crate) term_id: i32,
-    pub(crate) term_offset: i32,
-    pub(crate) length: i32,
 }
 
 /// The position and receiver window to advertise in status messages. The log buffer can accept data
@@ -101,11 +95,7 @@ pub(crate) fn image_state(
     let (promise_writer, window_update) = seqlock(&region, WINDOW_UPDATE)?;
     let (gap_writer, gap) = seqlock(&region, GAP)?;
     let (later_sender, later_gaps) = crossbeam_channel::bounded(2 * BURST);
-    let conductor = ConductorImageState {
-        notifier: Notifier::default(),
-        window_update: promise_writer,
-        gap: gap_writer,
-        later_gaps,
+    let words = Words {
         last_packet: region.word64(LAST_PACKET)?,
         end_of_stream: region.word64(END_OF_STREAM)?,
         high_water_mark: region.word64(HIGH_WATER_MARK)?,
@@ -113,21 +103,23 @@ pub(crate) fn image_state(
         round_trip: region.word64(ROUND_TRIP)?,
         signal_eos: region.word64(SIGNAL_EOS)?,
     };
-    conductor.last_packet.store_release(now_ns);
-    conductor.high_water_mark.store_release(join);
-    conductor.complete.store_release(join);
+    words.last_packet.store_release(now_ns);
+    words.high_water_mark.store_release(join);
+    words.complete.store_release(join);
+    let conductor = ConductorImageState {
+        notifier: Notifier::default(),
+        window_update: promise_writer,
+        gap: gap_writer,
+        later_gaps,
+        words: words.clone(),
+    };
     let receiver = ReceiverImageState {
         notifier: Notifier::default(),
         window_update,
         gap,
         later_gaps: later_sender,
         progress: (join, false),
-        last_packet: conductor.last_packet.clone(),
-        end_of_stream: conductor.end_of_stream.clone(),
-        high_water_mark: conductor.high_water_mark.clone(),
-        complete: conductor.complete.clone(),
-        round_trip: conductor.round_trip.clone(),
-        signal_eos: conductor.signal_eos.clone(),
+        words,
     };
     Ok((conductor, receiver))
 }
@@ -155,39 +147,39 @@ impl ConductorImageState {
 
     /// Returns the monotonic time at which the last packet arrived.
     pub(crate) fn last_packet_ns(&self) -> i64 {
-        self.last_packet.load_acquire()
+        self.words.last_packet.load_acquire()
     }
 
     /// Returns whether all sources have signalled end of stream. The end position is in the log's
     /// metadata.
     pub(crate) fn is_end_of_stream(&self) -> bool {
-        self.end_of_stream.load_acquire() != 0
+        self.words.end_of_stream.load_acquire() != 0
     }
 
     /// Returns the end position of the furthest packet received.
     pub(crate) fn high_water_mark(&self) -> i64 {
-        self.high_water_mark.load_acquire()
+        self.words.high_water_mark.load_acquire()
     }
 
     /// Adds the contiguous position to `watches`, because the receiver reports only its longer moves.
     pub(crate) fn watch(&self, watches: &mut Watches) {
-        watches.add(&self.complete);
+        watches.add(&self.words.complete);
     }
 
     /// Returns the position up to which the received data is contiguous.
     pub(crate) fn complete(&self) -> i64 {
-        self.complete.load_acquire()
+        self.words.complete.load_acquire()
     }
 
     /// Returns the last measured round-trip time, or 0 if there is none.
     pub(crate) fn round_trip_ns(&self) -> i64 {
-        self.round_trip.load_acquire()
+        self.words.round_trip.load_acquire()
     }
 
     /// Makes all further status messages carry the end-of-stream flag, which means that this
     /// receiver has all data or is leaving.
     pub(crate) fn signal_eos(&self) {
-        self.signal_eos.store_release(1);
+        self.words.signal_eos.store_release(1);
     }
 }
 
@@ -225,30 +217,30 @@ impl ReceiverImageState {
 
     /// Records the time at which a packet arrived.
     pub(crate) fn set_last_packet_ns(&self, now_ns: i64) {
-        self.last_packet.store_release(now_ns);
+        self.words.last_packet.store_release(now_ns);
     }
 
     /// Records that all sources have signalled end of stream.
     pub(crate) fn set_end_of_stream(&self) {
-        self.end_of_stream.store_release(1);
+        self.words.end_of_stream.store_release(1);
     }
 
     /// Records the end position of the furthest packet received.
     pub(crate) fn set_high_water_mark(&self, position: i64) {
-        self.high_water_mark.store_release(position);
+        self.words.high_water_mark.store_release(position);
     }
 
     /// Records the position up to which the data is contiguous. Call this only after the data is in
     /// the log buffer.
     pub(crate) fn set_complete(&self, position: i64) {
-        self.complete.store_release(position);
+        self.words.complete.store_release(position);
     }
 
     /// Notifies the conductor if a gap exists or has just closed, or if the contiguous data has grown
     /// by a stride. Call this after setting the high-water mark or the contiguous position.
     pub(crate) fn report_progress(&mut self) {
-        let complete = self.complete.load_relaxed();
-        let has_gap = complete < self.high_water_mark.load_relaxed();
+        let complete = self.words.complete.load_relaxed();
+        let has_gap = complete < self.words.high_water_mark.load_relaxed();
         let (before, had_gap) = mem::replace(&mut self.progress, (complete, has_gap));
         if has_gap || had_gap || crosses_stride(before, complete) {
             self.notifier.notify();
@@ -257,18 +249,18 @@ impl ReceiverImageState {
 
     /// Records a measured round-trip time.
     pub(crate) fn set_round_trip_ns(&self, ns: i64) {
-        self.round_trip.store_release(ns);
+        self.words.round_trip.store_release(ns);
         self.notifier.notify();
     }
 
     /// Returns the high-water mark, which is initially the image's join position.
     pub(crate) fn high_water_mark(&self) -> i64 {
-        self.high_water_mark.load_acquire()
+        self.words.high_water_mark.load_acquire()
     }
 
     /// Returns whether status messages must carry the end-of-stream flag.
     pub(crate) fn signals_eos(&self) -> bool {
-        self.signal_eos.load_acquire() != 0
+        self.words.signal_eos.load_acquire() != 0
     }
 }
 

@@ -11,16 +11,12 @@ const INTERVAL_NS: i64 = 1_000_000_000;
 /// A rate limiter for reports of failed sends. A full socket buffer and an unreachable peer port
 /// are routine, and are only counted. Other failures are reported at most once a second, because a
 /// broken route fails every datagram.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct SendFailures {
     next_ns: Option<i64>,
 }
 
 impl SendFailures {
-    pub(crate) fn new() -> Self {
-        Self { next_ns: None }
-    }
-
     /// Returns the message to log for a failure, or `None` if it is not to be reported.
     pub(crate) fn report(&mut self, failure: IoFailure, now_ns: i64) -> Option<Box<str>> {
         let is_everyday = matches!(
@@ -44,7 +40,7 @@ mod tests {
 
     #[test]
     fn a_broken_route_is_reported_once_a_second_and_a_full_socket_never() {
-        let mut failures = SendFailures::new();
+        let mut failures = SendFailures::default();
         assert_eq!(failures.report(EAGAIN, 0), None);
         assert!(
             failures

@@ -106,6 +106,16 @@ pub(super) struct NewCounter<'a> {
     pub(super) label: &'a [u8],
 }
 
+impl NewCounter<'_> {
+    /// Allocates the counter, and returns its id.
+    fn allocate(self, context: &mut Context, ids: Ids) -> Result<i32, Refusal> {
+        let label = String::from_utf8_lossy(self.label);
+        let counters = &mut context.counters;
+        let counter = counters.allocate(self.type_id, self.key, &label, ids, 0)?;
+        Ok(counter.id)
+    }
+}
+
 impl Clients {
     pub(super) fn contains(&self, client_id: i64) -> bool {
         self.table.contains_key(client_id)
@@ -123,11 +133,7 @@ impl Clients {
 
     fn client(&mut self, context: &mut Context, client_id: i64) -> Result<&mut Client, Refusal> {
         if !self.table.contains_key(client_id) {
-            let ids = Ids {
-                registration_id: client_id,
-                owner_id: client_id,
-                reference_id: 0,
-            };
+            let ids = Ids::new(client_id, client_id);
             let (key, label) = (heartbeat_key(client_id), heartbeat_label(client_id));
             let (now_ms, type_id) = (context.now_ms(), type_id::CLIENT_HEARTBEAT);
             let heartbeat = context
@@ -182,21 +188,11 @@ impl Clients {
         &mut self,
         context: &mut Context,
         request: CommandIds,
-        NewCounter {
-            type_id,
-            key,
-            label,
-        }: NewCounter<'_>,
+        counter: NewCounter<'_>,
     ) -> Result<(), Refusal> {
         let client = self.client(context, request.client_id)?;
         let correlation_id = request.correlation_id;
-        let ids = Ids {
-            registration_id: correlation_id,
-            owner_id: request.client_id,
-            reference_id: 0,
-        };
-        let label = String::from_utf8_lossy(label);
-        let counter_id = context.counters.allocate(type_id, key, &label, ids, 0)?.id;
+        let counter_id = counter.allocate(context, Ids::new(correlation_id, request.client_id))?;
         client.counter_ids.add(correlation_id, counter_id);
         context.reply.send(&Event::CounterReady {
             correlation_id,
@@ -210,13 +206,10 @@ impl Clients {
         context: &mut Context,
         request: CommandIds,
         registration_id: i64,
-        NewCounter {
-            type_id,
-            key,
-            label,
-        }: NewCounter<'_>,
+        counter: NewCounter<'_>,
     ) -> Result<(), Refusal> {
         self.register(context, request.client_id)?;
+        let type_id = counter.type_id;
         let counter_id = match context.counters.find(type_id, registration_id) {
             Some((counter_id, true)) => counter_id,
             Some((counter_id, false)) => {
@@ -227,15 +220,7 @@ impl Clients {
                 );
                 return Err(Refusal::new(ErrorCode::GenericError, text));
             }
-            None => {
-                let ids = Ids {
-                    registration_id,
-                    owner_id: NO_OWNER,
-                    reference_id: 0,
-                };
-                let label = String::from_utf8_lossy(label);
-                context.counters.allocate(type_id, key, &label, ids, 0)?.id
-            }
+            None => counter.allocate(context, Ids::new(registration_id, NO_OWNER))?,
         };
         context.reply.send(&Event::StaticCounter {
             correlation_id: request.correlation_id,

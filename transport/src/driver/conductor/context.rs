@@ -1,14 +1,19 @@
 //! The services that the conductor's components share. None of them is a table of resources.
 
-use std::fmt::Display;
+use std::{fmt::Display, path::PathBuf};
 
-use taranis_runtime::{clock::Now, cycle::Rng};
+use taranis_runtime::{
+    clock::Now,
+    cycle::Rng,
+    io::BlockingOp,
+    mem::{Region, RegionMapper},
+};
 
 use super::{
     commands::reply::{Refusal, Reply},
     counters::DriverCounters,
     endpoints::{ports::Ports, protection::Policy},
-    storage::LogStore,
+    storage::{LogStore, NewLog},
     streams::{prefaults::Prefaults, visits::Visits},
 };
 use crate::{
@@ -57,6 +62,21 @@ impl Context {
 
     pub(super) fn free_counter(&mut self, counter_id: i32) {
         self.counters.free(counter_id);
+    }
+
+    /// See [`LogStore::create`].
+    pub(super) fn create_log(
+        &mut self,
+        log: NewLog,
+        names: &RegionMapper,
+    ) -> Result<BlockingOp, Refusal> {
+        let now_ms = self.now_ms();
+        self.logs
+            .create(log, names, &self.prefaults, &mut self.reply, now_ms)
+    }
+
+    pub(super) fn free_log(&mut self, path: PathBuf, region: Region) {
+        self.logs.free(path, region, &self.reply);
     }
 
     /// Records an error in the error log.

@@ -56,6 +56,17 @@ pub(crate) struct Ids {
     pub(crate) reference_id: i64,
 }
 
+impl Ids {
+    /// Returns the ids of a counter that refers to no other resource.
+    pub(crate) fn new(registration_id: i64, owner_id: i64) -> Self {
+        Self {
+            registration_id,
+            owner_id,
+            reference_id: 0,
+        }
+    }
+}
+
 impl DriverCounters {
     /// Initialises the counters buffers. The system counters are allocated first, so that each gets
     /// its fixed id.
@@ -75,11 +86,7 @@ impl DriverCounters {
             now_ms,
         };
         for counter in SystemCounter::ALL {
-            let ids = Ids {
-                registration_id: counter.id().into(),
-                owner_id: NO_OWNER,
-                reference_id: 0,
-            };
+            let ids = Ids::new(counter.id().into(), NO_OWNER);
             let allocated =
                 counters.allocate(type_id::SYSTEM, &counter.key(), counter.label(), ids, 0);
             let id = allocated.map_or_else(|_| counter.id(), |allocated| allocated.id);
@@ -135,13 +142,10 @@ impl DriverCounters {
         ids: Ids,
         value: i64,
     ) -> Result<AllocatedCounter, Refusal> {
-        let full = |error: taranis_runtime::mem::counters::CountersFull| {
-            Refusal::new(ErrorCode::GenericError, error.to_string())
-        };
         let id = self
             .manager
             .allocate(self.now_ms - self.stepped_ms, type_id, key, label)
-            .map_err(full)?;
+            .map_err(|full| Refusal::new(ErrorCode::GenericError, full.to_string()))?;
         let word = self
             .cnc
             .counter_value(id)
@@ -182,11 +186,7 @@ impl DriverCounters {
         let key = ChannelKey {
             channel: channel.as_bytes(),
         };
-        let ids = Ids {
-            registration_id,
-            owner_id: 0,
-            reference_id: 0,
-        };
+        let ids = Ids::new(registration_id, 0);
         self.allocate(
             type_id,
             &key.encode(),
@@ -208,11 +208,7 @@ impl DriverCounters {
             channel_status_id,
             address: address.as_bytes(),
         };
-        let ids = Ids {
-            registration_id,
-            owner_id: 0,
-            reference_id: 0,
-        };
+        let ids = Ids::new(registration_id, 0);
         self.allocate(
             type_id::LOCAL_SOCKET_ADDRESS,
             &key.encode(),

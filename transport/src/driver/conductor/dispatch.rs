@@ -408,7 +408,10 @@ impl Components {
             Purpose::AddSubscription(add) => self
                 .subscription(context, request)
                 .add_network(add, channel),
-            Purpose::AddSpy(add) => self.subscription(context, request).add_spy(add, channel),
+            Purpose::AddSpy(add) => {
+                let kind = SubscriptionKind::Spy(Box::new(channel));
+                self.subscription(context, request).register(add, kind)
+            }
             Purpose::AddSpyDestination(add) => {
                 let kind = SubscriptionKind::Spy(Box::new(channel));
                 Ok(self

@@ -4,7 +4,7 @@
 use proptest::prelude::*;
 
 use super::image_tests::{FIRST, Fixture, TERM, datagram};
-use crate::{driver::image_state::Gap, frame::StreamState};
+use crate::frame::StreamState;
 
 /// The length of every data frame in these tests.
 const FRAME: i64 = 64;
@@ -87,11 +87,7 @@ fn apply(image: &mut Fixture, event: Event) {
         Event::Heartbeat { from } => image.heartbeat(place(from, 0).0, StreamState::Open, FIRST),
         Event::ReportGap => {
             if let Some(gap) = image.scanner.scan(image.conductor.complete(), highest).gap {
-                image.conductor.report_gap(Gap {
-                    term_id: gap.term_id,
-                    term_offset: gap.term_offset,
-                    length: gap.length,
-                });
+                image.conductor.report_gap(gap);
             }
         }
         Event::Read => image.window_update(image.conductor.complete()),

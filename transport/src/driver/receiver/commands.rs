@@ -104,7 +104,7 @@ impl Receiver {
                 }
             }
             ToReceiver::AddImage(seed) => self.add_image(*seed, now_ns),
-            ToReceiver::RemoveImage { correlation_id, .. } => self.remove_image(correlation_id),
+            ToReceiver::RemoveImage { correlation_id } => self.remove_image(correlation_id),
             ToReceiver::Forget {
                 endpoint,
                 stream_id,
@@ -125,7 +125,6 @@ impl Receiver {
             ToReceiver::RejectImage {
                 correlation_id,
                 reason,
-                ..
             } => {
                 if let Some(image) = self.images.get_mut(correlation_id) {
                     image.reject(reason, now_ns);

@@ -16,14 +16,14 @@ use crate::{
         agenda::Next,
         delegates::{ReceiveEndpointId, ReceiverSeed, ReceiverSettings},
         encryption::Peer,
-        image_state::{Gap, ReceiverImageState},
+        image_state::ReceiverImageState,
         network_counters::ReceiverSystem,
     },
     frame::{
         DataDatagram, ErrorFrame, GroupTag, Nak, ResponseSetup, Rttm, StatusMessage, StreamState,
         limits::MAX_ERROR_FRAME_LENGTH,
     },
-    log::{GapScanner, Inserted, Inserter, LogBuffer, LogError, StatusWriter},
+    log::{Gap, GapScanner, Inserted, Inserter, LogBuffer, LogError, StatusWriter},
 };
 
 /// The error code that means that a subscriber has rejected the image.
@@ -192,10 +192,7 @@ impl Image {
         &mut self,
         datagram: &DataDatagram<'_>,
         run: &Run<'_>,
-        ReplyPath {
-            destination,
-            control,
-        }: ReplyPath,
+        reply: ReplyPath,
         system: &ReceiverSystem,
         now_ns: i64,
     ) -> ReceiveOutcome {
@@ -214,25 +211,16 @@ impl Image {
         if proposed > self.over_run_position {
             system.over_runs.increment();
         } else if datagram.is_heartbeat() {
-            self.on_heartbeat(
-                datagram,
-                ReplyPath {
-                    destination,
-                    control,
-                },
-                position,
-                system,
-                now_ns,
-            );
+            self.on_heartbeat(datagram, reply, position, system, now_ns);
         } else if position < self.last_sm_position {
             system.under_runs.increment();
             if proposed >= self.last_sm_position - i64::from(self.settings.max_window) {
                 self.connections
-                    .record_activity(destination, control, now_ns);
+                    .record_activity(reply.destination, reply.control, now_ns);
             }
         } else {
             self.connections
-                .record_activity(destination, control, now_ns);
+                .record_activity(reply.destination, reply.control, now_ns);
             self.state.set_last_packet_ns(now_ns);
             let is_late = position < self.highest;
             let whole = if self.inserter.is_untouched(position) {
@@ -315,10 +303,7 @@ impl Image {
     fn on_heartbeat(
         &mut self,
         datagram: &DataDatagram<'_>,
-        ReplyPath {
-            destination,
-            control,
-        }: ReplyPath,
+        reply: ReplyPath,
         position: i64,
         system: &ReceiverSystem,
         now_ns: i64,
@@ -334,10 +319,10 @@ impl Image {
         );
         let is_revoked = datagram.stream_state() == Some(StreamState::Revoked);
         self.connections
-            .record_activity(destination, control, now_ns);
+            .record_activity(reply.destination, reply.control, now_ns);
         if is_end
             && !self.is_end_of_stream
-            && let Some(end) = self.connections.end(destination, position)
+            && let Some(end) = self.connections.end(reply.destination, position)
         {
             self.end_stream(end, is_revoked, system);
         }
@@ -369,8 +354,7 @@ impl Image {
         let is_due = now_ns > self.sm_due_ns;
         if let Some(reason) = &self.rejected {
             if is_due {
-                let reason = reason.clone();
-                self.send_errors(control_sender, &reason);
+                self.send_errors(control_sender, reason);
                 self.sm_due_ns = now_ns + self.settings.status_message_timeout_ns;
             }
             return usize::from(is_due);
@@ -502,7 +486,7 @@ impl Image {
             },
             session_id: self.session_id,
             stream_id: self.stream_id,
-            consumption_term_id: shape.term_id(place.term_count),
+            consumption_term_id: place.term_id,
             consumption_term_offset: place.offset,
             receiver_window: window,
             receiver_id: control_sender.receiver_id,
@@ -524,24 +508,17 @@ impl Image {
     }
 
     fn on_gap(&mut self, gap: Gap, control_sender: &mut ControlSender<'_>, now_ns: i64) {
+        let shape = *self.inserter.shape();
+        let begin = shape.position(gap.term_id, gap.term_offset);
+        let first = begin..begin + i64::from(gap.length);
         if !self.settings.reliable {
-            let gap = crate::log::Gap {
-                term_id: gap.term_id,
-                term_offset: gap.term_offset,
-                length: gap.length,
-            };
             if self.inserter.fill_gap(gap) {
                 control_sender.system.loss_gap_fills.increment();
-                let shape = self.inserter.shape();
-                let begin = shape.position(gap.term_id, gap.term_offset);
-                self.is_there(begin, begin + i64::from(gap.length));
+                self.is_there(first.start, first.end);
                 self.state.report_progress();
             }
             return;
         }
-        let shape = *self.inserter.shape();
-        let begin = shape.position(gap.term_id, gap.term_offset);
-        let first = begin..begin + i64::from(gap.length);
         // A sender to a group drops the NAKs for which it has no slot, so the first gap goes first.
         // A unicast sender may keep only the latest NAK, so there it goes last.
         let is_due = self.repairs.ask_first(first.clone(), now_ns);

@@ -18,14 +18,14 @@ use crate::{
     driver::{
         delegates::{ReceiveEndpointId, ReceiverSeed, ReceiverSettings},
         encryption::Outlet,
-        image_state::{ConductorImageState, Gap, WindowUpdate, image_state},
+        image_state::{ConductorImageState, WindowUpdate, image_state},
         network_counters::ReceiverSystem,
     },
     frame::{
         DataDatagram, DataHeader, Frame, Heartbeat, Nak, StreamState, limits::MAX_ERROR_TEXT_LENGTH,
     },
     log::{
-        Constants, GapScanner, Kind, LogBuffer, Status,
+        Constants, Gap, GapScanner, Kind, LogBuffer, Status,
         layout::{PAGE_SIZE_MIN, log_length},
     },
 };

@@ -4,7 +4,7 @@
 
 use taranis_runtime::cycle::Rng;
 
-use crate::{driver::image_state::Gap, log};
+use crate::log::Gap;
 
 /// The NAK retry interval grows to the gap's age divided by this value. An unresponsive sender thus
 /// gets ever fewer NAKs, and a repair is delayed by at most a sixteenth of the gap's age.
@@ -59,19 +59,14 @@ impl LossDetector {
     /// Records the result of a gap scan, and returns the gap if it is due to be reported.
     pub(crate) fn on_scan(
         &mut self,
-        found: Option<log::Gap>,
+        found: Option<Gap>,
         now_ns: i64,
         rng: &mut Rng,
     ) -> Option<Gap> {
         self.is_new = false;
-        let Some(found) = found else {
+        let Some(gap) = found else {
             self.active = None;
             return None;
-        };
-        let gap = Gap {
-            term_id: found.term_id,
-            term_offset: found.term_offset,
-            length: found.length,
         };
         let known = self.active.filter(|active| active.gap == gap);
         self.is_new = known.is_none();
@@ -134,8 +129,8 @@ fn backoff_ns(max_backoff_ns: i64, group_size: u32, uniform: f64) -> i64 {
 mod tests {
     use super::*;
 
-    fn gap(offset: i32) -> Option<log::Gap> {
-        Some(log::Gap {
+    fn gap(offset: i32) -> Option<Gap> {
+        Some(Gap {
             term_id: 3,
             term_offset: offset,
             length: 64,

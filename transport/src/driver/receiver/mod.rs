@@ -119,7 +119,7 @@ impl Receiver {
             // their changes, and no client writes state that the receiver reads.
             agenda: Agenda::new(None),
             endpoint_agenda: Agenda::new(None),
-            failures: SendFailures::new(),
+            failures: SendFailures::default(),
             system,
             stall,
             rounds,

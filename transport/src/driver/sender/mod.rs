@@ -118,7 +118,7 @@ impl Sender {
             closing: Vec::new(),
             has_removals: false,
             ends_ns: None,
-            failures: SendFailures::new(),
+            failures: SendFailures::default(),
             system,
             stall,
             rounds,
@@ -216,9 +216,7 @@ impl Sender {
                 }
             }
             ToSender::AddPublication(seed) => self.add_stream(*seed, now_ns),
-            ToSender::RemovePublication {
-                registration_id, ..
-            } => {
+            ToSender::RemovePublication { registration_id } => {
                 match self.streams.get_mut(registration_id) {
                     Some(stream) => {
                         stream.is_removed = true;
@@ -420,41 +418,32 @@ impl Sender {
     /// Releases the streams and endpoints that the conductor has removed, once they have no sends
     /// in flight.
     fn release(&mut self, cycle: &mut Cycle<'_>) {
-        let Self {
-            endpoints,
-            by_socket,
-            streams,
-            index,
-            queues,
-            closing,
-            links,
-            ..
-        } = self;
-        streams.retain(|id, stream| {
+        self.streams.retain(|id, stream| {
             let is_over = stream.is_removed && stream.outstanding == 0;
             if is_over {
-                index.retain(|_, indexed| *indexed != id);
-                if let Some(endpoint) = endpoints.get_mut(stream.endpoint.0) {
+                self.index.retain(|_, indexed| *indexed != id);
+                if let Some(endpoint) = self.endpoints.get_mut(stream.endpoint.0) {
                     endpoint.streams -= 1;
                 }
-                queues.outbox.push(FromSender::PublicationReleased {
+                self.queues.outbox.push(FromSender::PublicationReleased {
                     registration_id: id,
                 });
             }
             !is_over
         });
-        endpoints.retain(|_, endpoint| {
+        self.endpoints.retain(|_, endpoint| {
             let is_over = endpoint.is_closing && endpoint.streams == 0;
             if is_over {
-                by_socket.remove(&endpoint.socket);
-                if let Some(links) = links {
+                self.by_socket.remove(&endpoint.socket);
+                if let Some(links) = &mut self.links {
                     links.remove_socket(endpoint.socket);
                 }
-                closing.push((cycle.net.release(endpoint.socket), endpoint.id));
+                self.closing
+                    .push((cycle.net.release(endpoint.socket), endpoint.id));
             }
             !is_over
         });
-        self.has_removals = streams.values().any(|stream| stream.is_removed);
+        self.has_removals = self.streams.values().any(|stream| stream.is_removed);
     }
 }
 

@@ -188,9 +188,7 @@ impl PublicationCommand<'_> {
             receiver: Binding::default(),
         };
         if let Err(refusal) = self.ipc.create(context, new, region.clone()) {
-            context
-                .logs
-                .free(context.logs.publication_path(id), region, &context.reply);
+            context.free_log(context.logs.publication_path(id), region);
             return Err(refusal);
         }
         self.ipc.announce(context, self.clients, id, request)?;
@@ -315,9 +313,7 @@ impl PublicationCommand<'_> {
             .network
             .create(context, self.endpoints, endpoint, new, region.clone());
         if let Err(refusal) = created {
-            context
-                .logs
-                .free(context.logs.publication_path(id), region, &context.reply);
+            context.free_log(context.logs.publication_path(id), region);
             return Err(refusal);
         }
         let status_id = self.endpoints.status_id(endpoint);

@@ -107,14 +107,6 @@ impl SubscriptionCommand<'_> {
         }
     }
 
-    pub(crate) fn add_spy(
-        self,
-        add: AddSubscription,
-        channel: UdpChannel,
-    ) -> Result<Progress, Refusal> {
-        self.register(add, SubscriptionKind::Spy(Box::new(channel)))
-    }
-
     pub(crate) fn add_network(
         self,
         add: AddSubscription,
@@ -155,7 +147,7 @@ impl SubscriptionCommand<'_> {
 
     /// Registers a subscription, responds to the client, and then gives the subscription an image
     /// of each matching stream that already exists.
-    fn register(
+    pub(crate) fn register(
         mut self,
         add: AddSubscription,
         kind: SubscriptionKind,

@@ -274,13 +274,7 @@ fn proceed(
             }
             Ok(Progress::Resolved(channel)) => components.on_channel(context, request, *channel),
             Ok(Progress::Maps(step, log)) => {
-                let created = context.logs.create(
-                    log,
-                    cycle.names,
-                    &context.prefaults,
-                    &mut context.reply,
-                    now_ms,
-                );
+                let created = context.create_log(log, cycle.names);
                 if created.is_err() {
                     components.end_pending(context, request.correlation_id);
                 }

@@ -87,13 +87,10 @@ impl Bootstrap {
 
     /// Updates the counter's label with the neighbour's current address.
     fn show_address(&self, counters: &DriverCounters) {
-        counters.set_label(self.counter.id, &self.label());
-    }
-
-    fn label(&self) -> String {
         let address = self.address();
         let resolved = address.map_or_else(String::new, |address| address.to_string());
-        format!("Bootstrap neighbor: name={} resolved={resolved}", self.text)
+        let label = format!("Bootstrap neighbor: name={} resolved={resolved}", self.text);
+        counters.set_label(self.counter.id, &label);
     }
 }
 
@@ -115,11 +112,7 @@ impl Gossip {
         settings: GossipSettings,
         counters: &mut DriverCounters,
     ) -> Result<Self, Refusal> {
-        let ids = Ids {
-            registration_id: 0,
-            owner_id: 0,
-            reference_id: 0,
-        };
+        let ids = Ids::new(0, 0);
         let mut add =
             |type_id, key: &[u8], label: &str| counters.allocate(type_id, key, label, ids, 0);
         let interface = settings.interface;
@@ -155,7 +148,7 @@ impl Gossip {
             cache_entries,
             links: None,
             opened: Vec::new(),
-            failures: SendFailures::new(),
+            failures: SendFailures::default(),
         })
     }
 

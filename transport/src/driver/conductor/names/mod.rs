@@ -74,11 +74,6 @@ impl Names {
         self.look_ups.give_up(ticket);
     }
 
-    /// Records the duration of a command's lookup.
-    pub(super) fn took(&mut self, requested_ns: i64, now_ns: i64) {
-        self.look_ups.took(requested_ns, now_ns);
-    }
-
     /// Returns whether `ticket` belongs to an abandoned lookup, and forgets the ticket.
     pub(super) fn was_given_up(&mut self, ticket: Ticket) -> bool {
         self.look_ups.was_given_up(ticket)

@@ -156,14 +156,17 @@ impl Resolve {
     /// Picks the address from a lookup's result. For an interface, an address of the channel's IP
     /// family is preferred.
     fn address_in(&self, outcome: &Outcome) -> Option<IpAddr> {
-        if let (Key::Interface, Outcome::Addresses(addresses)) = (self.key, outcome) {
+        let Outcome::Addresses(addresses) = outcome else {
+            return None;
+        };
+        if self.key == Key::Interface {
             let is_ipv6 = self.names.is_ipv6(&self.resolved).unwrap_or(false);
             let fitting = addresses.iter().find(|ip| ip.is_ipv6() == is_ipv6);
             if fitting.is_some() {
                 return fitting.copied();
             }
         }
-        address_of(outcome)
+        preferred(addresses)
     }
 
     fn refusal(&self, why: &str) -> Refusal {
@@ -229,7 +232,8 @@ impl Resolution<'_> {
             step.find_scope(interfaces)?;
             return self.next_name(step.purpose, step.names, step.resolved);
         }
-        self.names.took(step.requested_ns, self.context.now_ns());
+        let now_ns = self.context.now_ns();
+        self.names.look_ups.took(step.requested_ns, now_ns);
         let host = step.host().unwrap_or_default();
         self.context
             .note(Code::Resolve, &format_args!("{host}: {outcome:?}"));
@@ -289,49 +293,46 @@ impl Resolution<'_> {
             matches!(spec.wanted, Wanted::Address { .. }) && spec.literal().is_none()
         };
         let key = if is_open(&names.endpoint, resolved.endpoint) {
-            Some(Key::Endpoint)
+            Key::Endpoint
         } else if is_open(&names.control, resolved.control) {
-            Some(Key::Control)
+            Key::Control
+        } else if interface.is_some_and(is_host) && resolved.interface.is_none() {
+            Key::Interface
         } else {
-            let is_open = interface.is_some_and(is_host) && resolved.interface.is_none();
-            is_open.then_some(Key::Interface)
+            return choose_interface(purpose, names, resolved);
         };
-        if let Some(key) = key {
-            let step = Resolve {
-                purpose,
-                names,
-                resolved,
-                key,
-                requested_ns: self.context.now_ns(),
-                late_ns: self.context.now_ns() + LATE_NS,
-            };
-            let Some(host) = step.host() else {
-                // An unresolved host that is not a hostname is an IPv6 address whose scope names an
-                // interface.
-                let step = CommandStep::Resolve(Box::new(step));
-                return Ok(Progress::Waits(step, BlockingOp::ListInterfaces));
-            };
-            let way = match key {
-                // An interface name is local to this machine, so the gossip cache is not consulted.
-                Key::Interface => ResolutionMethod::Ask(BlockingOp::Resolve {
-                    host: host.to_owned(),
-                }),
-                Key::Endpoint | Key::Control => self.names.resolution_method(self.context, host),
-            };
-            return match way {
-                ResolutionMethod::Known(ip) => {
-                    let mut step = step;
-                    step.found(ip);
-                    self.next_name(step.purpose, step.names, step.resolved)
-                }
-                ResolutionMethod::Ask(blocking_op) => Ok(Progress::Waits(
-                    CommandStep::Resolve(Box::new(step)),
-                    blocking_op,
-                )),
-                ResolutionMethod::Unresolvable(why) => self.on_unresolved(step, why),
-            };
+        let mut step = Resolve {
+            purpose,
+            names,
+            resolved,
+            key,
+            requested_ns: self.context.now_ns(),
+            late_ns: self.context.now_ns() + LATE_NS,
+        };
+        let Some(host) = step.host() else {
+            // An unresolved host that is not a hostname is an IPv6 address whose scope names an
+            // interface.
+            let step = CommandStep::Resolve(Box::new(step));
+            return Ok(Progress::Waits(step, BlockingOp::ListInterfaces));
+        };
+        let way = match key {
+            // An interface name is local to this machine, so the gossip cache is not consulted.
+            Key::Interface => ResolutionMethod::Ask(BlockingOp::Resolve {
+                host: host.to_owned(),
+            }),
+            Key::Endpoint | Key::Control => self.names.resolution_method(self.context, host),
+        };
+        match way {
+            ResolutionMethod::Known(ip) => {
+                step.found(ip);
+                self.next_name(step.purpose, step.names, step.resolved)
+            }
+            ResolutionMethod::Ask(blocking_op) => Ok(Progress::Waits(
+                CommandStep::Resolve(Box::new(step)),
+                blocking_op,
+            )),
+            ResolutionMethod::Unresolvable(why) => self.on_unresolved(step, why),
         }
-        choose_interface(purpose, names, resolved)
     }
 }
 
@@ -340,14 +341,6 @@ impl Resolution<'_> {
 pub(super) fn preferred(addresses: &[IpAddr]) -> Option<IpAddr> {
     let four = addresses.iter().find(|ip| ip.is_ipv4());
     four.or_else(|| addresses.first()).copied()
-}
-
-/// Returns the preferred address from a lookup's result, or `None` if the lookup failed.
-fn address_of(outcome: &Outcome) -> Option<IpAddr> {
-    match outcome {
-        Outcome::Addresses(addresses) => preferred(addresses),
-        _ => None,
-    }
 }
 
 /// Returns the error for an unresolvable host. `text` is the host and port as written in the

@@ -91,13 +91,8 @@ impl NameTable {
         let entries = rows.into_iter().map(|row| {
             let channel = row.name.as_bytes();
             let key = ChannelKey { channel }.encode();
-            let ids = Ids {
-                registration_id: 0,
-                owner_id: 0,
-                reference_id: 0,
-            };
-            let shown = (&key[..], row.label());
-            let counter = counters.allocate(type_id::NAME_ENTRY, shown.0, &shown.1, ids, 0)?;
+            let ids = Ids::new(0, 0);
+            let counter = counters.allocate(type_id::NAME_ENTRY, &key, &row.label(), ids, 0)?;
             let choice = counter.word;
             Ok(Entry { row, choice })
         });

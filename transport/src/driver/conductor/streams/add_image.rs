@@ -231,11 +231,7 @@ fn image_counters(
         stream_id: request.stream_id,
         channel: subscription.channel.as_bytes(),
     };
-    let ids = Ids {
-        registration_id: correlation_id,
-        owner_id: subscription.client_id,
-        reference_id: 0,
-    };
+    let ids = Ids::new(correlation_id, subscription.client_id);
     let mut make = |kind, value| batch.add(|counters| counters.stream(kind, &key, ids, value));
     Ok(ImageCounters {
         high_water_mark: make((type_id::RECEIVER_HWM, "rcv-hwm"), join)?,

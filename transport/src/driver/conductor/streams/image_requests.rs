@@ -93,13 +93,7 @@ impl ImageRequests {
             len,
             is_sparse: new.subscription.params.is_sparse,
         };
-        let created = context.logs.create(
-            log,
-            cycle.names,
-            &context.prefaults,
-            &mut context.reply,
-            cycle.now.epoch_ms(),
-        );
+        let created = context.create_log(log, cycle.names);
         match created.map(|blocking_op| cycle.chores.ask(blocking_op)) {
             Ok(Ok(ticket)) => self.mapping.push(Mapping {
                 request,
@@ -170,9 +164,7 @@ impl ImageTables<'_> {
             .wanted(request)
             .map(|new| new.init(context, id, &region));
         if !matches!(made, Some(Ok(_))) {
-            context
-                .logs
-                .free(context.logs.image_path(id), region, &context.reply);
+            context.free_log(context.logs.image_path(id), region);
         }
         let Some((image, seed)) = made.transpose()? else {
             forget(context, request);

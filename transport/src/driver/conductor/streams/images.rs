@@ -25,11 +25,11 @@ use crate::{
         delegates::{ImageRequest, ReceiveEndpointId, SessionStateKind, ToReceiver},
         encryption::Peer,
         event_log::Code,
-        image_state::{ConductorImageState, Gap},
+        image_state::ConductorImageState,
         receiver::{congestion::CongestionInputs, loss::LossDetector, rebuild::Rebuild},
     },
     frame::limits::EOS_STATUS_MESSAGE_MULTIPLE,
-    log::LogBuffer,
+    log::{Gap, LogBuffer},
     loss_report::{ImageLoss, LossReport},
 };
 
@@ -332,9 +332,7 @@ impl PublicationImage {
         {
             context.free_counter(counter.id);
         }
-        context
-            .logs
-            .free(self.path, self.log.region().clone(), &context.reply);
+        context.free_log(self.path, self.log.region().clone());
     }
 }
 

@@ -240,21 +240,12 @@ impl IpcPublication {
         self.log
             .status
             .set_connected(self.subscribers.has_working());
-        let (now_ns, timeout_ns) = (
-            context.now_ns(),
-            context.settings.publication_unblock_timeout.0,
-        );
-        if self
-            .log
-            .check_blocked(self.consumer_position(), now_ns, timeout_ns)
-        {
-            context.count(SystemCounter::UnblockedPublications);
-        }
+        self.log.check_blocked(context, self.consumer_position());
         let limit = self.consumed - self.window + self.window / 4;
         links::check_untethered(context, self, limit);
         if self
             .cool_down_until_ns
-            .take_if(|until_ns| now_ns > *until_ns)
+            .take_if(|until_ns| context.now_ns() > *until_ns)
             .is_some()
         {
             subscriptions.link_all(context, self);

@@ -243,13 +243,8 @@ impl NetworkPublication {
         if self.log.is_connected() != self.is_connected() {
             context.visits.wake(self.registration_id);
         }
-        let (sent, timeout_ns) = (
-            self.join_position(),
-            context.settings.publication_unblock_timeout.0,
-        );
-        if self.log.check_blocked(sent, context.now_ns(), timeout_ns) {
-            context.count(SystemCounter::UnblockedPublications);
-        }
+        let sent = self.join_position();
+        self.log.check_blocked(context, sent);
         let window = window(&self.params);
         links::check_untethered(context, self, sent - window + window / 4);
     }
@@ -330,13 +325,8 @@ impl NetworkPublications {
 
     /// Returns the id of the image that a response publication answers.
     pub(crate) fn answered_image(&self, id: i64) -> Option<i64> {
-        named_by(
-            &self
-                .table
-                .get(id)
-                .filter(|one| one.params.is_response)?
-                .params,
-        )
+        let params = &self.table.get(id)?.params;
+        named_by(params).filter(|_| params.is_response)
     }
 
     /// Creates a publication on its mapped log buffer, and passes the other half to the sender.

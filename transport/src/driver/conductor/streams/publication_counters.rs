@@ -100,11 +100,7 @@ impl NewPublication<'_> {
     }
 
     fn ids(&self) -> Ids {
-        Ids {
-            registration_id: self.request.correlation_id,
-            owner_id: self.request.client_id,
-            reference_id: 0,
-        }
+        Ids::new(self.request.correlation_id, self.request.client_id)
     }
 }
 

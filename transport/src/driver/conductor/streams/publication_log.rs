@@ -5,11 +5,12 @@ use std::path::PathBuf;
 
 use crate::{
     command::{Event, PublicationReady},
+    counters::SystemCounter,
     driver::{
         agenda::Watches,
         conductor::{context::Context, counters::AllocatedCounter},
     },
-    log::{Cleaner, LogBuffer, LogError, Shape, StatusWriter, Tails, Unblocker},
+    log::{Cleaner, LogBuffer, LogError, StatusWriter, Tails, Unblocker},
     uri::PublicationParams,
 };
 
@@ -105,17 +106,11 @@ impl PublicationLog {
 
     /// Queues the unmapping of the log buffer and the removal of its file.
     pub(crate) fn free(self, context: &mut Context) {
-        context
-            .logs
-            .free(self.path, self.log.region().clone(), &context.reply);
+        context.free_log(self.path, self.log.region().clone());
     }
 
     pub(crate) fn buffer(&self) -> &LogBuffer {
         &self.log
-    }
-
-    pub(crate) fn shape(&self) -> &Shape {
-        self.log.shape()
     }
 
     pub(crate) fn mtu(&self) -> i32 {
@@ -212,7 +207,7 @@ impl PublicationLog {
     /// Returns whether all memory that publishers write and subscribers read up to `limit` is
     /// zeroed.
     fn is_clean_for(&self, limit: i64) -> bool {
-        let shape = self.shape();
+        let shape = self.log.shape();
         let (limited, cleaned) = (shape.place(limit), shape.place(self.cleaner.position()));
         // The limit may lie beyond the last term, in which case its term count has wrapped.
         let terms_apart = limited.term_count.wrapping_sub(cleaned.term_count);
@@ -236,18 +231,20 @@ impl PublicationLog {
     }
 
     /// Replaces an uncommitted claim with padding once the consumer has been stuck at `position`
-    /// for `timeout_ns`, and returns whether it did. Runs once per timer interval.
+    /// for the unblock timeout. Runs once per timer interval.
     ///
     /// Exclusive publications are exempt while their client lives, because their claims block no
     /// other publisher.
-    pub(crate) fn check_blocked(&mut self, position: i64, now_ns: i64, timeout_ns: i64) -> bool {
+    pub(crate) fn check_blocked(&mut self, context: &Context, position: i64) {
+        let now_ns = context.now_ns();
+        let timeout_ns = context.settings.publication_unblock_timeout.0;
         let is_blocked = !self.is_exclusive && self.unblocker.is_possibly_blocked(position);
         if position != self.blocked_at || !is_blocked {
             self.blocked_at = position;
             self.blocked_since_ns = now_ns;
-            return false;
+        } else if now_ns - self.blocked_since_ns > timeout_ns && self.unblocker.unblock(position) {
+            context.count(SystemCounter::UnblockedPublications);
         }
-        now_ns - self.blocked_since_ns > timeout_ns && self.unblocker.unblock(position)
     }
 }
 

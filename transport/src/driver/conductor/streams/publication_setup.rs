@@ -45,9 +45,7 @@ pub(super) fn init_log(
     let shape = Shape::new(constants.term_length, initial_term_id)
         .map_err(|error| Refusal::invalid(error.to_string()))?;
     let start = position.map_or(0, |at| shape.position(at.term_id, at.term_offset));
-    let log = LogBuffer::create(region, constants, start)
-        .map_err(|error| Refusal::invalid(error.to_string()))?;
-    Ok((log, start))
+    Ok((LogBuffer::create(region, constants, start)?, start))
 }
 
 fn log_constants(
@@ -170,54 +168,35 @@ pub(super) fn confirm_match(
     log: &PublicationLog,
     requested: &PublicationParams,
 ) -> Result<(), Refusal> {
-    let differs = |key: &str, existing: i64, requested: i64| {
+    let confirm = |key: &str, existing: i32, requested: i32| {
+        if existing == requested {
+            return Ok(());
+        }
         let text = format!(
             "existing publication has different '{key}': existing={existing} requested={requested}"
         );
         Err(Refusal::invalid(text))
     };
-    if let Some(id) = requested.session_id.filter(|id| *id != session_id) {
-        return differs("session-id", session_id.into(), id.into());
+    if let Some(id) = requested.session_id {
+        confirm("session-id", session_id, id)?;
     }
-    if requested.mtu_length.is_explicit && requested.mtu_length.value != existing.mtu_length.value {
-        return differs(
-            "mtu",
-            existing.mtu_length.value.into(),
-            requested.mtu_length.value.into(),
-        );
-    }
-    if requested.term_length.is_explicit
-        && requested.term_length.value != existing.term_length.value
-    {
-        return differs(
-            "term-length",
-            existing.term_length.value.into(),
-            requested.term_length.value.into(),
-        );
+    for (key, old, new) in [
+        ("mtu", existing.mtu_length, requested.mtu_length),
+        ("term-length", existing.term_length, requested.term_length),
+    ] {
+        if new.is_explicit {
+            confirm(key, old.value, new.value)?;
+        }
     }
     if let Some(position) = requested.position {
         let initial = log.initial_term_id();
-        if position.initial_term_id != initial {
-            return differs(
-                "init-term-id",
-                initial.into(),
-                position.initial_term_id.into(),
-            );
-        }
+        confirm("init-term-id", initial, position.initial_term_id)?;
         // Compare with the publication's initial position, since its current one may be anywhere.
         let (term_id, term_offset) = existing
             .position
             .map_or((initial, 0), |start| (start.term_id, start.term_offset));
-        if position.term_id != term_id {
-            return differs("term-id", term_id.into(), position.term_id.into());
-        }
-        if position.term_offset != term_offset {
-            return differs(
-                "term-offset",
-                term_offset.into(),
-                position.term_offset.into(),
-            );
-        }
+        confirm("term-id", term_id, position.term_id)?;
+        confirm("term-offset", term_offset, position.term_offset)?;
     }
     Ok(())
 }

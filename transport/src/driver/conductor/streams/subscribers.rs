@@ -78,7 +78,6 @@ impl Subscriber {
         timeouts: UntetheredTimeouts,
         now_ns: i64,
     ) -> Self {
-        let (state, since_ns) = (Tether::Active, now_ns);
         Self {
             subscription_id,
             position,
@@ -86,8 +85,8 @@ impl Subscriber {
             is_rejoin,
             timeouts,
             channel: Box::default(),
-            state,
-            since_ns,
+            state: Tether::Active,
+            since_ns: now_ns,
         }
     }
 
@@ -172,9 +171,7 @@ impl Subscribers {
     }
 
     pub(crate) fn contains(&self, subscription_id: i64) -> bool {
-        self.list
-            .iter()
-            .any(|subscriber| subscriber.subscription_id == subscription_id)
+        self.get(subscription_id).is_some()
     }
 
     pub(crate) fn get(&self, subscription_id: i64) -> Option<&Subscriber> {
