@@ -66,9 +66,7 @@ impl ErrorCode {
 
     /// Returns the code for a response's relevant id, or `None` if this version does not know it.
     pub fn of(relevant_id: i64) -> Option<Self> {
-        let known = Self::ALL;
-        let code = usize::try_from(relevant_id).ok()?;
-        known.get(code).copied()
+        Self::ALL.get(usize::try_from(relevant_id).ok()?).copied()
     }
 
     /// Returns the relevant id that represents this code in a response.

@@ -4,9 +4,7 @@
 use std::path::Path;
 
 use taranis_runtime::{
-    io::{
-        BlockingOp, BlockingOps, Completion, File, FileAccess, FileOps, FileToken, Outcome, Ticket,
-    },
+    io::{BlockingOp, BlockingOps, Completion, File, FileAccess, FileOps, Outcome, Ticket},
     mem::Region,
 };
 
@@ -14,7 +12,6 @@ use crate::{
     catalog::Recording,
     frame::{FrameHeader, HEADER},
     io_failure::failure_of,
-    segment::SegmentName,
 };
 
 /// An asynchronous read of one frame header from a segment file, which takes several duty cycles.
@@ -37,10 +34,7 @@ enum State {
 
 impl FrameCheck {
     pub(crate) fn new(directory: &Path, recording: &Recording, position: i64) -> Self {
-        let name = SegmentName {
-            recording_id: recording.id,
-            base: recording.segment_base(position),
-        };
+        let name = recording.segment_of(position);
         Self {
             open: name.open_in(directory, FileAccess::Buffered),
             recording: recording.clone(),
@@ -119,14 +113,11 @@ impl FrameCheck {
 }
 
 fn opened(outcome: Outcome, files: &mut FileOps) -> State {
-    let opened = match outcome {
-        Outcome::File(token) => adopt(token, files),
-        other => Err(format!("opening a segment: {}", failure_of(&other))),
+    let Outcome::File(token) = outcome else {
+        return State::Over(Err(format!("opening a segment: {}", failure_of(&outcome))));
     };
-    opened.unwrap_or_else(|reason| State::Over(Err(reason)))
-}
-
-fn adopt(token: FileToken, files: &mut FileOps) -> Result<State, String> {
-    let file = files.adopt(token).map_err(|full| full.to_string())?;
-    Ok(State::Read(file, None))
+    match files.adopt(token) {
+        Ok(file) => State::Read(file, None),
+        Err(full) => State::Over(Err(full.to_string())),
+    }
 }

@@ -36,6 +36,12 @@ pub(crate) fn code_of(failure: IoFailure) -> ErrorCode {
     }
 }
 
+/// Returns whether an error from opening a shared-memory file means that the file is missing or its
+/// creation was interrupted.
+pub(crate) fn is_absent(kind: ErrorKind) -> bool {
+    matches!(kind, ErrorKind::NotFound | ErrorKind::InvalidData)
+}
+
 /// Returns whether an error means that the disk is full or a quota is exceeded.
 pub(crate) fn is_full(kind: ErrorKind) -> bool {
     matches!(kind, ErrorKind::StorageFull | ErrorKind::QuotaExceeded)

@@ -28,7 +28,7 @@ use taranis_runtime::{
 
 use taranis_transport::driver::save_errors;
 
-use crate::{conductor::ArchiveSettings, timers::next_period_ns};
+use crate::{conductor::ArchiveSettings, io_failure::is_absent, timers::next_period_ns};
 
 const FILE_NAME: &str = "archive-mark.dat";
 /// The interval between heartbeats.
@@ -254,7 +254,7 @@ fn take_over(
     let anew = || create(names, path, activation.owner, log_length);
     let region = match names.open_own(path) {
         Ok(region) => region,
-        Err(error) if is_none(error.kind()) => return anew(),
+        Err(error) if is_absent(error.kind()) => return anew(),
         Err(error) => return Err(error.into()),
     };
     let file = MarkFile::activate(region, Kind::Archive, activation)?;
@@ -278,11 +278,6 @@ fn take_over(
         return anew();
     }
     Ok(file)
-}
-
-/// Returns whether an error means that the file is missing or its creation was interrupted.
-fn is_none(kind: io::ErrorKind) -> bool {
-    matches!(kind, io::ErrorKind::NotFound | io::ErrorKind::InvalidData)
 }
 
 fn create(

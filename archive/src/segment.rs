@@ -188,6 +188,12 @@ impl SegmentName {
         Self::of_stem(name, stem).ok().flatten()
     }
 
+    /// Parses the name of a segment file, even one that was renamed for deletion.
+    pub(crate) fn parse_any(name: &str) -> Option<Self> {
+        let segment = Self::parse(name).ok().flatten();
+        segment.or_else(|| Self::parse_deleted(name))
+    }
+
     fn of_stem(name: &str, stem: &str) -> Result<Option<Self>, BadSegmentName> {
         let Some((id, base)) = stem.split_once('-').filter(|(id, _)| !id.is_empty()) else {
             return Ok(None);
@@ -280,6 +286,11 @@ impl SegmentFiles {
         self.files
             .range(from..=to)
             .map(|(name, len)| (name.base, *len))
+    }
+
+    /// Returns the length of a segment file, or `None` if it does not exist.
+    pub(crate) fn file_length(&self, recording_id: i64, base: i64) -> Option<u64> {
+        self.files.get(&SegmentName { recording_id, base }).copied()
     }
 }
 

@@ -356,9 +356,7 @@ impl Catalog {
             slot.at += grows_by;
         }
         let checksum = self.checksum;
-        let Some(slot) = self.entries.get_mut(&id) else {
-            return Err(RefusedEdit::Unknown(id));
-        };
+        let slot = self.entries.get_mut(&id).ok_or(RefusedEdit::Unknown(id))?;
         slot.entry = EntryContent::Valid(recording);
         slot.frame_length = there.max(needed);
         let body = slot.body();
@@ -420,12 +418,8 @@ impl Catalog {
     }
 
     fn must_be_recording(&self, id: i64) -> Result<(), RefusedEdit> {
-        let frame = self
-            .entries
-            .get(&id)
-            .map(|slot| [slot.header(), slot.body()].concat());
-        let frame = frame.ok_or(RefusedEdit::Unknown(id))?;
-        recording_of(&frame)
+        let slot = self.entries.get(&id).ok_or(RefusedEdit::Unknown(id))?;
+        recording_of(&slot.frame())
             .map(|_| ())
             .map_err(|problem| RefusedEdit::NotARecording { id, problem })
     }
@@ -435,14 +429,14 @@ impl Catalog {
         let Some(slot) = self.entries.get_mut(&id) else {
             return changes;
         };
-        let frame = [slot.header(), slot.body()].concat();
+        let frame = slot.frame();
         let recording = recording_of(&frame).ok();
-        let was_valid = matches!(slot.entry, EntryContent::Valid(_));
+        let was_valid = slot.recording().is_some();
         slot.entry = match (state, recording) {
             (RecordingState::Valid, Some(recording)) => EntryContent::Valid(recording),
             (state, _) => EntryContent::Other(state, frame[ENTRY_HEADER_LENGTH..].into()),
         };
-        let is_valid = matches!(slot.entry, EntryContent::Valid(_));
+        let is_valid = slot.recording().is_some();
         self.valid = self.valid + usize::from(is_valid) - usize::from(was_valid);
         changes.write(
             slot.at + ENTRY_STATE_AT,

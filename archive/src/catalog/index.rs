@@ -168,18 +168,12 @@ impl Catalog {
 
     /// Returns the recording with this id, if its entry is valid.
     pub fn get(&self, id: i64) -> Option<&Recording> {
-        match &self.entries.get(&id)?.entry {
-            EntryContent::Valid(recording) => Some(recording),
-            EntryContent::Other(..) => None,
-        }
+        self.entries.get(&id)?.recording()
     }
 
     /// Returns the state of an entry, which may also be invalid or deleted.
     pub fn state(&self, id: i64) -> Option<RecordingState> {
-        Some(match &self.entries.get(&id)?.entry {
-            EntryContent::Valid(_) => RecordingState::Valid,
-            EntryContent::Other(state, _) => *state,
-        })
+        self.entries.get(&id).map(Slot::state)
     }
 
     /// Returns the recordings whose id is at least `id`, in ascending order. To resume later, call
@@ -187,10 +181,7 @@ impl Catalog {
     /// or repeated (07 §6).
     pub fn from(&self, id: i64) -> impl Iterator<Item = &Recording> {
         let slots = self.entries.range(id..);
-        slots.filter_map(|(_, slot)| match &slot.entry {
-            EntryContent::Valid(recording) => Some(recording),
-            EntryContent::Other(..) => None,
-        })
+        slots.filter_map(|(_, slot)| slot.recording())
     }
 
     /// Returns the newest recording from `min_id` on that has this session id and stream id, and
@@ -204,10 +195,7 @@ impl Catalog {
     ) -> Option<&Recording> {
         let slots = self.entries.range(min_id..).rev();
         slots
-            .filter_map(|(_, slot)| match &slot.entry {
-                EntryContent::Valid(recording) => Some(recording),
-                EntryContent::Other(..) => None,
-            })
+            .filter_map(|(_, slot)| slot.recording())
             .find(|recording| {
                 recording.session_id == session_id && recording.is_of(stream_id, fragment)
             })
@@ -294,6 +282,26 @@ impl Catalog {
 }
 
 impl Slot {
+    /// Returns the recording if the entry is valid.
+    pub(super) fn recording(&self) -> Option<&Recording> {
+        match &self.entry {
+            EntryContent::Valid(recording) => Some(recording),
+            EntryContent::Other(..) => None,
+        }
+    }
+
+    fn state(&self) -> RecordingState {
+        match &self.entry {
+            EntryContent::Valid(_) => RecordingState::Valid,
+            EntryContent::Other(state, _) => *state,
+        }
+    }
+
+    /// Encodes the whole entry.
+    pub(super) fn frame(&self) -> Vec<u8> {
+        [self.header(), self.body()].concat()
+    }
+
     /// Encodes the part of the entry that follows its header.
     pub(super) fn body(&self) -> Vec<u8> {
         match &self.entry {
@@ -307,11 +315,7 @@ impl Slot {
 
     /// Encodes the entry's header.
     pub(super) fn header(&self) -> Vec<u8> {
-        let state = match &self.entry {
-            EntryContent::Valid(_) => RecordingState::Valid,
-            EntryContent::Other(state, _) => *state,
-        };
-        let mut header = encode_entry_header(self.frame_length, state, self.checksum);
+        let mut header = encode_entry_header(self.frame_length, self.state(), self.checksum);
         header[ENTRY_SEAL].copy_from_slice(&self.seal.0);
         header
     }

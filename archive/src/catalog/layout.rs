@@ -207,12 +207,9 @@ impl<'a> RawEntry<'a> {
             .map_or(0, |word| i32::from_le_bytes(*word));
         // Only the length marks the end of the entries. The other bytes may be left over from an
         // interrupted add.
-        let Ok(body_length) = usize::try_from(length) else {
+        let Ok(body_length @ 1..) = usize::try_from(length) else {
             return Ok(None);
         };
-        if body_length == 0 {
-            return Ok(None);
-        }
         let header =
             RecordingDescriptorHeader::decode_body(acting::<RecordingDescriptorHeader>(), rest)
                 .map_err(broken)?;

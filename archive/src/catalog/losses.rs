@@ -147,7 +147,7 @@ pub(super) fn end_before(
     let synced = before.saturating_sub(length_of(geometry, UNSYNCED_SEGMENTS - 1));
     for base in geometry.bases(start, start, before) {
         let from = first_frame(geometry, start, base);
-        let Some(there) = length_at(files, recording.id, base) else {
+        let Some(there) = files.file_length(recording.id, base) else {
             return Ok(Some(Loss {
                 position: base.max(start),
                 doubtful: None,
@@ -187,7 +187,7 @@ pub(super) fn end_of_stopped(
     let last = geometry.base(start, stop.saturating_sub(1).max(start));
     for base in geometry.bases(start, last.saturating_sub(back).max(start), stop) {
         let from = first_frame(geometry, start, base);
-        let Some(there) = length_at(files, recording.id, base) else {
+        let Some(there) = files.file_length(recording.id, base) else {
             return Ok(None);
         };
         let path = path_of(directory, recording.id, base);
@@ -217,7 +217,7 @@ fn trust_if_continued(
     let next = geometry.next_base(base);
     if found.doubtful.is_none()
         || base.saturating_add_unsigned(found.end) < next
-        || length_at(files, recording.id, next).is_none()
+        || files.file_length(recording.id, next).is_none()
     {
         return Ok(());
     }
@@ -242,12 +242,6 @@ pub(super) fn written_until_ms(catalog: &Catalog) -> i64 {
             .map_or(it.start_timestamp_ms, |stop| stop.timestamp_ms)
     });
     latest.max().unwrap_or(0).saturating_sub(WRITTEN_WITHIN_MS)
-}
-
-/// Returns the length of a segment file, or `None` if it does not exist.
-fn length_at(files: &SegmentFiles, recording_id: i64, base: i64) -> Option<u64> {
-    let mut files = files.of(recording_id);
-    files.find_map(|(there, length)| (there == base).then_some(length))
 }
 
 fn length_of(geometry: &Geometry, segments: usize) -> i64 {

@@ -2,7 +2,10 @@
 
 use taranis_transport::log::{Shape, frame::FRAME_ALIGNMENT};
 
-use crate::{codecs::catalog::RecordingDescriptor, segment::Geometry};
+use crate::{
+    codecs::catalog::RecordingDescriptor,
+    segment::{Geometry, SegmentName},
+};
 
 /// The description of a recording. Positions are in bytes, and timestamps in epoch milliseconds.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -129,5 +132,13 @@ impl Recording {
     /// Returns the stream position of the first byte of the segment file that contains `position`.
     pub fn segment_base(&self, position: i64) -> i64 {
         self.geometry.base(self.start_position, position)
+    }
+
+    /// Returns the name of the segment file that contains `position`.
+    pub(crate) fn segment_of(&self, position: i64) -> SegmentName {
+        SegmentName {
+            recording_id: self.id,
+            base: self.segment_base(position),
+        }
     }
 }

@@ -104,10 +104,6 @@ pub fn repair(
     evidence: &Evidence,
     rules: Rules,
 ) -> Result<Vec<Repair>, RepairError> {
-    let failed = |path: &Path| {
-        let path = path.to_owned();
-        move |error| RepairError::Io { path, error }
-    };
     let entries = disk.list(directory).map_err(failed(directory))?;
     let files = SegmentFiles::among(&entries).map_err(|problem| RepairError::Name {
         directory: directory.to_owned(),
@@ -174,6 +170,13 @@ pub fn repair(
     Ok(repairs)
 }
 
+fn failed(path: &Path) -> impl FnOnce(io::Error) -> RepairError {
+    |error| RepairError::Io {
+        path: path.to_owned(),
+        error,
+    }
+}
+
 /// Returns whether a file belongs to a purged recording. It is then safe to delete, because
 /// recording ids are never reused.
 fn is_of_purged(catalog: &Catalog, name: &str) -> bool {
@@ -182,9 +185,7 @@ fn is_of_purged(catalog: &Catalog, name: &str) -> bool {
 
 /// Returns the recording id in the name of a segment file, even one renamed for deletion.
 pub(crate) fn id_of(name: &str) -> Option<i64> {
-    let segment = SegmentName::parse(name).ok().flatten();
-    let segment = segment.or_else(|| SegmentName::parse_deleted(name));
-    segment.map(|segment| segment.recording_id)
+    SegmentName::parse_any(name).map(|segment| segment.recording_id)
 }
 
 /// Logs that a power failure lost part of a recording, and returns the repair that ends it before
@@ -252,18 +253,9 @@ pub(crate) fn plan(
         }
         Verdict::Walk { from } => {
             if !evidence.is_of_this_boot() {
-                let end = end_before(
-                    disk,
-                    directory,
-                    recording,
-                    files,
-                    (from.base, rules.checksum),
-                );
-                let end = end.map_err(|error| RepairError::Io {
-                    path: directory.to_owned(),
-                    error,
-                })?;
-                if let Some(loss) = end {
+                let how = (from.base, rules.checksum);
+                let end = end_before(disk, directory, recording, files, how);
+                if let Some(loss) = end.map_err(failed(directory))? {
                     return repair_for_lost_data(recording, loss, rules);
                 }
             }
@@ -274,10 +266,7 @@ pub(crate) fn plan(
                 marks = marks.after_power_failure(disk, directory);
             }
             let walked = walk_marked(disk, &path, &facts.geometry, from, marks);
-            let tail = walked.map_err(|error| RepairError::Io {
-                path: path.clone(),
-                error,
-            })?;
+            let tail = walked.map_err(failed(&path))?;
             let end = match tail {
                 Tail::Whole { end } => end,
                 Tail::Doubtful { begin, .. } if rules.torn_tail == TornTail::Refuse => {

@@ -6,7 +6,7 @@
 
 use super::{
     Changes, Recording,
-    index::{EntryContent, Slot},
+    index::Slot,
     layout::{ENTRY_BLOCK_LENGTH, ENTRY_HEADER_LENGTH, ENTRY_SEAL},
     recover::run_tag,
 };
@@ -44,12 +44,8 @@ impl Slot {
     /// Returns the recording if it may be sealed: it has stopped, and none of its writes or syncs
     /// is known to have failed.
     pub(super) fn sealable(&self) -> Option<&Recording> {
-        match &self.entry {
-            EntryContent::Valid(it) if it.stop.is_some() && self.seal != Seal::FORBIDDEN => {
-                Some(it)
-            }
-            EntryContent::Valid(_) | EntryContent::Other(..) => None,
-        }
+        self.recording()
+            .filter(|it| it.stop.is_some() && self.seal != Seal::FORBIDDEN)
     }
 
     /// Seals the recording if that is allowed. The write also makes its stop position durable.
@@ -64,7 +60,7 @@ impl Slot {
 
     fn set_seal(&mut self, seal: Seal) -> Changes {
         self.seal = seal;
-        let entry = [self.header(), self.body()].concat();
+        let entry = self.frame();
         let bytes = &entry[ENTRY_SEAL.start..ENTRY_HEADER_LENGTH + ENTRY_BLOCK_LENGTH];
         let mut changes = Changes::default();
         changes.write_if_room(self.at + ENTRY_SEAL.start as u64, bytes.to_vec());

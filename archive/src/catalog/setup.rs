@@ -47,6 +47,14 @@ pub enum CatalogError {
     },
 }
 
+/// Returns the conversion of an I/O error on `path`.
+pub(crate) fn at(path: &Path) -> impl FnOnce(io::Error) -> CatalogError {
+    |error| CatalogError::Io {
+        path: path.to_owned(),
+        error,
+    }
+}
+
 /// Reads the catalog in an archive directory, creating the directory and the catalog if necessary.
 /// A file shorter than `capacity` is extended to that length.
 ///
@@ -61,10 +69,6 @@ pub fn open(
     checksum: Option<Checksum>,
 ) -> Result<Catalog, CatalogError> {
     let path = directory.join(FILE_NAME);
-    let at = |path: &Path| {
-        let path = path.to_owned();
-        move |error| CatalogError::Io { path, error }
-    };
     disk.create_directory(directory).map_err(at(directory))?;
     let bytes = match disk.read(&path) {
         Ok(bytes) => bytes,
@@ -78,7 +82,11 @@ pub fn open(
             return Err(CatalogError::Gone { path, first });
         }
         disk.remove(&path).map_err(at(&path))?;
-        return create(disk, &path, capacity, checksum).map_err(at(&path));
+        let catalog = Catalog::new(capacity, checksum);
+        let header = layout::encode_header(catalog.next_recording_id);
+        disk.create(&path, &header, catalog.capacity)
+            .map_err(at(&path))?;
+        return Ok(catalog);
     }
     let mut catalog = Catalog::decode(&bytes, checksum).map_err(|problem| CatalogError::Bad {
         path: path.clone(),
@@ -141,16 +149,4 @@ pub(crate) fn write(disk: &mut dyn Disk, path: &Path, changes: Changes) -> io::R
 
 fn is_segment(name: &str) -> bool {
     matches!(SegmentName::parse(name), Ok(Some(_)))
-}
-
-fn create(
-    disk: &mut dyn Disk,
-    path: &Path,
-    capacity: u64,
-    checksum: Option<Checksum>,
-) -> io::Result<Catalog> {
-    let catalog = Catalog::new(capacity, checksum);
-    let header = layout::encode_header(catalog.next_recording_id);
-    disk.create(path, &header, catalog.capacity)?;
-    Ok(catalog)
 }

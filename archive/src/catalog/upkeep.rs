@@ -68,7 +68,7 @@ impl Catalog {
     /// Removes all but the valid entries, and shrinks the capacity to fit. The caller must replace
     /// the file with the new contents, which [`Self::image`] encodes.
     pub(crate) fn compact(&mut self) {
-        self.retain(|_, slot| matches!(slot.entry, EntryContent::Valid(_)));
+        self.retain(|_, slot| slot.recording().is_some());
         self.capacity = self.end;
     }
 }

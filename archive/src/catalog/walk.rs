@@ -85,8 +85,7 @@ impl FrameExpectations {
         Self {
             checksum,
             session_id: Some(recording.session_id),
-            cuts_torn_tail: false,
-            has_pages_written_ahead: false,
+            ..Self::default()
         }
     }
 
@@ -174,21 +173,17 @@ impl FrameAt {
     }
 
     fn may_be_torn(&self) -> bool {
-        let last_byte = self.begin + u64::from(self.frame_length) - 1;
+        let last_byte = self.bytes().end - 1;
         !self.is_padding && self.begin / PAGE_LENGTH != last_byte / PAGE_LENGTH
     }
 
     /// Splits the frame at multiples of `block`, and returns the offset and length of each part
     /// except the first.
     fn later_parts(&self, block: u64) -> impl Iterator<Item = (u64, usize)> {
-        let end = self.begin + u64::from(self.frame_length);
-        let mut at = (self.begin / block + 1) * block;
-        std::iter::from_fn(move || {
-            let length = end.checked_sub(at).filter(|left| *left > 0)?.min(block);
-            let part = (at, length as usize);
-            at += block;
-            Some(part)
-        })
+        let (first, end) = ((self.begin / block + 1) * block, self.bytes().end);
+        (first..end)
+            .step_by(block as usize)
+            .map(move |at| (at, (end - at).min(block) as usize))
     }
 }
 

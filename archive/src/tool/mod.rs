@@ -22,7 +22,6 @@ pub use tidy::CleanupSummary;
 pub use verify::{Finding, Verification};
 
 use std::{
-    io,
     ops::ControlFlow,
     path::{Path, PathBuf},
 };
@@ -38,7 +37,10 @@ use taranis_runtime::{
 use self::segments::{SegmentReader, damaged};
 use crate::{
     catalog::{
-        Catalog, CatalogError, Changes, Recording, RefusedEdit, layout::FILE_NAME, migration, setup,
+        Catalog, CatalogError, Changes, Recording, RefusedEdit,
+        layout::FILE_NAME,
+        migration,
+        setup::{self, at},
     },
     codecs::{RecordingState, catalog::RecordingDescriptor},
     mark::{ArchiveMarkError, check_not_running},
@@ -254,11 +256,4 @@ fn replace_catalog(
         .and_then(|()| disk.create(&new, image, image.len() as u64))
         .and_then(|()| disk.rename(&new, &directory.join(FILE_NAME)))
         .map_err(at(&new))
-}
-
-fn at(path: &Path) -> impl FnOnce(io::Error) -> CatalogError {
-    |error| CatalogError::Io {
-        path: path.to_owned(),
-        error,
-    }
 }

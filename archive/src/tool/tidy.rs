@@ -1,11 +1,7 @@
 //! Deletes the catalog entries and segment files that no valid recording needs (07 §10).
 
 use super::{ArchiveTool, ToolError, at, replace_catalog};
-use crate::{
-    catalog::{Recording, repair::id_of},
-    codecs::RecordingState,
-    segment::SegmentName,
-};
+use crate::{catalog::repair::id_of, codecs::RecordingState, segment::SegmentName};
 
 /// The temporary name of the compacted catalog, as in Aeron.
 const COMPACT_NAME: &str = "archive.catalog.compact";
@@ -84,8 +80,7 @@ impl ArchiveTool<'_> {
     }
 
     fn is_outside(&self, segment: SegmentName) -> bool {
-        let descriptor = self.catalog.descriptor(segment.recording_id);
-        let Some(Ok(recording)) = descriptor.as_ref().map(Recording::of) else {
+        let Ok(recording) = self.recording(segment.recording_id) else {
             return false;
         };
         segment.base < recording.segment_base(recording.start_position)

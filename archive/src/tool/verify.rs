@@ -15,7 +15,7 @@ use crate::{
     checksum::Checksum,
     codecs::RecordingState,
     context::TornTail,
-    frame::{FrameHeader, HEADER, put_session_id},
+    frame::{HEADER, put_session_id},
     recorder::Evidence,
     segment::{SegmentFiles, SegmentName},
 };
@@ -233,6 +233,7 @@ impl ArchiveTool<'_> {
         stop: i64,
         verify_context: &VerifyContext,
     ) -> Result<(), ToolError> {
+        let checksum = verify_context.verification.checksum;
         // One pass over `files` is enough, because the files and the expected segments are both in
         // ascending order.
         let mut files = verify_context.files.of(recording.id);
@@ -245,26 +246,16 @@ impl ArchiveTool<'_> {
             {
                 continue;
             }
-            self.reader().walk(
-                recording,
-                segment,
-                stop,
-                |_,
-                 FrameHeader {
-                     session_id: recorded,
-                     ..
-                 },
-                 payload| match verify_context
-                    .verification
-                    .checksum
-                    .map(|checksum| checksum.of(payload))
-                {
-                    Some(computed) if computed != recorded => Err(format!(
-                        "recorded checksum={recorded}, computed checksum={computed}"
-                    )),
-                    _ => Ok(ControlFlow::Continue(())),
-                },
-            )?;
+            self.reader()
+                .walk(recording, segment, stop, |_, header, payload| {
+                    let recorded = header.session_id;
+                    match checksum.map(|checksum| checksum.of(payload)) {
+                        Some(computed) if computed != recorded => Err(format!(
+                            "recorded checksum={recorded}, computed checksum={computed}"
+                        )),
+                        _ => Ok(ControlFlow::Continue(())),
+                    }
+                })?;
         }
         Ok(())
     }
