@@ -186,9 +186,7 @@ impl WriteQueue {
 impl InFlightWrite {
     fn stage(&self, files: &mut FileOps, durability: Durability) -> Option<Ticket> {
         let Write { file, span, at, .. } = &self.write;
-        let left = span.len() - self.done;
-        let rest = span.region().span(span.offset() + self.done, left);
-        let rest = rest.expect("the rest of a span lies inside its region");
+        let rest = part(span, self.done, span.len() - self.done);
         files
             .write(*file, rest, at + self.done as u64, durability)
             .ok()
@@ -214,4 +212,10 @@ impl InFlightWrite {
         self.state = WriteState::Waiting;
         Ok(false)
     }
+}
+
+pub(super) fn part(span: &Span, from: usize, length: usize) -> Span {
+    span.region()
+        .span(span.offset() + from, length)
+        .expect("a part of a span lies inside its region")
 }

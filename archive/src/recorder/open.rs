@@ -57,6 +57,16 @@ enum State {
     Closed,
 }
 
+impl State {
+    fn opening(base: i64, opening: Opening) -> Self {
+        Self::Opening {
+            base,
+            opening,
+            ticket: None,
+        }
+    }
+}
+
 /// Whether a segment file is created or reopened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Opening {
@@ -83,11 +93,7 @@ impl SegmentOpener {
             access,
             may_buffer: false,
             durability,
-            state: State::Opening {
-                base: first.base,
-                opening,
-                ticket: None,
-            },
+            state: State::opening(first.base, opening),
             names: DirectorySync::default(),
         }
     }
@@ -170,11 +176,7 @@ impl SegmentOpener {
         let State::Open(open) = self.state else {
             return None;
         };
-        self.state = State::Opening {
-            base: self.geometry.next_base(open.base),
-            opening: Opening::New,
-            ticket: None,
-        };
+        self.state = State::opening(self.geometry.next_base(open.base), Opening::New);
         Some(open.file)
     }
 
@@ -194,20 +196,12 @@ impl SegmentOpener {
         };
         if self.may_buffer && failure.kind() == ErrorKind::InvalidInput {
             (self.access, self.may_buffer) = (FileAccess::Buffered, false);
-            self.state = State::Opening {
-                base,
-                opening,
-                ticket: None,
-            };
+            self.state = State::opening(base, opening);
             return Ok(None);
         }
         let is_optional = opening == (Opening::Existing { has_bytes: false });
         if is_optional && failure.kind() == ErrorKind::NotFound {
-            self.state = State::Opening {
-                base,
-                opening: Opening::New,
-                ticket: None,
-            };
+            self.state = State::opening(base, Opening::New);
             return Ok(None);
         }
         self.state = State::Closed;

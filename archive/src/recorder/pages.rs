@@ -51,7 +51,7 @@ impl OpenPages {
     pub(super) fn begin(&mut self, filled: usize) {
         self.filled = filled;
         self.dirty = false;
-        self.zero();
+        self.zero_from(0);
     }
 
     /// Returns the open page's memory, so that an extension can read the recording's last partial
@@ -62,9 +62,7 @@ impl OpenPages {
 
     /// Finishes reading the open page from the file, by zeroing everything after the filled bytes.
     pub(super) fn loaded(&self) {
-        self.region
-            .zero(self.open * PAGE + self.filled, PAGE - self.filled)
-            .expect("every page lies inside the region");
+        self.zero_from(self.filled);
     }
 
     /// Appends bytes to the open page. They must fit.
@@ -108,9 +106,9 @@ impl OpenPages {
         self.in_use[page] = false;
     }
 
-    fn zero(&self) {
+    fn zero_from(&self, offset: usize) {
         self.region
-            .zero(self.open * PAGE, PAGE)
+            .zero(self.open * PAGE + offset, PAGE - offset)
             .expect("every page lies inside the region");
     }
 

@@ -34,6 +34,7 @@ use std::{collections::BTreeMap, io, path::Path};
 use taranis_runtime::mem::{OutOfRegion, Region, RegionSource, Word64};
 
 use super::Recorded;
+use crate::io_failure::is_absent;
 
 /// The name of the progress file in the archive directory.
 pub const FILE_NAME: &str = "archive-recorded.dat";
@@ -179,15 +180,7 @@ impl Evidence {
     pub fn read(names: &dyn RegionSource, path: &Path, boot_id: Option<u128>) -> io::Result<Self> {
         match names.open(path) {
             Ok(region) => Ok(Self::of(&region, boot_id).unwrap_or_default()),
-            // The file is missing, or its creation was interrupted.
-            Err(error)
-                if matches!(
-                    error.kind(),
-                    io::ErrorKind::NotFound | io::ErrorKind::InvalidData
-                ) =>
-            {
-                Ok(Self::default())
-            }
+            Err(error) if is_absent(error.kind()) => Ok(Self::default()),
             Err(error) => Err(error),
         }
     }
@@ -242,13 +235,7 @@ impl Evidence {
 }
 
 fn halves(boot_id: u128) -> (i64, i64) {
-    let [low, high] = [boot_id, boot_id >> 64].map(|half| {
-        let bytes = half.to_le_bytes();
-        bytes
-            .first_chunk()
-            .map_or(0, |half| i64::from_le_bytes(*half))
-    });
-    (low, high)
+    (boot_id as i64, (boot_id >> 64) as i64)
 }
 
 #[cfg(test)]

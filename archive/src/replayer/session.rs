@@ -24,7 +24,6 @@ use crate::{
     frame::HEADER,
     io_failure::failure_of,
     recorder::RecordingAtomics,
-    segment::SegmentName,
     worker::{Session, Transfers},
 };
 
@@ -302,8 +301,7 @@ impl ReplaySession {
         let base = self.recording.segment_base(self.position);
         match self.segment {
             Segment::Closed => {
-                let recording_id = self.recording.id;
-                let name = SegmentName { recording_id, base };
+                let name = self.recording.segment_of(self.position);
                 let blocking_op = name.open_in(&self.settings.directory, FileAccess::Buffered);
                 if let Ok(ticket) = blocking_ops.ask(blocking_op) {
                     self.segment = Segment::Opening { base, ticket };
@@ -325,7 +323,7 @@ impl ReplaySession {
         (base, file): (i64, File),
         files: &mut FileOps,
     ) -> Result<usize, ReplayEnd> {
-        let at = self.offset(base);
+        let at = (self.position - base).cast_unsigned();
         if files.room() < 2 {
             return Ok(0);
         }
@@ -370,10 +368,6 @@ impl ReplaySession {
     fn left_in_term(&self) -> i64 {
         let shape = self.recording.geometry.shape();
         shape.left_in_term(self.position).into()
-    }
-
-    fn offset(&self, base: i64) -> u64 {
-        (self.position - base).cast_unsigned()
     }
 
     fn opened(

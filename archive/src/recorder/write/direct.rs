@@ -1,16 +1,13 @@
 //! The writer's handling of whole and partial pages in direct mode.
 
-use taranis_runtime::{
-    io::{FileOps, Outcome},
-    mem::Span,
-};
+use taranis_runtime::io::{FileOps, Outcome};
 
 use super::{PageLoad, Writer};
 use crate::{
     io_failure::failure_of,
     recorder::{
         block::Piece,
-        flight::{Write, WriteBuffer},
+        flight::{Write, WriteBuffer, part},
         open::OpenSegment,
         pages::PAGE,
     },
@@ -141,10 +138,4 @@ impl Writer {
         );
         1
     }
-}
-
-fn part(span: &Span, from: usize, length: usize) -> Span {
-    span.region()
-        .span(span.offset() + from, length)
-        .expect("a part of a span lies inside its region")
 }

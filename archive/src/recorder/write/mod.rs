@@ -24,7 +24,7 @@ use crate::{
     context::WriteMode,
     error::ErrorCode,
     io_failure::{code_of, failure_of},
-    segment::{Geometry, SegmentName},
+    segment::Geometry,
 };
 
 /// The maximum number of bytes submitted per duty cycle for direct or checksummed writes. A larger
@@ -146,10 +146,7 @@ impl Writer {
             recording_id: recording.id,
             geometry: recording.geometry,
             segment: SegmentOpener::new(
-                SegmentName {
-                    recording_id: recording.id,
-                    base: recording.segment_base(position),
-                },
+                recording.segment_of(position),
                 recording.geometry,
                 settings.mode.access(),
                 settings.durability,
@@ -329,9 +326,7 @@ impl Writer {
         }
         let (span, hold) = self.source(piece, at);
         let is_stored = map.store(at as usize, &span);
-        if let (WriteBuffer::Copy(slot), Some(copies)) = (hold, &mut self.copies) {
-            copies.give_back(slot);
-        }
+        self.give_back(hold);
         if is_stored {
             self.bytes_left = self.bytes_left.saturating_sub(span.len());
             (self.taken, self.recorded) = (piece.next_position, piece.next_position);
@@ -455,19 +450,20 @@ impl Writer {
         }
     }
 
+    /// Releases the buffer that a write has held.
+    #[inline]
+    fn give_back(&mut self, hold: WriteBuffer) {
+        match (hold, &mut self.pages, &mut self.copies) {
+            (WriteBuffer::Page(page), Some(pages), _) => pages.give_back(page),
+            (WriteBuffer::Copy(slot), _, Some(copies)) => copies.give_back(slot),
+            _ => {}
+        }
+    }
+
     fn write_ended(&mut self, ticket: Ticket, outcome: &Outcome) {
         match self.flight.ended(ticket, outcome) {
-            Ok(Some(WriteBuffer::Page(page))) => {
-                if let Some(pages) = &mut self.pages {
-                    pages.give_back(page);
-                }
-            }
-            Ok(Some(WriteBuffer::Copy(slot))) => {
-                if let Some(copies) = &mut self.copies {
-                    copies.give_back(slot);
-                }
-            }
-            Ok(Some(WriteBuffer::Term | WriteBuffer::OpenPage) | None) => {}
+            Ok(Some(hold)) => self.give_back(hold),
+            Ok(None) => {}
             Err(failure) => self.fail("writing", self.recorded, failure),
         }
         if let Some(recorded) = self.flight.contiguous() {
