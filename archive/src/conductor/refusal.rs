@@ -22,13 +22,6 @@ impl Refusal {
     pub(super) fn generic(words: impl ToString) -> Self {
         Self::new(ErrorCode::Generic, words.to_string())
     }
-
-    pub(super) fn unknown(recording_id: i64) -> Self {
-        Self::new(
-            ErrorCode::UnknownRecording,
-            format!("unknown recording id: {recording_id}"),
-        )
-    }
 }
 
 impl From<UriError> for Refusal {

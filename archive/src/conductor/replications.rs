@@ -478,18 +478,15 @@ fn response_channel(settings: &ArchiveSettings) -> Result<String, Refusal> {
     if !settings.control_response_channel.is_empty() {
         return Ok(settings.control_response_channel.clone());
     }
-    let uri = ChannelUri::parse(&settings.control_channel).ok();
-    let host = uri
-        .as_ref()
-        .and_then(|uri| uri.get(keys::ENDPOINT)?.rsplit_once(':'))
-        .map(|(host, _)| host.to_owned());
-    host.map(|host| format!("aeron:udp?endpoint={host}:0"))
-            .ok_or_else(|| {
-                let channel = &settings.control_channel;
-                Refusal::generic(format!(
-                    "control_response_channel is needed for replication: control_channel=\"{channel}\" has no endpoint to derive it from"
-                ))
-            })
+    let channel = &settings.control_channel;
+    let uri = ChannelUri::parse(channel).ok();
+    let endpoint = uri.as_ref().and_then(|uri| uri.get(keys::ENDPOINT));
+    match endpoint.and_then(|endpoint| endpoint.rsplit_once(':')) {
+        Some((host, _)) => Ok(format!("aeron:udp?endpoint={host}:0")),
+        None => Err(Refusal::generic(format!(
+            "control_response_channel is needed for replication: control_channel=\"{channel}\" has no endpoint to derive it from"
+        ))),
+    }
 }
 
 impl Readiness for Replications {

@@ -1,11 +1,7 @@
 //! The archive's settings, and the blocking setup that opens and repairs the catalog before the
 //! first duty cycle (07 §2, §9).
 
-use std::{
-    io,
-    path::{Path, PathBuf},
-    sync::Arc,
-};
+use std::{io, path::PathBuf, sync::Arc};
 
 use taranis_runtime::{
     clock::Now,
@@ -29,6 +25,7 @@ use crate::{
     catalog::{
         self, Catalog, CatalogError, mapped_note,
         repair::{RepairError, Rules, repair},
+        setup::at,
     },
     context::{Context, TornTail},
     mark,
@@ -193,11 +190,7 @@ impl ArchiveSetup {
             return Err(SetupError::NoEventsChannel);
         }
         let directory = &context.dir;
-        disk.create_directory(directory)
-            .map_err(|error| CatalogError::Io {
-                path: directory.clone(),
-                error,
-            })?;
+        disk.create_directory(directory).map_err(at(directory))?;
         // Check the catalog's format before opening the mark file. Both reject an old format, but
         // only the catalog's error says how to convert it.
         catalog::setup::must_not_be_old(disk, directory)?;
@@ -233,9 +226,7 @@ impl ArchiveSetup {
             }
         }
     }
-}
 
-impl ArchiveSetup {
     /// Enables authentication and authorisation of clients. This also applies to clients in the
     /// same node and to other archives.
     #[must_use]
@@ -294,24 +285,20 @@ fn recover(
     names: &dyn RegionSource,
     now: Now,
 ) -> Result<(Catalog, Progress, Vec<i64>), SetupError> {
-    let (directory, checksum) = (context.dir.clone(), context.record_checksum);
-    let mut catalog = catalog::open(disk, &directory, context.catalog_capacity.0, checksum)?;
+    let (directory, checksum) = (&context.dir, context.record_checksum);
+    let mut catalog = catalog::open(disk, directory, context.catalog_capacity.0, checksum)?;
     if context.catalog_durability() == Durability::OnDisk {
-        catalog::setup::write_again(disk, &directory)?;
+        catalog::setup::write_again(disk, directory)?;
     }
-    catalog::migration::finish_all(disk, &directory, &mut catalog).map_err(|error| {
-        CatalogError::Io {
-            path: directory.clone(),
-            error,
-        }
-    })?;
-    let path = progress_path(&directory);
-    let at = |cause| SetupError::Progress {
-        path: progress_path(&directory),
+    catalog::migration::finish_all(disk, directory, &mut catalog).map_err(at(directory))?;
+    // The progress file's contents survive a process crash, but are ignored after a reboot.
+    let path = directory.join(progress::FILE_NAME);
+    let failed = |cause| SetupError::Progress {
+        path: path.clone(),
         cause,
     };
-    let cache_id = disk.page_cache_id(&directory).ok();
-    let evidence = Evidence::read_either(names, &path, cache_id, disk.boot_id()).map_err(at)?;
+    let cache_id = disk.page_cache_id(directory).ok();
+    let evidence = Evidence::read_either(names, &path, cache_id, disk.boot_id()).map_err(failed)?;
     let rules = Rules {
         torn_tail: match context.durability() {
             Durability::Taken => context.torn_tail,
@@ -322,7 +309,7 @@ fn recover(
         now_ms: now.epoch_ms(),
     };
     let mut repaired = Vec::new();
-    for repair in repair(disk, &directory, &mut catalog, &evidence, rules)? {
+    for repair in repair(disk, directory, &mut catalog, &evidence, rules)? {
         tracing::info!(
             "recovered interrupted recording {} with stop position {}",
             repair.recording_id,
@@ -330,15 +317,9 @@ fn recover(
         );
         repaired.push(repair.recording_id);
     }
-    mapped_note::retire(disk, &directory, &catalog)?;
-    let progress = Progress::create(names, &path, cache_id).map_err(at)?;
+    mapped_note::retire(disk, directory, &catalog)?;
+    let progress = Progress::create(names, &path, cache_id).map_err(failed)?;
     Ok((catalog, progress, repaired))
-}
-
-/// Returns the path of the progress file. Its contents survive a process crash, but are ignored
-/// after a reboot.
-fn progress_path(directory: &Path) -> PathBuf {
-    directory.join(progress::FILE_NAME)
 }
 
 fn is_udp_with_endpoint(channel: &str) -> bool {

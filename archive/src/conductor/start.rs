@@ -31,6 +31,13 @@ pub(crate) enum StartFailed {
     Step { what: &'static str, problem: String },
 }
 
+impl StartFailed {
+    fn step(what: &'static str, problem: impl ToString) -> Self {
+        let problem = problem.to_string();
+        Self::Step { what, problem }
+    }
+}
+
 /// An archive that is starting.
 pub(crate) struct Starting {
     setup: Option<ArchiveSetup>,
@@ -130,12 +137,7 @@ impl Starting {
                     .find(|one| one.ticket == ticket);
                 match outcome.map(|completion| completion.outcome) {
                     Some(Outcome::File(token)) => self.subscribe(client, aeron, token, cycle)?,
-                    Some(other) => {
-                        return Err(StartFailed::Step {
-                            what: FILE_NAME,
-                            problem: format!("{other:?}"),
-                        });
-                    }
+                    Some(other) => return Err(StartFailed::step(FILE_NAME, format!("{other:?}"))),
                     None => Step::Open {
                         client,
                         aeron,
@@ -150,12 +152,7 @@ impl Starting {
                 }
                 Step::Subscribe(subscribe)
             }
-            Step::Failed => {
-                return Err(StartFailed::Step {
-                    what: "archive",
-                    problem: "startup has already failed".to_owned(),
-                });
-            }
+            Step::Failed => return Err(StartFailed::step("archive", "startup has already failed")),
         };
         Ok(None)
     }
@@ -202,10 +199,7 @@ impl Starting {
         let ticket = cycle
             .chores
             .ask(blocking_op)
-            .map_err(|full| StartFailed::Step {
-                what: FILE_NAME,
-                problem: full.to_string(),
-            })?;
+            .map_err(|full| StartFailed::step(FILE_NAME, full))?;
         Ok(Step::Open {
             client,
             aeron,
@@ -228,10 +222,7 @@ impl Starting {
         } = self.setup();
         let (durability, opened) = (context.catalog_durability(), (token, catalog.end()));
         let file = CatalogFile::adopt(context.dir.clone(), opened, durability, cycle.files)
-            .map_err(|full| StartFailed::Step {
-                what: FILE_NAME,
-                problem: full.to_string(),
-            })?;
+            .map_err(|full| StartFailed::step(FILE_NAME, full))?;
         let remote = (settings.control_channel.clone(), settings.control_stream_id);
         let local = (
             settings.local_control_channel.clone(),
@@ -306,8 +297,5 @@ fn turn_of(client: &mut ClientConductor, cycle: &mut Cycle<'_>) -> Result<(), St
     client
         .do_work(cycle)
         .map(|_| ())
-        .map_err(|fault| StartFailed::Step {
-            what: "Aeron client",
-            problem: fault.to_string(),
-        })
+        .map_err(|fault| StartFailed::step("Aeron client", fault))
 }

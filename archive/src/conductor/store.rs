@@ -16,6 +16,7 @@ use crate::{
         file::CatalogWriteFailed, layout::FILE_NAME,
     },
     control::ClientRequest,
+    error::ErrorCode,
     io_failure::code_of,
 };
 
@@ -65,7 +66,10 @@ impl CatalogStore {
 
     /// Returns a recording, or the error response for an unknown id.
     pub(super) fn recording(&self, id: i64) -> Result<&Recording, Refusal> {
-        self.catalog.get(id).ok_or_else(|| Refusal::unknown(id))
+        self.catalog.get(id).ok_or_else(|| {
+            let reason = format!("unknown recording id: {id}");
+            Refusal::new(ErrorCode::UnknownRecording, reason)
+        })
     }
 
     /// Changes the catalog, and returns the mark at which the file has the change.

@@ -26,6 +26,7 @@ use crate::{
 const RESEND_NS: i64 = 200_000_000;
 /// The maximum number of queued responses. A session that exceeds it is closed.
 const QUEUE_MAX: usize = 4096;
+const NOT_CONNECTED: &str = "control response publication is not connected";
 
 /// Identifies a request by its control session id and correlation id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -216,6 +217,9 @@ impl ControlSession {
                 "failed to send response for more than connectTimeoutMs={timeout_ms}"
             )));
         }
+        if self.is_disconnected() {
+            return Err(end(NOT_CONNECTED));
+        }
         match std::mem::replace(&mut self.state, State::Done) {
             State::Adding(pending) => self.adding(pending),
             State::Connecting(publication) if !publication.is_connected() => {
@@ -237,22 +241,14 @@ impl ControlSession {
                 Some(authenticator) if publication.is_connected() => {
                     Ok(self.authenticate(publication, auth_state, (authenticator, now)))
                 }
-                _ => Err(end("control response publication is not connected")),
+                _ => Err(end(NOT_CONNECTED)),
             },
             State::Authenticated(publication) => {
-                let is_connected = publication.is_connected();
                 self.state = State::Authenticated(publication);
-                if !is_connected {
-                    return Err(end("control response publication is not connected"));
-                }
                 Ok(self.answer_connect(now_ns))
             }
             State::Active(publication) => {
-                let is_connected = publication.is_connected();
                 self.state = State::Active(publication);
-                if !is_connected {
-                    return Err(end("control response publication is not connected"));
-                }
                 Ok(self.ping(now_ns) + self.drain(now_ns)?)
             }
             State::Done => Err(end("session closed")),
@@ -328,24 +324,17 @@ impl ControlSession {
     }
 
     pub(crate) fn ok(&mut self, correlation_id: i64, relevant_id: i64) {
-        let response = self.response(correlation_id, relevant_id, ControlResponseCode::Ok, "");
-        self.queue.push_back(response);
+        self.send(self.response(correlation_id, relevant_id, ControlResponseCode::Ok, ""));
     }
 
     pub(crate) fn error(&mut self, correlation_id: i64, code: ErrorCode, message: &str) {
-        let response = self.response(
-            correlation_id,
-            code.relevant_id(),
-            ControlResponseCode::Error,
-            message,
-        );
-        self.queue.push_back(response);
+        let (relevant_id, code) = (code.relevant_id(), ControlResponseCode::Error);
+        self.send(self.response(correlation_id, relevant_id, code, message));
     }
 
     pub(crate) fn recording_unknown(&mut self, correlation_id: i64, recording_id: i64) {
         let code = ControlResponseCode::RecordingUnknown;
-        let response = self.response(correlation_id, recording_id, code, "");
-        self.queue.push_back(response);
+        self.send(self.response(correlation_id, recording_id, code, ""));
     }
 
     pub(crate) fn subscription_unknown(&mut self, correlation_id: i64) {

@@ -18,7 +18,7 @@ use crate::{
         RecordingSignal,
         response::{RecordingProgress, RecordingStarted, RecordingStopped},
     },
-    conductor::{refusal::Refusal, services::Services, store::CatalogStore},
+    conductor::{refusal::Refusal, services::Services, sessions::Sessions, store::CatalogStore},
     control::ClientRequest,
     recorder::{
         Progress, ProgressSlot, RecPosKey, RecordingAtomics, RecordingSession, Writer,
@@ -132,15 +132,15 @@ impl Recorder {
         Some(Refusal::new(failed.code(), failed.to_string()))
     }
 
-    /// Builds a recording signal for the client.
-    fn signalling(&self, signal: RecordingSignal, position: i64) -> Signal {
-        Signal {
+    fn send_signal(&self, signal: RecordingSignal, position: i64, sessions: &mut Sessions) {
+        let signal = Signal {
             correlation_id: self.client_request.correlation_id,
             recording_id: self.recording_id,
             subscription_id: self.subscription_id,
             position,
             signal,
-        }
+        };
+        sessions.signal(self.client_request.session_id, signal);
     }
 }
 
@@ -355,10 +355,8 @@ impl Recorders {
                         session.counter = Some(counter);
                         self.link.hand_over(session);
                     }
-                    let signal = recorder.signalling(recorder.signal, recorder.join_position);
-                    services
-                        .sessions
-                        .signal(recorder.client_request.session_id, signal);
+                    let sessions = &mut services.sessions;
+                    recorder.send_signal(recorder.signal, recorder.join_position, sessions);
                     if let Some(events) = &mut self.events
                         && let Some(order) = subscriptions.order(recorder.subscription_id)
                     {
@@ -410,10 +408,7 @@ impl Recorders {
                     stop_position: position,
                 });
             }
-            let signal = recorder.signalling(RecordingSignal::Stop, position);
-            services
-                .sessions
-                .signal(recorder.client_request.session_id, signal);
+            recorder.send_signal(RecordingSignal::Stop, position, &mut services.sessions);
         }
         let RecordingSession { slot, image, .. } = *session;
         self.slots_to_free.extend(slot.map(|slot| (known, slot)));

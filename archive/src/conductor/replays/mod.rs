@@ -22,7 +22,6 @@ use crate::{
     frame_check::FrameCheck,
     publication::PendingPublication,
     replayer::{ReplayAtomics, ReplayEnd, ReplaySession, ReplaySettings, place_of},
-    segment::SegmentName,
     worker::Link,
 };
 use params::ReplayParams;
@@ -324,8 +323,7 @@ impl Replays {
         let has_failed = matches!(how, ReplayEnd::Failed { .. });
         if let ReplayEnd::Failed { code, why } | ReplayEnd::Refused { code, why } = how {
             let (id, recording_id) = (replay.id, replay.recording.id);
-            let base = replay.recording.segment_base(replay.words.position());
-            let file = SegmentName { recording_id, base };
+            let file = replay.recording.segment_of(replay.words.position());
             let words = format!(
                 "{why}, recordingId={recording_id}, replaySessionId={id}, segmentFile={file}"
             );

@@ -53,18 +53,18 @@ enum State {
     Failed(String),
 }
 
-/// The result of searching one chunk of a segment for a frame.
-enum FrameSearch {
-    /// The chunk contains no frame.
-    Nothing,
-    /// The first frame is at this file offset, and belongs to the recording.
-    Frame(usize),
-}
-
 impl Attachments {
     pub(crate) fn add(&mut self, client_request: ClientRequest, recording: Recording) {
-        self.attachments
-            .push(Attachment::new(client_request, recording));
+        self.attachments.push(Attachment {
+            client_request,
+            files: SegmentFiles::default(),
+            buffer: Region::heap(PIECE),
+            base: recording.start_position,
+            offset: 0,
+            attached: 0,
+            state: State::List(None),
+            recording,
+        });
     }
 
     pub(super) fn involve(&self, id: i64) -> bool {
@@ -95,19 +95,6 @@ impl Attachments {
 }
 
 impl Attachment {
-    fn new(client_request: ClientRequest, recording: Recording) -> Self {
-        Self {
-            client_request,
-            files: SegmentFiles::default(),
-            buffer: Region::heap(PIECE),
-            base: recording.start_position,
-            offset: 0,
-            attached: 0,
-            state: State::List(None),
-            recording,
-        }
-    }
-
     /// Handles the result of an I/O operation if this request submitted it, and otherwise returns
     /// it to the caller.
     fn ended(&mut self, completion: Completion, files: &mut FileOps) -> Option<Completion> {
@@ -143,8 +130,9 @@ impl Attachment {
         None
     }
 
-    /// Finds the first frame in the buffered chunk, and checks that it belongs to the recording.
-    fn find_first_frame(&self) -> Result<FrameSearch, String> {
+    /// Returns the file offset of the first frame in the buffered chunk, if there is one, and
+    /// checks that it belongs to the recording.
+    fn find_first_frame(&self) -> Result<Option<usize>, String> {
         for at in (0..PIECE).step_by(FRAME_ALIGNMENT as usize) {
             let mut bytes = [0; HEADER];
             let read = self.buffer.read(at, &mut bytes);
@@ -164,17 +152,16 @@ impl Attachment {
                     ));
                 }
             }
-            return Ok(FrameSearch::Frame(self.offset + at));
+            return Ok(Some(self.offset + at));
         }
-        Ok(FrameSearch::Nothing)
+        Ok(None)
     }
 
     /// Moves on to the preceding segment. Returns true if there is none.
     fn next_segment(&mut self) -> bool {
         let length = i64::from(self.recording.geometry.segment_length());
         let below = self.base - length;
-        let mut found = self.files.of(self.recording.id);
-        let Some((_, found)) = found.find(|(base, _)| *base == below) else {
+        let Some(found) = self.files.file_length(self.recording.id, below) else {
             return true;
         };
         self.state = if found == length.unsigned_abs() {
@@ -232,7 +219,7 @@ impl Attachment {
     fn examine_chunk(&mut self, services: &mut Services, file: File, files: &mut FileOps) -> bool {
         let seen = self.find_first_frame();
         let term_length = self.recording.geometry.shape().term_length();
-        if let Ok(FrameSearch::Nothing) = seen {
+        if let Ok(None) = seen {
             self.offset += PIECE;
             if self.offset < term_length.unsigned_abs() as usize {
                 self.state = State::Read(file, None);
@@ -242,8 +229,8 @@ impl Attachment {
         files.release(file);
         let (id, base) = (self.recording.id, self.base);
         let offset = match seen {
-            Ok(FrameSearch::Frame(offset)) => offset,
-            Ok(FrameSearch::Nothing) => {
+            Ok(Some(offset)) => offset,
+            Ok(None) => {
                 self.state = State::Failed(format!(
                     "fragment not found in first term of segment {id}-{base}.rec"
                 ));

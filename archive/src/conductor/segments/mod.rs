@@ -33,7 +33,7 @@ use crate::{
 use attachment::Attachments;
 use migration::{Migrations, still_active};
 use removal::{PreparedExtension, RemovalScope, RemovalWaiter, Removals};
-use truncation::Truncations;
+use truncation::{Truncation, Truncations};
 
 /// The components that read or write segment files, and may therefore prevent a change.
 #[derive(Clone, Copy)]
@@ -117,12 +117,17 @@ impl Segments {
             return Err(Refusal::new(ErrorCode::InvalidPosition, reason));
         }
         self.check_no_file_operation(id)?;
-        if [recording.segment_base(position), start, stop.position].contains(&position) {
-            let store = &mut services.store;
-            return self.cut(client_request, &recording, position, store, users.replays);
+        let is_frame_start =
+            [recording.segment_base(position), start, stop.position].contains(&position);
+        let truncation = Truncation {
+            client_request,
+            recording,
+            position,
+        };
+        if is_frame_start {
+            return self.cut(&truncation, &mut services.store, users.replays);
         }
-        self.truncations
-            .add(client_request, recording, position, &services.context.dir);
+        self.truncations.add(truncation, &services.context.dir);
         Ok(())
     }
 
@@ -130,12 +135,11 @@ impl Segments {
     /// unchanged, to remove data left by a crash.
     fn cut(
         &mut self,
-        client_request: ClientRequest,
-        recording: &Recording,
-        position: i64,
+        truncation: &Truncation,
         store: &mut CatalogStore,
         replays: &Replays,
     ) -> Result<(), Refusal> {
+        let (recording, position) = (&truncation.recording, truncation.position);
         let id = recording.id;
         let known = store.edit(|catalog| catalog.stop_moved(id, position))?;
         replays.abort_of(id);
@@ -144,8 +148,8 @@ impl Segments {
         } else {
             RemovalScope::behind(recording, position)
         };
-        self.removals
-            .add(id, scope, known, RemovalWaiter::Cut(client_request));
+        let then = RemovalWaiter::Cut(truncation.client_request);
+        self.removals.add(id, scope, known, then);
         Ok(())
     }
 
@@ -331,18 +335,9 @@ impl Segments {
     ) -> usize {
         let mut work = 0;
         while let Some((checked, verdict)) = self.truncations.poll(cycle) {
-            let (client_request, store) = (checked.client_request, &mut services.store);
-            let cut = |()| {
-                self.cut(
-                    client_request,
-                    &checked.recording,
-                    checked.position,
-                    store,
-                    replays,
-                )
-            };
-            if let Err(refusal) = verdict.and_then(cut) {
-                services.sessions.refuse(client_request, &refusal);
+            let cut = verdict.and_then(|()| self.cut(&checked, &mut services.store, replays));
+            if let Err(refusal) = cut {
+                services.sessions.refuse(checked.client_request, &refusal);
             }
             work += 1;
         }

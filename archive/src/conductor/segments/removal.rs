@@ -125,14 +125,11 @@ impl RemovalScope {
 
     /// Selects all data from `position` on.
     pub(super) fn behind(recording: &Recording, position: i64) -> Self {
-        let base = recording.segment_base(position);
+        let name = recording.segment_of(position);
+        let base = name.base;
         if position == base || position == recording.start_position {
             return Self::segments(base..i64::MAX);
         }
-        let name = SegmentName {
-            recording_id: recording.id,
-            base,
-        };
         Self {
             tail: Some((name, (position - base).cast_unsigned())),
             bases: recording.geometry.next_base(base)..i64::MAX,
@@ -142,11 +139,9 @@ impl RemovalScope {
     /// Returns whether a file is to be deleted. A file that was already renamed for deletion counts
     /// under its original name.
     fn has(&self, recording_id: i64, entry: &Entry) -> bool {
-        let name = SegmentName::parse(&entry.name).ok().flatten();
-        name.or_else(|| SegmentName::parse_deleted(&entry.name))
-            .is_some_and(|name| {
-                name.recording_id == recording_id && self.bases.contains(&name.base)
-            })
+        SegmentName::parse_any(&entry.name).is_some_and(|name| {
+            name.recording_id == recording_id && self.bases.contains(&name.base)
+        })
     }
 }
 
@@ -184,16 +179,19 @@ impl Removal {
                 }
                 self.state = State::Deleting(None);
             }
-            (State::Renaming(ticket), outcome) if Some(*ticket) == ours => {
-                self.could_not_delete(&outcome);
+            (State::Deleting(ticket), Outcome::Done) if *ticket == ours => {
+                self.files.pop_front();
+                self.state = State::Deleting(None);
             }
-            (State::Deleting(ticket), outcome) if *ticket == ours => {
-                if matches!(outcome, Outcome::Done) {
-                    self.files.pop_front();
-                    self.state = State::Deleting(None);
-                } else {
-                    self.could_not_delete(&outcome);
-                }
+            (State::Renaming(ticket) | State::Deleting(Some(ticket)), other)
+                if Some(*ticket) == ours =>
+            {
+                let path = self.files.pop_front().unwrap_or_default();
+                let failure = failure_of(&other);
+                self.fail(format!(
+                    "unable to delete segment file: {}: {failure}",
+                    path.display()
+                ));
             }
             (_, outcome) => {
                 return Some(Completion {
@@ -203,15 +201,6 @@ impl Removal {
             }
         }
         None
-    }
-
-    fn could_not_delete(&mut self, outcome: &Outcome) {
-        let path = self.files.pop_front().unwrap_or_default();
-        let failure = failure_of(outcome);
-        self.fail(format!(
-            "unable to delete segment file: {}: {failure}",
-            path.display()
-        ));
     }
 
     /// Records a failure and continues with the remaining files. Only the first failure is
@@ -282,11 +271,7 @@ impl Removal {
 /// Returns the name that a segment file gets before it is deleted. It ends in `.rec.del`, as in
 /// older archives, so the file is never mistaken for a segment.
 fn deleted_name(path: &Path) -> PathBuf {
-    if is_segment(path) {
-        path.with_extension("rec.del")
-    } else {
-        path.to_owned()
-    }
+    path.with_extension("rec.del")
 }
 
 fn is_segment(path: &Path) -> bool {

@@ -29,19 +29,8 @@ pub(crate) struct Truncations {
 }
 
 impl Truncations {
-    pub(crate) fn add(
-        &mut self,
-        client_request: ClientRequest,
-        recording: Recording,
-        position: i64,
-        directory: &Path,
-    ) {
-        let check = FrameCheck::new(directory, &recording, position);
-        let truncation = Truncation {
-            client_request,
-            recording,
-            position,
-        };
+    pub(crate) fn add(&mut self, truncation: Truncation, directory: &Path) {
+        let check = FrameCheck::new(directory, &truncation.recording, truncation.position);
         self.waiting.push((truncation, check));
     }
 
