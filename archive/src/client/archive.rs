@@ -55,10 +55,8 @@ impl<'c> Archive<'c> {
     /// Fails if a channel is missing or invalid, if the archive rejects the connection, or if the
     /// message timeout expires.
     pub fn connect(client: &'c mut Client, context: ArchiveContext) -> Result<Self, ArchiveError> {
-        let timeout_ns = context.message_timeout.0;
-        let connect = Connect::new(context, client.aeron(), Now::read())?;
         let client = HeldClient::borrowed(client, IdleStrategy::BACKOFF);
-        Self::open(client, connect, timeout_ns)
+        Self::open(client, context, None)
     }
 
     /// Connects to an archive with a supplier that provides credentials and answers challenges.
@@ -71,10 +69,8 @@ impl<'c> Archive<'c> {
         context: ArchiveContext,
         credentials: Box<dyn CredentialsSupplier>,
     ) -> Result<Self, ArchiveError> {
-        let timeout_ns = context.message_timeout.0;
-        let connect = Connect::new(context, client.aeron(), Now::read())?;
         let client = HeldClient::borrowed(client, IdleStrategy::BACKOFF);
-        Self::open(client, connect.with_supplier(credentials), timeout_ns)
+        Self::open(client, context, Some(credentials))
     }
 
     /// Connects to an archive and takes ownership of the Aeron client, which is a [`Client`] or a
@@ -89,16 +85,19 @@ impl<'c> Archive<'c> {
         context: ArchiveContext,
     ) -> Result<Self, ArchiveError> {
         let client = HeldClient::owned(client.into(), IdleStrategy::BACKOFF);
-        let timeout_ns = context.message_timeout.0;
-        let connect = Connect::new(context, client.aeron(), Now::read())?;
-        Self::open(client, connect, timeout_ns)
+        Self::open(client, context, None)
     }
 
     fn open(
         mut client: HeldClient<'c>,
-        mut connect: Connect,
-        timeout_ns: i64,
+        context: ArchiveContext,
+        supplier: Option<Box<dyn CredentialsSupplier>>,
     ) -> Result<Self, ArchiveError> {
+        let timeout_ns = context.message_timeout.0;
+        let mut connect = Connect::new(context, client.aeron(), Now::read())?;
+        if let Some(supplier) = supplier {
+            connect = connect.with_supplier(supplier);
+        }
         let aeron = client.aeron().clone();
         loop {
             if let Some(session) = connect.poll(&aeron, Now::read())? {
@@ -145,12 +144,7 @@ impl<'c> Archive<'c> {
     /// # Errors
     /// [`ArchiveError::Malformed`] if the archive sent a message that cannot be decoded.
     pub fn take_signals(&mut self) -> Result<Vec<Signal>, ArchiveError> {
-        let signals = &mut self.signals;
-        self.session.poll(|incoming| {
-            if let Incoming::Signal(signal) = incoming {
-                signals.push(signal);
-            }
-        })?;
+        self.poll(|_| {})?;
         Ok(std::mem::take(&mut self.signals))
     }
 
@@ -248,16 +242,14 @@ impl<'c> Archive<'c> {
         let mut recordings = Vec::new();
         while recordings.len() < usize::try_from(count).unwrap_or(0) {
             let mut end = None;
-            let signals = &mut self.signals;
-            let polled = self.session.poll(|incoming| match incoming {
+            let polled = self.poll(|incoming| match incoming {
                 Incoming::Descriptor(one) if one.correlation_id == correlation_id => {
                     recordings.push(Recording::from(&one));
                 }
                 Incoming::Response(response) if response.correlation_id == correlation_id => {
                     end = Some(response)
                 }
-                Incoming::Signal(signal) => signals.push(signal),
-                Incoming::Descriptor(_) | Incoming::Response(_) | Incoming::Challenged => {}
+                _ => {}
             })?;
             match end {
                 Some(response) if response.code == ControlResponseCode::RecordingUnknown => break,

@@ -278,7 +278,7 @@ impl Connect {
         let Some(response_channel) = session.resolved_response_channel() else {
             return Ok(Step::Request(session));
         };
-        if !session.is_request_connected() {
+        if !session.publication.is_connected() {
             return Ok(Step::Request(session));
         }
         let correlation_id = session.next_correlation_id();

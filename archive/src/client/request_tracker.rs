@@ -14,10 +14,6 @@ pub(super) struct RequestTracker {
 }
 
 impl RequestTracker {
-    pub(super) fn is_open(&self) -> bool {
-        self.correlation_id.is_some()
-    }
-
     /// Stores `incoming` if it is the response to this request.
     pub(super) fn on_incoming(&mut self, incoming: &Incoming<'_>) {
         if let Incoming::Response(response) = incoming
@@ -37,7 +33,7 @@ impl RequestTracker {
             self.correlation_id = None;
             return response.into_result().map(Some);
         }
-        if !self.is_open() {
+        if self.correlation_id.is_none() {
             self.correlation_id = sent(request())?;
         }
         Ok(None)

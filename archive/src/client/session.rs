@@ -192,10 +192,6 @@ impl Session {
         self.archive_id = Some(archive_id);
     }
 
-    pub(super) fn is_request_connected(&self) -> bool {
-        self.publication.is_connected()
-    }
-
     pub(super) fn resolved_response_channel(&self) -> Option<String> {
         self.subscription.try_resolve_channel_endpoint_port()
     }

@@ -6,7 +6,7 @@ use taranis_transport::client::{Pending, Subscription};
 use super::{
     order::ReplicationOrder,
     session::{CopyParams, Failure, ImageProgress, LocalRecording, Replicating},
-    steps::{Connected, Step, late},
+    steps::{Connected, SourceReplay, Step, late},
 };
 
 /// The maximum number of bytes by which the source may lead when the live destination is added. A
@@ -25,14 +25,13 @@ pub(super) struct Destinations {
 
 impl Destinations {
     /// Adds the replay destination, unless it was added before.
-    pub(super) fn add(
+    pub(super) fn add_replay(
         &mut self,
         subscription: &Subscription,
         destination: &str,
     ) -> Result<(), Failure> {
         if self.replay.is_none() {
-            let pending = subscription.async_add_destination(destination);
-            self.pending.push(pending.map_err(Failure::error)?);
+            self.add(subscription, destination)?;
             self.replay = Some(destination.to_owned());
         }
         Ok(())
@@ -51,8 +50,7 @@ impl Destinations {
         refused.map_or(Ok(()), |error| Err(Failure::error(error)))
     }
 
-    /// Adds the live stream's destination.
-    fn add_live(&mut self, subscription: &Subscription, destination: &str) -> Result<(), Failure> {
+    fn add(&mut self, subscription: &Subscription, destination: &str) -> Result<(), Failure> {
         let pending = subscription.async_add_destination(destination);
         self.pending.push(pending.map_err(Failure::error)?);
         Ok(())
@@ -98,23 +96,14 @@ impl Connected {
 
     pub(super) fn catch_up(
         &mut self,
+        replay: SourceReplay,
+        live: i64,
         image: Option<ImageProgress>,
     ) -> Result<Replicating, Failure> {
-        let Step::CatchingUp {
-            copying,
-            live,
-            to,
-            replay_id,
-        } = self.step
-        else {
-            return Ok(Replicating::Worked(0));
-        };
         let image = image.ok_or_else(closed)?;
         if image.position >= live {
             self.step = Step::Joining {
-                copying,
-                to,
-                replay_id,
+                replay,
                 correlation_id: None,
                 is_added: false,
                 attempts_left: ATTEMPTS,
@@ -180,7 +169,7 @@ impl Connected {
         };
         if !*is_added && ahead <= window {
             *is_added = true;
-            self.destinations.add_live(subscription, live)?;
+            self.destinations.add(subscription, live)?;
         } else if *is_added && ahead <= 0 && image.transports >= 2 {
             self.destinations.remove_replay(subscription)?;
             return Ok(Replicating::Merged {

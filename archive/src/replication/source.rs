@@ -61,7 +61,7 @@ impl Source {
         replay: &Replay<'_>,
         file_io_max_length: Option<i32>,
     ) -> Result<SentRequestId, Failure> {
-        self.poll_errors()?;
+        self.poll_responses(|_| {})?;
         let route = self
             .route
             .get_or_insert_with(|| ResponseRoute::to(subscription_id));
@@ -74,20 +74,13 @@ impl Source {
     /// failure.
     pub(super) fn answer(&mut self, correlation_id: i64) -> Result<Option<i64>, Failure> {
         let mut answer = None;
-        let mut refused = None;
-        self.poll(|incoming| {
-            let Incoming::Response(response) = incoming else {
-                return;
-            };
-            if response.code == ControlResponseCode::Error {
-                refused.get_or_insert(response);
-            } else if response.correlation_id == correlation_id
-                && response.code == ControlResponseCode::Ok
+        self.poll_responses(|response| {
+            if response.correlation_id == correlation_id && response.code == ControlResponseCode::Ok
             {
                 answer = Some(response.relevant_id);
             }
         })?;
-        refused.map_or(Ok(answer), |response| Err(Failure::error(response.message)))
+        Ok(answer)
     }
 
     /// Polls for the response to a request for one recording's descriptor.
@@ -133,17 +126,18 @@ impl Source {
         if !self.session.is_response_connected() {
             return Err(Failure::error("not connected"));
         }
-        self.poll_errors()
+        self.poll_responses(|_| {})
     }
 
-    fn poll_errors(&mut self) -> Result<(), Failure> {
+    /// Passes the responses that are not errors to `handler`, and fails with the first error.
+    fn poll_responses(&mut self, mut handler: impl FnMut(&Response)) -> Result<(), Failure> {
         let mut refused: Option<Response> = None;
-        self.poll(|incoming| {
-            if let Incoming::Response(response) = incoming
-                && response.code == ControlResponseCode::Error
-            {
+        self.poll(|incoming| match incoming {
+            Incoming::Response(response) if response.code == ControlResponseCode::Error => {
                 refused.get_or_insert(response);
             }
+            Incoming::Response(response) => handler(&response),
+            Incoming::Descriptor(_) | Incoming::Signal(_) | Incoming::Challenged => {}
         })?;
         refused.map_or(Ok(()), |response| Err(Failure::error(response.message)))
     }

@@ -18,14 +18,27 @@ pub(super) struct Connected {
     pub(super) destinations: Destinations,
 }
 
+/// A replay that is running in the source archive, to the recording subscription with the id `to`.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct SourceReplay {
+    id: i64,
+    copying: CopyParams,
+    to: i64,
+}
+
 /// The current step of a replication. `to` is the id of the recording subscription, and
 /// `correlation_id` is that of the outstanding request.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Step {
     /// Requesting the recording's descriptor from the source.
-    Describing { correlation_id: Option<i64> },
+    Describing {
+        correlation_id: Option<i64>,
+    },
     /// Waiting for the destination to be in the catalog file, before any client learns of it.
-    DestinationPrepared { copying: CopyParams, known: Mark },
+    DestinationPrepared {
+        copying: CopyParams,
+        known: Mark,
+    },
     /// Requesting the source's recorded position, before a live merge.
     Positioning {
         copying: CopyParams,
@@ -44,28 +57,20 @@ pub(super) enum Step {
         correlation_id: Option<i64>,
     },
     AwaitingImage {
-        copying: CopyParams,
+        replay: SourceReplay,
         live: Option<i64>,
-        to: i64,
-        replay_id: i64,
     },
     Replicating {
-        copying: CopyParams,
-        to: i64,
-        replay_id: i64,
+        replay: SourceReplay,
     },
     /// Waiting for the copy to reach the position that the source reported.
     CatchingUp {
-        copying: CopyParams,
+        replay: SourceReplay,
         live: i64,
-        to: i64,
-        replay_id: i64,
     },
     /// Joining the live stream, while repeatedly querying the source's recorded position.
     Joining {
-        copying: CopyParams,
-        to: i64,
-        replay_id: i64,
+        replay: SourceReplay,
         correlation_id: Option<i64>,
         is_added: bool,
         attempts_left: u8,
@@ -75,44 +80,37 @@ pub(super) enum Step {
 impl Step {
     pub(super) fn copying(self) -> Option<CopyParams> {
         match self {
-            Self::Describing { .. } => None,
             Self::DestinationPrepared { copying, .. }
             | Self::Positioning { copying, .. }
             | Self::Extending { copying, .. }
-            | Self::Replaying { copying, .. }
-            | Self::AwaitingImage { copying, .. }
-            | Self::Replicating { copying, .. }
-            | Self::CatchingUp { copying, .. }
-            | Self::Joining { copying, .. } => Some(copying),
+            | Self::Replaying { copying, .. } => Some(copying),
+            _ => self.replay().map(|replay| replay.copying),
         }
     }
 
     pub(super) fn subscription_id(self) -> Option<i64> {
         match self {
-            Self::Describing { .. }
-            | Self::DestinationPrepared { .. }
-            | Self::Positioning { .. }
-            | Self::Extending { .. } => None,
-            Self::Replaying { to, .. }
-            | Self::AwaitingImage { to, .. }
-            | Self::Replicating { to, .. }
-            | Self::CatchingUp { to, .. }
-            | Self::Joining { to, .. } => Some(to),
+            Self::Replaying { to, .. } => Some(to),
+            _ => self.replay().map(|replay| replay.to),
         }
     }
 
     /// Returns the id of the replay that is running in the source archive.
     pub(super) fn replay_id(self) -> Option<i64> {
+        self.replay().map(|replay| replay.id)
+    }
+
+    fn replay(self) -> Option<SourceReplay> {
         match self {
             Self::Describing { .. }
             | Self::DestinationPrepared { .. }
             | Self::Positioning { .. }
             | Self::Extending { .. }
             | Self::Replaying { .. } => None,
-            Self::AwaitingImage { replay_id, .. }
-            | Self::Replicating { replay_id, .. }
-            | Self::CatchingUp { replay_id, .. }
-            | Self::Joining { replay_id, .. } => Some(replay_id),
+            Self::AwaitingImage { replay, .. }
+            | Self::Replicating { replay }
+            | Self::CatchingUp { replay, .. }
+            | Self::Joining { replay, .. } => Some(replay),
         }
     }
 
@@ -198,9 +196,9 @@ impl Connected {
                 correlation_id: Some(correlation_id),
                 ..
             } => self.await_replay(order, correlation_id, is_late),
-            Step::AwaitingImage { .. } => self.await_image(local, is_late),
-            Step::Replicating { copying, .. } => Ok(replicate(order, copying, local.image)),
-            Step::CatchingUp { .. } => self.catch_up(local.image),
+            Step::AwaitingImage { replay, live } => self.await_image(replay, live, local, is_late),
+            Step::Replicating { replay } => Ok(replicate(order, replay.copying, local.image)),
+            Step::CatchingUp { replay, live } => self.catch_up(replay, live, local.image),
             Step::Joining {
                 correlation_id: None,
                 ..
@@ -307,7 +305,7 @@ impl Connected {
             return Ok(None);
         };
         if let Some(destination) = order.replay_destination().map_err(Failure::error)? {
-            self.destinations.add(subscription, &destination)?;
+            self.destinations.add_replay(subscription, &destination)?;
         }
         Ok(subscription.local_socket_addresses().into_iter().next())
     }
@@ -318,7 +316,7 @@ impl Connected {
         correlation_id: i64,
         is_late: bool,
     ) -> Result<Replicating, Failure> {
-        let Some(replay_id) = self.source.answer(correlation_id)? else {
+        let Some(id) = self.source.answer(correlation_id)? else {
             let channel = &order.channel;
             let words = format_args!("failed get acknowledgement of replay request to: {channel}");
             return late(0, is_late, words);
@@ -327,31 +325,21 @@ impl Connected {
             copying, live, to, ..
         } = self.step
         {
-            self.step = Step::AwaitingImage {
-                copying,
-                live,
-                to,
-                replay_id,
-            };
+            let replay = SourceReplay { id, copying, to };
+            self.step = Step::AwaitingImage { replay, live };
         }
         Ok(Replicating::Worked(1))
     }
 
     fn await_image(
         &mut self,
+        replay: SourceReplay,
+        live: Option<i64>,
         local: LocalRecording<'_>,
         is_late: bool,
     ) -> Result<Replicating, Failure> {
-        let Step::AwaitingImage {
-            copying,
-            live,
-            to,
-            replay_id,
-        } = self.step
-        else {
-            return Ok(Replicating::Worked(0));
-        };
-        let session_id = session_of(replay_id);
+        // The low 32 bits of the replay's id are the session id of its stream.
+        let session_id = replay.id as i32;
         if local
             .image
             .is_none_or(|image| image.session_id != session_id)
@@ -363,17 +351,8 @@ impl Connected {
             return late(0, is_late, words);
         }
         self.step = match live {
-            None => Step::Replicating {
-                copying,
-                to,
-                replay_id,
-            },
-            Some(live) => Step::CatchingUp {
-                copying,
-                live,
-                to,
-                replay_id,
-            },
+            None => Step::Replicating { replay },
+            Some(live) => Step::CatchingUp { replay, live },
         };
         Ok(Replicating::Worked(1))
     }
@@ -410,12 +389,6 @@ pub(super) fn late(
         return Err(Failure::error(words));
     }
     Ok(Replicating::Worked(done))
-}
-
-/// Returns the session id of a replay's stream, which is the low 32 bits of the replay's id.
-fn session_of(replay_id: i64) -> i32 {
-    let [a, b, c, d, ..] = replay_id.to_le_bytes();
-    i32::from_le_bytes([a, b, c, d])
 }
 
 fn channel_of(subscription: Option<&Subscription>) -> &str {

@@ -12,7 +12,7 @@ use taranis_transport::log::{Action, Fragment, ImageAssembler};
 
 use self::frames::{Frame, Segment, UNREADABLE, Verifier};
 use super::Descriptor;
-use crate::{catalog::Recording, checksum::Checksum, recorder::RecPos, segment::SegmentName};
+use crate::{catalog::Recording, checksum::Checksum, recorder::RecPos};
 
 /// A reader of a recording's segment files, for a program on the archive's machine.
 ///
@@ -317,10 +317,7 @@ impl Cursor {
 
     /// Returns the path of the segment file that contains the position.
     fn path(&self) -> PathBuf {
-        let name = SegmentName {
-            recording_id: self.recording.id,
-            base: self.recording.segment_base(self.position),
-        };
+        let name = self.recording.segment_of(self.position);
         name.path_in(&self.directory)
     }
 
