@@ -9,13 +9,14 @@
 //! The state is `none`, `proposed` or `confirmed`. The owner is a member id, `backup`, or `any`
 //! while the directories pass to another owner. A file is always replaced whole and synced.
 
-use std::{collections::VecDeque, io, path::Path};
+use std::{collections::VecDeque, path::Path};
 
 use taranis_runtime::io::{BlockingOps, Completion, Disk, FileOps};
 
 use super::{
     error::StorageError,
     file_writer::{FileWriter, Step, WriteFailed},
+    whole_file,
 };
 use crate::consensus::identity::{Claim, Identity};
 
@@ -45,7 +46,6 @@ struct Stored {
 pub(crate) struct IdentityFiles {
     /// The cluster directory's file, then the archive's if its directory is known.
     copies: Vec<Stored>,
-    /// The claim that is on disk: no identity, a proposed one or a confirmed one.
     claim: Claim,
     /// Writes that have not begun. Each begins when the one before it is on disk.
     queue: VecDeque<(usize, Content)>,
@@ -170,16 +170,8 @@ pub(crate) fn write_in(
     claim: Claim,
     owner: Option<i32>,
 ) -> Result<(), StorageError> {
-    let (path, text) = (directory.join(FILE_NAME), Content { claim, owner }.encode());
-    let new = path.with_extension("txt.new");
-    // An earlier attempt may have left the file. If it cannot be removed, `create` says why.
-    let _ = disk.remove(&new);
-    (disk.create(&new, text.as_bytes(), text.len() as u64))
-        .and_then(|()| disk.rename(&new, &path))
-        .map_err(|error| StorageError::File {
-            path,
-            cause: error.into(),
-        })
+    let text = Content { claim, owner }.encode();
+    whole_file::replace(disk, directory, FILE_NAME, text.as_bytes())
 }
 
 fn content_of(copies: &[Stored], at: usize) -> Content {
@@ -188,18 +180,15 @@ fn content_of(copies: &[Stored], at: usize) -> Content {
 
 impl Stored {
     fn read(disk: &dyn Disk, directory: &Path) -> Result<Self, StorageError> {
-        let path = directory.join(FILE_NAME);
-        let content = match disk.read(&path) {
-            Ok(bytes) => Content::decode(&bytes).ok_or_else(|| {
+        let content = whole_file::read_with(disk, directory.join(FILE_NAME), |bytes| {
+            Content::decode(bytes).ok_or_else(|| {
                 "the file is damaged; expected the lines identity=, state= and owner=. Delete \
                  it, and the node learns the identity again"
-                    .into()
-            }),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Content::default()),
-            Err(error) => Err(error.into()),
-        };
+                    .to_owned()
+            })
+        })?;
         Ok(Self {
-            content: content.map_err(|cause| StorageError::File { path, cause })?,
+            content: content.unwrap_or_default(),
             writer: FileWriter::new(directory.to_owned(), FILE_NAME),
         })
     }

@@ -8,3 +8,4 @@ pub(crate) mod node_state;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod recording_log;
 pub(crate) mod roster_file;
+mod whole_file;

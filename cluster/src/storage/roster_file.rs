@@ -10,7 +10,7 @@
 //!
 //! The file is always replaced whole and synced.
 
-use std::{io, path::Path};
+use std::path::Path;
 
 use taranis_runtime::io::{BlockingOps, Completion, Disk, FileOps};
 
@@ -18,6 +18,7 @@ use super::{
     error::StorageError,
     file_writer::{FileWriter, Step, WriteFailed},
     node_state::Format,
+    whole_file,
 };
 use crate::consensus::roster::{
     Incarnation, Stamp, Standing, Stored,
@@ -26,8 +27,6 @@ use crate::consensus::roster::{
 
 /// The file's name in the cluster directory.
 pub(crate) const FILE_NAME: &str = "roster.dat";
-/// The name under which a starting node or a tool writes the file, before it renames it.
-const NEW_NAME: &str = "roster.dat.new";
 
 impl Stored {
     /// Returns what a node starts with (K 9). `found` is its file, `node_state` is the format of
@@ -54,30 +53,17 @@ impl Stored {
 
     /// Reads the file of a cluster directory. Returns `None` if there is none.
     pub(crate) fn read(disk: &dyn Disk, directory: &Path) -> Result<Option<Self>, StorageError> {
-        let path = directory.join(FILE_NAME);
-        let decoded = match disk.read(&path) {
-            Ok(bytes) => Self::decode(&bytes).map(Some).map_err(|fault| {
+        whole_file::read_with(disk, directory.join(FILE_NAME), |bytes| {
+            Self::decode(bytes).map_err(|fault| {
                 let cure = "Delete it, and the node joins its cluster again as a learner";
-                format!("the file is damaged: {}. {cure}", fault.escape_debug()).into()
-            }),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(error.into()),
-        };
-        decoded.map_err(|cause| StorageError::File { path, cause })
+                format!("the file is damaged: {}. {cure}", fault.escape_debug())
+            })
+        })
     }
 
     /// Replaces the file of a cluster directory. This function blocks.
     pub(crate) fn write(&self, disk: &mut dyn Disk, directory: &Path) -> Result<(), StorageError> {
-        let (path, new) = (directory.join(FILE_NAME), directory.join(NEW_NAME));
-        let bytes = self.encode();
-        // An earlier attempt may have left the file. If it cannot be removed, `create` says why.
-        let _ = disk.remove(&new);
-        (disk.create(&new, &bytes, bytes.len() as u64))
-            .and_then(|()| disk.rename(&new, &path))
-            .map_err(|error| StorageError::File {
-                path,
-                cause: error.into(),
-            })
+        whole_file::replace(disk, directory, FILE_NAME, &self.encode())
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {

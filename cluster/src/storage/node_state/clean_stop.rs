@@ -20,7 +20,10 @@ use taranis_archive::{__private::is_sealed, catalog};
 use taranis_runtime::io::{Disk, Durability};
 
 use super::{OURS_AT, PageCache, cache_of, decode, encode_ours};
-use crate::{consensus::election::NodeStateEntry, storage::recording_log::layout};
+use crate::{
+    consensus::election::NodeStateEntry,
+    storage::{recording_log::layout, whole_file::read},
+};
 
 const FILE_NAME: &str = "clean-stop.dat";
 const VERSION: u32 = 1;
@@ -160,13 +163,5 @@ impl CleanStop {
         let mark = disk.read(&self.mark()).unwrap_or_default();
         record.extend(crc32fast::hash(&mark).to_le_bytes());
         Ok(record)
-    }
-}
-
-/// Reads a file, or returns `None` if there is none.
-fn read(disk: &dyn Disk, path: &Path) -> io::Result<Option<Vec<u8>>> {
-    match disk.read(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        read => read.map(Some),
     }
 }

@@ -31,7 +31,10 @@ pub(crate) use self::{
     format::{Format, NEEDS_ROSTER},
     inspect::inspect,
 };
-use super::file_writer::{FileWriter, Step, WriteFailed, write_again};
+use super::{
+    file_writer::{FileWriter, Step, WriteFailed, write_again},
+    whole_file,
+};
 use crate::consensus::{
     election::{NodeStateEntry, Outcome, Ticket, Truncation},
     proposed::TermProposed,
@@ -62,18 +65,11 @@ const IMPAIRED: i32 = 1;
 /// The error returned when `node-state.dat` cannot be opened.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum NodeStateError {
-    /// An I/O operation failed.
     #[error("{}: {error}", path.display())]
-    Io {
-        /// The path of the file.
-        path: PathBuf,
-        /// The error from the operating system.
-        error: io::Error,
-    },
+    Io { path: PathBuf, error: io::Error },
     /// The file is corrupt or is not a node state file.
     #[error("{}: byte {at}: {what}", path.display())]
     Bad {
-        /// The path of the file.
         path: PathBuf,
         /// The byte offset of the problem.
         at: usize,
@@ -144,11 +140,7 @@ impl NodeState {
             path: path.clone(),
             error,
         };
-        let file = match disk.read(&path) {
-            Ok(file) => Some(file),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-            Err(error) => return Err(io(error)),
-        };
+        let file = whole_file::read(disk, &path).map_err(io)?;
         let bad = |(at, what)| NodeStateError::Bad {
             path: path.clone(),
             at,
@@ -171,11 +163,7 @@ impl NodeState {
             let is_synced = log_durability == Durability::OnDisk || last_stop == LastStop::Clean;
             if !is_synced && !cache.is_trusted_after(stored, directory) {
                 lost = Some(stored.into_lost());
-                let before = entry.unwrap_or(NodeStateEntry::ABSENT);
-                *entry = Some(NodeStateEntry {
-                    impaired: true,
-                    ..before
-                });
+                entry.get_or_insert(NodeStateEntry::ABSENT).impaired = true;
             }
             // Write the `impaired` flag and the page cache id together. A crash between two writes
             // would leave a node that wrongly trusts its data.

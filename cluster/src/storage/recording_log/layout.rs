@@ -147,6 +147,12 @@ pub(super) struct Content {
     pub(super) count: usize,
 }
 
+impl Content {
+    pub(super) fn valid_terms(&self) -> impl Iterator<Item = &Entry> {
+        self.entries.iter().filter(|entry| entry.is_valid_term())
+    }
+}
+
 /// Decodes a whole file.
 ///
 /// The remains of an interrupted write at the end of the file are ignored. They can be too few
@@ -214,7 +220,7 @@ fn entry(rest: &[u8], at: usize, index: usize) -> Result<Option<(Entry, usize)>,
             });
         }
     };
-    let entry = Entry {
+    let mut entry = Entry {
         index,
         at,
         recording_id: i64_at(rest, 0),
@@ -227,10 +233,7 @@ fn entry(rest: &[u8], at: usize, index: usize) -> Result<Option<(Entry, usize)>,
         is_valid: raw & INVALID == 0,
         end: None,
     };
-    let entry = Entry {
-        end: end(rest, &entry),
-        ..entry
-    };
+    entry.end = end(rest, &entry);
     Ok(Some((entry, length.next_multiple_of(ALIGNMENT))))
 }
 

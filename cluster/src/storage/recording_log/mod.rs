@@ -22,7 +22,10 @@ use std::{
 
 use taranis_runtime::io::{BlockingOps, Completion, Disk, Durability, FileOps};
 
-use super::file_writer::{FileWriter, Step, WriteFailed, write_again};
+use super::{
+    file_writer::{FileWriter, Step, WriteFailed, write_again},
+    whole_file,
+};
 use crate::consensus::{
     election::{Outcome, Ticket},
     term_history::{Change, PlannedHistory, TermEntry, TermHistory, TermHistoryWritten},
@@ -108,30 +111,23 @@ impl RecordingLog {
         durability: Durability,
     ) -> Result<Self, RecordingLogError> {
         let path = directory.join(FILE_NAME);
-        let file = match disk.read(&path) {
-            Ok(file) => file,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                let created = disk.create(&path, &[], 0);
-                created.map_err(|error| RecordingLogError::Io {
-                    path: path.clone(),
-                    error,
-                })?;
-                Vec::new()
-            }
-            Err(error) => return Err(RecordingLogError::Io { path, error }),
+        let io = |error| RecordingLogError::Io {
+            path: path.clone(),
+            error,
         };
+        let file = whole_file::read(disk, &path).map_err(io)?;
+        if file.is_none() {
+            disk.create(&path, &[], 0).map_err(io)?;
+        }
+        let file = file.unwrap_or_default();
         // Write the file again and sync it: a killed process may have left unsynced data, which
         // this process is about to rely on.
         if durability == Durability::OnDisk {
-            write_again(disk, &path, &file).map_err(|error| RecordingLogError::Io {
-                path: path.clone(),
-                error,
-            })?;
+            write_again(disk, &path, &file).map_err(io)?;
         }
         let content =
             layout::decode(&file).map_err(|problem| RecordingLogError::Bad { path, problem })?;
-        let terms = content.entries.iter().filter(|entry| entry.is_valid_term());
-        let term_history = TermHistory::read(terms.map(term_entry).collect());
+        let term_history = TermHistory::read(content.valid_terms().map(term_entry).collect());
         Ok(Self {
             writer: FileWriter::new(directory.to_path_buf(), FILE_NAME),
             durability,
@@ -149,12 +145,7 @@ impl RecordingLog {
 
     /// Returns the log's recording id, or `None` if there is no valid `TERM` entry.
     pub fn recording_id(&self) -> Option<i64> {
-        let mut terms = self
-            .content
-            .entries
-            .iter()
-            .filter(|entry| entry.is_valid_term());
-        terms.next().map(|entry| entry.recording_id)
+        Some(self.content.valid_terms().next()?.recording_id)
     }
 
     /// Returns the newest valid snapshot of the consensus module.
@@ -248,24 +239,19 @@ impl RecordingLog {
         self.writer.take(completion, files, blocking_ops)
     }
 
+    /// Plans a change to the term history, and returns its writes. They first update the positions
+    /// of existing entries, then append new entries in term order, and finally invalidate entries
+    /// from the highest term down. A crash in between therefore leaves a shorter history, never a
+    /// gap. Each write lies within one sector.
     fn steps_of(&mut self, change: Change, stamp: Stamp) -> Vec<Step> {
         self.planned.change(change);
-        let term_history = self.planned.clone();
-        self.steps_to(&term_history, stamp)
-    }
-
-    /// Returns the writes that turn the file's terms into `term_history`. They first update the
-    /// positions of existing entries, then append new entries in term order, and finally invalidate
-    /// entries from the highest term down. A crash in between therefore leaves a shorter history,
-    /// never a gap. Each write lies within one sector.
-    fn steps_to(&mut self, term_history: &PlannedHistory, stamp: Stamp) -> Vec<Step> {
         let mut steps = Vec::new();
         let mut invalid = Vec::new();
         for entry in &mut self.content.entries {
             if !entry.is_valid_term() {
                 continue;
             }
-            match term_history.entry(entry.leadership_term_id) {
+            match self.planned.entry(entry.leadership_term_id) {
                 Some(term) => {
                     let positions = (term.base, term.end.unwrap_or(-1));
                     if positions != (entry.term_base_log_position, entry.log_position) {
@@ -275,21 +261,14 @@ impl RecordingLog {
                     }
                 }
                 None => {
-                    entry.is_valid = false;
-                    let bytes = entry.raw_type().to_le_bytes().to_vec();
-                    let step = write(self.durability, entry.at + layout::TYPE_AT, bytes);
-                    invalid.push((entry.leadership_term_id, step));
+                    invalid.push((entry.leadership_term_id, invalidate(entry, self.durability)));
                 }
             }
         }
-        let there = self
-            .content
-            .entries
-            .iter()
-            .filter(|one| one.is_valid_term());
+        let there = self.content.valid_terms();
         let there: BTreeSet<i64> = there.map(|one| one.leadership_term_id).collect();
         let missing = |term: &&TermEntry| !there.contains(&term.term);
-        for term in term_history.entries().iter().filter(missing) {
+        for term in self.planned.entries().iter().filter(missing) {
             let entry = entry_of(term, stamp, (self.content.count, self.content.end));
             let bytes = entry.encode();
             self.content.end += bytes.len();
@@ -329,6 +308,13 @@ fn write(durability: Durability, at: usize, bytes: Vec<u8>) -> Step {
         bytes,
         durability,
     }
+}
+
+/// Marks an entry as invalid, and returns the write that stores the mark.
+fn invalidate(entry: &mut Entry, durability: Durability) -> Step {
+    entry.is_valid = false;
+    let bytes = entry.raw_type().to_le_bytes().to_vec();
+    write(durability, entry.at + layout::TYPE_AT, bytes)
 }
 
 const fn term_entry(entry: &Entry) -> TermEntry {
@@ -388,12 +374,8 @@ fn rewritten(content: &Content, term_history: &PlannedHistory, stamp: Stamp) -> 
 /// Builds a file's contents from the entries, assigning them consecutive indexes and offsets.
 fn content_from_entries(entries: impl Iterator<Item = Entry>) -> Content {
     let mut content = Content::default();
-    for entry in entries {
-        let entry = Entry {
-            index: content.count,
-            at: content.end,
-            ..entry
-        };
+    for mut entry in entries {
+        (entry.index, entry.at) = (content.count, content.end);
         content.end += entry.encode().len();
         content.count += 1;
         content.entries.push(entry);

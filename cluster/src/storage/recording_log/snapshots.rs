@@ -6,10 +6,8 @@
 
 use std::ops::Range;
 
-use taranis_runtime::io::Durability;
-
 use super::{
-    PendingWrite, RecordingLog, Stamp, content_from_entries, entry_of,
+    PendingWrite, RecordingLog, Stamp, content_from_entries, entry_of, invalidate,
     layout::{self, Content, Entry, Kind, NO_SERVICE},
     retention::Expiry,
     standby::StandbyEntries,
@@ -146,15 +144,9 @@ impl RecordingLog {
         } = set.at;
         let term = self.planned.entry(leadership_term_id);
         let term_base_log_position = term.map_or(0, |term| term.base);
-        let services = set
-            .parts
-            .iter()
-            .rev()
-            .filter(|part| part.service_id != NO_SERVICE);
-        let module = set
-            .parts
-            .iter()
-            .filter(|part| part.service_id == NO_SERVICE);
+        let is_module = |part: &&Part| part.service_id == NO_SERVICE;
+        let services = set.parts.iter().rev().filter(|part| !is_module(part));
+        let module = set.parts.iter().filter(is_module);
         let mut steps = Vec::new();
         for part in services.chain(module) {
             let (index, at, before) = self.room_for(part.service_id, set.at);
@@ -221,15 +213,13 @@ impl RecordingLog {
 
     /// Invalidates a snapshot that cannot be loaded, starting with the consensus module's entry.
     pub(crate) fn invalidate_snapshot(&mut self, place: At) {
-        let durability = self.durability;
         let mut steps = Vec::new();
         for entry in &mut self.content.entries {
             let is_its = entry.is_valid_snapshot()
                 && entry.leadership_term_id == place.leadership_term_id
                 && entry.log_position == place.log_position;
             if is_its {
-                entry.is_valid = false;
-                steps.push((entry.service_id, invalidation(entry, durability)));
+                steps.push((entry.service_id, invalidate(entry, self.durability)));
             }
         }
         steps.sort_by_key(|(service_id, _)| *service_id);
@@ -320,9 +310,4 @@ impl RecordingLog {
         self.snapshots_under_way += 1;
         self.writer.stage(steps, Some(PendingWrite::Snapshot));
     }
-}
-
-fn invalidation(entry: &Entry, durability: Durability) -> Step {
-    let bytes = entry.raw_type().to_le_bytes().to_vec();
-    write(durability, entry.at + layout::TYPE_AT, bytes)
 }

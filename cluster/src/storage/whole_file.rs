@@ -1,0 +1,49 @@
+//! Reads and replaces whole files at startup and in tools. These functions block.
+
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
+
+use taranis_runtime::io::Disk;
+
+use super::error::StorageError;
+
+/// Reads a file, or returns `None` if there is none.
+pub(super) fn read(disk: &dyn Disk, path: &Path) -> io::Result<Option<Vec<u8>>> {
+    match disk.read(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        read => read.map(Some),
+    }
+}
+
+/// Like [`read`], but also decodes the file.
+pub(super) fn read_with<T>(
+    disk: &dyn Disk,
+    path: PathBuf,
+    decode: impl FnOnce(&[u8]) -> Result<T, String>,
+) -> Result<Option<T>, StorageError> {
+    let decoded = match read(disk, &path) {
+        Ok(file) => file.as_deref().map(decode).transpose().map_err(Into::into),
+        Err(error) => Err(error.into()),
+    };
+    decoded.map_err(|cause| StorageError::File { path, cause })
+}
+
+/// Replaces a file atomically, by writing `{name}.new` and renaming it.
+pub(super) fn replace(
+    disk: &mut dyn Disk,
+    directory: &Path,
+    name: &str,
+    bytes: &[u8],
+) -> Result<(), StorageError> {
+    let (path, new) = (directory.join(name), directory.join(format!("{name}.new")));
+    // An earlier attempt may have left the file. If it cannot be removed, `create` says why.
+    let _ = disk.remove(&new);
+    (disk.create(&new, bytes, bytes.len() as u64))
+        .and_then(|()| disk.rename(&new, &path))
+        .map_err(|error| StorageError::File {
+            path,
+            cause: error.into(),
+        })
+}
