@@ -13,7 +13,7 @@ use taranis_runtime::retry_backoff::RetryBackoff;
 use taranis_transport::log::Shape;
 
 use super::{
-    error::ArchiveOpError,
+    error::{ArchiveOpError, unless_busy},
     orders::{Order, Orders},
     replication::ArchiveRoutes,
 };
@@ -88,7 +88,6 @@ enum Answer {
 /// until the control stream accepts it.
 #[derive(Debug, Default)]
 pub(crate) enum Request {
-    /// The request has not been sent yet.
     #[default]
     Unsent,
     /// The request was sent with this correlation id, and awaits its response.
@@ -208,10 +207,8 @@ impl ArchiveLink {
         request: &mut Request,
         send: impl FnOnce(&mut Session) -> Result<i64, ArchiveError>,
     ) -> Result<Option<i64>, ArchiveOpError> {
-        let Some(correlation_id) = self.send(request, send)? else {
-            return Ok(None);
-        };
-        match self.take_answer(correlation_id) {
+        let sent = self.send(request, send)?;
+        match sent.and_then(|correlation_id| self.take_answer(correlation_id)) {
             Some(Answer::Response(response)) => Ok(Some(response.into_result()?)),
             Some(Answer::RecordingInfo(_)) | None => Ok(None),
         }
@@ -254,10 +251,8 @@ impl ArchiveLink {
         request: &mut Request,
         send: impl FnOnce(&mut Session) -> Result<i64, ArchiveError>,
     ) -> Result<Option<Option<RecordingInfo>>, ArchiveOpError> {
-        let Some(correlation_id) = self.send(request, send)? else {
-            return Ok(None);
-        };
-        match self.take_answer(correlation_id) {
+        let sent = self.send(request, send)?;
+        match sent.and_then(|correlation_id| self.take_answer(correlation_id)) {
             Some(Answer::RecordingInfo(described)) => Ok(Some(Some(described))),
             Some(Answer::Response(response))
                 if response.code == ControlResponseCode::RecordingUnknown =>
@@ -325,15 +320,12 @@ impl ArchiveLink {
         if let Request::Sent(correlation_id) = request {
             return Ok(Some(*correlation_id));
         }
-        match send(&mut self.session) {
-            Ok(correlation_id) => {
-                *request = Request::Sent(correlation_id);
-                self.sent += 1;
-                Ok(Some(correlation_id))
-            }
-            Err(ArchiveError::Send { cause, .. }) if cause.is_temporary() => Ok(None),
-            Err(error) => Err(error.into()),
+        let sent = unless_busy(send(&mut self.session))?;
+        if let Some(correlation_id) = sent {
+            *request = Request::Sent(correlation_id);
+            self.sent += 1;
         }
+        Ok(sent)
     }
 
     fn take_answer(&mut self, correlation_id: i64) -> Option<Answer> {

@@ -10,6 +10,8 @@ use std::sync::{Arc, Weak};
 
 use taranis_archive::client::{ArchiveError, Response, Session};
 
+use super::error::unless_busy;
+
 /// The kind of operation that an archive can start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
@@ -216,10 +218,8 @@ impl Entry {
             Kind::Replay => session.stop_replay(id),
             Kind::Replication => session.stop_replication(id),
         };
-        match sent {
-            Ok(correlation_id) => self.stage = Stage::Stopping { id, correlation_id },
-            Err(ArchiveError::Send { cause, .. }) if cause.is_temporary() => {}
-            Err(error) => return Err(error),
+        if let Some(correlation_id) = unless_busy(sent)? {
+            self.stage = Stage::Stopping { id, correlation_id };
         }
         Ok(())
     }

@@ -30,7 +30,6 @@ pub(crate) struct Retention {
     /// The step that replaces `step` as soon as the outcome of the purge in flight is known.
     next: Option<Step>,
     backoff: RetryBackoff,
-    /// The last known start position of the log.
     log_start: i64,
     ages: SnapshotAges,
 }

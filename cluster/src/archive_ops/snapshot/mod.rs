@@ -79,28 +79,23 @@ impl Expected {
     /// Checks that a marker has the expected snapshot type, major application version and time
     /// unit.
     pub(crate) fn check(self, marker: &SnapshotMarker) -> Result<(), SnapshotError> {
-        let Self {
-            recording_id,
-            type_id,
-            app_version,
-            time_unit,
-        } = self;
-        if marker.type_id != type_id {
+        let recording_id = self.recording_id;
+        if marker.type_id != self.type_id {
             return Err(SnapshotError::Content {
                 recording_id,
                 what: "snapshot type",
                 value: marker.type_id,
-                expected: type_id,
+                expected: self.type_id,
             });
         }
-        if marker.app_version >> 16 != app_version >> 16 {
+        if marker.app_version >> 16 != self.app_version >> 16 {
             return Err(SnapshotError::AppVersion {
                 recording_id,
                 theirs: marker.app_version,
-                ours: app_version,
+                ours: self.app_version,
             });
         }
-        if time_unit.is_some_and(|unit| unit != marker.time_unit) {
+        if self.time_unit.is_some_and(|unit| unit != marker.time_unit) {
             return Err(SnapshotError::TimeUnit {
                 recording_id,
                 theirs: marker.time_unit,

@@ -13,7 +13,7 @@ use taranis_transport::{
 };
 
 use super::{Owner, TIMEOUT_NS, error::SnapshotError};
-use crate::archive_ops::login::ArchiveLogin;
+use crate::archive_ops::{error::unless_busy, login::ArchiveLogin};
 
 /// A snapshot publication that the archive records. Call `poll` until it returns `true`, `offer`
 /// the snapshot's messages ("pieces"), and then call `recorded` until it returns the recording id.
@@ -90,10 +90,9 @@ impl SnapshotRecording {
                 let (channel, stream_id) = (channel.to_string(), publication.stream_id());
                 let sent =
                     session.start_recording(&channel, stream_id, SourceLocation::Local, true);
-                match sent {
-                    Ok(correlation_id) => Archive::Requested(session, correlation_id),
-                    Err(error) if is_temporary(&error) => Archive::Ready(session),
-                    Err(error) => return Err(error.into()),
+                match unless_busy(sent)? {
+                    Some(correlation_id) => Archive::Requested(session, correlation_id),
+                    None => Archive::Ready(session),
                 }
             }
             Archive::Requested(mut session, correlation_id) => {
@@ -190,11 +189,6 @@ pub(crate) fn wait(
     }
     let waited_ms = waited_ns / 1_000_000;
     Err(SnapshotError::Timeout { waited_ms, what })
-}
-
-/// Returns whether a request failed to be sent for a temporary reason, and can be retried.
-pub(super) fn is_temporary(error: &taranis_archive::client::ArchiveError) -> bool {
-    matches!(error, taranis_archive::client::ArchiveError::Send { cause, .. } if cause.is_temporary())
 }
 
 /// Polls the session, and returns the result of the request once its response has arrived.

@@ -13,12 +13,9 @@ use taranis_transport::{
 use super::{
     error::SnapshotError,
     record::wait,
-    replaying::{Replayed, Replaying, unless_busy},
+    replaying::{Replayed, Replaying},
 };
-use crate::archive_ops::login::ArchiveLogin;
-
-/// The backoff between queries for the stop position of a recording that is about to stop.
-const END_BACKOFF: RetryBackoff = RetryBackoff::forgiving(1_000_000, 100_000_000);
+use crate::archive_ops::{error::unless_busy, link::END_BACKOFF, login::ArchiveLogin};
 
 /// A reader of a snapshot's messages ("pieces"), in order. Call `poll` until it returns `true`, and
 /// then `next` for each piece.
@@ -30,7 +27,6 @@ pub(crate) struct SnapshotReplay {
     step: Step,
     backoff: RetryBackoff,
     last_progress_ns: i64,
-    /// The last piece that was read.
     piece: Vec<u8>,
 }
 
@@ -87,7 +83,6 @@ impl SnapshotReplay {
         })
     }
 
-    /// Returns the id of the recording that is replayed.
     pub(crate) const fn recording_id(&self) -> i64 {
         self.recording_id
     }

@@ -3,7 +3,7 @@
 
 use std::ops::Range;
 
-use taranis_archive::client::{ArchiveError, Replay, Session};
+use taranis_archive::client::{Replay, Session};
 use taranis_transport::{
     client::{Aeron, Image, ImageHandlers, Pending, Subscription},
     uri::ChannelUri,
@@ -12,8 +12,9 @@ use taranis_transport::{
 use super::{
     REPLAY_CHANNEL, REPLAY_STREAM,
     error::SnapshotError,
-    record::{SessionGuard, is_temporary, poll_response},
+    record::{SessionGuard, poll_response},
 };
+use crate::archive_ops::error::unless_busy;
 
 /// A pending replay. Poll it until it returns the image.
 #[derive(Debug)]
@@ -113,14 +114,5 @@ impl Replaying {
             Step::Vacant => Step::Vacant,
         };
         Ok(None)
-    }
-}
-
-/// Returns the correlation id of a request, or `None` if sending it must be retried.
-pub(super) fn unless_busy(sent: Result<i64, ArchiveError>) -> Result<Option<i64>, SnapshotError> {
-    match sent {
-        Ok(correlation_id) => Ok(Some(correlation_id)),
-        Err(error) if is_temporary(&error) => Ok(None),
-        Err(error) => Err(error.into()),
     }
 }
