@@ -177,13 +177,17 @@ fn write(fd: RawFd, span: &Span, at: u64, durability: Durability) -> io::Result<
         iov_base: span.as_ptr().cast(),
         iov_len: span.len(),
     };
-    let flags = match durability {
-        Durability::Taken => 0,
-        Durability::OnDisk => libc::RWF_DSYNC,
-    };
+    let flags = write_flags(durability);
     // SAFETY: the single `iovec` covers the span, which outlives the call.
     let count = unsafe { libc::pwritev2(fd, &raw const part, 1, at, flags) };
     moved(count)
+}
+
+pub(super) fn write_flags(durability: Durability) -> libc::c_int {
+    match durability {
+        Durability::Taken => 0,
+        Durability::OnDisk => libc::RWF_DSYNC,
+    }
 }
 
 fn sync(fd: RawFd) -> io::Result<Outcome> {

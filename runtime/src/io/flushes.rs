@@ -54,18 +54,6 @@ struct Reply {
 }
 
 impl FsyncWorker {
-    fn new() -> (Self, Sender<Request>) {
-        // The agents' outstanding operations bound the queue. A bounded channel would keep its
-        // requests alive after the receiver is dropped.
-        let (sender, requests) = unbounded();
-        let worker = Self {
-            requests,
-            wake_target: WakeTarget::default(),
-            logged: false,
-        };
-        (worker, sender)
-    }
-
     fn turn(&mut self) -> WorkStatus {
         let Ok(mut request) = self.requests.try_recv() else {
             return WorkStatus::Worked(0);
@@ -83,8 +71,15 @@ impl BlockingOpCounter {
     /// reads.
     #[must_use]
     pub fn with_flushes(mut self) -> (FsyncWorker, Self) {
-        let (worker, requests) = FsyncWorker::new();
-        self.flushes = Some((requests, worker.wake_target.clone()));
+        // The agents' outstanding operations bound the queue. A bounded channel would keep its
+        // requests alive after the receiver is dropped.
+        let (sender, requests) = unbounded();
+        let worker = FsyncWorker {
+            requests,
+            wake_target: WakeTarget::default(),
+            logged: false,
+        };
+        self.flushes = Some((sender, worker.wake_target.clone()));
         (worker, self)
     }
 }

@@ -156,23 +156,14 @@ impl NetOut {
         frame: &[u8],
         to: Option<SocketAddr>,
     ) -> Result<Ticket, Full> {
+        let (at, len) = (self.small.len(), frame.len());
         assert!(
-            frame.len() <= SMALL_SEND_BYTES,
-            "{} bytes; at most {SMALL_SEND_BYTES} are copied",
-            frame.len()
+            len <= SMALL_SEND_BYTES,
+            "{len} bytes; at most {SMALL_SEND_BYTES} are copied"
         );
         self.room()?;
-        let at = self.small.len();
         self.small.extend_from_slice(frame);
-        self.stage(
-            socket,
-            Payload::Small {
-                at,
-                len: frame.len(),
-            },
-            None,
-            to,
-        )
+        self.stage(socket, Payload::Small { at, len }, None, to)
     }
 
     /// Closes a socket. The completion arrives once none of its operations is in flight and its

@@ -27,27 +27,19 @@ impl Slots {
 
     /// Allocates the lowest free slot, and returns its index and generation.
     pub(crate) fn take(&mut self) -> Result<(u16, u16), Full> {
-        let free = self.used.iter().position(|used| !used);
-        let slot = match free {
-            Some(slot) => slot,
-            None => self.grow()?,
-        };
-        self.used[slot] = true;
-        Ok((slot as u16, self.generations[slot]))
-    }
-
-    /// Appends a free slot, and returns its index.
-    fn grow(&mut self) -> Result<usize, Full> {
-        let slot = self.used.len();
+        let slot = self.used.iter().take_while(|used| **used).count();
         if slot == self.limit {
             return Err(Full {
                 what: self.what,
                 limit: self.limit,
             });
         }
-        self.used.push(false);
-        self.generations.push(0);
-        Ok(slot)
+        if slot == self.used.len() {
+            self.used.push(false);
+            self.generations.push(0);
+        }
+        self.used[slot] = true;
+        Ok((slot as u16, self.generations[slot]))
     }
 
     pub(crate) fn holds(&self, slot: u16, generation: u16) -> bool {

@@ -66,18 +66,12 @@ fn open_file(path: &Path, access: FileAccess, opening: Opening) -> io::Result<Fi
     if access == FileAccess::Direct {
         options.custom_flags(libc::O_DIRECT);
     }
-    match opening {
-        Opening::Existing => {}
-        Opening::New { .. } | Opening::NewUnsynced { .. } => {
-            options.create_new(true);
-        }
-        Opening::OrEmpty => {
-            options.create(true);
-        }
-    }
+    let is_new = matches!(opening, Opening::New { .. } | Opening::NewUnsynced { .. });
+    options
+        .create_new(is_new)
+        .create(opening == Opening::OrEmpty);
     let file = options.open(path).inspect_err(|error| {
         // A file system without direct I/O reports that only after it has created the file.
-        let is_new = matches!(opening, Opening::New { .. } | Opening::NewUnsynced { .. });
         if is_new && error.raw_os_error() == Some(libc::EINVAL) {
             let _ = fs::remove_file(path);
         }

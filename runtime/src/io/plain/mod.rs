@@ -114,26 +114,17 @@ impl PlainBackend {
     }
 
     fn blocking_ops_turn(&mut self) {
-        let Self {
-            blocking_ops,
-            blocking_ops_under_way,
-            agents,
-            ..
-        } = self;
-        blocking_ops.turn(|ticket, outcome| {
-            *blocking_ops_under_way -= 1;
-            if let Some(io) = post(agents, ticket, outcome) {
+        self.blocking_ops.turn(|ticket, outcome| {
+            self.blocking_ops_under_way -= 1;
+            if let Some(io) = post(&mut self.agents, ticket, outcome) {
                 io.blocking_ops_ended += 1;
             }
         });
     }
 
     fn flushes_turn(&mut self) {
-        let Self {
-            flushes, agents, ..
-        } = self;
-        flushes.turn(|ticket, outcome| {
-            post(agents, ticket, outcome);
+        self.flushes.turn(|ticket, outcome| {
+            post(&mut self.agents, ticket, outcome);
         });
     }
 

@@ -21,7 +21,7 @@ use crate::{
     io::{
         backend::IoWork,
         completions::Outcome,
-        file_call::{FileAction, FileCall, OpenFile},
+        file_call::{FileAction, FileCall, OpenFile, write_flags},
         files::{Durability, File, FileAccess, FileOp, FileOps, FileToken},
         flushes::FlushLink,
         socket::IoFailure,
@@ -120,20 +120,14 @@ impl Files {
                     span,
                     at,
                 } => {
-                    let file = self.place(file, held);
-                    let kind = Kind::Read;
-                    self.accept(
-                        Transfer {
-                            ticket,
-                            file,
-                            span,
-                            at,
-                            kind,
-                        },
-                        ring,
-                        work,
-                        post,
-                    );
+                    let transfer = Transfer {
+                        ticket,
+                        file: self.place(file, held),
+                        span,
+                        at,
+                        kind: Kind::Read,
+                    };
+                    self.accept(transfer, ring, work, post);
                 }
                 FileOp::Write {
                     ticket,
@@ -142,20 +136,14 @@ impl Files {
                     at,
                     durability,
                 } => {
-                    let file = self.place(file, held);
-                    let kind = Kind::Write(durability);
-                    self.accept(
-                        Transfer {
-                            ticket,
-                            file,
-                            span,
-                            at,
-                            kind,
-                        },
-                        ring,
-                        work,
-                        post,
-                    );
+                    let transfer = Transfer {
+                        ticket,
+                        file: self.place(file, held),
+                        span,
+                        at,
+                        kind: Kind::Write(durability),
+                    };
+                    self.accept(transfer, ring, work, post);
                 }
                 FileOp::Sync { ticket, file, keep } => {
                     let file = Arc::clone(&self.at(self.place(file, held)).file);
@@ -435,11 +423,7 @@ fn entry_for(transfer: &Transfer, file: &AdoptedFile) -> Entry {
             entry!(file.target, fd => opcode::Read::new(fd, bytes, len).offset(transfer.at).rw_flags(flags).build())
         }
         Kind::Write(durability) => {
-            let flags = libc::RWF_NOWAIT
-                | match durability {
-                    Durability::Taken => 0,
-                    Durability::OnDisk => libc::RWF_DSYNC,
-                };
+            let flags = libc::RWF_NOWAIT | write_flags(durability);
             entry!(file.target, fd => opcode::Write::new(fd, bytes, len).offset(transfer.at).rw_flags(flags).build())
         }
     }

@@ -175,15 +175,9 @@ impl RingBackend {
     }
 
     fn blocking_ops_turn(&mut self) {
-        let Self {
-            blocking_ops,
-            blocking_ops_under_way,
-            agents,
-            ..
-        } = self;
-        blocking_ops.turn(|ticket, outcome| {
-            *blocking_ops_under_way -= 1;
-            if let Some(io) = post(agents, ticket, outcome) {
+        self.blocking_ops.turn(|ticket, outcome| {
+            self.blocking_ops_under_way -= 1;
+            if let Some(io) = post(&mut self.agents, ticket, outcome) {
                 io.blocking_ops_ended += 1;
             }
         });
@@ -191,18 +185,13 @@ impl RingBackend {
 
     /// Reaps the ring's completions, and passes datagrams and file transfers to their agents.
     fn settle(&mut self) {
-        let Self {
-            agents,
-            shared,
-            work,
-            ..
-        } = self;
+        let (agents, work) = (&mut self.agents, &mut self.work);
         let SharedWithKernel {
             ring,
             files,
             receives,
             ..
-        } = &mut **shared;
+        } = &mut *self.shared;
         ring.reap();
         if !ring.arrivals.is_empty() {
             post_arrivals(ring, agents, receives, work);
@@ -314,13 +303,8 @@ impl RingBackend {
     }
 
     fn finish_receives(&mut self) {
-        let Self {
-            agents,
-            shared,
-            work,
-            ..
-        } = self;
-        let SharedWithKernel { ring, receives, .. } = &mut **shared;
+        let (agents, work) = (&mut self.agents, &mut self.work);
+        let SharedWithKernel { ring, receives, .. } = &mut *self.shared;
         if receives.is_empty() {
             return;
         }
@@ -368,15 +352,10 @@ impl Backend for RingBackend {
 
     fn submit(&mut self, queues: &mut IoQueues) {
         let at = self.agent(queues.agent);
-        let Self {
-            agents,
-            shared,
-            work,
-            ..
-        } = self;
+        let (agents, work) = (&mut self.agents, &mut self.work);
         let SharedWithKernel {
             ring, sends, files, ..
-        } = &mut **shared;
+        } = &mut *self.shared;
         let AgentIo {
             inbox,
             sockets,
@@ -435,10 +414,9 @@ impl Backend for RingBackend {
 
     fn retire(&mut self, mut queues: IoQueues) {
         queues.mail.recycle(self.shared.receives.pool());
-        let Some(at) = self.agents.iter().position(|io| io.agent == queues.agent) else {
-            return;
-        };
-        self.close_agent(at);
+        if let Some(at) = self.agents.iter().position(|io| io.agent == queues.agent) {
+            self.close_agent(at);
+        }
     }
 
     fn park(&mut self, max_ns: u64) {

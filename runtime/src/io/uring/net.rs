@@ -70,7 +70,7 @@ impl AgentSockets {
         work: &mut IoWork,
     ) {
         let (agent, net) = (queues.agent, &mut queues.net);
-        sends.begin(&mut net.small);
+        sends.swap_small(&mut net.small);
         for slot in self.with_failures.drain(..) {
             if let Some(socket) = &mut self.open[usize::from(slot)] {
                 socket.send_mode = SendMode::Linked;
@@ -96,7 +96,7 @@ impl AgentSockets {
             }
         }
         sends.perform(self, ring, inbox, work);
-        sends.end(&mut net.small);
+        sends.swap_small(&mut net.small);
         net.taken();
     }
 

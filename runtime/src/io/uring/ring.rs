@@ -119,6 +119,7 @@ struct Round {
 
 /// The state of the socket polls. The table grows as sockets are adopted, up to
 /// [`RingSizes::polls`].
+#[derive(Default)]
 struct Polls {
     armed: Vec<bool>,
     owners: Vec<(AgentId, Socket)>,
@@ -156,12 +157,6 @@ impl Ring {
             // implies Linux 6.10.
             sockets: uring.params().is_feature_recvsend_bundle(),
         };
-        let polls = Polls {
-            armed: Vec::new(),
-            owners: Vec::new(),
-            armed_count: 0,
-            free: Vec::new(),
-        };
         let provided = ProvidedBuffers::register(&uring)
             .inspect_err(|error| tracing::debug!("multishot receives are not available: {error}"))
             .ok();
@@ -174,7 +169,7 @@ impl Ring {
             owner: thread::current().id(),
             registered,
             round: Round::default(),
-            polls,
+            polls: Polls::default(),
             wakers: Vec::new(),
             transfers: 0,
             ended: VecDeque::with_capacity(sizes.transfers),

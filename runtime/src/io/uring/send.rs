@@ -79,14 +79,8 @@ impl Sends {
         }
     }
 
-    /// Takes the agent's buffer of copied frames, in exchange for an empty one.
-    pub(super) fn begin(&mut self, small: &mut Vec<u8>) {
-        mem::swap(&mut self.small, small);
-    }
-
-    /// Gives the agent back the buffer that holds the small payloads, which were copied when they
-    /// were queued.
-    pub(super) fn end(&mut self, small: &mut Vec<u8>) {
+    /// Takes the agent's buffer of copied frames in exchange for an empty one, or gives it back.
+    pub(super) fn swap_small(&mut self, small: &mut Vec<u8>) {
         mem::swap(&mut self.small, small);
     }
 
