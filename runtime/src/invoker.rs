@@ -283,16 +283,20 @@ impl Invoker {
         let State::Unbound(unbound) = mem::replace(&mut self.state, State::Ended) else {
             return;
         };
-        let clock = self.clock.clone();
-        let mut group = AgentGroup::new(unbound.agents, (unbound.backend)(), unbound.rng, clock);
-        group.set_scheduler(unbound.scheduler);
+        let (backend, clock) = ((unbound.backend)(), self.clock.clone());
+        let mut group = AgentGroup::new(
+            unbound.agents,
+            backend,
+            unbound.rng,
+            unbound.scheduler,
+            clock,
+        );
         group.register_waker(self.halt.wakers());
         let heartbeats = self.halt.heartbeats();
         group.take_heartbeats(heartbeats);
-        unbound
-            .writers
-            .into_iter()
-            .for_each(|writer| heartbeats.keep(writer));
+        for writer in unbound.writers {
+            heartbeats.keep(writer);
+        }
         self.state = State::Bound(ThreadBound::new(Box::new(group)));
     }
 }

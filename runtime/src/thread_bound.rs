@@ -43,7 +43,6 @@ impl<T> ThreadBound<T> {
         self.is_here().then(|| &*self.value)
     }
 
-    /// Returns the owning thread.
     pub(crate) fn owner(&self) -> &Thread {
         &self.owner
     }

@@ -62,15 +62,10 @@ impl<'t> TomlFile<'t> {
         };
         let line = self.line_of(value.span().start);
         let DeValue::Table(table) = value.into_inner() else {
-            let place = format!("{}:{line}: {section}", self.name);
-            let (value, allowed) = (
-                "a value".to_owned(),
-                format!("a section, written [{section}]"),
-            );
             self.errors.push(ConfigError::BadValue {
-                place,
-                value,
-                allowed,
+                place: format!("{}:{line}: {section}", self.name),
+                value: "a value".to_owned(),
+                allowed: format!("a section, written [{section}]"),
             });
             return;
         };
@@ -90,14 +85,10 @@ impl<'t> TomlFile<'t> {
     /// Returns all errors: those of each applied section in file order, followed by unknown
     /// sections.
     pub fn finish(mut self) -> Vec<ConfigError> {
-        let left: Vec<_> = self
-            .root
-            .iter()
-            .map(|(key, _)| (key.get_ref().to_string(), key.span().start))
-            .collect();
-        for (key, at) in left {
-            let place = format!("{}:{}: {key}", self.name, self.line_of(at));
-            let nearest = nearest(&key, self.sections.iter().copied()).map(str::to_owned);
+        for key in self.root.keys() {
+            let name: &str = key.get_ref();
+            let place = format!("{}:{}: {name}", self.name, self.line_of(key.span().start));
+            let nearest = nearest(name, self.sections.iter().copied()).map(str::to_owned);
             self.errors.push(ConfigError::UnknownKey { place, nearest });
         }
         self.errors

@@ -141,6 +141,7 @@ impl AgentGroup {
         agents: Vec<Box<dyn Agent>>,
         mut backend: Box<dyn Backend>,
         mut rng: Rng,
+        scheduler: Box<dyn Scheduler>,
         clock: CycleClock,
     ) -> Self {
         let is_whole_node = agents.iter().any(|agent| agent.sends_for_others())
@@ -161,7 +162,7 @@ impl AgentGroup {
         Self {
             closing_from: slots.len(),
             order,
-            scheduler: None,
+            scheduler: Some(scheduler),
             audits: backend.audits_skipped_agents(),
             is_whole_node,
             slots,
@@ -188,10 +189,6 @@ impl AgentGroup {
             }
         }
         heartbeats.watch(names, self.clock.clone());
-    }
-
-    pub(crate) fn set_scheduler(&mut self, scheduler: Box<dyn Scheduler>) {
-        self.scheduler = Some(scheduler);
     }
 
     pub(crate) fn work(&self) -> IoWork {
@@ -350,7 +347,7 @@ impl AgentGroup {
         // The idle strategy must not act before the other agents have had their cycle.
         let work = work + usize::from(queues.wake.wakes_others && !has_failed);
         if next == Lifecycle::Gone {
-            self.close(&mut *agent, &mut queues);
+            agent.on_close(&mut queues.cycle(self.now, None));
         }
         let has_staged = !queues.is_empty();
         if has_staged {
@@ -394,14 +391,8 @@ impl AgentGroup {
     ) -> (Lifecycle, usize) {
         match result {
             Ok(WorkStatus::Finished) => (Lifecycle::Gone, 1),
-            Ok(WorkStatus::Worked(work)) => (
-                if life == Lifecycle::New {
-                    Lifecycle::Working
-                } else {
-                    life
-                },
-                work,
-            ),
+            Ok(WorkStatus::Worked(work)) if life == Lifecycle::New => (Lifecycle::Working, work),
+            Ok(WorkStatus::Worked(work)) => (life, work),
             Err(fault) => {
                 on_fault(name, &fault);
                 if fault.class() == FaultClass::Stop {
@@ -412,10 +403,6 @@ impl AgentGroup {
                 (if ends { Lifecycle::Gone } else { life }, 0)
             }
         }
-    }
-
-    fn close(&mut self, agent: &mut dyn Agent, queues: &mut IoQueues) {
-        agent.on_close(&mut queues.cycle(self.now, None));
     }
 
     pub(crate) fn next_wake_ns(&self) -> Option<i64> {

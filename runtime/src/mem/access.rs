@@ -139,7 +139,9 @@ impl Region {
         }
         let whole = rest.len() & !3;
         let at = offset + head.len();
-        self.write_words_if_any(at, &rest[..whole]);
+        if whole > 0 {
+            self.write_words(at, &rest[..whole]);
+        }
         if whole < rest.len() {
             self.patch_word(at + whole, 0, &rest[whole..]);
         }
@@ -149,12 +151,6 @@ impl Region {
     pub(super) fn zero_words(&self, offset: usize, len: usize) {
         debug_assert!(len.is_multiple_of(4), "whole words, not {len} bytes");
         bulk::clear(self.slots32(offset, len / 4));
-    }
-
-    fn write_words_if_any(&self, offset: usize, from: &[u8]) {
-        if !from.is_empty() {
-            self.write_words(offset, from);
-        }
     }
 
     fn patch_word(&self, offset: usize, within: usize, bytes: &[u8]) {

@@ -219,10 +219,8 @@ impl CountersManager {
     }
 
     fn slot(&self, counter_id: i32) -> Result<Slot, NotAllocated> {
-        let given_out = usize::try_from(counter_id)
-            .ok()
-            .and_then(|id| self.allocated.get(id))
-            .is_some_and(|allocated| *allocated);
+        let given_out =
+            usize::try_from(counter_id).is_ok_and(|id| self.allocated.get(id) == Some(&true));
         self.arrays
             .slot(counter_id)
             .filter(|_| given_out)

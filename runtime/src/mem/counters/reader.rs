@@ -53,11 +53,7 @@ impl CountersReader {
     /// Iterates over all allocated counters, in order of id.
     pub fn iter(&self) -> impl Iterator<Item = Counter<'_>> {
         (0..self.arrays.capacity())
-            .map_while(|id| {
-                self.state(id)
-                    .filter(|state| *state != State::Unused)
-                    .map(|_| id)
-            })
+            .take_while(|id| self.state(*id) != Some(State::Unused))
             .filter_map(|id| self.get(id))
     }
 
