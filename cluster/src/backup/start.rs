@@ -27,7 +27,7 @@ use crate::{
     consensus::members::Member,
     module::{
         ModuleContext, ModuleError,
-        channels::{archive_of, with_endpoint_if_none},
+        channels::{destination, with_endpoint_if_none},
     },
     storage::recording_log::RecordingLog,
 };
@@ -73,9 +73,10 @@ impl Contexts {
     ) -> Result<Origin, UriError> {
         let mut channel = ChannelUri::parse(&self.backup.catchup_channel)?;
         channel.put(keys::ENDPOINT, &self.backup.any_port())?;
+        let control = &self.module.leader_archive_control_channel;
         Ok(Origin {
             member_id: member.id,
-            control_channel: archive_of(&self.module.leader_archive_control_channel, member)?,
+            control_channel: destination(control, &member.archive)?,
             replication_channel: channel.to_string(),
             response_channel: routes.choose(member, &self.backup.catchup_channel)?,
             login: self.archive.clone(),

@@ -118,9 +118,10 @@ pub(crate) fn live_destination(log_channel: &str, own: &Member) -> Result<String
     }
 }
 
-/// Builds a destination for `endpoint`, with the media and interface of the log channel.
-pub(super) fn log_destination(log_channel: &str, endpoint: &str) -> Result<String, UriError> {
-    Ok(ChannelUri::parse(log_channel)?
+/// Builds a destination for `endpoint`, with the media and interface of `channel`. The control
+/// request channel of another member's archive has this form too (09 §13.5).
+pub(crate) fn destination(channel: &str, endpoint: &str) -> Result<String, UriError> {
+    Ok(ChannelUri::parse(channel)?
         .destination(endpoint)?
         .to_string())
 }
@@ -191,13 +192,6 @@ pub(super) fn of_session(channel: &str, session_id: i32) -> Result<String, UriEr
     let mut channel = ChannelUri::parse(channel)?;
     channel.set_session_id(session_id)?;
     Ok(channel.to_string())
-}
-
-/// Builds the control request channel of another member's archive (09 §13.5).
-pub(crate) fn archive_of(channel: &str, leader: &Member) -> Result<String, UriError> {
-    Ok(ChannelUri::parse(channel)?
-        .destination(&leader.archive)?
-        .to_string())
 }
 
 /// Builds a control channel of the local archive, adding an alias if it has none (08 §3.1).
@@ -367,7 +361,7 @@ mod tests {
             "aeron:udp?endpoint=o:77|session-id=9|linger=0|eos=false|alias=catchup-followerId-4",
         );
         assert_is(
-            &archive_of("aeron:udp?term-length=64k", &own).unwrap(),
+            &destination("aeron:udp?term-length=64k", &own.archive).unwrap(),
             "aeron:udp?endpoint=h:5",
         );
     }

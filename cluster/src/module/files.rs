@@ -21,12 +21,11 @@ use crate::{
         election::{NodeStateEntry, Outcome, Ticket},
         proposed::TermProposed,
         roster::{Incarnation, Standing, Stored},
-        term_history::Change,
     },
     storage::{
         identity_files::IdentityFiles,
         node_state::{self, CleanStop, Format, NodeState, PageCache},
-        recording_log::{RecordingLog, Stamp, layout},
+        recording_log::{RecordingLog, layout},
         roster_file::{self, RosterFile},
     },
 };
@@ -276,19 +275,5 @@ impl ModuleFiles {
 
     pub(super) fn store_entry(&mut self, entry: NodeStateEntry) {
         self.state.store(entry);
-    }
-
-    pub(super) fn write_term_history(
-        &mut self,
-        ticket: Ticket,
-        change: Change,
-        recording_id: i64,
-        timestamp: i64,
-    ) {
-        let stamp = Stamp {
-            recording_id,
-            timestamp,
-        };
-        self.log.write(ticket, change, stamp);
     }
 }

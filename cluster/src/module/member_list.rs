@@ -72,7 +72,7 @@ impl MemberList {
         let entry = |id| self.roster.as_ref().and_then(|roster| roster.entry(id));
         self.others()
             .filter(|member| !entry(member.id).is_some_and(Entry::is_standby))
-            .map(|it| Ok((it.id, channels::log_destination(log_channel, &it.log)?)))
+            .map(|it| Ok((it.id, channels::destination(log_channel, &it.log)?)))
             .collect()
     }
 

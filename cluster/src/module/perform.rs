@@ -7,12 +7,14 @@ use super::{
     events::Event,
     member::RunningMember,
     sessions::{NotAppended, TermBeginning},
-    tasks,
 };
-use crate::consensus::{
-    election::{Code, Effect, ExecutorInput, Input, Outcome, Reason, Report, Role, Ticket},
-    quorum::Committed,
-    term_history::Change,
+use crate::{
+    consensus::{
+        election::{Code, Effect, ExecutorInput, Input, Outcome, Reason, Report, Role, Ticket},
+        quorum::Committed,
+        term_history::Change,
+    },
+    storage::recording_log::Stamp,
 };
 
 impl RunningMember {
@@ -48,7 +50,7 @@ impl RunningMember {
                 all.log.add_destination(live)?;
             }
             Effect::RemoveCatchupDestination => {
-                let catchup = tasks::catchup_destination(&all.context, &all.own)?;
+                let catchup = channels::destination(&all.context.log_channel, &all.own.catchup)?;
                 all.log.remove_destination(&catchup)?;
             }
             Effect::Complete {
@@ -126,9 +128,12 @@ impl RunningMember {
     fn write_term_history(&mut self, ticket: Ticket, change: Change) {
         let all = &mut self.all;
         match all.recording.id() {
-            Some(id) => {
-                all.files
-                    .write_term_history(ticket, change, id, all.log.timestamp(all.now))
+            Some(recording_id) => {
+                let stamp = Stamp {
+                    recording_id,
+                    timestamp: all.log.timestamp(all.now),
+                };
+                all.files.log.write(ticket, change, stamp);
             }
             None => all.outbox.submit(Input::Done(ticket, Outcome::Failed)),
         }

@@ -6,7 +6,9 @@ use taranis_transport::uri::ChannelUri;
 use crate::{
     archive_ops::{copying::Copy, link::ArchiveLink, login::ArchiveLogin, replication::Origin},
     consensus::members::Member,
-    module::{commands::member_queries::NOBODY, context::ModuleContext, error::ModuleError},
+    module::{
+        channels, commands::member_queries::NOBODY, context::ModuleContext, error::ModuleError,
+    },
 };
 
 /// The number of leader heartbeat timeouts after which a copy without progress fails.
@@ -48,10 +50,10 @@ impl Origin {
         context: &ModuleContext,
         login: &ArchiveLogin,
     ) -> Result<Self, ModuleError> {
-        let template = ChannelUri::parse(&context.leader_archive_control_channel)?;
+        let template = &context.leader_archive_control_channel;
         Ok(Self {
             member_id,
-            control_channel: template.destination(endpoint)?.to_string(),
+            control_channel: channels::destination(template, endpoint)?,
             replication_channel: context.replication_channel.clone(),
             response_channel: None,
             login: login.clone(),

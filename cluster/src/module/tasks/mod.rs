@@ -8,6 +8,7 @@ mod catchups;
 mod join_as_leader;
 mod join_log;
 mod join_services;
+mod local_replay;
 mod open_log;
 mod prepare;
 mod record;
@@ -31,7 +32,7 @@ pub(crate) use replicate::Replicate;
 pub(crate) use running::RunningTasks;
 pub(crate) use scan::Scan;
 pub(crate) use scan::first_of_term;
-pub(crate) use subscribe::{SubscribeLog, catchup_destination};
+pub(crate) use subscribe::SubscribeLog;
 pub(crate) use truncate::TruncateLog;
 
 needs! {

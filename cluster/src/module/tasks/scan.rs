@@ -2,16 +2,13 @@
 //! checked against the log (09 §19.4 R).
 
 use taranis_transport::{
-    client::{Aeron, Image, Pending, Subscription},
+    client::{Aeron, Image, Subscription},
     log::Fragment,
 };
 
-use super::replay::{session_of, start, subscribe};
+use super::local_replay::LocalReplay;
 use crate::{
-    archive_ops::{
-        link::ArchiveLink,
-        orders::{Kind, Order},
-    },
+    archive_ops::link::ArchiveLink,
     consensus::{codecs::LogEvent, term_history::TermEvent},
     module::{context::ModuleContext, error::ModuleError},
 };
@@ -24,35 +21,19 @@ const FRAGMENT_LIMIT: usize = 256;
 /// A task that scans a range of the log for the first event of each leadership term.
 #[derive(Debug)]
 pub(crate) struct Scan {
-    from: i64,
-    to: i64,
-    session_id: i32,
+    replay: LocalReplay,
+    /// The replay's image, and the subscription that keeps it open.
+    reading: Option<Box<(Image, Subscription)>>,
     found: Vec<TermEvent>,
-    order: Order,
-    step: Step,
-}
-
-#[derive(Debug)]
-enum Step {
-    Start,
-    Subscribe(Pending<Subscription>),
-    Image(Box<Subscription>),
-    /// Reading the image. The subscription is held to keep the image open.
-    Read(Box<Image>, Box<Subscription>),
-    /// A placeholder while the step is moved out to be advanced.
-    Transition,
 }
 
 impl Scan {
     /// Creates a scan of the range from `from` to `to`.
     pub(in crate::module) fn between(from: i64, to: i64) -> Self {
         Self {
-            from,
-            to,
-            session_id: 0,
+            replay: LocalReplay::new(from, to),
+            reading: None,
             found: Vec::new(),
-            order: Order::new(Kind::Replay),
-            step: Step::Start,
         }
     }
 
@@ -62,6 +43,9 @@ impl Scan {
     }
 
     /// Advances the scan. Returns the events found, in log order, once the whole range is read.
+    ///
+    /// A replay that ends early is an error, because the unread part may hold events needed to
+    /// check the term history.
     pub(crate) fn poll(
         &mut self,
         aeron: &Aeron,
@@ -69,57 +53,24 @@ impl Scan {
         archive: &mut ArchiveLink,
         recording_id: Option<i64>,
     ) -> Result<Option<Vec<TermEvent>>, ModuleError> {
-        if !matches!(self.step, Step::Start) {
-            archive.check(&self.order)?;
+        let end = self.replay.to;
+        if self.replay.from >= end {
+            return Ok(Some(Vec::new()));
         }
-        self.step = match std::mem::replace(&mut self.step, Step::Transition) {
-            Step::Start if self.from >= self.to => return Ok(Some(Vec::new())),
-            Step::Start => match start(
-                archive,
-                context,
-                &mut self.order,
-                recording_id,
-                self.from..self.to,
-            )? {
-                Some(replay_id) => {
-                    self.session_id = session_of(replay_id);
-                    Step::Subscribe(subscribe(aeron, context, self.session_id)?.1)
-                }
-                None => Step::Start,
-            },
-            Step::Subscribe(mut pending) => match pending.poll()? {
-                Some(subscription) => Step::Image(Box::new(subscription)),
-                None => Step::Subscribe(pending),
-            },
-            Step::Image(mut subscription) => {
-                match subscription.take_image_by_session_id(self.session_id) {
-                    Some(image) => Step::Read(Box::new(image), subscription),
-                    None => Step::Image(subscription),
-                }
-            }
-            Step::Read(mut image, subscription) => {
-                if self.read(&mut image)? {
-                    return Ok(Some(std::mem::take(&mut self.found)));
-                }
-                Step::Read(image, subscription)
-            }
-            Step::Transition => Step::Transition,
+        let opened = self.replay.poll(aeron, context, archive, recording_id)?;
+        let Some((image, _)) = self.reading.as_deref_mut() else {
+            self.reading = opened.map(Box::new);
+            return Ok(None);
         };
-        Ok(None)
-    }
-
-    /// Reads fragments, and returns whether the end of the range was reached. A replay that ends
-    /// early is an error, because the unread part may hold events needed to check the term history.
-    fn read(&mut self, image: &mut Image) -> Result<bool, ModuleError> {
         let found = &mut self.found;
         image.poll_fragments(FRAGMENT_LIMIT, |fragment| {
             found.extend(first_of_term(&fragment))
         });
-        let (position, end) = (image.position(), self.to);
+        let position = image.position();
         if position < end && image.is_closed() {
             return Err(ModuleError::ReplayEnded { position, end });
         }
-        Ok(position >= end)
+        Ok((position >= end).then(|| std::mem::take(found)))
     }
 }
 

@@ -4,13 +4,9 @@ use taranis_transport::client::{ImageHandlers, Pending, Subscription};
 
 use super::{Polled, Progress, TaskNeeds};
 use crate::{
-    consensus::{
-        election::{Outcome, Source},
-        members::Member,
-    },
+    consensus::election::{Outcome, Source},
     module::{
         channels::{self, Tags},
-        context::ModuleContext,
         error::ModuleError,
     },
 };
@@ -48,11 +44,10 @@ impl SubscribeLog {
             Step::Begin => Step::Add(self.subscribe(needs)?),
             Step::Add(mut pending) => match pending.poll()? {
                 Some(subscription) => {
+                    let (log_channel, own) = (&needs.context.log_channel, needs.own);
                     let destination = match self.source {
-                        Source::Live => {
-                            channels::live_destination(&needs.context.log_channel, needs.own)?
-                        }
-                        Source::Catchup => catchup_destination(needs.context, needs.own)?,
+                        Source::Live => channels::live_destination(log_channel, own)?,
+                        Source::Catchup => channels::destination(log_channel, &own.catchup)?,
                     };
                     let pending = subscription.async_add_destination(&destination)?;
                     Step::Destination(Box::new(subscription), destination, pending)
@@ -92,19 +87,8 @@ impl SubscribeLog {
     }
 }
 
-/// Returns the destination on which this member receives a catch-up replay. Port 0 in the
-/// configured endpoint picks a free port.
-pub(crate) fn catchup_destination(
-    context: &ModuleContext,
-    own: &Member,
-) -> Result<String, ModuleError> {
-    Ok(channels::log_destination(
-        &context.log_channel,
-        &own.catchup,
-    )?)
-}
-
-/// Stores the catch-up endpoint to send to the leader. Returns `false` until its port is known.
+/// Stores the catch-up endpoint to send to the leader. Port 0 in the configured endpoint picks a
+/// free port, so this returns `false` until the port is known.
 fn resolve(needs: &mut TaskNeeds<'_>, subscription: &Subscription) -> bool {
     let Some(host) = needs.own.catchup.strip_suffix(":0") else {
         needs.log.set_catchup_endpoint(needs.own.catchup.clone());
