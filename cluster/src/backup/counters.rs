@@ -5,6 +5,8 @@ use taranis_transport::{
     counters::type_id,
 };
 
+use crate::module::monitoring::counters::{Row, VERSION, poll_all};
+
 /// The values of the backup state counter (type id 208).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum BackupState {
@@ -42,7 +44,7 @@ enum CounterKind {
 }
 
 /// The type id, label and initial value of each counter, in the order of [`CounterKind`].
-const LABELS: [(i32, &str, i64); 5] = [
+const LABELS: [Row; 5] = [
     (type_id::BACKUP_STATE, "ClusterBackup State", 0),
     (
         type_id::BACKUP_LIVE_LOG_POSITION,
@@ -71,12 +73,9 @@ pub(super) struct Counters(Vec<Counter>);
 
 impl Connecting {
     pub(super) fn new(aeron: &Aeron, cluster_id: i32) -> Result<Self, ClientError> {
-        let add = |(type_id, name, _): (i32, &str, i64)| {
-            let version = if type_id == type_id::BACKUP_ERRORS {
-                concat!(" version=", env!("CARGO_PKG_VERSION"), " commit=taranis")
-            } else {
-                ""
-            };
+        let add = |(type_id, name, _): Row| {
+            let has_version = type_id == type_id::BACKUP_ERRORS;
+            let version = if has_version { VERSION } else { "" };
             let label = format!("{name} - clusterId={cluster_id}{version}");
             aeron.async_add_counter(type_id, &cluster_id.to_le_bytes(), &label)
         };
@@ -85,21 +84,7 @@ impl Connecting {
     }
 
     pub(super) fn poll(&mut self) -> Result<Option<Counters>, ClientError> {
-        let polled = std::mem::take(&mut self.0).into_iter().map(Adding::poll);
-        self.0 = polled.collect::<Result<_, _>>()?;
-        let is_there = |adding: &Adding<Counter>| matches!(adding, Adding::Added(_));
-        if !self.0.iter().all(is_there) {
-            return Ok(None);
-        }
-        let added = self.0.drain(..).filter_map(|adding| match adding {
-            Adding::Added(counter) => Some(counter),
-            Adding::Pending(_) => None,
-        });
-        let counters: Vec<Counter> = added.collect();
-        for (counter, (.., first)) in counters.iter().zip(LABELS) {
-            counter.set(first);
-        }
-        Ok(Some(Counters(counters)))
+        Ok(poll_all(&mut self.0, &LABELS)?.map(Counters))
     }
 }
 

@@ -10,7 +10,7 @@ use taranis_archive::{
     client::{ArchiveContext, Connect, Replay},
     codecs::SourceLocation,
 };
-use taranis_runtime::clock::Now;
+use taranis_runtime::{clock::Now, retry_backoff::RetryBackoff};
 use taranis_transport::{
     client::{Aeron, ImageHandlers, Pending, Subscription},
     uri::{ChannelUri, keys},
@@ -68,12 +68,7 @@ enum Step {
     QueryStart(Box<ArchiveLink>, Request),
     /// Stopping the local recording, so that its end position can be looked up.
     Stop(Box<ArchiveLink>, i64, Request),
-    QueryLocalEnd(
-        Box<ArchiveLink>,
-        i64,
-        Request,
-        taranis_runtime::retry_backoff::RetryBackoff,
-    ),
+    QueryLocalEnd(Box<ArchiveLink>, i64, Request, RetryBackoff),
     Subscribe(Box<ArchiveLink>, Begin, Pending<Subscription>),
     Record(Box<ArchiveLink>, Box<Stream>),
     Follow(Box<ArchiveLink>, Box<Stream>),

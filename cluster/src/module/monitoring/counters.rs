@@ -84,87 +84,76 @@ enum CounterIndex {
     StandbySnapshots,
 }
 
-/// Each counter's type id, label, whether the label ends with the version, and initial value.
-const LABELS: [(i32, &str, bool, i64); 23] = [
+/// A counter's type id, label and initial value.
+pub(crate) type Row = (i32, &'static str, i64);
+
+/// The end of the label of an error counter.
+pub(crate) const VERSION: &str = concat!(" version=", env!("CARGO_PKG_VERSION"), " commit=taranis");
+
+const LABELS: [Row; 23] = [
     (
         type_id::CONSENSUS_MODULE_STATE,
         "Consensus Module state",
-        false,
         ModuleState::Init as i64,
     ),
-    (type_id::CLUSTER_NODE_ROLE, "Cluster node role", false, 0),
+    (type_id::CLUSTER_NODE_ROLE, "Cluster node role", 0),
     (
         type_id::CLUSTER_CONTROL_TOGGLE,
         "Cluster control toggle",
-        false,
         TOGGLE_INACTIVE,
     ),
-    (type_id::COMMIT_POSITION, "Cluster commit-pos:", false, 0),
+    (type_id::COMMIT_POSITION, "Cluster commit-pos:", 0),
     (
         type_id::ELECTION_STATE,
         "Cluster election state",
-        false,
         Code::Init as i64,
     ),
-    (type_id::CONSENSUS_MODULE_ERRORS, "Cluster Errors", true, 0),
+    (type_id::CONSENSUS_MODULE_ERRORS, "Cluster Errors", 0),
     (
         type_id::CLUSTER_CLIENT_TIMEOUTS,
         "Cluster timed out client count",
-        false,
         0,
     ),
-    (type_id::ELECTION_COUNT, "Cluster election count", false, 0),
-    (
-        type_id::LEADERSHIP_TERM_ID,
-        "Cluster leadership term id",
-        false,
-        0,
-    ),
+    (type_id::ELECTION_COUNT, "Cluster election count", 0),
+    (type_id::LEADERSHIP_TERM_ID, "Cluster leadership term id", 0),
     (
         type_id::NODE_CONTROL_TOGGLE,
         "Node control toggle",
-        false,
         TOGGLE_INACTIVE,
     ),
     (
         type_id::CLUSTER_MAX_CYCLE_TIME,
         "Cluster max cycle time in ns",
-        false,
         0,
     ),
     (
         type_id::CLUSTER_CYCLE_TIME_EXCEEDED,
         "Cluster work cycle time exceeded count:",
-        false,
         0,
     ),
-    (type_id::SNAPSHOT_COUNT, "Cluster snapshot count", false, 0),
+    (type_id::SNAPSHOT_COUNT, "Cluster snapshot count", 0),
     (
         type_id::SNAPSHOT_MAX_DURATION,
         "Total max snapshot duration in ns",
-        false,
         0,
     ),
     (
         type_id::SNAPSHOT_DURATION_EXCEEDED,
         "Total max snapshot duration exceeded count:",
-        false,
         0,
     ),
-    (DIFFERENCES, "Cluster services that differ", false, 0),
-    (ORDER_OUTCOME, "Cluster order outcome", false, 0),
-    (VALIDATION_OUTCOME, "Node validation outcome", false, 0),
-    (FOLLOWER_LAG, "Cluster follower lag in bytes", false, 0),
-    (Area::Commits.type_id(), "Cluster commit problem", false, 0),
-    (Area::Purges.type_id(), "Cluster purge problem", false, 0),
-    (Area::Timers.type_id(), "Cluster timer problem", false, 0),
-    (Area::Members.type_id(), "Cluster member problem", false, 0),
+    (DIFFERENCES, "Cluster services that differ", 0),
+    (ORDER_OUTCOME, "Cluster order outcome", 0),
+    (VALIDATION_OUTCOME, "Node validation outcome", 0),
+    (FOLLOWER_LAG, "Cluster follower lag in bytes", 0),
+    (Area::Commits.type_id(), "Cluster commit problem", 0),
+    (Area::Purges.type_id(), "Cluster purge problem", 0),
+    (Area::Timers.type_id(), "Cluster timer problem", 0),
+    (Area::Members.type_id(), "Cluster member problem", 0),
 ];
 
-/// The type id, label, version flag and initial value of the counter that is added after those of
-/// `LABELS` if standby snapshots are accepted.
-const STANDBY_SNAPSHOTS: (i32, &str, bool, i64) =
-    (232, "Cluster standby snapshots received", false, 0);
+/// The counter that is added after those of `LABELS` if standby snapshots are accepted.
+const STANDBY_SNAPSHOTS: Row = (232, "Cluster standby snapshots received", 0);
 
 /// The module's counters while the driver is adding them.
 #[derive(Debug)]
@@ -180,9 +169,9 @@ impl Connecting {
         if is_there {
             return Err(ModuleError::Existing { cluster_id });
         }
-        let version = concat!(" version=", env!("CARGO_PKG_VERSION"), " commit=taranis");
-        let add = |(type_id, name, has_version, _): (i32, &str, bool, i64)| {
-            let version = if has_version { version } else { "" };
+        let add = |(type_id, name, _): Row| {
+            let has_version = type_id == type_id::CONSENSUS_MODULE_ERRORS;
+            let version = if has_version { VERSION } else { "" };
             let threshold = match type_id {
                 type_id::CLUSTER_CYCLE_TIME_EXCEEDED => Some(context.cycle_threshold),
                 type_id::SNAPSHOT_DURATION_EXCEEDED => Some(context.total_snapshot_threshold),
@@ -207,27 +196,12 @@ impl Connecting {
     }
 
     pub(crate) fn poll(
-        self,
+        mut self,
         context: &ModuleContext,
     ) -> Result<Result<ModuleCounters, Self>, ModuleError> {
-        let polled: Result<Vec<_>, ClientError> = self.0.into_iter().map(Adding::poll).collect();
-        let polled = polled?;
-        if polled
-            .iter()
-            .any(|adding| matches!(adding, Adding::Pending(_)))
-        {
-            return Ok(Err(Self(polled)));
-        }
-        let counters: Vec<Counter> = polled
-            .into_iter()
-            .filter_map(|adding| match adding {
-                Adding::Added(counter) => Some(counter),
-                Adding::Pending(_) => None,
-            })
-            .collect();
-        for (counter, (.., first)) in counters.iter().zip(LABELS) {
-            counter.set(first);
-        }
+        let Some(counters) = poll_all(&mut self.0, &LABELS)? else {
+            return Ok(Err(self));
+        };
         Ok(Ok(ModuleCounters {
             counters,
             commit: 0,
@@ -237,6 +211,28 @@ impl Connecting {
             snapshot_threshold_ns: context.total_snapshot_threshold.0,
         }))
     }
+}
+
+/// Polls the counters that are being added. Once all are there, takes them and gives them the
+/// initial values in `rows`.
+pub(crate) fn poll_all(
+    adding: &mut Vec<Adding<Counter>>,
+    rows: &[Row],
+) -> Result<Option<Vec<Counter>>, ClientError> {
+    let polled = std::mem::take(adding).into_iter().map(Adding::poll);
+    *adding = polled.collect::<Result<_, _>>()?;
+    if adding.iter().any(|it| matches!(it, Adding::Pending(_))) {
+        return Ok(None);
+    }
+    let added = adding.drain(..).filter_map(|it| match it {
+        Adding::Added(counter) => Some(counter),
+        Adding::Pending(_) => None,
+    });
+    let counters: Vec<Counter> = added.collect();
+    for (counter, (.., first)) in counters.iter().zip(rows) {
+        counter.set(*first);
+    }
+    Ok(Some(counters))
 }
 
 impl ModuleCounters {
