@@ -1,6 +1,7 @@
-//! Decides which faults are only warnings: clients' mistakes, and events that need no operator.
+//! Decides which faults stop the node, and which are only warnings: clients' mistakes, and events
+//! that need no operator.
 //!
-//! Their entries in the error log begin with `WARN - `, as those of Aeron's category `WARN` do.
+//! Warnings in the error log begin with `WARN - `, as those of Aeron's category `WARN` do.
 
 use std::fmt::Display;
 
@@ -9,6 +10,17 @@ pub(crate) use taranis_runtime::mem::error_log::WARNING_PREFIX;
 use super::{ModuleError, sessions::SessionFault};
 
 impl ModuleError {
+    /// Returns whether the error must stop the node, because a retry would fail in the same way.
+    pub(super) const fn ends_node(&self) -> bool {
+        matches!(
+            self,
+            Self::AckOutOfSequence { .. }
+                | Self::ServiceTwice { .. }
+                | Self::PendingMessagesFull { .. }
+                | Self::ServiceDiffers { stops: true, .. }
+        )
+    }
+
     /// Returns the text of this fault for the error log.
     pub(super) fn log_entry(&self) -> String {
         let is_warning = matches!(

@@ -560,19 +560,6 @@ pub enum ModuleError {
     Fatal(#[from] Fatal),
 }
 
-impl ModuleError {
-    /// Returns whether the error must stop the node, because a retry would fail in the same way.
-    pub(super) const fn ends_node(&self) -> bool {
-        matches!(
-            self,
-            Self::AckOutOfSequence { .. }
-                | Self::ServiceTwice { .. }
-                | Self::PendingMessagesFull { .. }
-                | Self::ServiceDiffers { stops: true, .. }
-        )
-    }
-}
-
 impl From<StorageError> for ModuleError {
     fn from(error: StorageError) -> Self {
         match error {
