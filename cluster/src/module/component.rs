@@ -144,6 +144,18 @@ macro_rules! needs {
 }
 pub(crate) use needs;
 
+/// Creates a component when its member starts. A component that implements `Default` starts with
+/// that value.
+pub(crate) trait Create: Component {
+    fn new(needs: &mut Self::Needs<'_>) -> Self;
+}
+
+impl<C: Component + Default> Create for C {
+    fn new(_: &mut C::Needs<'_>) -> Self {
+        Self::default()
+    }
+}
+
 /// One concern of the consensus module. List it in [`components`](super::components).
 ///
 /// An error from any method stops the node. Report other errors with [`Faults::report`].
@@ -153,8 +165,6 @@ pub(crate) trait Component: Sized {
 
     /// Whether the component is still polled after a snapshot install has replaced the files.
     const OUTLIVES_FILES: bool = false;
-
-    fn new(needs: &mut Self::Needs<'_>) -> Self;
 
     /// Returns when the component must be polled, on the member's clock. It is asked before and after
     /// each duty cycle.

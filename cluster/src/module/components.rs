@@ -7,7 +7,7 @@
 use taranis_runtime::{__private::Schedule, clock::Now};
 
 use super::{
-    component::{Component, Due, Resources},
+    component::{Component, Create, Due, Resources},
     control::Activity,
     error::ModuleError,
     events::Event,
@@ -63,7 +63,7 @@ macro_rules! components {
         impl Components {
             pub(crate) fn new(all: &mut Resources) -> Self {
                 Self {
-                    $($name: <$type as Component>::new(&mut (&mut *all).into()),)+
+                    $($name: <$type as Create>::new(&mut (&mut *all).into()),)+
                 }
             }
 

@@ -26,15 +26,11 @@ needs! {
 }
 
 /// The component that answers membership queries with the members and their positions.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct ToolQueries;
 
 impl Component for ToolQueries {
     type Needs<'a> = ToolQueriesNeeds<'a>;
-
-    fn new(_: &mut ToolQueriesNeeds<'_>) -> Self {
-        Self
-    }
 
     fn due(&self, needs: &ToolQueriesNeeds<'_>) -> Due {
         Due::busy_if(needs.services.has_queries())

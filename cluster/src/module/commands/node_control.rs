@@ -61,10 +61,6 @@ pub(crate) struct Validation {
 impl Component for Validation {
     type Needs<'a> = ValidationNeeds<'a>;
 
-    fn new(_: &mut ValidationNeeds<'_>) -> Self {
-        Self::default()
-    }
-
     fn due(&self, _: &ValidationNeeds<'_>) -> Due {
         Due::busy_if(self.sets.is_some())
     }

@@ -162,10 +162,6 @@ impl Termination {
 impl Component for Terminator {
     type Needs<'a> = TerminatorNeeds<'a>;
 
-    fn new(_: &mut TerminatorNeeds<'_>) -> Self {
-        Self::default()
-    }
-
     fn due(&self, _: &TerminatorNeeds<'_>) -> Due {
         Due::busy_if(self.0.is_some())
     }

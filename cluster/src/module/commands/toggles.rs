@@ -9,7 +9,7 @@ use super::outcome::{OrderOutcome, PendingCommand};
 use crate::{
     consensus::codecs::{ClusterAction, log::ClusterActionRequest},
     module::{
-        component::{Component, Due, needs},
+        component::{Component, Create, Due, needs},
         control::Activity,
         error::ModuleError,
         events::Event,
@@ -72,9 +72,7 @@ pub(crate) struct Commands {
     last_snapshot: (i64, i64),
 }
 
-impl Component for Commands {
-    type Needs<'a> = CommandsNeeds<'a>;
-
+impl Create for Commands {
     fn new(needs: &mut CommandsNeeds<'_>) -> Self {
         Self {
             ordered: None,
@@ -82,6 +80,10 @@ impl Component for Commands {
             last_snapshot: (needs.log.applied(), needs.now.mono_ns),
         }
     }
+}
+
+impl Component for Commands {
+    type Needs<'a> = CommandsNeeds<'a>;
 
     /// `has_input` sees that a scheduled snapshot is due at the next slow tick at the latest.
     fn due(&self, _: &CommandsNeeds<'_>) -> Due {

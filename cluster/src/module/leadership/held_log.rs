@@ -29,10 +29,6 @@ pub(crate) struct HeldLog(Option<(i64, i64)>);
 impl Component for HeldLog {
     type Needs<'a> = HeldLogNeeds<'a>;
 
-    fn new(_: &mut HeldLogNeeds<'_>) -> Self {
-        Self::default()
-    }
-
     fn due(&self, _: &HeldLogNeeds<'_>) -> Due {
         Due::Periodic
     }

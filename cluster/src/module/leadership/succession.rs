@@ -22,10 +22,6 @@ pub(crate) struct Succession(Option<i64>);
 impl Component for Succession {
     type Needs<'a> = SuccessionNeeds<'a>;
 
-    fn new(_: &mut SuccessionNeeds<'_>) -> Self {
-        Self::default()
-    }
-
     fn due(&self, _: &SuccessionNeeds<'_>) -> Due {
         Due::busy_if(self.0.is_some())
     }

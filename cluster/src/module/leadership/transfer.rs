@@ -106,10 +106,6 @@ impl Transfer {
 impl Component for Transfers {
     type Needs<'a> = TransfersNeeds<'a>;
 
-    fn new(_: &mut TransfersNeeds<'_>) -> Self {
-        Self::default()
-    }
-
     fn due(&self, _: &TransfersNeeds<'_>) -> Due {
         Due::busy_if(self.0.is_some())
     }

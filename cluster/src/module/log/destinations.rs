@@ -88,9 +88,7 @@ impl Destinations {
         let is_removing = self.0.iter().any(|destination| !destination.is_wanted);
         for destination in &mut self.0 {
             let is_there = !is_removing && is_there(destination.member);
-            if let Err(error) = destination.poll(publication, now_ns, is_there) {
-                faults.report(error);
-            }
+            faults.check(destination.poll(publication, now_ns, is_there));
         }
         self.0
             .retain(|it| it.is_wanted || !matches!(it.state, State::Missing(_)));
@@ -144,16 +142,13 @@ impl Destination {
             State::Missing(_) | State::Added => return Ok(()),
         };
         match answer {
-            Ok(state) => {
-                if let Some(state) = state {
-                    self.state = state;
-                }
-                Ok(())
-            }
+            Ok(Some(state)) => self.state = state,
+            Ok(None) => {}
             Err(error) => {
                 self.state = State::Missing(Retry::after(requested_ns, now_ns));
-                Err(error.into())
+                return Err(error.into());
             }
         }
+        Ok(())
     }
 }

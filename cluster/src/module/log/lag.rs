@@ -35,7 +35,10 @@ struct Lag {
     /// Whether the follower has needed more than a heartbeat interval to record its latest `goal`.
     is_late: bool,
     gap: Option<Gap>,
+    /// The committed bytes that the follower lacks, or 0 if it keeps up. It keeps up if it records
+    /// each commit position within a heartbeat interval, and is at most half a term buffer behind.
     bytes: i64,
+    /// Whether the live log will not deliver what the follower needs next.
     is_overrun: bool,
 }
 
@@ -85,17 +88,6 @@ impl Lag {
         });
         self.is_overrun = self.gap.is_some_and(|gap| now_ns >= gap.deadline_ns);
     }
-
-    /// The committed bytes that the follower lacks, or 0 if it keeps up. It keeps up if it records
-    /// each commit position within a heartbeat interval, and is at most half a term buffer behind.
-    const fn bytes(&self) -> i64 {
-        self.bytes
-    }
-
-    /// Whether the live log will not deliver what the follower needs next.
-    const fn is_overrun(&self) -> bool {
-        self.is_overrun
-    }
 }
 
 needs! {
@@ -112,10 +104,6 @@ pub(crate) struct LagWatch(Lag);
 impl Component for LagWatch {
     type Needs<'a> = LagWatchNeeds<'a>;
 
-    fn new(_: &mut LagWatchNeeds<'_>) -> Self {
-        Self::default()
-    }
-
     fn due(&self, needs: &LagWatchNeeds<'_>) -> Due {
         let common = needs.election.common();
         let is_behind = needs.election.following().is_some() && common.notified > common.commit();
@@ -130,7 +118,7 @@ impl Component for LagWatch {
         let (lag, election) = (&mut self.0, needs.election);
         if election.state().follows_live_log() {
             // Finding the slowest service scans all counters, so do it only if this follower lags.
-            let slowest = (lag.bytes() > 0)
+            let slowest = (lag.bytes > 0)
                 .then(|| needs.services.slowest(needs.log))
                 .flatten();
             if let Some(at) =
@@ -140,13 +128,13 @@ impl Component for LagWatch {
                 lag.update(at, needs.now.mono_ns, interval_ns);
             }
             // A standby reads a replay, which never skips data.
-            let is_overrun = lag.is_overrun() && !election.common().is_standby();
+            let is_overrun = lag.is_overrun && !election.common().is_standby();
             if needs.log.set_overrun(is_overrun) {
-                let (member, missing) = (needs.own.id, lag.bytes());
+                let (member, missing) = (needs.own.id, lag.bytes);
                 tracing::info!(member, missing, "the live log has overrun this follower");
             }
         }
-        needs.counters.set_lag(lag.bytes());
+        needs.counters.set_lag(lag.bytes);
         Ok(0)
     }
 
@@ -198,7 +186,7 @@ mod tests {
         let mut lag = Lag::default();
         for ms in (0..5_000).step_by(10) {
             look(&mut lag, ms, ms * 32, (ms + 100) * 32, false);
-            assert_eq!((lag.bytes(), lag.is_overrun()), (0, false), "{ms}");
+            assert_eq!((lag.bytes, lag.is_overrun), (0, false), "{ms}");
         }
     }
 
@@ -207,7 +195,7 @@ mod tests {
         let mut lag = Lag::default();
         for ms in (0..5_000).step_by(10) {
             look(&mut lag, ms, ms * 32, (ms + 500) * 32, false);
-            assert_eq!((lag.bytes() > 0, lag.is_overrun()), (ms >= 200, false));
+            assert_eq!((lag.bytes > 0, lag.is_overrun), (ms >= 200, false));
         }
     }
 
@@ -216,7 +204,7 @@ mod tests {
         let mut lag = Lag::default();
         for ms in [0, 100, 60_000] {
             look(&mut lag, ms, 0, 3 * TERM, true);
-            assert_eq!((lag.bytes(), lag.is_overrun()), (3 * TERM, false));
+            assert_eq!((lag.bytes, lag.is_overrun), (3 * TERM, false));
         }
     }
 
@@ -232,7 +220,7 @@ mod tests {
             (700, 32, TERM, true),
         ] {
             look(&mut lag, ms, recorded, committed, false);
-            assert_eq!(lag.is_overrun(), is_overrun, "{ms}");
+            assert_eq!(lag.is_overrun, is_overrun, "{ms}");
         }
     }
 }

@@ -20,15 +20,11 @@ needs! {
 }
 
 /// The component that applies the live log of a follower, or a replay.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct LogReader;
 
 impl Component for LogReader {
     type Needs<'a> = LogReaderNeeds<'a>;
-
-    fn new(_: &mut LogReaderNeeds<'_>) -> Self {
-        Self
-    }
 
     fn due(&self, _: &LogReaderNeeds<'_>) -> Due {
         Due::Idle

@@ -9,7 +9,7 @@ use crate::{
     consensus::election::Input,
     module::{
         commands::outcome::OrderOutcome,
-        component::{Component, Due, needs},
+        component::{Component, Create, Due, needs},
         error::ModuleError,
         events::Event,
         monitoring::{
@@ -39,9 +39,7 @@ pub(crate) struct LogRetention {
     alarm: Alarm,
 }
 
-impl Component for LogRetention {
-    type Needs<'a> = LogRetentionNeeds<'a>;
-
+impl Create for LogRetention {
     fn new(needs: &mut LogRetentionNeeds<'_>) -> Self {
         Self {
             retention: Retention::new(),
@@ -52,6 +50,10 @@ impl Component for LogRetention {
             alarm: Alarm::new(Area::Purges, needs.own.id),
         }
     }
+}
+
+impl Component for LogRetention {
+    type Needs<'a> = LogRetentionNeeds<'a>;
 
     fn due(&self, _: &LogRetentionNeeds<'_>) -> Due {
         let is_idle = self.retention.is_idle();

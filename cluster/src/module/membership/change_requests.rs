@@ -57,10 +57,6 @@ pub(crate) struct ChangeRequests {
 impl Component for ChangeRequests {
     type Needs<'a> = ChangeRequestsNeeds<'a>;
 
-    fn new(_: &mut ChangeRequestsNeeds<'_>) -> Self {
-        Self::default()
-    }
-
     fn due(&self, needs: &ChangeRequestsNeeds<'_>) -> Due {
         Due::busy_if(needs.services.has_change_request())
     }

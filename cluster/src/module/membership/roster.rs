@@ -14,7 +14,7 @@ use crate::{
         roster::{Action, Roster, Sender, View},
     },
     module::{
-        component::{Component, Due, needs},
+        component::{Component, Create, Due, needs},
         control::{Activity, Control},
         election_state::Election,
         error::ModuleError,
@@ -58,7 +58,7 @@ needs! {
 }
 
 /// The component that carries out the membership's actions.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct RosterKeeper {
     view: View,
     /// The text form of the roster in force.
@@ -88,14 +88,20 @@ pub(crate) fn observe(view: &mut View, election: &Election, control: &Control, n
     );
 }
 
-impl Component for RosterKeeper {
-    type Needs<'a> = RosterKeeperNeeds<'a>;
-
+impl Create for RosterKeeper {
     fn new(needs: &mut RosterKeeperNeeds<'_>) -> Self {
-        let mut keeper = Self::default();
+        let mut keeper = Self {
+            view: View::default(),
+            text: String::new(),
+            notices: LogLimiter::default(),
+        };
         keeper.perform_all(needs);
         keeper
     }
+}
+
+impl Component for RosterKeeper {
+    type Needs<'a> = RosterKeeperNeeds<'a>;
 
     fn due(&self, needs: &RosterKeeperNeeds<'_>) -> Due {
         let Some(membership) = needs.membership.as_deref() else {

@@ -15,7 +15,7 @@ use crate::{
     NOTICE,
     consensus::election::{Code, Following},
     module::{
-        component::{Component, Due, needs},
+        component::{Component, Create, Due, needs},
         error::ModuleError,
         leadership::held_log::blocking_service,
     },
@@ -43,9 +43,7 @@ pub(crate) struct CommitWatch {
     leaderless_ns: Option<i64>,
 }
 
-impl Component for CommitWatch {
-    type Needs<'a> = CommitWatchNeeds<'a>;
-
+impl Create for CommitWatch {
     fn new(needs: &mut CommitWatchNeeds<'_>) -> Self {
         Self {
             alarm: Alarm::new(Area::Commits, needs.own.id),
@@ -54,6 +52,10 @@ impl Component for CommitWatch {
             leaderless_ns: None,
         }
     }
+}
+
+impl Component for CommitWatch {
+    type Needs<'a> = CommitWatchNeeds<'a>;
 
     fn due(&self, _: &CommitWatchNeeds<'_>) -> Due {
         Due::Periodic

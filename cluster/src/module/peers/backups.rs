@@ -39,7 +39,7 @@ needs! {
 }
 
 /// The component that answers the requests of members, backup nodes and standby nodes.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct BackupQueries;
 
 /// A response to an authentication challenge.
@@ -63,10 +63,6 @@ struct BackupView<'a> {
 
 impl Component for BackupQueries {
     type Needs<'a> = BackupQueriesNeeds<'a>;
-
-    fn new(_: &mut BackupQueriesNeeds<'_>) -> Self {
-        Self
-    }
 
     fn due(&self, needs: &BackupQueriesNeeds<'_>) -> Due {
         if needs.sessions.has_node_requests() {

@@ -3,7 +3,7 @@
 
 use super::duplicates::DuplicateWatch;
 use crate::module::{
-    component::{Component, Due, needs},
+    component::{Component, Create, Due, needs},
     error::ModuleError,
     events::Event,
     wake,
@@ -20,12 +20,14 @@ needs! {
 #[derive(Debug)]
 pub(crate) struct Connections(DuplicateWatch);
 
-impl Component for Connections {
-    type Needs<'a> = ConnectionsNeeds<'a>;
-
+impl Create for Connections {
     fn new(needs: &mut ConnectionsNeeds<'_>) -> Self {
         Self(DuplicateWatch::new(needs.own.id))
     }
+}
+
+impl Component for Connections {
+    type Needs<'a> = ConnectionsNeeds<'a>;
 
     fn due(&self, needs: &ConnectionsNeeds<'_>) -> Due {
         let is_there = |member| needs.election.is_heard(member, needs.now.mono_ns);

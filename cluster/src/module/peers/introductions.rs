@@ -7,7 +7,7 @@ use crate::{
         roster::{Membership, Standing},
     },
     module::{
-        component::{Component, Due, needs},
+        component::{Component, Create, Due, needs},
         error::ModuleError,
     },
 };
@@ -28,9 +28,7 @@ pub(crate) struct Introductions {
     due_ns: i64,
 }
 
-impl Component for Introductions {
-    type Needs<'a> = IntroductionsNeeds<'a>;
-
+impl Create for Introductions {
     fn new(needs: &mut IntroductionsNeeds<'_>) -> Self {
         needs
             .peers
@@ -42,6 +40,10 @@ impl Component for Introductions {
             due_ns: i64::MIN,
         }
     }
+}
+
+impl Component for Introductions {
+    type Needs<'a> = IntroductionsNeeds<'a>;
 
     fn due(&self, needs: &IntroductionsNeeds<'_>) -> Due {
         if self.is_storing || needs.peers.identity.is_awaited() {

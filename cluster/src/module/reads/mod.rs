@@ -37,7 +37,7 @@ impl<'a> ReadsNeeds<'a> {
 }
 
 /// The component that takes queries to the services. It has no state until the first read.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Reads(Option<Box<Pipeline>>);
 
 impl Reads {
@@ -52,10 +52,6 @@ impl Reads {
 
 impl Component for Reads {
     type Needs<'a> = ReadsNeeds<'a>;
-
-    fn new(_: &mut ReadsNeeds<'_>) -> Self {
-        Self(None)
-    }
 
     #[inline]
     fn due(&self, needs: &ReadsNeeds<'_>) -> Due {

@@ -91,7 +91,14 @@ impl ServiceMessages {
     ) -> Result<(), ModuleError> {
         let id = self.next_id;
         self.next_id = id.wrapping_add(1);
-        if id <= self.log_id || self.buffer.push(leadership_term_id, payload, self.max) {
+        if id <= self.log_id {
+            return Ok(());
+        }
+        self.push(leadership_term_id, payload)
+    }
+
+    fn push(&mut self, leadership_term_id: i64, payload: &[u8]) -> Result<(), ModuleError> {
+        if self.buffer.push(leadership_term_id, payload, self.max) {
             return Ok(());
         }
         Err(ModuleError::PendingMessagesFull {
@@ -234,17 +241,7 @@ impl ServiceMessages {
         if id != expected {
             return Err(self.wrong("id", id, expected));
         }
-        if self
-            .buffer
-            .push(leadership_term_id, message.payload, self.max)
-        {
-            return Ok(());
-        }
-        Err(ModuleError::PendingMessagesFull {
-            service_id: self.service_id,
-            messages: self.buffer.len(),
-            max: self.max,
-        })
+        self.push(leadership_term_id, message.payload)
     }
 
     /// Checks that all pending messages of a snapshot have been loaded.

@@ -15,7 +15,7 @@ needs! {
 }
 
 /// The component that appends the services' requests.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct ServiceAppends;
 
 impl ServiceAppendsNeeds<'_> {
@@ -27,10 +27,6 @@ impl ServiceAppendsNeeds<'_> {
 
 impl Component for ServiceAppends {
     type Needs<'a> = ServiceAppendsNeeds<'a>;
-
-    fn new(_: &mut ServiceAppendsNeeds<'_>) -> Self {
-        Self
-    }
 
     /// While the cluster clock runs at half speed, the wait ends early and is computed again.
     fn due(&self, needs: &ServiceAppendsNeeds<'_>) -> Due {

@@ -63,8 +63,7 @@ impl ServiceWait {
 
     /// Returns the step, its log position and the milliseconds waited, if a report is due.
     pub(crate) fn check(&mut self, now_ns: i64, patience_ns: i64) -> Option<(Step, i64, i64)> {
-        let place = self.current.take();
-        let Some(place) = place else {
+        let Some(place) = self.current.take() else {
             self.since = None;
             return None;
         };

@@ -13,15 +13,11 @@ needs! {
 }
 
 /// The component that passes the services' close requests to the session table.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct ServiceClosings;
 
 impl Component for ServiceClosings {
     type Needs<'a> = ServiceClosingsNeeds<'a>;
-
-    fn new(_: &mut ServiceClosingsNeeds<'_>) -> Self {
-        Self
-    }
 
     fn due(&self, needs: &ServiceClosingsNeeds<'_>) -> Due {
         Due::busy_if(needs.services.has_closings())

@@ -198,61 +198,51 @@ impl Services {
 
     /// Receives and handles messages from services, and returns the work count.
     pub(crate) fn poll(&mut self, requests: &mut ServiceRequests, faults: &mut Faults) -> usize {
-        let Self {
-            subscription,
-            acks,
-            kept,
-            closings,
-            queries,
-            change_request,
-            digests,
-            failures,
-            ..
-        } = self;
+        let subscription = &mut self.subscription;
         let polled = subscription.controlled_poll(FRAGMENT_LIMIT, |message| {
             match FromService::decode(message.payload) {
                 Ok(FromService::ServiceAck(ack)) => {
                     if let Some(trailer) = message.payload.get(ack.encoded_len()..)
                         && let Ok(failure) = ServiceFailure::decode(trailer)
                     {
-                        keep_failure(failures, &failure);
+                        keep_failure(&mut self.failures, &failure);
                     }
-                    if let Err(error) = acks.queue(ack) {
-                        faults.report(error);
-                    }
+                    faults.check(self.acks.queue(ack));
                     return Action::Break;
                 }
                 Ok(FromService::CloseSession(close)) => {
-                    closings.push_back(close.cluster_session_id);
+                    self.closings.push_back(close.cluster_session_id);
                 }
                 // A query that does not fit is dropped, and the tool asks again.
-                Ok(FromService::ClusterMembersQuery(query)) if queries.len() < QUERIES_MAX => {
-                    queries.push_back(query);
+                Ok(FromService::ClusterMembersQuery(query)) if self.queries.len() < QUERIES_MAX => {
+                    self.queries.push_back(query);
                 }
-                Ok(FromService::ChangeRequest(it)) => *change_request = Some(Request::of(&it)),
+                Ok(FromService::ChangeRequest(it)) => self.change_request = Some(Request::of(&it)),
                 Ok(FromService::ScheduleTimer(timer)) => {
-                    if let Some(kept) = kept {
+                    if let Some(kept) = &mut self.kept {
                         kept.on_schedule(&timer, message.payload);
                     }
                     faults.check(requests.on_schedule(&timer, message.payload));
                 }
                 Ok(FromService::CancelTimer(timer)) => {
-                    if let Some(kept) = kept {
+                    if let Some(kept) = &mut self.kept {
                         kept.on_cancel(&timer, message.payload);
                     }
                     requests.on_cancel(timer);
                 }
                 Ok(FromService::SessionMessage(message)) => {
-                    if let Some(kept) = kept {
-                        kept.on_message(&message, acks);
+                    if let Some(kept) = &mut self.kept {
+                        kept.on_message(&message, &self.acks);
                     }
                     faults.check(requests.on_message(&message));
                 }
-                Ok(FromService::ServiceDigest(digest)) if digests.len() < DIGESTS_MAX => {
-                    digests.push_back(digest);
+                Ok(FromService::ServiceDigest(digest)) if self.digests.len() < DIGESTS_MAX => {
+                    self.digests.push_back(digest);
                 }
-                Ok(FromService::ServiceFailure(failure)) => keep_failure(failures, &failure),
-                Ok(FromService::SnapshotMarker(marker)) => acks.on_begun(&marker),
+                Ok(FromService::ServiceFailure(failure)) => {
+                    keep_failure(&mut self.failures, &failure)
+                }
+                Ok(FromService::SnapshotMarker(marker)) => self.acks.on_begun(&marker),
                 Ok(
                     FromService::ClusterMembersQuery(_)
                     | FromService::ServiceDigest(_)
@@ -486,13 +476,6 @@ impl Services {
                 waited_ms,
             }),
         }
-    }
-
-    /// Returns how many subscribers the latest announced log must have for all services to have
-    /// reached it. Services that have read it to its end have already unsubscribed.
-    pub(super) fn remaining_readers(&self, readers: &[i64]) -> usize {
-        self.acks
-            .remaining_readers(|client_id| readers.contains(&client_id))
     }
 
     /// Fails if a service that had started is gone.

@@ -94,7 +94,9 @@ impl Replays {
             let unread = replay.unread.as_ref();
             let is_awaited = self.awaited == Some(replay.session_id)
                 && unread.is_some_and(|reading| !reading.image.is_closed());
-            is_read && (!is_awaited || readers.len() > services.remaining_readers(&readers))
+            // Services that have read the replay to its end have already unsubscribed.
+            let reads = |client_id: i64| readers.contains(&client_id);
+            is_read && (!is_awaited || readers.len() > services.acks().remaining_readers(reads))
         })
     }
 }

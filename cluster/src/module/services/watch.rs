@@ -18,15 +18,11 @@ needs! {
 }
 
 /// The component that stops the node if a service is gone or stuck.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct ServiceWatch;
 
 impl Component for ServiceWatch {
     type Needs<'a> = ServiceWatchNeeds<'a>;
-
-    fn new(_: &mut ServiceWatchNeeds<'_>) -> Self {
-        Self
-    }
 
     fn due(&self, _: &ServiceWatchNeeds<'_>) -> Due {
         Due::Periodic

@@ -92,7 +92,10 @@ impl Egress {
                     return Ok(Progress::Added);
                 }
                 Ok(None) | Err(ClientError::Busy { .. }) => {}
-                Err(error) => return self.give_up(error),
+                Err(error) => {
+                    self.disconnect();
+                    return Err(error);
+                }
             }
         }
         Ok(match &self.state {
@@ -139,11 +142,6 @@ impl Egress {
     /// Closes the publication and the counter.
     pub(super) fn disconnect(&mut self) {
         *self = Self::default();
-    }
-
-    fn give_up(&mut self, error: ClientError) -> Result<Progress, ClientError> {
-        self.disconnect();
-        Err(error)
     }
 
     fn poll_counter(&mut self, id: i64) {

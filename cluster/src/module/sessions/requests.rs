@@ -74,6 +74,7 @@ impl Sessions {
         time: Time,
     ) -> Action {
         let taken = IngressPosition::from(&fragment.header);
+        let is_leader = matches!(role, SessionRole::Leader(_));
         let message = match FromClient::decode(fragment.payload) {
             Ok(message) => message,
             Err(malformed) => {
@@ -85,15 +86,10 @@ impl Sessions {
             (FromClient::SessionMessage(message), SessionRole::Leader(log)) => {
                 return self.on_message(&message, (image, taken), (log, time));
             }
-            (FromClient::SessionConnectRequest(request), role) => {
-                self.on_connect(
-                    &request,
-                    image,
-                    (matches!(role, SessionRole::Leader(_)), time),
-                );
+            (FromClient::SessionConnectRequest(request), _) => {
+                self.on_connect(&request, image, (is_leader, time));
             }
-            (FromClient::Query(query), role) => {
-                let is_leader = matches!(role, SessionRole::Leader(_));
+            (FromClient::Query(query), _) => {
                 return self
                     .queries
                     .on_query(&mut self.open, &query, image, is_leader, time);

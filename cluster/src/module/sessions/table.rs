@@ -276,17 +276,12 @@ impl Sessions {
         let reason = CloseReason::ServiceAction;
         self.upkeep.close(session, reason);
         if let SessionRole::Leader(log) = role {
+            let close = Close {
+                id: cluster_session_id,
+                reason,
+            };
             let (open, messenger) = (&mut self.open, &mut self.messenger);
-            self.upkeep.append_close(
-                Close {
-                    id: cluster_session_id,
-                    reason,
-                },
-                open,
-                messenger,
-                log,
-                time,
-            );
+            self.upkeep.append_close(close, open, messenger, log, time);
         }
     }
 

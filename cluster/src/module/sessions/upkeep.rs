@@ -16,7 +16,7 @@ needs! {
 }
 
 /// The component that opens sessions, times them out, and sends their clients' events.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Clients {
     /// The time since which this leader has not polled the ingress, for example for a snapshot.
     paused_ns: Option<i64>,
@@ -34,10 +34,6 @@ impl ClientsNeeds<'_> {
 
 impl Component for Clients {
     type Needs<'a> = ClientsNeeds<'a>;
-
-    fn new(_: &mut ClientsNeeds<'_>) -> Self {
-        Self { paused_ns: None }
-    }
 
     fn due(&self, needs: &ClientsNeeds<'_>) -> Due {
         let (sessions, may_append) = (&*needs.sessions, needs.may_append());

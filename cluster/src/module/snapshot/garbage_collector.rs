@@ -28,10 +28,6 @@ impl Component for Collector {
 
     const OUTLIVES_FILES: bool = true;
 
-    fn new(_: &mut CollectorNeeds<'_>) -> Self {
-        Self::default()
-    }
-
     /// Recordings that are in use, or whose deletion is backing off, wait for the slow ticks.
     fn due(&self, needs: &CollectorNeeds<'_>) -> Due {
         let garbage = &*needs.garbage;

@@ -20,7 +20,7 @@ use crate::{
         snapshot::{MODULE_STREAM, SERVICE_STREAM},
     },
     module::{
-        component::{Component, Due, needs},
+        component::{Component, Create, Due, needs},
         control::Activity,
         error::ModuleError,
     },
@@ -52,9 +52,7 @@ pub(crate) struct OrphanSearch {
     services: ServiceRecordings,
 }
 
-impl Component for OrphanSearch {
-    type Needs<'a> = OrphanSearchNeeds<'a>;
-
+impl Create for OrphanSearch {
     fn new(needs: &mut OrphanSearchNeeds<'_>) -> Self {
         needs.control.set(Activity::OrphanSearch, true);
         let context = needs.context;
@@ -70,6 +68,10 @@ impl Component for OrphanSearch {
             services: ServiceRecordings::default(),
         }
     }
+}
+
+impl Component for OrphanSearch {
+    type Needs<'a> = OrphanSearchNeeds<'a>;
 
     fn due(&self, needs: &OrphanSearchNeeds<'_>) -> Due {
         let is_taking = needs.control.has(Activity::Snapshot);

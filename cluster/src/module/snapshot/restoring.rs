@@ -123,9 +123,9 @@ impl SnapshotLoader {
         loop {
             match replay.next(now)? {
                 Next::Nothing => return Ok(false),
-                Next::End if part.service_id == NO_SERVICE => {
-                    check_end(&self.pieces, part.recording_id)?;
-                    return Ok(true);
+                Next::End if part.service_id == NO_SERVICE && !has_ended(&self.pieces) => {
+                    let recording_id = part.recording_id;
+                    return Err(SnapshotError::Ended { recording_id });
                 }
                 Next::End => return Ok(true),
                 Next::Piece if part.service_id == NO_SERVICE => {
@@ -146,10 +146,7 @@ fn take(
     log_position: i64,
 ) -> Result<(), SnapshotError> {
     let recording_id = expected.recording_id;
-    if pieces
-        .last()
-        .is_some_and(|last| mark_of(last) == Some(SnapshotMark::End))
-    {
+    if has_ended(pieces) {
         return Ok(());
     }
     let decoded = SnapshotRecord::decode(piece);
@@ -183,12 +180,8 @@ fn take(
     Ok(())
 }
 
-fn check_end(pieces: &[Vec<u8>], recording_id: i64) -> Result<(), SnapshotError> {
-    let last = pieces.last().and_then(|piece| mark_of(piece));
-    if last == Some(SnapshotMark::End) {
-        return Ok(());
-    }
-    Err(SnapshotError::Ended { recording_id })
+fn has_ended(pieces: &[Vec<u8>]) -> bool {
+    pieces.last().and_then(|piece| mark_of(piece)) == Some(SnapshotMark::End)
 }
 
 fn mark_of(piece: &[u8]) -> Option<SnapshotMark> {

@@ -30,10 +30,6 @@ pub(crate) struct Snapshots {
 impl Component for Snapshots {
     type Needs<'a> = SnapshotsNeeds<'a>;
 
-    fn new(_: &mut SnapshotsNeeds<'_>) -> Self {
-        Self::default()
-    }
-
     fn due(&self, _: &SnapshotsNeeds<'_>) -> Due {
         Due::busy_if(self.taking.is_some())
     }

@@ -91,10 +91,6 @@ impl StandbyFetch {
 impl Component for StandbySnapshots {
     type Needs<'a> = StandbySnapshotsNeeds<'a>;
 
-    fn new(_: &mut StandbySnapshotsNeeds<'_>) -> Self {
-        Self::default()
-    }
-
     fn due(&self, needs: &StandbySnapshotsNeeds<'_>) -> Due {
         match self.0 {
             Some(_) => Due::Busy,

@@ -151,9 +151,7 @@ impl PendingSnapshot {
         }
         Ok(SnapshotProgress::InProgress { holds: false })
     }
-}
 
-impl PendingSnapshot {
     /// Whether the wait for services has timed out.
     fn is_over(&self, needs: &SnapshotsNeeds<'_>, is_replay: bool) -> bool {
         let waited_ns = needs.now.mono_ns.saturating_sub(self.began_ns);

@@ -42,10 +42,6 @@ struct Check {
 impl Component for HistoryCheck {
     type Needs<'a> = HistoryCheckNeeds<'a>;
 
-    fn new(_: &mut HistoryCheckNeeds<'_>) -> Self {
-        Self::default()
-    }
-
     fn due(&self, _: &HistoryCheckNeeds<'_>) -> Due {
         Due::busy_if(self.0.is_some())
     }

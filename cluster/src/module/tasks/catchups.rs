@@ -49,10 +49,6 @@ struct Catchup {
 impl Component for Catchups {
     type Needs<'a> = CatchupsNeeds<'a>;
 
-    fn new(_: &mut CatchupsNeeds<'_>) -> Self {
-        Self::default()
-    }
-
     fn due(&self, needs: &CatchupsNeeds<'_>) -> Due {
         let is_running = |catchup: &Catchup| needs.archive.is_running(&catchup.order);
         Due::busy_if(!self.replays.iter().all(is_running))

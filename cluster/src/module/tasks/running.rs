@@ -24,10 +24,6 @@ pub(crate) struct RunningTasks(Vec<(Ticket, Task)>);
 impl Component for RunningTasks {
     type Needs<'a> = TaskNeeds<'a>;
 
-    fn new(_: &mut TaskNeeds<'_>) -> Self {
-        Self::default()
-    }
-
     fn due(&self, _: &TaskNeeds<'_>) -> Due {
         Due::busy_if(!self.0.is_empty())
     }

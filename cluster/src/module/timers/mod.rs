@@ -193,13 +193,11 @@ impl Fired {
         }
         match requested_at {
             Some(requested_at) => requested_at < self.position,
-            None => match self.early.checked_sub(1) {
-                Some(left) => {
-                    self.early = left;
-                    true
-                }
-                None => false,
-            },
+            None if self.early == 0 => false,
+            None => {
+                self.early -= 1;
+                true
+            }
         }
     }
 }

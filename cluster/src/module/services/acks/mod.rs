@@ -121,11 +121,7 @@ impl Acks {
         log_position: i64,
         joined: Option<&str>,
     ) -> Result<bool, ModuleError> {
-        for service in &mut self.services {
-            service.skip_stale_acks(log_position, joined);
-        }
-        self.check_next(log_position)?;
-        if self.services.iter().any(|service| service.acks.is_empty()) {
+        if !self.have_acked(log_position, joined)? {
             return Ok(false);
         }
         for service in &mut self.services {
@@ -156,18 +152,21 @@ impl Acks {
         self.services.iter().all(|service| service.is_ours)
     }
 
-    /// Checks that each service's first queued ack is next in sequence and has this position. A
-    /// failed start is reported at once, without waiting for the other services.
-    fn check_next(&self, log_position: i64) -> Result<(), ModuleError> {
+    /// Returns whether each service has an ack queued, after skipping stale ones. That ack must be
+    /// next in sequence and have this position. A failed start is reported at once, without waiting
+    /// for the other services.
+    fn have_acked(&mut self, log_position: i64, joined: Option<&str>) -> Result<bool, ModuleError> {
+        for service in &mut self.services {
+            service.skip_stale_acks(log_position, joined);
+        }
         for (service_id, service) in (0..).zip(&self.services) {
-            if let Some(ack) = service.acks.front()
-                && (ack.ack_id, ack.relevant_id) == (0, NO_RELEVANT_ID)
-            {
+            let Some(ack) = service.acks.front() else {
+                continue;
+            };
+            if (ack.ack_id, ack.relevant_id) == (0, NO_RELEVANT_ID) {
                 return Err(ModuleError::ServiceFailed { service_id });
             }
-            if let Some(ack) = service.acks.front()
-                && (ack.ack_id, ack.log_position) != (service.next_ack_id, log_position)
-            {
+            if (ack.ack_id, ack.log_position) != (service.next_ack_id, log_position) {
                 return Err(ModuleError::AckOutOfSequence {
                     service_id,
                     ack_id: service.next_ack_id,
@@ -177,7 +176,7 @@ impl Acks {
                 });
             }
         }
-        Ok(())
+        Ok(self.silent().next().is_none())
     }
 
     /// Handles a snapshot marker, with which a service reports that it has captured its state at a
@@ -242,11 +241,7 @@ impl Acks {
         &mut self,
         log_position: i64,
     ) -> Result<Option<Vec<ServiceAck>>, ModuleError> {
-        for service in &mut self.services {
-            service.skip_stale_acks(log_position, None);
-        }
-        self.check_next(log_position)?;
-        if self.services.iter().any(|service| service.acks.is_empty()) {
+        if !self.have_acked(log_position, None)? {
             return Ok(None);
         }
         let acks = self.services.iter_mut().filter_map(|service| {

@@ -25,10 +25,6 @@ pub(crate) struct DigestExchange(Digests);
 impl Component for DigestExchange {
     type Needs<'a> = DigestExchangeNeeds<'a>;
 
-    fn new(_: &mut DigestExchangeNeeds<'_>) -> Self {
-        Self::default()
-    }
-
     fn due(&self, needs: &DigestExchangeNeeds<'_>) -> Due {
         Due::busy_if(needs.services.has_digests())
     }

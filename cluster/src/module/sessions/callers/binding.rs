@@ -41,10 +41,6 @@ pub(crate) struct CallerBinding {
 impl Component for CallerBinding {
     type Needs<'a> = CallerBindingNeeds<'a>;
 
-    fn new(_: &mut CallerBindingNeeds<'_>) -> Self {
-        Self::default()
-    }
-
     fn due(&self, needs: &CallerBindingNeeds<'_>) -> Due {
         if self.replies.has_unsent() {
             Due::Pending

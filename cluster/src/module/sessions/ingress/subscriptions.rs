@@ -7,7 +7,7 @@ use taranis_transport::client::{ImageHandlers, Pending, Subscription};
 use crate::module::{
     channels,
     commands::toggles::Toggle,
-    component::{Component, Due, needs},
+    component::{Component, Create, Due, needs},
     control::Activity,
     error::ModuleError,
     events::Event,
@@ -57,15 +57,17 @@ impl ClientIngressNeeds<'_> {
     }
 }
 
-impl Component for ClientIngress {
-    type Needs<'a> = ClientIngressNeeds<'a>;
-
+impl Create for ClientIngress {
     fn new(_: &mut ClientIngressNeeds<'_>) -> Self {
         Self {
             stream: Stream::None,
             backoff: BACKOFF,
         }
     }
+}
+
+impl Component for ClientIngress {
+    type Needs<'a> = ClientIngressNeeds<'a>;
 
     fn due(&self, needs: &ClientIngressNeeds<'_>) -> Due {
         match &self.stream {

@@ -36,10 +36,9 @@ impl Uncommitted {
             self.closed.pop_front();
         }
         let mut next = None;
-        while let Some((at, id)) = self.next_ids.front() {
-            if *at > position {
-                break;
-            }
+        while let Some((at, id)) = self.next_ids.front()
+            && *at <= position
+        {
             next = next.max(Some(*id));
             self.next_ids.pop_front();
         }

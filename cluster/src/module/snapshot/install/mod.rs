@@ -22,22 +22,22 @@ use note::Source;
 use partial_copy::PartialCopy;
 
 use crate::{
-    archive_ops::offer::{BackupInfo, Offer},
-    module::services::replays::Replays,
-};
-
-use crate::{
-    archive_ops::{copying::Copy, replication::Origin},
+    archive_ops::{
+        copying::Copy,
+        offer::{BackupInfo, Offer},
+        replication::Origin,
+    },
     client::PROTOCOL_VERSION,
     consensus::{
         codecs::backup::BackupQuery,
         election::{Effect, Input, Outcome, Ticket, To},
     },
     module::{
-        component::{Component, Due, needs},
+        component::{Component, Create, Due, needs},
         control::Activity,
         error::ModuleError,
         events::Event,
+        services::replays::Replays,
     },
     storage::recording_log::{Part, SnapshotSet, Stamp},
 };
@@ -113,11 +113,7 @@ impl SnapshotInstall {
     }
 }
 
-impl Component for SnapshotInstaller {
-    type Needs<'a> = SnapshotInstallerNeeds<'a>;
-
-    const OUTLIVES_FILES: bool = true;
-
+impl Create for SnapshotInstaller {
     fn new(needs: &mut SnapshotInstallerNeeds<'_>) -> Self {
         Self {
             under_way: None,
@@ -125,6 +121,12 @@ impl Component for SnapshotInstaller {
             response: None,
         }
     }
+}
+
+impl Component for SnapshotInstaller {
+    type Needs<'a> = SnapshotInstallerNeeds<'a>;
+
+    const OUTLIVES_FILES: bool = true;
 
     fn due(&self, needs: &SnapshotInstallerNeeds<'_>) -> Due {
         Due::busy_if(
