@@ -1,6 +1,5 @@
 //! Builds the agent that serves a member's remote administration.
 
-use taranis_runtime::config::ConfigError;
 use taranis_transport::client::Aeron;
 
 use super::{agents::Agents, builder::NodeBuilder, error::NodeError, settings::NodeSettings};
@@ -26,12 +25,10 @@ pub(super) fn agent(
             );
             return Ok(Vec::new());
         }
-        return Err(NodeError::Settings(vec![ConfigError::Contradiction(
-            format!(
-                "admin.stream_id=`{}` is invalid; expected other than cluster.ingress_stream_id",
-                admin.stream_id
-            ),
-        )]));
+        return Err(NodeError::contradiction(format!(
+            "admin.stream_id=`{}` is invalid; expected other than cluster.ingress_stream_id",
+            admin.stream_id
+        )));
     }
     let has_authenticator = builder.security.cluster.authenticator.is_some();
     let readers = cluster

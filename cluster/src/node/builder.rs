@@ -6,7 +6,6 @@ use std::path::{Path, PathBuf};
 use taranis_runtime::{
     agent::Agent,
     bus_error,
-    config::ConfigError,
     halt::{
         __private::{Cause, request},
         Halt,
@@ -39,7 +38,7 @@ use crate::{
     archive_ops::login::Credentials,
     module::ModuleError,
     service::{ClusteredService, ServiceContext},
-    storage::identity_files::IdentityFiles,
+    storage::{identity_files::IdentityFiles, node_state::CleanStop},
 };
 
 /// The value of `HaltReason::by` when the embedding application requested the shutdown.
@@ -75,7 +74,7 @@ pub struct NodeBuilder {
     /// The locks on the directories in use. They are held until the node has stopped.
     pub(super) locks: Vec<DirectoryLock>,
     pub(super) claims: super::checks::shared_driver::DriverClaims,
-    pub(super) clean_stop: Option<crate::storage::node_state::CleanStop>,
+    pub(super) clean_stop: Option<CleanStop>,
     pub(super) make_scheduler: Option<super::run::SchedulerFactory>,
     /// How long the kernel busy-polls the driver's sockets.
     pub(super) busy_poll: std::time::Duration,
@@ -189,7 +188,7 @@ impl NodeBuilder {
     /// cannot be prepared, and [`NodeError::Driver`] if the driver fails to start.
     pub fn add_driver(&mut self, settings: &NodeSettings) -> Result<(), NodeError> {
         let directory = settings.aeron_dir();
-        let before = self.hold("driver.dir", &directory)?;
+        let before = self.hold("driver.dir", &directory, LOCK_FILE_NAME)?;
         let names = self.environment.names();
         let Environment { disk, time, .. } = &mut self.environment;
         let takeover = Takeover::new(&directory, &settings.driver, time.now()).locked(before);
@@ -202,12 +201,8 @@ impl NodeBuilder {
             agents::driver(settings, &mut self.environment, on_terminate)?;
         self.driver_heartbeat = Some(driver_heartbeat);
         self.agents.extend(made);
-        self.busy_poll = settings
-            .added
-            .tuning
-            .socket_busy_poll
-            .try_into()
-            .unwrap_or_default();
+        let busy_poll = settings.added.tuning.socket_busy_poll;
+        self.busy_poll = busy_poll.try_into().unwrap_or_default();
         self.driver_directory = Some((directory, settings.driver.dir_delete_on_shutdown));
         Ok(())
     }
@@ -222,7 +217,7 @@ impl NodeBuilder {
     pub fn add_archive(&mut self, settings: &NodeSettings) -> Result<(), NodeError> {
         check_driver(self, settings)?;
         Role::Archive.check(&*self.environment.disk, &settings.archive.storage.dir)?;
-        let before = self.hold("archive.dir", &settings.archive.storage.dir)?;
+        let before = self.hold("archive.dir", &settings.archive.storage.dir, LOCK_FILE_NAME)?;
         self.claims.add_archive(settings, &self.environment)?;
         self.archive_directory = Some(settings.archive.storage.dir.clone());
         self.components.push(Component::archive(settings));
@@ -333,22 +328,19 @@ impl NodeBuilder {
         service: Option<Box<dyn ClusteredService>>,
     ) -> Result<(), NodeError> {
         check_driver(self, settings)?;
-        Role::Cluster.check(&*self.environment.disk, &settings.cluster.context.dir)?;
-        let before = self.hold("cluster.dir", &settings.cluster.context.dir)?;
+        let before = self.hold_cluster_dir(settings)?;
         self.claims.add_member(settings, &self.environment)?;
         self.components.push(Component::member(settings));
         match settings.cluster.parts.module {
             ModuleChoice::Own => self.add_module(settings, before)?,
             ModuleChoice::None => {}
         }
-        match service {
-            Some(service) => {
-                let context = settings.cluster.service_context();
-                self.check_service(settings, &context)?;
-                self.start_service(settings, context, service, before)
-            }
-            None => Ok(()),
-        }
+        let Some(service) = service else {
+            return Ok(());
+        };
+        let context = settings.cluster.service_context();
+        self.check_service(settings, &context)?;
+        self.start_service(settings, context, service, before)
     }
 
     /// Adds the consensus module, preceded by its own Aeron client.
@@ -366,10 +358,7 @@ impl NodeBuilder {
             self.security
                 .take_cluster(settings, &mut self.environment, &mut self.agents)?;
         let archive_directory = self.archive_directory.as_deref();
-        self.clean_stop = crate::storage::node_state::CleanStop::of(
-            &settings.cluster.context.dir,
-            archive_directory,
-        );
+        self.clean_stop = CleanStop::of(&settings.cluster.context.dir, archive_directory);
         let files = agents::module_files(settings, &mut self.environment, archive_directory)?;
         let departure = self.departure.clone();
         let start = self.component_start(settings, before);
@@ -389,8 +378,7 @@ impl NodeBuilder {
     /// if a member uses or has used the directory.
     pub fn add_backup(&mut self, settings: &NodeSettings) -> Result<(), NodeError> {
         check_driver(self, settings)?;
-        Role::Cluster.check(&*self.environment.disk, &settings.cluster.context.dir)?;
-        let before = self.hold("cluster.dir", &settings.cluster.context.dir)?;
+        let before = self.hold_cluster_dir(settings)?;
         self.add_flushes();
         self.claims.add_backup(settings, &self.environment)?;
         self.components.push(Component::backup(settings));
@@ -457,7 +445,7 @@ impl NodeBuilder {
         }
         self.check_service(settings, &context)?;
         let lock = format!("taranis-service-{service_id}.lock");
-        let before = self.hold_as("cluster.dir", &context.cluster_dir, &lock)?;
+        let before = self.hold("cluster.dir", &context.cluster_dir, &lock)?;
         self.start_service(settings, context, service, before)
     }
 
@@ -471,19 +459,14 @@ impl NodeBuilder {
         context.check()?;
         let service_id = context.service_id;
         let has = |role: &str| self.agents.iter().any(|(one, _)| *one == role);
-        let fault = if has(service_roles(service_id).1) {
-            Some(format!(
+        let refused = |fault: String| Err(NodeError::contradiction(format!("cluster.{fault}")));
+        if has(service_roles(service_id).1) {
+            return refused(format!(
                 "service_id=`{service_id}` is invalid; expected an id that no other service of this process has"
-            ))
-        } else if has(MODULE_ROLE) {
-            settings.cluster.fault_of_service(service_id)
-        } else {
-            None
-        };
-        let refused = |fault| ConfigError::Contradiction(format!("cluster.{fault}"));
-        fault.map_or(Ok(()), |fault| {
-            Err(NodeError::Settings(vec![refused(fault)]))
-        })
+            ));
+        }
+        let fault = settings.cluster.fault_of_service(service_id);
+        fault.filter(|_| has(MODULE_ROLE)).map_or(Ok(()), refused)
     }
 
     fn start_service(
@@ -520,7 +503,6 @@ impl NodeBuilder {
         self.marks.push(relay);
     }
 
-    /// Adds one agent.
     pub(crate) fn add(&mut self, role: &'static str, agent: Box<dyn Agent>) {
         self.agents.push((role, agent));
     }
@@ -576,17 +558,14 @@ impl NodeBuilder {
         Ok(time.until(|now| connect.poll(now, &names))?)
     }
 
-    /// Locks a directory until the node stops, and returns the previous holders of the lock.
-    fn hold(&mut self, key: &str, directory: &Path) -> Result<Predecessors, NodeError> {
-        self.hold_as(key, directory, LOCK_FILE_NAME)
+    fn hold_cluster_dir(&mut self, settings: &NodeSettings) -> Result<Predecessors, NodeError> {
+        let directory = &settings.cluster.context.dir;
+        Role::Cluster.check(&*self.environment.disk, directory)?;
+        self.hold("cluster.dir", directory, LOCK_FILE_NAME)
     }
 
-    fn hold_as(
-        &mut self,
-        key: &str,
-        directory: &Path,
-        lock: &str,
-    ) -> Result<Predecessors, NodeError> {
+    /// Locks a directory until the node stops, and returns the previous holders of the lock.
+    fn hold(&mut self, key: &str, directory: &Path, lock: &str) -> Result<Predecessors, NodeError> {
         let LockedDirectory { lock, before } = hold(key, (directory, lock), &mut self.environment)?;
         self.locks.extend(lock);
         Ok(before)

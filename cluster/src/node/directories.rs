@@ -5,7 +5,6 @@ use std::{io, path::Path, thread, time::Duration};
 use taranis_archive::catalog;
 use taranis_runtime::{
     clock::Now,
-    config::ConfigError,
     io::Disk,
     mem::dir_lock::{DirectoryLock, LockError, Owner, Predecessors},
 };
@@ -47,12 +46,11 @@ impl Role {
         if has(expected) || !has(found) {
             return Ok(());
         }
-        let fault = format!(
+        Err(NodeError::contradiction(format!(
             "{key}=`{}` is refused: it holds {found} and no {expected}, so it was used as \
              {other_key}. Check whether the two settings are swapped",
             directory.display()
-        );
-        Err(NodeError::Settings(vec![ConfigError::Contradiction(fault)]))
+        )))
     }
 }
 

@@ -155,10 +155,8 @@ pub(super) fn check_driver(
     builder: &NodeBuilder,
     settings: &NodeSettings,
 ) -> Result<(), NodeError> {
-    let (section, is_own) = (
-        &settings.added.encryption,
-        builder.driver_directory.is_some(),
-    );
+    let section = &settings.added.encryption;
+    let is_own = builder.driver_directory.is_some();
     if section.mode == EncryptionMode::Off {
         if !is_own {
             warn_of_unused_keys(section);
@@ -180,10 +178,7 @@ pub(super) fn check_driver(
 /// [`NodeError::Settings`] if it does not, or if a variable is invalid.
 pub fn check_driver_against_variables(directory: &Path) -> Result<(), NodeError> {
     let mut section = EncryptionSection::default();
-    let faults = apply_env(&mut section, system_environment);
-    if !faults.is_empty() {
-        return Err(NodeError::Settings(faults));
-    }
+    NodeError::refuse_any(apply_env(&mut section, system_environment))?;
     if section.mode == EncryptionMode::Off {
         warn_of_unused_keys(&section);
         return Ok(());
@@ -251,7 +246,7 @@ fn compare(
          with the same encryption settings"
     );
     if section.mode == EncryptionMode::Require {
-        return Err(NodeError::Settings(vec![ConfigError::Contradiction(text)]));
+        return Err(NodeError::contradiction(text));
     }
     tracing::warn!("{text}");
     Ok(())

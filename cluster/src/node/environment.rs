@@ -89,7 +89,6 @@ impl Environment {
 }
 
 impl Time {
-    /// Returns the current time.
     pub(super) fn now(&self) -> Now {
         (self.read)()
     }

@@ -95,6 +95,19 @@ pub enum NodeError {
 }
 
 impl NodeError {
+    pub(crate) fn contradiction(text: String) -> Self {
+        Self::Settings(vec![ConfigError::Contradiction(text)])
+    }
+
+    /// Fails with all `faults`, if there are any.
+    pub(super) fn refuse_any(faults: Vec<ConfigError>) -> Result<(), Self> {
+        if faults.is_empty() {
+            Ok(())
+        } else {
+            Err(Self::Settings(faults))
+        }
+    }
+
     /// Returns whether the cause is invalid configuration (flags, files or environment variables),
     /// rather than the machine or a peer.
     pub fn is_config_error(&self) -> bool {

@@ -56,10 +56,11 @@ pub use settings::cluster::{ClusterSettings, MemberComponents, ModuleChoice, Ser
 #[doc(hidden)]
 pub use settings::cluster_section::cluster_section_rows;
 pub use settings::flag::Flag;
-pub use settings::process::{Io, Process, ThreadingMode};
+pub use settings::process::{Io, Process};
 pub use settings::properties::Properties;
 #[doc(hidden)]
 pub use settings::renamed::with_current_names;
+pub use settings::threading_mode::ThreadingMode;
 #[expect(deprecated, reason = "existing callers must keep compiling")]
 pub use settings::variables::ignored_variables;
 pub use settings::variables::{UnusedVariable, unused_variables};
@@ -72,5 +73,5 @@ pub use crate::archive_ops::login::Credentials;
 /// Items for the `taranis` command. They are not part of the API.
 #[doc(hidden)]
 pub mod __private {
-    pub use super::{checks::mtu::MtuCheck, settings::process::HELPERS};
+    pub use super::{checks::mtu::MtuCheck, settings::threading_mode::HELPERS};
 }

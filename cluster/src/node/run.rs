@@ -355,9 +355,7 @@ impl Running {
         let HaltReason { by, why } = fault;
         Err(NodeError::Fault { by, why })
     }
-}
 
-impl Running {
     /// Builds the invoker for one thread's agents. Also returns the index of the thread's layer,
     /// which is the layer of its lowest agent.
     pub(super) fn invoker(&self, agents: Agents) -> Result<(usize, Invoker), NodeError> {

@@ -2,7 +2,6 @@
 
 use std::{io::ErrorKind, mem, path::Path};
 
-use taranis_runtime::config::ConfigError;
 use taranis_transport::security::{
     AccessControl, Authenticator, PasswordQueue, PasswordWorker, UserAuthenticator, Users,
 };
@@ -73,7 +72,7 @@ impl Security {
         };
         let refused = |fault: String| {
             let fault = format!("{section}.users=`{}` is refused: {fault}", file.display());
-            NodeError::Settings(vec![ConfigError::Contradiction(fault)])
+            NodeError::contradiction(fault)
         };
         let read = match environment.secrets.read(file) {
             // The file may be a pipe.

@@ -43,12 +43,7 @@ pub(crate) fn check<S: Settings>(
             let text = format!("{name}.{key}=`{channel}` is invalid: {fault}");
             Some(ConfigError::Contradiction(text))
         });
-    let faults: Vec<_> = faults.collect();
-    if faults.is_empty() {
-        Ok(())
-    } else {
-        Err(NodeError::Settings(faults))
-    }
+    NodeError::refuse_any(faults.collect())
 }
 
 /// Returns why a channel would be less protected than its `ats` and `peers` demand, if it would.

@@ -36,11 +36,7 @@ pub(crate) fn of_archive(settings: &NodeSettings) -> Vec<Listener> {
     let own = own_member(settings);
     let mut all = Vec::new();
     if server.control_channel_enabled {
-        let control = in_channel(
-            "archive.control_channel",
-            &server.control_channel,
-            keys::ENDPOINT,
-        );
+        let control = endpoint_in("archive.control_channel", &server.control_channel);
         all.extend(control.map(|control| match own {
             Some(own) if own.archive == control.endpoint => {
                 in_members(own, "archive", &own.archive)
@@ -48,22 +44,12 @@ pub(crate) fn of_archive(settings: &NodeSettings) -> Vec<Listener> {
             _ => control,
         }));
     }
-    all.extend(
-        [
-            in_channel(
-                "archive.replication_channel",
-                &server.replication_channel,
-                keys::ENDPOINT,
-            ),
-            in_channel(
-                "archive.control_response_channel",
-                &server.control_response_channel,
-                keys::ENDPOINT,
-            ),
-        ]
-        .into_iter()
-        .flatten(),
+    let replication = endpoint_in("archive.replication_channel", &server.replication_channel);
+    let responses = endpoint_in(
+        "archive.control_response_channel",
+        &server.control_response_channel,
     );
+    all.extend(replication.into_iter().chain(responses));
     if server.recording_events_enabled {
         let channel = &server.recording_events_channel;
         all.extend(in_channel(
@@ -84,8 +70,7 @@ pub(crate) fn of_module(settings: &NodeSettings) -> Vec<Listener> {
     // A channel's own endpoint takes the place of the one in the list of members.
     let either = |setting, channel: &str, name, endpoint| {
         ChannelUri::parse(channel).ok().filter(ChannelUri::is_udp)?;
-        in_channel(setting, channel, keys::ENDPOINT)
-            .or_else(|| Some(in_members(own, name, endpoint)))
+        endpoint_in(setting, channel).or_else(|| Some(in_members(own, name, endpoint)))
     };
     let mut all = vec![
         either(
@@ -110,11 +95,7 @@ pub(crate) fn of_module(settings: &NodeSettings) -> Vec<Listener> {
         all.extend([
             either("cluster.log_channel", &context.log_channel, "log", &own.log),
             Some(in_members(own, "catchup", &own.catchup)),
-            in_channel(
-                "cluster.replication_channel",
-                &context.replication_channel,
-                keys::ENDPOINT,
-            ),
+            endpoint_in("cluster.replication_channel", &context.replication_channel),
         ]);
     }
     all.into_iter().flatten().collect()
@@ -134,7 +115,7 @@ pub(crate) fn of_backup(settings: &NodeSettings) -> Vec<Listener> {
     .collect()
 }
 
-fn own_member(settings: &NodeSettings) -> Option<&Member> {
+pub(super) fn own_member(settings: &NodeSettings) -> Option<&Member> {
     let context = &settings.cluster.context;
     context.members.as_ref()?.get(context.member_id)
 }
@@ -145,6 +126,10 @@ fn in_members(member: &Member, name: &str, endpoint: &str) -> Listener {
         endpoint: endpoint.to_owned(),
         setting: format!("cluster.members, {name} endpoint `{endpoint}` of member {id}"),
     }
+}
+
+fn endpoint_in(setting: &str, channel: &str) -> Option<Listener> {
+    in_channel(setting, channel, keys::ENDPOINT)
 }
 
 fn in_channel(setting: &str, channel: &str, key: &str) -> Option<Listener> {

@@ -10,12 +10,9 @@
 
 use std::collections::BTreeMap;
 
-use taranis_runtime::{
-    config::ConfigError,
-    mem::{
-        __private::{ByteLocks, Sharing},
-        counters::CountersReader,
-    },
+use taranis_runtime::mem::{
+    __private::{ByteLocks, Sharing},
+    counters::CountersReader,
 };
 use taranis_transport::{
     client::{Client, ExclusivePublication, Handlers},
@@ -24,6 +21,7 @@ use taranis_transport::{
     uri::{ChannelUri, keys},
 };
 
+use super::listeners::own_member;
 use crate::node::{
     agents::client_context,
     environment::{Environment, Network, Time},
@@ -151,11 +149,7 @@ impl Claim {
             claims.push(Self::of_ipc(key, stream_id, None));
         }
         // A driver binds an endpoint once for all of its clients, so a port in use is no error.
-        let own = context
-            .members
-            .as_ref()
-            .and_then(|all| all.get(context.member_id));
-        if let Some(own) = own {
+        if let Some(own) = own_member(settings) {
             let ingress = (&*context.ingress_channel, context.ingress_stream_id);
             claims.extend(Self::of_udp("ingress", &own.ingress, ingress));
             let consensus = (&*context.consensus_channel, context.consensus_stream_id);
@@ -201,14 +195,14 @@ impl Claim {
     }
 
     fn refusal(&self, settings: &NodeSettings) -> NodeError {
-        NodeError::Settings(vec![ConfigError::Contradiction(format!(
+        NodeError::contradiction(format!(
             "{} is in use by another node or archive on the driver in {}. Give each cluster on a \
              driver its own ports, cluster.cluster_id, cluster.service_stream_id, \
              cluster.consensus_module_stream_id and archive.local_control_stream_id, such as 1, \
              204, 205 and 110",
             self.setting,
             settings.aeron_dir().display()
-        ))])
+        ))
     }
 }
 

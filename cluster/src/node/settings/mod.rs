@@ -13,6 +13,7 @@ pub(super) mod renamed;
 mod setters;
 #[cfg(test)]
 mod tests;
+pub(super) mod threading_mode;
 mod toml_text;
 mod tuning;
 pub(super) mod variables;
@@ -43,9 +44,10 @@ use cluster::ClusterSettings;
 use cluster_section::ClusterSection;
 use flag::{Flag, take};
 use origins::Origins;
-use process::{Process, ThreadingMode};
+use process::Process;
 use properties::is_properties_file;
 use renamed::{BothNames, RenamedSection, duplicate_keys, preferring_current_variables};
+use threading_mode::ThreadingMode;
 use variables::unused_variables;
 
 const PROCESS: &str = "process";
@@ -134,10 +136,8 @@ impl NodeSettings {
         });
         let mut faults: Vec<_> = taken.filter_map(Result::err).collect();
         faults.extend(settings.take_env(system_environment));
-        faults
-            .is_empty()
-            .then_some(settings)
-            .ok_or(NodeError::Settings(faults))
+        NodeError::refuse_any(faults)?;
+        Ok(settings)
     }
 
     /// Loads settings. In increasing order of precedence, the sources are the defaults, the files,
@@ -182,9 +182,7 @@ impl NodeSettings {
                 .iter()
                 .filter_map(|flag| settings.take_flag(flag).err()),
         );
-        if !faults.is_empty() {
-            return Err(NodeError::Settings(faults));
-        }
+        NodeError::refuse_any(faults)?;
         Ok(settings)
     }
 
@@ -214,7 +212,6 @@ impl NodeSettings {
             }
         }
         match purpose {
-            ProcessRole::Driver => {}
             ProcessRole::Archive
                 if self.archive.server.control_channel_enabled
                     && self.archive.server.control_channel.is_empty() =>
@@ -223,12 +220,11 @@ impl NodeSettings {
                     "archive.control_channel is not set; expected a UDP channel with an endpoint";
                 faults.push(ConfigError::Contradiction(needed.to_owned()));
             }
-            ProcessRole::Archive => {}
             ProcessRole::Backup if self.backup.consensus_endpoints.is_empty() => {
                 let needed = "backup.consensus_endpoints is not set; expected a comma-separated list of the members' endpoints (host:port)";
                 faults.push(ConfigError::Contradiction(needed.to_owned()));
             }
-            ProcessRole::Backup => {}
+            ProcessRole::Driver | ProcessRole::Archive | ProcessRole::Backup => {}
             ProcessRole::Node => {
                 faults.extend(self.cluster.contradictions());
                 let membership = self.added.membership.contradictions(&self.cluster.context);

@@ -14,7 +14,7 @@ use taranis_transport::{
     uri::{ChannelUri, keys},
 };
 
-use super::{NodeSettings, flag::Flag, process::ThreadingMode, warn_of_unused_variables};
+use super::{NodeSettings, flag::Flag, threading_mode::ThreadingMode, warn_of_unused_variables};
 use crate::{
     consensus::members::Members, module::membership::settings::Mode, node::error::NodeError,
 };
@@ -160,12 +160,8 @@ impl NodeSettings {
         warn_of_unused_variables()?;
         let directory = &mut self.driver.dir;
         directory.get_or_insert_with(|| default_aeron_dir(system_environment));
-        let faults = self.take_env(system_environment);
-        if faults.is_empty() {
-            Ok(self)
-        } else {
-            Err(NodeError::Settings(faults))
-        }
+        NodeError::refuse_any(self.take_env(system_environment))?;
+        Ok(self)
     }
 }
 

@@ -115,10 +115,7 @@ pub fn unused_variables(names: Vec<String>) -> Result<Vec<UnusedVariable>, NodeE
             "{name}: there is no support for Java classes, so access would not be restricted; unset this variable, and set cluster.users and archive.users to a users file"
         ))
     });
-    let refused: Vec<_> = refused.collect();
-    if !refused.is_empty() {
-        return Err(NodeError::Settings(refused));
-    }
+    NodeError::refuse_any(refused.collect())?;
     let judged = unused.into_iter().map(|name| UnusedVariable {
         is_needless: IGNORABLE.contains(&name.as_str()),
         nearest: suggestion(&name, &known),

@@ -14,7 +14,7 @@ use std::{
     time::Duration,
 };
 
-use taranis_runtime::{clock::Now, config::ConfigError, sbe::Message as _, signals::Signals};
+use taranis_runtime::{clock::Now, sbe::Message as _, signals::Signals};
 use taranis_transport::{
     driver::encryption::EncryptionSettings,
     security::Secret,
@@ -155,9 +155,9 @@ impl Remote {
     pub fn connect(context: RemoteContext, signals: Signals) -> Result<Self, NodeError> {
         let length = context.credentials.as_bytes().len();
         if length > CREDENTIALS_MAX {
-            return Err(NodeError::Settings(vec![ConfigError::Contradiction(
-                format!("NAME:PASSWORD has {length} bytes; expected at most {CREDENTIALS_MAX}"),
-            )]));
+            return Err(NodeError::contradiction(format!(
+                "NAME:PASSWORD has {length} bytes; expected at most {CREDENTIALS_MAX}"
+            )));
         }
         Ok(Self {
             links: Links::open(context)?,
