@@ -11,7 +11,6 @@ use super::{
 };
 use crate::consensus::codecs::{
     EventCode,
-    egress::NewLeaderEvent,
     pending_answers::AnswersPending,
     streams::ToClient,
     transfer::{HandingOver, Invitation},
@@ -128,9 +127,14 @@ fn dispatch(
         ToClient::NewLeaderEvent(event)
             if event.cluster_session_id == mine && event.leadership_term_id >= term =>
         {
-            poll_outcome.change = Some(Change::NewLeader(new_leader(event, image_id)));
             let (leadership_term_id, leader_member_id) =
                 (event.leadership_term_id, event.leader_member_id);
+            poll_outcome.change = Some(Change::NewLeader(NewLeader {
+                leadership_term_id,
+                leader_member_id,
+                image_id,
+                ingress_endpoints: event.ingress_endpoints.to_owned(),
+            }));
             handler(
                 leadership_term_id,
                 Egress::NewLeader {
@@ -163,14 +167,5 @@ fn dispatch(
         | ToClient::Invitation(_)
         | ToClient::ResumeToken(_)
         | ToClient::Unknown(_) => {}
-    }
-}
-
-fn new_leader(event: &NewLeaderEvent<'_>, image_id: i32) -> NewLeader {
-    NewLeader {
-        leadership_term_id: event.leadership_term_id,
-        leader_member_id: event.leader_member_id,
-        image_id,
-        ingress_endpoints: event.ingress_endpoints.to_owned(),
     }
 }

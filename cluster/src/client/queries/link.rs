@@ -152,7 +152,9 @@ impl Link {
 impl Follower {
     /// A session learns of new members only from a new leader, so the configured ones count too.
     fn new(member_id: i32, session: &ClusterSession) -> Result<Self, ClusterError> {
-        let endpoints = session.endpoints.extended(&session.configured_endpoints());
+        // The list was checked when the session was opened.
+        let configured = Endpoints::parse(&session.context().ingress_endpoints).unwrap_or_default();
+        let endpoints = session.endpoints.extended(&configured);
         if !endpoints.ids().any(|id| id == member_id) {
             let endpoints = endpoints.to_string();
             return Err(ClusterError::UnknownMember {

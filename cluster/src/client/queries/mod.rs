@@ -8,7 +8,7 @@ mod link;
 mod options;
 mod querier;
 
-use taranis_runtime::{clock::Now, sbe::Message as _};
+use taranis_runtime::clock::Now;
 use taranis_transport::client::ExclusivePublication;
 
 pub use options::{Level, QueryAnswer, QueryOptions};
@@ -210,7 +210,5 @@ fn probe(session: &mut ClusterSession, now: Now) -> bool {
         request_type: None,
         payload: PROBE,
     };
-    let mut bytes = [0; 64];
-    let length = request.encode(&mut bytes).expect("a probe has 47 bytes");
-    session.send(&[&bytes[..length]], now).is_ok()
+    session.send_control(&request, now).is_ok()
 }

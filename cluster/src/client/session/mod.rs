@@ -132,18 +132,16 @@ impl ClusterSession {
         let two_heartbeats_ns = opened.heartbeat_timeout_ns.saturating_mul(2);
         let given = context.new_leader_timeout.map(|timeout| timeout.0);
         let new_leader_timeout_ns = given.unwrap_or(two_heartbeats_ns);
-        let queries = QueryState::new(&ingress);
-        let (ingress, link) = (Some(ingress), Link::Connected);
         Self {
             aeron,
             context,
             endpoints,
-            queries,
+            queries: QueryState::new(&ingress),
             egress,
-            ingress,
+            ingress: Some(ingress),
             opened,
             new_leader_timeout_ns,
-            link,
+            link: Link::Connected,
             transfer: Transfer::default(),
             resumption: Resumption::default(),
             may_have_lost: false,
@@ -285,11 +283,7 @@ impl ClusterSession {
             leadership_term_id: self.opened.leadership_term_id,
             cluster_session_id: self.opened.cluster_session_id,
         };
-        let mut bytes = [0; 32];
-        let length = message
-            .encode(&mut bytes)
-            .expect("a keep-alive has 24 bytes");
-        self.send(&[&bytes[..length]], now)
+        self.send_control(&message, now)
     }
 
     /// Passes this session's egress messages and events to `handler`, and reconnects after a leader
@@ -326,11 +320,6 @@ impl ClusterSession {
     /// Returns the interface for queries, which read a service's state without writing to the log.
     pub fn queries(&mut self) -> Queries<'_> {
         Queries(self)
-    }
-
-    pub(super) fn configured_endpoints(&self) -> Endpoints {
-        // The list was checked when the session was opened.
-        Endpoints::parse(&self.context.ingress_endpoints).unwrap_or_default()
     }
 
     pub(super) fn context(&self) -> &ClusterContext {
@@ -397,15 +386,10 @@ impl ClusterSession {
         };
         let known = &self.opened;
         let polled = self.egress.controlled_poll(FRAGMENT_LIMIT, |message| {
-            if let Some(spares) = &mut self.spares
-                && spares.on_message(message.payload, known.cluster_session_id)
-            {
-                return Action::Continue;
-            }
-            if self
-                .queries
-                .on_egress(message.payload, known.cluster_session_id)
-            {
+            let (payload, id) = (message.payload, known.cluster_session_id);
+            let spares = self.spares.as_mut();
+            let is_spare = spares.is_some_and(|it| it.on_message(payload, id));
+            if is_spare || self.queries.on_egress(payload, id) {
                 return Action::Continue;
             }
             let numbering = self.numbering.as_deref_mut();
@@ -482,14 +466,22 @@ impl ClusterSession {
             leadership_term_id: self.opened.leadership_term_id,
             cluster_session_id: self.opened.cluster_session_id,
         };
-        let mut bytes = [0; 32];
-        if let Ok(length) = message.encode(&mut bytes) {
-            for _ in 0..3 {
-                if self.send(&[&bytes[..length]], now).is_ok() {
-                    break;
-                }
+        for _ in 0..3 {
+            if self.send_control(&message, now).is_ok() {
+                break;
             }
         }
+    }
+
+    /// Sends a short message of the protocol itself, without allocating.
+    pub(super) fn send_control(
+        &mut self,
+        message: &impl Message,
+        now: Now,
+    ) -> Result<i64, Refused> {
+        let mut bytes = [0; 64];
+        let length = message.encode(&mut bytes).expect("it has at most 64 bytes");
+        self.send(&[&bytes[..length]], now)
     }
 
     pub(super) fn send(&mut self, parts: &[&[u8]], now: Now) -> Result<i64, Refused> {
@@ -574,7 +566,7 @@ impl ClusterSession {
     /// Connects to a new leader, and closes the session if a deadline has passed.
     fn advance(&mut self, now: Now) -> Result<(), ClusterError> {
         match &mut self.link {
-            Link::Connected => {}
+            Link::Connected | Link::Closed { .. } => {}
             Link::AwaitNewLeader { deadline_ns } => {
                 if now.mono_ns > *deadline_ns {
                     self.end("no new leader within the timeout");
@@ -595,7 +587,6 @@ impl ClusterSession {
                     let _ = self.keep_alive(now);
                 }
             }
-            Link::Closed { .. } => {}
         }
         Ok(())
     }

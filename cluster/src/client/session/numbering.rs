@@ -1,10 +1,7 @@
 //! A session's part in exactly-once requests: it binds the session to its caller, numbers its
 //! messages, and collects what the cluster says about earlier ones (09 §19.4 O).
 
-use taranis_runtime::{
-    clock::Now,
-    sbe::{Malformed, Message as _},
-};
+use taranis_runtime::{clock::Now, sbe::Malformed};
 use taranis_transport::client::Refused;
 
 use super::{ClusterSession, SessionInfo};
@@ -213,10 +210,8 @@ fn ask(session: &mut ClusterSession, now: Now) {
     let Some(numbering) = session.numbering.as_deref().filter(is_due) else {
         return;
     };
-    let mut bytes = [0; 56];
-    let encoded = numbering.caller.bind(term, id).encode(&mut bytes);
-    encoded.expect("a request to bind has 56 bytes");
-    if session.send(&[&bytes], now).is_err() {
+    let bind = numbering.caller.bind(term, id);
+    if session.send_control(&bind, now).is_err() {
         return;
     }
     // A leader that has died is replaced within this time, so one that is silent for longer lives.
