@@ -261,32 +261,23 @@ impl ServiceContainer {
         cycle: &mut Cycle<'_>,
     ) -> Result<(Stage, usize), End> {
         let (counters, cluster_id) = (self.aeron.counters(), self.context.cluster_id);
-        if recovering.commit.is_none() {
-            recovering.commit = CommitPosition::find(counters, cluster_id);
-        }
-        if recovering.commit.is_none() {
-            return Ok((Stage::Recovering(recovering), 0));
-        }
-        let Some(recovery) = RecoveryState::find(counters, cluster_id) else {
+        let known = recovering.commit.take();
+        let Some(commit) = known.or_else(|| CommitPosition::find(counters, cluster_id)) else {
             return Ok((Stage::Recovering(recovering), 0));
         };
-        let Recovering {
-            control,
-            module,
-            commit,
-        } = *recovering;
-        let Some(commit) = commit else {
-            return Err(ContainerError::CommitCounterGone.into());
+        let Some(recovery) = RecoveryState::find(counters, cluster_id) else {
+            recovering.commit = Some(commit);
+            return Ok((Stage::Recovering(recovering), 0));
         };
         let state = ServiceState::new(
             self.aeron.clone(),
             &self.context,
-            module,
+            recovering.module,
             self.mark.take(),
             recovery,
         );
         let archive = self.archive_context();
-        let running = Running::new(state, control, commit, archive.clone());
+        let running = Running::new(state, recovering.control, commit, archive.clone());
         if !recovery.has_snapshot() {
             return self.start(running, Ok(()), cycle);
         }

@@ -31,16 +31,13 @@ impl ServiceCounters {
     /// Requests the counters from the driver, without waiting.
     pub(super) fn add(aeron: &Aeron, context: &ServiceContext) -> Result<Self, ClientError> {
         let (cluster_id, service_id) = (context.cluster_id, context.service_id);
-        let mut key = [0; 8];
-        let (first, second) = key.split_at_mut(4);
-        first.copy_from_slice(&cluster_id.to_le_bytes());
-        second.copy_from_slice(&service_id.to_le_bytes());
+        let key = [cluster_id, service_id].map(i32::to_le_bytes);
         let ids = format!(" - clusterId={cluster_id} serviceId={service_id}");
         let version = concat!(" version=", env!("CARGO_PKG_VERSION"), " commit=taranis");
         let (threshold, of_snapshots) = (context.cycle_threshold, context.snapshot_threshold);
         let add = |type_id, label: String| {
             aeron
-                .async_add_counter(type_id, &key, &label)
+                .async_add_counter(type_id, key.as_flattened(), &label)
                 .map(|pending| Slot(Some(Adding::Pending(pending))))
         };
         Ok(Self {
@@ -87,7 +84,6 @@ impl ServiceCounters {
         }
     }
 
-    /// Records the duration of a snapshot.
     pub(super) fn on_snapshot(&mut self, took_ns: i64) {
         if took_ns > self.longest_snapshot_ns {
             self.longest_snapshot_ns = took_ns;
@@ -100,7 +96,6 @@ impl ServiceCounters {
         }
     }
 
-    /// Increments the error count.
     pub(super) fn on_error(&mut self) {
         self.errors.with(|counter| {
             counter.increment();

@@ -68,19 +68,15 @@ impl Dispatch<'_> {
         message: &SessionMessage<'_>,
         position: i64,
     ) -> Result<Flow, CallbackFailure> {
-        let Self {
-            state,
-            service,
-            peers,
-            ..
-        } = self;
+        let state = &mut *self.state;
         let timestamp = message.header.timestamp;
-        state.enter(position, timestamp, &**service);
+        state.enter(position, timestamp, self.service);
         let id = message.header.cluster_session_id;
         state.kept_answers().on_message(id, position);
         let session = state.sessions().get(id).map(|_| ClientSession::of(id));
-        state.apply(*peers, "on_session_message", session, |cluster| {
-            service.on_session_message(cluster, session, timestamp, message.payload)
+        state.apply(self.peers, "on_session_message", session, |cluster| {
+            self.service
+                .on_session_message(cluster, session, timestamp, message.payload)
         })?;
         Ok(self.flow())
     }
@@ -105,20 +101,16 @@ impl Dispatch<'_> {
         event: &SessionOpenEvent<'_>,
         position: i64,
     ) -> Result<(), CallbackFailure> {
-        let Self {
-            state,
-            service,
-            peers,
-            ..
-        } = self;
-        state.enter(position, event.timestamp, &**service);
+        let state = &mut *self.state;
+        state.enter(position, event.timestamp, self.service);
         let id = event.cluster_session_id;
         if !state.open_session(event) {
             state.report(ContainerError::ClashingSession { id });
             return Ok(());
         }
-        state.apply(*peers, "on_session_open", None, |cluster| {
-            service.on_session_open(cluster, ClientSession::of(id), event.timestamp)
+        state.apply(self.peers, "on_session_open", None, |cluster| {
+            self.service
+                .on_session_open(cluster, ClientSession::of(id), event.timestamp)
         })
     }
 
@@ -127,43 +119,30 @@ impl Dispatch<'_> {
         event: &SessionCloseEvent,
         position: i64,
     ) -> Result<(), CallbackFailure> {
-        let Self {
-            state,
-            service,
-            peers,
-            ..
-        } = self;
-        state.enter(position, event.timestamp, &**service);
+        let state = &mut *self.state;
+        state.enter(position, event.timestamp, self.service);
         let (id, reason) = (event.cluster_session_id, event.close_reason);
         if !state.remove_session(id) {
             state.report(ContainerError::UnknownSession { id, reason });
             return Ok(());
         }
-        state.apply(*peers, "on_session_close", None, |cluster| {
-            service.on_session_close(cluster, ClientSession::of(id), event.timestamp, reason)
+        state.apply(self.peers, "on_session_close", None, |cluster| {
+            self.service
+                .on_session_close(cluster, ClientSession::of(id), event.timestamp, reason)
         })
     }
 
     fn on_timer(&mut self, event: &TimerEvent, position: i64) -> Result<(), CallbackFailure> {
-        let Self {
-            state,
-            service,
-            peers,
-            ..
-        } = self;
-        state.enter(position, event.timestamp, &**service);
-        state.apply(*peers, "on_timer_event", None, |cluster| {
-            service.on_timer_event(cluster, event.correlation_id, event.timestamp)
+        let state = &mut *self.state;
+        state.enter(position, event.timestamp, self.service);
+        state.apply(self.peers, "on_timer_event", None, |cluster| {
+            self.service
+                .on_timer_event(cluster, event.correlation_id, event.timestamp)
         })
     }
 
     fn on_term(&mut self, event: &NewLeadershipTermEvent) -> Result<(), CallbackFailure> {
-        let Self {
-            state,
-            service,
-            peers,
-            ..
-        } = self;
+        let state = &mut *self.state;
         let (actual, own) = (event.app_version, state.context().app_version);
         if major(actual) != major(own) {
             return Err(CallbackFailure::Failed(ContainerError::AppVersion {
@@ -172,10 +151,13 @@ impl Dispatch<'_> {
             }));
         }
         state.begin_term(event);
-        state.enter(event.log_position, event.timestamp, &**service);
-        state.apply(*peers, "on_new_leadership_term_event", None, |cluster| {
-            service.on_new_leadership_term_event(cluster, event)
-        })
+        state.enter(event.log_position, event.timestamp, self.service);
+        state.apply(
+            self.peers,
+            "on_new_leadership_term_event",
+            None,
+            |cluster| self.service.on_new_leadership_term_event(cluster, event),
+        )
     }
 
     fn on_action(&mut self, request: &ClusterActionRequest) -> Flow {

@@ -204,13 +204,14 @@ impl Drop for ModuleProxy {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum ControlCommand {
     Join(Join),
-    Terminate {
-        log_position: i64,
-        ack_required: bool,
-    },
-    Ack {
-        log_position: i64,
-    },
+    Terminate(Termination),
+    Ack { log_position: i64 },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Termination {
+    pub(super) log_position: i64,
+    pub(super) ack_required: bool,
 }
 
 /// A request to join a log.
@@ -266,10 +267,10 @@ fn to_command(
     Ok(match control {
         ServiceControl::JoinLog(join) => Some(ControlCommand::Join(to_join(join, message)?)),
         ServiceControl::ServiceTerminationPosition(termination) => {
-            Some(ControlCommand::Terminate {
+            Some(ControlCommand::Terminate(Termination {
                 log_position: termination.log_position,
                 ack_required: termination.ack_required,
-            })
+            }))
         }
         ServiceControl::RequestServiceAck(request) => Some(ControlCommand::Ack {
             log_position: request.log_position,

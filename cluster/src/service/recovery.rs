@@ -28,8 +28,12 @@ pub(crate) struct RecoveryState {
 impl RecoveryState {
     /// Reads the recovery counter, if the consensus module has created it.
     pub(super) fn find(counters: &CountersReader, cluster_id: i32) -> Option<Self> {
-        let key = Self::keys(counters, cluster_id).next()?;
-        Self::parse(&key)
+        let key = Self::key(counters, cluster_id)?;
+        Some(Self {
+            leadership_term_id: i64_at(&key, 0)?,
+            log_position: i64_at(&key, LOG_POSITION_OFFSET)?,
+            timestamp: i64_at(&key, TIMESTAMP_OFFSET)?,
+        })
     }
 
     pub(super) fn has_snapshot(&self) -> bool {
@@ -42,27 +46,19 @@ impl RecoveryState {
         cluster_id: i32,
         service_id: i32,
     ) -> Option<i64> {
-        let key = Self::keys(counters, cluster_id).next()?;
+        let key = Self::key(counters, cluster_id)?;
         let index = usize::try_from(service_id).ok()?;
         let count = usize::try_from(i32_at(&key, SERVICE_COUNT_OFFSET)?).ok()?;
         let at = SNAPSHOTS_OFFSET.checked_add(index.checked_mul(8)?)?;
         (index < count).then(|| i64_at(&key, at)).flatten()
     }
 
-    fn keys(counters: &CountersReader, cluster_id: i32) -> impl Iterator<Item = Vec<u8>> + '_ {
+    fn key(counters: &CountersReader, cluster_id: i32) -> Option<Vec<u8>> {
         counters
             .iter()
             .filter(|counter| counter.type_id() == type_id::RECOVERY_STATE)
             .map(|counter| counter.key().to_vec())
-            .filter(move |key| i32_at(key, CLUSTER_ID_OFFSET) == Some(cluster_id))
-    }
-
-    fn parse(key: &[u8]) -> Option<Self> {
-        Some(Self {
-            leadership_term_id: i64_at(key, 0)?,
-            log_position: i64_at(key, LOG_POSITION_OFFSET)?,
-            timestamp: i64_at(key, TIMESTAMP_OFFSET)?,
-        })
+            .find(|key| i32_at(key, CLUSTER_ID_OFFSET) == Some(cluster_id))
     }
 }
 

@@ -9,7 +9,7 @@ use super::{
     dispatch::{Dispatch, Flow},
     error::ContainerError,
     log::{JoinedLog, Joining, burst::Burst, commit::CommitPosition},
-    module::{ControlAdapter, ControlCommand, Join},
+    module::{ControlAdapter, ControlCommand, Join, Termination},
     queries::Queries,
     snapshot::Snapshots,
     state::{CallbackFailure, ServiceState},
@@ -44,12 +44,6 @@ enum Log {
     None,
     Joining(Box<Joining>),
     Joined(Box<JoinedLog>),
-}
-
-#[derive(Clone, Copy, Debug)]
-struct Termination {
-    log_position: i64,
-    ack_required: bool,
 }
 
 /// The reason why a container ends.
@@ -235,11 +229,8 @@ impl Running {
         loop {
             match self.control.poll(&mut self.queries) {
                 Ok((0, _)) => return taken,
-                Ok((_, command)) => {
-                    if let Some(command) = command {
-                        self.on_command(command);
-                    }
-                }
+                Ok((_, Some(command))) => self.on_command(command),
+                Ok((_, None)) => {}
                 Err(error) => self.state.report(error),
             }
             taken = taken.saturating_add(1);
@@ -254,15 +245,7 @@ impl Running {
                 }
                 self.next_join = Some(join);
             }
-            ControlCommand::Terminate {
-                log_position,
-                ack_required,
-            } => {
-                self.termination = Some(Termination {
-                    log_position,
-                    ack_required,
-                });
-            }
+            ControlCommand::Terminate(termination) => self.termination = Some(termination),
             ControlCommand::Ack { log_position } => self.requested_ack = Some(log_position),
         }
     }

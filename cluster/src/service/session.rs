@@ -13,6 +13,7 @@ use super::{
     cluster::Cluster,
     error::{ContainerError, NotSent},
     queries::Outlet,
+    state::Standing,
 };
 use crate::{
     client::PROTOCOL_VERSION,
@@ -146,17 +147,7 @@ impl ClientSession {
         timeout: Duration,
         detail: &str,
     ) -> Result<(), Stopping> {
-        let event = SessionEvent {
-            cluster_session_id: self.id,
-            correlation_id: -1,
-            leadership_term_id: cluster.leadership_term_id(),
-            leader_member_id: cluster.member_id().unwrap_or(-1),
-            code: EventCode::Error,
-            version: PROTOCOL_VERSION,
-            leader_heartbeat_timeout_ns: None,
-            detail,
-        }
-        .to_vec();
+        let event = error_event(self.id, cluster.state.standing(), detail);
         // Ignore a failure to send the error: the client has then disconnected, or its session was
         // closed.
         self.send_encoded(cluster, timeout, &event).map(drop)
@@ -213,31 +204,23 @@ impl ClientSession {
 
     /// Returns the client's egress channel, or `None` if the session is closed.
     pub fn response_channel<'c>(self, cluster: &'c Cluster<'_>) -> Option<&'c str> {
-        cluster
-            .state
-            .sessions()
-            .get(self.id)
-            .map(|session| &*session.response_channel)
+        Some(&*self.entry(cluster)?.response_channel)
     }
 
     /// Returns the encoded principal from the session's authentication, which may be empty, or
     /// `None` if the session is closed.
     pub fn encoded_principal<'c>(self, cluster: &'c Cluster<'_>) -> Option<&'c [u8]> {
-        cluster
-            .state
-            .sessions()
-            .get(self.id)
-            .map(|session| &*session.encoded_principal)
+        Some(&*self.entry(cluster)?.encoded_principal)
     }
 
     /// Returns whether this service has asked to close the session. The flag is cleared when this
     /// member becomes leader.
     pub fn is_closing(self, cluster: &Cluster<'_>) -> bool {
-        cluster
-            .state
-            .sessions()
-            .get(self.id)
-            .is_some_and(|session| session.is_closing)
+        self.entry(cluster).is_some_and(|it| it.is_closing)
+    }
+
+    fn entry<'c>(self, cluster: &'c Cluster<'_>) -> Option<&'c Session> {
+        cluster.state.sessions().get(self.id)
     }
 }
 
@@ -247,7 +230,6 @@ pub(crate) struct Sessions {
     by_id: BTreeMap<i64, Session>,
 }
 
-/// An open session.
 #[derive(Debug)]
 pub(crate) struct Session {
     pub(super) response_stream_id: i32,
@@ -338,20 +320,15 @@ impl Session {
     /// Starts to add the egress publication.
     pub(super) fn connect(&mut self, id: i64, aeron: &Aeron) -> Result<(), ContainerError> {
         let pending = aeron.async_add_publication(&self.response_channel, self.response_stream_id);
-        match pending {
-            Ok(pending) => {
-                self.egress = Egress::Adding(pending);
-                Ok(())
-            }
-            Err(ClientError::Busy { .. }) => {
-                self.egress = Egress::Ask;
-                Ok(())
-            }
+        self.egress = match pending {
+            Ok(pending) => Egress::Adding(pending),
+            Err(ClientError::Busy { .. }) => Egress::Ask,
             Err(source) => {
                 self.egress = Egress::None;
-                Err(ContainerError::Response { id, source })
+                return Err(ContainerError::Response { id, source });
             }
-        }
+        };
+        Ok(())
     }
 
     /// Sends `parts` as one message. A failure to add the publication is reported once.
@@ -425,6 +402,21 @@ impl Session {
         }
         Refused::NotConnected
     }
+}
+
+/// Encodes a session event with the code `ERROR`. `detail` must be ASCII.
+pub(super) fn error_event(session_id: i64, standing: &Standing, detail: &str) -> Vec<u8> {
+    SessionEvent {
+        cluster_session_id: session_id,
+        correlation_id: -1,
+        leadership_term_id: standing.leadership_term_id,
+        leader_member_id: standing.member_id.unwrap_or(-1),
+        code: EventCode::Error,
+        version: PROTOCOL_VERSION,
+        leader_heartbeat_timeout_ns: None,
+        detail,
+    }
+    .to_vec()
 }
 
 /// Encodes the header that precedes an application's message.

@@ -235,7 +235,6 @@ impl JoinedLog {
         i64::from(self.image.info().shape().term_length()) / CATCH_UP_TERM_DIVISOR
     }
 
-    /// Returns the join position of the image.
     pub(super) fn join_position(&self) -> i64 {
         self.image.info().join_position()
     }

@@ -1,21 +1,17 @@
 //! Calls the service for the queries of one batch, and sends the answers.
 
-use taranis_runtime::sbe::Message as _;
 use taranis_transport::client::{Aeron, ExclusivePublication, Publication, Refused};
 
 use super::Batch;
 use crate::{
-    client::PROTOCOL_VERSION,
     consensus::codecs::{
-        EventCode, SessionMessageHeader,
-        egress::SessionEvent,
+        SessionMessageHeader,
         query::{ANSWER_OVERHEAD, Answer, AnswerCode, Entries, push_answer},
     },
     service::{
         ClusteredService, ContainerError, Query, QueryError,
-        session::{Session, encoded},
-        state::QueryingSession,
-        state::ServiceState,
+        session::{Session, encoded, error_event},
+        state::{QueryingSession, ServiceState, Standing},
     },
 };
 
@@ -60,8 +56,7 @@ struct Exchange<'a> {
     sink: Sink<'a>,
     service: &'a dyn ClusteredService,
     query: Query<'a>,
-    leadership_term_id: i64,
-    member_id: i32,
+    standing: Standing,
     budget: &'a mut usize,
 }
 
@@ -95,8 +90,7 @@ impl Responder {
                     log_position: turn.log_position,
                     time: standing.time,
                 },
-                leadership_term_id: standing.leadership_term_id,
-                member_id: standing.member_id.unwrap_or(-1),
+                standing,
                 budget: &mut turn.budget,
             };
             if batch.head.is_plain {
@@ -158,14 +152,11 @@ impl Exchange<'_> {
     /// Answers the single query of a client that knows only session messages and events (Q 5).
     fn answer_plain(&mut self, batch: &Batch, answer: &mut Vec<u8>) -> Progress {
         let query = Entries(&batch.entries).next().unwrap_or_default();
-        let answer_max = self
-            .sink
-            .limits()
-            .1
-            .saturating_sub(SessionMessageHeader::LENGTH);
+        let (_, message_max) = self.sink.limits();
+        let answer_max = message_max.saturating_sub(SessionMessageHeader::LENGTH);
         let is_sent = if self.call(query, answer, answer_max) == AnswerCode::Answered {
             let header = encoded(&SessionMessageHeader {
-                leadership_term_id: self.leadership_term_id,
+                leadership_term_id: self.standing.leadership_term_id,
                 cluster_session_id: self.query.session_id,
                 timestamp: self.query.time,
             });
@@ -174,17 +165,8 @@ impl Exchange<'_> {
             // The text of a session event must be ASCII.
             let printable = |byte: &u8| if byte.is_ascii() { *byte } else { b'?' };
             let detail: String = answer.iter().map(printable).map(char::from).collect();
-            let event = SessionEvent {
-                cluster_session_id: self.query.session_id,
-                correlation_id: -1,
-                leadership_term_id: self.leadership_term_id,
-                leader_member_id: self.member_id,
-                code: EventCode::Error,
-                version: PROTOCOL_VERSION,
-                leader_heartbeat_timeout_ns: None,
-                detail: &detail,
-            };
-            self.sink.offer(&[&event.to_vec()])
+            let event = error_event(self.query.session_id, &self.standing, &detail);
+            self.sink.offer(&[&event])
         };
         if is_sent {
             Progress::Done

@@ -6,7 +6,7 @@ mod pace;
 mod taking;
 
 use super::{capture::Output, cluster::Cluster, clustered_service::ServiceError};
-use crate::archive_ops::snapshot::{Next, SnapshotError, SnapshotRecording, SnapshotReplay};
+use crate::archive_ops::snapshot::{Next, SnapshotRecording, SnapshotReplay};
 
 pub(super) use loading::Loading;
 pub(super) use taking::Snapshots;
@@ -77,13 +77,4 @@ impl SnapshotReader<'_> {
             }
         }
     }
-}
-
-/// The reason why a snapshot was abandoned.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum Failed {
-    #[error(transparent)]
-    Snapshot(#[from] SnapshotError),
-    #[error("the service was asked to join a new log before the snapshot was complete")]
-    Overtaken,
 }

@@ -5,7 +5,7 @@ use std::{collections::VecDeque, iter};
 
 use taranis_runtime::{cycle::Cycle, sbe::Message as _};
 
-use super::{Failed, Snapshot, SnapshotWriter, pace::Pace};
+use super::{Snapshot, SnapshotWriter, pace::Pace};
 use crate::{
     archive_ops::{
         login::ArchiveLogin,
@@ -24,6 +24,7 @@ use crate::{
 const PIECES_MAX: usize = 64;
 /// The error text for a snapshot that is skipped during log replay because of an earlier panic.
 const PANICKED: &str = "the service panicked in this snapshot or a later one before its restart";
+const OVERTAKEN: &str = "the service was asked to join a new log before the snapshot was complete";
 
 /// Takes the service's snapshots, one at a time.
 pub(crate) struct Snapshots {
@@ -77,7 +78,6 @@ impl Snapshots {
         self.request.is_some() || self.taking.as_ref().is_some_and(|it| it.is_at_once)
     }
 
-    /// Returns whether a snapshot is in progress.
     pub(in crate::service) const fn is_taking(&self) -> bool {
         self.taking.is_some()
     }
@@ -91,7 +91,7 @@ impl Snapshots {
         cycle: &mut Cycle<'_>,
         is_overtaken: bool,
     ) -> Result<usize, CallbackFailure> {
-        if self.taking.is_none() {
+        let Some(taking) = &mut self.taking else {
             let Some(at) = self.request.take() else {
                 return Ok(0);
             };
@@ -101,15 +101,12 @@ impl Snapshots {
             }
             let _guard = state.panics().guard_snapshot(at.timestamp);
             return self.begin(at, state, service, cycle).map(|()| 1);
-        }
-        let Some(taking) = &mut self.taking else {
-            return Ok(0);
         };
         let at = taking.at;
         let _guard = state.panics().guard_snapshot(at.timestamp);
         let step = if is_overtaken {
             // The consensus module has abandoned the snapshot and requested a new log join.
-            Err(Failed::Overtaken.into())
+            Err(OVERTAKEN.into())
         } else {
             taking.step(state, service, cycle)
         };

@@ -212,7 +212,6 @@ impl ServiceState {
         }
     }
 
-    /// Runs a callback.
     #[inline]
     pub(super) fn call(
         &mut self,
