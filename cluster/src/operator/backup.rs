@@ -34,7 +34,7 @@ impl Backup {
     /// [`OperatorError::NoDriver`] if no driver runs there, and [`OperatorError::NoMember`] if the
     /// driver has no such backup.
     pub fn find(aeron_dir: &Path, cluster_id: Option<i32>) -> Result<Self, OperatorError> {
-        let view = View::open_by(type_id::BACKUP_STATE, aeron_dir, cluster_id)?;
+        let view = View::open(type_id::BACKUP_STATE, aeron_dir, cluster_id)?;
         Ok(Self { view })
     }
 

@@ -63,13 +63,8 @@ pub(crate) struct Service {
 }
 
 impl View {
-    /// Opens the counters of a consensus module.
-    pub(crate) fn open(aeron_dir: &Path, cluster_id: Option<i32>) -> Result<Self, OperatorError> {
-        Self::open_by(type_id::CONSENSUS_MODULE_STATE, aeron_dir, cluster_id)
-    }
-
     /// Opens the counters of the component whose state counter has the type id `state`.
-    pub(super) fn open_by(
+    pub(super) fn open(
         state: i32,
         aeron_dir: &Path,
         cluster_id: Option<i32>,
@@ -276,17 +271,21 @@ impl View {
         self.value(type_id::CLUSTER_CONTROL_TOGGLE)
     }
 
-    /// Sets the cluster control toggle if its value is `before`. Returns whether it was set.
-    pub(super) fn set_toggle(&self, before: i64, toggle: i64) -> bool {
-        self.swap(type_id::CLUSTER_CONTROL_TOGGLE, before, toggle)
-    }
-
-    /// Sets the toggle counter of the given type if its value is `before`. Returns whether it was
-    /// set.
-    pub(super) fn swap(&self, type_id: i32, before: i64, toggle: i64) -> bool {
-        let id = self.find(type_id);
-        let counter = id.and_then(|id| self.counters.atomic(id));
-        counter.is_some_and(|counter| counter.compare_and_set(before, toggle))
+    /// Gives the command `order`, by changing the toggle counter of the given type from `before` to
+    /// `toggle`. Fails if the counter has another value.
+    pub(super) fn set_toggle(
+        &self,
+        order: &'static str,
+        type_id: i32,
+        before: i64,
+        toggle: i64,
+    ) -> Result<(), OperatorError> {
+        let counter = self.find(type_id).and_then(|id| self.counters.atomic(id));
+        if counter.is_some_and(|counter| counter.compare_and_set(before, toggle)) {
+            return Ok(());
+        }
+        let toggle = self.value(type_id);
+        Err(OperatorError::Busy { order, toggle })
     }
 
     pub(super) fn value(&self, type_id: i32) -> i64 {

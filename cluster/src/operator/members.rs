@@ -114,13 +114,7 @@ impl MembersQueryClient {
     }
 
     pub(super) fn ask(&mut self, timeout: Duration) -> Result<Members, OperatorError> {
-        let Self {
-            aeron_dir,
-            answers,
-            questions,
-            client,
-        } = self;
-        let correlation_id = client.aeron().next_correlation_id();
+        let correlation_id = self.next_correlation_id();
         let question = ClusterMembersQuery {
             correlation_id,
             extended: true,
@@ -130,10 +124,10 @@ impl MembersQueryClient {
         let (mut next_ns, mut found) = (began_ns, None);
         loop {
             let now_ns = Now::read().mono_ns;
-            if now_ns >= next_ns && questions.offer(&question).is_ok() {
+            if now_ns >= next_ns && self.questions.offer(&question).is_ok() {
                 next_ns = now_ns + RESEND_INTERVAL_NS;
             }
-            answers.poll(10, |message| {
+            self.answers.poll(10, |message| {
                 if let Ok(ServiceControl::ClusterMembersExtendedResponse(answer)) =
                     ServiceControl::decode(message.payload)
                     && answer.correlation_id == correlation_id
@@ -147,7 +141,7 @@ impl MembersQueryClient {
             let waited_ns = now_ns - began_ns;
             if u128::try_from(waited_ns).unwrap_or(0) > timeout.as_nanos() {
                 return Err(OperatorError::Silent {
-                    aeron_dir: aeron_dir.clone(),
+                    aeron_dir: self.aeron_dir.clone(),
                     waited_ms: waited_ns / 1_000_000,
                 });
             }

@@ -29,6 +29,7 @@ mod vitals;
 use std::{path::Path, thread, time::Duration};
 
 use taranis_runtime::{clock::Now, mem::counters::CountersReader};
+use taranis_transport::counters::type_id;
 
 pub use crate::compat::operator::*;
 pub use crate::tools::stopped_member::StoppedMember;
@@ -136,9 +137,8 @@ impl Member {
     /// [`OperatorError::NoDriver`] if no driver runs there, and [`OperatorError::NoMember`] if the
     /// driver has no such consensus module.
     pub fn find(aeron_dir: &Path, cluster_id: Option<i32>) -> Result<Self, OperatorError> {
-        Ok(Self {
-            view: View::open(aeron_dir, cluster_id)?,
-        })
+        let view = View::open(type_id::CONSENSUS_MODULE_STATE, aeron_dir, cluster_id)?;
+        Ok(Self { view })
     }
 
     /// Finds the consensus module among the counters that an Aeron client has mapped.

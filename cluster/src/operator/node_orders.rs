@@ -61,10 +61,8 @@ impl Member {
     ) -> Result<bool, OperatorError> {
         self.check_state(order, ACTIVE)?;
         let errors = self.view.errors();
-        if !self.view.swap(NODE_CONTROL_TOGGLE, NEUTRAL, toggle as i64) {
-            let toggle = self.view.value(NODE_CONTROL_TOGGLE);
-            return Err(OperatorError::Busy { order, toggle });
-        }
+        self.view
+            .set_toggle(order, NODE_CONTROL_TOGGLE, NEUTRAL, toggle as i64)?;
         let began_ns = Now::read().mono_ns;
         while self.view.value(NODE_CONTROL_TOGGLE) == toggle as i64 {
             wait(order, began_ns, timeout)?;

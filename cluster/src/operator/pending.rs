@@ -1,6 +1,8 @@
 //! Admin commands that have been given to a leader, and are polled for their results. Both the
 //! blocking methods of `Member` and a member's admin agent use them.
 
+use taranis_transport::counters::type_id::CLUSTER_CONTROL_TOGGLE;
+
 use super::{
     ACTIVE, AdminCommand, Member, Members, NEUTRAL, SUSPEND_TOGGLE, error::OperatorError,
     outcome::CounterReading,
@@ -31,12 +33,7 @@ impl PendingOrder {
             AdminCommand::Resume if view.toggle() == SUSPEND_TOGGLE => SUSPEND_TOGGLE,
             _ => NEUTRAL,
         };
-        if !view.set_toggle(toggle, order.toggle()) {
-            return Err(OperatorError::Busy {
-                order: order.name(),
-                toggle: view.toggle(),
-            });
-        }
+        view.set_toggle(order.name(), CLUSTER_CONTROL_TOGGLE, toggle, order.toggle())?;
         Ok(Self {
             order,
             before,
@@ -78,12 +75,13 @@ impl PendingTransfer {
         if let Some(why) = members.transfer_refusal(to) {
             return Err(OperatorError::NotTransferred { to, why });
         }
-        if !leader.view.set_toggle(NEUTRAL, transfer_toggle(to)) {
-            return Err(OperatorError::Busy {
-                order: TRANSFER,
-                toggle: leader.view.toggle(),
-            });
-        }
+        let view = &leader.view;
+        view.set_toggle(
+            TRANSFER,
+            CLUSTER_CONTROL_TOGGLE,
+            NEUTRAL,
+            transfer_toggle(to),
+        )?;
         Ok(Self { to, ended: None })
     }
 

@@ -105,10 +105,11 @@ impl Local {
             return None;
         }
         let context = &self.context;
-        let peers = match &answer {
+        let mut peers = match &answer {
             Some(answer) => self.heard_peers(answer),
             None => self.configured_peers(),
         };
+        peers.sort_by_key(|peer| peer.member_id);
         let vitals = self.member().map(|it| it.vitals(Streams::of(context)));
         let (vitals, snapshot) = (vitals.unwrap_or_default(), self.snapshot.found());
         let age_ms = |timestamp| {
@@ -142,7 +143,7 @@ impl Local {
         Some(report.to_vec())
     }
 
-    /// Returns the members according to the consensus module, sorted by id.
+    /// Returns the members according to the consensus module.
     fn heard_peers<'a>(&self, answer: &ClusterMembersExtendedResponse<'a>) -> Vec<Peer<'a>> {
         let contact_ns = self
             .context
@@ -166,12 +167,10 @@ impl Local {
                 ingress_endpoint: entry.ingress_endpoint,
             }
         };
-        let mut peers: Vec<_> = voters.chain(learners).map(peer).collect();
-        peers.sort_by_key(|peer| peer.member_id);
-        peers
+        voters.chain(learners).map(peer).collect()
     }
 
-    /// Returns the members in the settings, sorted by id.
+    /// Returns the members in the settings.
     fn configured_peers(&self) -> Vec<Peer<'_>> {
         let members = self.context.members.iter().flat_map(|it| it.iter());
         let peers = members.map(|member| Peer {
@@ -184,9 +183,7 @@ impl Local {
             roster_role: MemberRole::Voter as i32,
             ingress_endpoint: &member.ingress,
         });
-        let mut peers: Vec<_> = peers.collect();
-        peers.sort_by_key(|peer| peer.member_id);
-        peers
+        peers.collect()
     }
 
     /// Returns a member's role. `votes` is the consensus module's answer, which may be newer than

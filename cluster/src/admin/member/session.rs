@@ -81,7 +81,7 @@ impl Session {
     }
 
     pub(super) fn on_command(&mut self, command: &Command, access: &Access, now_ns: i64) {
-        if command.challenge == self.challenge {
+        if command.token == self.token && command.challenge == self.challenge {
             let refusal = access.refusal(self.login);
             self.commands.take(command, refusal, now_ns);
             (self.owes_outcome, self.heard_ns) = (true, now_ns);
@@ -89,7 +89,7 @@ impl Session {
     }
 
     pub(super) fn on_change(&mut self, command: &ChangeCommand<'_>, access: &Access, now_ns: i64) {
-        if command.challenge == self.challenge {
+        if command.token == self.token && command.challenge == self.challenge {
             let refusal = access.refusal(self.login);
             self.changes.take(command, self.commands.sender(), refusal);
             self.heard_ns = now_ns;

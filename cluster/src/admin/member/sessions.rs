@@ -84,13 +84,9 @@ impl Sessions {
         if Query::decode(message).is_ok_and(|query| query.token == token) {
             session.on_query(now_ns);
         } else if let Ok(command) = Command::decode(message) {
-            if command.token == token {
-                session.on_command(&command, &self.access, now_ns);
-            }
+            session.on_command(&command, &self.access, now_ns);
         } else if let Ok(command) = ChangeCommand::decode(message) {
-            if command.token == token {
-                session.on_change(&command, &self.access, now_ns);
-            }
+            session.on_change(&command, &self.access, now_ns);
         } else if Goodbye::decode(message).is_ok_and(|goodbye| goodbye.token == token) {
             // A command outlives its tool, so that its result is logged.
             self.remove(|session| session.id == id && !session.commands().is_running());
