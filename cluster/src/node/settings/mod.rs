@@ -176,7 +176,7 @@ impl NodeSettings {
         for path in files {
             faults.extend(settings.take_file(path));
         }
-        faults.extend(settings.take_env(variables::by_any_name(lookup)));
+        faults.extend(settings.take_env(lookup));
         faults.extend(
             flags
                 .iter()
@@ -377,7 +377,7 @@ impl NodeSettings {
         &mut self,
         lookup: impl Fn(&str) -> Option<String> + Copy,
     ) -> Vec<ConfigError> {
-        let lookup = preferring_current_variables(lookup);
+        let lookup = preferring_current_variables(variables::by_any_name(lookup));
         let mode = lookup("AERON_THREADING_MODE");
         self.is_invoker = mode.is_some_and(|mode| mode.trim().eq_ignore_ascii_case("INVOKER"));
         let origins = &mut self.origins;

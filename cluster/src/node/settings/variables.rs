@@ -192,6 +192,10 @@ mod tests {
             let lookup = |variable: &str| (variable == name).then(|| "77".to_owned());
             let settings = crate::node::NodeSettings::read(&[], lookup, &[]).unwrap();
             assert_eq!(settings.cluster.context.max_sessions, 77);
+            // `from_env` and `with_env` call this with the process's variables.
+            let mut settings = crate::node::NodeSettings::default();
+            assert!(settings.take_env(lookup).is_empty());
+            assert_eq!(settings.cluster.context.max_sessions, 77);
         }
     }
 
