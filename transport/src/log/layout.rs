@@ -38,7 +38,7 @@
 //! | active transport count | driver, images only | Release | clients, Acquire |
 //! | revoked (low byte of the word at 496) | driver | Release | clients and sender, Acquire |
 //! | cleaning mode | driver, before the log is announced; then its only publisher, once | Relaxed | both |
-//! | append notice | see `append_notice.rs` | Relaxed, compare-and-set | publishers and sender |
+//! | append notice | see `append/notice.rs` | Relaxed, compare-and-set | publishers and sender |
 //! | pages to pre-fault | driver | Relaxed | clients |
 //! | all others | driver, before the log is announced | ordered by the announcement | all |
 
