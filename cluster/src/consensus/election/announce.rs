@@ -3,9 +3,11 @@
 
 use super::{
     commit_pacing::{CommitPacing, HeldCommit},
+    edges::Code,
     effect::{Effect, Report},
     message::{CommitPosition, Message, NewLeadershipTerm},
-    state::Leading,
+    reason::Reason,
+    state::{LeaderLogReplication, Leading, State},
     turn::{StepContext, passed},
 };
 use crate::consensus::{
@@ -17,16 +19,15 @@ use crate::consensus::{
 impl StepContext<'_> {
     /// Starts leading `term`, and requests a log publication that begins at the end of the local
     /// log.
-    pub(crate) fn lead(&mut self, term: i64) -> Leading {
+    pub(crate) fn lead(&mut self, from: Code, term: i64, reason: Reason) -> State {
         let base = self.append().position();
         self.common.leadership_term_id = term;
         self.common.roles.end_change();
-        let opening = self.common.next_ticket();
-        self.out.push(Effect::OpenLog {
-            ticket: opening,
+        let opening = self.issue(|ticket| Effect::OpenLog {
+            ticket,
             position: base,
         });
-        Leading {
+        let leading = Leading {
             term,
             base,
             log_session_id: None,
@@ -36,7 +37,12 @@ impl StepContext<'_> {
             committed_ns: None,
             announced_commit: 0,
             held: None,
-        }
+        };
+        let state = LeaderLogReplication {
+            leading,
+            writing: None,
+        };
+        self.enter(from, State::LeaderLogReplication(state), reason)
     }
 
     /// Computes the quorum position from the members' latest reports.
@@ -127,11 +133,8 @@ impl StepContext<'_> {
 
     /// Advances the local commit position to the position that the quorum has committed.
     pub(crate) fn commit(&mut self, count: &Quorum) {
-        if let Some(committed) = count.committed()
-            && committed.position() > self.common.commit
-        {
-            self.common.commit = committed.position();
-            self.out.push(Effect::Commit(committed));
+        if let Some(committed) = count.committed() {
+            self.advance_commit(committed);
         }
     }
 

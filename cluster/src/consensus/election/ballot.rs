@@ -6,11 +6,14 @@ use super::{
     effect::To,
     message::{Message, Proven, RequestVote, UnsentMessage, Vote},
     reason::Reason,
-    state::{CandidateBallot, Closed, LeaderLogReplication, Nominate, State},
+    state::{CandidateBallot, Closed, State},
     transfer,
     turn::StepContext,
 };
-use crate::consensus::evidence::{Kind, Rank};
+use crate::consensus::{
+    evidence::{Kind, Rank},
+    rules::Rules,
+};
 
 pub(crate) fn request_vote(
     state: State,
@@ -63,8 +66,12 @@ pub(crate) fn request_vote(
         return state;
     }
     if !is_higher {
-        let refusal = Proven::refusal(vote_for(turn, request, false));
-        turn.send_to(member, Message::Vote(refusal));
+        let vote = turn.vote_for(
+            request.candidate_member_id,
+            request.candidate_term_id,
+            false,
+        );
+        turn.send_to(member, Message::Vote(Proven::refusal(vote)));
         return state;
     }
     if turn.rank() > candidate {
@@ -100,10 +107,8 @@ fn request_in_term(
     keep: bool,
 ) -> State {
     let ends = match turn.rules() {
-        crate::consensus::rules::Rules::Aeron => {
-            request.candidate_term_id > turn.common.leadership_term_id
-        }
-        crate::consensus::rules::Rules::Mixed | crate::consensus::rules::Rules::Strict => keep,
+        Rules::Aeron => request.candidate_term_id > turn.common.leadership_term_id,
+        Rules::Mixed | Rules::Strict => keep,
     };
     if !ends || matches!(state, State::Closed(Closed::Stopped(_))) {
         return state;
@@ -114,24 +119,10 @@ fn request_in_term(
     turn.enter_init(Code::Closed, Reason::VoteRequest)
 }
 
-fn vote_for(turn: &StepContext<'_>, request: &RequestVote, vote: bool) -> Vote {
-    let rank = turn.rank();
-    Vote {
-        candidate_term_id: request.candidate_term_id,
-        log_leadership_term_id: rank.term,
-        log_position: rank.position,
-        candidate_member_id: request.candidate_member_id,
-        follower_member_id: turn.own_id(),
-        vote,
-    }
-}
-
 fn persist_vote(turn: &mut StepContext<'_>, request: &RequestVote, granted: bool) {
-    let vote = vote_for(turn, request, granted);
-    turn.persist(Some((
-        To::Member(request.candidate_member_id),
-        UnsentMessage::Vote(vote),
-    )));
+    let candidate = request.candidate_member_id;
+    let vote = turn.vote_for(candidate, request.candidate_term_id, granted);
+    turn.persist(Some((To::Member(candidate), UnsentMessage::Vote(vote))));
 }
 
 pub(crate) fn vote(state: State, turn: &mut StepContext<'_>, member: usize, vote: &Vote) -> State {
@@ -187,11 +178,11 @@ pub(crate) fn candidate_tick(ballot: CandidateBallot, turn: &mut StepContext<'_>
     });
     let has_quorum = granted >= turn.needed();
     if !missing && has_quorum {
-        return elected(ballot, turn, Reason::UnanimousLeader);
+        return turn.lead(Code::CandidateBallot, ballot.term, Reason::UnanimousLeader);
     }
     if turn.majority_wins() {
         if has_quorum {
-            return elected(ballot, turn, Reason::QuorumLeader);
+            return turn.lead(Code::CandidateBallot, ballot.term, Reason::QuorumLeader);
         }
         if refused > turn.common.voter_count() - turn.needed() {
             return turn.enter_canvass(Code::CandidateBallot, Reason::Refused);
@@ -204,7 +195,7 @@ pub(crate) fn candidate_tick(ballot: CandidateBallot, turn: &mut StepContext<'_>
         return State::CandidateBallot(ballot);
     }
     if has_quorum && refused == 0 && !turn.may_have_lost_voters(ballot.term) {
-        return elected(ballot, turn, Reason::QuorumLeader);
+        return turn.lead(Code::CandidateBallot, ballot.term, Reason::QuorumLeader);
     }
     if granted == 1 && refused == 0 {
         turn.suspend_candidacy();
@@ -248,28 +239,7 @@ fn breaks_tie(ballot: &CandidateBallot, turn: &StepContext<'_>) -> bool {
 /// where the others' logs end, so this needs neither the ballot's timeout nor another canvass.
 fn renominate(turn: &mut StepContext<'_>) -> State {
     turn.enter_canvass(Code::CandidateBallot, Reason::Refused);
-    let nominate = Nominate {
-        deadline_ns: turn.now(),
-        proposing: None,
-        called: None,
-    };
-    turn.enter(
-        Code::Canvass,
-        State::Nominate(nominate),
-        Reason::QuorumCanvass,
-    )
-}
-
-fn elected(ballot: CandidateBallot, turn: &mut StepContext<'_>, reason: Reason) -> State {
-    let leading = turn.lead(ballot.term);
-    turn.enter(
-        Code::CandidateBallot,
-        State::LeaderLogReplication(LeaderLogReplication {
-            leading,
-            writing: None,
-        }),
-        reason,
-    )
+    turn.enter_nominate(turn.now(), None, Reason::QuorumCanvass)
 }
 
 pub(crate) fn follower_tick(turn: &mut StepContext<'_>) -> State {

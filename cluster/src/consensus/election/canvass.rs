@@ -20,12 +20,7 @@ pub(crate) fn tick(mut canvass: Canvass, turn: &mut StepContext<'_>) -> State {
         return State::Canvass(canvass);
     }
     if let Some(called) = turn.take_transfer_vote() {
-        let nominate = Nominate {
-            deadline_ns: turn.now(),
-            proposing: None,
-            called: Some(called),
-        };
-        return turn.enter(Code::Canvass, State::Nominate(nominate), Reason::Called);
+        return turn.enter_nominate(turn.now(), Some(called), Reason::Called);
     }
     if let Some(request) = turn.common.deferred_vote_request.take()
         && let Some(member) = turn.common.index_of(request.candidate_member_id)
@@ -42,15 +37,7 @@ pub(crate) fn tick(mut canvass: Canvass, turn: &mut StepContext<'_>) -> State {
     match reason {
         Some(reason) => {
             let deadline_ns = turn.now() + nomination_delay(turn);
-            turn.enter(
-                Code::Canvass,
-                State::Nominate(Nominate {
-                    deadline_ns,
-                    proposing: None,
-                    called: None,
-                }),
-                reason,
-            )
+            turn.enter_nominate(deadline_ns, None, reason)
         }
         None => State::Canvass(canvass),
     }
@@ -162,11 +149,8 @@ pub(crate) fn nominate_tick(mut nominate: Nominate, turn: &mut StepContext<'_>) 
         .map(|evidence| evidence.promise)
         .filter(|_| ours)
         .max();
-    let highest = common
-        .candidate_term
-        .max(common.promise)
-        .max(heard.unwrap_or(-1));
     let spent = common.candidate_term.max(common.promise);
+    let highest = spent.max(heard.unwrap_or(-1));
     // In a leadership transfer, use the term that the former leader voted in, if still possible.
     nominate.called = nominate
         .called

@@ -27,10 +27,7 @@ pub(crate) fn tick(mut state: FollowerLogReplication, turn: &mut StepContext<'_>
         .is_stuck(turn.append().position(), turn.now(), timeout_ns);
     match state.copy {
         CopyStage::No => begin(state, turn),
-        CopyStage::Running(_) if is_stuck || turn.now() >= state.deadline_ns => {
-            turn.out.push(Effect::StopReplication);
-            turn.enter_init(Code::FollowerLogReplication, Reason::ReplicationFailed)
-        }
+        CopyStage::Running(_) if is_stuck || turn.now() >= state.deadline_ns => fail(&state, turn),
         CopyStage::Recorded => close(state, turn),
         CopyStage::Promising(_) | CopyStage::Restoring(_) => restore::tick(state, turn),
         CopyStage::Running(_) | CopyStage::Closing(_) | CopyStage::Checking(_) => {
@@ -75,9 +72,8 @@ fn begin(mut state: FollowerLogReplication, turn: &mut StepContext<'_>) -> State
     // If there is no recording, the replication creates one, and the `TERM` entry is written as
     // soon as the recording id is known.
     if turn.append().position() < state.stop || (turn.rules().ours() && !has_recording) {
-        let ticket = turn.common.next_ticket();
         let leader = turn.common.members[state.following.leader].id;
-        turn.out.push(Effect::Replicate {
+        let ticket = turn.issue(|ticket| Effect::Replicate {
             ticket,
             leader,
             recording_id: state.following.recording_id,
@@ -169,8 +165,7 @@ pub(crate) fn done(
         {
             Rules::Aeron => turn.enter_canvass(Code::FollowerLogReplication, Reason::Copied),
             Rules::Mixed | Rules::Strict => {
-                let ticket = turn.common.next_ticket();
-                turn.out.push(Effect::CheckLadder { ticket });
+                let ticket = turn.issue(|ticket| Effect::CheckLadder { ticket });
                 state.copy = CopyStage::Checking(ticket);
                 State::FollowerLogReplication(state)
             }

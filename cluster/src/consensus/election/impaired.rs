@@ -8,7 +8,7 @@ use super::{
     common::Recovered,
     effect::{Effect, NodeStateEntry, Report, Ticket, Truncation},
     facts::Settings,
-    message::{Message, NewLeadershipTerm, Proven, Vote},
+    message::{Message, NewLeadershipTerm, Proven},
     step::Outcome,
     turn::StepContext,
 };
@@ -214,15 +214,12 @@ impl StepContext<'_> {
             });
             return;
         }
-        let ticket = self.common.next_ticket();
         self.common.entry.impaired = false;
+        let entry = self.common.entry;
+        let ticket = self.issue(|ticket| Effect::WriteNodeState { ticket, entry });
         self.common.impaired = Some(Impaired {
             clearing_flag: Some(ticket),
             ..impaired
-        });
-        self.out.push(Effect::WriteNodeState {
-            ticket,
-            entry: self.common.entry,
         });
     }
 
@@ -237,15 +234,7 @@ impl StepContext<'_> {
         if !self.rules().ours() || !is_ours || member == leader {
             return;
         }
-        let rank = self.rank();
-        let vote = Vote {
-            candidate_term_id: self.common.promise,
-            log_leadership_term_id: rank.term,
-            log_position: rank.position,
-            candidate_member_id: self.common.members[leader].id,
-            follower_member_id: self.own_id(),
-            vote: false,
-        };
+        let vote = self.vote_for(self.common.members[leader].id, self.common.promise, false);
         self.send_to(member, Message::Vote(Proven::refusal(vote)));
     }
 

@@ -11,7 +11,7 @@ use super::{
     edges::Code,
     effect::{Effect, Ticket},
     reason::Reason,
-    state::{Init, LeaderLogReplication, Stage, State},
+    state::{Init, Stage, State},
     step::Outcome,
     turn::StepContext,
 };
@@ -59,12 +59,11 @@ fn begin(init: &Init, turn: &mut StepContext<'_>) -> Option<Ticket> {
         // The write was requested when this state was entered. A failed one is not repeated.
         Stage::TransferVote => None,
         Stage::Prepare => {
-            let ticket = turn.common.next_ticket();
-            turn.out.push(Effect::Prepare {
+            let log_position = turn.facts.applied;
+            Some(turn.issue(|ticket| Effect::Prepare {
                 ticket,
-                log_position: turn.facts.applied,
-            });
-            Some(ticket)
+                log_position,
+            }))
         }
         Stage::Flag => write_entry(turn),
         Stage::Invalidate => {
@@ -85,9 +84,7 @@ fn begin(init: &Init, turn: &mut StepContext<'_>) -> Option<Ticket> {
         }
         Stage::Truncate => {
             let cut = init.cut?;
-            let ticket = turn.common.next_ticket();
-            turn.out.push(Effect::TruncateLog { ticket, to: cut.to });
-            Some(ticket)
+            Some(turn.issue(|ticket| Effect::TruncateLog { ticket, to: cut.to }))
         }
         Stage::Clamp => {
             let cut = init.cut?;
@@ -108,9 +105,7 @@ fn begin(init: &Init, turn: &mut StepContext<'_>) -> Option<Ticket> {
             if !ours || turn.common.term_history.last().is_none() {
                 return None;
             }
-            let ticket = turn.common.next_ticket();
-            turn.out.push(Effect::CheckLadder { ticket });
-            Some(ticket)
+            Some(turn.issue(|ticket| Effect::CheckLadder { ticket }))
         }
         Stage::Propose => propose(turn),
     }
@@ -123,12 +118,8 @@ fn write_entry(turn: &mut StepContext<'_>) -> Option<Ticket> {
     if !turn.rules().ours() || turn.common.entry_on_disk == Some(turn.common.entry) {
         return None;
     }
-    let ticket = turn.common.next_ticket();
-    turn.out.push(Effect::WriteNodeState {
-        ticket,
-        entry: turn.common.entry,
-    });
-    Some(ticket)
+    let entry = turn.common.entry;
+    Some(turn.issue(|ticket| Effect::WriteNodeState { ticket, entry }))
 }
 
 /// Sets the terms from which this election starts. On the only voter, also starts writing
@@ -186,22 +177,12 @@ pub(crate) fn done(
             init.stage = stage;
             State::Init(init)
         }
-        None if turn.common.is_only_voter() => elect_self(turn),
+        None if turn.common.is_only_voter() => {
+            turn.lead(Code::Init, turn.common.candidate_term, Reason::OnlyMember)
+        }
         // A roster with a second voter has reached the disk meanwhile.
         None => turn.enter_canvass(Code::Init, Reason::Cleaned),
     }
-}
-
-fn elect_self(turn: &mut StepContext<'_>) -> State {
-    let leading = turn.lead(turn.common.candidate_term);
-    turn.enter(
-        Code::Init,
-        State::LeaderLogReplication(LeaderLogReplication {
-            leading,
-            writing: None,
-        }),
-        Reason::OnlyMember,
-    )
 }
 
 /// Returns the `INIT` state for a truncation, which begins by cleaning up the current attempt.

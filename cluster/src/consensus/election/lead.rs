@@ -17,7 +17,6 @@ use super::{
 };
 use crate::consensus::{
     evidence::{Kind, Rank},
-    quorum::Quorum,
     rules::Rules,
     term_history::Change,
 };
@@ -72,46 +71,25 @@ pub(crate) fn replication_done(
     ticket: Ticket,
     outcome: &Outcome,
 ) -> State {
-    if published(&mut state.leading, ticket, outcome) {
+    let is_opening = ticket == state.leading.opening;
+    if is_opening && let Outcome::Published { log_session_id } = outcome {
+        state.leading.log_session_id = Some(*log_session_id);
         return State::LeaderLogReplication(state);
     }
-    let Some(writing) = state.writing else {
-        return failed_opening(State::LeaderLogReplication(state), turn, ticket);
+    let status = match state.writing {
+        Some(writing) => writing.done(ticket, outcome, turn),
+        None => TermWriteStatus::NotMine,
     };
-    match writing.done(ticket, outcome, turn) {
-        TermWriteStatus::NotMine => {
-            return failed_opening(State::LeaderLogReplication(state), turn, ticket);
-        }
+    match status {
+        TermWriteStatus::NotMine if !is_opening => {}
         TermWriteStatus::Continues(writing) => state.writing = Some(writing),
         TermWriteStatus::Opened => state.writing = None,
-        TermWriteStatus::Failed => {
+        // The creation of the log publication has failed, or the write has.
+        TermWriteStatus::NotMine | TermWriteStatus::Failed => {
             return turn.enter_init(Code::LeaderLogReplication, Reason::Failed);
         }
     }
     State::LeaderLogReplication(state)
-}
-
-fn published(leading: &mut Leading, ticket: Ticket, outcome: &Outcome) -> bool {
-    if ticket != leading.opening {
-        return false;
-    }
-    let Outcome::Published { log_session_id } = outcome else {
-        return false;
-    };
-    leading.log_session_id = Some(*log_session_id);
-    true
-}
-
-/// Returns to `INIT` if `ticket` belongs to the failed creation of the log publication.
-fn failed_opening(state: State, turn: &mut StepContext<'_>, ticket: Ticket) -> State {
-    let is_opening = state
-        .leading()
-        .is_some_and(|leading| leading.opening == ticket);
-    if is_opening {
-        turn.enter_init(state.code(), Reason::Failed)
-    } else {
-        state
-    }
 }
 
 fn to_replay(leading: Leading, turn: &mut StepContext<'_>, reason: Reason) -> State {
@@ -131,20 +109,14 @@ pub(crate) fn replay_tick(mut state: LeaderReplay, turn: &mut StepContext<'_>) -
     }
     if turn.facts.applied < state.leading.base {
         if state.replay.is_none() {
-            let ticket = turn.common.next_ticket();
-            turn.out.push(Effect::Replay {
-                ticket,
-                from: turn.facts.applied,
-                to: state.leading.base,
-            });
-            state.replay = Some(ticket);
+            let (from, to) = (turn.facts.applied, state.leading.base);
+            state.replay = Some(turn.issue(|ticket| Effect::Replay { ticket, from, to }));
         }
         return State::LeaderReplay(state);
     }
-    let joining = turn.common.next_ticket();
     let leading = state.leading;
-    turn.out.push(Effect::JoinAsLeader {
-        ticket: joining,
+    let joining = turn.issue(|ticket| Effect::JoinAsLeader {
+        ticket,
         leadership_term_id: leading.term,
         position: leading.base,
     });
@@ -238,8 +210,7 @@ pub(crate) fn ready_tick(mut state: LeaderReady, turn: &mut StepContext<'_>) -> 
     let count = turn.count(&state.leading);
     let may_start = state.leading.gate_open || turn.rules() == Rules::Aeron;
     if may_start && count.adopted >= turn.needed() && state.appending.is_none() {
-        let ticket = turn.common.next_ticket();
-        turn.out.push(Effect::AppendTermEvent {
+        let ticket = turn.issue(|ticket| Effect::AppendTermEvent {
             ticket,
             leadership_term_id: state.leading.term,
             base: state.leading.base,
@@ -412,7 +383,7 @@ fn greater_promise(
     leading: &Leading,
     promise: i64,
 ) -> State {
-    let count: Quorum = turn.count(leading);
+    let count = turn.count(leading);
     let member_is_active =
         usize::from(turn.common.evidence[member].is_some() && turn.common.votes(member));
     let has_others = leading.gate_open && count.active - member_is_active >= turn.needed();

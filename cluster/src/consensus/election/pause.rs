@@ -5,11 +5,7 @@
 //! whichever leader answers. A paused leader could outlast that wait. So if its quorum has timed
 //! out in real time, it lets no member join until its existing followers have reported again.
 
-use super::common::Common;
-use super::edges::Code;
-use super::reason::Reason;
-use super::state::State;
-use super::turn::StepContext;
+use super::{common::Common, edges::Code, reason::Reason, state::State, turn::StepContext};
 
 /// How many heartbeat intervals a resumed leader keeps a joining member waiting.
 const CONFIRMATION_INTERVALS: i64 = 2;

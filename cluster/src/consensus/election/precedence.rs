@@ -5,9 +5,7 @@
 
 use std::cmp::Reverse;
 
-use super::message::CanvassPosition;
-use super::state::Nominate;
-use super::turn::StepContext;
+use super::{message::CanvassPosition, state::Nominate, turn::StepContext};
 
 /// Returns how long to wait before becoming a candidate.
 ///

@@ -12,7 +12,7 @@ use super::{
     step::Outcome,
     turn::{StepContext, TermWriteStatus, passed},
 };
-use crate::consensus::{rules::Rules, term_history::Change};
+use crate::consensus::{quorum::Committed, rules::Rules, term_history::Change};
 
 pub(crate) fn replay_tick(mut state: FollowerReplay, turn: &mut StepContext<'_>) -> State {
     if state.writing.is_some() {
@@ -82,9 +82,7 @@ fn aeron_replay_tick(mut state: FollowerReplay, turn: &mut StepContext<'_>) -> S
 
 fn replay(turn: &mut StepContext<'_>, from: i64, to: i64) -> Ticket {
     turn.consume();
-    let ticket = turn.common.next_ticket();
-    turn.out.push(Effect::Replay { ticket, from, to });
-    ticket
+    turn.issue(|ticket| Effect::Replay { ticket, from, to })
 }
 
 /// Returns whether this member may subscribe to its leader's log. It first needs the leader's
@@ -112,8 +110,7 @@ fn to_log(mut following: Following, turn: &mut StepContext<'_>) -> State {
             Reason::JoinsLive,
         );
     }
-    let ticket = turn.common.next_ticket();
-    turn.out.push(Effect::SubscribeLog {
+    let ticket = turn.issue(|ticket| Effect::SubscribeLog {
         ticket,
         source: Source::Catchup,
         log_session_id: following.log_session_id,
@@ -187,10 +184,10 @@ pub(crate) fn catchup_init_done(
 }
 
 fn join(following: Following, turn: &mut StepContext<'_>) -> Joining {
-    let ticket = turn.common.next_ticket();
-    turn.out.push(Effect::JoinLog {
+    let position = turn.append().position();
+    let ticket = turn.issue(|ticket| Effect::JoinLog {
         ticket,
-        position: turn.append().position(),
+        position,
         is_startup: following.is_startup,
     });
     Joining {
@@ -355,8 +352,7 @@ pub(crate) fn log_init_tick(mut state: FollowerLogInit, turn: &mut StepContext<'
         );
     }
     if state.subscribing.is_none() {
-        let ticket = turn.common.next_ticket();
-        turn.out.push(Effect::SubscribeLog {
+        let ticket = turn.issue(|ticket| Effect::SubscribeLog {
             ticket,
             source: Source::Live,
             log_session_id: state.following.log_session_id,
@@ -427,11 +423,6 @@ impl StepContext<'_> {
 
     /// Lets the follower consume the log as far as it is both committed and locally recorded.
     pub(crate) fn consume(&mut self) {
-        let committed =
-            crate::consensus::quorum::Committed::from_leader(self.common.notified, self.append());
-        if committed.position() > self.common.commit {
-            self.common.commit = committed.position();
-            self.out.push(Effect::Commit(committed));
-        }
+        self.advance_commit(Committed::from_leader(self.common.notified, self.append()));
     }
 }

@@ -12,10 +12,6 @@ use super::state::{CopyStage, FollowerLogReplication, Following, State};
 use super::turn::StepContext;
 
 pub(crate) fn begin(code: Code, turn: &mut StepContext<'_>, following: Following) -> State {
-    let is_promised = turn
-        .common
-        .proposed
-        .is_some_and(|proposed| proposed.candidate_term() >= turn.common.promise);
     let deadline_ns = turn.now() + turn.facts.settings.leader_heartbeat_timeout_ns;
     let mut state = FollowerLogReplication {
         following,
@@ -30,7 +26,7 @@ pub(crate) fn begin(code: Code, turn: &mut StepContext<'_>, following: Following
     // Installing the snapshot writes a `TERM` entry to the recording log. A node that has lost its
     // state must first write its promised term, the lowest that it will still take part in, to disk
     // (09 §19.4 D 1).
-    if turn.common.impaired.is_some() && !is_promised {
+    if turn.must_persist_promise() {
         state.copy = CopyStage::Promising(turn.persist(None));
     } else {
         state.copy = restoring(&state, turn);
@@ -54,13 +50,13 @@ pub(crate) fn tick(state: FollowerLogReplication, turn: &mut StepContext<'_>) ->
 }
 
 fn restoring(state: &FollowerLogReplication, turn: &mut StepContext<'_>) -> CopyStage {
-    let ticket = turn.common.next_ticket();
-    turn.out.push(Effect::TakeSnapshot {
+    let leader = turn.common.members[state.following.leader].id;
+    // Committed data that this member has already lost cannot be lost by the install. A leader that
+    // needs this member for its quorum could never take a later snapshot.
+    let committed = turn.common.protected().min(turn.append().position());
+    CopyStage::Restoring(turn.issue(|ticket| Effect::TakeSnapshot {
         ticket,
-        leader: turn.common.members[state.following.leader].id,
-        // Committed data that this member has already lost cannot be lost by the install. A leader
-        // that needs this member for its quorum could never take a later snapshot.
-        committed: turn.common.protected().min(turn.append().position()),
-    });
-    CopyStage::Restoring(ticket)
+        leader,
+        committed,
+    }))
 }

@@ -114,11 +114,6 @@ impl State {
         )
     }
 
-    /// Returns whether this is one of the follower states.
-    pub(crate) const fn is_following(&self) -> bool {
-        self.following().is_some()
-    }
-
     /// Returns the follower's data if this is one of the follower states.
     pub(crate) const fn following(&self) -> Option<&Following> {
         match self {

@@ -177,91 +177,76 @@ pub(super) fn transition(
     input: Input<'_>,
     out: &mut Effects,
 ) -> State {
-    let mut turn = StepContext { common, facts, out };
-    let turn = &mut turn;
+    let turn = &mut StepContext { common, facts, out };
     if input.term().is_some_and(|term| turn.is_out_of_reach(term)) {
         return state;
     }
     match input {
         Input::Tick => tick(state, turn),
-        Input::CanvassPosition(message) => heard(
-            state,
-            turn,
-            message.follower_member_id,
-            |state, turn, member| {
-                turn.note_protocol(member, message.protocol_version);
-                turn.note_abdication(member, message);
-                turn.common.members[member].misdirected_since_ns = None;
-                turn.note_term(
-                    member,
-                    message
-                        .log_leadership_term_id
-                        .max(message.leadership_term_id),
-                );
-                canvass_position(state, turn, member, message)
-            },
-        ),
-        Input::RequestVote(message) => heard(
-            state,
-            turn,
-            message.candidate_member_id,
-            |state, turn, member| {
-                turn.note_protocol(member, message.protocol_version);
-                turn.common.members[member].leads = None;
-                turn.common.abdicated.take_if(|leader| *leader == member);
-                turn.note_term_reported(member);
-                if !turn.common.shares_ballot_with(member) {
-                    return state;
-                }
-                ballot::request_vote(state, turn, member, message)
-            },
-        ),
-        Input::Vote(message) => heard(
-            state,
-            turn,
-            message.follower_member_id,
-            |state, turn, member| {
-                turn.note_term(member, message.candidate_term_id);
-                ballot::vote(state, turn, member, message)
-            },
-        ),
-        Input::NewLeadershipTerm(message) => heard(
-            state,
-            turn,
-            message.leader_member_id,
-            |state, turn, member| {
-                turn.note_leader(member, message.leadership_term_id);
-                follow::new_leadership_term(state, turn, member, message)
-            },
-        ),
-        Input::AppendPosition(message) => heard(
-            state,
-            turn,
-            message.follower_member_id,
-            |state, turn, member| {
-                turn.note_term(member, message.leadership_term_id);
-                append_position(state, turn, member, message)
-            },
-        ),
-        Input::CommitPosition(message) => heard(
-            state,
-            turn,
-            message.leader_member_id,
-            |state, turn, member| {
-                turn.note_leader(member, message.leadership_term_id);
-                follow::commit_position(state, turn, member, message)
-            },
-        ),
-        Input::CatchupPosition(message) => heard(
-            state,
-            turn,
-            message.follower_member_id,
-            |state, turn, member| {
-                turn.note_term(member, message.leadership_term_id);
-                lead::catchup_position(&state, turn, member, message);
-                state
-            },
-        ),
+        Input::CanvassPosition(message) => {
+            let Some(member) = heard(&state, turn, message.follower_member_id) else {
+                return state;
+            };
+            turn.note_protocol(member, message.protocol_version);
+            turn.note_abdication(member, message);
+            turn.common.members[member].misdirected_since_ns = None;
+            turn.note_term(
+                member,
+                message
+                    .log_leadership_term_id
+                    .max(message.leadership_term_id),
+            );
+            canvass_position(state, turn, member, message)
+        }
+        Input::RequestVote(message) => {
+            let Some(member) = heard(&state, turn, message.candidate_member_id) else {
+                return state;
+            };
+            turn.note_protocol(member, message.protocol_version);
+            turn.common.members[member].leads = None;
+            turn.common.abdicated.take_if(|leader| *leader == member);
+            turn.note_term_reported(member);
+            if !turn.common.shares_ballot_with(member) {
+                return state;
+            }
+            ballot::request_vote(state, turn, member, message)
+        }
+        Input::Vote(message) => {
+            let Some(member) = heard(&state, turn, message.follower_member_id) else {
+                return state;
+            };
+            turn.note_term(member, message.candidate_term_id);
+            ballot::vote(state, turn, member, message)
+        }
+        Input::NewLeadershipTerm(message) => {
+            let Some(member) = heard(&state, turn, message.leader_member_id) else {
+                return state;
+            };
+            turn.note_leader(member, message.leadership_term_id);
+            follow::new_leadership_term(state, turn, member, message)
+        }
+        Input::AppendPosition(message) => {
+            let Some(member) = heard(&state, turn, message.follower_member_id) else {
+                return state;
+            };
+            turn.note_term(member, message.leadership_term_id);
+            append_position(state, turn, member, message)
+        }
+        Input::CommitPosition(message) => {
+            let Some(member) = heard(&state, turn, message.leader_member_id) else {
+                return state;
+            };
+            turn.note_leader(member, message.leadership_term_id);
+            follow::commit_position(state, turn, member, message)
+        }
+        Input::CatchupPosition(message) => {
+            let Some(member) = heard(&state, turn, message.follower_member_id) else {
+                return state;
+            };
+            turn.note_term(member, message.leadership_term_id);
+            lead::catchup_position(&state, turn, member, message);
+            state
+        }
         Input::StopCatchup(message) => rejoin::stop_catchup(state, turn, message),
         Input::TermEvent(event) => follow::term_event(state, turn, event),
         Input::RecordingStopped => recording_stopped(state, turn),
@@ -286,35 +271,24 @@ fn recording_stopped(state: State, turn: &mut StepContext<'_>) -> State {
     state
 }
 
-/// Notes the time of a message from member `id` and passes it to `handle`. Drops it if the sender
-/// is unknown or is this member, or if the node has stopped (09 §11.2).
-fn heard<'a>(
-    state: State,
-    turn: &mut StepContext<'a>,
-    id: i32,
-    handle: impl FnOnce(State, &mut StepContext<'a>, usize) -> State,
-) -> State {
-    let Some(member) = turn
-        .common
-        .index_of(id)
-        .filter(|&member| member != turn.common.own)
-    else {
-        return state;
-    };
-    if matches!(state, State::Closed(Closed::Stopped(_))) {
-        return state;
+/// Notes the time of a message from member `id`, and returns that member's index. Returns `None`,
+/// to drop the message, if the sender is unknown or is this member, or if the node has stopped
+/// (09 §11.2).
+fn heard(state: &State, turn: &mut StepContext<'_>, id: i32) -> Option<usize> {
+    let member = turn.common.index_of(id)?;
+    if member == turn.common.own || matches!(state, State::Closed(Closed::Stopped(_))) {
+        return None;
     }
     turn.common.members[member].heard_ns = Some(turn.now());
     turn.common.members[member].is_wiped = false;
-    handle(state, turn, member)
+    Some(member)
 }
 
 fn tick(state: State, turn: &mut StepContext<'_>) -> State {
-    let mut state = state;
     let code = state.code();
     // A node that has lost state adopts higher terms as it learns of them. It must then stop
     // reporting to a leader of a lower term (09 §19.4 P 1).
-    if let Some(following) = state.following_mut()
+    if let Some(following) = state.following()
         && turn.rules().ours()
         && following.term < turn.common.promise
     {
@@ -358,7 +332,7 @@ fn canvass_position(
     if state.leading().is_some() {
         return lead::canvass_position(state, turn, member, message);
     }
-    if let Some(following) = state.following_mut() {
+    if let Some(following) = state.following() {
         turn.send_promise(member, following.leader);
     }
     if matches!(state.code(), Code::Init | Code::Closed) {

@@ -187,16 +187,8 @@ impl StepContext<'_> {
         let yield_ns = timeouts * self.facts.settings.election_timeout_ns;
         self.common.yields_until_ns = Some(self.now() + yield_ns);
         self.common.voted_term = Some(next);
-        let rank = self.rank();
         let candidate_member_id = self.common.members[successor].id;
-        let vote = Vote {
-            candidate_term_id: next,
-            log_leadership_term_id: rank.term,
-            log_position: rank.position,
-            candidate_member_id,
-            follower_member_id: self.own_id(),
-            vote: true,
-        };
+        let vote = self.vote_for(candidate_member_id, next, true);
         let then = (To::Member(candidate_member_id), UnsentMessage::Vote(vote));
         Some(self.persist(Some(then)))
     }

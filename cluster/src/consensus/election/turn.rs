@@ -7,14 +7,16 @@ use super::{
     edges::Code,
     effect::{Effect, Effects, Role, Ticket, To},
     facts::StepInputs,
-    message::{AppendPosition, CanvassPosition, Message, Proven},
+    message::{AppendPosition, CanvassPosition, Message, Proven, Vote},
     reason::Reason,
-    state::{Canvass, Init, Progress, Stage, State, TermWrite},
+    state::{Canvass, Init, Nominate, Progress, Stage, State, TermWrite},
+    transfer::TransferVote,
 };
 use crate::consensus::{
     evidence::{FollowerProgress, Kind, Rank},
+    quorum::Committed,
     recorded::Recorded,
-    rules::{PROTOCOL_TARANIS, Rules},
+    rules::{PROTOCOL_JAVA, PROTOCOL_TARANIS, Rules},
     term_history::Change,
 };
 
@@ -153,6 +155,20 @@ impl StepContext<'_> {
         self.enter(from, State::Canvass(Canvass::default()), reason)
     }
 
+    pub(super) fn enter_nominate(
+        &mut self,
+        deadline_ns: i64,
+        called: Option<TransferVote>,
+        reason: Reason,
+    ) -> State {
+        let nominate = Nominate {
+            deadline_ns,
+            proposing: None,
+            called,
+        };
+        self.enter(Code::Canvass, State::Nominate(nominate), reason)
+    }
+
     /// Returns to `INIT`, which closes everything that the last attempt opened.
     ///
     /// A failure such as a full disk may persist, so retries back off. The only member of a cluster
@@ -207,10 +223,7 @@ impl StepContext<'_> {
     pub(crate) fn canvass_position(&self) -> Message {
         let rank = self.rank();
         let (promise, protocol_version) = match self.rules() {
-            Rules::Aeron => (
-                self.common.leadership_term_id,
-                crate::consensus::rules::PROTOCOL_JAVA,
-            ),
+            Rules::Aeron => (self.common.leadership_term_id, PROTOCOL_JAVA),
             Rules::Mixed | Rules::Strict => (self.common.promise, PROTOCOL_TARANIS),
         };
         Message::CanvassPosition(CanvassPosition {
@@ -222,52 +235,70 @@ impl StepContext<'_> {
         })
     }
 
+    /// Builds this member's vote in `term`, with the end of its log.
+    pub(super) fn vote_for(&self, candidate_member_id: i32, term: i64, granted: bool) -> Vote {
+        let rank = self.rank();
+        Vote {
+            candidate_term_id: term,
+            log_leadership_term_id: rank.term,
+            log_position: rank.position,
+            candidate_member_id,
+            follower_member_id: self.own_id(),
+            vote: granted,
+        }
+    }
+
     /// Builds this follower's `AppendPosition` for `term`. Returns `None` if the `TERM` entry is
     /// not on disk, except under Aeron's rules, which do not require that.
     pub(crate) fn append_position(&self, term: i64, flags: u8) -> Option<Proven<AppendPosition>> {
+        let (recorded, own_id) = (self.append(), self.own_id());
         if let Some(licence) = self.rules().from_memory() {
-            return Some(Proven::from_memory(
-                licence,
-                term,
-                self.append(),
-                self.own_id(),
-                flags,
-            ));
+            return Some(Proven::from_memory(licence, term, recorded, own_id, flags));
         }
         let proof = self.common.term_history.proof(term)?;
-        Some(Proven::append_position(
-            proof,
-            self.append(),
-            self.own_id(),
-            flags,
-        ))
+        Some(Proven::append_position(proof, recorded, own_id, flags))
+    }
+
+    pub(super) fn advance_commit(&mut self, committed: Committed) {
+        if committed.position() > self.common.commit {
+            self.common.commit = committed.position();
+            self.out.push(Effect::Commit(committed));
+        }
+    }
+
+    /// Emits an effect under a new ticket, and returns the ticket.
+    pub(super) fn issue(&mut self, effect: impl FnOnce(Ticket) -> Effect) -> Ticket {
+        let ticket = self.common.next_ticket();
+        self.out.push(effect(ticket));
+        ticket
     }
 
     pub(crate) fn write_term_history(&mut self, change: Change) -> Ticket {
-        let ticket = self.common.next_ticket();
+        let ticket = self.issue(|ticket| Effect::WriteLadder { ticket, change });
         self.common.writes.push(ticket);
-        self.out.push(Effect::WriteLadder { ticket, change });
         ticket
     }
 
     pub(crate) fn persist(&mut self, then: Option<(To, super::UnsentMessage)>) -> Ticket {
-        let ticket = self.common.next_ticket();
-        self.out.push(Effect::PersistThenSend {
+        let candidate_term = self.common.candidate_term;
+        self.issue(|ticket| Effect::PersistThenSend {
             ticket,
-            candidate_term: self.common.candidate_term,
+            candidate_term,
             then,
-        });
-        ticket
+        })
+    }
+
+    /// Returns whether this node may have lost its state, and its promised term is not on disk.
+    pub(super) fn must_persist_promise(&self) -> bool {
+        let proposed = self.common.proposed;
+        let is_on_disk = proposed.is_some_and(|it| it.candidate_term() >= self.common.promise);
+        self.common.impaired.is_some() && !is_on_disk
     }
 
     /// Starts writing a `TERM` entry. A node that may have lost its state first writes the highest
     /// term that it has promised to honour (09 §19.4 D 1).
     pub(crate) fn open_term(&mut self, change: Change) -> TermWrite {
-        let promised = self
-            .common
-            .proposed
-            .is_some_and(|proposed| proposed.candidate_term() >= self.common.promise);
-        if self.common.impaired.is_some() && !promised {
+        if self.must_persist_promise() {
             return TermWrite::Promise(self.persist(None), change);
         }
         TermWrite::Entry(self.write_term_history(change))

@@ -224,16 +224,14 @@ pub(super) fn on_input(state: State, turn: &mut StepContext<'_>, input: RosterIn
             common.roles.next_non_voters = voters.map(others);
         }
         RosterInput::Wiped(ids) => {
-            common
-                .members
-                .iter_mut()
-                .for_each(|it| it.is_wiped = ids.contains(&it.id));
+            for member in &mut common.members {
+                member.is_wiped = ids.contains(&member.id);
+            }
         }
         RosterInput::LeastRank(rank) => {
-            common
-                .impaired
-                .iter_mut()
-                .for_each(|it| it.least_rank = rank);
+            if let Some(impaired) = &mut common.impaired {
+                impaired.least_rank = rank;
+            }
         }
     }
     state

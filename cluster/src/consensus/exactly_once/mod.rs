@@ -28,6 +28,4 @@ mod table;
 pub(crate) use caller::{Caller, Fate, RolledBack};
 pub(crate) use kept::KeptAnswers;
 pub(crate) use settings::CallerSettings;
-pub(crate) use table::{Change, Table};
-
-pub(crate) use table::TornEntry;
+pub(crate) use table::{Change, Table, TornEntry};

@@ -166,8 +166,7 @@ pub(super) fn apply(
 /// cancel a promotion without adding another. The roster does not say which newcomer replaces which
 /// voter, so all voters stay that `changes` do not name.
 fn keep_unreplaced_voters(next: &mut Roster, changes: &[Change], before: &Roster) {
-    let promotions = |it: &Roster| it.entries.iter().filter(|it| it.awaits_promotion()).count();
-    if promotions(next) < promotions(before) {
+    if next.promotions().count() < before.promotions().count() {
         let is_named = |id| {
             changes
                 .iter()
@@ -261,17 +260,13 @@ pub(super) fn awaited(changes: &[Change], facts: Facts<'_>) -> Option<String> {
         })
     };
     let id = changes.iter().find(is_unmet)?.id();
-    let pending = facts
-        .roster
-        .entries
-        .iter()
-        .filter(|it| it.awaits_promotion());
+    let pending = facts.roster.promotions();
     let lacks =
         pending.filter_map(|it| Some(format!("member {} {}", it.id(), facts.lacks(it, true)?)));
     let lacks: Vec<_> = lacks.collect();
     Some(if !lacks.is_empty() {
         lacks.join("; ")
-    } else if id == facts.view.own_id() {
+    } else if id == facts.view.own_id {
         format!("member {id} must first transfer its leadership")
     } else {
         format!("the role of member {id} changes once a majority of the new voters is up to date")

@@ -59,7 +59,7 @@ impl StaticCluster<'_> {
             return Ok(Incarnation::drawn(!blank.get()));
         }
         let (incarnation, is_impaired) = match self.trailers.sender(id) {
-            _ if id == self.view.own_id() => (self.incarnation, self.view.is_impaired),
+            _ if id == self.view.own_id => (self.incarnation, self.view.is_impaired),
             _ if !self.view.is_reachable(id) => return Err(Unready::Absent(id)),
             Some(sender) => (sender.incarnation, sender.is_impaired),
             None => return Err(Unready::Static(id)),

@@ -79,10 +79,8 @@ impl History {
         {
             return;
         }
-        let (last, version) = (
-            self.last.replace(roster.clone()),
-            roster.stamp.version.into(),
-        );
+        let last = self.last.replace(roster.clone());
+        let version = i64::from(roster.stamp.version);
         let Some(last) = last.filter(|last| last.stamp.term == roster.stamp.term) else {
             self.unknown_until = version;
             return self.changes.clear();

@@ -194,7 +194,7 @@ impl Leader {
         if let Some(obstacle) = self.obstacle(facts) {
             return Answer::Later(obstacle.to_owned());
         }
-        if (next.entry(view.own_id())).is_some_and(Entry::awaits_demotion) {
+        if (next.entry(view.own_id)).is_some_and(Entry::awaits_demotion) {
             // The members open their streams to any newcomers, which would slow the transfer.
             self.paused_until_ns = view.now_ns + facts.options.status_interval_ns;
         }

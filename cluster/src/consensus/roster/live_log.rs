@@ -32,11 +32,7 @@ impl LiveLog {
     pub(super) fn poll(&mut self, facts: Facts<'_>) -> bool {
         let (roster, view, options) = (facts.roster, facts.view, facts.options);
         let is_alone = roster.voters().count() == 1;
-        let pending = roster
-            .entries
-            .iter()
-            .filter(|entry| is_alone && entry.awaits_promotion())
-            .map(Entry::id);
+        let pending = roster.promotions().filter(|_| is_alone).map(Entry::id);
         let position_of = |id| Some(view.reports.iter().find(|it| it.id == id)?.position);
         let is_near = |position: i64| view.commit.saturating_sub(position) <= options.lag_max;
         let lagging = pending

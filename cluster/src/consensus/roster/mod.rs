@@ -223,6 +223,11 @@ impl Roster {
         self.entries.iter().filter(|it| it.is_voter).map(Entry::id)
     }
 
+    /// Returns the learners that are to become voters.
+    fn promotions(&self) -> impl Iterator<Item = &Entry> + Clone {
+        self.entries.iter().filter(|it| it.awaits_promotion())
+    }
+
     /// Returns whether `holds` is true for a majority of the voters.
     pub(crate) fn has_majority(&self, holds: impl Fn(i32) -> bool) -> bool {
         self.voters().filter(|id| holds(*id)).count() >= threshold(self.voters().count())

@@ -32,7 +32,7 @@ impl Facts<'_> {
     /// Returns the next step that is possible now. `arrivals` are the nodes whose `Hello` has a
     /// member's id and endpoints, but not its incarnation.
     pub(super) fn next_step(&self, arrivals: &[(i32, Incarnation)]) -> Option<Step> {
-        let (entries, own_id) = (&self.roster.entries, self.view.own_id());
+        let (entries, own_id) = (&self.roster.entries, self.view.own_id);
         let silent_ns = self.view.now_ns - self.options.timeout_ns;
         let admitted = arrivals
             .iter()
@@ -74,7 +74,7 @@ impl Facts<'_> {
 
     /// Returns a transfer to the best voter that stays, if this leader is to stop voting.
     pub(super) fn hand_over(&self) -> Option<Step> {
-        (self.roster.entry(self.view.own_id())).filter(|entry| entry.awaits_demotion())?;
+        (self.roster.entry(self.view.own_id)).filter(|entry| entry.awaits_demotion())?;
         let staying = self.roster.entries.iter();
         let staying = staying.filter(|it| it.is_voter && it.wanted == Wanted::Voter);
         let reports = staying.filter_map(|entry| self.view.report(entry.id()));
@@ -99,11 +99,7 @@ impl Facts<'_> {
     /// An even number of voters tolerates no more failures than one voter less. So a learner waits
     /// for another that is on its way, if its promotion alone would make the number even.
     fn may_promote(&self) -> bool {
-        let pending = self
-            .roster
-            .entries
-            .iter()
-            .filter(|it| it.awaits_promotion());
+        let pending = self.roster.promotions();
         let ready = pending.clone().filter(|it| self.is_ready(it)).count();
         ready >= pending.count().min(2) || self.roster.voters().count().is_multiple_of(2)
     }

@@ -39,7 +39,7 @@ pub(crate) struct Report {
 pub(crate) struct View {
     pub(super) now_ns: i64,
     pub(super) role: Role,
-    own_id: i32,
+    pub(super) own_id: i32,
     pub(super) is_impaired: bool,
     /// Whether this leader is transferring its leadership or stopping the cluster.
     pub(crate) is_leaving: bool,
@@ -78,17 +78,13 @@ impl View {
                 Role::Leading(leading.term)
             }
             (_, Some(leading)) => Role::Elected(leading.term),
-            _ if state.is_following() => Role::Following,
+            _ if state.following().is_some() => Role::Following,
             _ => Role::Seeking,
         };
         (self.committed, self.best_log) = match self.role {
             Role::Seeking => (common.committed_rank(append), common.best_log(append)),
             Role::Following | Role::Elected(_) | Role::Leading(_) => (None, None),
         };
-    }
-
-    pub(super) const fn own_id(&self) -> i32 {
-        self.own_id
     }
 
     /// Returns a member's report, if it is recent.
