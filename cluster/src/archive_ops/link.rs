@@ -138,17 +138,11 @@ impl ArchiveLink {
         &mut self,
         report: impl FnOnce(ArchiveError),
     ) -> Result<usize, ArchiveOpError> {
-        let Self {
-            session,
-            answers,
-            signals,
-            orders,
-            ..
-        } = self;
-        let polled = session.poll(|incoming| match incoming {
+        let polled = self.session.poll(|incoming| match incoming {
             Incoming::Response(response) => {
-                let left = orders.take(response);
-                answers.extend(left.map(|one| (one.correlation_id, Answer::Response(one))));
+                let left = self.orders.take(response);
+                let answer = left.map(|one| (one.correlation_id, Answer::Response(one)));
+                self.answers.extend(answer);
             }
             Incoming::Descriptor(descriptor) => {
                 let described = RecordingInfo {
@@ -163,17 +157,18 @@ impl ArchiveLink {
                     },
                     segment_length: descriptor.segment_file_length,
                 };
-                answers.push_back((descriptor.correlation_id, Answer::RecordingInfo(described)));
+                let answer = Answer::RecordingInfo(described);
+                self.answers.push_back((descriptor.correlation_id, answer));
             }
-            Incoming::Signal(signal) => signals.push(signal),
+            Incoming::Signal(signal) => self.signals.push(signal),
             Incoming::Challenged => {}
         });
-        while answers.len() > ANSWERS_MAX {
-            answers.pop_front();
+        while self.answers.len() > ANSWERS_MAX {
+            self.answers.pop_front();
         }
-        self.sent += orders.work(session)?;
+        self.sent += self.orders.work(&mut self.session)?;
         match polled {
-            Ok(polled) if polled == 0 && !session.is_connected() => {
+            Ok(polled) if polled == 0 && !self.session.is_connected() => {
                 Err(ArchiveOpError::ArchiveGone)
             }
             Ok(polled) => Ok(polled),

@@ -1,7 +1,7 @@
 //! Reads a snapshot's messages back from the archive through a replay.
 
 use taranis_archive::{
-    client::{Connect, Descriptor, Incoming, Session},
+    client::{Connect, Incoming, Session},
     codecs::ControlResponseCode,
 };
 use taranis_runtime::{clock::Now, retry_backoff::RetryBackoff};
@@ -154,15 +154,10 @@ impl SnapshotReplay {
         let recording_id = self.recording_id;
         let mut answer = None;
         session.poll(|incoming| match incoming {
-            Incoming::Descriptor(Descriptor {
-                correlation_id: of,
-                start_position,
-                stop_position,
-                ..
-            }) if of == correlation_id => {
+            Incoming::Descriptor(descriptor) if descriptor.correlation_id == correlation_id => {
                 answer = Some(Ok(Extent {
-                    start: start_position,
-                    end: stop_position,
+                    start: descriptor.start_position,
+                    end: descriptor.stop_position,
                 }));
             }
             Incoming::Response(response) if response.correlation_id == correlation_id => {
@@ -188,11 +183,7 @@ impl SnapshotReplay {
         let Step::Open(open) = &mut self.step else {
             return Ok(Next::Nothing);
         };
-        let Open {
-            replayed: Replayed { image, .. },
-            assembler,
-            end,
-        } = &mut **open;
+        let (image, assembler) = (&mut open.replayed.image, &mut open.assembler);
         let piece = &mut self.piece;
         loop {
             let mut is_there = false;
@@ -213,7 +204,7 @@ impl SnapshotReplay {
             if polled > 0 {
                 continue;
             }
-            if image.position() >= *end {
+            if image.position() >= open.end {
                 return Ok(Next::End);
             }
             if image.is_closed() {
